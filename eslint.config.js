@@ -94,7 +94,7 @@ export default defineConfig(
       'lib/transport/sockets.ts',
       'lib/transport/tls/peer-tls.ts',
       'lib/transport/tls/tls-acceptor.ts',
-      'lib/log/lock/live-socket.ts',
+      'lib/log/directory-lock/live-socket.ts',
     ],
     rules: {
       '@typescript-eslint/no-restricted-imports': [

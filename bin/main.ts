@@ -5,7 +5,7 @@ import { joinLists } from './support/options/join-lists.ts';
 import { readPaths } from './support/options/read-paths.ts';
 import { refuseEmpty } from './support/options/refuse-empty.ts';
 import { acceptQuotes } from './support/options/accept-quotes.ts';
-import { debugStack } from '../lib/node/events/debug-log.ts';
+import { debugStack } from '../lib/util/debug-log.ts';
 import { VERSION } from '../lib/version.ts';
 import type { CommandModule } from './machine-commands.ts';
 import { machines } from './machines.ts';

@@ -7,7 +7,7 @@
 export { RaftNode, type CloseOptions, type NodeEvents, type TransferOptions } from './node/node.ts';
 export type { NodeOptions, NodeTlsOptions } from './node/options/node-options.ts';
 export type { CertificateOptions } from './transport/certificates/certificate-store.ts';
-export { systemRuntime } from './node/clock/runtime.ts';
+export { systemRuntime } from './util/runtime.ts';
 export { VERSION } from './version.ts';
 export type * from './node/index.ts';
 export {

@@ -1,74 +1,10 @@
-// Which test files run: the quick ones, all, the rest, or those that are named.
+// Which test files run: the quick ones, all, the rest, or those that are named. A test that takes more than a few
+// seconds says so by its name, `x.slow.test.ts`, and is not among the quick ones.
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 
-/** Folders and files whose tests run whole clusters, programs or documents, or try thousands of cases: minutes together. */
-const LONG = [
-  'bench',
-  'bin',
-  'bytes/keyed/keyed-map',
-  'client/slow-names',
-  'client/volume',
-  'cluster',
-  'deploy',
-  'docs',
-  'e2e',
-  'log/directory/data-v1',
-  'log/directory/inspect-directory',
-  'log/lock/directory-lock',
-  'log/recovery/crash-steps',
-  'log/segments/find-later-block',
-  'log/thread/bundled-program',
-  'log/thread/direct-ack-socket',
-  'machine/defined/collections',
-  'machine/sessions/too-large-answers',
-  'node/events/diagnostics',
-  'node/api/admin',
-  'node/api/backup',
-  'node/guards/disk-full',
-  'node/guards/divergence',
-  'node/guards/lost-files',
-  'node/guards/quarantine',
-  'node/guards/rot',
-  'node/guards/wiped-node',
-  'node/members',
-  'node/requests/too-large-answers',
-  'package',
-  'package-types',
-  'server/access/revoked',
-  'server/audit',
-  'server/gateway/http-pipeline',
-  'server/overview/live-overview',
-  'server/overview/overview',
-  'server/overview/overview-clients',
-  'server/rates',
-  'server/tls',
-  'server/ui/browser',
-  'sim',
-  'soak',
-  'surface',
-  'testing/simulate',
-];
-/** The part of them that shows soonest whether a cluster still works. */
-const SHARE = ['cluster/leader-loss', 'sim/seeds/cluster-seeds-1', 'sim/seeds/core-seeds-1'];
-
-/** These take longest, so they start first: at the end, no core waits for one of them. */
-const FIRST = [
-  'e2e',
-  'sim',
-  'cluster',
-  'docs',
-  'bin',
-  'package-types',
-  'bytes/keyed/keyed-map',
-  'node/guards',
-  'testing/simulate',
-  'log/directory',
-  'log/thread',
-  'machine/defined/define-machine',
-  'server/front-door',
-  'server/gateway/http-pipeline',
-];
+/** Whole clusters and programs take longest, so they start first: at the end, no core waits for one of them. */
+const FIRST = ['cluster', 'sim', 'docs', 'bin'];
 
 /** Returns the names of all compiled tests, for example `core/log-view`. */
 function allTests(root) {
@@ -84,8 +20,8 @@ function allTests(root) {
   );
 }
 
-const isIn = (file, folder) => file === folder || file.startsWith(`${folder}/`);
-const isQuick = (file) => SHARE.includes(file) || !LONG.some((long) => isIn(file, long));
+const isIn = (file, name) => file === name || file === `${name}.slow` || file.startsWith(`${name}/`);
+const isQuick = (file) => !file.endsWith('.slow');
 
 /** @throws an error that says what is wrong with the arguments */
 export function chooseTests(root, [mode, ...names]) {

@@ -2,7 +2,7 @@
  * The house's layers, as a lint rule. Imports go down this list and never up or sideways:
  *
  *   bin > lib/testing, lib/server, lib/primitives > lib/client > lib/node > lib/machine > lib/transport > lib/log > lib/merge
- *     > lib/bytes > protocol > lib/core
+ *     > lib/bytes > lib/util > protocol > lib/core
  *
  * - lib/index.ts is the public entry: it may import everything below bin.
  * - Any other file directly in lib/ would be a leaf: everything above lib/core may import it, and it imports only
@@ -17,17 +17,18 @@
 import path from 'node:path';
 
 const RANK = new Map([
-  ['bin', 11],
-  ['lib/testing', 10],
-  ['lib/server', 10],
-  ['lib/primitives', 10],
-  ['lib/client', 9],
-  ['lib/node', 8],
-  ['lib/machine', 7],
-  ['lib/transport', 6],
-  ['lib/log', 5],
-  ['lib/merge', 4],
-  ['lib/bytes', 3],
+  ['bin', 12],
+  ['lib/testing', 11],
+  ['lib/server', 11],
+  ['lib/primitives', 11],
+  ['lib/client', 10],
+  ['lib/node', 9],
+  ['lib/machine', 8],
+  ['lib/transport', 7],
+  ['lib/log', 6],
+  ['lib/merge', 5],
+  ['lib/bytes', 4],
+  ['lib/util', 3],
   ['protocol', 2],
   ['lib', 1],
   ['lib/core', 0],

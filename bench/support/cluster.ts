@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url';
 import { Client, CordwoodError } from '../../lib/client/index.ts';
 import { SUPERVISED } from '../../bin/support/options/environment.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
-import type { NodeStatus } from '../../lib/node/health/status.ts';
+import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { freePorts } from './free-ports.ts';
 import type { Pause } from './loop-watch.ts';
 import { nodeCertificates } from './node-certificates.ts';

@@ -8,7 +8,7 @@ import {
   issueCertificate,
   type CertificateRequest,
 } from '../../lib/transport/certificates/issue-certificate.ts';
-import { counted } from '../../lib/node/events/counted.ts';
+import { counted } from '../../lib/util/counted.ts';
 import { parseAddress } from '../../protocol/address.ts';
 import { oneAddress } from '../support/cluster/addresses.ts';
 import { UsageError } from '../support/options/exit-codes.ts';

@@ -12,7 +12,7 @@ import {
 } from '../../lib/transport/certificates/read-certificates.ts';
 import { ExitCode, oneLine } from '../support/options/exit-codes.ts';
 import { printLine } from '../support/output/print.ts';
-import { counted } from '../../lib/node/events/counted.ts';
+import { counted } from '../../lib/util/counted.ts';
 import { pemFile } from './authority-directory.ts';
 
 const DAY_MS = 86_400_000;

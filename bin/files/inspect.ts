@@ -2,7 +2,7 @@ import { statSync } from 'node:fs';
 import path from 'node:path';
 import Table from 'cli-table3';
 import type { Config } from '../../lib/core/types.ts';
-import { lockDirectory } from '../../lib/log/lock/directory-lock.ts';
+import { lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
 import { inspectDirectory, refuseOtherDirectory } from '../../lib/log/directory/inspect-directory.ts';
 import type { DirectoryReport } from '../../lib/log/directory/inspect-directory.ts';
 import type { RecordReport } from '../../lib/log/directory/inspect-segments.ts';

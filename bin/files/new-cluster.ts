@@ -1,21 +1,21 @@
 import { createHash } from 'node:crypto';
 import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
-import { lockDirectory } from '../../lib/log/lock/directory-lock.ts';
+import { lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
 import type { Identity } from '../../lib/log/directory/identity.ts';
 import { makeDirectory } from '../../lib/log/disk/make-directory.ts';
 import { writeNewDirectory, checkEmpty } from '../../lib/log/directory/new-directory.ts';
 import type { Beginning } from '../../lib/log/directory/new-directory.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import type { Member } from '../../lib/core/types.ts';
-import { shellCommand } from '../../lib/node/events/shell-command.ts';
+import { shellCommand } from '../../lib/util/shell-command.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { clientPorts, peerList } from '../support/cluster/addresses.ts';
 import { oneLine, UsageError } from '../support/options/exit-codes.ts';
 import type { NewClusterOptions } from './new-cluster-options.ts';
 import { ownCommand } from '../support/options/own-command.ts';
 import { printLine } from '../support/output/print.ts';
-import { counted } from '../../lib/node/events/counted.ts';
+import { counted } from '../../lib/util/counted.ts';
 
 /** A cluster that is not running yet. */
 export interface NewCluster {

@@ -1,8 +1,8 @@
 import { realpathSync } from 'node:fs';
 import path from 'node:path';
 import { createInterface } from 'node:readline/promises';
-import { lockDirectory } from '../../lib/log/lock/directory-lock.ts';
-import type { DirectoryLock } from '../../lib/log/lock/directory-lock.ts';
+import { lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
+import type { DirectoryLock } from '../../lib/log/directory-lock/directory-lock.ts';
 import { refuseOtherDirectory } from '../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { encodeRecord } from '../../lib/log/segments/log-record.ts';

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, renameSync, statSync } from 'node:fs';
 import path from 'node:path';
-import type { NodeStatus } from '../../lib/node/health/status.ts';
+import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { withHugePages } from '../node/huge-pages.ts';
 import type { LocalNode } from '../support/cluster/local-layout.ts';
 import type { NodeReport } from '../support/cluster/node-table.ts';

@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { makeDirectory } from '../../lib/log/disk/make-directory.ts';
-import { shellCommand } from '../../lib/node/events/shell-command.ts';
+import { shellCommand } from '../../lib/util/shell-command.ts';
 import { ExitCode, oneLine, UsageError } from '../support/options/exit-codes.ts';
 import { ownCommand } from '../support/options/own-command.ts';
 import { StopSignals } from '../support/signals/stop-signals.ts';
@@ -19,7 +19,7 @@ import { LocalCluster } from './local-cluster.ts';
 import { readControlFile, writeControlFile } from '../node/control-file.ts';
 import { checkPorts } from './ports.ts';
 import { nodeTable } from '../support/cluster/node-table.ts';
-import { counted } from '../../lib/node/events/counted.ts';
+import { counted } from '../../lib/util/counted.ts';
 
 export interface UpOptions {
   readonly nodes?: number;

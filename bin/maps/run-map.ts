@@ -3,7 +3,7 @@ import type { LockCondition, MapInfo } from '../../lib/client/index.ts';
 import type { StoredEntry, StoredMaps } from '../../lib/server/maps/map-calls.ts';
 import type { CallOptions } from '../../lib/server/http/http-request.ts';
 import { persist } from '../../lib/client/persist.ts';
-import { systemRuntime } from '../../lib/node/clock/runtime.ts';
+import { systemRuntime } from '../../lib/util/runtime.ts';
 import { NegativeAnswer, oneLine } from '../support/options/exit-codes.ts';
 import type { ClusterOptions } from '../support/options/cluster-options.ts';
 import { readValues } from '../support/options/read-values.ts';

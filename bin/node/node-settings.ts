@@ -5,7 +5,7 @@ import { UsageError } from '../support/options/exit-codes.ts';
 import { dataDirOf } from './data-dir.ts';
 import { peerTlsOptions } from './peer-tls.ts';
 import type { NumberedOptions, StartOptions } from './start-options.ts';
-import { counted } from '../../lib/node/events/counted.ts';
+import { counted } from '../../lib/util/counted.ts';
 
 const EVERYWHERE = '0.0.0.0';
 

@@ -1,5 +1,5 @@
 import type { StateMachine } from '../../lib/machine/state-machine.ts';
-import { chooseNumber, type NumberOptions } from '../../lib/node/numbers/choose-number.ts';
+import { chooseNumber, type NumberOptions } from '../../lib/node/auto-id/choose-number.ts';
 import { nodeSettings } from './node-settings.ts';
 import type { NumberedOptions, StartOptions } from './start-options.ts';
 

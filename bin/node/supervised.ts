@@ -1,4 +1,4 @@
-import type { NodeStatus } from '../../lib/node/health/status.ts';
+import type { NodeStatus } from '../../lib/node/status/status.ts';
 
 /** Messages from the supervisor of a local cluster to a node's process. */
 export type ToNode =

@@ -5,14 +5,14 @@ import { badArgument, CordwoodError } from '../../protocol/errors.ts';
 import { isBytes } from '../../protocol/msgpack/encodable.ts';
 import { writeValue } from '../../protocol/msgpack/msgpack.ts';
 import { decodeAnswerValue } from '../machine/shared/answer-value.ts';
-import { type Runtime, systemRuntime } from '../node/clock/runtime.ts';
-import type { NodeStatus } from '../node/health/status.ts';
+import { type Runtime, systemRuntime } from '../util/runtime.ts';
+import type { NodeStatus } from '../node/status/status.ts';
 import type { Decode } from './calls/call.ts';
 import type { OpenChannel } from './link/channel.ts';
 import { FirstConnection } from './link/first-connection.ts';
 import { Dispatcher } from './dispatch/dispatcher.ts';
 import type { ClientEvents, ConnectedNode } from './client-events.ts';
-import { EventSource } from '../node/events/emitter.ts';
+import { EventSource } from '../util/emitter.ts';
 import {
   type CallOptions,
   type ClientOptions,
@@ -29,7 +29,7 @@ import { type Answer, decodeAnswer } from './calls/answer.ts';
 import { endOf } from './calls/keyed-steps.ts';
 import { type TakeCalls, takeWhenReady } from './calls/take-when-ready.ts';
 import { rejectWithCallerStack } from './calls/reject-with-caller-stack.ts';
-import { eventChannel } from '../node/events/diagnostics.ts';
+import { eventChannel } from '../util/diagnostics.ts';
 
 export type { Answer } from './calls/answer.ts';
 export type { CommandOptions, QueryOptions, ReadLevelName, TakeOptions } from './options.ts';

@@ -1,4 +1,4 @@
-import { checkOptions, having, MAX_TIMER_MS, required } from '../node/options/check-options.ts';
+import { checkOptions, having, MAX_TIMER_MS, required } from '../util/check-options.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { OpenChannel } from './link/channel.ts';
 import { CounterOp } from '../../protocol/machines/counters.ts';

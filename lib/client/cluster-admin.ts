@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { MergedKindName } from '../../protocol/machines/merged.ts';
-import type { Explanation } from '../node/health/explain.ts';
+import type { Explanation } from '../node/status/explain.ts';
 import type { ChangeResult } from '../node/members/membership-change.ts';
 import type { MembershipTarget } from '../node/members/membership-plan.ts';
 import type { QuorumSettings } from '../node/members/quorum-settings.ts';

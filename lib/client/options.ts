@@ -15,7 +15,7 @@ import {
   texts,
   wholeNumber,
   type Rules,
-} from '../node/options/check-options.ts';
+} from '../util/check-options.ts';
 import { ClientTls, type ClientTlsOptions } from './security/client-tls.ts';
 import { type TokenOption, type TokenSource, tokenSource } from './security/token-source.ts';
 

@@ -1,7 +1,7 @@
 import type { ByteWriter } from '../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { writeValue } from '../../protocol/msgpack/msgpack.ts';
-import type { Runtime } from '../node/clock/runtime.ts';
+import type { Runtime } from '../util/runtime.ts';
 import type { Decode } from './calls/call.ts';
 import type { CommandOptions, QueryOptions } from './options.ts';
 

@@ -1,5 +1,5 @@
 import { CordwoodError, type ErrorCode } from '../../protocol/errors.ts';
-import { pause, type Runtime } from '../node/clock/runtime.ts';
+import { pause, type Runtime } from '../util/runtime.ts';
 
 const PAUSE_MS = 100;
 /**

@@ -1,7 +1,7 @@
 import { aboutClientName } from '../node/peers/tls/explain-certificate-name.ts';
 import { aboutCertificates, logDaily } from '../node/peers/tls/explain-certificates.ts';
-import { aboutOpenClientPort, type ListeningPort } from '../node/health/explain-open-ports.ts';
-import type { Finding } from '../node/events/finding.ts';
+import { aboutOpenClientPort, type ListeningPort } from '../node/status/explain-open-ports.ts';
+import type { Finding } from '../util/finding.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { CertificateStore } from '../transport/certificates/certificate-store.ts';
 import type { AuditLog } from './audit/audit-log.ts';

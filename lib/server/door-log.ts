@@ -1,5 +1,5 @@
-import { isolated } from '../node/events/listeners.ts';
-import type { Logger } from '../node/events/logger.ts';
+import { isolated } from '../util/listeners.ts';
+import type { Logger } from '../util/logger.ts';
 
 /** At most one log line of each kind in this time, so that a flood of bad clients does not flood the log. */
 const LOG_EVERY_MS = 5_000;

@@ -5,7 +5,7 @@ import {
   positiveOrInfinite,
   timeMs,
   type Rules,
-} from '../node/options/check-options.ts';
+} from '../util/check-options.ts';
 
 /**
  * What one server accepts from clients. Sizes in bytes, times in milliseconds. The defaults suit a machine with 1 GiB

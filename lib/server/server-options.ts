@@ -9,10 +9,10 @@ import {
   required,
   wholeNumber,
   type Rules,
-} from '../node/options/check-options.ts';
+} from '../util/check-options.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Requests } from '../node/api/requests.ts';
-import type { Logger } from '../node/events/logger.ts';
+import type { Logger } from '../util/logger.ts';
 import type { AuditSettings } from './access/open-access.ts';
 import type { GivenLimits } from './limits.ts';
 import type { ServerTlsOptions } from './tls/server-tls.ts';

@@ -4,14 +4,7 @@ import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { NodeId } from '../core/types.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
-import {
-  callback,
-  checkOptions,
-  object,
-  required,
-  type Rules,
-  wholeNumber,
-} from '../node/options/check-options.ts';
+import { callback, checkOptions, object, required, type Rules, wholeNumber } from '../util/check-options.ts';
 import type { NodeOptions } from '../node/options/node-options.ts';
 import { ClusterStory, tellStory, type Actor, type ClusterStoryResult } from './cluster/cluster-story.ts';
 import { SafetyViolation } from './checks/core-checker.ts';

@@ -4,7 +4,7 @@ import { takeWhenReady } from '../../lib/client/calls/take-when-ready.ts';
 import { persist } from '../../lib/client/persist.ts';
 import type { Job } from '../../lib/client/queues/job.ts';
 import { work } from '../../lib/client/queues/work.ts';
-import { systemRuntime as runtime } from '../../lib/node/clock/runtime.ts';
+import { systemRuntime as runtime } from '../../lib/util/runtime.ts';
 import { CordwoodError, type ErrorCode, ErrorCodes } from '../../protocol/errors.ts';
 
 /** Those after which the same request may succeed without anybody having done something. */

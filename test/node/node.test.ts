@@ -1,7 +1,7 @@
 import t from 'tap';
 import { MemoryDisk } from '../../lib/log/disk/memory-disk.ts';
 import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
-import { NodeView } from '../../lib/node/health/node-view.ts';
+import { NodeView } from '../../lib/node/status/node-view.ts';
 import { RaftNode } from '../../lib/node/node.ts';
 import { ByteWriter, readU32 } from '../../protocol/byte-writer.ts';
 import { beginFrame, endFrame } from '../../protocol/client/client-codec.ts';

@@ -1,4 +1,4 @@
-import type { Explanation } from '../../../lib/node/health/explain.ts';
+import type { Explanation } from '../../../lib/node/status/explain.ts';
 import { ExitCode, oneLine } from '../options/exit-codes.ts';
 import { askNode } from './ask-node.ts';
 import { findCluster, noAnswer } from './find-nodes.ts';

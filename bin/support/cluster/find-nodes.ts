@@ -1,4 +1,4 @@
-import type { NodeStatus } from '../../../lib/node/health/status.ts';
+import type { NodeStatus } from '../../../lib/node/status/status.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import type { ConnectionOptions } from '../options/cluster-options.ts';

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { unquoted } from '../../../lib/node/options/unquoted.ts';
+import { unquoted } from '../../../lib/util/unquoted.ts';
 
 /**
  * Lets numbers, choices and other options with their own parser be in quotes, unless the quotes are part of the value.

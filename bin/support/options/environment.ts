@@ -1,8 +1,8 @@
 import { Help, type Command, type Option } from 'commander';
-import { nearName } from '../../../lib/node/options/near-name.ts';
+import { nearName } from '../../../lib/util/near-name.ts';
 import { UsageError } from './exit-codes.ts';
 import { MAY_BE_EMPTY } from './refuse-empty.ts';
-import { unquoted } from '../../../lib/node/options/unquoted.ts';
+import { unquoted } from '../../../lib/util/unquoted.ts';
 
 /** Environment variable that tells a node's process that its parent is the supervisor of a local cluster. */
 export const SUPERVISED = 'CORDWOOD_SUPERVISED';

@@ -1,4 +1,4 @@
-import { oneLine } from '../../../lib/node/events/one-line.ts';
+import { oneLine } from '../../../lib/util/one-line.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { withOwnCommand } from './own-command.ts';

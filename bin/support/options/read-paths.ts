@@ -3,7 +3,7 @@ import { homedir } from 'node:os';
 import path from 'node:path';
 import type { Command } from 'commander';
 import { UsageError } from './exit-codes.ts';
-import { unquoted } from '../../../lib/node/options/unquoted.ts';
+import { unquoted } from '../../../lib/util/unquoted.ts';
 
 const IS_PATH = /<(?:dir|file)>$/;
 /** `$DATA`, `${DATA}`, `$(DATA)` and `%DATA%`. */

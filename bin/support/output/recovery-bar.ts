@@ -1,6 +1,6 @@
 import type { SingleBar } from 'cli-progress';
 import type { RecoveryProgress } from '../../../lib/log/thread/recovery-progress.ts';
-import type { Logger } from '../../../lib/node/events/logger.ts';
+import type { Logger } from '../../../lib/util/logger.ts';
 
 /** A recovery that takes no longer than this is not reported. */
 const PATIENCE_MS = 1_000;

@@ -1,5 +1,5 @@
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
-import { shown, unknownOption } from '../../node/options/check-options.ts';
+import { shown, unknownOption } from '../../util/check-options.ts';
 import type { CallOptions } from '../options.ts';
 
 /**

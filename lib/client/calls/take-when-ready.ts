@@ -1,6 +1,6 @@
 import { Status } from '../../../protocol/constants.ts';
 import { badArgument } from '../../../protocol/errors.ts';
-import { pause, type Runtime } from '../../node/clock/runtime.ts';
+import { pause, type Runtime } from '../../util/runtime.ts';
 import type { CallOptions, CommandOptions, TakeOptions } from '../options.ts';
 import { isPassing } from '../persist.ts';
 import type { Decode } from './call.ts';

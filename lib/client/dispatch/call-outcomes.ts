@@ -7,7 +7,7 @@ import {
   errorCodeOfStatus,
   textOfBareStatus,
 } from '../../../protocol/errors.ts';
-import type { Runtime } from '../../node/clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { ClusterLink } from '../link/cluster-link.ts';
 import type { AnswerListener } from '../link/connection.ts';
 import { UNSENT } from '../link/login.ts';

@@ -1,7 +1,7 @@
 import type { LeaderHint } from '../../../protocol/client/client-codec.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Runtime } from '../../node/clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import { Verdict, verdictOf } from '../calls/answer-policy.ts';
 import { type Call, Retry } from '../calls/call.ts';
 import { Bursts } from '../calls/bursts/bursts.ts';

@@ -1,5 +1,5 @@
 import { Limits } from '../../../protocol/constants.ts';
-import type { Runtime } from '../../node/clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { Call } from '../calls/call.ts';
 import { HIGH_WATER_BYTES } from '../link/channel.ts';
 import type { Connection } from '../link/connection.ts';

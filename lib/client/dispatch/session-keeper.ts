@@ -3,7 +3,7 @@ import { encodeCloseSession, setSession } from '../../../protocol/client/client-
 import { Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import type { Runtime } from '../../node/clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { CallRegistry } from '../calls/call-registry.ts';
 import type { ClusterLink } from '../link/cluster-link.ts';
 import type { ClientSettings } from '../options.ts';

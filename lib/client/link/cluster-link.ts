@@ -1,7 +1,7 @@
 import { Kind, Status } from '../../../protocol/constants.ts';
 import type { LeaderHint, Welcome } from '../../../protocol/client/client-codec.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
-import type { Runtime } from '../../node/clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import { AddressBook } from './address-book.ts';
 import { Verdict, verdictOf } from '../calls/answer-policy.ts';
 import type { Call } from '../calls/call.ts';

@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Runtime } from '../../node/clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { Connection } from './connection.ts';
 
 /** A connection that waits for its welcome, with a timeout. */

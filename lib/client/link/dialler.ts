@@ -1,5 +1,5 @@
 import type { LeaderHint } from '../../../protocol/client/client-codec.ts';
-import type { Runtime } from '../../node/clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { ClientSettings } from '../options.ts';
 import type { AddressBook } from './address-book.ts';
 import type { OpenChannel } from './channel.ts';

@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Runtime } from '../../node/clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import { type AbortListener, forgetAbort, listenForAbort } from '../calls/deadlines/abort-listeners.ts';
 import type { ClusterLink } from './cluster-link.ts';
 

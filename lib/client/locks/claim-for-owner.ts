@@ -5,7 +5,7 @@ import {
   type LockRequest,
   writeAcquire,
 } from '../../machine/locks/operations.ts';
-import { pause } from '../../node/clock/runtime.ts';
+import { pause } from '../../util/runtime.ts';
 import { ENDED, endOf, keyOfStep, type SendStep, takeStep } from '../calls/keyed-steps.ts';
 import { encodeBody } from '../calls/request-body.ts';
 import type { CommandOptions } from '../options.ts';

@@ -8,8 +8,8 @@ import {
   writeAcquire,
   writeRelease,
 } from '../../machine/locks/operations.ts';
-import { pause } from '../../node/clock/runtime.ts';
-import { MAX_TIMER_MS } from '../../node/options/check-options.ts';
+import { pause } from '../../util/runtime.ts';
+import { MAX_TIMER_MS } from '../../util/check-options.ts';
 import type { CallOptions } from '../options.ts';
 import type { PartCalls } from '../part-calls.ts';
 import { isPassing } from '../persist.ts';

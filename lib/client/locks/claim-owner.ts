@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { WrittenText } from '../../machine/locks/operations.ts';
-import type { Runtime } from '../../node/clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /**
  * Number of digits, of five bits each, in a claim's number. When the numbers are used up, the process takes a new

@@ -1,7 +1,7 @@
 import { LockOp } from '../../../protocol/machines/locks.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { decodeLockState, type LockHolder, type LockState } from '../../machine/locks/operations.ts';
-import { MAX_TIMER_MS } from '../../node/options/check-options.ts';
+import { MAX_TIMER_MS } from '../../util/check-options.ts';
 import type { QueryOptions } from '../client-core.ts';
 import type { PartCalls } from '../part-calls.ts';
 import { leavable, untilLeft } from '../leavable.ts';

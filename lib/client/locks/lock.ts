@@ -12,13 +12,7 @@ import {
   type LockState,
   type LockWaiter,
 } from '../../machine/locks/operations.ts';
-import {
-  checkOptions,
-  MAX_TIMER_MS,
-  type Rules,
-  signal,
-  wholeNumber,
-} from '../../node/options/check-options.ts';
+import { checkOptions, MAX_TIMER_MS, type Rules, signal, wholeNumber } from '../../util/check-options.ts';
 import { rejectWithCallerStack } from '../calls/reject-with-caller-stack.ts';
 import type { QueryOptions } from '../client-core.ts';
 import type { PartCalls } from '../part-calls.ts';

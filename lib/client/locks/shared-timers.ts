@@ -1,4 +1,4 @@
-import type { Runtime } from '../../node/clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /** How much too early an item may be called, so that it shares a timer with others. */
 const EARLY_MS = 5;

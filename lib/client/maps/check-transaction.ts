@@ -1,5 +1,5 @@
 import { badArgument } from '../../../protocol/errors.ts';
-import { assertKnown } from '../../node/options/check-options.ts';
+import { assertKnown } from '../../util/check-options.ts';
 import type { MapTransaction } from '../../machine/maps/operations.ts';
 
 const TRANSACTION = ['conditions', 'changes', 'ifLock'];

@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { badOption, MAX_TIMER_MS, wholeNumber } from '../../node/options/check-options.ts';
+import { badOption, MAX_TIMER_MS, wholeNumber } from '../../util/check-options.ts';
 import { assertLastOptions } from '../calls/check-call.ts';
 import type { CallOptions } from '../options.ts';
 import { isPassing } from '../persist.ts';

@@ -1,7 +1,7 @@
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { MapOp } from '../../../protocol/machines/maps.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { assertKnown } from '../../node/options/check-options.ts';
+import { assertKnown } from '../../util/check-options.ts';
 import { decodeChanges, type MapEvent, type MapPage } from '../../machine/maps/operations.ts';
 import type { ReadLevelName } from '../options.ts';
 import type { PartCalls } from '../part-calls.ts';

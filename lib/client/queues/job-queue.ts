@@ -23,7 +23,7 @@ import {
   writeQueueOp,
 } from '../../machine/queues/operations.ts';
 import { SETTINGS } from '../../machine/queues/queue-settings.ts';
-import { assertKnown } from '../../node/options/check-options.ts';
+import { assertKnown } from '../../util/check-options.ts';
 import { assertOptions } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../client-core.ts';
 import type { CallOptions } from '../options.ts';

@@ -1,7 +1,7 @@
 import { readFile } from 'node:fs/promises';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
-import type { DirectoryLock } from '../lock/directory-lock.ts';
+import type { DirectoryLock } from '../directory-lock/directory-lock.ts';
 import { decodeIdentity, IDENTITY_FILE } from './identity.ts';
 
 const WATCH_MS = 2_000;

@@ -2,7 +2,7 @@ import path from 'node:path';
 import type { Disk } from '../disk/disk.ts';
 import { makeDirectory } from '../disk/make-directory.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
-import { lockDirectory } from '../lock/directory-lock.ts';
+import { lockDirectory } from '../directory-lock/directory-lock.ts';
 import { createDirectory, refuseForeign, unusable } from './data-directory.ts';
 import { IDENTITY_FILE, readIdentity, type Identity } from './identity.ts';
 

@@ -6,7 +6,7 @@ import type { HardState, SnapshotMeta } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
 import { IDENTITY_FILE, writeIdentity } from './identity.ts';
 import type { Identity } from './identity.ts';
-import { isLockFile } from '../lock/lock-claim.ts';
+import { isLockFile } from '../directory-lock/lock-claim.ts';
 import { LogEngine } from '../engine/log-engine.ts';
 import { defaultLogSizes } from '../log-options.ts';
 import type { LogSlice } from '../log-store.ts';

@@ -5,7 +5,7 @@ import { encodeAdmin, encodeAdminReply } from '../../../protocol/peer/peer-trans
 import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Replies } from '../loop/replies.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { Sink } from '../loop/sink.ts';
 import { RequestIds } from '../requests/request-ids.ts';
 

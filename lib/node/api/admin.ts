@@ -16,7 +16,7 @@ import type { Transport } from '../../transport/transport.ts';
 import { adminOpOf, adminOps } from './admin-ops.ts';
 import { AdminRelay } from './admin-relay.ts';
 import { bad, targetOf } from './change-target.ts';
-import type { Explanation } from '../health/explain.ts';
+import type { Explanation } from '../status/explain.ts';
 import type { Hibernation } from '../guards/hibernation.ts';
 import type { ChangeOptions, ChangeResult } from '../members/membership-change.ts';
 import type { Replacement } from '../members/replacement.ts';

@@ -8,7 +8,7 @@ import type { SnapshotOrigin } from '../../log/snapshots/snapshot-format.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { type MergedView, snapshotMeta } from '../merged/merged-files.ts';
-import { checkOptions, signal, timeMs, type Rules } from '../options/check-options.ts';
+import { checkOptions, signal, timeMs, type Rules } from '../../util/check-options.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { readBarrier, type QueryTarget } from '../requests/read-barrier.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';

@@ -12,7 +12,7 @@ import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { FrameSplitter, nextFrameEnd } from '../../../protocol/frame-splitter.ts';
 import { headerMistake } from '../../../protocol/client/header-mistake.ts';
 import type { Sink } from '../loop/sink.ts';
-import { refusedChannel } from '../events/diagnostics.ts';
+import { refusedChannel } from '../../util/diagnostics.ts';
 import type { Requests } from './requests.ts';
 
 /**

@@ -13,7 +13,7 @@ import type { Replies } from '../loop/replies.ts';
 import { dismiss, type Sink } from '../loop/sink.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import type { WaitingQueries } from '../requests/waiting-queries.ts';
-import type { NodeStatus } from '../health/status.ts';
+import type { NodeStatus } from '../status/status.ts';
 
 export const STOPPING = 'the node is stopping';
 

@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { checkOptions, signal, timeMs, type Rules } from '../options/check-options.ts';
-import type { Explanation } from '../health/explain.ts';
+import { checkOptions, signal, timeMs, type Rules } from '../../util/check-options.ts';
+import type { Explanation } from '../status/explain.ts';
 import type { Barred } from '../peers/peer-registry.ts';
 import { type QueryTarget, readBarrier } from '../requests/read-barrier.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';

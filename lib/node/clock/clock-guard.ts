@@ -1,4 +1,4 @@
-import type { Runtime } from './runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /**
  * Notices when the monotonic clock cannot be trusted: it stops while a virtual machine is suspended, and the wall clock

@@ -1,4 +1,4 @@
-import type { Runtime } from './runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /** Limits of the cluster clock's speed, compared with the monotonic clock, until it is right again. */
 const SLOWEST = 0.5;

@@ -1,7 +1,7 @@
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import { NodeView } from '../health/node-view.ts';
-import type { NodeStatus } from '../health/status.ts';
+import { NodeView } from '../status/node-view.ts';
+import type { NodeStatus } from '../status/status.ts';
 import { WriteReach } from '../overview/write-reach.ts';
 import { Driver } from './driver.ts';
 import { everyStep } from '../loop/every-step.ts';
@@ -14,7 +14,7 @@ import { LeaderWatch } from '../members/leader-watch.ts';
 import { Leadership } from '../members/leadership.ts';
 import { Membership } from '../members/membership.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';
-import { aboutNewcomers } from '../numbers/explain-newcomers.ts';
+import { aboutNewcomers } from '../auto-id/explain-newcomers.ts';
 import { Merged } from '../merged/merged.ts';
 import { PeerInbox } from './peer-inbox.ts';
 import { PeerLanes } from './peer-lanes.ts';

@@ -2,7 +2,7 @@ import type { Lane } from '../../../protocol/constants.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { TransportEvents } from '../../transport/transport.ts';
 import type { PeerLanes } from './peer-lanes.ts';
-import type { Logger } from '../events/logger.ts';
+import type { Logger } from '../../util/logger.ts';
 
 /**
  * Reports what happens on the connections with peers. The transport needs this object before there is a node that could

@@ -15,7 +15,7 @@ import type { DeadConnectionDetector } from '../peers/dead-connection-detector.t
 import type { Merged } from '../merged/merged.ts';
 import type { Snapshots } from '../snapshots/snapshots.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
-import { eventChannel } from '../events/diagnostics.ts';
+import { eventChannel } from '../../util/diagnostics.ts';
 
 const connectChannel = eventChannel('cordwood:peer:connect');
 const disconnectChannel = eventChannel('cordwood:peer:disconnect');

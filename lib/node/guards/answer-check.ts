@@ -4,7 +4,7 @@ import { isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import type { Logger } from '../events/logger.ts';
+import type { Logger } from '../../util/logger.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';
 
 /**

@@ -6,7 +6,7 @@ import type { Liveness } from './liveness.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';
-import { eventChannel } from '../events/diagnostics.ts';
+import { eventChannel } from '../../util/diagnostics.ts';
 
 const slowSyncChannel = eventChannel('cordwood:log:slow-sync');
 

@@ -1,7 +1,7 @@
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 export interface LivenessParts {
   readonly id: NodeId;

@@ -5,7 +5,7 @@ import type { Config, NodeId } from '../../core/types.ts';
 import type { LogDamage, LogStore, Recovery } from '../../log/log-store.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import type { PeerMemory } from '../peers/peer-registry.ts';
-import type { Logger } from '../events/logger.ts';
+import type { Logger } from '../../util/logger.ts';
 
 /** After this many election timeouts without a leader, the log explains to the operator what that may mean. */
 const LONELY_TIMEOUTS = 10;

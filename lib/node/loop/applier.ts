@@ -4,7 +4,7 @@ import { decodeConfig } from '../../../protocol/peer/config-codec.ts';
 import { EntryKind, type Index } from '../../core/types.ts';
 import type { LogSlice, LogStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { BatchSize } from './batch-size.ts';
 import type { EntryCache } from './entry-cache.ts';
 import type { Proposals } from './proposals.ts';

@@ -1,5 +1,5 @@
 import type { Index } from '../../core/types.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /** Long enough to leave a core to others, and short for whoever looks at this node meanwhile. */
 const PAUSE_MS = 50;

@@ -1,4 +1,4 @@
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /** Long enough for a meaningful share, and short compared with anything that an operator would notice. */
 const SAMPLE_MS = 20;

@@ -8,7 +8,7 @@ import { errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import type { Sink } from './sink.ts';
 import type { NodeId } from '../../core/types.ts';
-import { refusedChannel } from '../events/diagnostics.ts';
+import { refusedChannel } from '../../util/diagnostics.ts';
 
 /** The sinks that were written to in this turn. Each of them is flushed once, at the end of the turn. */
 export class Replies {

@@ -1,6 +1,6 @@
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { LogStore } from '../../log/log-store.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /** The steps of a turn. */
 export interface TurnSteps {

@@ -1,5 +1,5 @@
-import { MAX_TIMER_MS } from '../options/check-options.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import { MAX_TIMER_MS } from '../../util/check-options.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /** The timer that starts a node's turns when nothing else does. */
 export class TurnTimer {

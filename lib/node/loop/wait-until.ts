@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { MAX_TIMER_MS } from '../options/check-options.ts';
+import { MAX_TIMER_MS } from '../../util/check-options.ts';
 import type { TurnLoop } from './turn-loop.ts';
 
 export interface WaitLimits {

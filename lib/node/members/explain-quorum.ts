@@ -4,7 +4,7 @@ import type { Config, NodeId } from '../../core/types.ts';
 import { namedNodes } from './node-ids.ts';
 import { quorumOf } from './quorum-view.ts';
 import { canReplace } from './spare-voters.ts';
-import type { Finding } from '../events/finding.ts';
+import type { Finding } from '../../util/finding.ts';
 import type { Liveness } from '../guards/liveness.ts';
 
 const READS_WAIT: Finding = {

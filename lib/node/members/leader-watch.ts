@@ -2,7 +2,7 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { tell } from '../events/listeners.ts';
+import { tell } from '../../util/listeners.ts';
 
 /** The node that leads. */
 export interface LeaderInfo {

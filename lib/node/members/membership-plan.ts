@@ -3,7 +3,7 @@ import { MAX_ADDRESS_LENGTH, MAX_MEMBERS } from '../../../protocol/constants.ts'
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isWellFormed } from '../../../protocol/msgpack/msgpack.ts';
 import type { Config, Index, Member, NodeId } from '../../core/types.ts';
-import { checkOptions, required, type Rule, type Rules } from '../options/check-options.ts';
+import { checkOptions, required, type Rule, type Rules } from '../../util/check-options.ts';
 import { stepsOf, warningsOf } from './describe-plan.ts';
 import { sameIds } from './node-ids.ts';
 import {

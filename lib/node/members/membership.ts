@@ -1,8 +1,8 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Config } from '../../core/types.ts';
 import { waitUntil } from '../loop/wait-until.ts';
-import type { Newcomers } from '../numbers/newcomers.ts';
-import { checkOptions, flag, signal, timeMs, wholeNumber, type Rules } from '../options/check-options.ts';
+import type { Newcomers } from '../auto-id/newcomers.ts';
+import { checkOptions, flag, signal, timeMs, wholeNumber, type Rules } from '../../util/check-options.ts';
 import { changePending, isChanging, mustLead, unknownAfter } from './config-change.ts';
 import {
   type ChangeOptions,

@@ -2,7 +2,7 @@ import { MAX_MEMBERS } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { majority, votesNeeded, zonesOf } from '../../core/quorum.ts';
 import type { Config, Member, NodeId } from '../../core/types.ts';
-import type { Rule } from '../options/check-options.ts';
+import type { Rule } from '../../util/check-options.ts';
 import { quorumOf } from './quorum-view.ts';
 
 /** The settings for what a write needs. All other quorums follow from them: see docs/quorums.md. */

@@ -1,4 +1,4 @@
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { Replies } from '../loop/replies.ts';
 import { HeldAnswers } from './held-answers.ts';
 

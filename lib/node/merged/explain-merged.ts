@@ -1,4 +1,4 @@
-import type { Finding } from '../events/finding.ts';
+import type { Finding } from '../../util/finding.ts';
 import { olderCopy, type OpenMerged } from './open-merged.ts';
 
 /** Returns the problems with a node's merged data since its start. */

@@ -1,6 +1,6 @@
 import type { Index } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { Journal } from './journal.ts';
 import { type MergedState, saveMerged, snapshotMeta } from './merged-files.ts';
 

@@ -4,7 +4,7 @@ import { crcOf, recordBodyBytes, recordBytes, writeRecordHeader } from '../../..
 import { EntryKind, type Index } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import { type Slab, SlabArena } from '../loop/slab-arena.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import { HeldAnswers } from './held-answers.ts';
 
 /** The term of all records in the journal. They need no others, because only this node writes them. */

@@ -4,7 +4,7 @@ import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { LogEvents, LogStore } from '../../log/log-store.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import type { MergedData } from '../../merge/index.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import { readAll } from '../snapshots/read-all.ts';
 import { nobody } from '../options/options.ts';
 import { JOURNAL_TERM } from './journal.ts';

@@ -7,7 +7,7 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { NodeId } from '../../core/types.ts';
 import { finishResponse } from '../../machine/sessions/response-frame.ts';
 import { MergedData, replicaId } from '../../merge/index.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { Sink } from '../loop/sink.ts';
 import type { HeldAnswers } from './held-answers.ts';
 import type { Journal } from './journal.ts';

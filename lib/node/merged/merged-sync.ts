@@ -4,7 +4,7 @@ import { encodeMerged } from '../../../protocol/peer/peer-merged.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { MergedData } from '../../merge/index.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { Journal } from './journal.ts';
 
 /** Pause between two comparisons with a node that is not known to be equal. */

@@ -7,7 +7,7 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Finding } from '../events/finding.ts';
+import type { Finding } from '../../util/finding.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import type { WaitLimits } from '../loop/wait-until.ts';

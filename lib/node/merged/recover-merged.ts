@@ -2,8 +2,8 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import { describeDamage } from '../guards/quarantine.ts';
-import type { Runtime } from '../clock/runtime.ts';
-import type { Logger } from '../events/logger.ts';
+import type { Runtime } from '../../util/runtime.ts';
+import type { Logger } from '../../util/logger.ts';
 import { JOURNAL_TERM, readJournal } from './journal.ts';
 import { loadNewest, type MergedState, saveMerged, snapshotMeta } from './merged-files.ts';
 

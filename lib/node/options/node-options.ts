@@ -2,8 +2,8 @@ import type { NodeId } from '../../core/types.ts';
 import type { CertificateOptions } from '../../transport/certificates/certificate-store.ts';
 import type { RecoveryProgress } from '../../log/thread/recovery-progress.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
-import type { Logger } from '../events/logger.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Logger } from '../../util/logger.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /** How a node encrypts its connections with the other nodes. */
 export interface NodeTlsOptions extends CertificateOptions {

@@ -24,10 +24,10 @@ import {
   wholeNumber,
   type Rule,
   type Rules,
-} from './check-options.ts';
+} from '../../util/check-options.ts';
 import { JoinAdvice } from './join-advice.ts';
-import { systemRuntime, type Runtime } from '../clock/runtime.ts';
-import { type Logger, loggerOf } from '../events/logger.ts';
+import { systemRuntime, type Runtime } from '../../util/runtime.ts';
+import { type Logger, loggerOf } from '../../util/logger.ts';
 import type { NodeOptions, NodeTlsOptions } from './node-options.ts';
 
 /** `NodeOptions`, checked and with every default in place. */

@@ -1,6 +1,6 @@
 import type { EventKind, NodeEvent } from '../../../protocol/peer/peer-summary.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /** Number of events kept of each kind. A kind that floods the log thus does not push out the others. */
 const KEPT = 30;

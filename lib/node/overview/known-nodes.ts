@@ -5,7 +5,7 @@ import { encodeWatch, type NodeSummary } from '../../../protocol/peer/peer-summa
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 
 /** After a request, the other nodes send their summaries for this long. */

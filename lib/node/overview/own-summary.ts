@@ -1,6 +1,6 @@
 import type { NodeSummary } from '../../../protocol/peer/peer-summary.ts';
-import type { Explanation } from '../health/explain.ts';
-import type { NodeStatus } from '../health/status.ts';
+import type { Explanation } from '../status/explain.ts';
+import type { NodeStatus } from '../status/status.ts';
 
 /** Findings that a summary already contains in another form. */
 const KNOWN_OTHERWISE: readonly string[] = ['LEADS', 'FOLLOWS'];

@@ -1,4 +1,4 @@
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { LatencySummary } from '../loop/recent-latency.ts';
 
 /** The figures that a node records each second, in the order in which they are stored. */

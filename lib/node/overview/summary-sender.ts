@@ -8,7 +8,7 @@ import {
 } from '../../../protocol/peer/peer-summary.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { EventLog } from './event-log.ts';
 
 /** A summary is sent at most this often, and only if something has changed. */

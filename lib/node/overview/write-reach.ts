@@ -2,7 +2,7 @@ import { canElect, canWrite } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { KnownNodes } from './known-nodes.ts';
-import type { Logger } from '../events/logger.ts';
+import type { Logger } from '../../util/logger.ts';
 import type { Hibernation } from '../guards/hibernation.ts';
 import type { Liveness } from '../guards/liveness.ts';
 

@@ -1,6 +1,6 @@
 import type { Config, Index, Member, NodeId } from '../../core/types.ts';
 import type { PeerIntroduction } from '../../../protocol/peer/peer-handshake.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 export interface ContactsOptions {
   readonly id: NodeId;

@@ -5,8 +5,8 @@ import type { PeerIntroduction, Refusal } from '../../../protocol/peer/peer-hand
 import { removedMessage, replacedMessage, supersededMessage } from './barred-advice.ts';
 import { PeerContacts } from './peer-contacts.ts';
 import { lacksFeatures } from './features.ts';
-import type { Runtime } from '../clock/runtime.ts';
-import type { Logger } from '../events/logger.ts';
+import type { Runtime } from '../../util/runtime.ts';
+import type { Logger } from '../../util/logger.ts';
 
 /** Remembers which data directory this node has met under each id. Survives restarts. */
 export interface PeerMemory {

@@ -16,7 +16,7 @@ import type { Replies } from '../loop/replies.ts';
 import type { Sink } from '../loop/sink.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import { splitRun, type WriteObjection } from './split-run.ts';
-import { isolated } from '../events/listeners.ts';
+import { isolated } from '../../util/listeners.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 
 /** The answer to clients while the node must not serve, for a while or permanently. They then ask another node. */

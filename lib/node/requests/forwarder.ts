@@ -9,7 +9,7 @@ import {
 import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Replies } from '../loop/replies.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import { recipientOf, type Recipient, type Sink } from '../loop/sink.ts';
 import type { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
 import { RequestIds } from './request-ids.ts';

@@ -14,7 +14,7 @@ import {
   type Tally,
 } from './read-group.ts';
 import type { Replies } from '../loop/replies.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import { recipientOf, type Sink } from '../loop/sink.ts';
 import { RequestIds } from './request-ids.ts';
 

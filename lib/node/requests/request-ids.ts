@@ -1,4 +1,4 @@
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 const MAX_TOKEN = 0xffffffff;
 

@@ -7,7 +7,7 @@ import type { PeerSender } from '../loop/peer-sender.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import type { Replies } from '../loop/replies.ts';
 import type { Snapshots } from '../snapshots/snapshots.ts';
-import { eventChannel } from '../events/diagnostics.ts';
+import { eventChannel } from '../../util/diagnostics.ts';
 
 const roleChannel = eventChannel('cordwood:node:role');
 const electionChannel = eventChannel('cordwood:node:election');

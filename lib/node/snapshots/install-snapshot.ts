@@ -4,7 +4,7 @@ import type { SnapshotMeta } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { ClusterClock } from '../clock/cluster-clock.ts';
-import { eventChannel } from '../events/diagnostics.ts';
+import { eventChannel } from '../../util/diagnostics.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
 import type { ResolvedOptions } from '../options/options.ts';

@@ -1,5 +1,5 @@
 import type { SnapshotReader } from '../../log/log-store.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /** Small, because a machine works on a whole piece at once. */
 const READ_BYTES = 1 << 18;

@@ -8,7 +8,7 @@ import {
 import type { NodeId, Term } from '../../core/types.ts';
 import type { LogStore, SnapshotReader } from '../../log/log-store.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 const CHUNK_BYTES = 256 << 10;
 /** Most bytes that are sent and not acknowledged. */

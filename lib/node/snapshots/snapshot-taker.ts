@@ -1,7 +1,7 @@
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 export interface SnapshotTakerEvents {
   /** Called when the snapshot is durable and the newest one: the log can be compacted behind it. */

@@ -3,7 +3,7 @@ import type { SnapshotAck } from '../../../protocol/peer/peer-transfer.ts';
 import type { Index, NodeId, Term } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Runtime } from '../clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import { SnapshotSender } from './snapshot-sender.ts';
 
 /** Most transfers at a time. Each of them takes bandwidth from entries that clients are waiting for. */

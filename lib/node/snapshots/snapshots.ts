@@ -12,7 +12,7 @@ import { SnapshotTransfers } from './snapshot-transfers.ts';
 import { failedSnapshots, nextStep, slowSnapshot } from './snapshot-trouble.ts';
 import type { SnapshotTrouble } from './snapshot-trouble.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
-import { eventChannel } from '../events/diagnostics.ts';
+import { eventChannel } from '../../util/diagnostics.ts';
 
 const takenChannel = eventChannel('cordwood:snapshot:taken');
 const failedChannel = eventChannel('cordwood:snapshot:failed');

@@ -8,7 +8,7 @@ import type { PeerPolicy, TransportEvents } from '../../transport/transport.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { DataDirectory } from '../../log/directory/data-directory.ts';
 import type { Introduce } from '../peers/introduce.ts';
-import { announce } from '../numbers/announce.ts';
+import { announce } from '../auto-id/announce.ts';
 import { ForeignPeers } from './foreign-peers.ts';
 import { listenEverywhere } from '../options/listen-place.ts';
 import type { ResolvedOptions } from '../options/options.ts';

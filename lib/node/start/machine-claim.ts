@@ -1,5 +1,5 @@
 import type { StateMachine } from '../../machine/state-machine.ts';
-import { badOption } from '../options/check-options.ts';
+import { badOption } from '../../util/check-options.ts';
 
 const claimed = new WeakSet<StateMachine>();
 

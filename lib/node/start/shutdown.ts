@@ -2,9 +2,9 @@ import { STOPPING, type ClientRequests } from '../api/client-requests.ts';
 import { everyStep } from '../loop/every-step.ts';
 import type { LeaderWatch } from '../members/leader-watch.ts';
 import type { Snapshots } from '../snapshots/snapshots.ts';
-import { tell } from '../events/listeners.ts';
+import { tell } from '../../util/listeners.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
-import type { Logger } from '../events/logger.ts';
+import type { Logger } from '../../util/logger.ts';
 
 export interface ShutdownParts {
   readonly loop: TurnLoop;

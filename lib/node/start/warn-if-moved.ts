@@ -1,7 +1,7 @@
 import { formatAddress, isSameAddress, parseAddress } from '../../../protocol/address.ts';
 import type { Config } from '../../core/types.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { shellCommand } from '../events/shell-command.ts';
+import { shellCommand } from '../../util/shell-command.ts';
 
 /**
  * Warns if a node that has moved is started as before: it listens where its peers do not look for it, and nothing else

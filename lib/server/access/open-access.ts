@@ -1,9 +1,9 @@
-import type { Finding } from '../../node/events/finding.ts';
+import type { Finding } from '../../util/finding.ts';
 import type { Requests } from '../../node/api/requests.ts';
-import type { Logger } from '../../node/events/logger.ts';
+import type { Logger } from '../../util/logger.ts';
 import { AuditLog } from '../audit/audit-log.ts';
 import { Access } from './access.ts';
-import { counted } from '../../node/events/counted.ts';
+import { counted } from '../../util/counted.ts';
 
 /** Settings of the audit log. */
 export interface AuditSettings {

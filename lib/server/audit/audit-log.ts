@@ -1,4 +1,4 @@
-import { oneLine } from '../../node/events/one-line.ts';
+import { oneLine } from '../../util/one-line.ts';
 import type { AuditEvent } from './audit-event.ts';
 import { AuditFile } from './audit-file.ts';
 import { CountedEvents } from './counted-events.ts';

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { NodeId } from '../../core/types.ts';
-import { eventChannel } from '../../node/events/diagnostics.ts';
+import { eventChannel } from '../../util/diagnostics.ts';
 import { remoteText } from '../proxies/remote.ts';
 
 const connectChannel = eventChannel('cordwood:server:connect');

@@ -3,9 +3,9 @@ import { encodeErrorResponse, frameRequestId, isMergedKind } from '../../../prot
 import { Kind, Status } from '../../../protocol/constants.ts';
 import type { Sink } from '../../node/loop/sink.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
-import { refusedChannel } from '../../node/events/diagnostics.ts';
+import { refusedChannel } from '../../util/diagnostics.ts';
 import type { Requests, RequestTaker } from '../../node/api/requests.ts';
-import type { NodeStatus } from '../../node/health/status.ts';
+import type { NodeStatus } from '../../node/status/status.ts';
 import type { FrameTotals } from '../metrics/frame-totals.ts';
 import type { ReadTurns } from './read-turns.ts';
 import { FULL } from './reserved-places.ts';

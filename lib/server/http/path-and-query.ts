@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { nearName } from '../../node/options/near-name.ts';
+import { nearName } from '../../util/near-name.ts';
 import { jsonReply, type Reply } from './http-reply.ts';
 import type { Request } from './http-request.ts';
 

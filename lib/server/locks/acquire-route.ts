@@ -5,7 +5,7 @@ import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Client } from '../../client/index.ts';
 import { claimForOwner } from '../../client/locks/claim-for-owner.ts';
 import type { PartCalls } from '../../client/part-calls.ts';
-import { systemRuntime } from '../../node/clock/runtime.ts';
+import { systemRuntime } from '../../util/runtime.ts';
 import { JsonFields } from '../http/bodies/http-json.ts';
 import { errorReply, lineReply, type Reply } from '../http/http-reply.ts';
 import type { Request } from '../http/http-request.ts';

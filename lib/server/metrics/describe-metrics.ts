@@ -1,6 +1,6 @@
 import { Kind, Status } from '../../../protocol/constants.ts';
 import type { LatencyCounts } from '../../node/loop/latency.ts';
-import type { NodeMetrics } from '../../node/health/metrics.ts';
+import type { NodeMetrics } from '../../node/status/metrics.ts';
 import type { MergedStatus } from '../../node/merged/merged-status.ts';
 import type { Access } from '../access/access.ts';
 import type { FrameTotals } from './frame-totals.ts';

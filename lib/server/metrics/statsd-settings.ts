@@ -1,5 +1,5 @@
 import { parseAddress } from '../../../protocol/address.ts';
-import { checkOptions, flag, required, timeMs, type Rules } from '../../node/options/check-options.ts';
+import { checkOptions, flag, required, timeMs, type Rules } from '../../util/check-options.ts';
 
 /** Settings for sending the server's metrics. */
 export interface StatsdSettings {

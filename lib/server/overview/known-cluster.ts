@@ -1,6 +1,6 @@
 import type { NodeSummary } from '../../../protocol/peer/peer-summary.ts';
 import type { Config, NodeId } from '../../core/types.ts';
-import type { NodeStatus } from '../../node/health/status.ts';
+import type { NodeStatus } from '../../node/status/status.ts';
 import type { MembersView } from '../../node/members/members-view.ts';
 import { spareVoters, type SpareVoters } from '../../node/members/spare-voters.ts';
 import type { NodeOverview } from '../../node/overview/node-overview.ts';

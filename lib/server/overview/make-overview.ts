@@ -1,4 +1,4 @@
-import type { NodeStatus } from '../../node/health/status.ts';
+import type { NodeStatus } from '../../node/status/status.ts';
 import type { MergedStatus } from '../../node/merged/merged-status.ts';
 import type { NodeOverview } from '../../node/overview/node-overview.ts';
 import { knownCluster } from './known-cluster.ts';

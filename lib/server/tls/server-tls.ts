@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { isLoopback } from '../../../protocol/loopback.ts';
-import { checkOptions, filledText, type Rule, type Rules } from '../../node/options/check-options.ts';
+import { checkOptions, filledText, type Rule, type Rules } from '../../util/check-options.ts';
 import { warnOfOldTls } from '../../node/peers/tls/old-tls.ts';
 import { type CertificateOptions, CertificateStore } from '../../transport/certificates/certificate-store.ts';
 import { certificateNames } from '../../transport/certificates/certificate-names.ts';

@@ -3,7 +3,7 @@ import type { Client } from '../../client/client.ts';
 import { Random } from '../../core/random.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
-import { givenOf } from '../../node/options/check-options.ts';
+import { givenOf } from '../../util/check-options.ts';
 import { claimMachine } from '../../node/start/machine-claim.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
 import { CheckedMachine, type AppliedLog } from './checked-machine.ts';

@@ -1,5 +1,5 @@
 import type { Random } from '../../core/random.ts';
-import type { Runtime } from '../../node/clock/runtime.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { EventQueue } from '../event-queue.ts';
 
 /** 2026-01-01T00:00:00Z: the wall-clock time at which a simulation begins. */

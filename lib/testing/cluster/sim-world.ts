@@ -2,7 +2,7 @@ import type { Random } from '../../core/random.ts';
 import type { Message, NodeId } from '../../core/types.ts';
 import type { DirectStep } from '../../log/engine/direct-log-store.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
-import type { Logger } from '../../node/events/logger.ts';
+import type { Logger } from '../../util/logger.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
 import type { CheckedNode, CoreChecker } from '../checks/core-checker.ts';
 import type { EventQueue } from '../event-queue.ts';

@@ -2,7 +2,7 @@ import t from 'tap';
 import { claimForOwner } from '../../../lib/client/locks/claim-for-owner.ts';
 import type { PartCalls } from '../../../lib/client/part-calls.ts';
 import { Client } from '../../../lib/client/index.ts';
-import { systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 import { until } from '../../support/until.ts';

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { claimLock, type GrantedClaim } from '../../../lib/client/locks/claim-lock.ts';
 import type { PartCalls } from '../../../lib/client/part-calls.ts';
-import { systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';

@@ -1,7 +1,7 @@
 import { decode } from '@msgpack/msgpack';
 import t from 'tap';
 import { ClaimOwner } from '../../../lib/client/locks/claim-owner.ts';
-import { type Runtime, systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { type Runtime, systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 
 t.test('every claim has a different owner without special characters', async (t) => {

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { SharedTimers } from '../../../lib/client/locks/shared-timers.ts';
-import { type Runtime, systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { type Runtime, systemRuntime } from '../../../lib/util/runtime.ts';
 
 /** Timers that run when the test says so. */
 class Clock {

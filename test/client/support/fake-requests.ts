@@ -5,7 +5,7 @@ import type { ClientOptions } from '../../../lib/client/options.ts';
 import type { Sink } from '../../../lib/node/loop/sink.ts';
 import type { LeaderInfo } from '../../../lib/node/members/leader-watch.ts';
 import type { Requests } from '../../../lib/node/api/requests.ts';
-import type { NodeStatus } from '../../../lib/node/health/status.ts';
+import type { NodeStatus } from '../../../lib/node/status/status.ts';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import {
   encodeResponse,

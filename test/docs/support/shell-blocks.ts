@@ -10,10 +10,10 @@ import { Workplace } from './workplace.ts';
 export const NOT_RUN: ReadonlyMap<string, string> = new Map([
   ['README.md: npm ci && npm start', 'the cluster of the other blocks is what npm start runs'],
   ['README.md: npm pack', 'needs npm and a clone: npm run test:embedding does it'],
-  ['docs/internals/testing.md: npm run soak -- --minutes 10', 'takes that long: test/soak'],
+  ['docs/internals/testing.md: npm run soak -- --minutes 10', 'takes that long: test/sim/soak'],
   [
     'docs/internals/testing.md: npm run soak -- --kind cluster --seed 480 --trace',
-    'needs a clone: test/soak',
+    'needs a clone: test/sim/soak',
   ],
   ['CONTRIBUTING.md: npm ci', 'this test would run itself: .ci/run'],
 ]);

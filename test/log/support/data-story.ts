@@ -3,7 +3,7 @@ import path from 'node:path';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
-import { systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import {
   encodeCommand,
   encodeKeyedCommand,

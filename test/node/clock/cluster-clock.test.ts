@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { ClusterClock } from '../../../lib/node/clock/cluster-clock.ts';
-import { systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 
 const HOUR_MS = 3_600_000;
 

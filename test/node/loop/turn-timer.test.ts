@@ -1,6 +1,6 @@
 import t from 'tap';
-import { MAX_TIMER_MS } from '../../../lib/node/options/check-options.ts';
-import { systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { MAX_TIMER_MS } from '../../../lib/util/check-options.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { TurnTimer } from '../../../lib/node/loop/turn-timer.ts';
 
 t.test('several timers replace one that is too long for Node.js', async (t) => {

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { TurnLoop } from '../../../lib/node/loop/turn-loop.ts';
 import { waitUntil } from '../../../lib/node/loop/wait-until.ts';
 

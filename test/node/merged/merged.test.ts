@@ -3,7 +3,7 @@ import { encodeAdminRequest } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { MergedOp } from '../../../protocol/machines/merged.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
-import { systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { until } from '../../support/until.ts';
 import { type Answer, Caller } from '../support/caller.ts';
 import { NodeCluster } from '../support/node-cluster.ts';

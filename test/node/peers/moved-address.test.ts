@@ -1,7 +1,7 @@
 import t from 'tap';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
-import type { Logger } from '../../../lib/node/events/logger.ts';
+import type { Logger } from '../../../lib/util/logger.ts';
 import { until } from '../../support/until.ts';
 import { freePorts } from '../../support/free-ports.ts';
 

@@ -2,7 +2,7 @@ import t from 'tap';
 import type { Config, Member } from '../../../lib/core/types.ts';
 import { PeerRegistry, type PeerMemory } from '../../../lib/node/peers/peer-registry.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
-import { systemRuntime, type Runtime } from '../../../lib/node/clock/runtime.ts';
+import { systemRuntime, type Runtime } from '../../../lib/util/runtime.ts';
 import type { PeerIntroduction } from '../../../protocol/peer/peer-handshake.ts';
 
 const member = (id: number): Member => ({ id, peerAddress: `10.0.0.${id}:1` });

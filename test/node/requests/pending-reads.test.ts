@@ -5,7 +5,7 @@ import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { PendingReads } from '../../../lib/node/requests/pending-reads.ts';
 import { Replies } from '../../../lib/node/loop/replies.ts';
-import { systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { dismiss, type Sink } from '../../../lib/node/loop/sink.ts';
 
 const QUERY_BYTES = 100;

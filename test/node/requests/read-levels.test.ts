@@ -1,7 +1,7 @@
 import t from 'tap';
 import { ClockGuard } from '../../../lib/node/clock/clock-guard.ts';
 import { ReadLevels, type ReadLevelsParts } from '../../../lib/node/requests/read-levels.ts';
-import { systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeBoundedQuery, encodeQuery } from '../../../protocol/client/client-codec.ts';
 import { ReadLevel, Status } from '../../../protocol/constants.ts';

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { LowDiskSnapshots } from '../../../lib/node/snapshots/low-disk-snapshots.ts';
 import type { SnapshotTaker } from '../../../lib/node/snapshots/snapshot-taker.ts';
-import { systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 
 const TIMEOUT_MS = 100;

@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { LogStore } from '../../../lib/log/log-store.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import type { Runtime } from '../../../lib/node/clock/runtime.ts';
+import type { Runtime } from '../../../lib/util/runtime.ts';
 import { SnapshotTaker } from '../../../lib/node/snapshots/snapshot-taker.ts';
 
 t.test(

@@ -3,7 +3,7 @@ import { createServer } from 'node:net';
 import t from 'tap';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
-import type { Logger } from '../../../lib/node/events/logger.ts';
+import type { Logger } from '../../../lib/util/logger.ts';
 import { freePorts } from '../../support/free-ports.ts';
 
 /** What a node says while it starts. */

@@ -7,7 +7,7 @@ import {
   resolveOptions,
   type ResolvedOptions,
 } from '../../../lib/node/options/options.ts';
-import { systemRuntime, type Runtime } from '../../../lib/node/clock/runtime.ts';
+import { systemRuntime, type Runtime } from '../../../lib/util/runtime.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';

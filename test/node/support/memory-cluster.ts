@@ -3,7 +3,7 @@ import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
-import type { Logger } from '../../../lib/node/events/logger.ts';
+import type { Logger } from '../../../lib/util/logger.ts';
 import type { Transport, TransportEvents } from '../../../lib/transport/transport.ts';
 import { PeerKind, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';

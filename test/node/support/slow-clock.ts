@@ -1,4 +1,4 @@
-import { type Runtime, systemRuntime } from '../../../lib/node/clock/runtime.ts';
+import { type Runtime, systemRuntime } from '../../../lib/util/runtime.ts';
 
 /** How many real milliseconds pass while the clock shows one. */
 const SLOWER = 20;

@@ -3,7 +3,7 @@ import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import type { SnapshotMeta } from '../../../lib/core/types.ts';
 import type { LogStore } from '../../../lib/log/log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
-import type { Runtime } from '../../../lib/node/clock/runtime.ts';
+import type { Runtime } from '../../../lib/util/runtime.ts';
 import { SnapshotReceiver } from '../../../lib/node/snapshots/snapshot-receiver.ts';
 import { SnapshotTransfers } from '../../../lib/node/snapshots/snapshot-transfers.ts';
 import type { Transport } from '../../../lib/transport/transport.ts';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { FindingCodes } from '../../../lib/node/events/finding.ts';
+import { FindingCodes } from '../../../lib/util/finding.ts';
 import { adviceFor } from '../../../lib/server/overview/finding-advice.ts';
 
 const finding = { message: 'it is so', node: 1, about: 2, address: '10.0.0.2:12379' };

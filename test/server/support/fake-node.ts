@@ -14,7 +14,7 @@ import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import type { Sink } from '../../../lib/node/loop/sink.ts';
 import type { LeaderInfo } from '../../../lib/node/members/leader-watch.ts';
 import type { Requests } from '../../../lib/node/api/requests.ts';
-import type { NodeStatus, PeerStatus } from '../../../lib/node/health/status.ts';
+import type { NodeStatus, PeerStatus } from '../../../lib/node/status/status.ts';
 
 interface Work {
   readonly bytes: Buffer;

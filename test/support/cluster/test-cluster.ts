@@ -4,7 +4,7 @@ import path from 'node:path';
 import type { Test } from 'tap';
 import { Client } from '../../../lib/client/client.ts';
 import type { ClientOptions } from '../../../lib/client/options.ts';
-import type { NodeStatus } from '../../../lib/node/health/status.ts';
+import type { NodeStatus } from '../../../lib/node/status/status.ts';
 import { Link, type LinkState, PeerGate } from './link-proxy.ts';
 import { freePorts } from '../free-ports.ts';
 import { TestNode } from './test-node.ts';

@@ -5,7 +5,7 @@ import { get } from 'node:http';
 import path from 'node:path';
 import { SUPERVISED } from '../../../bin/support/options/environment.ts';
 import { killAtExit, PROGRAM } from '../run-program.ts';
-import type { NodeStatus } from '../../../lib/node/health/status.ts';
+import type { NodeStatus } from '../../../lib/node/status/status.ts';
 
 const STATUS_TIMEOUT_MS = 500;
 const LOG_TAIL_BYTES = 8192;

@@ -2,8 +2,8 @@ import { parseAddress } from '../../../../protocol/address.ts';
 import { isLoopback } from '../../../../protocol/loopback.ts';
 import type { Certificates } from '../../../transport/certificates/read-certificates.ts';
 import { isFor } from '../../../transport/tls/peer-certificate.ts';
-import { shellCommand } from '../../events/shell-command.ts';
-import type { Finding } from '../../events/finding.ts';
+import { shellCommand } from '../../../util/shell-command.ts';
+import type { Finding } from '../../../util/finding.ts';
 
 type Named = Pick<Certificates, 'leaf' | 'names' | 'origin'>;
 

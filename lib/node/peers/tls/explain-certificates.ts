@@ -1,7 +1,7 @@
 import type { CertificateStore } from '../../../transport/certificates/certificate-store.ts';
 import { dateFault, type Expiry, timeText } from '../../../transport/certificates/read-certificates.ts';
-import type { Logger } from '../../events/logger.ts';
-import type { Finding } from '../../events/finding.ts';
+import type { Logger } from '../../../util/logger.ts';
+import type { Finding } from '../../../util/finding.ts';
 
 const DAY_MS = 86_400_000;
 /** This many days before a certificate ends, it becomes a warning, and later a problem. */

@@ -1,4 +1,4 @@
-import type { Logger } from '../../events/logger.ts';
+import type { Logger } from '../../../util/logger.ts';
 
 /** The first release of each line of Node.js that checks the host names of certificates correctly. */
 const REPAIRED: Readonly<Record<number, number>> = { 22: 23, 24: 17 };

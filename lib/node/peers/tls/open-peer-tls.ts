@@ -2,7 +2,7 @@ import { CertificateStore } from '../../../transport/certificates/certificate-st
 import { PeerTls } from '../../../transport/tls/peer-tls.ts';
 import { aboutNodeName } from './explain-certificate-name.ts';
 import { aboutCertificates, logDaily } from './explain-certificates.ts';
-import type { Finding } from '../../events/finding.ts';
+import type { Finding } from '../../../util/finding.ts';
 import type { NodeTlsOptions } from '../../options/node-options.ts';
 import { warnOfOldTls } from './old-tls.ts';
 import type { ResolvedOptions } from '../../options/options.ts';

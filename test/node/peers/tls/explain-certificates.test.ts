@@ -1,8 +1,8 @@
 import t from 'tap';
 import { aboutClientName, aboutNodeName } from '../../../../lib/node/peers/tls/explain-certificate-name.ts';
 import { aboutCertificates, logDaily } from '../../../../lib/node/peers/tls/explain-certificates.ts';
-import { aboutOpenClientPort, aboutOpenPeerPort } from '../../../../lib/node/health/explain-open-ports.ts';
-import type { Finding } from '../../../../lib/node/events/finding.ts';
+import { aboutOpenClientPort, aboutOpenPeerPort } from '../../../../lib/node/status/explain-open-ports.ts';
+import type { Finding } from '../../../../lib/util/finding.ts';
 import { oldTlsText } from '../../../../lib/node/peers/tls/old-tls.ts';
 import { createAuthority, type KeyPair } from '../../../../lib/transport/certificates/issue-certificate.ts';
 import {

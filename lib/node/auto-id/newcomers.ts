@@ -1,0 +1,144 @@
+import type { IntroduceRequest, Introduction, Newcomer } from '../../../protocol/peer/introduction.ts';
+import { isMember, isVoter } from '../../core/quorum.ts';
+import type { RaftCore } from '../../core/raft-core.ts';
+import type { NodeId } from '../../core/types.ts';
+import { pause, type Runtime } from '../../util/runtime.ts';
+import type { PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
+import type { Logger } from '../../util/logger.ts';
+
+/** Remembers which numbers were given to new nodes. Survives restarts. */
+export interface NumberMemory {
+  /** The highest number that was given to a new node; 0 if none was. */
+  readonly highestGiven: NodeId;
+  /** Gives a number to a new data directory, durably, unless another directory has it. Throws if the disk fails. */
+  give(id: NodeId, incarnation: string): boolean;
+}
+
+export interface NewcomersParts {
+  readonly id: NodeId;
+  readonly core: Pick<RaftCore, 'config' | 'commitIndex'>;
+  readonly registry: Pick<PeerRegistry, 'barred' | 'incarnationOf'>;
+  readonly memory: PeerMemory & NumberMemory;
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+}
+
+/** Time between two announcements of a node that waits to be added. */
+export const ANNOUNCE_MS = 1_000;
+/**
+ * After this long without an announcement, a node counts as no longer waiting. Two of its announcements may have been
+ * lost.
+ */
+const SILENT_MS: number = 3.5 * ANNOUNCE_MS;
+/** For this long after its last announcement, a learner can still finish an interrupted replacement. */
+const RECENT_MS = 600_000;
+const MAX_WAITING = 64;
+/** The highest number that `cordwood start` accepts. */
+const MAX_NUMBER = 1_000_000;
+
+/**
+ * A member's knowledge about nodes that are not members yet: the numbers they were given, and which of them wait to be
+ * added.
+ *
+ * A number belongs to a new node when a majority of the voters has given it (claim-number.ts). So no leader is needed,
+ * and no two nodes get the same one.
+ */
+export class Newcomers {
+  readonly #parts: NewcomersParts;
+  readonly #waiting = new Map<string, { readonly node: Newcomer; readonly heardMs: number }>();
+  readonly #startedMs: number;
+
+  constructor(parts: NewcomersParts) {
+    this.#parts = parts;
+    this.#startedMs = parts.runtime.now();
+  }
+
+  /** Nodes that wait to be added, by number. One that was added and removed at once does not wait any more. */
+  get waiting(): readonly Newcomer[] {
+    const { config } = this.#parts.core;
+    return this.#heardWithin(SILENT_MS).filter(
+      ({ id }) => !isMember(config, id) && config.retired?.includes(id) !== true,
+    );
+  }
+
+  /** Learners that waited to be added until recently. */
+  get recent(): readonly NodeId[] {
+    const { learners } = this.#parts.core.config;
+    return this.#heardWithin(RECENT_MS).flatMap(({ id }) => (learners.includes(id) ? [id] : []));
+  }
+
+  /**
+   * Resolves when every waiting node has had the time to announce itself. People start a node and ask for its place at
+   * once.
+   */
+  async complete(): Promise<void> {
+    const { runtime } = this.#parts;
+    const leftMs = this.#startedMs + SILENT_MS - runtime.now();
+    if (leftMs > 0) await pause(runtime, leftMs);
+    if (this.waiting.length === 0 && this.recent.length === 0) await pause(runtime, 2 * ANNOUNCE_MS);
+  }
+
+  /** Returns the part of an introduction that concerns the number of the asking node. */
+  answer({ about, claim, waits }: IntroduceRequest): Pick<Introduction, 'highestId' | 'hasMet' | 'isGiven'> {
+    if (waits !== undefined) this.#note(waits);
+    const isGiven = claim === undefined ? undefined : this.#give(claim);
+    return {
+      highestId: this.#highestId(),
+      ...(about === undefined ? {} : { hasMet: this.#hasMet(about) }),
+      ...(isGiven === undefined ? {} : { isGiven }),
+    };
+  }
+
+  #note(node: Newcomer): void {
+    const now = this.#parts.runtime.now();
+    for (const [incarnation, { heardMs }] of this.#waiting)
+      if (now - heardMs > RECENT_MS) this.#waiting.delete(incarnation);
+    if (!this.#waiting.has(node.incarnation) && this.#waiting.size >= MAX_WAITING) return;
+    this.#waiting.set(node.incarnation, { node, heardMs: now });
+  }
+
+  #heardWithin(ms: number): Newcomer[] {
+    const now = this.#parts.runtime.now();
+    const heard = [...this.#waiting.values()].filter(({ heardMs }) => now - heardMs <= ms);
+    return heard.map(({ node }) => node).sort((a, b) => a.id - b.id);
+  }
+
+  #give({ id, incarnation }: Newcomer): boolean {
+    const { id: own, core, registry, memory, logger } = this.#parts;
+    // A voter that has lost its directory has forgotten which numbers it gave. The others do not let such a node commit
+    // anything.
+    const isTrusted =
+      registry.barred === null &&
+      (memory.damage ?? null) === null &&
+      core.commitIndex > 0 &&
+      isVoter(core.config, own);
+    const isTaken = this.#hasMet(id) || core.config.members.some((member) => member.id === id);
+    if (!isTrusted || isTaken || id < 1 || id > MAX_NUMBER) return false;
+    try {
+      return memory.give(id, incarnation);
+    } catch (error) {
+      logger.error({ err: error }, 'cannot store which number a new node gets');
+      return false;
+    }
+  }
+
+  /** Whether a node has ever taken part under this number, as far as this node knows. */
+  #hasMet(id: NodeId): boolean {
+    const { id: own, core, registry, memory } = this.#parts;
+    const { members, retired = [] } = core.config;
+    return (
+      id === own ||
+      (memory.damage ?? null) !== null ||
+      retired.includes(id) ||
+      registry.incarnationOf(id) !== undefined ||
+      members.some((member) => member.id === id && member.incarnation !== undefined)
+    );
+  }
+
+  #highestId(): NodeId {
+    const { core, memory } = this.#parts;
+    const { members, retired = [] } = core.config;
+    const met = memory.known.map(([id]) => id);
+    return Math.max(memory.highestGiven, ...members.map(({ id }) => id), ...retired, ...met);
+  }
+}

@@ -1,0 +1,161 @@
+import { isVoter, votesNeeded } from '../../core/quorum.ts';
+import type { RaftCore } from '../../core/raft-core.ts';
+import type { NodeId } from '../../core/types.ts';
+import { faultText } from '../../transport/dial-fault.ts';
+import type { Transport } from '../../transport/transport.ts';
+import type { TurnLoop } from '../loop/turn-loop.ts';
+import { JoinAdvice } from '../options/join-advice.ts';
+import type { PeerReports } from '../peers/peer-reports.ts';
+import type { ResolvedOptions } from '../options/options.ts';
+import type { Finding, FindingCode } from '../../util/finding.ts';
+import type { Health } from '../guards/health.ts';
+import type { Liveness } from '../guards/liveness.ts';
+import { counted } from '../../util/counted.ts';
+
+/** The parts of a node that know its leader and its peers. */
+export interface ConnectedNode {
+  readonly core: RaftCore;
+  readonly options: Pick<ResolvedOptions, 'id' | 'peerAddress' | 'join'>;
+  readonly loop: TurnLoop;
+  readonly transport: Transport;
+  readonly health: Health;
+  readonly liveness: Liveness;
+  /** Peers whose control lane is up. */
+  readonly connected: ReadonlySet<NodeId>;
+  readonly reports: PeerReports;
+}
+
+/** Names the nodes that know other client identities than this one, or none. */
+export function aboutIdentities({ core, options, connected, reports }: ConnectedNode): Finding[] {
+  const others = core.config.members.filter(({ id }) => {
+    const report = reports.of(id);
+    return (
+      id !== options.id &&
+      connected.has(id) &&
+      report !== undefined &&
+      (report.identities ?? 0) !== reports.ownIdentities
+    );
+  });
+  return others.map(({ id }) => ({
+    topic: 'clients',
+    code: 'AUTH_DIFFERS',
+    severity: 'warning',
+    message: `node ${id} has another --auth file than this node, or none: clients may do more or less there`,
+    peer: id,
+  }));
+}
+
+/** Explains who leads, or why there is no leader. */
+export function aboutLeader(node: ConnectedNode): Finding[] {
+  const { core, options } = node;
+  const { config } = core;
+  if (core.leader === options.id) {
+    const message = `this node leads, in term ${core.term}`;
+    return [{ topic: 'leader', code: 'LEADS', severity: 'info', message, data: { term: core.term } }];
+  }
+  if (core.leader !== 0) {
+    const connected = node.connected.has(core.leader);
+    const message = connected
+      ? `node ${core.leader} leads, in term ${core.term}`
+      : `node ${core.leader} was the last leader, but this node is not connected to it`;
+    const code = connected ? 'FOLLOWS' : 'LEADER_UNREACHABLE';
+    const severity = connected ? 'info' : 'problem';
+    return [{ topic: 'leader', code, severity, message, data: { term: core.term, leader: core.leader } }];
+  }
+  const finding = (code: FindingCode, message: string, data?: Finding['data']): Finding[] => [
+    { topic: 'leader', code, severity: 'problem', message, ...(data === undefined ? {} : { data }) },
+  ];
+  if (config.voters.length === 0) {
+    return finding(
+      'NOT_ADDED',
+      `this node waits to be added: ${(options.join?.advice ?? new JoinAdvice(options.id, options.peerAddress)).text}`,
+    );
+  }
+  if (core.installing) return finding('INSTALLING', 'a snapshot is being installed');
+  const reachable = (id: NodeId): boolean => id === options.id || node.connected.has(id);
+  // While the voters are being changed, enough votes of each set are needed.
+  const halves = [
+    { voters: config.voters, copies: config.copies },
+    { voters: config.outgoing, copies: config.outgoingCopies },
+  ];
+  for (const { voters, copies } of halves) {
+    const missing = voters.filter((id) => !reachable(id));
+    const needed = votesNeeded(voters.length, copies);
+    if (voters.length === 0 || voters.length - missing.length >= needed) continue;
+    const message =
+      `no leader: of ${voters.length} voters${config.outgoing.length === 0 ? '' : ` (${voters.join(', ')})`} ${needed} ` +
+      `are needed, and this node reaches ${voters.length - missing.length}; not reached: ${missing.join(', ')}`;
+    return finding('QUORUM_UNREACHABLE', message, { missing, needed });
+  }
+  if (isVoter(config, options.id) && node.health.diskStalled) {
+    return finding(
+      'DISK_STALLED',
+      'no leader is known, and this node does not ask to lead: its disk does not answer',
+    );
+  }
+  const message = `no leader yet: an election is under way (${core.role}, term ${core.term})`;
+  return finding('ELECTING', message, { term: core.term, role: core.role });
+}
+
+/** Explains which peers are down, silent or behind. */
+export function aboutPeers(node: ConnectedNode): Finding[] {
+  const { core, options } = node;
+  const findings: Finding[] = [];
+  for (const { id } of core.config.members) {
+    if (id === options.id) continue;
+    const add = (
+      code: FindingCode,
+      severity: Finding['severity'],
+      text: string,
+      data?: Finding['data'],
+    ): void => {
+      const message = `node ${id} ${text}`;
+      findings.push({
+        topic: 'peer',
+        code,
+        severity,
+        message,
+        peer: id,
+        ...(data === undefined ? {} : { data }),
+      });
+    };
+    if (!node.connected.has(id)) {
+      const refusal = node.transport.refusalOf?.(id);
+      const fault = node.transport.faultOf?.(id);
+      if (refusal === undefined && fault !== undefined) {
+        const { address, code } = fault;
+        add('PEER_DOWN', 'warning', `cannot be reached at ${faultText(fault)}`, { address, fault: code });
+      } else if (refusal === undefined) add('PEER_DOWN', 'warning', 'cannot be reached');
+      else {
+        const { code, message } = refusal;
+        add('PEER_DOWN', 'warning', `and this node do not work together: ${message}`, { refusal: code });
+      }
+      continue;
+    }
+    if (node.transport.isPlain?.(id) === true)
+      add(
+        'PEER_PLAIN',
+        'warning',
+        'and this node are connected without TLS, although this node has a certificate',
+      );
+    const progress = core.progressOf(id);
+    if (progress === undefined) continue;
+    const behind = core.lastIndex - progress.match;
+    const silentMs = Math.round(node.loop.now - progress.lastActiveMs);
+    if (!node.liveness.isLive(id))
+      add('PEER_SILENT', 'warning', `has said nothing for ${silentMs} ms`, { silentMs });
+    else if (progress.state === 'snapshot') {
+      add('PEER_SNAPSHOT', 'info', `gets a snapshot: it is ${counted(behind, 'entry', 'entries')} behind`, {
+        behind,
+      });
+    } else if (progress.match < core.commitIndex) {
+      const why =
+        progress.state === 'probe' ? 'it is being asked where its log agrees' : 'entries are on their way';
+      add('PEER_LAGS', 'info', `is ${counted(behind, 'entry', 'entries')} behind: ${why}`, {
+        behind,
+        match: progress.match,
+      });
+    }
+  }
+  return findings;
+}

@@ -1,0 +1,78 @@
+import type { ErrorCode } from '../../protocol/errors.ts';
+import type { NodeId } from '../core/types.ts';
+
+/**
+ * Every code that a finding can have, except those of errors that stopped the node or keep it out of the cluster. Codes
+ * are stable; messages are not. docs/monitoring.md explains each of them.
+ */
+export const FindingCodes = [
+  // node
+  'QUARANTINED',
+  'STOPPED',
+  'PROCESS_STALLS',
+  'SNAPSHOT_FAILED',
+  'SNAPSHOT_SLOW',
+  // leader
+  'LEADS',
+  'FOLLOWS',
+  'LEADER_UNREACHABLE',
+  'NOT_ADDED',
+  'INSTALLING',
+  'QUORUM_UNREACHABLE',
+  'ELECTING',
+  'NO_SUCCESSOR',
+  // disk
+  'DISK_LOW',
+  'DISK_FULL',
+  'DISK_STALLED',
+  // writes
+  'SATURATED',
+  'COPIES_UNREACHABLE',
+  'READS_WAIT',
+  'COMMIT_WAITS',
+  'TRANSFERRING',
+  'FORWARDED',
+  'APPLYING',
+  // peer
+  'PEER_DOWN',
+  'PEER_SILENT',
+  'PEER_SNAPSHOT',
+  'PEER_LAGS',
+  'PEER_PLAIN',
+  // merged data
+  'MERGED_DAMAGED',
+  'MERGED_OLDER',
+  'MERGED_DIFFERS',
+  // members
+  'CHANGING',
+  'QUORUM',
+  'OLDER_MEMBER',
+  'WAITS_TO_JOIN',
+  // encryption
+  'CERT_EXPIRES',
+  'CERT_FILES',
+  'CERT_NAME',
+  'OPEN_TO_NETWORK',
+  // clients
+  'AUTH_FILE',
+  'AUTH_DIFFERS',
+  'AUDIT_FAILED',
+  'AUDIT_LOST',
+] as const;
+export type FindingCode = (typeof FindingCodes)[number];
+
+/** One thing that a node reports about why it is in its current state. */
+export interface Finding {
+  readonly topic: 'node' | 'leader' | 'writes' | 'reads' | 'peer' | 'members' | 'disk' | 'clients';
+  /** Stable code, for programs. */
+  readonly code: FindingCode | ErrorCode;
+  /**
+   * `problem`: something does not work. `warning`: something may soon stop working. `info`: explains the current state.
+   */
+  readonly severity: 'info' | 'warning' | 'problem';
+  /** Text for people. */
+  readonly message: string;
+  /** The peer that the finding is about. */
+  readonly peer?: NodeId | undefined;
+  readonly data?: Readonly<Record<string, number | string | boolean | readonly NodeId[]>> | undefined;
+}

@@ -1,0 +1,79 @@
+import t from 'tap';
+import { findPlace, placeOf, type Answer, type Place } from '../../../lib/node/auto-id/find-place.ts';
+import { bootstrapOf, nobody } from '../../../lib/node/options/options.ts';
+import type { Introduction } from '../../../protocol/peer/introduction.ts';
+
+const list = ['10.0.0.1:1', '10.0.0.2:1', '10.0.0.3:1'];
+const members = list.map((peerAddress, i) => ({ id: i + 1, peerAddress }));
+
+function from(place: number, over: Partial<Introduction>): Answer {
+  const address = list[place - 1]!;
+  return {
+    address,
+    said: {
+      clusterId: 'wood',
+      nodeId: place,
+      incarnation: `data-${place}`,
+      peerAddress: address,
+      clientAddress: '',
+      empty: false,
+      config: bootstrapOf(members),
+      configIndex: 0,
+      ...over,
+    },
+  };
+}
+const undecided = (place: number, over: Partial<Introduction> = {}): Answer =>
+  from(place, { nodeId: 0, empty: true, config: nobody, ...over });
+const silent = (place: number): Answer => ({ address: list[place - 1]!, said: `no answer from ${place}` });
+
+const third = (answers: readonly Answer[], isLate = false): Place =>
+  findPlace({ place: 3, clusterId: 'wood' }, answers, isLate);
+
+t.test('a new cluster begins when all its nodes have answered', async (t) => {
+  t.match(third([undecided(1), silent(2)], true), { kind: 'wait', why: 'no answer from 2' });
+  t.same(third([undecided(1), undecided(2)]), { kind: 'founder', id: 3 });
+});
+
+t.test('the last node of a new cluster joins the others, which are already running', async (t) => {
+  t.same(third([from(1, { hasMet: false, configIndex: 3 }), undecided(2)]), { kind: 'founder', id: 3 });
+  t.same(third([from(1, { hasMet: false }), from(2, { hasMet: false })]), { kind: 'founder', id: 3 });
+});
+
+t.test('a node that one of the others has met has lost its data', async (t) => {
+  const met = from(1, { hasMet: true });
+  t.match(third([met, silent(2)]), { kind: 'newcomer', members: [{ nodeId: 1 }] });
+  t.match(third([met, from(2, { hasMet: false })]), { kind: 'newcomer', members: [{}, {}] });
+  t.match(third([from(1, {}), undecided(2)]), { kind: 'newcomer' }, 'an older version does not say');
+  const restored = from(1, { clusterId: 'other', hasMet: false });
+  t.match(third([restored, silent(2)]), { kind: 'newcomer' }, 'a cluster that did not begin with this list');
+});
+
+t.test('a node that may never have taken part waits for all answers, but not forever', async (t) => {
+  const answers = [from(1, { hasMet: false }), silent(2)];
+  t.match(third(answers), { kind: 'wait' });
+  t.match(third(answers, true), { kind: 'newcomer' });
+});
+
+t.test('a node that is not in the list belongs to a running cluster or to none', async (t) => {
+  const other = (answers: readonly Answer[]): Place =>
+    findPlace({ place: 0, clusterId: 'wood' }, answers, false);
+  t.match(other([from(1, {}), silent(2), silent(3)]), { kind: 'newcomer' });
+  t.match(other([undecided(1), undecided(2), undecided(3)]), { kind: 'wait', why: /nodes that are all in/ });
+});
+
+t.test('errors describe mistakes in the list', async (t) => {
+  t.match(third([undecided(1), undecided(2, { clusterId: 'x' })]), { kind: 'wait', why: /another list/ });
+  const waiting = undecided(2, { nodeId: 7 });
+  t.match(third([undecided(1), waiting]), { kind: 'wait', why: /node 7 .* waits to be added itself/ });
+  t.throws(() => third([from(1, { clusterId: 'x' }), from(2, { clusterId: 'y' })]), {
+    code: 'WRONG_CLUSTER',
+    message: /node 1 to x, node 2 to y/,
+  });
+});
+
+t.test('the place in the list does not depend on how an address is written', async (t) => {
+  t.equal(placeOf('10.0.0.2:1', list), 2);
+  t.equal(placeOf('[::1]:1', ['[0:0:0:0:0:0:0:1]:1']), 1);
+  t.equal(placeOf('10.0.0.4:1', list), 0);
+});

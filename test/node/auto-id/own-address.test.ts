@@ -1,0 +1,39 @@
+import t from 'tap';
+import { findOwnAddress } from '../../../lib/node/auto-id/own-address.ts';
+
+const list = ['node1:1', 'node2:1', '10.0.0.3:1'];
+
+function machine(
+  names: Readonly<Record<string, string>>,
+  ...addresses: string[]
+): Parameters<typeof findOwnAddress>[1] {
+  const lookUp = (name: string): Promise<string[]> =>
+    names[name] === undefined ? Promise.reject(new Error(`who is ${name}?`)) : Promise.resolve([names[name]]);
+  return { lookUp, addresses };
+}
+
+t.test('the address of this machine is found, by name or by number', async (t) => {
+  const names = { node1: '10.0.0.1', node2: '10.0.0.2' };
+  t.same(await findOwnAddress(list, machine(names, '127.0.0.1', '10.0.0.2')), { address: 'node2:1' });
+  t.same(await findOwnAddress(list, machine(names, '10.0.0.3')), { address: '10.0.0.3:1' });
+  const debian = { ...names, node1: '127.0.1.1' };
+  t.same(await findOwnAddress(list, machine(debian, '10.0.0.1')), { address: 'node1:1' });
+});
+
+t.test('a name that is not known yet may become known', async (t) => {
+  const own = await findOwnAddress(list, machine({ node1: '10.0.0.1' }, '10.0.0.2'));
+  t.match(own, { address: null, isOpen: true, why: 'who is node2?' });
+  t.same(await findOwnAddress(list, machine({ node1: '10.0.0.1' }, '10.0.0.1')), { address: 'node1:1' });
+});
+
+t.test('if the own address is ambiguous, the error explains how to set it', async (t) => {
+  const one = ['127.0.0.1:1', '127.0.0.1:2'];
+  t.match(await findOwnAddress(one, machine({})), {
+    isOpen: false,
+    why: /both on this machine.*--peer-address/,
+  });
+  t.match(await findOwnAddress(['10.0.0.1:1'], machine({}, '10.0.0.9')), {
+    isOpen: false,
+    why: /--peer-address/,
+  });
+});

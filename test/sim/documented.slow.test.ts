@@ -1,0 +1,86 @@
+// README.md beside this file names every scenario and every bug of the zoo, and nothing that is not there.
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+import t from 'tap';
+import { faultNames } from '../../lib/testing/cluster/nemesis.ts';
+import { clusterZoo } from './bug-zoo-cluster.ts';
+import { lockZoo } from './bug-zoo-locks.ts';
+import { mergedZoo } from './bug-zoo-merged.ts';
+import { queueZoo } from './bug-zoo-queues.ts';
+import { zoo } from './bug-zoo.ts';
+import { root } from '../support/root.ts';
+
+const text = readFileSync(path.join(root, 'test', 'sim', 'README.md'), 'utf8');
+const manual = readFileSync(path.join(root, 'docs', 'internals', 'testing.md'), 'utf8');
+
+/** The items of the list under a heading, each on one line. */
+function itemsUnder(heading: string): string[] {
+  const start = text.indexOf(`\n${heading}\n`);
+  if (start === -1) throw new Error(`README.md has no heading "${heading}"`);
+  const [section] = text.slice(start + 1 + heading.length).split(/\n#+ /);
+  const items = section!.split(/\n- /).slice(1);
+  return items.map((item) => item.split('\n\n')[0]!.trim().replace(/\s+/g, ' '));
+}
+
+t.test('the README lists every bug of the zoo', async (t) => {
+  const lists = [
+    { heading: '### In the simulator of cores', bugs: zoo },
+    { heading: '### In the simulator of clusters', bugs: clusterZoo },
+    { heading: '### In the simulator of clusters, with queues', bugs: queueZoo },
+    { heading: '### In the simulator of clusters, with locks', bugs: lockZoo },
+    { heading: '### In stories of merged data', bugs: mergedZoo },
+  ];
+  for (const { heading, bugs } of lists) {
+    const inCode = bugs.map(({ name, seenIn }) => `${name}: ${seenIn}`);
+    t.same(itemsUnder(heading).sort(), inCode.sort(), heading);
+  }
+});
+
+t.test('the README lists every scenario of the labs', async (t) => {
+  const items = itemsUnder('## Scenarios of MIT 6.5840');
+  for (const lab of ['3a', '3b', '3c', '3d']) {
+    const file = `test/sim/lab/lab-${lab}.slow.test.ts`;
+    const source = readFileSync(path.join(root, file), 'utf8');
+    const names = [...source.matchAll(/t\.test\(\s*[`'](\w+):/g)].map(([, name]) => name!);
+    t.ok(names.length >= 3);
+    const start = `**${lab.toUpperCase()}** (\`${file}\`): `;
+    const item = items.find((item) => item.startsWith(start)) ?? '';
+    const listed = item.slice(start.length).replace(/ \([^)]*\)/g, '');
+    t.same(listed.split(', ').sort(), names.sort(), file);
+  }
+});
+
+t.test('every test that the README names exists', async (t) => {
+  const names = [...text.matchAll(/`(test\/[\w./-]+)`/g)].map(([, name]) => name!);
+  t.ok(names.length > 10);
+  for (const name of names)
+    t.ok(
+      ['', '.test.ts', '.slow.test.ts'].some((end) => existsSync(path.join(root, name + end))),
+      name,
+    );
+});
+
+t.test('every golden script that the README names exists', async (t) => {
+  const part = text.slice(text.indexOf('## Themes of etcd'));
+  const stories = new Set(readdirSync(path.join(root, 'test', 'golden')));
+  for (const [, name] of part.matchAll(/`([\w-]+)`/g)) {
+    if (name !== undefined) t.ok(stories.has(`${name}.txt`), name);
+  }
+});
+
+t.test('every kind of fault has a name of its own', async (t) => {
+  t.equal(new Set(faultNames).size, faultNames.length);
+});
+
+t.test('every command that is documented for the simulator exists', async (t) => {
+  const { scripts } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8')) as {
+    scripts: Record<string, string>;
+  };
+  const commands = [...manual.matchAll(/npm run ([\w:-]+)/g)].map(([, name]) => name!);
+  t.ok(commands.includes('soak'));
+  for (const name of commands) t.ok(name in scripts, name);
+  const options = readFileSync(path.join(root, 'test', 'sim', 'soak', 'main.ts'), 'utf8');
+  for (const [, line] of manual.matchAll(/^npm run soak -- (.*)$/gm)) {
+    for (const [, option] of line!.matchAll(/--([a-z]+)/g)) t.ok(options.includes(`${option!}: {`), option!);
+  }
+});

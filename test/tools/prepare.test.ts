@@ -1,0 +1,67 @@
+import { spawnSync } from 'node:child_process';
+import { copyFileSync, readdirSync, readFileSync, statSync } from 'node:fs';
+import path from 'node:path';
+import t from 'tap';
+import type { Test } from 'tap';
+import { root } from '../support/root.ts';
+
+/** A checkout with a dist/ from which a node may run, and a compiler that writes one file, or fails. */
+function checkout(t: Test, built = true): string {
+  const compiler = `
+    const fs = require('node:fs');
+    const out = process.argv[process.argv.indexOf('--outDir') + 1];
+    fs.mkdirSync(out + '/bin', { recursive: true });
+    fs.writeFileSync(out + '/bin/cordwood.js', fs.readdirSync('dist').join());
+    process.exit(Number(process.env.COMPILER_STATUS));
+  `;
+  const directory = t.testdir({
+    tools: {},
+    'tsconfig.build.json': '{}',
+    node_modules: {
+      '@types': { node: { 'package.json': '{}' } },
+      typescript: { lib: { 'tsc.js': compiler } },
+    },
+    dist: built ? { bin: { 'cordwood.js': 'old' }, lib: { 'worker.js': 'old' } } : {},
+  });
+  for (const file of ['prepare.mjs', 'bundle.mjs'])
+    copyFileSync(path.join(root, 'tools', file), path.join(directory, 'tools', file));
+  return directory;
+}
+
+function prepare(directory: string, npmCommand: string, compilerStatus = 0): number | null {
+  const env = { ...process.env, npm_command: npmCommand, COMPILER_STATUS: String(compilerStatus) };
+  return spawnSync(process.execPath, ['tools/prepare.mjs'], { cwd: directory, env, stdio: 'inherit' }).status;
+}
+
+const command = (directory: string): string => path.join(directory, 'dist/bin/cordwood.js');
+
+t.test('a build replaces dist/ as a whole, when it is complete', async (t) => {
+  const directory = checkout(t);
+  t.equal(prepare(directory, 'ci'), 0);
+  t.equal(readFileSync(command(directory), 'utf8'), 'bin,lib', 'the old files were there until then');
+  t.same(readdirSync(path.join(directory, 'dist')), ['bin']);
+  t.same(
+    readdirSync(directory).filter((name) => name.startsWith('dist')),
+    ['dist'],
+  );
+  t.equal(statSync(command(directory)).mode & 0o111, 0o111, 'npx can run it');
+});
+
+t.test('a build that fails leaves dist/ as it was', async (t) => {
+  const directory = checkout(t);
+  t.equal(prepare(directory, 'ci', 2), 2);
+  t.equal(readFileSync(command(directory), 'utf8'), 'old');
+  t.same(
+    readdirSync(directory).filter((name) => name.startsWith('dist')),
+    ['dist'],
+  );
+});
+
+t.test('npx runs the command that is there, and builds it only where there is none', async (t) => {
+  const built = checkout(t);
+  t.equal(prepare(built, 'exec'), 0);
+  t.equal(readFileSync(command(built), 'utf8'), 'old');
+  const fresh = checkout(t, false);
+  t.equal(prepare(fresh, 'exec'), 0);
+  t.equal(readFileSync(command(fresh), 'utf8'), '');
+});

@@ -1,0 +1,52 @@
+import { type EventEmitter, once } from 'node:events';
+import t from 'tap';
+import { Client } from '../../lib/client/client.ts';
+import { Emitter } from '../../lib/util/emitter.ts';
+import { MemoryCluster } from '../node/support/memory-cluster.ts';
+
+t.test('listeners are called until they are removed', async (t) => {
+  const emitter = new Emitter<{ news: number }>();
+  const heard: string[] = [];
+  const always = (event: number): void => void heard.push(`always ${event}`);
+  const first = (event: number): void => void heard.push(`first ${event}`);
+  const stop = emitter.on('news', always);
+  emitter.on('news', always);
+  emitter.once('news', first);
+  emitter.emit('news', 1);
+  emitter.emit('news', 2);
+  t.same(heard, ['always 1', 'first 1', 'always 2']);
+  stop();
+  emitter.on('news', first);
+  emitter.off('news', first);
+  emitter.once('news', first);
+  emitter.off('news', first);
+  emitter.emit('news', 3);
+  t.equal(heard.length, 3);
+});
+
+t.test('a listener that is removed during an event is not called any more', async (t) => {
+  const emitter = new Emitter<{ news: number }>();
+  const second = (): void => {
+    t.fail('it was removed');
+  };
+  emitter.on('news', () => emitter.off('news', second));
+  emitter.on('news', second);
+  emitter.emit('news', 1);
+});
+
+t.test('events.once waits for events of clients and nodes', async (t) => {
+  const cluster = await MemoryCluster.start(t, 1);
+  const node = await cluster.leader();
+  const client = Client.local(node);
+  const unwanted = (): void => {
+    t.fail('it was removed');
+  };
+  client.on('leader', unwanted);
+  t.equal(client.off('leader', unwanted), client);
+  // The types of Node ask for an `on` that returns the emitter.
+  const waitFor = (source: unknown, name: string): Promise<unknown[]> => once(source as EventEmitter, name);
+  t.match(await waitFor(client, 'connect'), [{ nodeId: 1 }]);
+  const news = waitFor(node, 'leader');
+  await cluster.stop(1);
+  t.same(await news, [null]);
+});
