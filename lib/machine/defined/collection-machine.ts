@@ -251,20 +251,6 @@ export class CollectionMachine implements StateMachine {
   }
 }
 
-/** A part that is defined like a machine: its commands and queries are `[op, name, input]`. */
-export class CollectionPart extends CollectionMachine {
-  readonly ops: readonly [first: number, last: number];
-
-  constructor(definition: CollectionDefinition, op: number) {
-    super(definition);
-    this.ops = [op, op];
-  }
-
-  protected override callOf(decoded: unknown): unknown {
-    return (decoded as unknown[]).slice(1);
-  }
-}
-
 /** For callers other than nodes. */
 const NO_CHANGE: ChangeMeta = { index: 0, timeMs: 0, revision: 0 };
 

@@ -36,6 +36,8 @@ export interface ReadonlyCollection<Value> {
    * meanwhile: entries that are added further on are visited, deleted ones are not.
    */
   entries(range?: EntryRange): Generator<[string, Value], void, undefined>;
+  /** Returns the first entry of a range, or undefined if it is empty. With a `prefix` alone, it is about as fast as `get`. */
+  first(range?: EntryRange): [string, Value] | undefined;
   /** Visits keys only, which is faster than `entries`. */
   keys(range?: EntryRange): Generator<string, void, undefined>;
   /** Returns the number of entries in a range. It looks at each page of entries only, of which a million have some thousands. */
@@ -134,6 +136,21 @@ export class KeyedCollection implements Collection<unknown> {
       yield [buffer.toString('utf8', 0, position), decodeValue(out.buffer, 0, out.position)];
       this.#mayRead();
     }
+  }
+
+  first(range: EntryRange = {}): [string, unknown] | undefined {
+    const { prefix = '', from, after, before, reverse } = range;
+    if (from !== undefined || after !== undefined || before !== undefined || reverse === true)
+      return this.entries(range).next().value ?? undefined;
+    this.#mayRead();
+    if (!this.#map.seek(keyBytes, 0, writeKey(prefix))) return undefined;
+    const out = emptied();
+    this.#map.entry.copyKey(out);
+    const keyEnd = out.position;
+    const key = out.buffer.toString('utf8', 0, keyEnd);
+    if (!key.startsWith(prefix)) return undefined;
+    this.#map.entry.copyValue(out);
+    return [key, decodeValue(out.buffer, keyEnd, out.position)];
   }
 
   *keys(range?: EntryRange): Generator<string, void, undefined> {

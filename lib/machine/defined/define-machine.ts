@@ -1,6 +1,7 @@
 import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { badArgument } from '../../../protocol/errors.ts';
-import { type CollectionDefinition, CollectionMachine, CollectionPart } from './collection-machine.ts';
+import { type CollectionDefinition, CollectionMachine } from './collection-machine.ts';
+import { CollectionPart } from './collection-part.ts';
 import type {
   Collections,
   CollectionType,
@@ -13,6 +14,7 @@ import type {
   WaitFunctions,
 } from './machine-types.ts';
 import { type MachineDefinition, WholeStateMachine } from './whole-state-machine.ts';
+import { RELEASE_2 } from '../features.ts';
 import { faultOfName, type StateMachine, type TickMeta } from '../state-machine.ts';
 
 /**
@@ -148,6 +150,12 @@ export interface PartDefinition<
    * part may have it. Numbers below 500 belong to this package.
    */
   readonly op: number;
+  /**
+   * Commands that a later version of the part has added, under a name for that addition: `{ refunds: ['refund'] }`. The
+   * cluster refuses them with `UNSUPPORTED` until all nodes have them. After their first use, it refuses nodes without
+   * them. A feature must stay in all later versions. Its name and the part's may have 31 bytes together.
+   */
+  readonly features?: Readonly<Record<string, readonly (keyof Commands & string)[]>> | undefined;
 }
 
 /**
@@ -168,7 +176,18 @@ export function definePart<
 >(definition: PartDefinition<Types, Commands, Queries>): CollectionPart & TypedCalls<Commands, Queries> {
   if (!Number.isInteger(definition.op))
     throw badArgument(new TypeError('A part needs an op, a whole number.'));
-  return new CollectionPart(checkDefinition(definition as unknown as GivenDefinition), definition.op);
+  const checked = checkDefinition(definition as unknown as GivenDefinition);
+  const { features = {} } = definition;
+  if (!isPlainObject(features) || !Object.values(features).every(Array.isArray))
+    throw badArgument(new TypeError('Give features as { name: [command, …] }.'));
+  for (const [feature, commands] of Object.entries(features)) {
+    if (feature.includes('.') || feature === RELEASE_2)
+      throw badArgument(new TypeError(`features: "${feature}" has a dot, or belongs to this package.`));
+    for (const command of commands)
+      if (!Object.hasOwn(checked.commands, command))
+        throw badArgument(new TypeError(`features: there is no command ${JSON.stringify(command)}.`));
+  }
+  return new CollectionPart(checked, definition);
 }
 
 function checkDefinition(given: GivenDefinition): CollectionDefinition {

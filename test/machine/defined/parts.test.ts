@@ -1,5 +1,6 @@
 import t from 'tap';
 import { Client, collection, combine, defineMachine, definePart, RaftNode } from '../../../lib/index.ts';
+import type { EntryRange } from '../../../lib/index.ts';
 import { simulate } from '../../../lib/testing/index.ts';
 
 interface Reading {
@@ -68,11 +69,45 @@ t.test('several defined machines share a cluster, and queries wait for something
   await node.close();
 });
 
+t.test('the first entry of a range is the one that a visit begins with', async (t) => {
+  const words = () =>
+    defineMachine({
+      name: 'words',
+      collections: { words: collection<number>() },
+      commands: {
+        fill({ words }) {
+          for (let n = 0; n < 3000; n++) words.set(`${['a', 'é', 'c'][n % 3]}${n}`, n);
+        },
+      },
+      queries: {
+        first: ({ words }, range: EntryRange) => [words.first(range), [...words.entries(range)][0]],
+      },
+    });
+  const machine = words();
+  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: t.testdir(), machine });
+  await using client = Client.local(node);
+  t.same(await client.for(words).ask('first', {}), [null, null]);
+  await client.for(words).send('fill');
+  t.same((await client.for(words).ask('first', { prefix: 'é' }))[0], ['é1', 1]);
+  const prefixes = ['', 'a', 'b', 'c29', 'é2998', 'ü'];
+  for (const range of prefixes.flatMap((prefix) => [
+    { prefix },
+    { prefix, reverse: true },
+    { after: prefix },
+  ])) {
+    const [first, visited] = await client.for(words).ask('first', range);
+    t.same(first, visited, JSON.stringify(range));
+  }
+});
+
 t.test('a definition that cannot work is refused', async (t) => {
   const parts = { name: 'part', collections: {}, commands: {} };
   t.throws(() => definePart({ ...parts, op: 1.5 }), /a whole number/);
   t.throws(() => combine({ name: 'all', parts: [definePart({ ...parts, op: 1024 })] }), /between 0 and 1023/);
   t.throws(() => combine({ name: 'all', parts: [log(), log(500, 'same')] }), /op 500 belongs to/);
+  const features = { refunds: ['refund'] } as never;
+  t.throws(() => definePart({ ...parts, op: 500, features }), /there is no command "refund"/);
+  t.throws(() => definePart({ ...parts, op: 500, features: { 'v1.2': [] } }), /has a dot/);
   const waits = { later: () => 5 } as object;
   t.throws(() => defineMachine({ ...parts, waits }), /there is no query "later"/);
   t.throws(
