@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander';
-import type { DaprCommandOptions } from '../dapr/dapr-options.ts';
+import type { DaprCommandOptions } from '../dapr/run-dapr.ts';
 import { connectionOptions } from '../support/options/cluster-options.ts';
 import { UsageError } from '../support/options/exit-codes.ts';
 
@@ -14,7 +14,7 @@ export function register(program: Command): void {
     )
     .option(
       '--socket <file>',
-      'socket to listen on; its name is that of the component (default: cordwood.sock in $DAPR_COMPONENTS_SOCKETS_FOLDER, or where Dapr looks without it)',
+      'socket to listen on; its name, without the extension, is the type of the component (default: cordwood.sock in $DAPR_COMPONENTS_SOCKETS_FOLDER, or in /tmp/dapr-components-sockets)',
     )
     .addOption(
       new Option('--socket-mode <octal>', 'rights on the socket: who may write to it can connect')

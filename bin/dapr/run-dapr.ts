@@ -1,15 +1,20 @@
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from '../../lib/client/index.ts';
 import { loadGrpc } from '../../lib/server/dapr/grpc.ts';
 import { type DaprServer, serveDapr } from '../../lib/server/dapr/serve-dapr.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import type { DaprCommandOptions } from './dapr-options.ts';
+import type { ConnectionOptions } from '../support/options/cluster-options.ts';
 import { connectOptions } from '../support/cluster/connect-options.ts';
 import { StopSignals } from '../support/signals/stop-signals.ts';
 import { oneLine, verdictOf } from '../support/options/exit-codes.ts';
 import { printLine } from '../support/output/print.ts';
+
+/** Options of `cordwood dapr`. */
+export interface DaprCommandOptions extends ConnectionOptions {
+  readonly socket?: string;
+  readonly socketMode: number;
+}
 
 const RETRY_MS = 500;
 /** Calls end earlier only if Dapr gives them up. */
@@ -32,7 +37,7 @@ export async function runDapr(options: DaprCommandOptions): Promise<void> {
   let server: DaprServer | undefined;
   try {
     server = await serveDapr({ grpc, client: connecting, socket, mode: options.socketMode, log });
-    const component = path.basename(socket).replace(/\..*/s, '');
+    const component = path.parse(socket).name;
     printLine(`Dapr finds state.${component} and pubsub.${component} at ${socket}`);
     // The process keeps running while the cluster cannot be reached, but not if the cluster refuses it.
     const stopped = untilAborted(stopping.signal);
@@ -51,11 +56,11 @@ export async function runDapr(options: DaprCommandOptions): Promise<void> {
 
 /**
  * Returns the path at which the sidecar looks for the socket. On Kubernetes, Dapr sets the second variable for
- * components.
+ * components. Its default is in `/tmp` even where the temporary folder is another one, as on macOS.
  */
-function defaultSocket(): string {
-  const { DAPR_COMPONENTS_SOCKETS_FOLDER: folder, DAPR_COMPONENT_SOCKETS_FOLDER: ofInjector } = process.env;
-  return path.join(folder || ofInjector || path.join(tmpdir(), 'dapr-components-sockets'), 'cordwood.sock');
+export function defaultSocket(env: NodeJS.ProcessEnv = process.env): string {
+  const { DAPR_COMPONENTS_SOCKETS_FOLDER: folder, DAPR_COMPONENT_SOCKETS_FOLDER: ofInjector } = env;
+  return path.join(folder || ofInjector || '/tmp/dapr-components-sockets', 'cordwood.sock');
 }
 
 /** Connects to the cluster, which may start later than this process. */

@@ -86,9 +86,10 @@ spec:
             - { name: data, mountPath: /data }
             # - { name: certs, mountPath: /etc/cordwood/certs, readOnly: true }
             # - { name: auth, mountPath: /etc/cordwood/auth, readOnly: true }
+      # Secret files are readable by all by default, and a node refuses such a key.
       # volumes:
-      #   - { name: certs, secret: { secretName: cordwood-certs } }
-      #   - { name: auth, secret: { secretName: cordwood-auth } }
+      #   - { name: certs, secret: { secretName: cordwood-certs, defaultMode: 0440 } }
+      #   - { name: auth, secret: { secretName: cordwood-auth, defaultMode: 0440 } }
   volumeClaimTemplates:
     - metadata: { name: data }
       spec:

@@ -14,6 +14,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import t from 'tap';
+import { defaultSocket } from '../../bin/dapr/run-dapr.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { start } from '../support/run-program.ts';
@@ -29,12 +30,12 @@ const { node, server } = await serveOneNode(t);
 const client = Client.local(node);
 
 t.test('the command serves the socket until a signal arrives, and replaces an old socket', async (t) => {
-  const socket = path.join(directory, 'new folder', 'store.sock');
+  const socket = path.join(directory, 'new folder', 'my.store.sock');
   const args = [PROGRAM, 'dapr', '--addr', server.address, '--socket', socket];
   for (const signal of ['SIGKILL', 'SIGTERM'] as const) {
     const { child, finished, stdout, stderr } = start(process.execPath, args);
     await until('it is up', () => stdout() !== '');
-    t.equal(stdout(), `Dapr finds state.store and pubsub.store at ${socket}\n`);
+    t.equal(stdout(), `Dapr finds state.my.store and pubsub.my.store at ${socket}\n`);
     t.equal(statSync(socket).mode & 0o777, 0o660);
     const sidecar = new Sidecar(socket, 'store');
     await sidecar.call('StateStore/Init');
@@ -173,4 +174,9 @@ t.test('without the packages for gRPC, the error names them', async (t) => {
         '@grpc/proto-loader @grpc/reflection (not_applied)\n',
     ],
   );
+});
+
+t.test('the socket is where Dapr looks, whatever the temporary folder is', async (t) => {
+  t.equal(defaultSocket({ TMPDIR: '/var/folders/x' }), '/tmp/dapr-components-sockets/cordwood.sock');
+  t.equal(defaultSocket({ DAPR_COMPONENTS_SOCKETS_FOLDER: '/sockets' }), '/sockets/cordwood.sock');
 });

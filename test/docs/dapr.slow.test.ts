@@ -13,6 +13,7 @@ const yaml = fences(FILE).filter(({ language }) => language === 'yaml');
 
 interface DaprResource extends Resource {
   readonly metadata: { readonly name: string };
+  readonly scopes?: readonly string[];
   readonly spec: { readonly type?: string; readonly version?: string; readonly baseUrl?: string };
 }
 
@@ -50,6 +51,7 @@ t.test('the resources of Dapr', async (t) => {
       ['HTTPEndpoint', 'http://127.0.0.1:12380', undefined],
     ],
   );
+  for (const { kind, scopes } of resources) if (kind === 'Component') t.same(scopes, ['shop']);
 });
 
 t.test('compose', async (t) => {
@@ -72,6 +74,7 @@ t.test('kubernetes', async (t) => {
     ({ name }) => name === metadata.annotations['dapr.io/pluggable-components'],
   );
   checkCommand(t, container!.args!);
+  t.match(metadata, { labels: { 'cordwood-client': 'true' } }, 'the network policy lets the pod in');
 });
 
 t.test('the table has all settings, with their values', async (t) => {

@@ -22,18 +22,11 @@ const NOTHING = {};
 type UnaryCall<Request> = GrpcJs.ServerUnaryCall<Request, object>;
 type PullCall = GrpcJs.ServerDuplexStream<PullRequest, object>;
 
-/**
- * One connection of a Dapr sidecar. It passes requests to the stores, whose `Client` may still be connecting.
- *
- * The messages of a subscription are for an app, which Dapr names only once, when it initialises the component. Several
- * sidecars can use one socket, so each connection remembers its own.
- */
+/** One connection of a Dapr sidecar. It passes requests to the stores, whose `Client` may still be connecting. */
 export class SidecarConnection {
   readonly #grpc: Grpc;
   readonly #stores: Stores;
   readonly #log: (line: string) => void;
-  /** The properties with which Dapr has initialised the components of this connection, by name. */
-  readonly #properties = new Map<string, Metadata>();
   readonly #deliveries = new Map<Delivery, { readonly name: string; readonly over: Promise<void> }>();
 
   constructor(grpc: Grpc, stores: Stores, log: (line: string) => void) {
@@ -90,7 +83,7 @@ export class SidecarConnection {
       Init: this.#unary<{ metadata: { properties: Metadata } | null }>(async (name, { request }) => {
         const properties = request.metadata?.properties ?? {};
         deliverySettings(properties);
-        this.#properties.set(name, properties);
+        stores.initialisations.add(this, name, properties);
         await stores.client();
         return NOTHING;
       }),
@@ -113,6 +106,7 @@ export class SidecarConnection {
 
   /** Returns messages to their queues that no app has accepted. */
   async close(): Promise<void> {
+    this.#stores.initialisations.closed(this);
     const deliveries = [...this.#deliveries];
     for (const [delivery] of deliveries) delivery.close();
     await Promise.all(deliveries.map(([, { over }]) => over));
@@ -167,10 +161,10 @@ export class SidecarConnection {
     call: PullCall,
     topic: { readonly name: string; readonly metadata: Metadata },
   ): Promise<Delivery> {
-    const metadata = { ...this.#properties.get(name), ...topic.metadata };
+    const metadata = { ...this.#stores.initialisations.of(this, name), ...topic.metadata };
     const consumer = metadata['consumerID'] ?? '';
     if (consumer === '')
-      throw new CallError('FAILED_PRECONDITION', 'the component was initialised without a consumerID');
+      throw new CallError('FAILED_PRECONDITION', 'the component was not initialised with a consumerID: if cordwood dapr was restarted, restart the sidecar, too');
     const settings = deliverySettings(metadata);
     const { client, subscriptions } = await this.#stores.pubSub(name);
     const delivery = new Delivery({

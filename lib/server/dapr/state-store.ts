@@ -13,6 +13,13 @@ export const STATE_FEATURES: readonly string[] = ['ETAG', 'TRANSACTIONAL', 'TTL'
 export const MAX_OPERATIONS: number = MAX_TRANSACTION_STEPS / 2;
 /** `CONSISTENCY_EVENTUAL`. */
 const EVENTUAL = 1;
+/** Dapr's gRPC client refuses a larger answer as a whole. */
+const MAX_ANSWER_BYTES = 4 << 20;
+/** More than the ETag, expiry time and framing of an item take, and more than `NO_ROOM` does. */
+const ITEM_BYTES = 96;
+const NO_ROOM = 'TOO_LARGE: bulk answers have at most 4 MiB: read this key by itself';
+
+type BulkItem = { readonly key: string; readonly error?: string } & Entry;
 
 /** A Dapr state store: a map, whose revisions are the ETags. */
 export class StateStore {
@@ -29,18 +36,22 @@ export class StateStore {
     return toEntry(await this.#map.entry(key, { level }));
   }
 
-  /** Returns an answer for each key, whether or not it can be read. */
-  bulkGet(
-    items: readonly { readonly key: string; readonly consistency: number }[],
-  ): Promise<({ readonly key: string; readonly error?: string } & Entry)[]> {
-    const entries = items.map(async ({ key, consistency }) => {
+  /** Returns an answer for each key: its entry, or why it cannot be read or does not fit into the answer. */
+  async bulkGet(items: readonly { readonly key: string; readonly consistency: number }[]): Promise<BulkItem[]> {
+    const entries = items.map(async ({ key, consistency }): Promise<BulkItem> => {
       try {
         return { key, ...(await this.get(key, consistency)) };
       } catch (error) {
         return { key, error: toCallError(error).message };
       }
     });
-    return Promise.all(entries);
+    let room = items.reduce((rest, { key }) => rest - Buffer.byteLength(key) - ITEM_BYTES, MAX_ANSWER_BYTES);
+    return (await Promise.all(entries)).map((item) => {
+      const bytes = item.data?.length ?? Buffer.byteLength(item.error ?? '');
+      if (bytes > Math.max(room, NO_ROOM.length)) return { key: item.key, error: NO_ROOM };
+      room -= bytes;
+      return item;
+    });
   }
 
   async set(call: Leavable, request: SetRequest): Promise<void> {

@@ -1,5 +1,6 @@
 import type { Client } from '../../client/index.ts';
 import { CallError } from './call-error.ts';
+import { Initialisations } from './initialisations.ts';
 import { Publisher } from './publisher.ts';
 import { RepeatedWrites } from './repeated-writes.ts';
 import { StateStore } from './state-store.ts';
@@ -16,6 +17,7 @@ export interface PubSub {
 
 /** All components that are used through one socket, by name. */
 export class Stores {
+  readonly initialisations: Initialisations = new Initialisations();
   readonly #client: Promise<Client>;
   readonly #repeated = new RepeatedWrites();
   readonly #states = new Map<string, StateStore>();

@@ -324,3 +324,15 @@ t.test('errors describe the mistake', async (t) => {
   t.same((await app.sidecar.call('PubSub/Features')).features, []);
   await app.sidecar.call('PubSub/Ping');
 });
+
+t.test('a sidecar that has replaced its idle connection can still subscribe', async (t) => {
+  const first = component.sidecar('quiet');
+  await first.call('PubSub/Init', { metadata: { properties: { consumerID: 'sleeper' } } });
+  first.close();
+  const stream = component.sidecar('quiet').pull('late');
+  stream.on('error', () => undefined);
+  const subscribed = component.client.map('dapr:quiet:subscriptions');
+  await until('it has subscribed', async () => (await subscribed.count()) > 0);
+  t.ok(await subscribed.entry('late||sleeper'));
+  stream.cancel();
+});

@@ -95,6 +95,21 @@ t.test('4 many keys can be read and written at once', async (t) => {
   t.equal(await text('many-499'), '499');
 });
 
+t.test('a bulk read above 4 MiB answers the keys that fit, and names the others', async (t) => {
+  const keys = ['large-1', 'large-2', 'large-3', 'small'];
+  for (const key of keys) await set(key, key === 'small' ? 'x' : 'x'.repeat(1_500_000));
+  const { items } = await dapr.call('StateStore/BulkGet', { items: keys.map((key) => ({ key })) });
+  t.same(
+    items.map(({ data, error }: Answer) => [data.length, error.split(':')[0]]),
+    [
+      [1_500_000, ''],
+      [1_500_000, ''],
+      [0, 'TOO_LARGE'],
+      [1, ''],
+    ],
+  );
+});
+
 const transact = (...operations: object[]): Promise<Answer> =>
   dapr.call('TransactionalStateStore/Transact', { operations });
 const putting = (key: string, value: string, more: object = {}): object => ({
