@@ -43,8 +43,8 @@ groups:
           description: Its log keeps growing. Run "cordwood explain".
       - alert: CordwoodCertificateExpires
         expr: >-
-          cordwood_cert_expires_seconds - time() < 2592000
-          or cordwood_peer_cert_expires_seconds - time() < 2592000
+          (cordwood_cert_expires_seconds - time() and cordwood_cert_overdue_seconds < time())
+          or (cordwood_peer_cert_expires_seconds - time() and cordwood_peer_cert_overdue_seconds < time())
         labels: { severity: warning }
         annotations:
           summary: A certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}

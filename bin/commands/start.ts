@@ -99,8 +99,13 @@ export function register(program: Command): void {
     )
     .option(
       '--proxy-from <networks>',
-      'networks of proxies and load balancers, such as 10.0.0.0/8,fd00::/8; only they may say for whom they connect',
+      'networks of proxies and load balancers, such as 10.0.0.0/8,fd00::/8; only these may name the client that they connect for',
       networkList('--proxy-from'),
+    )
+    .option(
+      '--http-idle-ms <ms>',
+      'close HTTP connections that have been idle for this long; choose more than the load balancer does (default: 75000)',
+      integer('--http-idle-ms', 1000, 86_400_000),
     )
     .option('--audit <file>', 'write to this file who did what: logins, backups and changes of members')
     .option('--audit-writes', 'record commands, too: how many for each stack, client and second')

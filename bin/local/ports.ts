@@ -1,9 +1,10 @@
 import { createServer } from 'node:net';
+import { portHolder } from '../../lib/transport/listen-patiently.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { LocalNode } from '../support/cluster/local-layout.ts';
 
 /**
- * Fails with `ADDRESS_IN_USE` if a port of the layout is taken, so that the user gets one message and not one from each
+ * Fails with `ADDRESS_IN_USE` if another program listens on a port of the layout, so that the user gets one message and not one from each
  * of five processes.
  */
 export async function checkPorts(nodes: readonly LocalNode[]): Promise<void> {
@@ -17,7 +18,12 @@ export async function checkPorts(nodes: readonly LocalNode[]): Promise<void> {
   );
 }
 
-function isTaken(port: number): Promise<boolean> {
+/** A port that an outgoing connection has does not count: the node waits for it, and says why. */
+async function isTaken(port: number): Promise<boolean> {
+  return (await isInUse(port)) && ((await portHolder(port)) ?? 'listener') === 'listener';
+}
+
+function isInUse(port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const probe = createServer();
     probe.once('error', () => resolve(true));

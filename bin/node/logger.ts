@@ -95,12 +95,12 @@ const LEVELS: readonly (readonly [number, string, 'red' | 'yellow' | 'cyan' | 'g
   [0, 'DEBUG', 'gray'],
 ];
 
-/** Formats an entry as `12:03:04.123 INFO  became leader  term=5 node=1`. */
+/** Formats an entry as `2030-01-31T12:03:04.123Z INFO  became leader  term=5 node=1`. */
 export function humanLine(entry: LogEntry, colour: boolean): string {
   const { level, time, msg = '', ...fields } = entry;
   const [, name, hue] = LEVELS.find(([from]) => level >= from)!;
   const label = name.padEnd(5);
-  const clock = new Date(time).toISOString().slice(11, 23);
+  const clock = new Date(time).toISOString();
   const details = Object.entries(fields).map(([key, value]) => `${key}=${fieldText(value)}`);
   const tail = details.length === 0 ? '' : `  ${details.join(' ')}`;
   return `${clock} ${colour ? styleText(hue, label) : label} ${oneLine(withOwnCommand(msg))}${colour ? styleText('gray', tail) : tail}\n`;

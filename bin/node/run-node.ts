@@ -21,6 +21,8 @@ import { AUTO, type NumberedOptions, type StartOptions } from './start-options.t
 import { StopSignals } from '../support/signals/stop-signals.ts';
 import { Supervisor } from './supervisor.ts';
 
+const UNUSED = 'these environment variables are not settings of a node';
+
 /** Placeholders for options that a node learns only later. */
 const BEFORE_ITS_NUMBER = { id: 1, join: false, peerAddress: undefined };
 
@@ -39,8 +41,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
   const tls = clientTlsOptions(options);
   const log = createLog(options.logLevel, options.logFormat);
   const { logger, drained } = log;
-  if (unused.length > 0)
-    logger.warn({ variables: unused.join(', ') }, 'these environment variables are no settings of a node');
+  if (unused.length > 0) logger.warn({ variables: unused.join(', ') }, UNUSED);
   const dataDir = dataDirOf(given);
   const supervisor = new Supervisor(dataDir);
   const stop = stopRequest(supervisor, log);
@@ -50,7 +51,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
   let node: RaftNode | undefined;
   let server: Server | undefined;
   try {
-    // A node that joins a cluster may wait for a long time.
+    // A node may wait for a long time: for its address, or for the cluster that it joins.
     void stop.then(() => joining.abort());
     if (options.auth !== undefined) await checkAuthFile(options.auth);
     // The node would also refuse to start, but the next line already needs the directory.
@@ -64,6 +65,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
       ...settings,
       machine,
       logger,
+      waitForAddress: true,
       joinSignal: joining.signal,
       onProgress: (progress) => bar.update(progress),
     });
@@ -73,16 +75,21 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     const opened = await opening;
     bar.end();
     node = opened;
+    if (unused.length > 0) {
+      const message = `${UNUSED}: ${unused.join(', ')}`;
+      node.addFindings(() => [{ topic: 'node', code: 'SETUP', severity: 'info', message }]);
+    }
     const failure = new Promise<Error>((resolve) => opened.onFailure((error) => resolve(error)));
     server = await startServer({
       node,
-      listen: { host, port: options.port },
+      listen: { host, port: options.port, waitForAddress: true, signal: joining.signal },
       logger,
       allowedHosts: options.allowHost,
       auth: options.auth,
       audit: auditSettings(options),
       proxyFrom: options.proxyFrom,
       limits: {
+        keepAliveTimeoutMs: options.httpIdleMs,
         requestsPerSecondPerAddress: options.addressRequests,
         bytesPerSecondPerAddress: options.addressKb && options.addressKb * 1_024,
       },
@@ -106,8 +113,10 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     logger.info({ id: options.id }, 'stopped');
     return ExitCode.ok;
   } catch (error) {
-    if (node === undefined && joining.signal.aborted && CordwoodError.is(error) && error.code === 'ABORTED')
+    if (server === undefined && joining.signal.aborted && CordwoodError.is(error) && error.code === 'ABORTED') {
+      await node?.close();
       return ExitCode.ok;
+    }
     const { line, exitCode } = verdictOf(advised(error, options, dataDir));
     bar.end();
     supervisor.failed(line);

@@ -27,6 +27,7 @@ export interface StartOptions extends PeerTlsArguments, ClientTlsArguments {
   readonly addressRequests?: number;
   readonly addressKb?: number;
   readonly proxyFrom?: string[];
+  readonly httpIdleMs?: number;
   readonly ui?: boolean;
   readonly audit?: string;
   readonly auditWrites?: boolean;

@@ -86,7 +86,7 @@ spec:
             - { name: data, mountPath: /data }
             # - { name: certs, mountPath: /etc/cordwood/certs, readOnly: true }
             # - { name: auth, mountPath: /etc/cordwood/auth, readOnly: true }
-      # Secret files are readable by all by default, and a node refuses such a key.
+      # By default every user can read the files of a secret, and a node warns about that.
       # volumes:
       #   - { name: certs, secret: { secretName: cordwood-certs, defaultMode: 0440 } }
       #   - { name: auth, secret: { secretName: cordwood-auth, defaultMode: 0440 } }

@@ -24,6 +24,7 @@ import { openParts, type OpenEnvironment } from './start/bootstrap.ts';
 import { composeNode, type ComposedNode } from './driver/compose-node.ts';
 import { EarlyLogEvents } from './start/early-log-events.ts';
 import { EarlyPeerEvents } from './driver/early-peer-events.ts';
+import { logOutages } from './status/log-outages.ts';
 import { openSystemEnvironment } from './start/environment.ts';
 import type { NodeOptions } from './options/node-options.ts';
 import { resolveOptions, type ResolvedOptions } from './options/options.ts';
@@ -126,6 +127,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
       await node.close();
       throw node.failure;
     }
+    if (open === openSystemEnvironment) logOutages(node, resolved);
     parts.loop.wake();
     return node;
   }

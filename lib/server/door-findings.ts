@@ -12,6 +12,8 @@ export interface ReportedDoor {
   readonly place: ListeningPort;
   readonly certificates: CertificateStore | undefined;
   readonly hasAuth: boolean;
+  /** What has been found out, and logged, while the port was opened. */
+  readonly known: readonly Finding[];
   readonly audit: AuditLog | null | undefined;
   /** The directory of the certificates for clients, as it appears in the audit log. */
   readonly certs: string | undefined;
@@ -37,7 +39,7 @@ export function reportDoor(door: ReportedDoor): () => void {
     if (level === 'info') log.info({ code }, message);
     else log.warn(message, { code }, message);
   });
-  const stopFindings = node.addFindings?.(() => [...open, ...ofCertificates()]);
+  const stopFindings = node.addFindings?.(() => [...door.known, ...open, ...ofCertificates()]);
   const stopRecords = recordReloads(door);
   return () => {
     stopLog();

@@ -1,6 +1,6 @@
 import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
 import type { Requests } from '../node/api/requests.ts';
-import { listen } from '../transport/sockets.ts';
+import { listenPatiently } from '../transport/listen-patiently.ts';
 import type { Access } from './access/access.ts';
 import { openAccess } from './access/open-access.ts';
 import type { Pass } from './access/pass.ts';
@@ -167,12 +167,16 @@ class FrontDoor implements Server, ConnectionHost {
     return this.#tls?.store.current.validTo;
   }
 
+  get certificateOverdueAt(): number | undefined {
+    return this.#tls?.store.current.overdueAt;
+  }
+
   async listen(): Promise<void> {
     this.access = await openAccess(this.#options);
     const { statsd, logger } = this.#options;
     const Sender = statsd === undefined ? null : (await import('./metrics/statsd.ts')).Statsd;
-    const { host = '127.0.0.1', port } = this.#options.listen;
-    const listener = await listen('client', { host, port });
+    const { host = '127.0.0.1', port, signal, waitForAddress: forAddress } = this.#options.listen;
+    const listener = await listenPatiently('client', { host, port }, { forAddress, logger, signal });
     this.#listener = listener;
     listener.on('connection', (socket) => this.#arrivals.accept(socket));
     listener.maxConnections = this.#sockets.maxAccepted;
@@ -191,6 +195,7 @@ class FrontDoor implements Server, ConnectionHost {
       place: this,
       certificates: this.#tls?.store,
       hasAuth: this.#options.auth !== undefined,
+      known: this.#sockets.findings,
       audit: this.access?.audit,
       certs: this.#options.tls?.certs,
       log: this.#log,

@@ -7,6 +7,7 @@ import {
   logger,
   object,
   required,
+  signal,
   wholeNumber,
   type Rules,
 } from '../util/check-options.ts';
@@ -25,8 +26,16 @@ export interface ServerOptions {
    * server, then close the node. If the node stops by itself, the server closes.
    */
   readonly node: Requests;
-  /** Port 0 picks any free port. The default host is 127.0.0.1. */
-  readonly listen: { readonly host?: string | undefined; readonly port: number };
+  readonly listen: {
+    /** Default 127.0.0.1. */
+    readonly host?: string | undefined;
+    /** 0 picks any free port. */
+    readonly port: number;
+    /** Wait until this machine has the address `host`, instead of failing with `BAD_OPTION`. */
+    readonly waitForAddress?: boolean | undefined;
+    /** Ends the wait for the address or the port with `ABORTED`. */
+    readonly signal?: AbortSignal | undefined;
+  };
   readonly logger?: Logger | undefined;
   readonly limits?: GivenLimits | undefined;
   /** Host names (without port) that HTTP requests may use in addition to the loopback names; see `http-defence.ts`. */
@@ -65,6 +74,8 @@ const AUDIT_RULES: Rules<AuditSettings> = { file: required(filledText), writes: 
 const LISTEN_RULES: Rules<ServerOptions['listen']> = {
   host: filledText,
   port: required(wholeNumber(0, 65_535)),
+  waitForAddress: flag,
+  signal,
 };
 
 /** @throws CordwoodError `BAD_OPTION` */

@@ -39,6 +39,11 @@ const PORTS: Readonly<Record<PortKind, PortOptions>> = {
   },
 };
 
+const NAME_FAULTS: Readonly<Record<string, string>> = {
+  ENOTFOUND: 'that name is not known (ENOTFOUND)',
+  EAI_AGAIN: 'the name servers do not answer (EAI_AGAIN)',
+};
+
 /**
  * Connects to a port of a node. With `onBytes`, the connection is read into the buffer that all sockets share, and
  * there are no `data` events; the bytes are valid only during the call.
@@ -108,7 +113,7 @@ export async function listen(kind: PortKind, { host, port }: Address): Promise<S
       const text = `${isPeer ? 'the peer address ' : ''}${host}:${port} is in use: stop what listens there, or choose another`;
       throw new CordwoodError('ADDRESS_IN_USE', text, { cause });
     }
-    const why = code === 'EADDRNOTAVAIL' ? 'this machine does not have that address' : message;
+    const why = code === 'EADDRNOTAVAIL' ? 'this machine does not have that address' : (NAME_FAULTS[code ?? ''] ?? message);
     const text = `cannot listen ${isPeer ? 'for peers ' : ''}on ${host}:${port}: ${why}`;
     throw new CordwoodError('BAD_OPTION', text, { cause });
   }

@@ -8,10 +8,11 @@ import type { AckChannel } from '../log/log-store.ts';
 import { judgeIdentity, judgeTwin, unknownPeer } from './handshake.ts';
 import type { DialFault } from './dial-fault.ts';
 import { UnreachedPeers } from './unreached-peers.ts';
+import { listenPatiently } from './listen-patiently.ts';
 import { InboundConnection, type InboundHost } from './inbound.ts';
 import type { OutgoingLane } from './lane.ts';
 import { type LinkHost, PeerLink } from './peer-link.ts';
-import { listen, sharesReadBuffer } from './sockets.ts';
+import { sharesReadBuffer } from './sockets.ts';
 import { Strangers } from './strangers.ts';
 import type { Transport } from './transport.ts';
 import { type TcpTransportOptions, type TransportContext, transportContext } from './transport-options.ts';
@@ -43,7 +44,7 @@ const NO_REFUSAL: ReadonlySet<string> = new Set(['UNREACHABLE', 'BAD_ADDRESS', '
  * transport.setPeers([{ id: 2, peerAddress: '127.0.0.1:22379' }]);
  */
 export async function createTcpTransport(options: TcpTransportOptions): Promise<TcpTransport> {
-  return new NetTransport(options, await listen('peer', options.listen));
+  return new NetTransport(options, await listenPatiently('peer', options.listen, options.listenWait));
 }
 
 class NetTransport implements TcpTransport, LinkHost, InboundHost {
@@ -184,6 +185,10 @@ class NetTransport implements TcpTransport, LinkHost, InboundHost {
     const forMs = 3 * this.#context.limits.maxRedialMs;
     if (last === undefined || performance.now() - last.atMs >= forMs) return undefined;
     return this.#options.explain?.(peer, last.refusal) ?? last.refusal;
+  }
+
+  isReached(): boolean {
+    return [...this.#inbound].some(({ peer }) => peer !== 0);
   }
 
   isPlain(peer: NodeId): boolean {

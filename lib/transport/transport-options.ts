@@ -1,3 +1,4 @@
+import type { ListenWait } from './listen-patiently.ts';
 import { Lane, MAX_PEER_BODY_BYTES, spokenVersions, type VersionRange } from '../../protocol/constants.ts';
 import { PeerFeature, type PeerIntroduction, type Refusal } from '../../protocol/peer/peer-handshake.ts';
 import type { PeerTls } from './tls/peer-tls.ts';
@@ -7,6 +8,8 @@ export interface TcpTransportOptions {
   readonly identity: PeerIdentity;
   /** Address on which to listen for peers; port 0 picks any free port. */
   readonly listen: { readonly host: string; readonly port: number };
+  /** What to wait for if that port cannot be opened yet. */
+  readonly listenWait?: ListenWait | undefined;
   readonly events: TransportEvents;
   /** Replaces the handshake's refusal with a more helpful one. */
   readonly explain?: (peer: number, refusal: Refusal) => Refusal;

@@ -37,6 +37,8 @@ export interface Transport {
   refusalOf?(peer: NodeId): Refusal | undefined;
   /** Whether there is an unencrypted connection with `peer` although this node has a certificate. */
   isPlain?(peer: NodeId): boolean;
+  /** Whether any peer has a connection to this node that it has dialled itself. */
+  isReached?(): boolean;
   /** Why `peer` could not be reached at the last attempt; undefined: it was reached, or not dialled yet. */
   faultOf?(peer: NodeId): DialFault | undefined;
   close(): Promise<void>;

@@ -12,6 +12,8 @@ export const FindingCodes = [
   'PROCESS_STALLS',
   'SNAPSHOT_FAILED',
   'SNAPSHOT_SLOW',
+  'ANSWERS_DIFFER',
+  'SETUP',
   // leader
   'LEADS',
   'FOLLOWS',
@@ -19,6 +21,7 @@ export const FindingCodes = [
   'NOT_ADDED',
   'INSTALLING',
   'QUORUM_UNREACHABLE',
+  'NOT_REACHED',
   'ELECTING',
   'NO_SUCCESSOR',
   // disk

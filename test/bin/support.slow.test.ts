@@ -200,7 +200,7 @@ t.test('log lines are readable for people', async (t) => {
     { level: 40, time: 0, msg: 'odd\nthing', peer: 3, at: '127.0.0.1:1', why: 'a b', err: { message: 'x' } },
     false,
   );
-  t.equal(line, '00:00:00.000 WARN  odd\\nthing  peer=3 at=127.0.0.1:1 why="a b" err=x\n');
+  t.equal(line, '1970-01-01T00:00:00.000Z WARN  odd\\nthing  peer=3 at=127.0.0.1:1 why="a b" err=x\n');
 });
 
 t.test('lines are split in the same way however they arrive', async (t) => {

@@ -52,7 +52,7 @@ const sink: MetricSink = {
 
 t.before(async () => {
   const cluster = await MemoryCluster.start(t, 2);
-  const metrics = { ...(await cluster.leader()).metrics(), certificateValidTo: 1 };
+  const metrics = { ...(await cluster.leader()).metrics(), certificateValidTo: 1, certificateOverdueAt: 1 };
   describeNode(sink, metrics);
   describeMachine(sink, metrics);
   const httpTotals = new HttpTotals();
@@ -64,6 +64,7 @@ t.before(async () => {
     output: { bytes: 0 },
     httpTotals,
     certificateValidTo: 1,
+    certificateOverdueAt: 1,
     rates: { limited: new Map() },
   });
 });

@@ -50,8 +50,16 @@ export function oneAddress(text: string, option: string, defaults?: AddressDefau
   return address!;
 }
 
+const remarked = new Set<string>();
+
+/** Parses client addresses. Says once on stderr if one lacks its port: the default port may be another cluster's. */
 export function clientList(text: string, option: string): string[] {
-  return addressList(text, option, FOR_CLIENTS);
+  const addresses = addressList(text, option, FOR_CLIENTS);
+  const otherwise = addressList(text, option, { ...FOR_CLIENTS, port: DEFAULT_CLIENT_PORT + 1 });
+  const completed = addresses.filter((address, i) => address !== otherwise[i] && !remarked.has(address));
+  for (const address of completed) remarked.add(address);
+  if (completed.length > 0) process.stderr.write(`cordwood: ${option} names no port: using ${completed.join(',')}\n`);
+  return addresses;
 }
 
 /** Parses the peer addresses of a cluster's nodes: `--cluster`. */

@@ -203,9 +203,9 @@ function syncNameOf(disk: Disk, directory: string): void {
 
 /**
  * Refuses a directory that has a log and no identity. An interrupted creation leaves one that can be overwritten;
- * otherwise the node has lost its identity.
+ * otherwise the node has lost its identity. Also refuses one that is a level above or below a node's data.
  *
- * @throws CordwoodError `LOG_DAMAGED`
+ * @throws CordwoodError `LOG_DAMAGED`, `BAD_OPTION`
  */
 export function refuseForeign(disk: Disk, directory: string): void {
   const logDirectory = `${directory}/${LOG_DIRECTORY}`;
@@ -214,6 +214,7 @@ export function refuseForeign(disk: Disk, directory: string): void {
     const message = `${directory} was not completed: run 'cordwood restore' or 'recover' again`;
     throw new CordwoodError('LOG_DAMAGED', message);
   }
+  refuseWrongLevel(disk, directory);
   const snapshots = disk.exists(snapshotDirectory) ? disk.readdir(snapshotDirectory).length : 0;
   const segments = disk.exists(logDirectory)
     ? disk.readdir(logDirectory).filter((name) => segmentSequence(name) !== undefined)
@@ -222,6 +223,24 @@ export function refuseForeign(disk: Disk, directory: string): void {
   // A node meets no peers before it has an identity with which to introduce itself.
   if (snapshots === 0 && untouched && !disk.exists(`${directory}/${PEER_FILE}`)) return;
   throw new CordwoodError('LOG_DAMAGED', `${directory} holds a log, but its file 'identity' is missing`);
+}
+
+/**
+ * `cordwood restore`, `recover` and `local up` write the directory of node N to DIR/N, and with `--id` to DIR itself. A
+ * node that is given the other of the two would begin an empty cluster beside the data, and take writes.
+ */
+function refuseWrongLevel(disk: Disk, directory: string): void {
+  const isNumber = (name: string): boolean => /^[1-9]\d*$/.test(name);
+  const inside = disk.exists(directory) ? disk.readdir(directory).filter(isNumber) : [];
+  const around = isNumber(path.basename(directory)) ? [path.dirname(directory)] : [];
+  const found = [...inside.sort().map((name) => `${directory}/${name}`), ...around].filter((other) =>
+    disk.exists(`${other}/${IDENTITY_FILE}`),
+  );
+  if (found.length === 0) return;
+  throw new CordwoodError(
+    'BAD_OPTION',
+    `${directory} is not the data directory of a node, but ${found.join(' or ')} is: give that one, or an empty directory elsewhere`,
+  );
 }
 
 function isPristine(disk: Disk, logDirectory: string): boolean {

@@ -68,12 +68,12 @@ export async function chooseNumber(options: NumberOptions): Promise<OwnNumber> {
 }
 
 async function waitForAddress(cluster: readonly string[], options: NumberOptions): Promise<string> {
-  const say = sayOnce(options.logger);
+  const say = sayOnce(options.logger, 'warn');
   for (;;) {
     const own = await findOwnAddress(cluster, ownMachine);
     if (own.address !== null) return own.address;
     if (!own.isOpen) throw new CordwoodError('BAD_OPTION', own.why);
-    say(`waiting for the name of this machine: ${own.why}`);
+    say(`waiting for the address of this machine: ${own.why}`);
     await pause(options.signal);
   }
 }
@@ -191,7 +191,7 @@ class Search {
 /** Listens on the peer port, and answers that this node has no data. */
 async function answerOthers(
   own: Introduction,
-  { peerListen }: NumberOptions,
+  { logger, peerListen, signal }: NumberOptions,
   cluster: readonly string[],
   tls: PeerTls | undefined,
 ): Promise<Transport> {
@@ -203,6 +203,7 @@ async function answerOthers(
   return createTcpTransport({
     identity: { clusterId, nodeId: 0, incarnation, clientAddress: '', peerAddress },
     listen,
+    listenWait: { forAddress: true, logger, signal },
     events: { onFrame: ignore, onUp: ignore, onDown: ignore, onRefused: ignore, onRejected: ignore },
     policy: { judge: () => null, configIndex: 0, timeMs: 0, introduction: () => own },
     tls,
@@ -210,10 +211,10 @@ async function answerOthers(
 }
 
 /** Returns a function that logs a text, unless it was also the last one. */
-function sayOnce(logger: Logger): (text: string) => void {
+function sayOnce(logger: Logger, level: keyof Logger = 'info'): (text: string) => void {
   let said = '';
   return (text) => {
-    if (text !== said) logger.info({}, text);
+    if (text !== said) logger[level]({}, text);
     said = text;
   };
 }

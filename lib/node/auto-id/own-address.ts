@@ -61,5 +61,6 @@ export async function findOwnAddress(list: readonly string[], machine: OwnMachin
   if (found.length === 1) return { address: found[0]! };
   if (unknown.length > 0)
     return { address: null, isOpen: true, why: unknown.map(({ why }) => why).join('; ') };
-  return { address: null, isOpen: false, why: `none of ${list.join(', ')} is this machine: ${REMEDY}` };
+  // The address may still come, by DHCP or as a floating one.
+  return { address: null, isOpen: true, why: `none of ${list.join(', ')} is this machine: if that is final, ${REMEDY}` };
 }

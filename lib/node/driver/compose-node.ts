@@ -131,6 +131,7 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
     certificates: environment.certificates,
   });
   if (environment.findings !== undefined) view.addFindings(() => environment.findings!());
+  view.addFindings(() => driver.answers.findings());
   view.addFindings(() => aboutNewcomers(core.config, newcomers.waiting));
   replies.whyNoLeader = () => view.whyNoLeader();
 

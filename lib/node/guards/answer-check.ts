@@ -4,6 +4,7 @@ import { isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
+import type { Finding } from '../../util/finding.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';
 
@@ -64,6 +65,18 @@ export class AnswerCheck {
     this.#lastIndex = index;
     if (this.#sums.size > MAX_CHECKS) this.#sums.delete(this.#sums.keys().next().value!);
     for (const [id, report] of reports.all()) if (report.checkIndex === index) this.compare(id, report);
+  }
+
+  /** Names the members whose answers differ, as long as no majority has decided who is faulty. */
+  findings(): Finding[] {
+    const members = this.#parts.core.config.members.filter(({ id }) => this.#differing.has(id));
+    return members.map(({ id }) => ({
+      topic: 'peer',
+      code: 'ANSWERS_DIFFER',
+      severity: 'warning',
+      message: `the answers of this node and of node ${id} differ at entry ${this.#differing.get(id)}: one of the two is faulty`,
+      peer: id,
+    }));
   }
 
   /** Compares this node's sum with what node `from` has reported. */

@@ -56,7 +56,12 @@ export interface NodeOptions {
   readonly peerAddress?: string | undefined;
   /** How long a joining node waits for a member to answer. Default 60,000. */
   readonly joinTimeoutMs?: number | undefined;
-  /** Ends the wait for a member to answer; the start then fails with `ABORTED`. */
+  /**
+   * Wait until this machine has the node's peer address and its name resolves, as after a power cut. Default false: the
+   * start fails with `BAD_OPTION`.
+   */
+  readonly waitForAddress?: boolean | undefined;
+  /** Ends the wait for a member to answer, or for the address; the start then fails with `ABORTED`. */
   readonly joinSignal?: AbortSignal | undefined;
   /**
    * Among voters that are caught up, the one with the highest priority should lead: other leaders transfer leadership

@@ -28,6 +28,7 @@ import {
 import { JoinAdvice } from './join-advice.ts';
 import { systemRuntime, type Runtime } from '../../util/runtime.ts';
 import { type Logger, loggerOf } from '../../util/logger.ts';
+import type { ListenWait } from '../../transport/listen-patiently.ts';
 import type { NodeOptions, NodeTlsOptions } from './node-options.ts';
 
 /** `NodeOptions`, checked and with every default in place. */
@@ -39,6 +40,7 @@ export interface ResolvedOptions {
   readonly peerAddress: string;
   /** Address at which this node listens for peers, which may differ from the one they use. */
   readonly listenAddress: string;
+  readonly listenWait: ListenWait;
   /** Set for a node that joins a running cluster: peer addresses to ask. */
   readonly join: {
     readonly addresses: readonly string[];
@@ -88,6 +90,7 @@ const RULES: Rules<NodeOptions> = {
   join: flag,
   peerAddress: text,
   joinTimeoutMs: timeMs,
+  waitForAddress: flag,
   joinSignal: signal,
   priority: wholeNumber(0, MAX_PRIORITY),
   leaseReads: flag,
@@ -159,11 +162,13 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   }
   const listenAddress =
     options.peerListen === undefined ? peerAddress : address('peerListen', options.peerListen);
+  const log = loggerOf(options.logger, id);
   return {
     id,
     members,
     peerAddress,
     listenAddress,
+    listenWait: { forAddress: options.waitForAddress, signal: options.joinSignal, logger: log },
     join: joins
       ? {
           addresses: others,
@@ -187,7 +192,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     minFreeBytes: options.minFreeBytes ?? 0,
     maxFrameBytes: Limits.maxFrameBytes,
     features: [...supportedFeatures(options.machine), ...CLUSTER_FEATURES],
-    logger: loggerOf(options.logger, id),
+    logger: log,
     runtime: options.runtime ?? systemRuntime,
   };
 }

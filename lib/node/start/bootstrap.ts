@@ -18,7 +18,7 @@ import { isAlone, newestConfig, quarantineReason } from '../guards/quarantine.ts
 import { introductionOf } from './introduction-of.ts';
 import { Newcomers, type NumberMemory } from '../auto-id/newcomers.ts';
 import { openCore } from './open-core.ts';
-import { warnIfMoved } from './warn-if-moved.ts';
+import { movedAddress } from '../status/moved-address.ts';
 import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 
@@ -93,7 +93,8 @@ export async function openParts(
       },
     });
     const parts = await assemble(environment, restoration, resolved, transportEvents);
-    warnIfMoved(parts.core.config, resolved);
+    const moved = movedAddress(parts.core.config, resolved);
+    if (moved !== null) resolved.logger.warn({ code: 'NOT_REACHED' }, moved);
     return parts;
   } catch (error) {
     if (environment !== null) {

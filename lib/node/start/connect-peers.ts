@@ -69,6 +69,7 @@ export async function connectPeers(
       },
     },
     explain: (peer, refusal) => foreign.explain(peer, refusal),
+    listenWait: resolved.listenWait,
     policy,
     tls,
   };

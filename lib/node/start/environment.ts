@@ -54,6 +54,8 @@ async function openFiles(
   });
   const { identity, lockRemark } = directory;
   if (lockRemark !== null) resolved.logger[lockRemark.level]({ data: directory.path }, lockRemark.text);
+  const setup: Finding[] =
+    lockRemark?.level === 'warn' ? [{ topic: 'disk', code: 'SETUP', severity: 'warning', message: lockRemark.text }] : [];
   try {
     const log = await openLogStore({
       directory,
@@ -100,7 +102,7 @@ async function openFiles(
             sizes: { lowSpaceBytes: resolved.minFreeBytes },
           }),
       },
-      findings: () => [...open, ...(secure?.findings() ?? [])],
+      findings: () => [...setup, ...open, ...(secure?.findings() ?? [])],
       release: () => {
         closing.abort();
         secure?.close();

@@ -10,12 +10,13 @@ import type { ResolvedOptions } from '../options/options.ts';
 import type { Finding, FindingCode } from '../../util/finding.ts';
 import type { Health } from '../guards/health.ts';
 import type { Liveness } from '../guards/liveness.ts';
+import { movedAddress } from './moved-address.ts';
 import { counted } from '../../util/counted.ts';
 
 /** The parts of a node that know its leader and its peers. */
 export interface ConnectedNode {
   readonly core: RaftCore;
-  readonly options: Pick<ResolvedOptions, 'id' | 'peerAddress' | 'join'>;
+  readonly options: Pick<ResolvedOptions, 'id' | 'peerAddress' | 'listenAddress' | 'join'>;
   readonly loop: TurnLoop;
   readonly transport: Transport;
   readonly health: Health;
@@ -92,6 +93,12 @@ export function aboutLeader(node: ConnectedNode): Finding[] {
       'DISK_STALLED',
       'no leader is known, and this node does not ask to lead: its disk does not answer',
     );
+  }
+  // Nodes send only on connections that they have dialled, so a node that nobody can dial hears nothing.
+  if (node.connected.size > 0 && node.transport.isReached?.() === false) {
+    const known = config.members.find(({ id }) => id === options.id)?.peerAddress ?? options.peerAddress;
+    const why = movedAddress(config, options) ?? `they look for it at ${known}, and it listens at ${options.listenAddress}: check the name and the firewall`;
+    return finding('NOT_REACHED', `no leader: this node reaches other nodes, but none of them reaches it: ${why}`);
   }
   const message = `no leader yet: an election is under way (${core.role}, term ${core.term})`;
   return finding('ELECTING', message, { term: core.term, role: core.role });

@@ -40,6 +40,8 @@ export interface NodeMetrics {
    * 1970. Absent without TLS.
    */
   readonly certificateValidTo?: number;
+  /** When it should have been renewed: for the last sixth of its lifetime, and 30 days at most. */
+  readonly certificateOverdueAt?: number;
 }
 
 export interface MetricsParts {

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import { networkOf } from '../../../protocol/network-of.ts';
+import type { Finding } from '../../util/finding.ts';
 import type { DoorLog } from '../door-log.ts';
 import type { ServerLimits } from '../limits.ts';
 import { remoteOf } from '../proxies/remote.ts';
@@ -17,6 +18,8 @@ export class ClientSockets {
   readonly #limits: ServerLimits;
   readonly #log: DoorLog;
   readonly #maxClients: number;
+  /** Says so if the system allows fewer connections than the limits do. */
+  readonly findings: Finding[] = [];
   readonly #placesForAdmins: number;
   readonly #open = new Set<Socket>();
   /** Number of open connections for each address; for IPv6, for each /64 network. */
@@ -105,6 +108,7 @@ export class ClientSockets {
     if (room >= maxConnections) return maxConnections;
     const message = `takes ${room} client connections at most: the process may open ${openFiles} files and sockets`;
     this.#log.warn('open files', { room, openFiles }, message);
+    this.findings.push({ topic: 'clients', code: 'SETUP', severity: 'info', message: `this node ${message}` });
     return room;
   }
 }

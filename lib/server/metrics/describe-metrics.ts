@@ -28,6 +28,7 @@ export interface DoorCounts {
   readonly access?: Pick<Access, 'anonymousUse' | 'identities'> | null;
   /** When the certificate for clients expires, in milliseconds since 1970; undefined without TLS. */
   readonly certificateValidTo?: number | undefined;
+  readonly certificateOverdueAt?: number | undefined;
   readonly rates: { readonly limited: ReadonlyMap<string, number> };
 }
 
@@ -43,6 +44,8 @@ export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
       'Unix time at which the certificate for other nodes expires.',
       metrics.certificateValidTo / 1000,
     );
+  if (metrics.certificateOverdueAt !== undefined)
+    to.gauge('cordwood_peer_cert_overdue_seconds', 'Unix time by which the certificate for other nodes should have been renewed.', metrics.certificateOverdueAt / 1000);
   to.gauge('cordwood_info', 'What runs here; always 1.', [
     [{ cluster: clusterId, node: id, machine, version }, 1],
   ]);
@@ -150,6 +153,8 @@ export function describeDoor(to: MetricSink, door: DoorCounts): void {
       'Unix time at which the certificate for clients expires.',
       door.certificateValidTo / 1000,
     );
+  if (door.certificateOverdueAt !== undefined)
+    to.gauge('cordwood_cert_overdue_seconds', 'Unix time by which the certificate for clients should have been renewed.', door.certificateOverdueAt / 1000);
   to.gauge('cordwood_connections', 'Open client connections.', [
     [{ protocol: 'binary' }, connections.binary],
     [{ protocol: 'http' }, connections.http],

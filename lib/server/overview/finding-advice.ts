@@ -1,5 +1,4 @@
-import { parseAddress } from '../../../protocol/address.ts';
-import { isLoopback } from '../../../protocol/loopback.ts';
+import { shellCommand } from '../../util/shell-command.ts';
 
 /** A finding for which steps are needed. */
 export interface AdvisedFinding {
@@ -9,8 +8,10 @@ export interface AdvisedFinding {
   readonly node: number;
   /** The node that it concerns, which may be the same one. */
   readonly about: number;
-  /** The peer address of the concerned node; null if it is not known. */
-  readonly address: string | null;
+  /** Where commands reach the cluster: the client addresses of its members. */
+  readonly addresses: readonly string[];
+  /** The `--data` of the `cordwood local up` that runs the nodes, if one does. */
+  readonly localData?: string | undefined;
 }
 
 export interface Advice {
@@ -44,6 +45,11 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   ],
   SNAPSHOT_FAILED: ({ node }) => [`Make room on the disk of node ${node}, or do what the message says.`],
   SNAPSHOT_SLOW: ({ node }) => [`Look for a slow disk on node ${node}, or send less.`],
+  ANSWERS_DIFFER: ({ node, about }) => [
+    `Start all nodes: a majority finds out whether node ${node} or node ${about} is faulty, and that node stops.`,
+    'Check the memory of both machines, and that a machine of your own is deterministic.',
+  ],
+  SETUP: ({ node }) => [`Change the setup of node ${node} as the message says, and restart it.`],
   LEADER_UNREACHABLE: ({ about }) => [
     'Wait some seconds for an election.',
     `If this lasts, check node ${about} and the network to it.`,
@@ -63,6 +69,10 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   QUORUM_UNREACHABLE: () => [
     'Start the nodes that are not reached, or repair the network. The cluster then works again by itself.',
     'If they are gone for good, see "Quorum lost" in docs/recovery.md.',
+  ],
+  NOT_REACHED: ({ node }) => [
+    `Start node ${node} with the address at which the others look for it, or open the firewall for that address.`,
+    'If the node has moved, run the command.',
   ],
   ELECTING: () => [
     'Wait some seconds.',
@@ -125,15 +135,18 @@ export function adviceFor(finding: AdvisedFinding): Advice {
   return command === null ? { steps } : { steps, command };
 }
 
-function commandFor({ about, address, code, message }: AdvisedFinding): string | null {
+/** Returns a command that works as it is pasted: in any directory, and whatever ports the cluster has. */
+function commandFor({ about, addresses, code, localData, message }: AdvisedFinding): string | null {
   // Some messages end with the exact command that solves the problem.
   const [inMessage] =
     /\bcordwood (?:member replace \d+|(?:member add|member set|cert node) [^;]*?(?=$| on the machine of ))/.exec(
       message,
     ) ?? [];
-  if (inMessage !== undefined) return inMessage;
-  // Nodes on one machine were started by `cordwood local up`, or by hand.
-  if (code === 'PEER_DOWN' && address !== null && isLoopback(parseAddress(address).host))
-    return `cordwood local start ${about}`;
-  return COMMANDS[code] ?? null;
+  const command = inMessage ?? COMMANDS[code];
+  if (command === undefined)
+    return code === 'PEER_DOWN' && localData !== undefined
+      ? shellCommand('cordwood', 'local', 'start', about, '--data', localData)
+      : null;
+  const needsAddress = addresses.length > 0 && !/^cordwood cert | --addr /.test(command);
+  return needsAddress ? `${command} ${shellCommand('--addr', addresses.join(','))}` : command;
 }

@@ -4,6 +4,9 @@ import { adviceFor } from './finding-advice.ts';
 import type { KnownCluster } from './known-cluster.ts';
 import type { OverviewEvent, OverviewFinding } from './overview.ts';
 
+/** The variable in which `cordwood local up` tells its nodes its own directory. */
+const LOCAL_DATA = 'CORDWOOD_SUPERVISED_FROM';
+
 const ORDER = { problem: 0, warning: 1, info: 2 } as const;
 /**
  * The levels of findings that are also taken from other nodes. Information without a problem is only shown for the
@@ -50,13 +53,14 @@ export class OverviewFindings {
     const isWatched = time - this.#lookedMs < WATCHED_MS;
     this.#lookedMs = time;
     for (const key of this.#sinceMs.keys()) if (!found.has(key) || !isWatched) this.#sinceMs.delete(key);
+    const addresses = cluster.members.map(({ clientAddress }) => clientAddress ?? '').filter((one) => one !== '');
+    const localData = process.env[LOCAL_DATA];
     return [...found]
       .map(([key, finding]): OverviewFinding => {
         const { code, message, node, peer, severity } = finding;
         if (!this.#sinceMs.has(key))
           this.#sinceMs.set(key, begunAt(finding, events) ?? (isWatched ? time : null));
         const about = peer ?? node;
-        const address = cluster.members.find(({ id }) => id === about)?.peerAddress ?? null;
         return {
           level: severity,
           code,
@@ -64,7 +68,7 @@ export class OverviewFindings {
           ...(peer === undefined ? {} : { about: peer }),
           message,
           since: this.#sinceMs.get(key)!,
-          ...adviceFor({ code, message, node, about, address }),
+          ...adviceFor({ code, message, node, about, addresses, localData }),
         };
       })
       .sort((a, b) => ORDER[a.level] - ORDER[b.level]);

@@ -82,7 +82,6 @@ export class ServerTls {
         else log.warn('certificate', {}, `the certificate for clients stays as it was: ${fault}`);
       },
     });
-    for (const warning of store.current.warnings) log.warn('certificate', {}, warning);
     warnOfOldTls({ warn: (fields, text) => log.warn('old TLS', fields, text) });
     const handshakes = new Handshakes(store.secureOptions, asksForCertificate, (remote, reason) =>
       log.warn('tls', { remote }, `a TLS handshake failed: ${reason}`),

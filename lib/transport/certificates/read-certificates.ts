@@ -26,6 +26,8 @@ export interface Expiry {
   /** Whether the holder's certificate is invalid without this one. */
   readonly isNeeded: boolean;
   readonly validTo: number;
+  /** When it should have been renewed. */
+  readonly overdueAt: number;
 }
 
 /** A certificate with its key, and the trusted authorities. All PEM is in the form that OpenSSL accepts. */
@@ -43,6 +45,8 @@ export interface Certificates {
   /** The time during which the certificate and all certificates in its chain are valid. */
   readonly validFrom: number;
   readonly validTo: number;
+  /** When the first of them should have been renewed. */
+  readonly overdueAt: number;
   /** The expiry of each certificate: the holder's, those in its chain, and the other authorities in `ca`. */
   readonly expiries: readonly Expiry[];
   /**
@@ -96,6 +100,7 @@ export function readCertificates({ cert, key, ca, own }: CertificateSources): Ce
     },
     validFrom: Math.max(...all.map(({ validFrom }) => Date.parse(validFrom))),
     validTo: Math.min(...all.map(({ validTo }) => Date.parse(validTo))),
+    overdueAt: Math.min(...all.map(overdueAt)),
     expiries: expiriesOf(all, trusted, cert.name),
     hasAuthority: authority !== null,
     hasIssuer: authority !== null || chain.length > 1 || leaf!.checkIssued(leaf!),
@@ -125,7 +130,19 @@ function expiriesOf(
     isAuthority: i > 0,
     isNeeded: i < needed.length,
     validTo: Date.parse(one.validTo),
+    overdueAt: overdueAt(one),
   }));
+}
+
+const MAX_NOTICE_MS = 30 * 86_400_000;
+
+/**
+ * Certbot and cert-manager renew a certificate when a third of its lifetime is left, so it is overdue in the last sixth:
+ * 15 days of 90, or 4 hours of 24. A long-lived one is overdue in its last 30 days.
+ */
+function overdueAt({ validFrom, validTo }: X509Certificate): number {
+  const end = Date.parse(validTo);
+  return end - Math.min(MAX_NOTICE_MS, (end - Date.parse(validFrom)) / 6);
 }
 
 /**

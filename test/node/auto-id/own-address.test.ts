@@ -33,7 +33,7 @@ t.test('if the own address is ambiguous, the error explains how to set it', asyn
     why: /both on this machine.*--peer-address/,
   });
   t.match(await findOwnAddress(['10.0.0.1:1'], machine({}, '10.0.0.9')), {
-    isOpen: false,
+    isOpen: true,
     why: /--peer-address/,
   });
 });

@@ -2,7 +2,7 @@ import t from 'tap';
 import { FindingCodes } from '../../../lib/util/finding.ts';
 import { adviceFor } from '../../../lib/server/overview/finding-advice.ts';
 
-const finding = { message: 'it is so', node: 1, about: 2, address: '10.0.0.2:12379' };
+const finding = { message: 'it is so', node: 1, about: 2, addresses: [] };
 /** Findings that only describe how things are. */
 const NOTHING_TO_DO = ['LEADS', 'FOLLOWS', 'FORWARDED', 'QUORUM'];
 
@@ -33,7 +33,12 @@ t.test('the command in a message is the one to copy', async (t) => {
   t.equal(adviceFor({ ...finding, code: 'CERT_NAME', message: `it does not fit: ${cert}` }).command, cert);
   t.equal(adviceFor({ ...finding, code: 'PEER_DOWN' }).command, undefined);
   t.equal(
-    adviceFor({ ...finding, code: 'PEER_DOWN', address: '127.0.0.1:22379' }).command,
-    'cordwood local start 2',
+    adviceFor({ ...finding, code: 'PEER_DOWN', localData: '/my data' }).command,
+    "cordwood local start 2 --data '/my data'",
+  );
+  t.equal(
+    adviceFor({ ...finding, code: 'AUTH_FILE', addresses: ['a:1', 'b:1'] }).command,
+    'cordwood reload --addr a:1,b:1',
+    'a command names the cluster that it is for',
   );
 });

@@ -73,9 +73,9 @@ t.test('the overview is right when one node after the other is lost', async (t) 
   t.equal(down.length, 1, 'two nodes report it, and it is there once');
   t.match(down[0], {
     level: 'warning',
-    command: `cordwood local start ${lost.id}`,
     steps: [/^Start node/, /./],
   });
+  t.equal(down[0]!.command, undefined, 'these nodes were not started by cordwood local up');
   t.equal(down[0]!.since, two.events.find(({ about, node }) => about === lost.id && node === asked.id)!.time);
 
   for (const id of [...cluster.nodes.keys()]) if (id !== asked.id) await cluster.stop(id);

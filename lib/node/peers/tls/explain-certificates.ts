@@ -4,9 +4,8 @@ import type { Logger } from '../../../util/logger.ts';
 import type { Finding } from '../../../util/finding.ts';
 
 const DAY_MS = 86_400_000;
-/** This many days before a certificate ends, it becomes a warning, and later a problem. */
-const WARNING_DAYS = 30;
-const PROBLEM_DAYS = 7;
+/** An overdue certificate is a warning, and a problem for this last part of the time until it ends: 7 of 30 days. */
+const PROBLEM_SHARE = 7 / 30;
 
 /** The part of a certificate store that findings are based on. */
 export type ExplainedCertificates = Pick<CertificateStore, 'current' | 'filesFault'>;
@@ -28,6 +27,8 @@ export function aboutCertificates(
       message: `the certificate ${whose} stays as it was: ${filesFault}`,
       data: { port },
     });
+  for (const message of current.warnings)
+    findings.push({ topic, code: 'SETUP', severity: 'warning', message, data: { port } });
   if (now < current.validFrom)
     findings.push({
       topic,
@@ -37,14 +38,15 @@ export function aboutCertificates(
       data: { port, validFrom: timeText(current.validFrom) },
     });
   for (const expiry of current.expiries) {
-    const { name, isAuthority, validTo } = expiry;
+    const { name, isAuthority, overdueAt, validTo } = expiry;
+    if (now <= overdueAt) continue;
     const daysLeft = Math.floor((validTo - now) / DAY_MS);
-    if (daysLeft >= WARNING_DAYS) continue;
+    const isUrgent = validTo - now < PROBLEM_SHARE * (validTo - overdueAt);
     const what = isAuthority ? `the authority ${name}, which is trusted` : `the certificate`;
     findings.push({
       topic,
       code: 'CERT_EXPIRES',
-      severity: expiry.isNeeded && daysLeft < PROBLEM_DAYS ? 'problem' : 'warning',
+      severity: expiry.isNeeded && isUrgent ? 'problem' : 'warning',
       message: `${what} ${whose}${isAuthority ? ',' : ` (${name})`} ${endText(expiry, daysLeft, now)}`,
       data: { port, certificate: name, validTo: timeText(validTo), daysLeft },
     });

@@ -38,7 +38,6 @@ export async function openPeerTls(
       else logger.warn({}, `the certificate for other nodes stays as it was: ${fault}`);
     },
   });
-  for (const warning of certificates.current.warnings) logger.warn({}, warning);
   warnOfOldTls(logger);
   const findings = (): Finding[] => [
     ...aboutCertificates('peer', certificates),

@@ -7,7 +7,6 @@ import { symbolOf } from './verdict.js';
 /** @type {Readonly<Record<string, string>>} */
 const ROLES = { preCandidate: 'Looks for a leader', candidate: 'Candidate' };
 
-const DAY_MS = 86_400_000;
 
 /**
  * The members of the cluster.
@@ -137,7 +136,7 @@ function rowOf(node, overview, hasTls, change) {
       node.diskUsedBytes !== null && h('small', null, `${bytes(node.diskUsedBytes)} used`),
     ),
     cell('Version', node.version ?? '–'),
-    hasTls && cell('Certificate', certificateOf(node, overview.time)),
+    hasTls && cell('Certificate', certificateOf(node, overview)),
     cell('Last contact', isSelf ? 'now' : heard(node.heardMs)),
     change !== null &&
       h(
@@ -184,13 +183,12 @@ function reachedBy({ id, reachedBy: ids }, { nodes }) {
 
 /**
  * @param {OverviewNode} node
- * @param {number} now
+ * @param {Overview} overview
  */
-function certificateOf({ certificateUntil }, now) {
+function certificateOf({ id, certificateUntil }, { findings, time }) {
   if (certificateUntil === null) return '–';
-  const days = Math.floor((certificateUntil - now) / DAY_MS);
-  const level = days < 7 ? 'problem' : days < 30 ? 'warning' : null;
-  return [level !== null && symbolOf(level), days < 0 ? 'expired' : `until ${day(certificateUntil)}`];
+  const level = findings.find(({ code, node }) => code === 'CERT_EXPIRES' && node === id)?.level;
+  return [level !== undefined && symbolOf(level), certificateUntil < time ? 'expired' : `until ${day(certificateUntil)}`];
 }
 
 /** @param {number | null} ms */

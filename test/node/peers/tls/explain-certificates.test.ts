@@ -26,7 +26,7 @@ const short = ({ code, severity, message }: Finding): string[] => [code, severit
 
 t.test('a certificate that ends soon is reported', (t) => {
   const long = createAuthority('long', 3650, new Date(START));
-  const current = read(nodeCertificate(1, { days: 100 }, long, new Date(START)), long);
+  const current = read(nodeCertificate(1, { days: 365 }, long, new Date(START)), long);
   const at = (daysLeft: number): Finding[] =>
     aboutCertificates('peer', { current, filesFault: null }, current.validTo - daysLeft * DAY_MS);
   t.same(at(30), []);
@@ -37,13 +37,24 @@ t.test('a certificate that ends soon is reported', (t) => {
   t.match(at(6.9).map(short), [['CERT_EXPIRES', 'problem', /in 6 days/]]);
   t.match(at(0.5).map(short), [['CERT_EXPIRES', 'problem', /in less than a day/]]);
   t.match(at(0).map(short), [['CERT_EXPIRES', 'problem', /expired on .* clock says/]]);
-  t.match(at(200).map(short), [['CERT_EXPIRES', 'problem', /is valid only from/]]);
+  t.match(at(400).map(short), [['CERT_EXPIRES', 'problem', /is valid only from/]]);
   t.end();
+});
+
+t.test('a short-lived certificate is not reported while it is renewed as usual', async (t) => {
+  const long = createAuthority('long', 3650, new Date(START));
+  for (const days of [1, 90]) {
+    const current = read(nodeCertificate(1, { days }, long, new Date(START)), long);
+    const severities = [1 / 3, 1 / 4, 1 / 8, 1 / 50].map((share) =>
+      aboutCertificates('peer', { current, filesFault: null }, current.validTo - share * days * DAY_MS)[0]?.severity,
+    );
+    t.same(severities, [undefined, undefined, 'warning', 'problem'], `${days} days`);
+  }
 });
 
 t.test('an authority that ends soon is reported', (t) => {
   const [old, next] = [20, 3650].map((days) => createAuthority(`${days} days`, days, new Date(START)));
-  const now = START + 15 * DAY_MS;
+  const now = START + 19.5 * DAY_MS;
   const about = (current: Certificates, time = now): string[][] =>
     aboutCertificates('client', { current, filesFault: null }, time).map(short);
   const issue = (from: KeyPair, days = 365): KeyPair => nodeCertificate(1, { days }, from, new Date(START));

@@ -4,37 +4,24 @@ import type { ResolvedOptions } from '../options/options.ts';
 import { shellCommand } from '../../util/shell-command.ts';
 
 /**
- * Warns if a node that has moved is started as before: it listens where its peers do not look for it, and nothing else
- * would report that.
+ * Says what to do if a node listens elsewhere than the members look for it, because it has moved or its command line
+ * has a mistake. Null if the addresses agree.
  */
-export function warnIfMoved(
+export function movedAddress(
   { members, voters, learners }: Config,
-  {
-    id,
-    peerAddress,
-    listenAddress,
-    logger,
-  }: Pick<ResolvedOptions, 'id' | 'peerAddress' | 'listenAddress' | 'logger'>,
-): void {
+  { id, peerAddress, listenAddress }: Pick<ResolvedOptions, 'id' | 'peerAddress' | 'listenAddress'>,
+): string | null {
   const known = members.find((member) => member.id === id)?.peerAddress;
-  if (known === undefined || isSameAddress(known, peerAddress) || isSameAddress(known, listenAddress)) return;
+  if (known === undefined || isSameAddress(known, peerAddress) || isSameAddress(known, listenAddress))
+    return null;
   const { host, port } = parseAddress(listenAddress);
   // Peers cannot connect to "all addresses", so the host comes from the list.
   const reached =
     host === '0.0.0.0' || host === '::' ? formatAddress(parseAddress(peerAddress).host, port) : listenAddress;
   const rest = learners.length === 0 ? [] : ['--learners', learners.join(',')];
-  const command = shellCommand(
-    'cordwood',
-    'member',
-    'set',
-    '--voters',
-    voters.join(','),
-    ...rest,
-    `${id}=${reached}`,
-  );
-  logger.warn(
-    { known, listenAddress },
+  const command = shellCommand('cordwood', 'member', 'set', '--voters', voters.join(','), ...rest, `${id}=${reached}`);
+  return (
     `the members look for this node at ${known}, and it listens at ${listenAddress}: correct its command line, ` +
-      `or give them the new address: ${command}`,
+    `or give them the new address: ${command}`
   );
 }

@@ -1,0 +1,26 @@
+import t from 'tap';
+import { bootstrapOf } from '../../../lib/node/options/options.ts';
+import { movedAddress } from '../../../lib/node/status/moved-address.ts';
+import { NodeCluster } from '../support/node-cluster.ts';
+
+t.test('the advice for a moved node contains the complete command', async (t) => {
+  const members = [1, 2, 3].map((id) => ({ id, peerAddress: `W${id}:1` }));
+  const config = { ...bootstrapOf(members), voters: [1, 2], learners: [3] };
+  const said = (peerAddress: string, listenAddress = peerAddress): string | null =>
+    movedAddress(config, { id: 2, peerAddress, listenAddress });
+  t.equal(said('w2:1'), null, 'the same, written in another way');
+  t.equal(said('w2:1', '0.0.0.0:1'), null);
+  t.match(said('x:5'), /: cordwood member set --voters 1,2 --learners 3 2=x:5$/);
+  t.match(said('x:5', '0.0.0.0:6'), / 2=x:6$/);
+});
+
+t.test('a node that no other reaches says so, and not that an election is under way', async (t) => {
+  const cluster = await NodeCluster.start(t, 3, {}, 1);
+  await cluster.leader();
+  await cluster.stop(3);
+  const node = await cluster.startNode(3, { peerListen: cluster.address(4) });
+  await cluster.until('it knows', () => node.explain().findings.some(({ code }) => code === 'NOT_REACHED'));
+  const both = `look for it at ${cluster.address(3)}, and it listens at ${cluster.address(4)}`;
+  t.match(node.explain().summary, both);
+  t.match(node.status().whyNoLeader, both);
+});
