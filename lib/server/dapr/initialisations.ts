@@ -41,7 +41,7 @@ export class Initialisations {
     if (other !== undefined)
       throw new CallError(
         'FAILED_PRECONDITION',
-        'several apps use this socket, and this connection does not say which it is for: restart the sidecar, and ' +
+        'several apps use this socket, and this connection has named no consumerID: restart the sidecar, and ' +
           'give each app a socket of its own',
       );
     found?.connections.add(connection);

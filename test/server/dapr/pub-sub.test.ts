@@ -319,7 +319,7 @@ t.test('errors describe the mistake', async (t) => {
   t.match(await failure(app.sidecar, ''), { code: 3, details: /names no topic/ });
   t.match(await failure(app.sidecar, 'x', { ordered: 'yes' }), { code: 3, details: /ordered must be/ });
   t.match(await failure(app.sidecar, 'x'.repeat(300)), { code: 3, details: /at most \d+ bytes/ });
-  t.match(await failure(component.sidecar('pubsub'), 'x'), { code: 9, details: /consumerID/ });
+  t.match(await failure(component.sidecar('never-initialised'), 'x'), { code: 9, details: /consumerID/ });
   await t.rejects(App.start('wrong', { maxTries: '0' }), { code: 3, details: /maxTries must be/ });
   t.same((await app.sidecar.call('PubSub/Features')).features, []);
   await app.sidecar.call('PubSub/Ping');

@@ -31,7 +31,7 @@ t.test('a certificate that ends soon is reported', (t) => {
     aboutCertificates('peer', { current, filesFault: null }, current.validTo - daysLeft * DAY_MS);
   t.same(at(30), []);
   t.match(at(29.5).map(short), [
-    ['CERT_EXPIRES', 'warning', /\(tls\.crt\) expires on 2030-.*, in 29 days: renew it/],
+    ['CERT_EXPIRES', 'warning', /\(tls\.crt\) expires on 2031-.*, in 29 days: renew it/],
   ]);
   t.match(at(7).map(short), [['CERT_EXPIRES', 'warning', /in 7 days/]]);
   t.match(at(6.9).map(short), [['CERT_EXPIRES', 'problem', /in 6 days/]]);
