@@ -73,7 +73,11 @@ export class ChildNode {
       stdio: ['ignore', log, log, 'ipc'],
       detached: true,
       windowsHide: true,
-      env: { ...withHugePages(process.env), [SUPERVISED]: '1', [`${SUPERVISED}_FROM`]: path.resolve(path.dirname(this.#spec.logFile)) },
+      env: {
+        ...withHugePages(process.env),
+        [SUPERVISED]: '1',
+        [`${SUPERVISED}_FROM`]: path.resolve(path.dirname(this.#spec.logFile)),
+      },
     });
     closeSync(log);
     this.#process = child;

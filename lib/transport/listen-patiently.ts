@@ -41,7 +41,11 @@ interface Obstacle {
  *
  * @throws CordwoodError `ADDRESS_IN_USE`, `BAD_OPTION`, `ABORTED`
  */
-export async function listenPatiently(kind: PortKind, address: Address, wait: ListenWait = {}): Promise<Server> {
+export async function listenPatiently(
+  kind: PortKind,
+  address: Address,
+  wait: ListenWait = {},
+): Promise<Server> {
   const { logger, runtime = systemRuntime, signal } = wait;
   const begunMs = runtime.now();
   let toldMs = -Infinity;
@@ -64,7 +68,11 @@ export async function listenPatiently(kind: PortKind, address: Address, wait: Li
   }
 }
 
-async function obstacleOf(error: CordwoodError, { host, port }: Address, wait: ListenWait): Promise<Obstacle> {
+async function obstacleOf(
+  error: CordwoodError,
+  { host, port }: Address,
+  wait: ListenWait,
+): Promise<Obstacle> {
   if (error.code !== 'ADDRESS_IN_USE') {
     const isLate = LATE.has((error.cause as NodeJS.ErrnoException | undefined)?.code);
     return { error, patienceMs: isLate && wait.forAddress === true ? Infinity : 0 };

@@ -113,7 +113,10 @@ export async function listen(kind: PortKind, { host, port }: Address): Promise<S
       const text = `${isPeer ? 'the peer address ' : ''}${host}:${port} is in use: stop what listens there, or choose another`;
       throw new CordwoodError('ADDRESS_IN_USE', text, { cause });
     }
-    const why = code === 'EADDRNOTAVAIL' ? 'this machine does not have that address' : (NAME_FAULTS[code ?? ''] ?? message);
+    const why =
+      code === 'EADDRNOTAVAIL'
+        ? 'this machine does not have that address'
+        : (NAME_FAULTS[code ?? ''] ?? message);
     const text = `cannot listen ${isPeer ? 'for peers ' : ''}on ${host}:${port}: ${why}`;
     throw new CordwoodError('BAD_OPTION', text, { cause });
   }

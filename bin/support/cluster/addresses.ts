@@ -58,7 +58,8 @@ export function clientList(text: string, option: string): string[] {
   const otherwise = addressList(text, option, { ...FOR_CLIENTS, port: DEFAULT_CLIENT_PORT + 1 });
   const completed = addresses.filter((address, i) => address !== otherwise[i] && !remarked.has(address));
   for (const address of completed) remarked.add(address);
-  if (completed.length > 0) process.stderr.write(`cordwood: ${option} names no port: using ${completed.join(',')}\n`);
+  if (completed.length > 0)
+    process.stderr.write(`cordwood: ${option} names no port: using ${completed.join(',')}\n`);
   return addresses;
 }
 

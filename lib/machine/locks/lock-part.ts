@@ -56,6 +56,7 @@ export interface LockHolders {
  */
 export class LockPart implements MachinePart, LockHolders {
   readonly name = 'lock';
+  readonly keeps: readonly string[] = ['locks'];
   readonly version = 1;
   readonly ops: readonly [number, number] = LOCK_OPS;
   readonly #fields = new CommandFields();

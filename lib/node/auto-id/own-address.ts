@@ -62,5 +62,9 @@ export async function findOwnAddress(list: readonly string[], machine: OwnMachin
   if (unknown.length > 0)
     return { address: null, isOpen: true, why: unknown.map(({ why }) => why).join('; ') };
   // The address may still come, by DHCP or as a floating one.
-  return { address: null, isOpen: true, why: `none of ${list.join(', ')} is this machine: if that is final, ${REMEDY}` };
+  return {
+    address: null,
+    isOpen: true,
+    why: `none of ${list.join(', ')} is this machine: if that is final, ${REMEDY}`,
+  };
 }

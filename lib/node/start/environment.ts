@@ -55,7 +55,9 @@ async function openFiles(
   const { identity, lockRemark } = directory;
   if (lockRemark !== null) resolved.logger[lockRemark.level]({ data: directory.path }, lockRemark.text);
   const setup: Finding[] =
-    lockRemark?.level === 'warn' ? [{ topic: 'disk', code: 'SETUP', severity: 'warning', message: lockRemark.text }] : [];
+    lockRemark?.level === 'warn'
+      ? [{ topic: 'disk', code: 'SETUP', severity: 'warning', message: lockRemark.text }]
+      : [];
   try {
     const log = await openLogStore({
       directory,

@@ -97,8 +97,13 @@ export function aboutLeader(node: ConnectedNode): Finding[] {
   // Nodes send only on connections that they have dialled, so a node that nobody can dial hears nothing.
   if (node.connected.size > 0 && node.transport.isReached?.() === false) {
     const known = config.members.find(({ id }) => id === options.id)?.peerAddress ?? options.peerAddress;
-    const why = movedAddress(config, options) ?? `they look for it at ${known}, and it listens at ${options.listenAddress}: check the name and the firewall`;
-    return finding('NOT_REACHED', `no leader: this node reaches other nodes, but none of them reaches it: ${why}`);
+    const why =
+      movedAddress(config, options) ??
+      `they look for it at ${known}, and it listens at ${options.listenAddress}: check the name and the firewall`;
+    return finding(
+      'NOT_REACHED',
+      `no leader: this node reaches other nodes, but none of them reaches it: ${why}`,
+    );
   }
   const message = `no leader yet: an election is under way (${core.role}, term ${core.term})`;
   return finding('ELECTING', message, { term: core.term, role: core.role });

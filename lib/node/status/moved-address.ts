@@ -19,7 +19,15 @@ export function movedAddress(
   const reached =
     host === '0.0.0.0' || host === '::' ? formatAddress(parseAddress(peerAddress).host, port) : listenAddress;
   const rest = learners.length === 0 ? [] : ['--learners', learners.join(',')];
-  const command = shellCommand('cordwood', 'member', 'set', '--voters', voters.join(','), ...rest, `${id}=${reached}`);
+  const command = shellCommand(
+    'cordwood',
+    'member',
+    'set',
+    '--voters',
+    voters.join(','),
+    ...rest,
+    `${id}=${reached}`,
+  );
   return (
     `the members look for this node at ${known}, and it listens at ${listenAddress}: correct its command line, ` +
     `or give them the new address: ${command}`

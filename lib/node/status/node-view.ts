@@ -24,7 +24,8 @@ export interface NodeViewParts {
   /** Why the node stopped by itself; null if it has not. */
   readonly failure: () => Error | null;
   /** The certificates for connections with other nodes, if there are any. */
-  readonly certificates?: { readonly current: { readonly validTo: number; readonly overdueAt: number } } | undefined;
+  readonly certificates?:
+    { readonly current: { readonly validTo: number; readonly overdueAt: number } } | undefined;
 }
 
 /** Reports the state of a node: to the program that embeds it, to clients and to the `cordwood` command. */
@@ -52,7 +53,11 @@ export class NodeView {
     };
     return certificates === undefined
       ? metrics
-      : { ...metrics, certificateValidTo: certificates.current.validTo, certificateOverdueAt: certificates.current.overdueAt };
+      : {
+          ...metrics,
+          certificateValidTo: certificates.current.validTo,
+          certificateOverdueAt: certificates.current.overdueAt,
+        };
   }
 
   members(): MembersView {

@@ -108,7 +108,12 @@ export class ClientSockets {
     if (room >= maxConnections) return maxConnections;
     const message = `takes ${room} client connections at most: the process may open ${openFiles} files and sockets`;
     this.#log.warn('open files', { room, openFiles }, message);
-    this.findings.push({ topic: 'clients', code: 'SETUP', severity: 'info', message: `this node ${message}` });
+    this.findings.push({
+      topic: 'clients',
+      code: 'SETUP',
+      severity: 'info',
+      message: `this node ${message}`,
+    });
     return room;
   }
 }

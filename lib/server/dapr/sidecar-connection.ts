@@ -164,7 +164,10 @@ export class SidecarConnection {
     const metadata = { ...this.#stores.initialisations.of(this, name), ...topic.metadata };
     const consumer = metadata['consumerID'] ?? '';
     if (consumer === '')
-      throw new CallError('FAILED_PRECONDITION', 'the component was not initialised with a consumerID: if cordwood dapr was restarted, restart the sidecar, too');
+      throw new CallError(
+        'FAILED_PRECONDITION',
+        'the component was not initialised with a consumerID: if cordwood dapr was restarted, restart the sidecar, too',
+      );
     const settings = deliverySettings(metadata);
     const { client, subscriptions } = await this.#stores.pubSub(name);
     const delivery = new Delivery({

@@ -37,7 +37,9 @@ export class StateStore {
   }
 
   /** Returns an answer for each key: its entry, or why it cannot be read or does not fit into the answer. */
-  async bulkGet(items: readonly { readonly key: string; readonly consistency: number }[]): Promise<BulkItem[]> {
+  async bulkGet(
+    items: readonly { readonly key: string; readonly consistency: number }[],
+  ): Promise<BulkItem[]> {
     const entries = items.map(async ({ key, consistency }): Promise<BulkItem> => {
       try {
         return { key, ...(await this.get(key, consistency)) };

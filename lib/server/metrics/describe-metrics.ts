@@ -45,7 +45,11 @@ export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
       metrics.certificateValidTo / 1000,
     );
   if (metrics.certificateOverdueAt !== undefined)
-    to.gauge('cordwood_peer_cert_overdue_seconds', 'Unix time by which the certificate for other nodes should have been renewed.', metrics.certificateOverdueAt / 1000);
+    to.gauge(
+      'cordwood_peer_cert_overdue_seconds',
+      'Unix time by which the certificate for other nodes should have been renewed.',
+      metrics.certificateOverdueAt / 1000,
+    );
   to.gauge('cordwood_info', 'What runs here; always 1.', [
     [{ cluster: clusterId, node: id, machine, version }, 1],
   ]);
@@ -154,7 +158,11 @@ export function describeDoor(to: MetricSink, door: DoorCounts): void {
       door.certificateValidTo / 1000,
     );
   if (door.certificateOverdueAt !== undefined)
-    to.gauge('cordwood_cert_overdue_seconds', 'Unix time by which the certificate for clients should have been renewed.', door.certificateOverdueAt / 1000);
+    to.gauge(
+      'cordwood_cert_overdue_seconds',
+      'Unix time by which the certificate for clients should have been renewed.',
+      door.certificateOverdueAt / 1000,
+    );
   to.gauge('cordwood_connections', 'Open client connections.', [
     [{ protocol: 'binary' }, connections.binary],
     [{ protocol: 'http' }, connections.http],

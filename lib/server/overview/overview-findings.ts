@@ -53,7 +53,9 @@ export class OverviewFindings {
     const isWatched = time - this.#lookedMs < WATCHED_MS;
     this.#lookedMs = time;
     for (const key of this.#sinceMs.keys()) if (!found.has(key) || !isWatched) this.#sinceMs.delete(key);
-    const addresses = cluster.members.map(({ clientAddress }) => clientAddress ?? '').filter((one) => one !== '');
+    const addresses = cluster.members
+      .map(({ clientAddress }) => clientAddress ?? '')
+      .filter((one) => one !== '');
     const localData = process.env[LOCAL_DATA];
     return [...found]
       .map(([key, finding]): OverviewFinding => {

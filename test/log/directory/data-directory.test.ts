@@ -188,8 +188,14 @@ t.test('an unused directory can be assigned to another cluster', async (t) => {
 t.test('no empty node begins one level above or below the data of a node', async (t) => {
   const path = t.testdir();
   await (await DataDirectory.open(options(`${path}/all/1`))).close();
-  await t.rejects(DataDirectory.open(options(`${path}/all`)), { code: 'BAD_OPTION', message: /but \S+all.1 is/ });
+  await t.rejects(DataDirectory.open(options(`${path}/all`)), {
+    code: 'BAD_OPTION',
+    message: /but \S+all.1 is/,
+  });
   await (await DataDirectory.open(options(`${path}/one`))).close();
-  await t.rejects(DataDirectory.open(options(`${path}/one/1`)), { code: 'BAD_OPTION', message: /but \S+one is/ });
+  await t.rejects(DataDirectory.open(options(`${path}/one/1`)), {
+    code: 'BAD_OPTION',
+    message: /but \S+one is/,
+  });
   await (await DataDirectory.open({ ...options(`${path}/all/2`), nodeId: 2 })).close();
 });

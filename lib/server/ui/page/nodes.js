@@ -7,7 +7,6 @@ import { symbolOf } from './verdict.js';
 /** @type {Readonly<Record<string, string>>} */
 const ROLES = { preCandidate: 'Looks for a leader', candidate: 'Candidate' };
 
-
 /**
  * The members of the cluster.
  *
@@ -188,7 +187,10 @@ function reachedBy({ id, reachedBy: ids }, { nodes }) {
 function certificateOf({ id, certificateUntil }, { findings, time }) {
   if (certificateUntil === null) return '–';
   const level = findings.find(({ code, node }) => code === 'CERT_EXPIRES' && node === id)?.level;
-  return [level !== undefined && symbolOf(level), certificateUntil < time ? 'expired' : `until ${day(certificateUntil)}`];
+  return [
+    level !== undefined && symbolOf(level),
+    certificateUntil < time ? 'expired' : `until ${day(certificateUntil)}`,
+  ];
 }
 
 /** @param {number | null} ms */

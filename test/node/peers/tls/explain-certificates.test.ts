@@ -45,8 +45,10 @@ t.test('a short-lived certificate is not reported while it is renewed as usual',
   const long = createAuthority('long', 3650, new Date(START));
   for (const days of [1, 90]) {
     const current = read(nodeCertificate(1, { days }, long, new Date(START)), long);
-    const severities = [1 / 3, 1 / 4, 1 / 8, 1 / 50].map((share) =>
-      aboutCertificates('peer', { current, filesFault: null }, current.validTo - share * days * DAY_MS)[0]?.severity,
+    const severities = [1 / 3, 1 / 4, 1 / 8, 1 / 50].map(
+      (share) =>
+        aboutCertificates('peer', { current, filesFault: null }, current.validTo - share * days * DAY_MS)[0]
+          ?.severity,
     );
     t.same(severities, [undefined, undefined, 'warning', 'problem'], `${days} days`);
   }
