@@ -21,6 +21,7 @@ const COMMANDS: Readonly<Record<string, () => Promise<CommandModule>>> = {
   members: () => import('./commands/members.ts'),
   member: () => import('./commands/member.ts'),
   transfer: () => import('./commands/transfer.ts'),
+  activate: () => import('./commands/activate.ts'),
   explain: () => import('./commands/explain.ts'),
   reload: () => import('./commands/reload.ts'),
   token: () => import('./commands/token.ts'),

@@ -8,7 +8,7 @@ import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
 import type { StateMachine } from '../../lib/machine/state-machine.ts';
 
 /**
- * The parts of the server besides stacks. Each part is activated by the first command for it (docs/operations.md,
+ * The parts of the server besides stacks. In an upgraded cluster, each part is activated by its first command (docs/operations.md,
  * "Upgrade"). New parts may be added, but none may ever be removed.
  */
 function newParts(): MachinePart[] {

@@ -1,6 +1,7 @@
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { MergedKindName } from '../../protocol/machines/merged.ts';
 import type { Explanation } from '../node/status/explain.ts';
+import type { ActivationResult } from '../node/members/activation.ts';
 import type { ChangeResult } from '../node/members/membership-change.ts';
 import type { MembershipTarget } from '../node/members/membership-plan.ts';
 import type { QuorumSettings } from '../node/members/quorum-settings.ts';
@@ -118,6 +119,14 @@ export class ClusterAdmin {
     return this.#change({ op: 'set', ...target }, options);
   }
 
+  /**
+   * Ends an upgrade: activates every feature of the nodes' version. After that, no node can go back to a version without
+   * them. Fails with `UNSUPPORTED` while a member is older or out of reach.
+   */
+  activateFeatures(options?: CallOptions & Pick<ChangeCallOptions, 'dryRun'>): Promise<ActivationResult> {
+    return this.#change({ op: 'activate' }, options);
+  }
+
   /** Transfers leadership to `target`, or to the most up-to-date voter. Resolves to the id of the new leader. */
   async transferLeadership(target?: number, options?: CallOptions): Promise<number> {
     const request = target === undefined ? { op: 'transfer' } : { op: 'transfer', target };
@@ -135,7 +144,7 @@ export class ClusterAdmin {
     await this.#send({ op: 'mergedDrop', kind, name }, 'adminOnce', options);
   }
 
-  #change(request: object, options: ChangeCallOptions = {}): Promise<ChangeResult> {
+  #change<Result = ChangeResult>(request: object, options: ChangeCallOptions = {}): Promise<Result> {
     const { dryRun, force, expectedConfigIndex, timeoutMs = CHANGE_TIMEOUT_MS, ...call } = options;
     const whole = {
       ...request,
@@ -148,7 +157,7 @@ export class ClusterAdmin {
     };
     // A change with `expectedConfigIndex` is sent once, because a second try would conflict with the first.
     const route = expectedConfigIndex === undefined ? 'adminChange' : 'adminOnce';
-    return this.#send(whole, route, { ...call, timeoutMs }) as Promise<ChangeResult>;
+    return this.#send(whole, route, { ...call, timeoutMs }) as Promise<Result>;
   }
 
   /** Asks a question. Questions change nothing, even if they are repeated. */

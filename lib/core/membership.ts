@@ -114,7 +114,8 @@ function proposeSettings(
   if (s.role !== 'leader') return 'notLeader';
   // Otherwise the next leader might add a node that lacks the features activated here.
   if (s.configs.currentIndex > s.commitIndex || s.config.outgoing.length > 0) return 'changePending';
-  if (s.commitIndex < s.termStartIndex) return 'termNotCommitted';
+  // A leader that begins the log need not wait: no change that an earlier leader began can have taken effect.
+  if (s.commitIndex < s.termStartIndex && s.termStartIndex > 1) return 'termNotCommitted';
   const config = { ...s.config, ...settings };
   return appendOwn(s, EntryKind.config, config, configBytes(s, config));
 }

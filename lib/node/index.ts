@@ -10,6 +10,7 @@ export type { EventSource } from '../util/emitter.ts';
 export type { Explanation } from './status/explain.ts';
 export type { Finding, FindingCode, FindingCodes } from '../util/finding.ts';
 export type { LatencyCounts } from './loop/latency.ts';
+export type { ActivationOptions, ActivationResult } from './members/activation.ts';
 export type { ChangeOptions, ChangeResult } from './members/membership-change.ts';
 export type { MembershipTarget } from './members/membership-plan.ts';
 export type { NodeMetrics } from './status/metrics.ts';

@@ -10,6 +10,7 @@ import type { Finding } from '../util/finding.ts';
 import type { NodeMetrics } from './status/metrics.ts';
 import type { NodeStatus } from './status/status.ts';
 import { checkListener } from '../util/listeners.ts';
+import type { ActivationOptions, ActivationResult } from './members/activation.ts';
 import type { LeaderInfo } from './members/leader-watch.ts';
 import type { MembersView } from './members/members-view.ts';
 import type { MembershipTarget } from './members/membership-plan.ts';
@@ -251,6 +252,16 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    */
   reconfigure(target: MembershipTarget, options?: ChangeOptions): Promise<ChangeResult> {
     return this.#parts.membership.reconfigure(target, options);
+  }
+
+  /**
+   * Ends an upgrade of the cluster that this node leads: activates every feature of this version, so that none depends
+   * on all nodes being up at its first use. After that, no node can go back to a version without them.
+   *
+   * @throws CordwoodError `NOT_LEADER`, `UNSUPPORTED` if a member is older or out of reach, `TIMEOUT`, `ABORTED`
+   */
+  activateFeatures(options: ActivationOptions = {}): Promise<ActivationResult> {
+    return this.#parts.activation.activateAll(options);
   }
 
   /** The merged data of this node; null if it can have none. */

@@ -50,6 +50,7 @@ export const FindingCodes = [
   'CHANGING',
   'QUORUM',
   'OLDER_MEMBER',
+  'FEATURES_INACTIVE',
   'WAITS_TO_JOIN',
   // encryption
   'CERT_EXPIRES',

@@ -22,8 +22,8 @@ export interface CombineOptions {
    */
   readonly base?: StateMachine | undefined;
   /**
-   * Each part is activated by the first command for it, once every member has it. You may add parts in later versions
-   * of a program, but never remove one.
+   * You may add parts in later versions of a program, but never remove one. An added part is activated by the first
+   * command for it, once every member has it.
    */
   readonly parts: readonly MachinePart[];
 }
@@ -60,6 +60,8 @@ class CombinedMachine implements StateMachine {
   #activePartOf: PartsByOp = noParts();
   /** Active parts, in the order of `#parts`. */
   #active: readonly MachinePart[] = [];
+  /** Whether an active part has `lookAhead`. */
+  #somePartLooks = false;
   /** Names of active parts and features of parts. */
   #activated = new Set<string>();
   readonly #starts = new Int32Array(64);
@@ -129,7 +131,9 @@ class CombinedMachine implements StateMachine {
   }
 
   lookAhead(bytes: Uint8Array, starts: Int32Array, count: number): boolean {
-    if (this.#active.length === 0) return this.#base?.lookAhead?.(bytes, starts, count) ?? false;
+    // The base may be told of the commands of parts, too: sorting them out would cost each of its own commands more.
+    if (!this.#somePartLooks && find(this.#activePartOf, bytes, starts[0]!, bytes.length) === undefined)
+      return this.#base?.lookAhead?.(bytes, starts, count) ?? false;
     let isOfUse = false;
     for (const machine of [this.#base, ...this.#active]) {
       if (machine?.lookAhead === undefined) continue;
@@ -228,6 +232,7 @@ class CombinedMachine implements StateMachine {
 
   #follow(): void {
     this.#active = this.#parts.filter((part) => this.#activated.has(part.name));
+    this.#somePartLooks = this.#active.some((part) => part.lookAhead !== undefined);
     this.#activePartOf = this.#partOf.map((part) => (part && this.#active.includes(part) ? part : undefined));
   }
 

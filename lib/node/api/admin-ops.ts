@@ -29,6 +29,7 @@ export const adminOps: ReadonlyMap<string, AdminOp> = new Map<string, AdminOp>([
   ['stopWaiting', { right: 'write', fields: ['op', 'ticket'], isRoutine: true }],
   ['mergedDrop', { right: 'write', fields: ['op', 'kind', 'name'] }],
   ['transfer', { right: 'admin', fields: ['op', 'target', 'timeoutMs'] }],
+  ['activate', { right: 'admin', fields: ['op', 'dryRun', 'timeoutMs'] }],
   ['set', { right: 'admin', fields: [...OF_CHANGES, 'voters', 'learners', 'members', 'copies', 'zones'] }],
   ['add', { right: 'admin', fields: [...OF_CHANGES, 'id', 'address', 'learner', 'zone'] }],
   ['promote', { right: 'admin', fields: [...OF_CHANGES, 'id'] }],

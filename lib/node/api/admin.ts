@@ -19,6 +19,7 @@ import { bad, targetOf } from './change-target.ts';
 import type { Explanation } from '../status/explain.ts';
 import type { Hibernation } from '../guards/hibernation.ts';
 import type { ChangeOptions, ChangeResult } from '../members/membership-change.ts';
+import type { Activation } from '../members/activation.ts';
 import type { Replacement } from '../members/replacement.ts';
 import type { MembershipTarget } from '../members/membership-plan.ts';
 import type { Replies } from '../loop/replies.ts';
@@ -45,6 +46,7 @@ export interface AdminParts {
   handOver(target: NodeId, timeoutMs: number | undefined): Promise<NodeId>;
   /** Drops a name of the merged data, in the form that `encodeDrop` returns. */
   dropMerged(what: Uint8Array): Promise<void>;
+  readonly activation: Activation;
   readonly takers: Takers;
   explain(): Explanation;
   members(): MembersView;
@@ -131,6 +133,10 @@ export class Admin {
     if (op === 'transfer') {
       const target = request.has('target') ? request.integer('target') : 0;
       return async () => ({ leader: await this.#parts.handOver(target, timeoutMs) });
+    }
+    if (op === 'activate') {
+      const dryRun = request.flag('dryRun');
+      return () => this.#parts.activation.activateAll({ dryRun, timeoutMs });
     }
     const replacement = op === 'replace' ? replacementOf(request) : null;
     const target = replacement === null ? targetOf(op, request, this.#parts.core.config) : null;

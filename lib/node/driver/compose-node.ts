@@ -10,6 +10,7 @@ import { Turn } from './turn.ts';
 import { measureNode } from '../overview/measure-node.ts';
 import { NodeOverview } from '../overview/node-overview.ts';
 import { mustKnowFeatures } from '../peers/features.ts';
+import type { Activation } from '../members/activation.ts';
 import { LeaderWatch } from '../members/leader-watch.ts';
 import { Leadership } from '../members/leadership.ts';
 import { Membership } from '../members/membership.ts';
@@ -43,6 +44,7 @@ export interface ComposedNode {
   readonly merged: Merged;
   readonly backups: Backups;
   readonly membership: Membership;
+  readonly activation: Activation;
   readonly leadership: Leadership;
   readonly leaderWatch: LeaderWatch;
   readonly view: NodeView;
@@ -178,6 +180,7 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
     replies,
     hibernation,
     dropMerged: (what) => merged.drop(what),
+    activation: driver.activation,
     takers: driver.takers,
     reconfigure: (target, change) => membership.reconfigure(target, change),
     replace: (replacement, change) => membership.replace(replacement, newcomers, change),
@@ -268,6 +271,7 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
       merged: () => merged.open?.save() ?? null,
     }),
     membership,
+    activation: driver.activation,
     leadership,
     leaderWatch,
     view,

@@ -1,10 +1,30 @@
 import { Status } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
-import { CLUSTER_FEATURES, REVISIONS, TIMERS } from '../../machine/features.ts';
+import { CLUSTER_FEATURES, isSinceRelease2, RELEASE_2, REVISIONS, TIMERS } from '../../machine/features.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
+import { waitUntil } from '../loop/wait-until.ts';
+import { checkOptions, flag, signal, timeMs } from '../../util/check-options.ts';
+import type { Finding } from '../../util/finding.ts';
+import { mustLead, untilCommitted } from './config-change.ts';
+
+export interface ActivationOptions {
+  /** Check whether the features can be activated, but change nothing. */
+  readonly dryRun?: boolean | undefined;
+  /** How long to wait. Default 60,000. */
+  readonly timeoutMs?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface ActivationResult {
+  /** The features that this call has activated; in a dry run, those that it would activate. */
+  readonly activated: readonly string[];
+  /** The features that are active. */
+  readonly features: readonly string[];
+}
 
 /** Why a feature cannot be activated now. */
 export interface ActivationRefusal {
@@ -28,12 +48,12 @@ export interface ActivationParts {
 }
 
 /**
- * Activates features on the leader. A feature is activated once, by an entry that adds it to the configuration, when
- * all members that were ever met are connected and have reported it. From then on, every node refuses members without
- * it.
+ * Activates features on the leader, by an entry that adds them to the configuration. From then on, every node refuses
+ * members without them. Entries that need a feature can be proposed right after that entry.
  *
- * The activation takes effect in the order of the log, so entries that need the feature can be proposed right behind
- * it.
+ * The first leader of a new cluster activates everything. An upgraded cluster may still go back, so it activates a
+ * feature only when a command needs it or an operator asks, and only while all members that were ever met are connected
+ * and have it.
  */
 export class Activation {
   readonly #parts: ActivationParts;
@@ -60,9 +80,55 @@ export class Activation {
    * leader, so it must be cheap.
    */
   turn(): void {
+    this.#beginCluster();
     this.#follow();
     if (this.#missing.length === 0 || this.#parts.machine.featureOf !== undefined) return;
     this.activate(this.#missing);
+  }
+
+  /**
+   * Activates everything that this node supports, and resolves when that is committed.
+   *
+   * @throws CordwoodError `NOT_LEADER`, `UNSUPPORTED` if a member is older or out of reach, `TIMEOUT`, `ABORTED`
+   */
+  async activateAll(options: ActivationOptions): Promise<ActivationResult> {
+    checkOptions(options, { dryRun: flag, timeoutMs: timeMs, signal });
+    const { core, loop } = this.#parts;
+    const { dryRun = false, timeoutMs = 60_000 } = options;
+    const waiting = { deadlineMs: loop.now + timeoutMs, signal: options.signal };
+    let activated: readonly string[] = [];
+    const isProposed = (): boolean => {
+      mustLead(core);
+      activated = this.#inactive(this.#useful);
+      const refusal = dryRun ? this.objectionTo(activated) : this.activate(activated);
+      if (refusal?.status === Status.unsupported) throw new CordwoodError('UNSUPPORTED', refusal.message);
+      return refusal === null;
+    };
+    await waitUntil(loop, isProposed, waiting, 'waited in vain for other changes of the members to end');
+    const { config, configIndex, term } = core;
+    if (!dryRun)
+      await untilCommitted(core, loop, configIndex, term, waiting, () => isCommitted(core, config));
+    return { activated, features: config.features ?? [] };
+  }
+
+  /** Reports what keeps features from being active: members that are older, or an upgrade that nobody has ended. */
+  findings(): Finding[] {
+    const { core, features, id: own } = this.#parts;
+    const others = core.config.members.map(({ id }) => id).filter((id) => id !== own);
+    const older = others.flatMap((peer): Finding[] => {
+      const lacking = features.filter((feature) => this.#lacks(peer, feature));
+      if (lacking.length === 0) return [];
+      const message = `node ${peer} runs an older version, so ${lacking.join(', ')} cannot be used yet`;
+      return [{ topic: 'members', code: 'OLDER_MEMBER', severity: 'info', message, peer }];
+    });
+    const inactive = this.#inactive(this.#useful);
+    // A node that has not caught up may not have heard of the activation.
+    const knowsConfig = core.leader !== 0 && core.termAt(core.commitIndex) === core.term;
+    if (older.length > 0 || inactive.length === 0 || !knowsConfig) return older;
+    const message =
+      `not active yet: ${inactive.join(', ')}. The nodes can still go back to the version before, but the first use of ` +
+      'these is refused while a node is down. To end the upgrade for good, run: cordwood activate';
+    return [{ topic: 'members', code: 'FEATURES_INACTIVE', severity: 'info', message }];
   }
 
   /**
@@ -71,6 +137,7 @@ export class Activation {
    */
   activate(features: readonly string[]): ActivationRefusal | null {
     const { core, loop } = this.#parts;
+    this.#beginCluster();
     const wanted = this.#inactive(features);
     if (wanted.length === 0) return null;
     const refusal = this.#objectionTo(wanted);
@@ -93,13 +160,53 @@ export class Activation {
     return wanted.length === 0 ? null : this.#objectionTo(wanted);
   }
 
+  /**
+   * If this node has just begun the log, activates what all members that it has met support. The entry is written and
+   * sent together with the first one, so clients never see the cluster without it.
+   */
+  #beginCluster(): void {
+    const { core } = this.#parts;
+    if (core.lastIndex !== 1 || core.role !== 'leader') return;
+    const { members } = core.config;
+    const common = this.#useful.filter((feature) => !members.some(({ id }) => this.#lacks(id, feature)));
+    if (common.length > 0) core.proposeFeatures(common);
+  }
+
+  /** The features of this node that change anything: a machine without features or timers needs no revisions. */
+  get #useful(): readonly string[] {
+    const { features, machine } = this.#parts;
+    return machine.tick === undefined && machine.features === undefined ? CLUSTER_FEATURES : features;
+  }
+
+  /** Whether node `id` has said in its handshake that it does not have `feature`. */
+  #lacks(id: NodeId, feature: string): boolean {
+    return this.#parts.registry.factsOf(id)?.features.includes(feature) === false;
+  }
+
   #inactive(features: readonly string[]): string[] {
     const active = this.#parts.core.config.features ?? [];
     return features.filter((feature) => !active.includes(feature));
   }
 
-  /** Activates what a command for the machine's feature `name` needs. Called for each command, so it must be cheap. */
-  activateFor(name: string): ActivationRefusal | null {
+  /**
+   * Activates what the command in `bytes[start, end)` needs. If that is impossible, the command must stay out of the
+   * log, because some members would execute it differently. Called for each command, so it must be cheap.
+   */
+  activateFor(bytes: Uint8Array, start: number, end: number): ActivationRefusal | null {
+    let feature: string | null;
+    try {
+      feature = this.#parts.machine.featureOf!(bytes, start, end);
+    } catch {
+      // A command that cannot be read is refused by the machine's `apply`.
+      return null;
+    }
+    if (feature === null) return null;
+    if (!isSinceRelease2(feature) || feature === RELEASE_2) return this.#serve(feature);
+    // A new operation of a part needs the part, too.
+    return this.#serve(feature.slice(0, -RELEASE_2.length - 1)) ?? this.#serve(RELEASE_2);
+  }
+
+  #serve(name: string): ActivationRefusal | null {
     this.#follow();
     if (this.#served.has(name)) return null;
     const { features, machine } = this.#parts;
@@ -127,10 +234,9 @@ export class Activation {
     const away = others.filter((id) => !connected.has(id));
     const name = features.at(-1)!;
     if (away.length > 0) {
-      // A node that is down may return with an older version.
       const message =
-        `"${name}" is not active yet, and cannot be activated while ${nodes(away)} cannot be reached: start all nodes ` +
-        'once, or remove those that are gone';
+        `"${name}" is not active yet, and cannot be activated while ${nodes(away)} cannot be reached, because a node ` +
+        'may return with an older version. Try again when all nodes run; "cordwood activate" then prevents this for good';
       const isNew = loop.now - this.#ledSinceMs < graceMs;
       return { status: isNew ? Status.busy : Status.unsupported, message };
     }
@@ -144,18 +250,20 @@ export class Activation {
   }
 
   #follow(): void {
-    const { core, features, machine } = this.#parts;
-    const { config } = core;
+    const { config } = this.#parts.core;
     if (config === this.#config) return;
     this.#config = config;
     this.#served.clear();
-    const own = machine.tick === undefined && machine.features === undefined ? [] : features;
-    this.#missing = own.filter(
-      (feature) => !CLUSTER_FEATURES.includes(feature) && config.features?.includes(feature) !== true,
-    );
+    this.#missing = this.#inactive(this.#useful).filter((feature) => !CLUSTER_FEATURES.includes(feature));
   }
 }
 
 function nodes(ids: readonly NodeId[]): string {
   return `node${ids.length === 1 ? '' : 's'} ${ids.join(', ')}`;
+}
+
+/** Whether the features of `config` are in a configuration that is committed. */
+function isCommitted(core: RaftCore, { features = [] }: Config): boolean {
+  const active = core.config.features ?? [];
+  return core.configIndex <= core.commitIndex && features.every((feature) => active.includes(feature));
 }

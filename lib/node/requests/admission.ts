@@ -4,7 +4,6 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Activation } from '../members/activation.ts';
-import { objectionOfFeatures } from './feature-gate.ts';
 import type { Forwarder } from './forwarder.ts';
 import { HeldWrites } from './held-writes.ts';
 import { makesRoom } from './makes-room.ts';
@@ -15,7 +14,7 @@ import type { Pipeline } from '../loop/pipeline.ts';
 import type { Replies } from '../loop/replies.ts';
 import type { Sink } from '../loop/sink.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
-import { splitRun, type WriteObjection } from './split-run.ts';
+import { commandStart, splitRun, type WriteObjection } from './split-run.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 
@@ -160,7 +159,8 @@ export class Admission {
       const full = refusal === null ? null : { status: Status.diskFull, message: refusal + STILL_TAKEN };
       const objectionTo = (at: number, next: number): WriteObjection | null => {
         if (full !== null && !makesRoom(bytes, at, next, machine)) return full;
-        return isGated ? objectionOfFeatures(bytes, at, next, machine, activation) : null;
+        const command = isGated ? commandStart(bytes, at, next) : -1;
+        return command < 0 ? null : activation.activateFor(bytes, command, next);
       };
       splitRun(bytes, start, end, objectionTo, (from, to, objection) => {
         if (objection === null) pipeline.batcher.add(bytes, from, to, sink);

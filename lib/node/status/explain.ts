@@ -1,9 +1,8 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Membership } from '../members/membership.ts';
-import type { Barred, PeerRegistry } from '../peers/peer-registry.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import { aboutFeatures } from './explain-features.ts';
+import type { Barred } from '../peers/peer-registry.ts';
+import type { Activation } from '../members/activation.ts';
 import { aboutIdentities, aboutLeader, aboutPeers, type ConnectedNode } from './explain-peers.ts';
 import { aboutMissingVoters, aboutQuorum } from '../members/explain-quorum.ts';
 import { aboutDiskAndProcess, aboutWrites, type WorkingNode, type WritingNode } from './explain-writes.ts';
@@ -20,9 +19,9 @@ export interface Explanation {
 
 /** The parts of a node that `explain` looks at. */
 export interface ExplainedNode extends ConnectedNode, WritingNode, WorkingNode {
-  readonly options: ConnectedNode['options'] & WritingNode['options'] & Pick<ResolvedOptions, 'features'>;
+  readonly options: ConnectedNode['options'] & WritingNode['options'];
   readonly quarantine: Quarantine;
-  readonly registry: Pick<PeerRegistry, 'factsOf'>;
+  readonly activation: Activation;
 }
 
 export interface ExplainParts {
@@ -62,7 +61,7 @@ function aboutAll(parts: ExplainParts): Finding[] {
     ...aboutIdentities(node),
     ...aboutMembers(parts),
     ...aboutQuorum(node),
-    ...aboutFeatures(node.core, node.registry, node.options.features),
+    ...node.activation.findings(),
     ...(parts.added ?? []),
   ];
 }

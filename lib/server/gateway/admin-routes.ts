@@ -23,8 +23,9 @@ const CHANGE_TIMEOUT_MS = 50_000;
  * POST /v1/admin/replace         {"id","by"?,"address"?}
  * POST /v1/admin/set             {"voters"?,"learners"?,"members"?:[{"id","peerAddress"?,"zone"?}],"copies"?,"zones"?}
  * POST /v1/admin/transfer        {"target"?}
+ * POST /v1/admin/activate        {"dryRun"?}
  * ```
- * All but `transfer` also accept `"dryRun"`, `"force"` and `"expectedConfigIndex"`. Each POST must be sent as
+ * Changes of members also accept `"dryRun"`, `"force"` and `"expectedConfigIndex"`. Each POST must be sent as
  * `application/json`, which a page of another site cannot do without the server's permission.
  */
 export function adminRoutes(admin: ClusterAdmin): Route[] {
@@ -88,6 +89,13 @@ export function adminRoutes(admin: ClusterAdmin): Route[] {
       };
       return admin.set(target, options);
     }),
+    post('activate', ['dryRun'], (fields, request) =>
+      admin.activateFeatures({
+        dryRun: fields.flag('dryRun'),
+        timeoutMs: timeoutOf(request),
+        signal: request.call.signal,
+      }),
+    ),
     post('transfer', ['target'], async (fields, request) => {
       const target = fields.has('target') ? fields.integer('target') : undefined;
       const options = { timeoutMs: timeoutOf(request), signal: request.call.signal };

@@ -110,6 +110,9 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   ],
   CHANGING: () => ['Wait.', 'If this lasts, find out why writes wait.'],
   OLDER_MEMBER: ({ about }) => [`Upgrade node ${about}.`],
+  FEATURES_INACTIVE: () => [
+    'Run the command once you are sure that you will not go back to the old version.',
+  ],
   CERT_EXPIRES: () => ['Renew the certificates, and copy them to the nodes. They need no restart.'],
   CERT_FILES: ({ node }) => [`Mend the certificate files of node ${node} as the message says.`],
   CERT_NAME: ({ node }) => [`Give node ${node} a certificate that fits.`],
@@ -124,6 +127,7 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
 };
 
 const COMMANDS: Readonly<Record<string, string>> = {
+  FEATURES_INACTIVE: 'cordwood activate',
   CERT_EXPIRES: 'cordwood cert renew DIR',
   CERT_FILES: 'cordwood reload',
   AUTH_FILE: 'cordwood reload',

@@ -1,4 +1,5 @@
 import t from 'tap';
+import { Client } from '../../../lib/client/client.ts';
 import { combine, StackMachine } from '../../../lib/machine/index.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import type { RaftNode } from '../../../lib/node/node.ts';
@@ -7,10 +8,14 @@ import { StackOp } from '../../../protocol/machines/stacks.ts';
 import { until } from '../../support/until.ts';
 import { Notes, NoteOp } from '../../machine/combined/notes.ts';
 import { Caller, type Answer } from '../support/caller.ts';
-import { MemoryCluster } from '../support/memory-cluster.ts';
+import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
 
 const withNotes = (): StateMachine =>
   combine({ name: 'stack', base: new StackMachine(), parts: [new Notes()] });
+
+/** A machine without any features. */
+const before = (): StateMachine =>
+  replacing<StateMachine>(new StackMachine(), { features: undefined as never });
 
 /** Stops each node and starts it again with the machine that `machineOf` makes by now. */
 async function upgrade(cluster: MemoryCluster, ...ids: number[]): Promise<void> {
@@ -34,7 +39,7 @@ const ask = async (node: RaftNode, ...query: unknown[]): Promise<unknown> =>
   (await new Caller(node).query(...query)).value;
 
 t.test('the first command for a new part activates it once all nodes support it', async (t) => {
-  const cluster = await MemoryCluster.start(t, 3);
+  const cluster = await MemoryCluster.start(t, 3, { machineOf: before });
   await command(cluster, StackOp.push, 's', 1);
   cluster.machineOf = withNotes;
   await upgrade(cluster, 1, 2);
@@ -42,14 +47,14 @@ t.test('the first command for a new part activates it once all nodes support it'
   t.ok(early.status === Status.unsupported || early.status === Status.badCommand, 'refused, whoever leads');
   const leader = await cluster.leader();
   if (leader.id !== 3) t.match(early.value, { code: 'UNSUPPORTED', message: /node 3 cannot do it: upgrade/ });
-  t.equal(leader.core.config.features, undefined);
+  t.notOk(leader.members().features.includes('notes'));
   await upgrade(cluster, 3);
   t.same(await command(cluster, StackOp.push, 's', 2), { status: Status.ok, value: 2 });
 
   t.same(await command(cluster, NoteOp.put, 'a', 'text', 1e9), { status: Status.ok, value: 1 });
   for (const node of cluster.nodes.values()) {
     t.match(await ask(node, NoteOp.get, 'a'), ['text', Number]);
-    t.same(node.core.config.features, ['revisions', 'timers', 'notes']);
+    t.same(node.members().features, ['quorums', 'merged-data', 'revisions', 'timers', 'notes']);
   }
 
   // It stays active while a node is down, and a node without it is refused.
@@ -87,12 +92,63 @@ t.test('due changes happen on all nodes without any command', async (t) => {
 });
 
 t.test('all features of a machine that does not assign them to commands are activated at once', async (t) => {
-  const cluster = await MemoryCluster.start(t, 1);
+  const cluster = await MemoryCluster.start(t, 1, { machineOf: before });
+  await command(cluster, StackOp.create, 's');
   await cluster.stop(1);
   cluster.machineOf = () => Object.assign(new StackMachine(), { features: ['counted'] });
   const node = await cluster.boot(1);
-  await until('the activation', () => node.state.features.length === 2);
-  t.same(node.state.features, ['revisions', 'counted']);
+  await until('the activation', () => node.state.features.includes('counted'));
+  t.same(node.state.features, ['quorums', 'merged-data', 'revisions', 'counted']);
   await command(cluster, StackOp.push, 's', 1);
   t.equal(node.state.revision, 1);
+});
+
+const ALL = ['revisions', 'timers', 'notes', 'release-2', 'quorums', 'merged-data'];
+const codesOf = (node: RaftNode): string[] => node.explain().findings.map(({ code }) => code);
+
+t.test('a new cluster has everything active, so a first use needs no more than a majority', async (t) => {
+  const cluster = await MemoryCluster.start(t, 3, { machineOf: withNotes });
+  for (const node of cluster.nodes.values()) {
+    await node.ready();
+    t.match(node.members(), { features: ALL, changing: false });
+    t.notOk(codesOf(node).includes('FEATURES_INACTIVE'));
+  }
+  await cluster.stop(3);
+  t.same(await command(cluster, NoteOp.put, 'a', 'text', 1e9), { status: Status.ok, value: 1 });
+});
+
+t.test('an upgraded cluster activates nothing until it is told to, and reminds of that', async (t) => {
+  const cluster = await MemoryCluster.start(t, 3, { machineOf: before, electionTimeoutMs: 200 });
+  await command(cluster, StackOp.push, 's', 1);
+  const { features } = (await cluster.leader()).members();
+  cluster.machineOf = withNotes;
+  await upgrade(cluster, 1, 2, 3);
+  const leader = await cluster.leader();
+  t.same(leader.members().features, features);
+  await until('the reminder', () => codesOf(leader).includes('FEATURES_INACTIVE'));
+
+  const other = (leader.id % 3) + 1;
+  await cluster.stop(other);
+  await until('the loss to be noticed', () => codesOf(leader).includes('PEER_DOWN'));
+  const { status, value } = await command(cluster, NoteOp.put, 'a', 'text', 1e9);
+  t.equal(status, Status.unsupported);
+  t.notMatch((value as { message: string }).message, /remove/, 'the advice costs no member');
+  await using client = Client.local([...cluster.nodes.values()][0]!);
+  const message = new RegExp(`node ${other} cannot be reached`);
+  await t.rejects(client.admin.activateFeatures(), { code: 'UNSUPPORTED', message });
+
+  await (await cluster.boot(other)).ready();
+  const activated = ALL.filter((feature) => !features.includes(feature));
+  const plan = await until('all nodes', () =>
+    client.admin.activateFeatures({ dryRun: true }).catch(() => null),
+  );
+  t.same(plan, { activated, features });
+  t.same(await client.admin.activateFeatures(), { activated, features: [...features, ...activated] });
+  t.same((await client.admin.activateFeatures()).activated, []);
+  t.notOk(codesOf(await cluster.leader()).includes('FEATURES_INACTIVE'));
+  await cluster.stop(other);
+  await until(
+    'the first note',
+    async () => (await command(cluster, NoteOp.put, 'a', 'x', 1e9)).status === Status.ok,
+  );
 });

@@ -107,6 +107,7 @@ const ROUTES: Readonly<Record<string, Right | null>> = {
   'POST /v1/admin/replace': 'admin',
   'POST /v1/admin/set': 'admin',
   'POST /v1/admin/transfer': 'admin',
+  'POST /v1/admin/activate': 'admin',
 };
 /** The rights of which one is enough for each kind of frame. */
 const KINDS: Readonly<Record<keyof typeof RightsOfKind, readonly Right[]>> = {
