@@ -1,21 +1,19 @@
 import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
 import type { Requests } from '../node/api/requests.ts';
 import { listenPatiently } from '../transport/listen-patiently.ts';
+import { eventChannel } from '../util/diagnostics.ts';
 import type { Access } from './access/access.ts';
 import { openAccess } from './access/open-access.ts';
 import type { Pass } from './access/pass.ts';
 import { isEncrypted } from '../transport/tls/tls-acceptor.ts';
 import { Arrivals } from './arrivals/arrivals.ts';
-import { ClientDrain } from './connections/client-drain.ts';
+import { BinaryConnection } from './connections/binary-connection.ts';
+import { Budget, OutputBudget } from './connections/budget.ts';
 import { ClientSockets } from './connections/client-sockets.ts';
-import { Connection } from './connections/connection.ts';
-import { publishConnection } from './connections/connection-events.ts';
-import type { ConnectionHost } from './connections/connection-host.ts';
+import type { Connection, Door } from './connections/connection.ts';
 import { FrameTotals } from './metrics/frame-totals.ts';
-import { IgnoredInput } from './connections/ignored-input.ts';
-import { InputBudget } from './connections/input-budget.ts';
-import { OutputBudget } from './connections/output-budget.ts';
 import { ReadTurns } from './connections/read-turns.ts';
+import { RoundQueue } from './connections/rounds.ts';
 import type { ReservedPlaces } from './connections/reserved-places.ts';
 import { withoutEmptyLine } from './arrivals/sniff.ts';
 import { reportDoor } from './door-findings.ts';
@@ -24,8 +22,8 @@ import { LazyGateway, loadRestLater } from './gateway/lazy-gateway.ts';
 import { resolveLimits } from './limits.ts';
 import type { ServerLimits } from './limits.ts';
 import { networksOf } from './proxies/networks.ts';
-import { remoteOf } from './proxies/remote.ts';
-import { ClientTable } from './overview/client-table.ts';
+import { remoteOf, remoteText } from './proxies/remote.ts';
+import { ClientTable, type ListedConnection } from './overview/client-table.ts';
 import { reportClients } from './overview/served-clients.ts';
 import { HttpTotals } from './metrics/http-totals.ts';
 import type { Statsd } from './metrics/statsd.ts';
@@ -34,6 +32,12 @@ import { RateLimits } from './rates/rate-limits.ts';
 import { type ReloadOutcome, reloadFiles } from './reload.ts';
 import { checkServerOptions, type ServerOptions } from './server-options.ts';
 import { ServerTls } from './tls/server-tls.ts';
+
+/** How long clients have to move to a new leader before a closing server ends their connections. */
+const DRAIN_MS = 100;
+
+const connectChannel = eventChannel('cordwood:server:connect');
+const disconnectChannel = eventChannel('cordwood:server:disconnect');
 
 /** A node's open client port, as `startServer` returns it. */
 export interface Server extends AsyncDisposable {
@@ -74,12 +78,13 @@ export async function startServer(options: ServerOptions): Promise<Server> {
   return door;
 }
 
-class FrontDoor implements Server, ConnectionHost {
+class FrontDoor implements Server, Door {
   readonly node: Requests;
   readonly limits: ServerLimits;
   readonly output: OutputBudget;
-  readonly input: InputBudget;
-  readonly ignored: IgnoredInput = new IgnoredInput();
+  readonly input: Budget;
+  readonly discarding: RoundQueue = new RoundQueue();
+  readonly log: DoorLog;
   readonly turns: ReadTurns;
   readonly totals: FrameTotals = new FrameTotals();
   readonly httpTotals: HttpTotals = new HttpTotals();
@@ -88,7 +93,6 @@ class FrontDoor implements Server, ConnectionHost {
   /** Null if identities are not checked. */
   access: Access | null = null;
   readonly #options: ServerOptions;
-  readonly #log: DoorLog;
   readonly #tls: ServerTls | null;
   readonly #sockets: ClientSockets;
   readonly #arrivals: Arrivals;
@@ -99,14 +103,16 @@ class FrontDoor implements Server, ConnectionHost {
   #address: AddressInfo = { address: '', family: '', port: 0 };
   #stopLeaderNews: () => void = () => {};
   #stopReport: () => void = () => {};
-  readonly #clientDrain = new ClientDrain();
+  /** Until when clients may be on their way to another leader. */
+  #drainUntilMs = -Infinity;
+  #onDrained: () => void = () => {};
   #statsd: Statsd | null = null;
   #closing: Promise<void> | null = null;
 
   constructor(options: ServerOptions, log: DoorLog, tls: ServerTls | null) {
     this.#options = options;
     const proxies = options.proxyFrom === undefined ? null : networksOf(options.proxyFrom, 'proxyFrom');
-    this.#log = log;
+    this.log = log;
     this.#tls = tls;
     this.node = options.node;
     this.limits = resolveLimits(options.limits);
@@ -114,13 +120,14 @@ class FrontDoor implements Server, ConnectionHost {
     const ofAddress = rateOf(requestsPerSecondPerAddress, bytesPerSecondPerAddress);
     this.rates = new RateLimits(() => this.access, ofAddress);
     this.output = new OutputBudget(this.limits);
-    this.input = new InputBudget(this.limits.maxTotalInputBytes);
+    this.input = new Budget(this.limits.maxTotalInputBytes, 'incomplete requests are held');
     this.turns = new ReadTurns(this.node, this.limits.maxUnansweredRequests);
-    this.#sockets = new ClientSockets(this.limits, this.#log, options.auth !== undefined);
+    this.#sockets = new ClientSockets(this.limits, this.log, options.auth !== undefined);
     this.#arrivals = new Arrivals(
-      { sockets: this.#sockets, ignored: this.ignored, limits: this.limits, tls, proxies, log },
+      { sockets: this.#sockets, discarding: this.discarding, limits: this.limits, tls, proxies, log },
       {
-        openBinary: (socket, head, handshakeMs) => this.#openBinary(socket, head, handshakeMs),
+        openBinary: (socket, head) =>
+          this.#open(new BinaryConnection(this, socket, this.#admit(socket)), head),
         openHttp: (socket, head) => this.#openHttp(socket, head),
       },
     );
@@ -139,7 +146,7 @@ class FrontDoor implements Server, ConnectionHost {
       listenHost: options.listen.host ?? '127.0.0.1',
       allowedHosts: options.allowedHosts ?? [],
       ui: options.ui ?? true,
-      onFault: (code, message) => this.#log.warn(`http ${code}`, { code }, message),
+      onFault: (code, message) => this.log.warn(`http ${code}`, { code }, message),
     }));
   }
 
@@ -180,14 +187,15 @@ class FrontDoor implements Server, ConnectionHost {
     this.#listener = listener;
     listener.on('connection', (socket) => this.#arrivals.accept(socket));
     listener.maxConnections = this.#sockets.maxAccepted;
-    listener.on('drop', () => this.#log.warn('drop', {}, 'too many connections: one was closed'));
+    listener.on('drop', () => this.log.warn('drop', {}, 'too many connections: one was closed'));
     // An error here means that one connection could not be accepted, mostly because no file descriptor was free.
     listener.on('error', (error) =>
-      this.#log.warn('accept', { error: error.message }, 'could not accept a connection'),
+      this.log.warn('accept', { error: error.message }, 'could not accept a connection'),
     );
     this.#address = listener.address() as AddressInfo;
     this.#stopLeaderNews = this.node.onLeader((leader) => {
-      this.#clientDrain.leaderTold(leader !== null && leader.id !== this.node.id);
+      const isElsewhere = leader !== null && leader.id !== this.node.id;
+      this.#drainUntilMs = isElsewhere ? performance.now() + DRAIN_MS : -Infinity;
       for (const connection of this.#binary) connection.tellLeader(leader);
     });
     this.#stopReport = reportDoor({
@@ -198,7 +206,7 @@ class FrontDoor implements Server, ConnectionHost {
       known: this.#sockets.findings,
       audit: this.access?.audit,
       certs: this.#options.tls?.certs,
-      log: this.#log,
+      log: this.log,
     });
     reportClients(this.node, this);
     // If the port of a failed node stayed open, its clients would be refused forever although other nodes could serve
@@ -221,25 +229,19 @@ class FrontDoor implements Server, ConnectionHost {
     return this.close();
   }
 
-  onClose(connection: Connection): void {
-    this.clients.closed(connection);
-    this.#binary.delete(connection);
-    this.#clientDrain.left(this.#binary.size);
-  }
-
-  onFault(connection: Connection, code: string, message: string): void {
-    this.#log.warn('fault', { remote: connection.remote, code }, message);
-  }
-
   isExposed(socket: Socket): boolean {
     return this.#arrivals.isExposed(socket);
   }
 
-  #openBinary(socket: Socket, head: Buffer, handshakeMs: number): void {
-    const connection = new Connection(socket, this, handshakeMs, this.#admit(socket));
+  #open(connection: Connection, head: Buffer): void {
     this.#binary.add(connection);
     this.clients.opened(connection);
-    publishConnection(this.node.id, socket, 'binary');
+    connection.socket.once('close', () => {
+      this.clients.closed(connection);
+      this.#binary.delete(connection);
+      if (this.#binary.size === 0) this.#onDrained();
+    });
+    this.#publish(connection.socket, connection.protocol);
     connection.start(head);
   }
 
@@ -252,7 +254,7 @@ class FrontDoor implements Server, ConnectionHost {
   #openHttp(socket: Socket, bytes: Buffer): void {
     const head = withoutEmptyLine(bytes);
     this.#http++;
-    publishConnection(this.node.id, socket, 'http');
+    this.#publish(socket, 'http');
     // The client has sent a request, and the connection ends with the reply.
     this.places.watch(socket, () => true);
     socket.once('close', () => this.#http--);
@@ -264,10 +266,36 @@ class FrontDoor implements Server, ConnectionHost {
         socket.resume();
       },
       (error: unknown) => {
-        this.#log.warn('http', { err: error }, 'HTTP cannot be served');
+        this.log.warn('http', { err: error }, 'HTTP cannot be served');
         socket.destroy();
       },
     );
+  }
+
+  /** Publishes that a client has connected, and later that it has left. */
+  #publish(socket: Socket, protocol: ListedConnection['protocol']): void {
+    const message = { node: this.node.id, remote: remoteText(socket), protocol };
+    if (connectChannel.hasSubscribers) connectChannel.publish(message);
+    socket.once('close', () => {
+      if (disconnectChannel.hasSubscribers) disconnectChannel.publish(message);
+    });
+  }
+
+  /**
+   * Gives clients time to leave by themselves. Clients that have just been told of another leader first connect there
+   * and then leave. A client whose connection is closed earlier goes to the first node that answers, which may not be the
+   * leader. With this time, the pause in acknowledgements when a leader stops is 28 ms, and without it 40 ms.
+   */
+  async #drain(): Promise<void> {
+    const leftMs = this.#drainUntilMs - performance.now();
+    if (this.#binary.size === 0 || leftMs <= 0) return;
+    await new Promise<void>((resolve) => {
+      const timer = setTimeout(resolve, leftMs);
+      this.#onDrained = () => {
+        clearTimeout(timer);
+        resolve();
+      };
+    });
   }
 
   async #close(): Promise<void> {
@@ -278,8 +306,9 @@ class FrontDoor implements Server, ConnectionHost {
       listener ? listener.close(() => resolve()) : resolve(),
     );
     this.#arrivals.close();
-    await this.#clientDrain.over(this.#binary.size);
-    for (const connection of this.#binary) connection.shutDown();
+    await this.#drain();
+    for (const connection of this.#binary)
+      connection.end({ code: 'SHUTTING_DOWN', message: 'this node is stopping' });
     const httpClosed = this.#gateway.close();
     await Promise.all([listenerClosed, httpClosed, this.#sockets.closed(this.limits.closeGraceMs)]);
     await this.#statsd?.close();

@@ -142,7 +142,7 @@ t.test('a client that says nothing is no reason for a warning', async (t) => {
   t.match(await raw(server.port, ''), /^cordwood: /);
   t.same(warnings, []);
   t.match(await raw(server.port, 'GE'), /in time/);
-  t.match(warnings, [{ speech: 'more' }]);
+  t.match(warnings, [{ protocol: 'more' }]);
 });
 
 t.test('the size of headers is limited', async (t) => {

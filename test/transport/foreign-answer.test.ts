@@ -1,7 +1,7 @@
 import { createServer, type AddressInfo } from 'node:net';
 import { once } from 'node:events';
 import t from 'tap';
-import { refusal } from '../../lib/server/arrivals/refusal.ts';
+import { refusal } from '../../lib/server/arrivals/sniff.ts';
 import { askIntroduction } from '../../lib/transport/ask-introduction.ts';
 import { foreignAnswer } from '../../lib/transport/foreign-answer.ts';
 import { start } from './support/transport-pair.ts';

@@ -1,7 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { encodeLeader, encodeWelcome } from '../../../protocol/client/client-codec.ts';
+import { encodeErrorResponse, encodeLeader, encodeWelcome } from '../../../protocol/client/client-codec.ts';
+import { RequestReader } from '../../../protocol/client/request-reader.ts';
 import { Limits, PROTOCOL_VERSION } from '../../../protocol/constants.ts';
-import { ClientFrameReader } from '../../node/api/client-frame-reader.ts';
 import type { Sink } from '../../node/loop/sink.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import { machineNameOf } from '../calls/machine-name.ts';
@@ -9,11 +9,26 @@ import { type Channel, type ChannelEvents, HIGH_WATER_BYTES } from './channel.ts
 
 const KEPT_BUFFER_BYTES = 1 << 20;
 
+/** Returns a reader that passes all valid requests to `node`. Callers in the node's own process need no rights. */
+export function readerInto(node: Requests, sink: Sink): RequestReader {
+  return new RequestReader(
+    {
+      onWrites: (bytes, start, end) => node.submit(bytes, start, end, sink),
+      onQuery: (bytes, start, end) => node.query(bytes, start, end, sink),
+      onMalformed: (requestId, status, { code, message }) => {
+        encodeErrorResponse(sink.out, requestId, status, code, message);
+        sink.flush();
+      },
+    },
+    node.maxFrameBytes,
+  );
+}
+
 /** A channel to a node in the same process. It passes the bytes that a connection would carry. */
 export class LocalChannel implements Channel {
   readonly #requests: Requests;
   readonly #sink: Sink;
-  readonly #reader: ClientFrameReader;
+  readonly #reader: RequestReader;
   #events: ChannelEvents | null = null;
   #stopListening: (() => void) | null = null;
   /** Bytes that the node has not taken yet, because it is saturated. */
@@ -32,7 +47,7 @@ export class LocalChannel implements Channel {
         this.#deliverSoon();
       },
     };
-    this.#reader = new ClientFrameReader(requests, this.#sink);
+    this.#reader = readerInto(requests, this.#sink);
   }
 
   open(events: ChannelEvents): void {

@@ -16,7 +16,7 @@ import type { NodeStatus } from '../status/status.ts';
  */
 export interface Requests {
   /**
-   * Takes a run of whole write frames, `bytes[start, end)`, which `ClientFrameReader` has already checked. The bytes
+   * Takes a run of whole write frames, `bytes[start, end)`, which `RequestReader` has already checked. The bytes
    * are copied before the call returns. Each frame is answered with one response frame through `sink`: in order within
    * one run, in any order among different runs.
    */
@@ -74,6 +74,3 @@ export interface Requests {
   readonly id: NodeId;
   readonly maxFrameBytes: number;
 }
-
-/** What takes the requests of a connection: the node, or something in front of it that refuses or records some. */
-export type RequestTaker = Pick<Requests, 'submit' | 'query' | 'detach'>;

@@ -2,10 +2,8 @@ import type { Socket } from 'node:net';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import type { ClientSockets } from '../connections/client-sockets.ts';
 import { FirstBytes } from './first-bytes.ts';
-import type { IgnoredInput } from '../connections/ignored-input.ts';
-import { RoundQueue } from '../connections/round-queue.ts';
-import { refusal } from './refusal.ts';
-import type { Speech } from './sniff.ts';
+import { discardInput, RoundQueue } from '../connections/rounds.ts';
+import { refusal, type Protocol } from './sniff.ts';
 import type { DoorLog } from '../door-log.ts';
 import type { ServerLimits } from '../limits.ts';
 import type { Networks } from '../proxies/networks.ts';
@@ -13,15 +11,15 @@ import { remoteOf } from '../proxies/remote.ts';
 import type { ServerTls } from '../tls/server-tls.ts';
 
 /** Serves connections whose protocol is known. */
-export interface Protocols {
-  /** @param handshakeMs time left for the rest of the preamble */
-  openBinary(socket: Socket, head: Buffer, handshakeMs: number): void;
+export interface Openers {
+  openBinary(socket: Socket, head: Buffer): void;
   openHttp(socket: Socket, head: Buffer): void;
 }
 
 export interface ArrivalsParts {
   readonly sockets: ClientSockets;
-  readonly ignored: IgnoredInput;
+  /** See `discardInput`. */
+  readonly discarding: RoundQueue;
   readonly limits: Pick<ServerLimits, 'handshakeTimeoutMs' | 'closeGraceMs'>;
   /** Null if the server has no certificate. */
   readonly tls: ServerTls | null;
@@ -33,14 +31,14 @@ export interface ArrivalsParts {
 /** New connections, until their protocol is known. */
 export class Arrivals {
   readonly #parts: ArrivalsParts;
-  readonly #protocols: Protocols;
+  readonly #openers: Openers;
   readonly #firstBytes = new FirstBytes();
-  readonly #newcomers = new RoundQueue();
+  readonly #waiting = new RoundQueue();
   #closed = false;
 
-  constructor(parts: ArrivalsParts, protocols: Protocols) {
+  constructor(parts: ArrivalsParts, openers: Openers) {
     this.#parts = parts;
-    this.#protocols = protocols;
+    this.#openers = openers;
   }
 
   accept(socket: Socket): void {
@@ -64,7 +62,7 @@ export class Arrivals {
     return this.#parts.tls?.mustEncrypt(socket) === true && !this.#isProxy(socket);
   }
 
-  /** See `ConnectionHost.isExposed`. */
+  /** See `IntakeDoor.isExposed`. */
   isExposed(socket: Socket): boolean {
     return this.#parts.tls?.isExposed(socket) === true && !this.#isProxy(socket);
   }
@@ -86,44 +84,43 @@ export class Arrivals {
    */
   #readFirstBytes(socket: Socket, deadline: number, isProxied: boolean): void {
     const { sockets, tls } = this.#parts;
-    const serve = (speech: Speech, head: Buffer | null, leftMs: number): void => {
+    const serve = (protocol: Protocol, head: Buffer | null, leftMs: number): void => {
       if (this.#closed) socket.destroy();
       if (socket.destroyed) return;
-      if (speech === 'http') this.#protocols.openHttp(socket, head!);
-      else if (speech === 'tls' && tls !== null && !isEncrypted(socket))
+      if (protocol === 'http') this.#openers.openHttp(socket, head!);
+      else if (protocol === 'tls' && tls !== null && !isEncrypted(socket))
         tls.accept(socket, head!, leftMs, (encrypted, waitedMs) => {
           encrypted.on('error', () => {});
           sockets.places.encrypted(encrypted, socket);
           this.#readFirstBytes(encrypted, deadline + waitedMs, false);
         });
-      else if (speech === 'binary' && !this.mustEncrypt(socket))
-        this.#protocols.openBinary(socket, head!, leftMs);
-      else this.#refuse(socket, speech, head !== null);
+      else if (protocol === 'binary' && !this.mustEncrypt(socket)) this.#openers.openBinary(socket, head!);
+      else this.#refuse(socket, protocol, head !== null);
     };
     // The time that a client waits for its turn does not count against it. Encrypted connections have already waited
     // for their handshakes.
-    const onSpeech = (speech: Speech, head: Buffer | null): void => {
+    const onProtocol = (protocol: Protocol, head: Buffer | null): void => {
       const leftMs = Math.max(1, deadline - performance.now());
-      if (speech === 'tls' || isEncrypted(socket)) serve(speech, head, leftMs);
-      else this.#newcomers.add(() => serve(speech, head, leftMs));
+      if (protocol === 'tls' || isEncrypted(socket)) serve(protocol, head, leftMs);
+      else this.#waiting.add(() => serve(protocol, head, leftMs));
     };
     const onClient = (): void => void sockets.admitFrom(socket);
     const leftMs = Math.max(1, deadline - performance.now());
-    this.#firstBytes.read(socket, leftMs, onSpeech, isProxied ? onClient : undefined);
+    this.#firstBytes.read(socket, leftMs, onProtocol, isProxied ? onClient : undefined);
   }
 
-  #refuse(socket: Socket, speech: Speech, hasSpoken: boolean): void {
-    const { ignored, limits, log } = this.#parts;
+  #refuse(socket: Socket, protocol: Protocol, hasSent: boolean): void {
+    const { discarding, limits, log } = this.#parts;
     const needsTls = this.mustEncrypt(socket);
     const why = needsTls
       ? 'a client connects without TLS, which is required'
       : 'a client speaks another protocol';
     // Browsers open connections ahead of time, and never use some of them.
-    if (hasSpoken) log.warn('refuse', { remote: remoteOf(socket).address, speech }, why);
+    if (hasSent) log.warn('refuse', { remote: remoteOf(socket).address, protocol }, why);
     socket.on('end', () => socket.destroy());
-    socket.end(refusal(speech, { needsTls, isEncrypted: isEncrypted(socket) }));
+    socket.end(refusal(protocol, { needsTls, isEncrypted: isEncrypted(socket) }));
     const timer = setTimeout(() => socket.destroy(), limits.closeGraceMs);
     socket.once('close', () => clearTimeout(timer));
-    ignored.take(socket);
+    discardInput(socket, discarding);
   }
 }

@@ -1,10 +1,11 @@
 import type { Socket } from 'node:net';
+import { PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { readFirst } from '../../transport/read-buffer.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { readProxyHeader } from '../proxies/proxy-header.ts';
 import { nameRemote } from '../proxies/remote.ts';
 import { inputDeadline } from '../connections/input-deadline.ts';
-import { sniff, SNIFF_BYTES, type Speech } from './sniff.ts';
+import { sniff, SNIFF_BYTES, type Protocol } from './sniff.ts';
 
 /** More than the first request of most clients. */
 const MAX_BYTES = 4 << 10;
@@ -15,22 +16,26 @@ export class FirstBytes {
   readonly #silent = new Set<Socket>();
 
   /**
-   * Calls `onSpeech` with the protocol and everything that was read; the socket is paused then. It is not called for a
+   * Calls `onProtocol` with the protocol and everything that was read; the socket is paused then. It is not called for a
    * connection that closes without having sent anything.
    *
-   * @param timeoutMs after this time the protocol counts as `more`
+   * The binary protocol is reported with its whole preamble, unless the rest of that does not arrive.
+   *
+   * @param timeoutMs after this time an unknown protocol counts as `more`
    * @param onClient set for connections from proxies: called when a PROXY header has named the client
    */
   read(
     socket: Socket,
     timeoutMs: number,
-    onSpeech: (speech: Speech, head: Buffer | null) => void,
+    onProtocol: (protocol: Protocol, head: Buffer | null) => void,
     onClient?: () => void,
   ): void {
     let head: Buffer | null = null;
     let mayBeProxied = onClient !== undefined;
     let decided = false;
-    const decide = (speech: Speech): void => {
+    /** What the protocol counts as if nothing more arrives. */
+    let undecided: Protocol = 'more';
+    const decide = (protocol: Protocol): void => {
       if (decided) return;
       decided = true;
       stopWaiting();
@@ -40,7 +45,7 @@ export class FirstBytes {
       socket.off('end', onEnd);
       socket.off('close', onClose);
       socket.pause();
-      onSpeech(speech, head);
+      onProtocol(protocol, head);
     };
     const onData = (chunk: Buffer): void => {
       head = head === null ? chunk : Buffer.concat([head, chunk]);
@@ -62,20 +67,21 @@ export class FirstBytes {
           if (head === null) return;
         }
       }
-      const speech = sniff(head.subarray(0, SNIFF_BYTES));
-      if (speech !== 'more') decide(speech);
+      const protocol = sniff(head.subarray(0, SNIFF_BYTES));
+      if (protocol === 'binary' && head.length < PREAMBLE_BYTES) undecided = protocol;
+      else if (protocol !== 'more') decide(protocol);
     };
     // Port scanners and health checks connect and send nothing. They are not logged.
     const onEnd = (): void => {
       if (head === null) socket.destroy();
-      else decide('other');
+      else decide(undecided === 'more' ? 'other' : undecided);
     };
     const onClose = (): void => {
       decided = true;
       stopWaiting();
       this.#silent.delete(socket);
     };
-    const stopWaiting = inputDeadline(timeoutMs, () => decide('more'));
+    const stopWaiting = inputDeadline(timeoutMs, () => decide(undecided));
     const stopReading = isEncrypted(socket) ? null : readFirst(socket, MAX_BYTES, onData);
     if (stopReading === null) socket.on('data', onData);
     else socket.resume();

@@ -1,10 +1,13 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { encodeError } from '../../../protocol/client/client-codec.ts';
 import { CLIENT_MAGIC, PEER_MAGIC } from '../../../protocol/constants.ts';
 
 /**
  * The protocol of a connection, according to its first bytes. `more`: too few bytes to tell. `proxy`: a PROXY header
  * where none is allowed; `bad-proxy`: one that is malformed or too long.
  */
-export type Speech = 'more' | 'binary' | 'http' | 'tls' | 'http2' | 'peer' | 'proxy' | 'bad-proxy' | 'other';
+export type Protocol =
+  'more' | 'binary' | 'http' | 'tls' | 'http2' | 'peer' | 'proxy' | 'bad-proxy' | 'other';
 
 /** Enough bytes for every answer except `more`: the longest pattern is an unknown method before `https://`. */
 export const SNIFF_BYTES = 36;
@@ -42,13 +45,13 @@ const PERHAPS_UNKNOWN = /^[A-Z][A-Z-]{0,24}( (h(t(t(p(s?(:\/?)?)?)?)?)?)?)?$/;
  * Only a method followed by a space and a target counts as HTTP: a person who types `PUSH 1 10` into a raw connection
  * gets the line that explains the port, not a parser's 400.
  */
-export function sniff(bytes: Uint8Array): Speech {
+export function sniff(bytes: Uint8Array): Protocol {
   if (startsWith(bytes, PROXY_V2) === 'yes') return 'proxy';
   const request = withoutEmptyLine(bytes);
   let open = bytes.length < EMPTY_LINE.length && startsWith(bytes, EMPTY_LINE) === 'maybe';
-  for (const [speech, prefix] of request === bytes ? PREFIXES : HTTP_PREFIXES) {
+  for (const [protocol, prefix] of request === bytes ? PREFIXES : HTTP_PREFIXES) {
     const match = startsWith(request, prefix);
-    if (match === 'yes') return speech;
+    if (match === 'yes') return protocol;
     if (match === 'maybe') open = true;
   }
   if (open) return 'more';
@@ -61,8 +64,8 @@ export function withoutEmptyLine<Bytes extends Uint8Array>(bytes: Bytes): Bytes 
   return startsWith(bytes, EMPTY_LINE) === 'yes' ? (bytes.subarray(EMPTY_LINE.length) as Bytes) : bytes;
 }
 
-const HTTP_PREFIXES = METHODS.map((method): readonly [Speech, Uint8Array] => ['http', method]);
-const PREFIXES: readonly (readonly [Speech, Uint8Array])[] = [
+const HTTP_PREFIXES = METHODS.map((method): readonly [Protocol, Uint8Array] => ['http', method]);
+const PREFIXES: readonly (readonly [Protocol, Uint8Array])[] = [
   ['binary', CLIENT_MAGIC],
   ...HTTP_PREFIXES,
   ['tls', TLS],
@@ -76,4 +79,43 @@ function startsWith(bytes: Uint8Array, prefix: Uint8Array): 'yes' | 'maybe' | 'n
   const length = Math.min(bytes.length, prefix.length);
   for (let i = 0; i < length; i++) if (bytes[i] !== prefix[i]) return 'no';
   return bytes.length >= prefix.length ? 'yes' : 'maybe';
+}
+
+/** A connection that is refused. */
+interface Refused {
+  /** Whether it should have been encrypted. */
+  readonly needsTls: boolean;
+  readonly isEncrypted: boolean;
+}
+
+const PLAIN: Refused = { needsTls: false, isEncrypted: false };
+
+const HINTS: Readonly<Partial<Record<Protocol, string>>> = {
+  http2: ' HTTP/2 is not spoken: use HTTP/1.1.',
+  peer: ' This is the port for clients; nodes talk to each other on the ports given to --cluster.',
+  proxy: ' A PROXY header is taken once, at the beginning, and only from the networks in --proxy-from.',
+  'bad-proxy': ' The PROXY header is malformed or too long.',
+  more: ' Nothing it understands arrived in time.',
+};
+const NO_TLS = ' It does not speak TLS: use http:// instead of https://.';
+const TLS_INSIDE = ' This connection is encrypted already.';
+
+/** The text with which plain connections of any protocol are refused. */
+export const NEEDS_TLS =
+  'this port requires TLS: connect to https://HOST:PORT, and trust the certificate in ca.crt';
+
+/**
+ * Returns the last bytes sent to a connection that uses another protocol, or is plain where TLS is required: one line,
+ * or an `error` frame for a client of the binary protocol.
+ */
+export function refusal(protocol: Protocol, { needsTls, isEncrypted }: Refused = PLAIN): string | Uint8Array {
+  if (protocol === 'binary') {
+    const out = new ByteWriter(256);
+    encodeError(out, 'UNAUTHORIZED', NEEDS_TLS);
+    return out.take();
+  }
+  if (needsTls) return `cordwood: ${NEEDS_TLS}\n`;
+  const hint = protocol === 'tls' ? (isEncrypted ? TLS_INSIDE : NO_TLS) : (HINTS[protocol] ?? '');
+  const address = isEncrypted ? 'https://HOST:PORT/' : 'http://HOST:PORT/';
+  return `cordwood: this port speaks HTTP and the Cordwood binary protocol (see PROTOCOL.md).${hint} Try: curl ${address}\n`;
 }

@@ -39,6 +39,16 @@ export class AuditedAdmin implements Sink {
   }
 }
 
+/** Returns the fields of an admin frame besides `op`. */
+export function fieldsOfAdminFrame(frame: Uint8Array): unknown {
+  try {
+    const { op: _, ...fields } = decodeValue(frame, FRAME_HEADER_BYTES) as Record<string, unknown>;
+    return fields;
+  } catch {
+    return undefined;
+  }
+}
+
 function outcomeOf(response: Uint8Array): Pick<AuditEvent, 'outcome' | 'code' | 'configIndex' | 'plan'> {
   const status = frameFlags(response, 0);
   if (status === Status.ok) return { outcome: 'ok', ...detailsOf(decodeValue(response, FRAME_HEADER_BYTES)) };

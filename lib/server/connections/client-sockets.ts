@@ -1,16 +1,18 @@
+import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { networkOf } from '../../../protocol/network-of.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { DoorLog } from '../door-log.ts';
 import type { ServerLimits } from '../limits.ts';
 import { remoteOf } from '../proxies/remote.ts';
-import { connectionsWithin, maxOpenFiles } from './open-files.ts';
 import { ReservedPlaces } from './reserved-places.ts';
 
 /** Connections accepted beyond the limit, so that an operator can still reach the node. */
 const RESERVED = 32;
 /** Share of the connections that is kept for clients with the right `admin`, where identities are checked. */
 const SHARE_FOR_ADMINS = 0.1;
+/** Number of files reserved for the node: its log, its peers, its threads, and other code in the process. */
+const KEPT_FOR_NODE = 256;
 
 /** All open client connections of all protocols, and the limits on their number. */
 export class ClientSockets {
@@ -116,4 +118,24 @@ export class ClientSockets {
     });
     return room;
   }
+}
+
+/**
+ * The number of client connections for a process that may have `openFiles` files and sockets open. If clients used all
+ * of them, the node could not open the next file of its log.
+ */
+function connectionsWithin(openFiles: number): number {
+  return openFiles - Math.min(KEPT_FOR_NODE, Math.floor(openFiles / 2));
+}
+
+/** How many files and sockets this process may have open; Infinity if the system has no file that says so. */
+function maxOpenFiles(): number {
+  let limits: string;
+  try {
+    limits = readFileSync('/proc/self/limits', 'latin1');
+  } catch {
+    return Infinity;
+  }
+  const soft = Number(/^Max open files +(\d+)/m.exec(limits)?.[1]);
+  return soft > 0 ? soft : Infinity;
 }

@@ -1,5 +1,5 @@
 import type { Requests } from '../../node/api/requests.ts';
-import { RoundSize } from './round-size.ts';
+import { RoundSize } from './rounds.ts';
 
 /**
  * A connection may send this much without waiting for its turn, however much others have sent. So a client with one

@@ -1,14 +1,14 @@
 import type { Socket } from 'node:net';
 
-/** The text for a guest that is refused. */
+/** The text with which the requests of an overflow connection are refused. */
 export const FULL =
   'this node has reached its limit of client connections: use another node, or try again later';
 
-/** HTTP paths that guests may request. */
+/** HTTP paths that overflow connections may request. */
 const PATHS =
   /^\/(ui(\/.*)?|healthz|readyz|metrics|v1\/(status|members|explain|overview(\/history)?|admin\/.+))$/;
 
-interface Guest {
+interface Overflow {
   /** Whether one of its permitted requests is being answered. */
   isBusy: () => boolean;
   /** Closes the connection as soon as possible. */
@@ -19,8 +19,9 @@ interface Guest {
 
 /**
  * Reserved places beyond the connection limit. Only the first request shows the purpose of a connection, so a few more
- * are accepted as guests, and get answers about health, metrics and the cluster: a full node can still be inspected and
- * managed. All other requests of guests are refused. When a regular client leaves, the oldest guest takes its place.
+ * are accepted as overflow connections, and get answers about health, metrics and the cluster: a full node can still be
+ * inspected and managed. All their other requests are refused. When a regular client leaves, the oldest of them takes
+ * its place.
  */
 export class ReservedPlaces {
   readonly #places: number;
@@ -28,13 +29,13 @@ export class ReservedPlaces {
   readonly #placesForAdmins: number;
   /** Clients that have such a place. */
   readonly #admins = new Set<Socket>();
-  /** Guests in order of arrival, oldest first. */
-  readonly #guests = new Map<Socket, Guest>();
+  /** Overflow connections in order of arrival, oldest first. */
+  readonly #overflow = new Map<Socket, Overflow>();
   /** The accepted connection under each encrypted one. */
   readonly #accepted = new WeakMap<Socket, Socket>();
 
   /**
-   * @param idleMs a guest without requests must leave after this time
+   * @param idleMs an overflow connection without requests must leave after this time
    * @param placesForAdmins how many regular connections are reserved for clients with the right `admin`
    */
   constructor(places: number, idleMs: number, placesForAdmins = 0) {
@@ -44,32 +45,35 @@ export class ReservedPlaces {
   }
 
   /**
-   * Lets a guest stay as a regular client because it has the right `admin`. Returns false if all places that are
+   * Makes an overflow connection a regular one because its client has the right `admin`, unless all places that are
    * reserved for such clients are taken.
    */
-  letAdminIn(socket: Socket): boolean {
-    if (!this.has(socket)) return true;
-    if (this.#admins.size >= this.#placesForAdmins) return false;
+  letAdminIn(socket: Socket): void {
+    if (!this.has(socket) || this.#admins.size >= this.#placesForAdmins) return;
     const accepted = this.#accepted.get(socket) ?? socket;
     this.#remove(accepted);
     this.#admins.add(accepted);
-    return true;
   }
 
-  /** Adds a connection. If all places are taken, the oldest guest without a request leaves; that may be this one. */
+  /** Adds a connection. If all places are taken, the oldest one without a request leaves; that may be this one. */
   add(socket: Socket): void {
     const timer = setInterval(() => {
-      if (!guest.isBusy()) dismiss(guest);
+      if (!connection.isBusy()) dismiss(connection);
     }, this.#idleMs).unref();
-    const guest: Guest = { isBusy: () => false, leave: () => socket.destroy(), isLeaving: false, timer };
-    this.#guests.set(socket, guest);
-    const staying = [...this.#guests.values()].filter(({ isLeaving }) => !isLeaving);
+    const connection: Overflow = {
+      isBusy: () => false,
+      leave: () => socket.destroy(),
+      isLeaving: false,
+      timer,
+    };
+    this.#overflow.set(socket, connection);
+    const staying = [...this.#overflow.values()].filter(({ isLeaving }) => !isLeaving);
     if (staying.length > this.#places) dismiss(staying.find(({ isBusy }) => !isBusy())!);
   }
 
   /** From now on, `encrypted` represents the accepted connection under it. */
   encrypted(encrypted: Socket, accepted: Socket): void {
-    if (this.#guests.has(accepted)) this.#accepted.set(encrypted, accepted);
+    if (this.#overflow.has(accepted)) this.#accepted.set(encrypted, accepted);
   }
 
   /**
@@ -77,25 +81,25 @@ export class ReservedPlaces {
    * close it.
    */
   watch(socket: Socket, isBusy: () => boolean, leave?: () => void): void {
-    const guest = this.#guests.get(this.#accepted.get(socket) ?? socket);
-    if (guest === undefined) return;
-    guest.isBusy = isBusy;
-    if (leave !== undefined) guest.leave = leave;
+    const connection = this.#overflow.get(this.#accepted.get(socket) ?? socket);
+    if (connection === undefined) return;
+    connection.isBusy = isBusy;
+    if (leave !== undefined) connection.leave = leave;
   }
 
   has(socket: Socket): boolean {
-    return this.#guests.size > 0 && this.#guests.has(this.#accepted.get(socket) ?? socket);
+    return this.#overflow.size > 0 && this.#overflow.has(this.#accepted.get(socket) ?? socket);
   }
 
-  /** Whether a guest may request this path. */
+  /** Whether an overflow connection may request this path. */
   isOpenFor(path: string): boolean {
     return PATHS.test(path);
   }
 
-  /** Called when a connection has closed. Unless it was a guest itself, the oldest guest takes its place. */
+  /** Called when a connection has closed. If it had a regular place, the oldest overflow connection takes it. */
   left(socket: Socket): void {
     if (this.#admins.delete(socket) || this.#remove(socket)) return;
-    for (const [oldest, { isLeaving }] of this.#guests) {
+    for (const [oldest, { isLeaving }] of this.#overflow) {
       if (isLeaving) continue;
       this.#remove(oldest);
       return;
@@ -103,13 +107,13 @@ export class ReservedPlaces {
   }
 
   #remove(socket: Socket): boolean {
-    clearInterval(this.#guests.get(socket)?.timer);
-    return this.#guests.delete(socket);
+    clearInterval(this.#overflow.get(socket)?.timer);
+    return this.#overflow.delete(socket);
   }
 }
 
-function dismiss(guest: Guest): void {
-  if (guest.isLeaving) return;
-  guest.isLeaving = true;
-  guest.leave();
+function dismiss(connection: Overflow): void {
+  if (connection.isLeaving) return;
+  connection.isLeaving = true;
+  connection.leave();
 }

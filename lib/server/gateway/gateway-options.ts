@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import type { Requests } from '../../node/api/requests.ts';
-import type { OutputBudget } from '../connections/output-budget.ts';
+import type { OutputBudget } from '../connections/budget.ts';
 import type { ReservedPlaces } from '../connections/reserved-places.ts';
 import type { MachineRoutes } from '../http/machine-routes.ts';
 import type { ServerLimits } from '../limits.ts';

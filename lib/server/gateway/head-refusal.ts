@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http';
-import { NEEDS_TLS } from '../arrivals/refusal.ts';
+import { NEEDS_TLS } from '../arrivals/sniff.ts';
 import { errorReply, type Reply } from '../http/http-reply.ts';
 import { leadToTls } from '../ui/page-routes.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';

@@ -1,4 +1,4 @@
-import { ClientFrameReader } from '../../../lib/node/api/client-frame-reader.ts';
+import { readerInto } from '../../../lib/client/link/local-channel.ts';
 import type { RaftNode } from '../../../lib/node/node.ts';
 import type { Sink } from '../../../lib/node/loop/sink.ts';
 import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
@@ -8,6 +8,7 @@ import {
   frameFlags,
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
+import type { RequestReader } from '../../../protocol/client/request-reader.ts';
 import { FRAME_HEADER_BYTES, ReadLevel } from '../../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
@@ -19,12 +20,12 @@ export interface Answer {
 /** A client in place: frames in, answers out. Nothing is tried again. */
 export class Caller implements Sink {
   readonly out: ByteWriter = new ByteWriter();
-  readonly #frames: ClientFrameReader;
+  readonly #frames: RequestReader;
   readonly #waiting = new Map<number, (answer: Answer) => void>();
   #nextId = 1;
 
   constructor(node: RaftNode) {
-    this.#frames = new ClientFrameReader(node, this);
+    this.#frames = readerInto(node, this);
   }
 
   /** Requests without an answer. */

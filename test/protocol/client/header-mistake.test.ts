@@ -9,7 +9,7 @@ import {
 } from '../../../protocol/client/client-codec.ts';
 import { isWriteKind } from '../../../protocol/client/client-frame.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
-import { headerMistake } from '../../../protocol/client/header-mistake.ts';
+import { headerMistake } from '../../../protocol/client/request-reader.ts';
 
 interface Fields {
   readonly session?: number;

@@ -1,7 +1,6 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { refusal } from '../../../lib/server/arrivals/refusal.ts';
-import { sniff, SNIFF_BYTES } from '../../../lib/server/arrivals/sniff.ts';
+import { refusal, sniff, SNIFF_BYTES } from '../../../lib/server/arrivals/sniff.ts';
 import { CLIENT_MAGIC, PEER_MAGIC } from '../../../protocol/constants.ts';
 
 const METHODS = ['GET', 'POST', 'PUT', 'HEAD', 'DELETE', 'OPTIONS', 'PATCH', 'TRACE', 'CONNECT'];
@@ -83,8 +82,8 @@ t.test('the result for any bytes is final, and comes after a limited number of b
 });
 
 t.test('a refusal is always one line', async (t) => {
-  for (const speech of ['tls', 'http2', 'peer', 'more', 'other'] as const) {
-    const line = String(refusal(speech));
+  for (const protocol of ['tls', 'http2', 'peer', 'more', 'other'] as const) {
+    const line = String(refusal(protocol));
     t.match(line, /^cordwood: this port speaks HTTP and the Cordwood binary protocol/);
     t.equal(line.indexOf('\n'), line.length - 1);
   }

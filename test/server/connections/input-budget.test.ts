@@ -2,7 +2,7 @@ import t from 'tap';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { startServer } from '../../../lib/server/index.ts';
-import { InputBudget } from '../../../lib/server/connections/input-budget.ts';
+import { Budget, UnfinishedInput } from '../../../lib/server/connections/budget.ts';
 import { until } from '../../support/until.ts';
 import { BinaryClient, pushFrame } from '../support/binary.ts';
 import { FakeNode } from '../support/fake-node.ts';
@@ -10,23 +10,25 @@ import { FakeNode } from '../support/fake-node.ts';
 const MIB = 1 << 20;
 
 t.test('above the total limit, the connections with the most bytes are closed first', async (t) => {
-  const budget = new InputBudget(800);
+  const budget = new Budget(800, 'bytes');
   const ended: number[] = [];
   const watch = (bytes: number): void => {
-    const unfinished = budget.watch(() => ended.push(bytes));
+    const unfinished = new UnfinishedInput(budget, () => ended.push(bytes));
     unfinished.set(bytes);
   };
   for (const bytes of [100, 300, 50, 200]) watch(bytes);
-  const done = budget.watch(() => ended.push(-1));
+  const done = new UnfinishedInput(budget, () => ended.push(-1));
   done.set(150);
+  await Promise.resolve();
   t.strictSame(ended, []);
   t.equal(budget.bytes, 800);
   done.set(0);
   watch(200);
+  await Promise.resolve();
   t.strictSame(ended, [300]);
   t.equal(budget.bytes, 550);
-  budget.forget(done);
-  budget.forget(done);
+  done.close();
+  done.close();
   t.equal(budget.bytes, 550, 'nothing is given back twice');
 });
 
@@ -44,7 +46,7 @@ t.test('partial frames are limited for all connections together', async (t) => {
     client.socket.write(frame);
   }
   await until('the end of as many as must go', () => server.connections.binary <= most / frame.length);
-  const { input } = server as unknown as { readonly input: InputBudget };
+  const { input } = server as unknown as { readonly input: Budget };
   t.ok(input.bytes <= most);
   const other = new BinaryClient(server.port, encodePreamble());
   other.socket.write(pushFrame(1, 'other', 1));

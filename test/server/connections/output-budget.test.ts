@@ -11,7 +11,7 @@ import { defaultLimits, startServer } from '../../../lib/server/index.ts';
 import type { Server, ServerLimits } from '../../../lib/server/index.ts';
 import { FrameTotals } from '../../../lib/server/metrics/frame-totals.ts';
 import { HttpTotals } from '../../../lib/server/metrics/http-totals.ts';
-import { OutputBudget } from '../../../lib/server/connections/output-budget.ts';
+import { OutputBudget } from '../../../lib/server/connections/budget.ts';
 import { ReservedPlaces } from '../../../lib/server/connections/reserved-places.ts';
 import { createHttpGateway } from '../../../lib/server/gateway/http-gateway.ts';
 import { machines } from '../../../lib/server/machines.ts';

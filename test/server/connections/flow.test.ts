@@ -41,7 +41,7 @@ t.test('a preamble that arrived while the process was stalled is in time', async
   t.teardown(() => client.destroy());
   const preamble = encodePreamble();
   client.socket.write(preamble.subarray(0, 5));
-  while (server.connections.binary === 0) await new Promise(setImmediate);
+  while (server.connections.total === 0) await new Promise(setImmediate);
   client.socket.write(preamble.subarray(5));
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 2 * handshakeTimeoutMs);
   t.match(await client.frame(1), { value: { version: 1 } });

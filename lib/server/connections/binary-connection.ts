@@ -1,0 +1,84 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import {
+  encodeError,
+  encodeLeader,
+  encodeWelcome,
+  type ErrorBody,
+  frameKind,
+  negotiateVersion,
+  type Welcome,
+} from '../../../protocol/client/client-codec.ts';
+import { Kind, Limits, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { machineNameOf } from '../../client/calls/machine-name.ts';
+import type { LeaderInfo } from '../../node/members/leader-watch.ts';
+import { Connection } from './connection.ts';
+import { Hold } from './flow.ts';
+
+/** Questions about the node and the cluster, which no rate limits. */
+const FREE_KINDS: ReadonlySet<number> = new Set([Kind.ping, Kind.status, Kind.admin, Kind.login]);
+
+/** A client of the binary protocol: preamble, welcome, then frames in both directions, which need no translation. */
+export class BinaryConnection extends Connection {
+  readonly protocol = 'binary';
+
+  /** @param head has the whole preamble, unless the client did not send it in time */
+  override start(head: Buffer): void {
+    try {
+      if (head.length < PREAMBLE_BYTES)
+        throw new CordwoodError('PROTOCOL_ERROR', 'the preamble did not arrive in time');
+      const welcome = this.#welcome(negotiateVersion(head, 0));
+      this.#send((out) => encodeWelcome(out, welcome));
+    } catch (error) {
+      this.fail(error);
+      return;
+    }
+    super.start(head.subarray(PREAMBLE_BYTES));
+  }
+
+  read(chunk: Buffer, maxMs: number): number {
+    return this.intake.feed(chunk, maxMs);
+  }
+
+  override beginsRequestForData(chunk: Buffer): boolean {
+    return this.pendingBytes === 0 && chunk.length > 4 && !FREE_KINDS.has(frameKind(chunk, 0));
+  }
+
+  override tellLeader(leader: LeaderInfo | null): void {
+    if (this.flow.has(Hold.ending) || this.pass?.needsLogin === true) return;
+    this.#send((out) => encodeLeader(out, leader));
+  }
+
+  protected sendAnswers(frames: ByteWriter): void {
+    this.flow.send(frames);
+  }
+
+  protected sendError({ code, message }: ErrorBody): void {
+    this.#send((out) => encodeError(out, code, message));
+  }
+
+  /** Sends a frame that answers no request. */
+  #send(encode: (out: ByteWriter) => void): void {
+    const out = new ByteWriter(256);
+    encode(out);
+    this.flow.send(out);
+  }
+
+  #welcome(version: number): Welcome {
+    const { pass } = this;
+    const { node } = this.door;
+    const needsLogin = pass?.needsLogin === true;
+    return {
+      version,
+      clusterId: node.clusterId,
+      nodeId: node.id,
+      maxFrameBytes: node.maxFrameBytes,
+      maxWindow: Limits.maxSessionWindow,
+      // The address of another node is only for clients that may use the cluster.
+      leader: needsLogin ? null : node.leader,
+      machine: machineNameOf(node),
+      ...(node.keepsNothing === true ? { keepsNothing: true } : {}),
+      ...(pass === null || pass.isOpen ? {} : { auth: needsLogin ? 'required' : 'optional' }),
+    };
+  }
+}

@@ -1,0 +1,199 @@
+import type { Socket } from 'node:net';
+import { closeLargest, type CutOff } from '../../node/requests/close-largest.ts';
+import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
+import { PIECE_BYTES } from '../../transport/write-in-pieces.ts';
+import type { ServerLimits } from '../limits.ts';
+
+/** A partial request up to this size is simply the result of a chunk boundary, however fast its sender is. */
+const SEAM_BYTES = 64 << 10;
+const SWEEPS_PER_STALL = 10;
+
+/**
+ * Limits the bytes that all connections of a server hold in one direction. When the total is too large, the connections
+ * that have held the most for the longest are closed.
+ */
+export class Budget<Kind extends Share = Share> {
+  readonly shares: Set<Kind> = new Set();
+  readonly #maxBytes: number;
+  readonly #why: string;
+  #bytes = 0;
+  #isRelieving = false;
+
+  /** @param excess completes "too many …", for the log */
+  constructor(maxBytes: number, excess: string) {
+    this.#maxBytes = maxBytes;
+    this.#why = `too many ${excess}, and this connection is one of those that hold the most`;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  get exceeded(): boolean {
+    return !this.hasRoomFor(0);
+  }
+
+  hasRoomFor(bytes: number): boolean {
+    return this.#bytes + bytes <= this.#maxBytes;
+  }
+
+  /** Called by a share whose size has changed. */
+  add(bytes: number): void {
+    this.#bytes += bytes;
+    if (!this.exceeded || this.#isRelieving) return;
+    this.#isRelieving = true;
+    // Deferred, because the node may be in the middle of a turn and about to answer the connection that is closed.
+    queueMicrotask(() => {
+      this.#relieve();
+      this.#isRelieving = false;
+    });
+  }
+
+  #relieve(): void {
+    // Much may have been sent since the connections were last weighed.
+    for (const share of this.shares) share.weigh();
+    if (!this.exceeded) return;
+    const nowMs = performance.now();
+    closeLargest(
+      this.shares,
+      (share) => share.bytes * (1 + share.age(nowMs)),
+      (share) => share.cutOff(this.#why),
+      () => this.#bytes,
+      this.#maxBytes,
+    );
+  }
+}
+
+/** What one connection holds of a budget. */
+abstract class Share {
+  readonly #budget: Budget;
+  readonly #cutOff: CutOff;
+  #bytes = 0;
+
+  constructor(budget: Budget, cutOff: CutOff) {
+    this.#budget = budget;
+    this.#cutOff = cutOff;
+    budget.shares.add(this);
+  }
+
+  /** For how long the bytes have not moved, in a unit that all shares of a budget have in common. */
+  abstract age(nowMs: number): number;
+
+  /** Size at the last measurement. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Measures the size, if it can change unnoticed, and returns it. */
+  weigh(): number {
+    return this.#bytes;
+  }
+
+  set(bytes: number): void {
+    const more = bytes - this.#bytes;
+    if (more === 0 || !this.#budget.shares.has(this)) return;
+    this.#bytes = bytes;
+    this.#budget.add(more);
+  }
+
+  /** Gives the bytes back for good. Idempotent. */
+  close(): void {
+    this.set(0);
+    this.#budget.shares.delete(this);
+  }
+
+  cutOff(why: string): void {
+    this.close();
+    this.#cutOff(why);
+  }
+}
+
+/** The partial request that a connection has sent so far. It may be as large as a frame, and its rest may never arrive. */
+export class UnfinishedInput extends Share {
+  #sinceMs = 0;
+
+  override set(bytes: number): void {
+    const isNew = bytes < this.bytes || this.bytes <= SEAM_BYTES;
+    if (bytes > SEAM_BYTES && isNew) this.#sinceMs = performance.now();
+    super.set(bytes);
+  }
+
+  age(nowMs: number): number {
+    return this.bytes > SEAM_BYTES ? nowMs - this.#sinceMs : 0;
+  }
+}
+
+interface SocketInternals {
+  readonly _handle?: { readonly writeQueueSize?: number } | null;
+}
+
+/** The answers that a connection has not read yet. */
+export class UnsentOutput extends Share {
+  readonly #socket: Socket;
+  #stillSweeps = 0;
+  #sweptSent = 0;
+  #sweptQueue = 0;
+
+  constructor(budget: Budget, socket: Socket, cutOff: CutOff) {
+    super(budget, cutOff);
+    this.#socket = socket;
+  }
+
+  /**
+   * Number of sweeps in a row after which nothing had been read. It is not a time: after this process has stalled, the
+   * clock has moved on, but no client could read anything.
+   */
+  age(): number {
+    return this.#stillSweeps;
+  }
+
+  override weigh(): number {
+    const bytes = this.#socket.writableLength;
+    // Data that is being sent exists twice: as it was written, and encrypted (write-in-pieces.ts).
+    this.set(isEncrypted(this.#socket) ? bytes + Math.min(bytes, PIECE_BYTES) : bytes);
+    return this.bytes;
+  }
+
+  sweep(): void {
+    const bytes = this.weigh();
+    // If answers of the same length follow each other, the unsent size alone does not change.
+    const sent = bytes === 0 ? 0 : this.#socket.bytesWritten - bytes;
+    // A write of many MiB is sent piece by piece, and counts as unsent until its end: only libuv knows how much
+    // remains.
+    const queue = bytes === 0 ? 0 : ((this.#socket as SocketInternals)._handle?.writeQueueSize ?? 0);
+    const hasMoved = bytes === 0 || sent !== this.#sweptSent || queue !== this.#sweptQueue;
+    this.#stillSweeps = hasMoved ? 0 : this.#stillSweeps + 1;
+    this.#sweptSent = sent;
+    this.#sweptQueue = queue;
+    if (this.#stillSweeps >= SWEEPS_PER_STALL) this.cutOff('it has read none of its answers for too long');
+  }
+}
+
+/**
+ * The budget for unsent answers. It also disconnects a client that reads none of its answers for too long, however few
+ * they are. One sweep checks all connections at intervals: with a timer for each, every write would have to reset it.
+ */
+export class OutputBudget extends Budget<UnsentOutput> {
+  readonly #sweepMs: number;
+  #sweeps: NodeJS.Timeout | undefined;
+
+  constructor(limits: Pick<ServerLimits, 'stallTimeoutMs' | 'maxTotalOutputBytes'>) {
+    super(limits.maxTotalOutputBytes, 'answers are waiting to be read');
+    this.#sweepMs = Math.max(10, limits.stallTimeoutMs / SWEEPS_PER_STALL);
+  }
+
+  /** Watches a connection until it is closed. Its owner weighs it after writes that may have left unsent data. */
+  watch(socket: Socket, cutOff: CutOff): UnsentOutput {
+    const unsent = new UnsentOutput(this, socket, cutOff);
+    this.#sweeps ??= setInterval(() => {
+      for (const share of this.shares) share.sweep();
+    }, this.#sweepMs).unref();
+    socket.once('close', () => {
+      unsent.close();
+      if (this.shares.size > 0) return;
+      clearInterval(this.#sweeps);
+      this.#sweeps = undefined;
+    });
+    return unsent;
+  }
+}

@@ -1,0 +1,315 @@
+import type { Socket } from 'node:net';
+// Imported because the global is a getter that is called on each access.
+import { performance } from 'node:perf_hooks';
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { readShared } from '../../transport/read-buffer.ts';
+import type { Pass } from '../access/pass.ts';
+import type { ServerLimits } from '../limits.ts';
+import type { RateBucket } from '../rates/rate-bucket.ts';
+import type { RateLimits } from '../rates/rate-limits.ts';
+import { type Budget, type OutputBudget, UnfinishedInput, type UnsentOutput } from './budget.ts';
+import type { ReadTurns } from './read-turns.ts';
+
+/** Why a connection is not read at the moment. Reading continues when no reason is left. */
+export const Hold = {
+  /** The node has as many requests as it can handle, and it is the turn of other connections. */
+  turn: 1,
+  /** The client does not read its answers. */
+  output: 2,
+  /** The connection accepts no more requests. This reason is never released. */
+  ending: 4,
+  /** It has been served for `SLICE_MS` in a row. */
+  slice: 8,
+  /** The client has sent more than its rate allows. It gets no error and need not retry anything. */
+  rate: 16,
+  /** Its protocol has enough requests that wait for earlier ones. */
+  protocol: 32,
+} as const;
+
+/**
+ * Linux lets a connection's receive buffer grow to many megabytes once more than 64 KiB are read at a time. A thousand
+ * such connections can use up the machine's whole memory for TCP. Messages between the nodes are then dropped and
+ * resent only seconds later, and another node becomes leader.
+ */
+const READ_BYTES = 32 << 10;
+/** How long one connection is served before others are. There may be 32 reads in a row, which is 90,000 small requests. */
+const SLICE_MS = 5;
+/** Chunks smaller than this are served without checking the time. */
+const UNCLOCKED_BYTES = 4 << 10;
+/** A partial request of this size is a write, and its bytes count for the rate before the rest has arrived. */
+const LARGE_BYTES = 4 << 10;
+
+/** A buffer for answers returns to this size after a large one. */
+const OUT_BYTES = 16 << 10;
+/** A larger buffer is not kept for the next turn. */
+const KEEP_BYTES = 256 << 10;
+/**
+ * A TLS socket counts all output as unsent until the next turn, so each write would cost a new buffer. Less than this is
+ * copied instead, into memory that Node.js has ready.
+ */
+const COPIED_BYTES = 4 << 10;
+
+/** What the flows of all connections share. */
+export interface FlowDoor {
+  readonly limits: ServerLimits;
+  readonly turns: ReadTurns;
+  readonly rates: RateLimits;
+  readonly input: Budget;
+  readonly output: OutputBudget;
+}
+
+/** The connection of a flow. See `Connection` for the members. */
+export interface FlowConnection {
+  readonly socket: Socket;
+  readonly address: string;
+  readonly isEncrypted: boolean;
+  readonly pass: Pass | null;
+  readonly requests: number;
+  readonly pendingBytes: number;
+  read(chunk: Buffer, maxMs: number): number;
+  beginsRequestForData(chunk: Buffer): boolean;
+  end(): void;
+  fail(error: unknown): void;
+  cutOff(why: string): void;
+}
+
+/**
+ * Moves the bytes of one connection, in both directions, and decides whether it is read: `Hold` lists every reason why
+ * it may not be. What has been read and cannot be served yet waits here.
+ */
+export class Flow {
+  readonly #door: FlowDoor;
+  readonly #connection: FlowConnection;
+  readonly #socket: Socket;
+  readonly #unfinished: UnfinishedInput;
+  readonly #unsent: UnsentOutput;
+  #holds = 0;
+  /** All holds since the last call of `takeHeldBack`. */
+  #pastHolds = 0;
+  /** Input that waits to be served. Later input is added to it. */
+  #waiting: Buffer | null = null;
+  #hasClientEnded = false;
+  #unanswered = 0;
+  /** Bytes served since all earlier requests were answered, or since the connection's last turn. */
+  #servedBytes = 0;
+  /** Time spent on the current slice. */
+  #servedMs = 0;
+  /** Whether the next chunk may be served however much work other connections have in progress. */
+  #hasTurn = false;
+  #paidRequests = 0;
+  #unpaidBytes = 0;
+  #stopAwaitingTurn: (() => void) | null = null;
+  #stopAwaitingRate: (() => void) | null = null;
+
+  constructor(door: FlowDoor, connection: FlowConnection) {
+    this.#door = door;
+    this.#connection = connection;
+    this.#socket = connection.socket;
+    const cutOff = (why: string): void => connection.cutOff(why);
+    this.#unfinished = new UnfinishedInput(door.input, cutOff);
+    this.#unsent = door.output.watch(this.#socket, cutOff);
+  }
+
+  /** Begins with the bytes that were read before the protocol was known. The socket is paused. */
+  start(head: Buffer): void {
+    const socket = this.#socket;
+    readShared(socket, (chunk) => this.#onData(chunk), READ_BYTES);
+    socket.on('drain', () => {
+      this.#weighOutput();
+      this.release(Hold.output);
+    });
+    socket.on('end', () => {
+      this.#hasClientEnded = true;
+      if (this.#waiting === null) this.#connection.end();
+    });
+    this.#keep(head);
+    this.#resume();
+  }
+
+  /** Called when the socket has closed. */
+  close(): void {
+    this.#stopAwaitingTurn?.();
+    this.#stopAwaitingRate?.();
+    this.#unfinished.close();
+  }
+
+  /** Number of requests whose answers have not been sent. */
+  get unanswered(): number {
+    return this.#unanswered;
+  }
+
+  /** Adds requests that have arrived. A negative number means that they were answered. */
+  count(requests: number): void {
+    this.#unanswered += requests;
+    if (this.#unanswered === 0) this.#servedBytes = 0;
+    // The requests of a client that does not read its answers are no work for the node, and must not delay others.
+    if (!this.has(Hold.output)) this.#door.turns.count(requests);
+  }
+
+  has(reason: number): boolean {
+    return (this.#holds & reason) !== 0;
+  }
+
+  hold(reason: number): void {
+    if (this.has(reason)) return;
+    if (this.#holds === 0) this.#socket.pause();
+    this.#holds |= reason;
+    this.#pastHolds |= reason;
+    if (reason === Hold.output) this.#door.turns.count(-this.#unanswered);
+    if (reason === Hold.ending) this.#waiting = null;
+  }
+
+  release(reason: number): void {
+    if (!this.has(reason)) return;
+    this.#holds &= ~reason;
+    if (reason === Hold.output) this.#door.turns.count(this.#unanswered);
+    this.#resume();
+  }
+
+  /** Returns whether the client was slowed down by its own behaviour since the last call. */
+  takeHeldBack(): boolean {
+    const wasHeld = (this.#pastHolds & (Hold.output | Hold.rate)) !== 0;
+    this.#pastHolds = this.#holds;
+    return wasHeld;
+  }
+
+  /** Sends the content of `out` in one write, and empties it. If the connection has ended, the content is dropped. */
+  send(out: ByteWriter): void {
+    const socket = this.#socket;
+    if (!socket.writable) {
+      out.clear();
+      return;
+    }
+    const bytes = out.buffer.subarray(0, out.position);
+    const isCopied = this.#connection.isEncrypted && bytes.length < COPIED_BYTES;
+    socket.write(isCopied ? Buffer.from(bytes) : bytes);
+    // Usually the kernel has taken all of it before write() returns, and then the buffer can be reused.
+    const isSent = socket.writableLength === 0;
+    if ((isSent || isCopied) && out.buffer.length <= KEEP_BYTES) out.clear();
+    else out.leave(OUT_BYTES);
+    if (!isSent || this.#unsent.bytes > 0) this.#weighOutput();
+  }
+
+  #weighOutput(): void {
+    const { pauseOutputBytes, maxOutputBytes } = this.#door.limits;
+    const bytes = this.#unsent.weigh();
+    if (bytes > maxOutputBytes)
+      this.#connection.cutOff('it does not read its answers as fast as it sends requests');
+    else if (bytes > pauseOutputBytes) this.hold(Hold.output);
+  }
+
+  /** Tells the budget how much input the connection holds. */
+  weighInput(): void {
+    this.#unfinished.set(this.#connection.pendingBytes + (this.#waiting?.length ?? 0));
+  }
+
+  #onData(chunk: Buffer): void {
+    if (this.#waiting === null) this.#offer(chunk);
+    else {
+      // Node reads once more after a socket was paused during its first `data` event.
+      this.#socket.pause();
+      this.#waiting = Buffer.concat([this.#waiting, chunk]);
+    }
+  }
+
+  /** Serves the waiting input and then reads, unless there is a reason not to. */
+  #resume(): void {
+    if (!this.#mayRead()) return;
+    const waiting = this.#waiting;
+    this.#waiting = null;
+    if (waiting !== null) this.#offer(waiting);
+    if (!this.#mayRead()) return;
+    if (this.#hasClientEnded) this.#connection.end();
+    else this.#socket.resume();
+  }
+
+  #mayRead(): boolean {
+    return this.#holds === 0 && !this.#socket.destroyed;
+  }
+
+  /** Keeps input until the connection is no longer held. It is copied, because the next read overwrites its memory. */
+  #keep(input: Buffer): void {
+    if (input.length > 0 && !this.has(Hold.ending)) this.#waiting = Buffer.from(input);
+  }
+
+  /** Serves `chunk` if it is the connection's turn. All connections may send at once, so there must be room first. */
+  #offer(chunk: Buffer): void {
+    if (this.has(Hold.ending)) return;
+    const { turns } = this.#door;
+    const mayServe =
+      this.#hasTurn || this.has(Hold.turn) || !turns.mustWait(this.#servedBytes + chunk.length);
+    this.#hasTurn = false;
+    if (mayServe) {
+      try {
+        this.#serve(chunk);
+      } catch (error) {
+        this.#connection.fail(error);
+        return;
+      }
+      this.#servedBytes += chunk.length;
+      if (!this.has(Hold.turn | Hold.ending) && turns.mustWait(this.#servedBytes)) this.#awaitTurn();
+    } else {
+      this.#keep(chunk);
+      this.#awaitTurn();
+    }
+    this.weighInput();
+  }
+
+  #awaitTurn(): void {
+    this.hold(Hold.turn);
+    this.#stopAwaitingTurn = this.#door.turns.wait(() => {
+      this.#servedBytes = 0;
+      this.#hasTurn = true;
+      this.release(Hold.turn);
+    }, this.#unanswered === 0);
+  }
+
+  /** Serves as much of `chunk` as the slice and the client's rate allow, and the rest later. */
+  #serve(chunk: Buffer): void {
+    const connection = this.#connection;
+    const bucket = this.#door.rates.bucketOf(connection.pass?.caller ?? null, connection.address);
+    if (bucket === null && chunk.length < UNCLOCKED_BYTES) {
+      connection.read(chunk, Infinity);
+      return;
+    }
+    if (bucket !== null && connection.beginsRequestForData(chunk) && bucket.emptyMs > 0) {
+      this.#keep(chunk);
+      this.#awaitRate(bucket);
+      return;
+    }
+    const part = bucket === null ? chunk : chunk.subarray(0, bucket.partBytes);
+    const sinceMs = performance.now();
+    const taken = connection.read(part, SLICE_MS - this.#servedMs);
+    this.#servedMs += performance.now() - sinceMs;
+    const isWithinRate = bucket === null || this.#pay(bucket, taken);
+    if (isWithinRate && taken === chunk.length && this.#servedMs < SLICE_MS) return;
+    this.#keep(chunk.subarray(taken));
+    if (!isWithinRate) this.#awaitRate(bucket);
+    this.hold(Hold.slice);
+    setImmediate(() => {
+      this.#servedMs = 0;
+      this.release(Hold.slice);
+    });
+  }
+
+  /** Charges the input that was just served. Returns whether the connection may continue. */
+  #pay(bucket: RateBucket, bytes: number): boolean {
+    const { requests, pendingBytes } = this.#connection;
+    this.#unpaidBytes += bytes;
+    // Questions about the node and the cluster cost nothing.
+    if (requests === this.#paidRequests && pendingBytes < LARGE_BYTES) {
+      if (pendingBytes === 0) this.#unpaidBytes = 0;
+      return true;
+    }
+    bucket.pay(requests - this.#paidRequests, this.#unpaidBytes);
+    this.#paidRequests = requests;
+    this.#unpaidBytes = 0;
+    return bucket.emptyMs === 0;
+  }
+
+  #awaitRate(bucket: RateBucket): void {
+    this.#door.rates.count(this.#connection.pass?.caller ?? null);
+    this.hold(Hold.rate);
+    this.#stopAwaitingRate = bucket.wait(() => this.release(Hold.rate));
+  }
+}

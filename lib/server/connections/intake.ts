@@ -1,0 +1,338 @@
+import type { Socket } from 'node:net';
+import { readU32 } from '../../../protocol/byte-writer.ts';
+import {
+  decodeLogin,
+  encodeErrorResponse,
+  encodeLoggedIn,
+  type ErrorBody,
+  frameFlags,
+  frameKind,
+  frameRequestId,
+  isMergedKind,
+} from '../../../protocol/client/client-codec.ts';
+import { type RequestHandler, RequestReader } from '../../../protocol/client/request-reader.ts';
+import { Kind, type Right, RightsOfKind, Status } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { adminOpOf, adminOps, rightOfAdminOp } from '../../node/api/admin-ops.ts';
+import type { Requests } from '../../node/api/requests.ts';
+import { refusedChannel } from '../../util/diagnostics.ts';
+import type { Sink } from '../../node/loop/sink.ts';
+import { ALL_KINDS, allowedKinds, allowsKind, allowsWrites, rightsOf } from '../access/caller.ts';
+import { LAST_ANSWERS_MS, type Pass } from '../access/pass.ts';
+import { recordFailedLogin, refusalOf, REVOKED, UNKNOWN_TOKEN } from '../access/refusal.ts';
+import { WaitingTakes } from '../access/waiting-takes.ts';
+import { type AuditLog, NOT_RECORDED } from '../audit/audit-log.ts';
+import { AuditedAdmin, fieldsOfAdminFrame } from '../audit/audited-admin.ts';
+import { commandOfFrame } from '../audit/named-command.ts';
+import type { FrameTotals } from '../metrics/frame-totals.ts';
+import type { Flow } from './flow.ts';
+import { FULL, type ReservedPlaces } from './reserved-places.ts';
+
+/** Beyond this size, answers are sent before the end of the turn. */
+const SPILL_BYTES = 256 << 10;
+
+const NO_PLACE: ErrorBody = { code: 'BUSY', message: FULL };
+const NO_AUDIT: ErrorBody = { code: 'DISK_FULL', message: NOT_RECORDED };
+const TOO_MANY_FAILURES: ErrorBody = {
+  code: 'BUSY',
+  message: 'too many logins from this address have failed: try again later',
+};
+
+/** The right that a refusal names for each kind of frame; null if the kind needs none. */
+const RIGHT_OF_KIND = new Map<number, Right | null>(
+  Object.entries(RightsOfKind).map(([name, rights]) => [Kind[name as keyof typeof Kind], rights[0] ?? null]),
+);
+
+/** What the intakes of all connections share. */
+export interface IntakeDoor {
+  readonly node: Requests;
+  readonly places: ReservedPlaces;
+  readonly totals: FrameTotals;
+  /** Whether a connection is plain and comes from another machine, although the port speaks TLS. */
+  isExposed(socket: Socket): boolean;
+}
+
+/** The connection of an intake. It receives all answers, those of the node and refusals alike. */
+export interface IntakeConnection extends Sink {
+  readonly socket: Socket;
+  /** Null if identities are neither checked nor recorded. */
+  readonly pass: Pass | null;
+  readonly flow: Flow;
+  /** Accepts no more requests, sends the answers that are due and then `reason`, if there is one, and closes. */
+  end(reason?: ErrorBody): void;
+}
+
+/**
+ * The one pass that the requests of a connection make on their way into the node. A run of writes is counted, checked
+ * against the caller's rights, recorded and submitted as a whole; only an audit of writes looks at its single frames.
+ * What a connection needs of all this is decided when it opens, logs in, or its rights change.
+ *
+ * Every frame gets exactly one response frame. `login` is answered here.
+ */
+export class Intake implements RequestHandler {
+  /** Number of writes and queries so far: requests other than questions about the node and the cluster. */
+  dataRequests = 0;
+  readonly #door: IntakeDoor;
+  readonly #connection: IntakeConnection;
+  readonly #reader: RequestReader;
+  readonly #pass: Pass | null;
+  /** The audit log, if it records writes. */
+  readonly #writesAudit: AuditLog | null;
+  readonly #isExposed: boolean;
+  /** False once the connection is known to have a regular place. */
+  #mayBeOverflow = true;
+  /** See `allowedKinds`. */
+  #kinds = ALL_KINDS;
+  /** After a failed login: its id, and those of the requests that followed it. */
+  #failedLogin: number[] | null = null;
+  #failedLoginTimer: NodeJS.Timeout | undefined;
+  #waits: WaitingTakes | null = null;
+  /** Whether requests of the current chunk were answered here, so that no turn of the node will flush the answers. */
+  #hasAnswered = false;
+  #endsAfterChunk = false;
+  #isClosed = false;
+
+  constructor(door: IntakeDoor, connection: IntakeConnection) {
+    const { pass, socket } = connection;
+    this.#door = door;
+    this.#connection = connection;
+    this.#reader = new RequestReader(this, door.node.maxFrameBytes, door.totals.kinds);
+    this.#pass = pass;
+    this.#writesAudit = pass?.audit?.writes === true ? pass.audit : null;
+    this.#isExposed = door.isExposed(socket);
+    if (pass === null) return;
+    this.#renewRights(pass);
+    pass.events = { onChange: () => this.#renewRights(pass), onRevoked: () => this.#revoke(pass) };
+  }
+
+  /** Bytes held of a frame that has not arrived completely. */
+  get pendingBytes(): number {
+    return this.#reader.pendingBytes;
+  }
+
+  /** Takes request frames, as `RequestReader.feed` does. The connection may be flushed before this returns. */
+  feed(frames: Uint8Array, maxMs: number = Infinity): number {
+    try {
+      return this.#reader.feed(frames, maxMs);
+    } finally {
+      if (this.#hasAnswered) {
+        this.#hasAnswered = false;
+        this.#connection.flush();
+      }
+      if (this.#endsAfterChunk) this.#connection.end();
+    }
+  }
+
+  onWrites(bytes: Uint8Array, start: number, end: number, frames: number): void {
+    this.#count(frames);
+    this.dataRequests += frames;
+    if (this.#isOverflow()) {
+      this.#refuseOverflow(bytes, start, end, frames);
+      return;
+    }
+    this.#pass?.countAnonymous('write', frames);
+    if (!allowsWrites(this.#kinds) || this.#failedLogin !== null) {
+      this.#refuseUnauthorized(bytes, start, end, frames, 'write');
+      return;
+    }
+    if (this.#writesAudit !== null) this.#recordWrites(bytes, start, end);
+    this.#door.node.submit(bytes, start, end, this.#connection);
+  }
+
+  onQuery(bytes: Uint8Array, start: number, end: number): void {
+    const connection = this.#connection;
+    const kind = frameKind(bytes, start);
+    const isData = kind === Kind.query || isMergedKind(kind);
+    this.#count(1);
+    if (isData) this.dataRequests++;
+    if (isData && this.#isOverflow()) this.#refuseOverflow(bytes, start, end, 1);
+    else if (this.#pass === null) this.#door.node.query(bytes, start, end, connection);
+    else this.#queryAs(this.#pass, bytes, start, end);
+    // Some requests are answered at once, and a chunk holds thousands of them.
+    if (connection.out.position >= SPILL_BYTES) connection.flush();
+  }
+
+  onMalformed(requestId: number, status: Status, error: ErrorBody): void {
+    this.#connection.flow.count(1);
+    this.#refuse(requestId, status, error);
+    this.#publishRefusal(error, 1);
+  }
+
+  /** Counts the response frames in `bytes[0, end)`, which are about to be sent. */
+  countAnswers(bytes: Uint8Array, end: number): void {
+    const { statuses } = this.#door.totals;
+    let frames = 0;
+    for (let at = 0; at < end; at += readU32(bytes, at) + 4) {
+      statuses[frameFlags(bytes, at)]!++;
+      frames++;
+    }
+    this.#connection.flow.count(-frames);
+  }
+
+  /** Drops the answers that are still due. What was submitted may still be applied. Idempotent. */
+  close(): void {
+    const { flow } = this.#connection;
+    this.#isClosed = true;
+    clearTimeout(this.#failedLoginTimer);
+    flow.count(-flow.unanswered);
+    this.#waits?.close();
+    this.#door.node.detach(this.#connection);
+  }
+
+  #count(requests: number): void {
+    this.#connection.flow.count(requests);
+    if (this.#isExposed) this.#door.totals.plain += requests;
+  }
+
+  /** Whether the connection only gets answers about the node and the cluster, see `ReservedPlaces`. */
+  #isOverflow(): boolean {
+    if (!this.#mayBeOverflow) return false;
+    const { places } = this.#door;
+    const { socket } = this.#connection;
+    if (this.#pass?.may('admin') === true) places.letAdminIn(socket);
+    this.#mayBeOverflow = places.has(socket);
+    return this.#mayBeOverflow;
+  }
+
+  #queryAs(pass: Pass, bytes: Uint8Array, start: number, end: number): void {
+    const { node } = this.#door;
+    const kind = frameKind(bytes, start);
+    if (kind === Kind.login && !pass.isOpen && this.#failedLogin === null) {
+      this.#logIn(pass, bytes, start, end);
+      return;
+    }
+    const op = kind === Kind.admin ? adminOpOf(bytes, start, end) : null;
+    const right = op === null ? RIGHT_OF_KIND.get(kind)! : rightOfAdminOp(op);
+    if (right !== null) pass.countAnonymous(right, 1);
+    const isAllowed = op === null ? allowsKind(this.#kinds, kind) : pass.may(right);
+    if (!isAllowed || this.#failedLogin !== null) this.#refuseUnauthorized(bytes, start, end, 1, right);
+    else if (op === 'waitToTake')
+      (this.#waits ??= new WaitingTakes(node, this.#connection)).query(bytes, start, end);
+    else if (op !== null && pass.audit !== null && isRecorded(op))
+      this.#queryRecorded(pass, pass.audit, op, bytes.subarray(start, end));
+    else {
+      if (this.#writesAudit !== null && right === 'write') this.#recordWrites(bytes, start, end);
+      node.query(bytes, start, end, this.#connection);
+    }
+  }
+
+  #queryRecorded({ actor }: Pass, audit: AuditLog, op: string, frame: Uint8Array): void {
+    if (audit.isClosed) {
+      this.#refuse(frameRequestId(frame, 0), Status.diskFull, NO_AUDIT);
+      return;
+    }
+    const event = { actor, action: `admin.${op}`, target: fieldsOfAdminFrame(frame) };
+    const recorder = new AuditedAdmin(audit, event, (response) => {
+      if (this.#isClosed) return;
+      this.#connection.out.bytes(response);
+      this.#connection.flush();
+    });
+    this.#door.node.query(frame, 0, frame.length, recorder);
+  }
+
+  #recordWrites(bytes: Uint8Array, start: number, end: number): void {
+    const { actor } = this.#pass!;
+    for (let at = start, next; at < end; at = next) {
+      next = at + readU32(bytes, at) + 4;
+      const command = commandOfFrame(bytes, at, next);
+      if (command === null) continue;
+      this.#writesAudit!.count({ actor, action: command.action, target: command.target, outcome: 'ok' }, 1);
+    }
+  }
+
+  #logIn(pass: Pass, bytes: Uint8Array, start: number, end: number): void {
+    const requestId = frameRequestId(bytes, start);
+    try {
+      const token = decodeLogin(bytes, start, end);
+      if (!pass.logIn(token)) {
+        recordFailedLogin(pass, token);
+        this.#failLogin(requestId, pass.failureDelayMs());
+        return;
+      }
+    } catch (error) {
+      if (!CordwoodError.is(error)) throw error;
+      const { code, message } = error;
+      if (code === 'BUSY') this.#refuse(requestId, Status.busy, { code, message });
+      else this.#refuse(requestId, Status.malformed, { code: 'MALFORMED', message });
+      this.#endsAfterChunk ||= code === 'BUSY';
+      return;
+    }
+    this.#renewRights(pass);
+    const { caller } = pass;
+    const { leader } = this.#door.node;
+    encodeLoggedIn(this.#connection.out, requestId, { name: caller.name, rights: rightsOf(caller), leader });
+    this.#hasAnswered = true;
+  }
+
+  /**
+   * Answers after the delay for this address, and closes the connection. All requests that the client has sent after
+   * the login are answered then, too: earlier answers would reveal that the login has failed.
+   */
+  #failLogin(requestId: number, delayMs: number | null): void {
+    const ids = (this.#failedLogin = [requestId]);
+    this.#endsAfterChunk = true;
+    this.#failedLoginTimer = setTimeout(() => {
+      for (const id of ids)
+        if (delayMs === null) this.#refuse(id, Status.busy, TOO_MANY_FAILURES);
+        else this.#refuse(id, Status.unauthorized, UNKNOWN_TOKEN);
+      this.#connection.flush();
+    }, delayMs ?? 0);
+  }
+
+  #renewRights(pass: Pass): void {
+    this.#kinds = allowedKinds(pass.caller);
+    if (!pass.may('write')) this.#waits?.refuse(refusalOf(pass.caller, 'write'));
+  }
+
+  /** Called when the caller is no longer known. What it has changed is still answered. */
+  #revoke(pass: Pass): void {
+    this.#waits?.refuse(REVOKED);
+    this.#renewRights(pass);
+    this.#connection.end(REVOKED);
+    // A query may wait up to a minute for a change, so the connection is closed after this time at the latest.
+    setTimeout(() => this.#connection.socket.destroy(), LAST_ANSWERS_MS).unref();
+  }
+
+  #refuseUnauthorized(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    frames: number,
+    right: Right | null,
+  ): void {
+    if (this.#failedLogin !== null) {
+      for (const id of requestIds(bytes, start, end)) this.#failedLogin.push(id);
+      return;
+    }
+    const { audit, actor, caller } = this.#pass!;
+    const refusal = refusalOf(caller, right);
+    audit?.count({ actor, action: 'request', target: right, outcome: 'refused', code: refusal.code }, frames);
+    for (const id of requestIds(bytes, start, end)) this.#refuse(id, Status.unauthorized, refusal);
+  }
+
+  #refuseOverflow(bytes: Uint8Array, start: number, end: number, frames: number): void {
+    this.#endsAfterChunk = true;
+    for (const id of requestIds(bytes, start, end)) this.#refuse(id, Status.busy, NO_PLACE);
+    this.#publishRefusal(NO_PLACE, frames);
+  }
+
+  #refuse(requestId: number, status: Status, { code, message }: ErrorBody): void {
+    encodeErrorResponse(this.#connection.out, requestId, status, code, message);
+    this.#hasAnswered = true;
+  }
+
+  #publishRefusal({ code, message }: ErrorBody, count: number): void {
+    if (refusedChannel.hasSubscribers)
+      refusedChannel.publish({ node: this.#door.node.id, code, message, count });
+  }
+}
+
+/** Questions, and the admin frames that belong to ordinary commands, stay out of the audit log. */
+function isRecorded(op: string): boolean {
+  const known = adminOps.get(op);
+  return known?.isLocal !== true && known?.isRoutine !== true;
+}
+
+function* requestIds(bytes: Uint8Array, start: number, end: number): Iterable<number> {
+  for (let at = start; at < end; at += readU32(bytes, at) + 4) yield frameRequestId(bytes, at);
+}
