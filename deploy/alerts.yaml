@@ -29,6 +29,13 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has lost data'
           description: It neither votes nor serves until it has fetched its data again. Check its disk.
+      - alert: CordwoodClockDiffers
+        expr: abs(cordwood_clock_offset_seconds) >= 2
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The clock of {{ $labels.instance }} differs from that of most nodes'
+          description: Set it, and let NTP keep it right.
       - alert: CordwoodDiskLow
         expr: cordwood_disk_low == 1
         labels: { severity: critical }

@@ -232,6 +232,8 @@ export const PeerKind = {
   /** Asks a node to send summaries of itself for a while, because a user is viewing the state of the cluster. */
   watch: 0x25,
   summary: 0x26,
+  /** What a node's clocks show, to compare them with the receiver's. */
+  clock: 0x2f,
   snapshotBegin: 0x30,
   snapshotChunk: 0x31,
   snapshotAck: 0x32,

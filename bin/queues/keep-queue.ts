@@ -94,7 +94,8 @@ export function registerKeeping(queue: Command): void {
       'after each such time',
       time('--every', { min: 1, max: MAX_DELAY_MS, warn: toStderr }),
     )
-    .option('--cron <expression>', "in UTC: minute, hour, day, month, day of the week, as '0 6 * * mon'")
+    .option('--cron <expression>', "minute, hour, day, month, day of the week, as '0 6 * * mon'")
+    .option('--tz <zone>', 'time zone of --cron, such as Europe/Berlin (default: UTC)')
     .option('--json-value', 'parse the value as JSON: a number, a list, an object, …');
   clusterOptions(schedule).action(
     async (name: string, schedule: string, value: string, options: ClusterOptions) =>

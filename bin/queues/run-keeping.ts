@@ -1,5 +1,6 @@
 import { jsonOf } from '../../lib/server/http/bodies/encoded-value.ts';
 import type { QueueInfo } from '../../lib/client/index.ts';
+import { recurrenceOf, ruleOf } from '../../lib/machine/queues/operations.ts';
 import type { StoredFailure } from '../../lib/server/queues/queue-calls.ts';
 import { QueueOp } from '../../protocol/machines/queues.ts';
 import type { ClusterOptions } from '../support/options/cluster-options.ts';
@@ -116,12 +117,14 @@ export async function schedule(
   options: ClusterOptions & {
     readonly every?: number;
     readonly cron?: string;
+    readonly tz?: string;
     readonly jsonValue?: boolean;
   },
 ): Promise<void> {
-  const rule = options.cron ?? options.every;
-  if (rule === undefined || (options.cron !== undefined && options.every !== undefined))
+  const { cron, every: everyMs, tz } = options;
+  if ((cron === undefined) === (everyMs === undefined))
     throw new UsageError('a schedule needs either --every or --cron');
+  const rule = ruleOf({ cron, everyMs, tz });
   const [value] = await readValues([text], options.jsonValue === true);
   await withQueues(options, async (queues, call) => {
     const nextMs = await queues.schedule(queue, name, rule, value!, call);
@@ -140,12 +143,17 @@ export async function unschedule(queue: string, name: string, options: ClusterOp
 export async function schedules(queue: string, options: ClusterOptions): Promise<void> {
   await withQueues(options, async (queues, call) => {
     for (const { name, nextMs, rule, value } of await queues.schedules(queue, call)) {
-      const when = typeof rule === 'string' ? { cron: rule } : { everyMs: rule };
+      const when = recurrenceOf(rule);
       const text = oneLine(Buffer.from(valueBytes(value)).toString('utf8'));
       printLine(
         options.json === true
           ? `${JSON.stringify({ name, nextMs, ...when }).slice(0, -1)},"value":${jsonOf(value)}}`
-          : [time(nextMs), typeof rule === 'string' ? rule : `${rule} ms`, oneLine(name), text].join('\t'),
+          : [
+              time(nextMs),
+              typeof rule === 'number' ? `${rule} ms` : oneLine([rule].flat().join(' ')),
+              oneLine(name),
+              text,
+            ].join('\t'),
       );
     }
   });

@@ -13,6 +13,7 @@ import { Counter } from './counters/counter.ts';
 import { Election } from './locks/election.ts';
 import { Lock } from './locks/lock.ts';
 import { ReplicatedMap } from './maps/replicated-map.ts';
+import { type CronJob, type CronOptions, type CronWork, startCron } from './queues/cron-job.ts';
 import { JobQueue, listQueues } from './queues/job-queue.ts';
 import { MachineClient } from './machine-client.ts';
 import { LocalChannel } from './link/local-channel.ts';
@@ -40,6 +41,8 @@ const LOCAL_NODE = required(having('a node', 'submit', 'query', 'detach', 'onRoo
  */
 export class Client extends StackClient {
   readonly #calls: PartCalls = this.partCalls;
+  /** Names of the cron jobs that this client runs. */
+  readonly #cronNames = new Set<string>();
   #leaveNode: () => void = () => undefined;
 
   /**
@@ -146,6 +149,21 @@ export class Client extends StackClient {
   /** Returns a handle for one queue, without sending a request. */
   queue<Value = unknown>(name: string): JobQueue<Value> {
     return new JobQueue<Value>(this.#calls, name);
+  }
+
+  /**
+   * Runs `work` at the times of a cron expression, in one of all programs that make this call. Resolves as soon as the
+   * cluster has the schedule; this client then takes its turns until it is closed. After an outage, `work` runs once for
+   * all times that were missed. If it throws or its process dies, it runs again, like any job of a queue.
+   *
+   * @example
+   * await client.cron('0 3 * * *', { tz: 'Europe/Berlin' }, () => sendReports());
+   */
+  cron(expression: string, work: CronWork): Promise<CronJob>;
+  cron(expression: string, options: CronOptions, work: CronWork): Promise<CronJob>;
+  cron(expression: string, ...rest: [CronWork] | [CronOptions, CronWork]): Promise<CronJob> {
+    const [options, work] = rest.length === 1 ? [{}, rest[0]] : rest;
+    return startCron(this.#calls, this.#cronNames, expression, options, work);
   }
 
   /** Lists the queues, sorted by name, with the number of their jobs in each state. */

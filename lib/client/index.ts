@@ -90,3 +90,4 @@ export type {
 export { JobQueue, type PushOptions, type TakeJobOptions } from './queues/job-queue.ts';
 export type { Job } from './queues/job.ts';
 export type { JobsOptions, WorkOptions } from './queues/work.ts';
+export type { CronJob, CronOptions, CronWork } from './queues/cron-job.ts';

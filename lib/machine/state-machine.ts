@@ -6,7 +6,7 @@ export interface ApplyMeta {
   readonly index: number;
   /**
    * The cluster's clock in milliseconds since 1970, stamped by the leader. It never decreases and is equal on every
-   * replica.
+   * replica. It runs by elapsed time, so it does not follow wall clocks that are set.
    */
   readonly timeMs: number;
   /**
@@ -37,6 +37,23 @@ export interface Stock {
   readonly ready: number;
   /** How much such commands have taken on this node so far. Only differences matter. */
   readonly taken: number;
+}
+
+/**
+ * What a machine does at times of the day. Replicas cannot compute such times: their wall clocks differ, and so does
+ * their data about time zones. So only the leader asks the calendar, and sends what it has computed as commands. A
+ * calendar changes nothing in the state, and must not throw.
+ */
+export interface Calendar {
+  /** Whether there is nothing to ask for. Read in each turn of the leader, so it must be cheap. */
+  readonly isEmpty: boolean;
+  /** When `commandsAt` may have commands again, in milliseconds since 1970. */
+  readonly nextMs: number;
+  /**
+   * Returns the commands that are due at `wallMs`, the time that most nodes agree on. A command may run twice, or on a
+   * later state than this one, so it must name what it expects. Must be cheap if nothing is due.
+   */
+  commandsAt(wallMs: number): readonly Uint8Array[];
 }
 
 /**
@@ -125,6 +142,9 @@ export interface StateMachine {
    * due, the next call follows soon.
    */
   tick?(meta: TickMeta): void;
+
+  /** Lets things happen by the wall clock, such as cron jobs. */
+  readonly calendar?: Calendar | undefined;
 
   /**
    * Names of the features that this machine has in addition to its first version, at most 32 characters each. Nodes

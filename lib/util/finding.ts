@@ -14,6 +14,8 @@ export const FindingCodes = [
   'SNAPSHOT_SLOW',
   'ANSWERS_DIFFER',
   'SETUP',
+  'CLOCK_DIFFERS',
+  'CLOCK_WAS_SET',
   // leader
   'LEADS',
   'FOLLOWS',

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs';
+import { uptime } from 'node:os';
 // Imported because the global `performance` is a getter, which would run at each use.
 import { performance } from 'node:perf_hooks';
 
@@ -10,6 +11,11 @@ export interface Runtime {
   now(): number;
   /** Wall clock, milliseconds since 1970; may be set while the node runs. */
   wallNow(): number;
+  /**
+   * Milliseconds that include the time in which the machine slept, which `now` leaves out. May be slow and coarse.
+   * Without it, a sleep looks like a wall clock that was set.
+   */
+  uptimeMs?(): number;
   /** Milliseconds in which this thread was not waiting for events, counted from any starting point. */
   busyMs(): number;
   /**
@@ -39,9 +45,19 @@ function waitedMs(): number {
   }
 }
 
+function uptimeMs(): number {
+  try {
+    return uptime() * 1000;
+  } catch {
+    // Deno asks for a permission.
+    return performance.now();
+  }
+}
+
 /** The machine's own clock and event loop. */
 export const systemRuntime: Runtime = {
   waitedMs,
+  uptimeMs,
   now: () => performance.now(),
   wallNow: () => Date.now(),
   busyMs: () => performance.eventLoopUtilization().active,

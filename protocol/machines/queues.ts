@@ -15,6 +15,8 @@ export const QueueOp = {
   schedule: 80,
   unschedule: 81,
   drop: 82,
+  /** Sent by the leader when a cron schedule is due. */
+  advance: 83,
   info: 91,
   queues: 92,
   failed: 93,

@@ -28,6 +28,8 @@ export const PeerFeature = {
   tls: 'tls',
   /** The node sends summaries of itself on request: `watch` and `summary`. */
   summaries: 'summaries',
+  /** The node answers `clock` frames. */
+  clocks: 'clocks',
 } as const;
 
 /** How each side of a connection between nodes introduces itself. */

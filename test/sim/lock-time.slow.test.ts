@@ -21,7 +21,7 @@ async function begin(): Promise<{ simulation: Simulation; done: <T>(call: Promis
   return { simulation, done };
 }
 
-t.test("a lock of 10 s ends after 5 to 20 s, even if the leader's clock is set an hour ahead", async (t) => {
+t.test("a lock of 10 s ends after 10 s, even if the leader's clock is set an hour ahead", async (t) => {
   const { simulation, done } = await begin();
   const client = simulation.client();
   const held = await done(client.lock('kept').acquire({ ttlMs: 10_000 }));
@@ -30,7 +30,7 @@ t.test("a lock of 10 s ends after 5 to 20 s, even if the leader's clock is set a
   simulation.leader!.jumpWallClock(HOUR_MS);
   const next = await done(simulation.client().lock('vanished').acquire());
   const passedMs = simulation.nowMs - beganMs;
-  t.ok(next.token > 0 && passedMs >= 4900 && passedMs <= 20_000, `after ${passedMs} ms`);
+  t.ok(next.token > 0 && passedMs >= 9900 && passedMs <= 10_200, `after ${passedMs} ms`);
   t.equal(held.signal.aborted, false, 'a holder that renews its lock keeps it');
   t.ok(held.remainingMs > 0);
 });

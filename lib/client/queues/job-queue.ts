@@ -10,6 +10,7 @@ import {
   decodeSchedules,
   decodeStatus,
   type FailedJob,
+  nextTimeOf,
   type QueueInfo,
   type QueuePage,
   type QueueSettings,
@@ -185,11 +186,11 @@ export class JobQueue<Value = unknown> {
   }
 
   /**
-   * Adds a job every `everyMs` or by a cron expression in UTC, from now on. While the last one is not done, no other is
+   * Adds a job every `everyMs` or by a cron expression, from now on. While the last one is not done, no other is
    * added. Programs may call this at each start. Resolves to the time of the next job, in milliseconds since 1970.
    *
    * @example
-   * await reports.schedule('weekly', { cron: '0 6 * * mon' }, { to: 'all' });
+   * await reports.schedule('weekly', { cron: '0 6 * * mon', tz: 'Europe/Berlin' }, { to: 'all' });
    */
   async schedule(
     name: string,
@@ -199,9 +200,9 @@ export class JobQueue<Value = unknown> {
   ): Promise<number> {
     if (typeof recurrence !== 'object')
       throw badArgument(new TypeError('a schedule begins with its name and { everyMs } or { cron }'));
-    assertKnown(recurrence, ['everyMs', 'cron']);
+    assertKnown(recurrence, ['everyMs', 'cron', 'tz']);
     const rule = ruleOf(recurrence);
-    return (await this.#command(options, QueueOp.schedule, name, rule, value ?? null))!;
+    return nextTimeOf(rule, await this.#command(options, QueueOp.schedule, name, rule, value ?? null));
   }
 
   /** Ends a schedule. Resolves to false if there is none with this name. */

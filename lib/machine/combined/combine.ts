@@ -4,7 +4,15 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { arrayLength, headerBytes, readUint, writeText } from '../../bytes/msgpack-in-place.ts';
 import { RELEASE_2 } from '../features.ts';
 import { askMachine } from '../state-machine.ts';
-import type { ApplyMeta, ChangeMeta, SnapshotView, StateMachine, Stock, TickMeta } from '../state-machine.ts';
+import type {
+  ApplyMeta,
+  Calendar,
+  ChangeMeta,
+  SnapshotView,
+  StateMachine,
+  Stock,
+  TickMeta,
+} from '../state-machine.ts';
 import type { TypedMachine } from '../defined/machine-types.ts';
 import { CombinedSnapshot, COMBINED_VERSION, readSections, unknownVersion } from './combined-snapshot.ts';
 import type { MachinePart } from './machine-part.ts';
@@ -52,6 +60,7 @@ class CombinedMachine implements StateMachine {
   readonly oldestVersion: number;
   readonly features: readonly string[];
   readonly keeps: readonly string[] | undefined;
+  readonly calendar: Calendar | undefined;
   readonly #base: StateMachine | null;
   readonly #parts: readonly MachinePart[];
   /** The part that each op belongs to. */
@@ -85,6 +94,7 @@ class CombinedMachine implements StateMachine {
     const keeps = [base, ...parts].flatMap((machine) => machine?.keeps ?? []);
     // A part that does not say what it keeps may keep anything.
     this.keeps = keeps.length > 0 ? keeps : undefined;
+    this.calendar = together([base, ...parts].flatMap((machine) => machine?.calendar ?? []));
     const names = new Set([name]);
     for (const part of parts) {
       if (names.has(part.name) || part.name.includes('.'))
@@ -246,6 +256,19 @@ class CombinedMachine implements StateMachine {
       this.#partOf[op] = part;
     }
   }
+}
+
+function together(calendars: readonly Calendar[]): Calendar | undefined {
+  if (calendars.length <= 1) return calendars[0];
+  return {
+    get isEmpty() {
+      return calendars.every(({ isEmpty }) => isEmpty);
+    },
+    get nextMs() {
+      return Math.min(...calendars.map(({ isEmpty, nextMs }) => (isEmpty ? Infinity : nextMs)));
+    },
+    commandsAt: (wallMs) => calendars.flatMap((each) => (each.isEmpty ? [] : each.commandsAt(wallMs))),
+  };
 }
 
 function isMachine(given: unknown): given is StateMachine {

@@ -31,10 +31,10 @@ const SHORT = new Map([
 ]);
 
 /**
- * A cron expression, always in UTC: minute, hour, day of the month, month, day of the week. Each is `*` or a list of
+ * A cron expression: minute, hour, day of the month, month, day of the week. Each is `*` or a list of
  * numbers, names and ranges, with steps: `0 8-18/2 * * mon-fri`. As in every cron, if both kinds of day are limited, it
- * is enough that one of them matches. All replicas compute times with this code, so the meaning of an expression must
- * never change.
+ * is enough that one of them matches. Replicas compute times in UTC with this code, so the meaning of an expression
+ * must never change.
  */
 export class Cron {
   readonly #minutes: ReadonlySet<number>;
@@ -43,6 +43,8 @@ export class Cron {
   readonly #months: ReadonlySet<number>;
   readonly #weekdays: ReadonlySet<number>;
   readonly #isEitherDay: boolean;
+  /** Whether the expression names hours, unlike `*` and its steps. */
+  readonly #hasFixedHours: boolean;
 
   /** Throws a RangeError that explains what is wrong with the expression. */
   constructor(text: string) {
@@ -56,9 +58,38 @@ export class Cron {
     this.#months = months!;
     this.#weekdays = new Set([...weekdays!].map((day) => day % 7));
     this.#isEitherDay = !parts[2]!.startsWith('*') && !parts[4]!.startsWith('*');
+    this.#hasFixedHours = !parts[1]!.startsWith('*');
   }
 
-  /** Returns the first time after `afterMs`, in milliseconds since 1970; null if there is none. */
+  /**
+   * Like `next`, in the local time of a zone. Replicas must not call this: versions of Node have different data about
+   * zones. When daylight saving begins or ends, an expression that names hours still matches once: a time that is
+   * skipped comes as much later as the clocks were put forward, and of a time that comes twice, the first counts. One
+   * for every hour goes on at its pace.
+   *
+   * @throws RangeError if the zone is unknown
+   */
+  nextIn(zone: string, afterMs: number): number | null {
+    const offsetAt = offsetsOf(zone);
+    const offsetsAround = (timeMs: number): number[] => [
+      offsetAt(timeMs - DAY_MS),
+      offsetAt(timeMs + DAY_MS),
+    ];
+    let firstMs = Infinity;
+    // Around a change, a later local time may be an earlier moment, so the first match is not always the answer.
+    let localMs = this.next(afterMs + Math.min(...offsetsAround(afterMs)));
+    for (; localMs !== null; localMs = this.next(localMs)) {
+      const offsets = offsetsAround(localMs);
+      if (localMs - Math.max(...offsets) >= firstMs) break;
+      const moments = offsets.map((offset) => localMs! - offset);
+      const real = moments.filter((timeMs) => timeMs + offsetAt(timeMs) === localMs);
+      const matches = this.#hasFixedHours ? [real[0] ?? moments[0]!] : real;
+      firstMs = Math.min(firstMs, ...matches.filter((timeMs) => timeMs > afterMs));
+    }
+    return firstMs === Infinity ? null : firstMs;
+  }
+
+  /** Returns the first time in UTC after `afterMs`, in milliseconds since 1970; null if there is none. */
   next(afterMs: number): number | null {
     const from = Math.floor(afterMs / MINUTE_MS) * MINUTE_MS + MINUTE_MS;
     let dayMs = Math.floor(from / DAY_MS) * DAY_MS;
@@ -81,6 +112,22 @@ export class Cron {
     const isWeekday = this.#weekdays.has(date.getUTCDay());
     return this.#isEitherDay ? isDay || isWeekday : isDay && isWeekday;
   }
+}
+
+/** Making a format takes a hundred times as long as using it. */
+const zoneFormats = new Map<string, Intl.DateTimeFormat>();
+
+/** Returns a function that tells how far the local time of a zone is ahead of UTC at a moment. */
+function offsetsOf(zone: string): (timeMs: number) => number {
+  // Intl ignores case, so without this there would be no end of names for one zone.
+  const timeZone = zone.toLowerCase();
+  const format =
+    zoneFormats.get(timeZone) ?? new Intl.DateTimeFormat('en-US', { timeZone, timeZoneName: 'longOffset' });
+  zoneFormats.set(timeZone, format);
+  return (timeMs) => {
+    const [, sign, hours = 0, minutes = 0] = /GMT(\D)(\d\d):(\d\d)/.exec(format.format(timeMs)) ?? [];
+    return (sign === '+' ? 1 : -1) * (Number(hours) * 60 + Number(minutes)) * MINUTE_MS;
+  };
 }
 
 function valuesOf(text: string, field: CronField): Set<number> {

@@ -4,7 +4,9 @@ import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { QueueOp } from '../../../protocol/machines/queues.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep, machineError } from '../shared/answer-value.ts';
+import { Cron } from './cron.ts';
 import { SETTINGS } from './queue-settings.ts';
+import { plan, UNPLANNED } from './schedules.ts';
 
 /*
  * Encodes commands and queries for queues, and decodes the answers for callers. The queues themselves read commands in
@@ -61,14 +63,22 @@ export interface FailedJob<Value = unknown> {
 
 /** The times of recurring jobs, in one of two forms. */
 export type Recurrence =
-  | { readonly everyMs: number; readonly cron?: undefined }
-  /** Minute, hour, day, month and day of the week, in UTC; or `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly`. */
-  | { readonly cron: string; readonly everyMs?: undefined };
+  | { readonly everyMs: number; readonly cron?: undefined; readonly tz?: undefined }
+  | {
+      /** Minute, hour, day, month and day of the week; or `@hourly`, `@daily`, `@weekly`, `@monthly`, `@yearly`. */
+      readonly cron: string;
+      /** The time zone, such as `Europe/Berlin`. Default: UTC. */
+      readonly tz?: string | undefined;
+      readonly everyMs?: undefined;
+    };
+
+/** A `Recurrence` as it is sent. */
+export type SentRule = number | string | readonly [cron: string, tz: string];
 
 export type Schedule<Value = unknown> = Recurrence & {
   readonly name: string;
   readonly value: Value;
-  /** When the next job is due, on the cluster's clock, in milliseconds since 1970. */
+  /** When the next job is due, in milliseconds since 1970; 0 if the node does not know the time zone. */
   readonly nextMs: number;
 };
 
@@ -118,11 +128,38 @@ export function settingsOf(settings: QueueSettings): (number | null)[] {
   return values;
 }
 
-/** Converts the rule of a schedule to the form in which it is sent. */
-export function ruleOf({ cron, everyMs }: Recurrence): number | string {
+/**
+ * Converts the rule of a schedule to the form in which it is sent. Its zone is checked here, because replicas may
+ * disagree about which zones exist.
+ */
+export function ruleOf({
+  cron,
+  everyMs,
+  tz,
+}: {
+  readonly cron?: string | undefined;
+  readonly everyMs?: number | undefined;
+  readonly tz?: string | undefined;
+}): SentRule {
   if ((cron === undefined) === (everyMs === undefined))
     throw badArgument(new TypeError('a schedule has either everyMs or cron'));
-  return cron ?? everyMs;
+  if (tz === undefined) return cron ?? everyMs!;
+  if (cron === undefined) throw badArgument(new TypeError('only a schedule with cron has a time zone'));
+  if (typeof tz !== 'string' || plan({ cron: new Cron('@daily'), zone: tz }, 0) === UNPLANNED)
+    throw badArgument(new RangeError(`${JSON.stringify(tz)} is not a time zone such as Europe/Berlin`));
+  return [cron, tz];
+}
+
+/** The opposite of `ruleOf`. */
+export function recurrenceOf(rule: SentRule): Recurrence {
+  if (typeof rule === 'object') return { cron: rule[0], tz: rule[1] };
+  return typeof rule === 'string' ? { cron: rule } : { everyMs: rule };
+}
+
+/** Returns the time of the next job, given the answer to `schedule`. For a new rule with a zone, that answer is nil. */
+export function nextTimeOf(rule: SentRule, answer: number | null): number {
+  if (answer !== null || typeof rule !== 'object') return answer!;
+  return plan({ cron: new Cron(rule[0]), zone: rule[1] }, Date.now());
 }
 
 /** Decodes the answer to a take; undefined: no job was waiting. */
@@ -212,10 +249,10 @@ export function decodeFailed(
 
 export function decodeSchedules(status: number, bytes: Uint8Array, start: number, end: number): Schedule[] {
   if (status === Status.notFound) return [];
-  const schedules = listOf(status, bytes, start, end) as [string, number, number | string, unknown][];
+  const schedules = listOf(status, bytes, start, end) as [string, number, SentRule, unknown][];
   return schedules.map(([name, nextMs, rule, value]) => ({
     name,
-    ...(typeof rule === 'string' ? { cron: rule } : { everyMs: rule }),
+    ...recurrenceOf(rule),
     value,
     nextMs,
   }));

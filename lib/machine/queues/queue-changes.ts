@@ -34,13 +34,13 @@ export class QueueChanges {
   /** Whether all nodes support the setting `maxTaken`. */
   knowsMaxTaken = false;
   readonly moves: JobMoves;
+  readonly schedules: Schedules;
   readonly #jobs: JobStore;
-  readonly #schedules: Schedules;
 
   constructor(jobs: JobStore) {
     this.#jobs = jobs;
     this.moves = new JobMoves(jobs);
-    this.#schedules = new Schedules(jobs);
+    this.schedules = new Schedules(jobs);
   }
 
   /** Carries out a command, writes its answer and returns the status; null: the op does not belong to a command. */
@@ -69,7 +69,11 @@ export class QueueChanges {
         return this.#move(command, out);
       case QueueOp.unschedule:
         jobs.name.set(jobs.key.queue, true, bytes, key.start, key.end);
-        if (!this.#schedules.remove()) return refuse(out, Status.notFound, 'there is no such schedule');
+        if (!this.schedules.remove()) return refuse(out, Status.notFound, 'there is no such schedule');
+        break;
+      case QueueOp.advance:
+        jobs.name.set(jobs.key.queue, true, bytes, key.start, key.end);
+        if (this.schedules.advance(command, bytes)) this.#addScheduled();
         break;
       case QueueOp.drop:
         this.#drop(command, bytes);
@@ -91,7 +95,7 @@ export class QueueChanges {
       if (!jobs.openNumber()) jobs.forgetTime(dueMs);
       else if (jobs.read(State.taken)) moves.endLease(timeMs);
       else if (jobs.read(State.delayed)) moves.wake();
-      else this.#fire(timeMs);
+      else if (this.schedules.fire(timeMs)) this.#addScheduled();
     }
     if (jobs.dropped.count > 0) removeDropped(jobs, CLEANED_AT_ONCE);
   }
@@ -247,14 +251,16 @@ export class QueueChanges {
     if (isNew && jobs.head.schedules >= MAX_SCHEDULES)
       return refuse(out, Status.limit, `a queue has at most ${MAX_SCHEDULES} schedules`);
     if (isNew) this.moves.lastId++;
-    writeUint(out, this.#schedules.set(rule, command, bytes, this.moves.lastId, nowMs));
+    const nextMs = this.schedules.set(rule, command, bytes, this.moves.lastId, nowMs);
+    if (nextMs === null) writeNil(out);
+    else writeUint(out, nextMs);
     return Status.ok;
   }
 
   /** Adds the next job of a schedule, unless the previous one is still in the queue or the queue is full. */
-  #fire(nowMs: number): void {
+  #addScheduled(): void {
     const jobs = this.#jobs;
-    const valueAt = this.#schedules.fire(nowMs);
+    const valueAt = this.schedules.dueJob();
     const { body, head } = jobs;
     if (jobs.idOfName() > 0 || (head.maxJobs > 0 && head.jobs >= head.maxJobs)) return;
     if (jobs.bytes + body.position + JOB_BYTES > MAX_BYTES) return;

@@ -20,6 +20,8 @@ import {
 
 /** Value of a number that the command omits. */
 export const NONE = -1;
+/** Times are stored in six bytes. */
+const MAX_TIME_MS = 2 ** 48 - 1;
 /** The first byte of nil. */
 const NIL = 0xc0;
 
@@ -28,7 +30,7 @@ interface Range {
   end: number;
 }
 
-type Numbers = 'id' | 'token' | 'delayMs' | 'leaseMs' | 'limit';
+type Numbers = 'id' | 'token' | 'delayMs' | 'leaseMs' | 'limit' | 'lastMs' | 'nextMs';
 type Texts = 'name' | 'key' | 'reason' | 'after' | 'prefix';
 type Field = Numbers | Texts | 'value' | 'values' | 'rule' | 'settings';
 
@@ -54,6 +56,10 @@ const SHAPES = new Map<number, Shape>([
   [QueueOp.set, shape('set: [queue, settings]', 2, 'name', 'settings')],
   [QueueOp.schedule, shape('schedule: [queue, name, rule, value]', 4, 'name', 'key', 'rule', 'value')],
   [QueueOp.unschedule, shape('unschedule: [queue, name]', 2, 'name', 'key')],
+  [
+    QueueOp.advance,
+    shape('advance: [queue, name, rule, lastMs, nextMs]', 5, 'name', 'key', 'rule', 'lastMs', 'nextMs'),
+  ],
   [QueueOp.drop, shape('drop: [queue]', 1, 'name')],
   [QueueOp.info, shape('info: [queue]', 1, 'name')],
   [QueueOp.queues, shape('queues: [after?, limit?, prefix?]', 0, 'after', 'limit', 'prefix')],
@@ -67,6 +73,8 @@ const MOST: Readonly<Record<Numbers, number>> = {
   delayMs: MAX_DELAY_MS,
   leaseMs: MAX_LEASE_MS,
   limit: MAX_JOBS_AT_ONCE,
+  lastMs: MAX_TIME_MS,
+  nextMs: MAX_TIME_MS,
 };
 
 const TEXT_BYTES: Readonly<Record<Texts, number>> = {
@@ -88,6 +96,8 @@ export class QueueCommand {
   delayMs: number = NONE;
   leaseMs: number = NONE;
   limit: number = NONE;
+  lastMs: number = NONE;
+  nextMs: number = NONE;
   /** Texts, without their headers. Empty: omitted. */
   readonly name: Range = { start: 0, end: 0 };
   readonly key: Range = { start: 0, end: 0 };

@@ -4,14 +4,16 @@ import { QUEUE_OPS, QueueOp } from '../../../protocol/machines/queues.ts';
 import type { MachinePart } from '../combined/machine-part.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
-import type { ChangeMeta, SnapshotView, Stock, TickMeta } from '../state-machine.ts';
+import { RELEASE_2 } from '../features.ts';
+import type { Calendar, ChangeMeta, SnapshotView, Stock, TickMeta } from '../state-machine.ts';
+import { CronCalendar } from './cron-calendar.ts';
 import { JobStore } from './job-store.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueCommand } from './queue-command.ts';
 import { State } from './queue-head.ts';
 import { listFailed, listQueues, writeInfo } from './queue-lists.ts';
 import { MAX_TAKEN, setsMaxTaken } from './queue-settings.ts';
-import { listSchedules } from './schedules.ts';
+import { listSchedules, needsRelease2 } from './schedules.ts';
 
 /**
  * A snapshot:
@@ -48,12 +50,14 @@ export class QueuePart implements MachinePart {
   readonly keeps: readonly string[] = ['queues'];
   readonly version = 1;
   readonly ops: readonly [number, number] = QUEUE_OPS;
-  readonly features: readonly string[] = [MAX_TAKEN];
+  readonly features: readonly string[] = [MAX_TAKEN, RELEASE_2];
+  readonly calendar: Calendar = new CronCalendar(() => this.#changes.schedules);
   readonly #command = new QueueCommand();
   #jobs = new JobStore();
   #changes = new QueueChanges(this.#jobs);
 
   featureOf(bytes: Uint8Array, start: number, end: number): string | null {
+    if (needsRelease2(this.#command, bytes, start, end)) return RELEASE_2;
     return setsMaxTaken(bytes, start, end) ? MAX_TAKEN : null;
   }
 
@@ -64,6 +68,7 @@ export class QueuePart implements MachinePart {
 
   activate(feature: string): void {
     if (feature === MAX_TAKEN) this.#changes.knowsMaxTaken = true;
+    if (feature === RELEASE_2) this.#changes.schedules.followsWallClock = true;
   }
 
   counts(): Readonly<Record<string, number>> {
@@ -86,7 +91,7 @@ export class QueuePart implements MachinePart {
     return this.#changes.apply(command, bytes, out, meta) ?? refuse(out, 'A query, not a command.');
   }
 
-  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
+  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta?: ChangeMeta): number {
     const command = this.#command;
     if (!command.parse(bytes, start, end)) return refuse(out, command.problem);
     const jobs = this.#jobs;
@@ -105,7 +110,7 @@ export class QueuePart implements MachinePart {
         if (isThere) listFailed(jobs, command, out);
         break;
       case QueueOp.schedules:
-        if (isThere) listSchedules(jobs, out);
+        if (isThere) listSchedules(jobs, out, meta?.timeMs ?? 0);
         break;
       default:
         return refuse(out, 'A command, not a query.');

@@ -1,10 +1,13 @@
 import { type ByteWriter, getU64, setU64 } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
-import { MAX_DELAY_MS } from '../../../protocol/machines/queues.ts';
+import { MAX_DELAY_MS, QueueOp } from '../../../protocol/machines/queues.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import {
+  arrayLength,
+  headerBytes,
   msgpackEnd,
   patchWideArrayHeader,
+  readUint,
   writeArrayHeader,
   writeStrBytes,
   writeUint,
@@ -18,17 +21,27 @@ import type { QueueCommand } from './queue-command.ts';
 /** Maximum number per queue, because a list contains all of them at once. */
 export const MAX_SCHEDULES = 1000;
 
-/** The times of a schedule's jobs: an interval in milliseconds, or a cron expression. */
-type Rule = number | Cron;
+/** The next time of a cron schedule for which the leader has not computed one yet. */
+export const UNPLANNED = 0;
+const MAX_ZONE_LENGTH = 64;
 
-/** Reads a rule. Returns a string if something is wrong with it. */
+/** The times of a schedule's jobs: an interval in milliseconds, or a cron expression, in UTC if it has no zone. */
+export type Rule = number | CronRule;
+export interface CronRule {
+  readonly cron: Cron;
+  readonly zone?: string;
+}
+
+/** Reads a rule. Returns a string if something is wrong with it. Whether its zone exists, replicas cannot agree on. */
 export function readRule(bytes: Uint8Array, start: number, end: number): Rule | string {
   let value: unknown;
   try {
     value = decodeValue(bytes, start, end);
-    if (typeof value === 'string') {
-      const cron = new Cron(value);
-      return cron.next(0) === null ? 'There is no such day.' : cron;
+    const [text, zone, ...more] = Array.isArray(value) ? (value as unknown[]) : [value];
+    const hasZone = typeof zone === 'string' && zone.length <= MAX_ZONE_LENGTH && more.length === 0;
+    if (typeof text === 'string' && (hasZone || text === value)) {
+      const cron = new Cron(text);
+      return cron.next(0) === null ? 'There is no such day.' : hasZone ? { cron, zone } : { cron };
     }
   } catch (error) {
     return (error as Error).message;
@@ -38,10 +51,33 @@ export function readRule(bytes: Uint8Array, start: number, end: number): Rule | 
   return `A schedule is a cron expression, or a number of milliseconds from 1 to ${MAX_DELAY_MS}.`;
 }
 
-/** Returns the next time after `nowMs`. Intervals are counted from `lastMs`, so that they stay regular. */
+/** Returns the next time after `nowMs`, in UTC. Intervals are counted from `lastMs`, so that they stay regular. */
 function nextOf(rule: Rule, lastMs: number, nowMs: number): number {
   if (typeof rule === 'number') return lastMs + (Math.floor((nowMs - lastMs) / rule) + 1) * rule;
-  return rule.next(nowMs) ?? nowMs + MAX_DELAY_MS;
+  return rule.cron.next(nowMs) ?? nowMs + MAX_DELAY_MS;
+}
+
+/** Returns the next time after `wallMs`, or `UNPLANNED` if this process does not know the zone. Not for `apply`. */
+export function plan(rule: CronRule, wallMs: number): number {
+  if (rule.zone === undefined) return nextOf(rule, wallMs, wallMs);
+  try {
+    return rule.cron.nextIn(rule.zone, wallMs) ?? wallMs + MAX_DELAY_MS;
+  } catch {
+    return UNPLANNED;
+  }
+}
+
+/** Whether a command is `advance`, or sets a schedule with a zone. Other commands are not parsed for this. */
+export function needsRelease2(command: QueueCommand, bytes: Uint8Array, start: number, end: number): boolean {
+  const op = readUint(bytes, start + headerBytes(bytes[start]!), end);
+  if (op !== QueueOp.schedule) return op === QueueOp.advance;
+  return command.parse(bytes, start, end) && arrayLength(bytes, command.rule.start, end) >= 0;
+}
+
+/** Returns where the rule begins and ends in a stored schedule. */
+export function ruleRange({ buffer, position }: ByteWriter): [start: number, end: number] {
+  const start = 1 + buffer[0]!;
+  return [start, msgpackEnd(buffer, start, position, Limits.maxValueDepth)];
 }
 
 /**
@@ -50,29 +86,31 @@ function nextOf(rule: Rule, lastMs: number, nowMs: number): number {
  * | nameBytes u8 | name … | rule | value |
  * ```
  * Rule and value are msgpack. The head is the time of the next job.
+ *
+ * Intervals go by the cluster's clock, and `tick` adds their jobs. So did cron expressions before `RELEASE_2`. Since
+ * then they follow the wall clock: the leader computes their times (`CronCalendar`), and sends them with `advance`.
  */
 export class Schedules {
-  readonly #jobs: JobStore;
+  /** Whether `RELEASE_2` is active. */
+  followsWallClock = false;
+  /** No cron schedule is due before this time. It is not a part of the state: the leader's calendar raises it. */
+  firstCronMs: number = UNPLANNED;
+  readonly jobs: JobStore;
 
   constructor(jobs: JobStore) {
-    this.#jobs = jobs;
+    this.jobs = jobs;
   }
 
   /**
-   * Sets the schedule of the open queue whose name is in `jobs.name`. Returns when its next job is due. If the rule has
-   * not changed, this time stays the same too, because programs set their schedules at each start. A new schedule gets
-   * the number `newId`.
+   * Sets the schedule of the open queue whose name is in `jobs.name`. Returns when its next job is due; null if only the
+   * leader can tell. If the rule has not changed, this time stays the same too, because programs set their schedules at
+   * each start. A new schedule gets the number `newId`.
    */
-  set(
-    rule: Rule,
-    { rule: place, value }: QueueCommand,
-    bytes: Uint8Array,
-    newId: number,
-    nowMs: number,
-  ): number {
-    const jobs = this.#jobs;
+  set(rule: Rule, command: QueueCommand, bytes: Uint8Array, newId: number, nowMs: number): number | null {
+    const jobs = this.jobs;
     const { body, head, key, schedules } = jobs;
-    let nextMs = nextOf(rule, nowMs, nowMs);
+    const isByLeader = this.#isByLeader(rule);
+    let nextMs = isByLeader ? UNPLANNED : nextOf(rule, nowMs, nowMs);
     const id = jobs.idOfName();
     key.id = id === 0 ? newId : id;
     if (id === 0) {
@@ -80,26 +118,25 @@ export class Schedules {
       head.schedules++;
     } else {
       const beforeMs = this.#read();
-      const ruleAt = 1 + body.buffer[0]!;
-      const before = body.buffer.subarray(ruleAt, ruleAt + place.end - place.start);
-      if (before.equals(bytes.subarray(place.start, place.end))) nextMs = beforeMs;
+      if (this.#hasRule(command, bytes)) nextMs = beforeMs;
       jobs.forgetTime(beforeMs);
     }
     body.clear();
     jobs.name.writeText(body);
-    body.bytes(bytes, place.start, value.end);
+    body.bytes(bytes, command.rule.start, command.value.end);
     schedules.set(key.bytes, JOB_AT, KEY_END, body.buffer, 0, body.position);
-    this.#setNext(nextMs);
-    return nextMs;
+    this.#setNext(nextMs, isByLeader);
+    if (nextMs !== UNPLANNED) return nextMs;
+    return (rule as CronRule).zone === undefined ? nextOf(rule, nowMs, nowMs) : null;
   }
 
   /** Removes the schedule whose name is in `jobs.name`. Returns false if there is none. */
   remove(): boolean {
-    const { key, schedules, head, keys, name } = this.#jobs;
-    const id = this.#jobs.idOfName();
+    const { key, schedules, head, keys, name } = this.jobs;
+    const id = this.jobs.idOfName();
     if (id === 0) return false;
     key.id = id;
-    this.#jobs.forgetTime(this.#read());
+    this.jobs.forgetTime(this.#read());
     schedules.delete(key.bytes, JOB_AT, KEY_END);
     keys.delete(name.bytes, 0, name.end);
     head.schedules--;
@@ -107,40 +144,74 @@ export class Schedules {
   }
 
   /**
-   * Sets the schedule in `jobs.key` to its next time. Afterwards `jobs` contains the job that is due: its key in
-   * `name`, and its value in `body`, from the returned offset on.
+   * Called when the cluster's clock has reached the time of the schedule in `jobs.key`. Returns whether a job is due:
+   * see `dueJob`.
    */
-  fire(nowMs: number): number {
-    const { body, key, name, schedules } = this.#jobs;
+  fire(nowMs: number): boolean {
+    const { body } = this.jobs;
     const lastMs = this.#read();
-    const { buffer, position } = body;
-    const ruleAt = 1 + buffer[0]!;
-    const valueAt = msgpackEnd(buffer, ruleAt, position, Limits.maxValueDepth);
-    this.#jobs.forgetTime(lastMs);
-    schedules.touch(key.bytes, JOB_AT, KEY_END);
-    this.#setNext(nextOf(readRule(buffer, ruleAt, valueAt) as Rule, lastMs, nowMs));
-    name.set(key.queue, false, buffer, 1, ruleAt);
+    const rule = readRule(body.buffer, ...ruleRange(body)) as Rule;
+    this.jobs.forgetTime(lastMs);
+    if (this.#isByLeader(rule)) return false;
+    this.#setNext(nextOf(rule, lastMs, nowMs), false);
+    return true;
+  }
+
+  /**
+   * Replaces the time of the cron schedule whose name is in `jobs.name`, if it still has the rule and the time that the
+   * leader has seen. Returns whether a job is due: see `dueJob`. None is if the wall clock was set back.
+   */
+  advance(command: QueueCommand, bytes: Uint8Array): boolean {
+    const jobs = this.jobs;
+    const { lastMs, nextMs, rule } = command;
+    const id = jobs.idOfName();
+    if (id === 0) return false;
+    jobs.key.id = id;
+    if (this.#read() !== lastMs || !this.#hasRule(command, bytes)) return false;
+    if (!this.#isByLeader(readRule(bytes, rule.start, rule.end) as Rule)) return false;
+    jobs.forgetTime(lastMs);
+    this.#setNext(nextMs, true);
+    return lastMs !== UNPLANNED && (nextMs > lastMs || nextMs === UNPLANNED);
+  }
+
+  /** Puts the key of the job that is due into `jobs.name`. Its value is in `jobs.body`, from the returned offset on. */
+  dueJob(): number {
+    const { body, key, name } = this.jobs;
+    const [ruleAt, valueAt] = ruleRange(body);
+    name.set(key.queue, false, body.buffer, 1, ruleAt);
     return valueAt;
+  }
+
+  #isByLeader(rule: Rule): boolean {
+    return this.followsWallClock && typeof rule !== 'number';
+  }
+
+  /** Whether the schedule in `jobs.body` has the rule of the command. */
+  #hasRule({ rule }: QueueCommand, bytes: Uint8Array): boolean {
+    const { body } = this.jobs;
+    return body.buffer.subarray(...ruleRange(body)).equals(bytes.subarray(rule.start, rule.end));
   }
 
   /** Copies the schedule in `jobs.key` to `jobs.body`, and returns its next time. */
   #read(): number {
-    const { body, key, schedules } = this.#jobs;
+    const { body, key, schedules } = this.jobs;
     schedules.find(key.bytes, JOB_AT, KEY_END);
     body.clear();
     schedules.entry.copyValue(body);
     return getU64(schedules.entry.page, schedules.entry.headAt);
   }
 
-  #setNext(nextMs: number): void {
-    const { page, headAt } = this.#jobs.schedules.entry;
-    setU64(page, headAt, nextMs);
-    this.#jobs.keepTime(nextMs);
+  #setNext(nextMs: number, isByLeader: boolean): void {
+    const { key, schedules } = this.jobs;
+    schedules.touch(key.bytes, JOB_AT, KEY_END);
+    setU64(schedules.entry.page, schedules.entry.headAt, nextMs);
+    if (isByLeader) this.firstCronMs = Math.min(this.firstCronMs, nextMs);
+    else this.jobs.keepTime(nextMs);
   }
 }
 
 /** Writes `[[name, nextMs, rule, value], …]` with the schedules of the open queue. */
-export function listSchedules({ body, key, schedules }: JobStore, out: ByteWriter): void {
+export function listSchedules({ body, key, schedules }: JobStore, out: ByteWriter, nowMs: number): void {
   const { queue } = key;
   key.id = 0;
   const cursor = schedules.cursor({ from: Buffer.from(key.bytes.subarray(JOB_AT, KEY_END)) });
@@ -150,10 +221,12 @@ export function listSchedules({ body, key, schedules }: JobStore, out: ByteWrite
   for (; cursor.next() && cursor.key.buffer.readUInt32BE(0) === queue; count++) {
     body.clear();
     cursor.entry.copyValue(body);
-    const ruleAt = 1 + body.buffer[0]!;
+    const [ruleAt, valueAt] = ruleRange(body);
+    const nextMs = getU64(cursor.entry.page, cursor.entry.headAt);
+    const planned = (): number => plan(readRule(body.buffer, ruleAt, valueAt) as CronRule, nowMs);
     writeArrayHeader(out, 4);
     writeStrBytes(out, body.buffer, 1, ruleAt);
-    writeUint(out, getU64(cursor.entry.page, cursor.entry.headAt));
+    writeUint(out, nextMs === UNPLANNED ? planned() : nextMs);
     out.bytes(body.buffer, ruleAt, body.position);
   }
   patchWideArrayHeader(out, header, count);

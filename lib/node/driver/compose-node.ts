@@ -135,6 +135,7 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
   if (environment.findings !== undefined) view.addFindings(() => environment.findings!());
   view.addFindings(() => driver.answers.findings());
   view.addFindings(() => aboutNewcomers(core.config, newcomers.waiting));
+  view.addFindings(() => driver.wallClocks.findings());
   replies.whyNoLeader = () => view.whyNoLeader();
 
   const overview: NodeOverview = new NodeOverview({
@@ -214,6 +215,7 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
     reports,
     overview,
     answers: driver.answers,
+    wallClocks: driver.wallClocks,
     snapshots,
     merged,
     admin,
@@ -230,6 +232,7 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
     overview,
     registry,
     reportSender: driver.reportSender,
+    wallClocks: driver.wallClocks,
     snapshots,
     merged,
     peerSender: driver.peerSender,

@@ -10,6 +10,8 @@ import { Admission } from '../requests/admission.ts';
 import { Applier } from '../loop/applier.ts';
 import { BatchSize } from '../loop/batch-size.ts';
 import type { ClusterClock } from '../clock/cluster-clock.ts';
+import { WallClocks } from '../clock/wall-clocks.ts';
+import { WallTimer } from '../clock/wall-timer.ts';
 import { Forwarder } from '../requests/forwarder.ts';
 import { GiveWay } from '../loop/give-way.ts';
 import type { ResolvedOptions } from '../options/options.ts';
@@ -86,6 +88,8 @@ export class Driver {
   readonly pipeline: Pipeline;
   readonly activation: Activation;
   readonly machineTimer: MachineTimer;
+  readonly wallClocks: WallClocks;
+  readonly wallTimer: WallTimer;
   readonly admission: Admission;
   readonly health: Health;
   readonly levels: ReadLevels;
@@ -238,6 +242,15 @@ export class Driver {
       hibernation,
       space,
       patienceMs: electionTimeoutMs,
+    });
+    this.wallClocks = new WallClocks({ id, core, clock, runtime, transport, registry, connected });
+    this.wallTimer = new WallTimer({
+      core,
+      machine,
+      wallClocks: this.wallClocks,
+      submit: (frames, answers) => {
+        admission.submit(frames, 0, frames.length, answers);
+      },
     });
     this.admission = admission;
     this.snapshots = snapshots;

@@ -16,8 +16,8 @@ export interface MachineTimerParts {
   readonly patienceMs: number;
 }
 
-/** Longest wait between two checks of the clocks, because the wall clock may be set in the meantime. */
-const LONGEST_MS = 60_000;
+/** Longest wait between two checks of the clocks, because timers stand still while the machine sleeps. */
+const LONGEST_MS = 5_000;
 
 /**
  * Adds entries to the log when the machine is due to be called and no client sends anything. Only the leader does this,

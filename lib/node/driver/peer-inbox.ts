@@ -3,6 +3,7 @@ import { checkWriteFrame } from '../../../protocol/client/client-codec.ts';
 import { PeerKind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { APPEND_HEADER_BYTES, decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
+import { decodeClock } from '../../../protocol/peer/peer-clock.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import {
   decodeForward,
@@ -18,6 +19,7 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { Message, NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Admin } from '../api/admin.ts';
+import type { WallClocks } from '../clock/wall-clocks.ts';
 import type { Admission } from '../requests/admission.ts';
 import type { AnswerCheck } from '../guards/answer-check.ts';
 import { RemoteSink, type Forwarder } from '../requests/forwarder.ts';
@@ -41,6 +43,7 @@ export interface PeerInboxParts {
   readonly forwarder: Forwarder;
   readonly replies: Replies;
   readonly reports: PeerReports;
+  readonly wallClocks: WallClocks;
   readonly overview: NodeOverview;
   readonly answers: AnswerCheck;
   readonly snapshots: Snapshots;
@@ -103,6 +106,10 @@ export class PeerInbox {
         answers.compare(from, report);
         break;
       }
+      case PeerKind.clock:
+        this.#parts.wallClocks.take(from, decodeClock(bytes, start, end));
+        loop.wake();
+        break;
       case PeerKind.watch: {
         const watch = decodeWatch(bytes, start, end);
         overview.known.askFor(watch.beyond ?? []);

@@ -3,6 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { TransportEvents } from '../../transport/transport.ts';
+import type { WallClocks } from '../clock/wall-clocks.ts';
 import type { Admin } from '../api/admin.ts';
 import type { Forwarder } from '../requests/forwarder.ts';
 import type { LeaderWatch } from '../members/leader-watch.ts';
@@ -30,6 +31,7 @@ export interface PeerLanesParts {
   readonly overview: NodeOverview;
   readonly registry: PeerRegistry;
   readonly reportSender: ReportSender;
+  readonly wallClocks: WallClocks;
   readonly snapshots: Snapshots;
   readonly merged: Pick<Merged, 'reached' | 'lost'>;
   readonly peerSender: PeerSender;
@@ -76,6 +78,7 @@ export class PeerLanes implements TransportEvents {
       // Earlier reports did not reach the peer, and unless something changes, they would not be repeated for a long
       // time.
       reportSender.send();
+      this.#parts.wallClocks.ask(peer);
       // After a restart of the whole cluster, the first nodes may already have stopped asking for votes when the others
       // start.
       core.campaignSoon();

@@ -72,6 +72,7 @@ export class Turn implements TurnSteps {
     const unserved = this.#apply();
     roleWatcher.followRole();
     driver.quarantine.turn(now);
+    driver.wallTimer.turn(now);
     if (driver.reportSender.isUrgent) driver.reportSender.send();
     if (now >= this.#sweepDueMs) this.#sweep(now);
     this.#releaseMemory();
@@ -95,6 +96,7 @@ export class Turn implements TurnSteps {
         driver.health.wakeMs,
         readsDueMs,
         machineDueMs,
+        driver.wallTimer.nextTurnMs,
         waitersDueMs,
         pipeline.dueMs,
       ),
@@ -193,6 +195,7 @@ export class Turn implements TurnSteps {
     levels.expire(now - patienceMs);
     snapshots.sweep(patienceMs);
     reportSender.sendIfDue(now);
+    this.#driver.wallClocks.check();
     deadConnections.check(now);
     records.trim();
   }

@@ -6,14 +6,13 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import { SAME_CLOCK_MS } from '../clock/wall-clocks.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 
 /** After a request, the other nodes send their summaries for this long. */
 const WATCH_MS = 60_000;
 /** The request is renewed before that time is over, but so rarely that an idle cluster hardly notices. */
 const RENEW_MS = 45_000;
-/** Clocks that differ by less count as equal. */
-const SAME_CLOCK_MS = 2_000;
 
 export interface KnownNodesParts {
   readonly id: NodeId;

@@ -2,6 +2,7 @@ import type { LogStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Admission } from '../requests/admission.ts';
+import type { ClockOffsets, WallClocks } from '../clock/wall-clocks.ts';
 import type { Health } from '../guards/health.ts';
 import type { MergedStatus } from '../merged/merged-status.ts';
 import type { LatencyCounts } from '../loop/latency.ts';
@@ -29,6 +30,8 @@ export interface NodeMetrics {
   readonly sync: LatencyCounts;
   /** On the leader: time from proposing a batch until it is committed. */
   readonly commit: LatencyCounts;
+  /** How far this node's clocks are ahead of the time that most nodes agree on. */
+  readonly clockOffsets?: ClockOffsets;
   /** The merged data; absent if there is none. */
   readonly merged?: MergedStatus;
   /** The machine's own counters, by name. */
@@ -53,11 +56,12 @@ export interface MetricsParts {
   readonly snapshots: Snapshots;
   readonly health: Health;
   readonly takers: Takers;
+  readonly wallClocks: WallClocks;
 }
 
 /** Collects the figures that the parts of a node count anyway. Collecting takes some time, counting hardly any. */
 export function metricsOf(
-  { log, state, admission, reads, pipeline, snapshots, health, takers }: MetricsParts,
+  { log, state, admission, reads, pipeline, snapshots, health, takers, wallClocks }: MetricsParts,
   status: NodeStatus,
   leaderChanges: number,
 ): NodeMetrics {
@@ -73,6 +77,7 @@ export function metricsOf(
     snapshots: snapshots.counts,
     sync: health.sync.counts(),
     commit: pipeline.proposals.latency.counts(),
+    clockOffsets: wallClocks.offsets(),
     ...countsOf(state.machine),
   };
 }

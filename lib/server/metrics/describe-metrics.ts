@@ -84,6 +84,13 @@ export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
   to.gauge('cordwood_disk_free_bytes', 'Room on the disk; 0: not known.', status.diskFreeBytes);
   to.gauge('cordwood_disk_low', '1: too little room to take writes.', Number(status.diskLow));
   to.gauge('cordwood_quarantined', '1: neither votes nor serves.', Number(status.quarantine !== null));
+  const { wallMs = 0, clusterMs = 0 } = metrics.clockOffsets ?? {};
+  to.gauge('cordwood_clock_offset_seconds', 'How far this clock is ahead of most nodes.', wallMs / 1000);
+  to.gauge(
+    'cordwood_cluster_clock_offset_seconds',
+    "How far the cluster's clock is ahead of the wall clocks.",
+    clusterMs / 1000,
+  );
   to.gauge('cordwood_queued_bytes', 'Requests taken in and not settled.', metrics.queuedBytes);
   to.gauge('cordwood_saturated', '1: requests are not read any more.', Number(metrics.saturated));
   to.gauge('cordwood_takers', 'On the leader: calls that wait for something to take.', metrics.takers);

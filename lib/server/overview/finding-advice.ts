@@ -109,6 +109,8 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     'If it has a certificate, the log says why one of the two refuses it.',
   ],
   CHANGING: () => ['Wait.', 'If this lasts, find out why writes wait.'],
+  CLOCK_DIFFERS: ({ about }) => [`Set the clock of node ${about}, and let NTP keep it right.`],
+  CLOCK_WAS_SET: () => ['Nothing needs to be done, unless your programs use these dates.'],
   OLDER_MEMBER: ({ about }) => [`Upgrade node ${about}.`],
   FEATURES_INACTIVE: () => [
     'Run the command once you are sure that you will not go back to the old version.',

@@ -7,6 +7,8 @@ import type { Answer, Client } from '../../client/index.ts';
 import {
   decodeFound,
   decodeNumber,
+  nextTimeOf,
+  type SentRule,
   decodeQueues,
   decodeStatus,
   queuesQuery,
@@ -44,7 +46,7 @@ export interface StoredFailure {
 export interface StoredSchedule {
   readonly name: string;
   readonly nextMs: number;
-  readonly rule: number | string;
+  readonly rule: SentRule;
   readonly value: Uint8Array;
 }
 
@@ -198,7 +200,7 @@ export class StoredQueues {
   async schedule(
     queue: string,
     name: string,
-    rule: number | string,
+    rule: SentRule,
     value: Uint8Array,
     call: CallOptions,
   ): Promise<number> {
@@ -208,7 +210,7 @@ export class StoredQueues {
       for (const field of [queue, name, rule]) writeValue(out, field);
       out.bytes(value);
     };
-    return (await this.#change(call, decodeNumber, write))!;
+    return nextTimeOf(rule, await this.#change(call, decodeNumber, write));
   }
 
   /** Returns whether the schedule existed. */
@@ -224,7 +226,7 @@ export class StoredQueues {
       return {
         name: decodeValue(name!) as string,
         nextMs: numberOf(nextMs),
-        rule: decodeValue(rule!) as number | string,
+        rule: decodeValue(rule!) as SentRule,
         value: value!,
       };
     });

@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { recurrenceOf, ruleOf } from '../../machine/queues/operations.ts';
 import { JsonFields } from '../http/bodies/http-json.ts';
 import { beginningOf, listReply } from '../http/bodies/values-in-json.ts';
 import { errorReply, jsonReply } from '../http/http-reply.ts';
@@ -18,7 +19,7 @@ type NewRoute = (
  *
  * ```
  * GET    /v1/queues/{name}/schedules              {"schedules":[{"name","nextMs","everyMs" or "cron","value"}]}
- * PUT    /v1/queues/{name}/schedules/{schedule}   {"everyMs" or "cron","value"} → {"name","nextMs"}
+ * PUT    /v1/queues/{name}/schedules/{schedule}   {"everyMs" or "cron","tz","value"} → {"name","nextMs"}
  * DELETE /v1/queues/{name}/schedules/{schedule}   {"name","deleted":true}
  * ```
  */
@@ -27,16 +28,18 @@ export function scheduleRoutes(queues: StoredQueues, route: NewRoute): Route[] {
     route('GET', '/:name/schedules', 'read', async (request) => {
       const schedules = await queues.schedules(nameOf(request), request.call);
       const elements = schedules.map(({ name, nextMs, rule, value }) => {
-        const when = typeof rule === 'string' ? { cron: rule } : { everyMs: rule };
-        return [beginningOf({ name, nextMs, ...when }), value] as const;
+        return [beginningOf({ name, nextMs, ...recurrenceOf(rule) }), value] as const;
       });
       return listReply('schedules', elements);
     }),
     route('PUT', '/:name/schedules/:schedule', 'write', async (request) => {
-      const fields = await JsonFields.read(request.body, ['everyMs', 'cron', 'value']);
+      const fields = await JsonFields.read(request.body, ['everyMs', 'cron', 'tz', 'value']);
       if (fields.has('everyMs') === fields.has('cron') || !fields.has('value'))
         throw new CordwoodError('MALFORMED', 'the body needs a "value", and either "everyMs" or "cron"');
-      const rule = fields.has('cron') ? fields.text('cron') : fields.integer('everyMs');
+      const when = fields.has('cron')
+        ? { cron: fields.text('cron') }
+        : { everyMs: fields.integer('everyMs') };
+      const rule = ruleOf({ ...when, tz: fields.has('tz') ? fields.text('tz') : undefined });
       const name = decoded(request.segments[4]);
       const value = fields.value('value');
       return jsonReply(200, {

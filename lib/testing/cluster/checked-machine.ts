@@ -33,6 +33,7 @@ export class CheckedMachine implements StateMachine {
   readonly version: number;
   readonly oldestVersion: number;
   readonly features?: readonly string[];
+  readonly calendar: StateMachine['calendar'];
   // If the tested machine lacks one of these methods, this one must lack it, too.
   readonly featureOf?: NonNullable<StateMachine['featureOf']>;
   readonly makesRoom?: NonNullable<StateMachine['makesRoom']>;
@@ -51,6 +52,7 @@ export class CheckedMachine implements StateMachine {
     this.name = inner.name;
     this.version = inner.version;
     this.oldestVersion = inner.oldestVersion ?? inner.version;
+    this.calendar = inner.calendar;
     this.#inner = inner;
     this.#applied = applied;
     this.#events = events;

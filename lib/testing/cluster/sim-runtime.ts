@@ -3,7 +3,7 @@ import type { Runtime } from '../../util/runtime.ts';
 import type { EventQueue } from '../event-queue.ts';
 
 /** 2026-01-01T00:00:00Z: the wall-clock time at which a simulation begins. */
-const EPOCH_MS = 1_767_225_600_000;
+export const EPOCH_MS = 1_767_225_600_000;
 
 /**
  * Time and turns of one simulated process. Nothing runs while it is paused; work that became due meanwhile runs when it
@@ -50,6 +50,10 @@ export class SimRuntime implements Runtime {
   /** The wall clock has the same drift as the monotonic clock, but continues while the machine is suspended. */
   wallNow(): number {
     return EPOCH_MS + this.wallOffsetMs + this.#startMs + (this.#events.nowMs - this.#startMs) * this.#rate;
+  }
+
+  uptimeMs(): number {
+    return this.#offsetMs + (this.#events.nowMs - this.#startMs) * this.#rate;
   }
 
   /** Some machines are busy all the time, the others are idle. */

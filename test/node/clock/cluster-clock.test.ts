@@ -9,7 +9,18 @@ const HOUR_MS = 3_600_000;
 class Clocks {
   monoMs = 5000;
   wallMs = 1_800_000_000_000;
-  readonly runtime = { ...systemRuntime, now: () => this.monoMs, wallNow: () => this.wallMs };
+  sleptMs = 0;
+  readonly runtime = {
+    ...systemRuntime,
+    now: () => this.monoMs,
+    wallNow: () => this.wallMs,
+    uptimeMs: () => this.monoMs + this.sleptMs,
+  };
+
+  sleep(ms: number): void {
+    this.sleptMs += ms;
+    this.wallMs += ms;
+  }
 
   pass(ms: number): void {
     this.monoMs += ms;
@@ -26,31 +37,34 @@ t.test('the cluster clock equals the wall clock while nobody sets that', async (
   }
 });
 
-t.test('after a step forward, the cluster clock catches up at twice the speed of time', async (t) => {
-  const clocks = new Clocks();
-  const clock = new ClusterClock(clocks.runtime, 0);
-  const before = clock.stamp();
-  clocks.wallMs += 2 * HOUR_MS;
-  t.equal(clock.stamp(), before);
-  // In small steps: what a stamp rounds off must not be lost.
-  for (let i = 0; i < 36_000; i++) {
-    clocks.pass(0.25);
-    clock.stamp();
+t.test('a wall clock that is set moves the cluster clock by a thousandth of the time at most', async (t) => {
+  for (const sign of [1, -1]) {
+    const clocks = new Clocks();
+    const clock = new ClusterClock(clocks.runtime, 0);
+    const before = clock.stamp();
+    clocks.wallMs += sign * 10_000;
+    clock.steer(clocks.wallMs);
+    t.equal(clock.stamp(), before);
+    // In small steps: what a stamp rounds off must not be lost.
+    for (let i = 0; i < 36_000; i++) {
+      clocks.pass(0.25);
+      clock.stamp();
+    }
+    t.ok(Math.abs(clock.stamp() - (before + 9000 + sign * 9)) <= 1);
+    clocks.pass(3 * HOUR_MS);
+    t.ok(Math.abs(clock.stamp() - clocks.wallMs) <= 1, 'until it is right');
   }
-  t.equal(clock.stamp(), before + 2 * 0.25 * 36_000);
-  clocks.pass(2 * HOUR_MS);
-  t.equal(clock.stamp(), Math.floor(clocks.wallMs));
 });
 
-t.test('after a step back, the cluster clock runs at half speed', async (t) => {
+t.test('the time in which the machine slept counts', async (t) => {
   const clocks = new Clocks();
   const clock = new ClusterClock(clocks.runtime, 0);
   const before = clock.stamp();
-  clocks.wallMs -= HOUR_MS;
-  clocks.pass(HOUR_MS);
-  t.equal(clock.stamp(), before + HOUR_MS / 2);
-  clocks.pass(HOUR_MS);
-  t.equal(clock.stamp(), clocks.wallMs);
+  clocks.sleep(8 * HOUR_MS);
+  t.equal(clock.stamp(), before + 8 * HOUR_MS);
+  clocks.sleep(HOUR_MS);
+  clocks.wallMs += 24 * HOUR_MS;
+  t.equal(clock.stamp(), before + 9 * HOUR_MS, 'but not a step of the wall clock on top of it');
 });
 
 t.test('the cluster clock is never behind the time of an entry', async (t) => {
@@ -59,7 +73,7 @@ t.test('the cluster clock is never behind the time of an entry', async (t) => {
   const clock = new ClusterClock(clocks.runtime, ahead);
   t.equal(clock.stamp(), ahead);
   clocks.pass(1000);
-  t.equal(clock.stamp(), ahead + 500);
+  t.equal(clock.stamp(), ahead + 1000);
   clocks.pass(3 * HOUR_MS);
   clock.observe(clocks.wallMs + HOUR_MS);
   t.equal(clock.stamp(), clocks.wallMs + HOUR_MS, 'the hours as a follower do not count once more');
@@ -75,7 +89,7 @@ t.test('a follower adopts the time of new entries of its leader', async (t) => {
   t.equal(clock.stamp(), clocks.wallMs, 'an old entry says little');
   clock.observe(leaderMs, true);
   clocks.pass(1000);
-  t.equal(clock.stamp(), leaderMs + 2000);
+  t.equal(clock.stamp(), leaderMs + 1000);
 });
 
 t.test('after the wall clock was never set, its first real time is accepted', async (t) => {
@@ -121,8 +135,9 @@ t.test('the cluster clock never goes back, and stays close to real time', async 
       for (const { ms, step } of all) {
         clocks.pass(ms);
         clocks.wallMs += step;
+        clock.steer(clocks.wallMs);
         const now = clock.stamp();
-        if (now < last + Math.floor(ms / 2) || now > last + 2 * ms + 1) return false;
+        if (Math.abs(now - last - ms) > ms / 1000 + 1) return false;
         last = now;
       }
       return true;

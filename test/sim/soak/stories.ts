@@ -5,11 +5,12 @@ import { lockChaos } from '../support/lock-chaos.ts';
 import { mapChaos } from '../support/map-chaos.ts';
 import { mergedChaos } from '../support/merged-chaos.ts';
 import { queueStory } from '../support/queue-story.ts';
+import { timeStory } from '../support/time-story.ts';
 import { coreChaos } from '../../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { StoryFailure, type StoryOptions } from '../../../lib/testing/faults/story.ts';
 
-export const kinds = ['core', 'cluster', 'maps', 'queues', 'locks', 'merged'] as const;
+export const kinds = ['core', 'cluster', 'maps', 'queues', 'locks', 'merged', 'time'] as const;
 export type Kind = (typeof kinds)[number];
 
 /** Seeds given to a worker at a time: about as much work of either kind. */
@@ -20,6 +21,7 @@ export const CHUNK: Readonly<Record<Kind, number>> = {
   queues: 4,
   locks: 4,
   merged: 4,
+  time: 2,
 };
 
 /** Kinds whose stories can be told with some of their faults only. */
@@ -60,6 +62,8 @@ export async function tell(kind: Kind, seed: number, options: StoryOptions = {})
       return (await lockChaos(seed, trace)).simulatedMs;
     case 'merged':
       return (await mergedChaos(seed, trace)).simulatedMs;
+    case 'time':
+      return (await timeStory(seed, trace)).simulatedMs;
   }
 }
 

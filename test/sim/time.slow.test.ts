@@ -1,0 +1,136 @@
+import t from 'tap';
+import type { Client } from '../../lib/client/client.ts';
+import { combine } from '../../lib/machine/combined/combine.ts';
+import { QueuePart } from '../../lib/machine/queues/queue-part.ts';
+import { EPOCH_MS } from '../../lib/testing/cluster/sim-runtime.ts';
+import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { QueueOp } from '../../protocol/machines/queues.ts';
+import { timeFaults, timeStory } from './support/time-story.ts';
+
+t.test('clocks jump, drift and sleep: durations, cron and findings stay right', async (t) => {
+  const seen = new Set<string>();
+  for (let seed = 1; seed <= 8; seed++) for (const fault of (await timeStory(seed)).faults) seen.add(fault);
+  t.same([...seen].sort(), timeFaults.toSorted());
+});
+
+class Cluster {
+  readonly simulation = new Simulation({
+    seed: 1,
+    nodes: 3,
+    options: { heartbeatMs: 200, electionTimeoutMs: 1000 },
+    machine: () => combine({ name: 'cron', parts: [new QueuePart()] }),
+  });
+  readonly client: Client = this.simulation.client({ timeoutMs: 20_000 });
+  #aheadMs = 0;
+
+  async done<T>(call: Promise<T>): Promise<T> {
+    let isAnswered = false;
+    const answered = (): void => void (isAnswered = true);
+    call.then(answered, answered);
+    await this.simulation.until('an answer', () => isAnswered, 30_000);
+    return call;
+  }
+
+  setClocks(time: string): void {
+    const byMs = Date.parse(time) - (EPOCH_MS + this.#aheadMs + this.simulation.nowMs);
+    this.#aheadMs += byMs;
+    for (const node of this.simulation.nodes) node.jumpWallClock(byMs);
+  }
+
+  /** Lets 8 s pass from `time` on, and returns how many jobs came. */
+  async jobsFrom(time: string): Promise<number> {
+    this.setClocks(time);
+    await this.simulation.run(8000);
+    for (let jobs = 0; ; jobs++) {
+      const job = await this.done(this.client.queue('q').take());
+      if (job === undefined) return jobs;
+      await this.done(job.ack());
+    }
+  }
+}
+
+t.test('a schedule runs once a day in local time, over changes of daylight saving and outages', async (t) => {
+  const cluster = new Cluster();
+  const { simulation, client } = cluster;
+  const queue = client.queue('q');
+  const recurrence = { cron: '30 2 * * *', tz: 'Europe/Berlin' };
+  await cluster.jobsFrom('2026-10-24T12:00:00Z');
+  await cluster.done(queue.schedule('nightly', recurrence, 'report'));
+  t.equal(await cluster.jobsFrom('2026-10-25T00:29:45Z'), 0);
+  t.equal(await cluster.jobsFrom('2026-10-25T00:29:59Z'), 1);
+  t.equal(await cluster.jobsFrom('2026-10-25T00:29:59Z'), 0, 'not again when the clocks are set back');
+  t.equal(await cluster.jobsFrom('2026-10-25T01:29:59Z'), 0, 'nor at the second half past two');
+  const nextMs = Date.parse('2026-10-26T01:30:00Z');
+  t.equal(await cluster.done(queue.schedule('nightly', recurrence, 'report')), nextMs);
+  t.same(await cluster.done(queue.schedules()), [
+    { name: 'nightly', ...recurrence, value: 'report', nextMs },
+  ]);
+
+  for (const node of simulation.nodes) node.raft!.snapshot();
+  await simulation.run(1000);
+  for (const node of simulation.nodes) node.crash(true);
+  cluster.setClocks('2026-10-30T12:00:00Z');
+  for (const node of simulation.nodes) node.start();
+  // Its session has ended.
+  await cluster.done(queue.take({ timeoutMs: 1 }).catch(() => undefined));
+  t.equal(await cluster.jobsFrom('2026-10-30T12:00:00Z'), 1, 'one job for five nights without a cluster');
+
+  t.equal(await cluster.jobsFrom('2027-10-30T12:00:00Z'), 1, 'clocks that are a year ahead');
+  t.equal(await cluster.jobsFrom('2026-10-30T13:00:00Z'), 0);
+  t.equal(await cluster.jobsFrom('2026-10-31T01:29:59Z'), 1, 'do not stop it for a year');
+});
+
+t.test('a schedule from before the upgrade runs once, and then follows the wall clock', async (t) => {
+  const cluster = new Cluster();
+  await cluster.done(cluster.client.queue('q').schedule('minutely', { cron: '* * * * *' }, 0));
+  await cluster.done(cluster.client.queue('other').schedule('s', { cron: '@yearly', tz: 'UTC' }, 0));
+  t.equal(await cluster.jobsFrom('2026-01-01T00:00:59Z'), 1);
+  cluster.setClocks('2026-01-01T00:00:00Z');
+  await cluster.simulation.run(55_000);
+  t.equal(await cluster.jobsFrom('2026-01-01T00:01:10Z'), 0, "not again by the cluster's clock");
+});
+
+t.test('an advance that comes twice, or after the rule has changed, does nothing', async (t) => {
+  const cluster = new Cluster();
+  const { client } = cluster;
+  const rule = ['@daily', 'Europe/Atlantis'];
+  const advance = (...fields: unknown[]): Promise<unknown> =>
+    cluster.done(client.send([QueueOp.advance, 'q', 's', ...fields]));
+  const nextMs = async (): Promise<number> => (await cluster.done(client.queue('q').schedules()))[0]!.nextMs;
+  await t.rejects(client.queue('q').schedule('s', { cron: '@daily', tz: rule[1] }, 0), {
+    code: 'BAD_OPTION',
+  });
+  t.equal(await cluster.done(client.send([QueueOp.schedule, 'q', 's', rule, 0])), null);
+  t.equal(await nextMs(), 0, 'a zone that the nodes do not know');
+  await advance(['@daily', 'UTC'], 0, 2e12);
+  t.equal(await nextMs(), 0);
+  await advance(rule, 0, 2e12);
+  await advance(rule, 0, 3e12);
+  t.equal(await nextMs(), 2e12);
+  t.equal(await cluster.jobsFrom('2026-01-01T00:01:00Z'), 0);
+});
+
+t.test('cron() runs the work once, in one of the programs that are left', async (t) => {
+  const cluster = new Cluster();
+  const clients = [1, 2, 3].map(() => cluster.simulation.client({ timeoutMs: 20_000 }));
+  const runs: number[] = [];
+  const tz = 'Europe/Berlin';
+  const jobs = await cluster.done(
+    Promise.all(clients.map((client, i) => client.cron('0 3 * * *', { tz }, () => runs.push(i)))),
+  );
+  await t.rejects(
+    clients[0]!.cron('0 3 * * *', { tz }, () => 0),
+    /give each a name/,
+  );
+  await t.rejects(
+    clients[0]!.cron('@daily', { zone: tz } as never, () => 0),
+    /zone/,
+  );
+  await cluster.jobsFrom('2026-01-01T01:59:59Z');
+  t.equal(runs.length, 1);
+  await cluster.done(jobs[0]!.stop());
+  await clients[1]!.close();
+  await cluster.jobsFrom('2026-01-02T01:59:59Z');
+  t.same(runs.slice(1), [2]);
+  await cluster.done(jobs[2]!.stop());
+});
