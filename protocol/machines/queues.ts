@@ -17,10 +17,16 @@ export const QueueOp = {
   drop: 82,
   /** Sent by the leader when a cron schedule is due. */
   advance: 83,
+  progress: 84,
+  cancel: 85,
+  setGroup: 86,
   info: 91,
   queues: 92,
   failed: 93,
   schedules: 94,
+  job: 95,
+  jobs: 96,
+  groups: 97,
 } as const;
 export type QueueOp = (typeof QueueOp)[keyof typeof QueueOp];
 
@@ -28,10 +34,20 @@ export type QueueOp = (typeof QueueOp)[keyof typeof QueueOp];
 export const QUEUE_OPS = [70, 99] as const;
 
 export const MAX_QUEUE_NAME_BYTES = 255;
-/** Maximum length of a job's key and of the name of a schedule. */
+/** Maximum length of a job's key and of the name of a group or schedule. */
 export const MAX_JOB_KEY_BYTES = 255;
 /** Maximum length of the stored reason for a job's failure. The rest is cut off. */
 export const MAX_REASON_BYTES = 4096;
+/** Maximum size of a job's progress, as msgpack. */
+export const MAX_PROGRESS_BYTES = 4096;
+/** Priorities range from minus this number to this number. */
+export const MAX_PRIORITY = 1000;
+/** Maximum of the limits for jobs at a time and for jobs a minute. */
+export const MAX_JOB_RATE = 1_000_000_000;
+/** How long a result is kept if neither its job nor the queue says so: an hour. */
+export const DEFAULT_KEEP_RESULT_MS = 3_600_000;
+/** The states of a job. It is `done` only as long as its result is kept. */
+export const JOB_STATES = ['waiting', 'delayed', 'taken', 'failed', 'done'] as const;
 /** Maximum number of jobs that one command pushes, retries or discards. */
 export const MAX_JOBS_AT_ONCE = 10_000;
 /** The longest delay of a job, in milliseconds: some 35 years. */

@@ -6,7 +6,7 @@ export const queueZoo: readonly Bug[] = [
     name: 'a job goes with the worker that has taken it',
     seenIn: 'go-redis #697, Redis #949',
     file: 'machine/queues/job-moves',
-    change: [['jobs.put(State.waiting);\n        else', ';\n        else']],
+    change: [['this.putBack(nowMs, 0);', ';']],
     within: 30,
   },
   {

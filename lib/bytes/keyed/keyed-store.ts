@@ -17,6 +17,11 @@ export class KeyedStore {
   readonly #journal = new Journal();
   readonly #maps: KeyedMap[] = [];
 
+  /** All maps, in the order of their creation. */
+  get maps(): readonly KeyedMap[] {
+    return this.#maps;
+  }
+
   /** Size of the store's memory, whether in use or not. */
   get allocatedBytes(): number {
     return this.#memory.pool.allocatedBytes;

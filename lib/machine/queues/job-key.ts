@@ -8,6 +8,13 @@ const ID_AT = 10;
 export const KEY_END = 16;
 const HIGH = 4_294_967_296;
 
+/** Numbers from here on are not those of jobs. This one stands for the rate of the whole queue. */
+export const QUEUE_RATE: number = 2 ** 47;
+/** Stands for the work of adjusting all groups to changed settings. */
+export const REVIEW: number = QUEUE_RATE + 1;
+/** The group of all jobs that have none. Higher numbers are those of other groups. */
+export const UNGROUPED: number = QUEUE_RATE + 2;
+
 /**
  * The key of a job in the store: the number of its queue and its own number, so that the jobs of a queue are adjacent,
  * in the order in which they were pushed. With a time before it, it is the key of an event that is due at that time.
@@ -21,7 +28,7 @@ export class JobKey {
   readonly #view: DataView = viewOf(this.bytes);
 
   setTime(timeMs: number): void {
-    this.#set48(0, timeMs);
+    set48(this.#view, 0, timeMs);
   }
 
   get queue(): number {
@@ -37,7 +44,7 @@ export class JobKey {
   }
 
   set id(id: number) {
-    this.#set48(ID_AT, id);
+    set48(this.#view, ID_AT, id);
   }
 
   /** Copies queue and job from another key, which has no time before it. */
@@ -46,11 +53,11 @@ export class JobKey {
     this.#view.setUint16(ID_AT, page.getUint16(at + 4));
     this.#view.setUint32(ID_AT + 2, page.getUint32(at + 6));
   }
+}
 
-  #set48(at: number, value: number): void {
-    this.#view.setUint16(at, value < HIGH ? 0 : Math.floor(value / HIGH));
-    this.#view.setUint32(at + 2, value >>> 0);
-  }
+export function set48(view: DataView, at: number, value: number): void {
+  view.setUint16(at, value < HIGH ? 0 : Math.floor(value / HIGH));
+  view.setUint32(at + 2, value >>> 0);
 }
 
 export function get48(view: DataView, at: number): number {

@@ -1,5 +1,6 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { type JobStore, KEPT_BYTES } from './job-store.ts';
+import { PushTimes } from './push-times.ts';
 import { State } from './queue-head.ts';
 
 /**
@@ -9,6 +10,8 @@ import { State } from './queue-head.ts';
 const GRACE_MS = 5000;
 const RENEWALS = 3;
 const LEASE_ENDED = Buffer.from('the lease ended: the worker died, or was too slow');
+const TOO_LONG = Buffer.from('the job took longer than its time limit');
+const NO_REASON = new Uint8Array(0);
 
 /** Moves jobs from one state to another. Each method works on the current job in `jobs`. */
 export class JobMoves {
@@ -16,6 +19,7 @@ export class JobMoves {
   lastId = 0;
   /** When the last leader took over. */
   leaderMs = 0;
+  readonly pushTimes: PushTimes = new PushTimes();
   readonly totals = {
     queue_push_total: 0,
     queue_ack_total: 0,
@@ -30,14 +34,17 @@ export class JobMoves {
     this.#jobs = jobs;
   }
 
+  /** Prepares for plain jobs that are added now. Set `jobs.extras` afterwards for others. */
+  beginAdding(nowMs: number): void {
+    const jobs = this.#jobs;
+    jobs.extras.clear();
+    if (jobs.isRelease2) this.pushTimes.note(this.lastId + 1, nowMs);
+  }
+
   /** Adds a job to the open queue: the value `source[start, end)`. */
   add(state: State, source: Uint8Array, start: number, end: number): void {
-    const jobs = this.#jobs;
-    jobs.key.id = ++this.lastId;
-    jobs.tries = 0;
-    jobs.isKeyed = false;
-    jobs.put(state, source, start, end);
-    this.totals.queue_push_total++;
+    this.#number(false);
+    this.#jobs.put(state, source, start, end);
   }
 
   /** Adds a job with the key in `jobs.name`, which must be free. */
@@ -46,12 +53,44 @@ export class JobMoves {
     const body = this.#clear();
     jobs.name.writeText(body);
     body.bytes(source, start, end);
-    jobs.key.id = ++this.lastId;
+    this.#number(true);
     jobs.keepName();
-    jobs.tries = 0;
-    jobs.isKeyed = true;
     jobs.put(state, body.buffer, 0, body.position);
-    this.totals.queue_push_total++;
+  }
+
+  /** Gives the next job to a worker. Returns false if the limits allow none. */
+  takeNext(nowMs: number, token: number, leaseMs: number): boolean {
+    const jobs = this.#jobs;
+    const { extras, groups, head, key } = jobs;
+    if (head.ready === 0 || (head.hasRules && !groups.beginTurn(nowMs))) return false;
+    const plain = jobs.mapOf(State.waiting);
+    const rankedId = head.hasRules ? groups.firstRanked(plain) : 0;
+    key.id = rankedId || head.first;
+    if (rankedId === 0) {
+      jobs.findFrom(plain);
+      head.first = key.id + 1;
+    }
+    jobs.read(State.waiting);
+    jobs.take(State.waiting);
+    const { timeLimitMs } = jobs;
+    if (timeLimitMs > 0 || extras.isStored) {
+      extras.deadlineMs = timeLimitMs > 0 ? nowMs + timeLimitMs : 0;
+      extras.lateToken = 0;
+      extras.write();
+    }
+    head.takes++;
+    jobs.tries++;
+    jobs.token = token;
+    jobs.leaseMs = leaseMs;
+    jobs.timeMs = nowMs + this.withinLimit(nowMs, leaseMs);
+    jobs.put(State.taken);
+    return true;
+  }
+
+  /** Shortens a lease that begins now, so that it ends with the time limit of the present try. */
+  withinLimit(nowMs: number, leaseMs: number): number {
+    const { deadlineMs } = this.#jobs.extras;
+    return deadlineMs === 0 ? leaseMs : Math.max(0, Math.min(leaseMs, deadlineMs - nowMs));
   }
 
   /** Returns a job to the queue, at once or after a delay. The job must have been taken out of its previous state. */
@@ -70,15 +109,14 @@ export class JobMoves {
    * Handles a failed try: the job is tried again after a pause, or moved to the failed jobs. Returns the length of the
    * pause, or null.
    */
-  fail(nowMs: number, reason: Uint8Array, start: number, end: number): number | null {
-    const jobs = this.#jobs;
-    const { backoffMs, maxBackoffMs, maxTries } = jobs.head;
+  fail(nowMs: number, reason: Uint8Array): number | null {
+    const { extras, head, tries } = this.#jobs;
     this.totals.queue_fail_total++;
-    if (jobs.tries >= maxTries) {
-      this.#giveUp(nowMs, reason, start, end);
-      return null;
-    }
-    const delayMs = Math.min(backoffMs * 2 ** Math.min(jobs.tries - 1, 32), maxBackoffMs);
+    if (!this.#hasAnotherTry(nowMs, reason)) return null;
+    const backoffMs = extras.backoffMs < 0 ? head.backoffMs : extras.backoffMs;
+    // A job that asks for a pause of a day must not get the queue's longest pause of an hour.
+    const maxMs = Math.max(head.maxBackoffMs, extras.backoffMs);
+    const delayMs = Math.min(backoffMs * 2 ** Math.min(tries - 1, 32), maxMs);
     this.putBack(nowMs, delayMs);
     return delayMs;
   }
@@ -86,15 +124,20 @@ export class JobMoves {
   /** Ends the lease of the current job. If there was no leader to renew it with, prolongs it instead. */
   endLease(nowMs: number): void {
     const jobs = this.#jobs;
+    const { extras } = jobs;
     const graceMs = Math.max(GRACE_MS, Math.ceil(jobs.leaseMs / RENEWALS));
     if (nowMs < this.leaderMs + graceMs) {
       jobs.extend(this.leaderMs + graceMs);
       return;
     }
-    this.totals.queue_lease_ended_total++;
     jobs.take(State.taken);
-    if (jobs.tries < jobs.head.maxTries) jobs.put(State.waiting);
-    else this.#giveUp(nowMs, LEASE_ENDED, 0, LEASE_ENDED.length);
+    if (extras.isCancelled) jobs.end();
+    else if (extras.deadlineMs > 0 && extras.deadlineMs <= jobs.timeMs) this.fail(nowMs, TOO_LONG);
+    else {
+      this.totals.queue_lease_ended_total++;
+      if (jobs.isRelease2) extras.lateToken = jobs.token;
+      if (this.#hasAnotherTry(nowMs, LEASE_ENDED)) this.putBack(nowMs, 0);
+    }
   }
 
   /** Moves a failed job back to the waiting ones, with its count of tries reset. */
@@ -108,19 +151,51 @@ export class JobMoves {
 
   discard(state: State): void {
     this.#jobs.take(state);
-    this.#jobs.freeKey();
+    this.#jobs.end();
   }
 
-  /** Moves a job to the failed ones. Its key becomes free, so that it does not block the next job with the same key. */
-  #giveUp(nowMs: number, reason: Uint8Array, start: number, end: number): void {
+  /**
+   * Cancels a job that a worker has. Its key is free at once, but it counts as taken until the worker has stopped:
+   * otherwise the next job of a group that allows only one would overlap with it.
+   */
+  cancelTaken(): void {
     const jobs = this.#jobs;
+    jobs.take(State.taken);
+    jobs.freeKey();
+    const { valueAt } = jobs;
+    jobs.isKeyed = false;
+    jobs.put(State.taken, jobs.body.buffer, valueAt);
+    jobs.extras.isCancelled = true;
+    jobs.extras.write();
+  }
+
+  #number(isKeyed: boolean): void {
+    const jobs = this.#jobs;
+    jobs.key.id = ++this.lastId;
+    jobs.tries = 0;
+    jobs.isKeyed = isKeyed;
+    if (jobs.extras.isStored) jobs.extras.write();
+    this.totals.queue_push_total++;
+  }
+
+  /** Records why a try has failed. After the last one, moves the job to the failed ones and returns false. */
+  #hasAnotherTry(nowMs: number, reason: Uint8Array): boolean {
+    const jobs = this.#jobs;
+    const { extras } = jobs;
+    const hasAnother = jobs.tries < (extras.maxTries || jobs.head.maxTries);
+    // A job that has failed for good has its reason in its body.
+    if (jobs.isRelease2 && (hasAnother || extras.isStored || extras.lateToken > 0))
+      extras.note({ reason: hasAnother ? reason : NO_REASON });
+    if (hasAnother) return true;
+    // The key must not block the next job with the same key.
     jobs.freeKey();
     const body = this.#clear();
-    body.u16(end - start).bytes(reason, start, end);
+    body.u16(reason.length).bytes(reason);
     body.bytes(jobs.body.buffer, jobs.valueAt, jobs.body.position);
     jobs.isKeyed = false;
     jobs.timeMs = nowMs;
     jobs.put(State.failed, body.buffer, 0, body.position);
+    return false;
   }
 
   #clear(): ByteWriter {

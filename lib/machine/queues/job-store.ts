@@ -4,9 +4,12 @@ import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import type { KeyedView } from '../../bytes/keyed/keyed-view.ts';
 import type { ChunkReader } from '../../bytes/chunk-reader.ts';
+import { DueTimes } from './due-times.ts';
+import { EXTRAS_HEAD_BYTES, JobExtras } from './job-extras.ts';
+import { JobGroups, Rule } from './job-groups.ts';
 import { get48, JOB_AT, JobKey, KEY_END } from './job-key.ts';
 import { NameKey } from './name-key.ts';
-import { QUEUE_HEAD_BYTES, QueueHead, State } from './queue-head.ts';
+import { QUEUE_HEAD_BYTES, QueueHead, State, STATES } from './queue-head.ts';
 
 /**
  * The head of a job. Each state stores only as much of its beginning as it needs:
@@ -23,42 +26,13 @@ const KEYED = 0x8000;
 export const MAX_TRIES: number = KEYED - 1;
 /** A larger buffer is released after the job. */
 export const KEPT_BYTES: number = 1 << 20;
-const NOTHING = new Uint8Array(0);
+/** Number of maps in snapshots before `RELEASE_2`. The others are empty until then. */
+const FIRST_MAPS = 10;
 
 /** The jobs of all queues, by state, and the times at which something is due. */
 export class JobStore {
-  readonly #store = new KeyedStore();
-  /** By name: the head of each queue. */
-  readonly queues: KeyedMap = this.#store.map(QUEUE_HEAD_BYTES);
-  /** By number: the names of the queues. */
-  readonly names: KeyedMap = this.#store.map();
-  readonly #waiting = this.#store.map(TRIES_BYTES);
-  readonly #delayed = this.#store.map(TIME_BYTES);
-  readonly #taken = this.#store.map(LEASE_BYTES);
-  readonly #failed = this.#store.map(TIME_BYTES);
-  /** By `NameKey`: the numbers of jobs with keys, and of schedules. */
-  readonly keys: KeyedMap = this.#store.map();
-  /** By `JobKey` with a time, without values: when something is due for a job or schedule. */
-  readonly #times: KeyedMap = this.#store.map();
-  /** By `JobKey`: | name | rule | value |, as received. The head is the time of the next job. */
-  readonly schedules: KeyedMap = this.#store.map(8);
-  /** Numbers of dropped queues whose jobs have not all been removed yet. */
-  readonly dropped: KeyedMap = this.#store.map();
-  readonly #all = [
-    this.queues,
-    this.names,
-    this.#waiting,
-    this.#delayed,
-    this.#taken,
-    this.#failed,
-    this.keys,
-    this.#times,
-    this.schedules,
-    this.dropped,
-  ];
-  /** The first time at which something is due; null: nothing is; undefined: it must be looked up. */
-  #firstMs: number | null | undefined = null;
-
+  /** Whether all nodes do what this release has added. */
+  isRelease2 = false;
   /** The open queue: the last one that `open` found. */
   readonly head: QueueHead = new QueueHead();
   /** The current job: its queue and number, its head, and its body, which `take` copies. */
@@ -71,17 +45,44 @@ export class JobStore {
   token = 0;
   leaseMs = 0;
 
+  /** Snapshots contain the maps in the order in which they are created here. */
+  readonly #store = new KeyedStore();
+  /** By name: the head of each queue. */
+  readonly queues: KeyedMap = this.#store.map(QUEUE_HEAD_BYTES);
+  /** By number: the names of the queues. */
+  readonly names: KeyedMap = this.#store.map();
+  readonly #waiting = this.#store.map(TRIES_BYTES);
+  readonly #delayed = this.#store.map(TIME_BYTES);
+  readonly #taken = this.#store.map(LEASE_BYTES);
+  readonly #failed = this.#store.map(TIME_BYTES);
+  /** By `NameKey`: the numbers of jobs with keys, and of schedules. */
+  readonly keys: KeyedMap = this.#store.map();
+  readonly times: DueTimes = new DueTimes(this.#store.map());
+  /** By `JobKey`: | name | rule | value |, as received. The head is the time of the next job. */
+  readonly schedules: KeyedMap = this.#store.map(8);
+  /** Numbers of dropped queues whose jobs have not all been removed yet. */
+  readonly dropped: KeyedMap = this.#store.map();
+  /** Waiting jobs that have a group or a priority. They are kept apart, so that the first plain job is found at once. */
+  readonly ranked: KeyedMap = this.#store.map(TRIES_BYTES);
+  /** By `JobKey`: the results of jobs that are done. The time in the head is when the result is removed. */
+  readonly results: KeyedMap = this.#store.map(TIME_BYTES);
+  readonly extras: JobExtras = new JobExtras(this.#store.map(EXTRAS_HEAD_BYTES), this.key);
+  readonly groups: JobGroups = new JobGroups(this.#store, this.times);
+
   get allocatedBytes(): number {
     return this.#store.allocatedBytes;
   }
 
   /** Size of everything in the store. */
   get bytes(): number {
+    const { maps } = this.#store;
+    const used = this.isRelease2 ? maps.length : FIRST_MAPS;
     let bytes = 0;
-    for (const map of this.#all) bytes += map.bytes;
+    for (let i = 0; i < used; i++) bytes += maps[i]!.bytes;
     return bytes;
   }
 
+  /** Returns the map of a state. For waiting jobs there is also `ranked`. */
   mapOf(state: State): KeyedMap {
     if (state === State.waiting) return this.#waiting;
     if (state === State.taken) return this.#taken;
@@ -92,6 +93,15 @@ export class JobStore {
   open(bytes: Uint8Array, start: number, end: number): boolean {
     if (!this.queues.touch(bytes, start, end)) return false;
     this.key.queue = this.head.open(this.queues.entry).number;
+    if (this.head.hasRules) this.groups.openQueue(this.key.queue);
+    return true;
+  }
+
+  /** Same as `open`, only to read. */
+  find(bytes: Uint8Array, start: number, end: number): boolean {
+    if (!this.queues.find(bytes, start, end)) return false;
+    this.key.queue = this.head.open(this.queues.entry).number;
+    if (this.head.hasRules) this.groups.findQueue(this.key.queue);
     return true;
   }
 
@@ -104,13 +114,31 @@ export class JobStore {
     return this.open(this.body.buffer, 0, this.body.position);
   }
 
-  /**
-   * Finds the first job of the open queue that is in a state and has at least the number in `key`. Sets `key` to that
-   * job.
-   */
-  findFrom(state: State): boolean {
+  /** Returns the groups, after giving the open queue its second head if it has none. */
+  withRules(): JobGroups {
+    if (!this.head.hasRules) this.groups.addQueue(this.head);
+    return this.groups;
+  }
+
+  /** Number of jobs of the open queue that workers can take now. */
+  get ready(): number {
+    const { head } = this;
+    return head.hasRules ? Math.min(head.ready, this.groups.ready) : head.ready;
+  }
+
+  /** The time limit of each try of the current job; 0: none. */
+  get timeLimitMs(): number {
+    return this.extras.timeLimitMs || (this.head.hasRules ? this.groups.rules.get(Rule.timeLimitMs) : 0);
+  }
+
+  /** How long the result of the current job is to be kept; 0: nobody has asked for it. */
+  get keepResultMs(): number {
+    return this.extras.keepResultMs || (this.head.hasRules ? this.groups.rules.get(Rule.keepResultMs) : 0);
+  }
+
+  /** Finds the first entry of the open queue in a map that has at least the number in `key`. Sets `key` to it. */
+  findFrom(map: KeyedMap): boolean {
     const { key } = this;
-    const map = this.mapOf(state);
     const { queue } = key;
     if (!map.seek(key.bytes, JOB_AT, KEY_END)) return false;
     const { page, keyAt } = map.entry;
@@ -119,10 +147,14 @@ export class JobStore {
     return true;
   }
 
-  /** Reads the head of the current job in a state. Returns false if the job is not in that state. */
+  /** Reads the head and the extras of the current job in a state. Returns false if the job is not in that state. */
   read(state: State): boolean {
-    const map = this.mapOf(state);
-    if (!map.find(this.key.bytes, JOB_AT, KEY_END)) return false;
+    const { bytes } = this.key;
+    let map = this.mapOf(state);
+    if (!map.find(bytes, JOB_AT, KEY_END)) {
+      map = this.ranked;
+      if (state !== State.waiting || !map.find(bytes, JOB_AT, KEY_END)) return false;
+    }
     const { page, headAt } = map.entry;
     const tries = page.getUint16(headAt, true);
     this.isKeyed = tries >= KEYED;
@@ -132,19 +164,35 @@ export class JobStore {
       this.token = getU64(page, headAt + 10);
       this.leaseMs = page.getUint32(headAt + 18, true);
     }
+    this.extras.read();
     return true;
   }
 
-  /** Removes the current job from its state. */
-  take(state: State): void {
-    const { key, body } = this;
-    const map = this.mapOf(state);
+  /** Like `read`, in whichever state the job is. Returns that state; null if the job is done or does not exist. */
+  readAny(): State | null {
+    return STATES.find((state) => this.read(state)) ?? null;
+  }
+
+  /** Copies the body of the job that was read to `body`. */
+  copyBody(state: State): void {
+    const { body } = this;
     if (body.buffer.length > KEPT_BYTES) body.leave(4096);
     body.clear();
-    map.entry.copyValue(body);
-    map.delete(key.bytes, JOB_AT, KEY_END);
+    this.#mapOfJob(state).entry.copyValue(body);
+  }
+
+  /** Removes the job that was read from its state. Either `put` or `end` must follow. */
+  take(state: State): void {
+    const { key, head } = this;
+    this.copyBody(state);
+    this.#mapOfJob(state).delete(key.bytes, JOB_AT, KEY_END);
     if (state === State.taken || state === State.delayed) this.forgetTime(this.timeMs);
-    this.head.add(state, -1);
+    head.add(state, -1);
+    if (!head.hasRules) return;
+    const { extras, groups } = this;
+    groups.open(extras.group);
+    groups.count(state, -1);
+    if (state === State.waiting && extras.isRanked) groups.removeRanked(extras.priority, key.id);
   }
 
   /** Adds the current job to a state, with the body `source[start, end)`. */
@@ -155,11 +203,12 @@ export class JobStore {
     end: number = this.body.position,
   ): void {
     const { key, head } = this;
-    const map = this.mapOf(state);
+    const map = this.#mapOfJob(state);
     map.set(key.bytes, JOB_AT, KEY_END, source, start, end);
     const { page, headAt } = map.entry;
     page.setUint16(headAt, this.isKeyed ? this.tries | KEYED : this.tries, true);
     head.add(state, 1);
+    if (head.hasRules) this.#putInGroup(state);
     if (state === State.waiting) {
       const { id } = key;
       if (id < head.first) head.first = id;
@@ -174,6 +223,15 @@ export class JobStore {
     this.keepTime(this.timeMs);
   }
 
+  /** Removes what is left of the job that was taken from its state. */
+  end(): void {
+    this.freeKey();
+    this.extras.remove();
+    if (!this.head.hasRules) return;
+    this.groups.countJobs(-1);
+    this.groups.refresh();
+  }
+
   /** Changes the time at which the current job's lease ends. */
   extend(endMs: number): void {
     this.forgetTime(this.timeMs);
@@ -181,6 +239,30 @@ export class JobStore {
     const { page, headAt } = this.#taken.entry;
     setU64(page, headAt + 2, endMs);
     this.keepTime(endMs);
+  }
+
+  /** Keeps `source[start, end)` as the result of the current job until `untilMs`. */
+  keepResult(untilMs: number, source: Uint8Array, start: number, end: number): void {
+    this.results.set(this.key.bytes, JOB_AT, KEY_END, source, start, end);
+    const { page, headAt } = this.results.entry;
+    page.setUint16(headAt, this.tries, true);
+    setU64(page, headAt + 2, untilMs);
+    this.keepTime(untilMs);
+  }
+
+  /** Like `read`, for a job that is done. Returns false if no result of it is kept. */
+  readResult(): boolean {
+    if (!this.results.find(this.key.bytes, JOB_AT, KEY_END)) return false;
+    const { page, headAt } = this.results.entry;
+    this.tries = page.getUint16(headAt, true);
+    this.timeMs = getU64(page, headAt + 2);
+    return true;
+  }
+
+  /** Removes the result that was read. */
+  removeResult(): void {
+    this.forgetTime(this.timeMs);
+    this.results.delete(this.key.bytes, JOB_AT, KEY_END);
   }
 
   /** Offset of the value in the body of the last job that was taken. */
@@ -211,33 +293,11 @@ export class JobStore {
   }
 
   keepTime(timeMs: number): void {
-    this.key.setTime(timeMs);
-    this.#times.set(this.key.bytes, 0, KEY_END, NOTHING, 0, 0);
-    if (this.#firstMs === null || (this.#firstMs !== undefined && timeMs < this.#firstMs))
-      this.#firstMs = timeMs;
+    this.times.keep(this.key, timeMs);
   }
 
   forgetTime(timeMs: number): void {
-    this.key.setTime(timeMs);
-    this.#times.delete(this.key.bytes, 0, KEY_END);
-    if (timeMs === this.#firstMs) this.#firstMs = undefined;
-  }
-
-  /** The time at which something is due next, or null. */
-  firstMs(): number | null {
-    if (this.#firstMs === undefined)
-      this.#firstMs = this.#times.seek(NOTHING)
-        ? get48(this.#times.entry.page, this.#times.entry.keyAt)
-        : null;
-    return this.#firstMs;
-  }
-
-  /** Makes the job or schedule that is due first the current one. Returns the time at which it is due. */
-  takeFirst(): number {
-    this.#times.seek(NOTHING);
-    const { page, keyAt } = this.#times.entry;
-    this.key.take(page, keyAt + JOB_AT);
-    return get48(page, keyAt);
+    this.times.forget(this.key, timeMs);
   }
 
   view(): KeyedView {
@@ -245,13 +305,25 @@ export class JobStore {
   }
 
   /** Yields the state in `view`, in the format that `load` expects. */
-  static *write({ maps }: KeyedView): Generator<Uint8Array, void, undefined> {
-    for (const map of maps) yield* writeMap(map);
+  static *write({ maps }: KeyedView, isRelease2: boolean): Generator<Uint8Array, void, undefined> {
+    for (const map of isRelease2 ? maps : maps.slice(0, FIRST_MAPS)) yield* writeMap(map);
   }
 
   /** Reads a state into the empty store. Rejects with `SNAPSHOT_DAMAGED`. */
   async load(reader: ChunkReader): Promise<void> {
-    for (const map of this.#all) await readMap(reader, map);
-    this.#firstMs = undefined;
+    const { maps } = this.#store;
+    for (const map of this.isRelease2 ? maps : maps.slice(0, FIRST_MAPS)) await readMap(reader, map);
+  }
+
+  #mapOfJob(state: State): KeyedMap {
+    return state === State.waiting && this.extras.isRanked ? this.ranked : this.mapOf(state);
+  }
+
+  #putInGroup(state: State): void {
+    const { extras, groups } = this;
+    groups.open(extras.group);
+    groups.count(state, 1);
+    if (state === State.waiting && extras.isRanked) groups.addRanked(extras.priority, this.key.id);
+    groups.refresh();
   }
 }

@@ -5,7 +5,7 @@ import { QueueOp } from '../../../protocol/machines/queues.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep, machineError } from '../shared/answer-value.ts';
 import { Cron } from './cron.ts';
-import { SETTINGS } from './queue-settings.ts';
+import { FIRST_SETTINGS, type RULE_SETTINGS, SETTINGS } from './queue-settings.ts';
 import { plan, UNPLANNED } from './schedules.ts';
 
 /*
@@ -46,9 +46,22 @@ export interface QueueSettings {
    * when the one before it is done or has failed for good. Default 0: no limit.
    */
   readonly maxTaken?: number | undefined;
+  /** Maximum number of tries that begin in any minute. Default 0: no limit. */
+  readonly perMinute?: number | undefined;
+  /** Like `maxTaken`, for each group. */
+  readonly groupMaxTaken?: number | undefined;
+  /** Like `perMinute`, for each group. */
+  readonly groupPerMinute?: number | undefined;
+  /** A try that takes longer has failed, even if its worker renews the lease. Default 0: no limit. */
+  readonly timeLimitMs?: number | undefined;
+  /** How long the result of each job is kept. Default 0: only for jobs that ask for it. */
+  readonly keepResultMs?: number | undefined;
 }
 
-export type QueueStatus = QueueInfo & { readonly settings: Required<QueueSettings> };
+/** The settings from `perMinute` on are left out until the queue has used one of them, a group or a priority. */
+export type QueueStatus = QueueInfo & {
+  readonly settings: QueueSettings & Required<Omit<QueueSettings, (typeof RULE_SETTINGS)[number]>>;
+};
 
 /** A job that has failed as often as the queue allows. */
 export interface FailedJob<Value = unknown> {
@@ -123,8 +136,8 @@ function named(queue: string): string {
 /** Converts the settings to the form in which they are sent. */
 export function settingsOf(settings: QueueSettings): (number | null)[] {
   const values = SETTINGS.map(([name]) => settings[name] ?? null);
-  // Nodes of earlier versions accept only the others.
-  if (settings.maxTaken === undefined) values.pop();
+  // Nodes of earlier versions accept only the first ones.
+  while (values.length > FIRST_SETTINGS && values.at(-1) === null) values.pop();
   return values;
 }
 
@@ -197,8 +210,10 @@ export function decodeStatus(
   if (status === Status.notFound) return undefined;
   const [counts, settings] = listOf(status, bytes, start, end) as [number[], number[]];
   const { name: _, ...counted } = infoOf(['', ...counts]);
-  const entries = SETTINGS.map(([name], i) => [name, settings[i] ?? 0] as const);
-  return { ...counted, settings: Object.fromEntries(entries) as unknown as Required<QueueSettings> };
+  const entries = SETTINGS.slice(0, Math.max(FIRST_SETTINGS + 1, settings.length)).map(
+    ([name], i) => [name, settings[i] ?? 0] as const,
+  );
+  return { ...counted, settings: Object.fromEntries(entries) as unknown as QueueStatus['settings'] };
 }
 
 /** A part of a list. */

@@ -1,27 +1,32 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../protocol/constants.ts';
-import { QueueOp } from '../../../protocol/machines/queues.ts';
+import { DEFAULT_KEEP_RESULT_MS, QueueOp } from '../../../protocol/machines/queues.ts';
 import {
   msgpackEnd,
   writeArrayHeader,
   writeNil,
+  writeStrBytes,
   writeText,
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
+import { refuseWith } from '../shared/refusals.ts';
 import type { ChangeMeta, TickMeta } from '../state-machine.ts';
 import { removeDropped } from './dropped-jobs.ts';
-import { JOB_AT } from './job-key.ts';
+import { Group, Rule } from './job-groups.ts';
+import { JOB_AT, QUEUE_RATE, REVIEW, UNGROUPED } from './job-key.ts';
 import { JobMoves } from './job-moves.ts';
 import type { JobStore } from './job-store.ts';
 import { NONE, type QueueCommand } from './queue-command.ts';
 import { DEFAULTS, State } from './queue-head.ts';
-import { readSettings } from './queue-settings.ts';
+import { readSettings, RULE_SETTINGS } from './queue-settings.ts';
 import { MAX_SCHEDULES, readRule, Schedules } from './schedules.ts';
 
 /** Limit for the size of all jobs and queues. It affects results, so it must never change. */
 const MAX_BYTES: number = 4 * 1024 ** 3;
 /** Size of a job in addition to its value. */
 const JOB_BYTES = 64;
+const FULL = 'the queues have reached their limit of 4 GiB';
+const NIL = Uint8Array.of(0xc0);
 /** How many due events are handled in one step, so that the node can do other work in between. */
 const ENDED_AT_ONCE = 500;
 const CLEANED_AT_ONCE = 2000;
@@ -54,11 +59,13 @@ export class QueueChanges {
       case QueueOp.pushMany:
         return this.#push(command, bytes, isThere, out, meta.timeMs);
       case QueueOp.take:
-        if (isThere && jobs.head.ready > 0) return this.#take(command, out, meta);
+        if (isThere && this.#take(command, out, meta)) return Status.ok;
         writeNil(out);
         return Status.empty;
       case QueueOp.set:
         return this.#set(command, bytes, isThere, out);
+      case QueueOp.setGroup:
+        return this.#setGroup(command, bytes, isThere, out);
       case QueueOp.schedule:
         return this.#schedule(command, bytes, isThere, out, meta.timeMs);
     }
@@ -67,13 +74,15 @@ export class QueueChanges {
       case QueueOp.retry:
       case QueueOp.discard:
         return this.#move(command, out);
+      case QueueOp.cancel:
+        return this.#cancel(command, bytes, out);
       case QueueOp.unschedule:
         jobs.name.set(jobs.key.queue, true, bytes, key.start, key.end);
         if (!this.schedules.remove()) return refuse(out, Status.notFound, 'there is no such schedule');
         break;
       case QueueOp.advance:
         jobs.name.set(jobs.key.queue, true, bytes, key.start, key.end);
-        if (this.schedules.advance(command, bytes)) this.#addScheduled();
+        if (this.schedules.advance(command, bytes)) this.#addScheduled(meta.timeMs);
         break;
       case QueueOp.drop:
         this.#drop(command, bytes);
@@ -90,12 +99,17 @@ export class QueueChanges {
     const { moves } = this;
     if (newLeader) moves.leaderMs = timeMs;
     const jobs = this.#jobs;
-    for (let i = 0; i < ENDED_AT_ONCE && (jobs.firstMs() ?? Infinity) <= timeMs; i++) {
-      const dueMs = jobs.takeFirst();
+    for (let i = 0; i < ENDED_AT_ONCE && (jobs.times.firstMs() ?? Infinity) <= timeMs; i++) {
+      const dueMs = jobs.times.findFirst(jobs.key);
       if (!jobs.openNumber()) jobs.forgetTime(dueMs);
-      else if (jobs.read(State.taken)) moves.endLease(timeMs);
+      else if (jobs.key.id >= QUEUE_RATE) {
+        jobs.groups.due(jobs.key.id, dueMs);
+        // That was a whole step's work by itself.
+        if (jobs.key.id === REVIEW) break;
+      } else if (jobs.read(State.taken)) moves.endLease(timeMs);
       else if (jobs.read(State.delayed)) moves.wake();
-      else if (this.schedules.fire(timeMs)) this.#addScheduled();
+      else if (jobs.readResult()) jobs.removeResult();
+      else if (this.schedules.fire(timeMs)) this.#addScheduled(timeMs);
     }
     if (jobs.dropped.count > 0) removeDropped(jobs, CLEANED_AT_ONCE);
   }
@@ -114,12 +128,14 @@ export class QueueChanges {
       }
     }
     if (jobs.bytes + value.end - value.start + count * JOB_BYTES > MAX_BYTES)
-      return refuse(out, Status.limit, 'the queues have reached their limit of 4 GiB');
+      return refuse(out, Status.limit, FULL);
     if (!isThere) this.#create(command, bytes);
     const { maxJobs } = jobs.head;
     if (maxJobs > 0 && jobs.head.jobs + count > maxJobs)
       return refuse(out, Status.limit, `the queue has reached its limit of ${maxJobs} jobs`);
     writeUint(out, moves.lastId + 1);
+    moves.beginAdding(nowMs);
+    this.#takeOptions(command, bytes);
     const state = delayMs > 0 ? State.delayed : State.waiting;
     jobs.timeMs = nowMs + delayMs;
     if (isKeyed) {
@@ -135,52 +151,88 @@ export class QueueChanges {
     return Status.ok;
   }
 
-  /** Takes the first waiting job, which must exist. */
-  #take({ leaseMs }: QueueCommand, out: ByteWriter, { revision, timeMs }: ChangeMeta): number {
+  /** Makes the options of a push those of the jobs that are added next. */
+  #takeOptions(command: QueueCommand, bytes: Uint8Array): void {
+    const { group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs } = command;
+    const isGrouped = group.end > group.start;
+    if (!isGrouped && priority === 0 && Math.max(maxTries, backoffMs, timeLimitMs, keepResultMs) === NONE)
+      return;
     const jobs = this.#jobs;
-    const { head, key, body } = jobs;
-    key.id = head.first;
-    jobs.findFrom(State.waiting);
-    jobs.read(State.waiting);
-    jobs.take(State.waiting);
-    head.first = key.id + 1;
-    head.takes++;
-    jobs.tries++;
-    jobs.token = revision;
-    jobs.leaseMs = leaseMs === NONE ? head.leaseMs : leaseMs;
-    jobs.timeMs = timeMs + jobs.leaseMs;
-    jobs.put(State.taken);
-    writeArrayHeader(out, 5);
+    const { extras } = jobs;
+    extras.isStored = true;
+    extras.priority = priority;
+    extras.backoffMs = backoffMs;
+    extras.maxTries = Math.max(0, maxTries);
+    extras.timeLimitMs = Math.max(0, timeLimitMs);
+    extras.keepResultMs = Math.max(0, keepResultMs);
+    if (isGrouped || priority !== 0) jobs.withRules();
+    if (!isGrouped) return;
+    extras.group = jobs.groups.openNamed(bytes, group.start, group.end);
+    jobs.groups.countJobs(command.count);
+  }
+
+  /** Takes the next job, and writes it. Returns false if none can be taken. */
+  #take({ leaseMs }: QueueCommand, out: ByteWriter, { revision, timeMs }: ChangeMeta): boolean {
+    const jobs = this.#jobs;
+    const { body, extras, head, key } = jobs;
+    if (!this.moves.takeNext(timeMs, revision, leaseMs === NONE ? head.leaseMs : leaseMs)) return false;
+    const { keepResultMs, timeLimitMs } = jobs;
+    const isPlain = extras.group === UNGROUPED && timeLimitMs === 0 && keepResultMs === 0;
+    writeArrayHeader(out, isPlain ? 5 : 8);
     writeUint(out, key.id);
     writeUint(out, revision);
     writeUint(out, jobs.tries);
-    writeUint(out, jobs.leaseMs);
+    writeUint(out, jobs.timeMs - timeMs);
     out.bytes(body.buffer, jobs.valueAt, body.position);
-    return Status.ok;
+    if (isPlain) return true;
+    if (extras.group === UNGROUPED) writeNil(out);
+    else {
+      const name = jobs.groups.find(extras.group);
+      writeStrBytes(out, name, 0, name.length);
+    }
+    for (const ms of [timeLimitMs, keepResultMs]) {
+      if (ms === 0) writeNil(out);
+      else writeUint(out, ms);
+    }
+    return true;
   }
 
   /** Carries out a worker's request about a job, if the worker still has the job. */
   #settle(command: QueueCommand, bytes: Uint8Array, out: ByteWriter, nowMs: number): number {
     const jobs = this.#jobs;
     const { moves } = this;
-    const { id, token, op, reason } = command;
+    const { extras } = jobs;
+    const { id, token, op, reason, value } = command;
     jobs.key.id = id;
-    if (!jobs.read(State.taken) || jobs.token !== token) return this.#refuseHolder(out, id);
+    if (!jobs.read(State.taken) || jobs.token !== token) {
+      const state = jobs.readAny();
+      if (state === null)
+        return refuse(out, Status.notFound, `there is no job ${id}: it was acknowledged or discarded`);
+      // The work is done and nobody else has begun it, so there is no reason to do it again.
+      if (op === QueueOp.ack && token > 0 && token === extras.lateToken)
+        return this.#ack(state, command, bytes, out, nowMs);
+      return refuse(out, Status.conflict, `the lease of job ${id} has ended: the job is no longer yours`);
+    }
+    if (op === QueueOp.ack) return this.#ack(State.taken, command, bytes, out, nowMs);
     /** How long until the job's next event; null: there is none. */
     let nextMs: number | null = null;
-    if (op === QueueOp.extend) {
-      nextMs = command.leaseMs === NONE ? jobs.leaseMs : command.leaseMs;
-      jobs.extend(nowMs + nextMs);
+    if (op === QueueOp.extend || op === QueueOp.progress) {
+      if (extras.isCancelled) return refuseWith(out, Status.notFound, 'jobCancelled', id);
+      if (op === QueueOp.extend) {
+        nextMs = moves.withinLimit(nowMs, command.leaseMs === NONE ? jobs.leaseMs : command.leaseMs);
+        jobs.extend(nowMs + nextMs);
+      } else {
+        extras.reports++;
+        extras.note({ progress: bytes.subarray(value.start, value.end) });
+      }
     } else {
       jobs.take(State.taken);
-      if (op === QueueOp.fail) nextMs = moves.fail(nowMs, bytes, reason.start, reason.end);
-      else if (op === QueueOp.giveBack) {
+      if (extras.isCancelled) jobs.end();
+      else if (op === QueueOp.fail) nextMs = moves.fail(nowMs, bytes.subarray(reason.start, reason.end));
+      else {
         // A job that is returned does not count as tried.
         jobs.tries--;
         moves.putBack(nowMs, command.delayMs);
-      } else {
-        jobs.freeKey();
-        moves.totals.queue_ack_total++;
       }
     }
     if (nextMs === null) writeNil(out);
@@ -188,11 +240,39 @@ export class QueueChanges {
     return Status.ok;
   }
 
-  #refuseHolder(out: ByteWriter, id: number): number {
-    const states = [State.taken, State.waiting, State.delayed, State.failed];
-    if (states.some((state) => this.#jobs.read(state)))
-      return refuse(out, Status.conflict, `the lease of job ${id} has ended: the job is no longer yours`);
-    return refuse(out, Status.notFound, `there is no job ${id}: it was acknowledged or discarded`);
+  /** Removes the job that was read. Keeps its result if it has one, or if one was asked for. */
+  #ack(state: State, { value }: QueueCommand, bytes: Uint8Array, out: ByteWriter, nowMs: number): number {
+    const jobs = this.#jobs;
+    const hasResult = value.end > value.start;
+    if (hasResult && jobs.bytes + value.end - value.start > MAX_BYTES) return refuse(out, Status.limit, FULL);
+    const { keepResultMs } = jobs;
+    jobs.take(state);
+    jobs.end();
+    if (hasResult)
+      jobs.keepResult(nowMs + (keepResultMs || DEFAULT_KEEP_RESULT_MS), bytes, value.start, value.end);
+    else if (keepResultMs > 0) jobs.keepResult(nowMs + keepResultMs, NIL, 0, 1);
+    this.moves.totals.queue_ack_total++;
+    writeNil(out);
+    return Status.ok;
+  }
+
+  /** Cancels the job with a key or a number, and writes its number. */
+  #cancel({ id, key }: QueueCommand, bytes: Uint8Array, out: ByteWriter): number {
+    const jobs = this.#jobs;
+    const isKeyed = key.end > key.start;
+    if (isKeyed === (id !== NONE))
+      return refuse(out, Status.badCommand, 'Give either the key or the number of the job.');
+    if (isKeyed) jobs.name.set(jobs.key.queue, false, bytes, key.start, key.end);
+    jobs.key.id = isKeyed ? jobs.idOfName() : id;
+    const state = jobs.readAny();
+    if (state === null)
+      return isKeyed
+        ? refuseWith(out, Status.notFound, 'noJobWithKey')
+        : refuseWith(out, Status.notFound, 'noJob', id);
+    if (state === State.taken) this.moves.cancelTaken();
+    else this.moves.discard(state);
+    writeUint(out, jobs.key.id);
+    return Status.ok;
   }
 
   /** Retries or discards one job, or several failed ones. Writes how many. */
@@ -207,7 +287,7 @@ export class QueueChanges {
     jobs.key.id = id === NONE ? 0 : id;
     if (id === NONE) {
       const most = limit === NONE ? MOVED_AT_ONCE : limit;
-      for (; moved < most && jobs.findFrom(State.failed); moved++) {
+      for (; moved < most && jobs.findFrom(jobs.mapOf(State.failed)); moved++) {
         jobs.read(State.failed);
         moveFrom(State.failed);
       }
@@ -226,10 +306,40 @@ export class QueueChanges {
   }
 
   #set(command: QueueCommand, bytes: Uint8Array, isThere: boolean, out: ByteWriter): number {
-    const settings = readSettings(bytes, command.rule.start, command.rule.end, this.knowsMaxTaken);
+    const settings = readSettings(
+      bytes,
+      command.rule.start,
+      command.rule.end,
+      this.knowsMaxTaken || this.#jobs.isRelease2,
+    );
     if (typeof settings === 'string') return refuse(out, Status.badCommand, settings);
     if (!isThere) this.#create(command, bytes);
-    Object.assign(this.#jobs.head, settings);
+    const jobs = this.#jobs;
+    const { perMinute, groupMaxTaken, groupPerMinute, timeLimitMs, keepResultMs, ...first } = settings;
+    Object.assign(jobs.head, first);
+    if ((perMinute ?? groupMaxTaken ?? groupPerMinute ?? timeLimitMs ?? keepResultMs) !== undefined) {
+      const groups = jobs.withRules();
+      const differs = (name: (typeof RULE_SETTINGS)[number]): boolean =>
+        settings[name] !== undefined && settings[name] !== groups.rules.get(Rule[name]);
+      // Programs set their settings at each start.
+      const concernsGroups = differs('groupMaxTaken') || differs('groupPerMinute');
+      for (const name of RULE_SETTINGS.filter(differs)) groups.rules.set(Rule[name], settings[name]!);
+      if (concernsGroups) groups.review();
+    }
+    writeNil(out);
+    return Status.ok;
+  }
+
+  /** Replaces the limits of one group. For a limit that is left out, the queue's holds again. */
+  #setGroup(command: QueueCommand, bytes: Uint8Array, isThere: boolean, out: ByteWriter): number {
+    const { group, maxTaken, perMinute } = command;
+    if (this.#jobs.bytes + JOB_BYTES > MAX_BYTES) return refuse(out, Status.limit, FULL);
+    if (!isThere) this.#create(command, bytes);
+    const groups = this.#jobs.withRules();
+    groups.openNamed(bytes, group.start, group.end);
+    groups.group.set(Group.maxTaken, maxTaken === NONE ? 0 : maxTaken + 1);
+    groups.group.set(Group.perMinute, perMinute === NONE ? 0 : perMinute + 1);
+    groups.refresh();
     writeNil(out);
     return Status.ok;
   }
@@ -258,12 +368,13 @@ export class QueueChanges {
   }
 
   /** Adds the next job of a schedule, unless the previous one is still in the queue or the queue is full. */
-  #addScheduled(): void {
+  #addScheduled(nowMs: number): void {
     const jobs = this.#jobs;
     const valueAt = this.schedules.dueJob();
     const { body, head } = jobs;
     if (jobs.idOfName() > 0 || (head.maxJobs > 0 && head.jobs >= head.maxJobs)) return;
     if (jobs.bytes + body.position + JOB_BYTES > MAX_BYTES) return;
+    this.moves.beginAdding(nowMs);
     this.moves.addKeyed(State.waiting, body.buffer, valueAt, body.position);
   }
 

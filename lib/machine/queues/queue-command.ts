@@ -3,8 +3,11 @@ import { Limits } from '../../../protocol/constants.ts';
 import {
   MAX_DELAY_MS,
   MAX_JOB_KEY_BYTES,
+  MAX_JOB_RATE,
   MAX_JOBS_AT_ONCE,
   MAX_LEASE_MS,
+  MAX_PRIORITY,
+  MAX_PROGRESS_BYTES,
   MAX_QUEUE_NAME_BYTES,
   MAX_REASON_BYTES,
   QueueOp,
@@ -13,10 +16,12 @@ import {
   arrayLength,
   headerBytes,
   msgpackEnd,
+  readInteger,
   readUint,
   strLength,
   TRUNCATED,
 } from '../../bytes/msgpack-in-place.ts';
+import { MAX_TRIES } from './job-store.ts';
 
 /** Value of a number that the command omits. */
 export const NONE = -1;
@@ -30,9 +35,24 @@ interface Range {
   end: number;
 }
 
-type Numbers = 'id' | 'token' | 'delayMs' | 'leaseMs' | 'limit' | 'lastMs' | 'nextMs';
-type Texts = 'name' | 'key' | 'reason' | 'after' | 'prefix';
-type Field = Numbers | Texts | 'value' | 'values' | 'rule' | 'settings';
+type Numbers =
+  | 'id'
+  | 'token'
+  | 'delayMs'
+  | 'leaseMs'
+  | 'limit'
+  | 'maxTries'
+  | 'backoffMs'
+  | 'timeLimitMs'
+  | 'keepResultMs'
+  | 'maxTaken'
+  | 'perMinute'
+  | 'seen'
+  | 'waitMs'
+  | 'lastMs'
+  | 'nextMs';
+type Texts = 'name' | 'key' | 'reason' | 'after' | 'prefix' | 'group' | 'state';
+type Field = Numbers | Texts | 'priority' | 'progress' | 'value' | 'values' | 'rule' | 'settings';
 
 interface Shape {
   readonly usage: string;
@@ -43,11 +63,42 @@ interface Shape {
 
 const shape = (usage: string, needed: number, ...fields: Field[]): Shape => ({ usage, fields, needed });
 
+const OPTIONS: readonly Field[] = [
+  'group',
+  'priority',
+  'maxTries',
+  'backoffMs',
+  'timeLimitMs',
+  'keepResultMs',
+];
+const OPTIONS_USAGE = OPTIONS.map((name) => `${name}?`).join(', ');
+
 const SHAPES = new Map<number, Shape>([
-  [QueueOp.push, shape('push: [queue, value, delayMs?, key?]', 2, 'name', 'value', 'delayMs', 'key')],
-  [QueueOp.pushMany, shape('pushMany: [queue, [value, …], delayMs?]', 2, 'name', 'values', 'delayMs')],
+  [
+    QueueOp.push,
+    shape(
+      `push: [queue, value, delayMs?, key?, ${OPTIONS_USAGE}]`,
+      2,
+      'name',
+      'value',
+      'delayMs',
+      'key',
+      ...OPTIONS,
+    ),
+  ],
+  [
+    QueueOp.pushMany,
+    shape(
+      `pushMany: [queue, [value, …], delayMs?, ${OPTIONS_USAGE}]`,
+      2,
+      'name',
+      'values',
+      'delayMs',
+      ...OPTIONS,
+    ),
+  ],
   [QueueOp.take, shape('take: [queue, leaseMs?]', 1, 'name', 'leaseMs')],
-  [QueueOp.ack, shape('ack: [queue, id, token]', 3, 'name', 'id', 'token')],
+  [QueueOp.ack, shape('ack: [queue, id, token, result?]', 3, 'name', 'id', 'token', 'value')],
   [QueueOp.extend, shape('extend: [queue, id, token, leaseMs?]', 3, 'name', 'id', 'token', 'leaseMs')],
   [QueueOp.giveBack, shape('giveBack: [queue, id, token, delayMs?]', 3, 'name', 'id', 'token', 'delayMs')],
   [QueueOp.fail, shape('fail: [queue, id, token, reason?]', 3, 'name', 'id', 'token', 'reason')],
@@ -61,6 +112,15 @@ const SHAPES = new Map<number, Shape>([
     shape('advance: [queue, name, rule, lastMs, nextMs]', 5, 'name', 'key', 'rule', 'lastMs', 'nextMs'),
   ],
   [QueueOp.drop, shape('drop: [queue]', 1, 'name')],
+  [QueueOp.progress, shape('progress: [queue, id, token, progress]', 4, 'name', 'id', 'token', 'progress')],
+  [QueueOp.cancel, shape('cancel: [queue, key?, id?]', 1, 'name', 'key', 'id')],
+  [
+    QueueOp.setGroup,
+    shape('setGroup: [queue, group, maxTaken?, perMinute?]', 2, 'name', 'group', 'maxTaken', 'perMinute'),
+  ],
+  [QueueOp.job, shape('job: [queue, id, waitMs?, seen?]', 2, 'name', 'id', 'waitMs', 'seen')],
+  [QueueOp.jobs, shape('jobs: [queue, state, after?, limit?]', 2, 'name', 'state', 'id', 'limit')],
+  [QueueOp.groups, shape('groups: [queue, after?, limit?, prefix?]', 1, 'name', 'after', 'limit', 'prefix')],
   [QueueOp.info, shape('info: [queue]', 1, 'name')],
   [QueueOp.queues, shape('queues: [after?, limit?, prefix?]', 0, 'after', 'limit', 'prefix')],
   [QueueOp.failed, shape('failed: [queue, id?, limit?]', 1, 'name', 'id', 'limit')],
@@ -75,13 +135,31 @@ const MOST: Readonly<Record<Numbers, number>> = {
   limit: MAX_JOBS_AT_ONCE,
   lastMs: MAX_TIME_MS,
   nextMs: MAX_TIME_MS,
+  maxTries: MAX_TRIES,
+  backoffMs: MAX_LEASE_MS,
+  timeLimitMs: MAX_LEASE_MS,
+  keepResultMs: MAX_LEASE_MS,
+  maxTaken: MAX_JOB_RATE,
+  perMinute: MAX_JOB_RATE,
+  seen: Number.MAX_SAFE_INTEGER,
+  waitMs: 86_400_000,
 };
+const FROM_ONE: ReadonlySet<Numbers> = new Set([
+  'leaseMs',
+  'id',
+  'limit',
+  'maxTries',
+  'timeLimitMs',
+  'keepResultMs',
+]);
 
 const TEXT_BYTES: Readonly<Record<Texts, number>> = {
   name: MAX_QUEUE_NAME_BYTES,
   after: MAX_QUEUE_NAME_BYTES,
   prefix: MAX_QUEUE_NAME_BYTES,
   key: MAX_JOB_KEY_BYTES,
+  group: MAX_JOB_KEY_BYTES,
+  state: MAX_JOB_KEY_BYTES,
   reason: MAX_REASON_BYTES,
 };
 
@@ -98,9 +176,20 @@ export class QueueCommand {
   limit: number = NONE;
   lastMs: number = NONE;
   nextMs: number = NONE;
+  maxTries: number = NONE;
+  backoffMs: number = NONE;
+  timeLimitMs: number = NONE;
+  keepResultMs: number = NONE;
+  maxTaken: number = NONE;
+  perMinute: number = NONE;
+  seen: number = NONE;
+  waitMs: number = NONE;
+  priority = 0;
   /** Texts, without their headers. Empty: omitted. */
   readonly name: Range = { start: 0, end: 0 };
   readonly key: Range = { start: 0, end: 0 };
+  readonly group: Range = { start: 0, end: 0 };
+  readonly state: Range = { start: 0, end: 0 };
   readonly reason: Range = { start: 0, end: 0 };
   readonly after: Range = { start: 0, end: 0 };
   readonly prefix: Range = { start: 0, end: 0 };
@@ -123,6 +212,9 @@ export class QueueCommand {
     const { fields, needed } = wanted;
     if (elements - 1 < needed || elements - 1 > fields.length) return this.#fail(wanted.usage);
     this.id = this.token = this.delayMs = this.leaseMs = this.limit = NONE;
+    this.maxTries = this.backoffMs = this.timeLimitMs = this.keepResultMs = NONE;
+    this.maxTaken = this.perMinute = this.seen = this.waitMs = NONE;
+    this.priority = this.group.end = this.group.start = this.value.end = this.value.start = 0;
     this.key.end = this.key.start = this.reason.end = this.reason.start = 0;
     this.after.end = this.after.start = this.prefix.end = this.prefix.start = 0;
     for (let i = 0; i < elements - 1; i++) {
@@ -137,12 +229,24 @@ export class QueueCommand {
     switch (field) {
       case 'name':
       case 'key':
+      case 'group':
+      case 'state':
       case 'reason':
       case 'after':
       case 'prefix':
         return this.#readText(field, bytes, at, end);
       case 'value':
         return this.#readValue(this.value, bytes, at, end);
+      case 'progress': {
+        const after = this.#readValue(this.value, bytes, at, end);
+        return after - at > MAX_PROGRESS_BYTES
+          ? this.#no(`The progress has more than ${MAX_PROGRESS_BYTES} bytes.`)
+          : after;
+      }
+      case 'priority':
+        this.priority = readInteger(bytes, at, end);
+        if (Math.abs(this.priority) <= MAX_PRIORITY) return msgpackEnd(bytes, at, end, 0);
+        return this.#no(`The priority is a whole number from -${MAX_PRIORITY} to ${MAX_PRIORITY}.`);
       case 'rule':
       case 'settings':
         return this.#readValue(this.rule, bytes, at, end);
@@ -156,7 +260,7 @@ export class QueueCommand {
   #readNumber(field: Numbers, bytes: Uint8Array, at: number, end: number): number {
     const value = readUint(bytes, at, end);
     const most = MOST[field];
-    const least = field === 'leaseMs' || field === 'id' || field === 'limit' ? 1 : 0;
+    const least = FROM_ONE.has(field) ? 1 : 0;
     if (value < least || value > most)
       return this.#no(`The field ${field} is a whole number from ${least} to ${most}.`);
     this[field] = value;

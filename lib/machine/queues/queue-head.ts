@@ -26,12 +26,15 @@ export const DEFAULTS: QueueNumbers = {
 /** The states of a job, each with the offset of its counter in the head. */
 export const State = { waiting: 4, delayed: 8, taken: 12, failed: 16 } as const;
 export type State = (typeof State)[keyof typeof State];
+/** In the order of `JOB_STATES`. */
+export const STATES: readonly State[] = Object.values(State);
 
 /**
  * The head of a queue in the store:
  * ```
  * | number u32 | waiting u32 | delayed u32 | taken u32 | failed u32 | leaseMs u32 | first waiting u64 |
- * | maxTries u16 | maxTaken u16 | backoffMs u32 | maxBackoffMs u32 | maxJobs u32 | schedules u32 | takes u32 |
+ * | maxTries u16 | maxTaken u16 | backoffMs u32 | maxBackoffMs u32 | maxJobs u32 | schedules u16 | hasRules u16 |
+ * | takes u32 |
  * ```
  * Refers to the last opened queue. It is valid until a queue is added or removed.
  */
@@ -105,7 +108,7 @@ export class QueueHead implements QueueNumbers {
     this.#page.setUint16(this.#at + 34, value, true);
   }
 
-  /** Number of jobs that workers can take now. */
+  /** Number of jobs that `maxTaken` allows workers to take now. */
   get ready(): number {
     const waiting = this.count(State.waiting);
     const { maxTaken } = this;
@@ -138,11 +141,20 @@ export class QueueHead implements QueueNumbers {
   }
 
   get schedules(): number {
-    return this.#get(48);
+    return this.#page.getUint16(this.#at + 48, true);
   }
 
   set schedules(value: number) {
-    this.#set(48, value);
+    this.#page.setUint16(this.#at + 48, value, true);
+  }
+
+  /** Whether the queue has a second head, in `JobGroups`. */
+  get hasRules(): boolean {
+    return this.#page.getUint8(this.#at + 50) === 1;
+  }
+
+  set hasRules(value: boolean) {
+    this.#page.setUint8(this.#at + 50, value ? 1 : 0);
   }
 
   /** How often jobs were taken, modulo 2^32. */

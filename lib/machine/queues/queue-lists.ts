@@ -1,23 +1,36 @@
 import { type ByteWriter, getU64 } from '../../../protocol/byte-writer.ts';
+import { JOB_STATES } from '../../../protocol/machines/queues.ts';
+import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { prefixRange } from '../../bytes/keyed/prefix-range.ts';
-import { writeArrayHeader, writeStrBytes, writeUint } from '../../bytes/msgpack-in-place.ts';
+import {
+  writeArrayHeader,
+  writeNil,
+  writeStrBytes,
+  writeText,
+  writeUint,
+} from '../../bytes/msgpack-in-place.ts';
 import { writePage } from '../../bytes/write-list.ts';
-import { JOB_AT, KEY_END } from './job-key.ts';
+import { Group, Rule } from './job-groups.ts';
+import { get48, JOB_AT, KEY_END, UNGROUPED } from './job-key.ts';
 import type { JobStore } from './job-store.ts';
+import type { PushTimes } from './push-times.ts';
 import { NONE, type QueueCommand } from './queue-command.ts';
-import { QueueHead, State } from './queue-head.ts';
-import { SETTINGS } from './queue-settings.ts';
+import { QueueHead, type QueueNumbers, State, STATES } from './queue-head.ts';
+import { RULE_SETTINGS, SETTINGS } from './queue-settings.ts';
 
 const DEFAULT_PAGE_LENGTH = 100;
-const STATES = [State.waiting, State.delayed, State.taken, State.failed];
+const NOTHING = new Uint8Array(0);
+const DONE = 'done';
 
 /** Writes `[[waiting, delayed, taken, failed], [setting, …]]`. */
-export function writeInfo(head: QueueHead, out: ByteWriter): void {
+export function writeInfo({ groups, head }: JobStore, out: ByteWriter): void {
   writeArrayHeader(out, 2);
   writeArrayHeader(out, STATES.length);
   for (const state of STATES) writeUint(out, head.count(state));
-  writeArrayHeader(out, SETTINGS.length);
-  for (const [name] of SETTINGS) writeUint(out, head[name]);
+  const first = SETTINGS.slice(0, -RULE_SETTINGS.length).map(([name]) => head[name as keyof QueueNumbers]);
+  const rules = head.hasRules ? RULE_SETTINGS.map((name) => groups.rules.get(Rule[name])) : [];
+  writeArrayHeader(out, first.length + rules.length);
+  for (const setting of [...first, ...rules]) writeUint(out, setting);
 }
 
 /** Writes `[[name, waiting, delayed, taken, failed], …]` for names that begin with `prefix` and follow `after`. */
@@ -60,6 +73,125 @@ export function listFailed(jobs: JobStore, { id, limit }: QueueCommand, out: Byt
     writeStrBytes(out, body.buffer, 2, valueAt);
     out.bytes(body.buffer, valueAt, body.position);
   });
+}
+
+/** Writes the groups of the open queue, by name: `[[name, waiting, taken, jobs, started, maxTaken, perMinute], …]`. */
+export function listGroups(jobs: JobStore, command: QueueCommand, bytes: Uint8Array, out: ByteWriter): void {
+  const { groups, key, name } = jobs;
+  const keyOf = ({ start, end }: QueueCommand['after']): Uint8Array => {
+    name.set(key.queue, false, bytes, start, end);
+    return Buffer.from(name.bytes.subarray(0, name.end));
+  };
+  const { after, limit, prefix } = command;
+  const cursor = groups.numbers.cursor(prefixRange(keyOf(prefix), after.end === 0 ? null : keyOf(after)));
+  writeQueuePage(
+    out,
+    limit,
+    () => cursor.next(),
+    () => {
+      writeArrayHeader(out, 7);
+      writeOptionalText(out, groups.find(get48(cursor.entry.page, cursor.entry.headAt)));
+      for (const field of [Group.waiting, Group.taken, Group.jobs, Group.started])
+        writeUint(out, groups.group.get(field));
+      writeUint(out, groups.limit(Group.maxTaken, Rule.groupMaxTaken));
+      writeUint(out, groups.limit(Group.perMinute, Rule.groupPerMinute));
+    },
+  );
+}
+
+/** Reads the job in `jobs.key`, and returns its state; null if there is no such job. */
+export function readJob(jobs: JobStore): State | typeof DONE | null {
+  const state = jobs.readAny();
+  if (state !== null) return state;
+  jobs.extras.clear();
+  return jobs.readResult() ? DONE : null;
+}
+
+/** Returns a number that changes with the state, the tries and the progress of the job that was read. */
+export function versionOf({ extras, tries }: JobStore, state: State | typeof DONE): number {
+  return (extras.reports * 2 ** 16 + tries) * 8 + (state === DONE ? STATES.length : STATES.indexOf(state));
+}
+
+/** Writes the jobs of the open queue that are in a state, after `id`. */
+export function listJobs(
+  jobs: JobStore,
+  pushTimes: PushTimes,
+  stateName: (typeof JOB_STATES)[number],
+  { id, limit }: QueueCommand,
+  out: ByteWriter,
+): void {
+  const { key } = jobs;
+  const maps =
+    stateName === DONE
+      ? [jobs.results]
+      : [jobs.mapOf(State[stateName]), ...(stateName === 'waiting' ? [jobs.ranked] : [])];
+  let last = id === NONE ? 0 : id;
+  const next = (): boolean => {
+    const ids = maps.map((map) => {
+      key.id = last + 1;
+      return jobs.findFrom(map) ? key.id : Infinity;
+    });
+    last = Math.min(...ids);
+    if (last < Infinity) key.id = last;
+    return last < Infinity;
+  };
+  writeQueuePage(out, limit, next, () => {
+    writeJob(jobs, pushTimes, readJob(jobs)!, out);
+  });
+}
+
+/**
+ * Writes the job that was read:
+ * `[id, state, tries, version, pushedMs, untilMs, failedMs, key, group, priority, reason, progress, value, result]`.
+ */
+export function writeJob(
+  jobs: JobStore,
+  pushTimes: PushTimes,
+  state: State | typeof DONE,
+  out: ByteWriter,
+): void {
+  const { body, extras, key } = jobs;
+  const notes = extras.notes();
+  let { reason } = notes;
+  let valueAt = 0;
+  let jobKey: Uint8Array = NOTHING;
+  if (state === DONE) {
+    body.clear();
+    jobs.results.entry.copyValue(body);
+  } else {
+    jobs.copyBody(state);
+    valueAt = state === State.failed ? 2 + body.buffer.readUInt16LE(0) : jobs.valueAt;
+    if (state === State.failed) reason = body.buffer.subarray(2, valueAt);
+    else jobKey = body.buffer.subarray(1, Math.max(1, valueAt));
+  }
+  const value = body.buffer.subarray(valueAt, body.position);
+  writeArrayHeader(out, 14);
+  writeUint(out, key.id);
+  writeText(out, state === DONE ? DONE : JOB_STATES[STATES.indexOf(state)]!);
+  writeUint(out, jobs.tries);
+  writeUint(out, versionOf(jobs, state));
+  const untilMs = state === State.waiting || state === State.failed ? null : jobs.timeMs;
+  for (const timeMs of [pushTimes.timeOf(key.id), untilMs, state === State.failed ? jobs.timeMs : null]) {
+    if (timeMs === null) writeNil(out);
+    else writeUint(out, timeMs);
+  }
+  writeOptionalText(out, jobKey);
+  writeOptionalText(out, extras.group === UNGROUPED ? NOTHING : jobs.groups.find(extras.group));
+  writeValue(out, extras.priority);
+  writeOptionalText(out, reason);
+  for (const encoded of [
+    notes.progress,
+    state === DONE ? NOTHING : value,
+    state === DONE ? value : NOTHING,
+  ]) {
+    if (encoded.length === 0) writeNil(out);
+    else out.bytes(encoded);
+  }
+}
+
+function writeOptionalText(out: ByteWriter, text: Uint8Array): void {
+  if (text.length === 0) writeNil(out);
+  else writeStrBytes(out, text, 0, text.length);
 }
 
 /** Writes `[more, [element, …]]`. */

@@ -1,29 +1,49 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { QUEUE_OPS, QueueOp } from '../../../protocol/machines/queues.ts';
+import { JOB_STATES, QUEUE_OPS, QueueOp } from '../../../protocol/machines/queues.ts';
 import type { MachinePart } from '../combined/machine-part.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
-import { writeText } from '../../bytes/msgpack-in-place.ts';
+import { arrayLength, headerBytes, readUint, writeText } from '../../bytes/msgpack-in-place.ts';
 import { RELEASE_2 } from '../features.ts';
+import { refuseWith } from '../shared/refusals.ts';
 import type { Calendar, ChangeMeta, SnapshotView, Stock, TickMeta } from '../state-machine.ts';
 import { CronCalendar } from './cron-calendar.ts';
 import { JobStore } from './job-store.ts';
 import { QueueChanges } from './queue-changes.ts';
-import { QueueCommand } from './queue-command.ts';
+import { NONE, QueueCommand } from './queue-command.ts';
 import { State } from './queue-head.ts';
-import { listFailed, listQueues, writeInfo } from './queue-lists.ts';
-import { MAX_TAKEN, setsMaxTaken } from './queue-settings.ts';
+import {
+  listFailed,
+  listGroups,
+  listJobs,
+  listQueues,
+  readJob,
+  versionOf,
+  writeInfo,
+  writeJob,
+} from './queue-lists.ts';
+import { featureOfSettings, MAX_TAKEN } from './queue-settings.ts';
 import { listSchedules, needsRelease2 } from './schedules.ts';
 
 /**
  * A snapshot:
  * ```
- * | format u32 | lastId u64 | lastQueue u64 | leaderMs u64 | the maps of JobStore |
+ * | format u32 | lastId u64 | lastQueue u64 | leaderMs u64 | lastGroup u64 | PushTimes | the maps of JobStore |
  * ```
- * Each map is in the format of `keyed-snapshot.ts`.
+ * Each map is in the format of `keyed-snapshot.ts`. Until `RELEASE_2` is active, snapshots have the first format, which
+ * lacks `lastGroup`, `PushTimes` and the later maps.
  */
-const FORMAT = 1;
-const HEADER_BYTES = 28;
+const FIRST_FORMAT = 1;
+const FORMAT = 2;
+/** How many elements the commands had before `RELEASE_2`; 0: the command did not exist. */
+const FIRST_ELEMENTS = new Map<number, number>([
+  [QueueOp.push, 5],
+  [QueueOp.pushMany, 4],
+  [QueueOp.ack, 4],
+  [QueueOp.progress, 0],
+  [QueueOp.cancel, 0],
+  [QueueOp.setGroup, 0],
+]);
 /** Commands that a full disk does not prevent: those of workers, and those that remove jobs. */
 const MAKE_ROOM: readonly number[] = [
   QueueOp.take,
@@ -31,6 +51,8 @@ const MAKE_ROOM: readonly number[] = [
   QueueOp.extend,
   QueueOp.giveBack,
   QueueOp.fail,
+  QueueOp.progress,
+  QueueOp.cancel,
   QueueOp.discard,
   QueueOp.unschedule,
   QueueOp.drop,
@@ -58,7 +80,9 @@ export class QueuePart implements MachinePart {
 
   featureOf(bytes: Uint8Array, start: number, end: number): string | null {
     if (needsRelease2(this.#command, bytes, start, end)) return RELEASE_2;
-    return setsMaxTaken(bytes, start, end) ? MAX_TAKEN : null;
+    const op = readUint(bytes, start + headerBytes(bytes[start]!), end);
+    if (op === QueueOp.set) return featureOfSettings(bytes, start, end);
+    return arrayLength(bytes, start, end) > (FIRST_ELEMENTS.get(op) ?? Infinity) ? RELEASE_2 : null;
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
@@ -68,17 +92,19 @@ export class QueuePart implements MachinePart {
 
   activate(feature: string): void {
     if (feature === MAX_TAKEN) this.#changes.knowsMaxTaken = true;
-    if (feature === RELEASE_2) this.#changes.schedules.followsWallClock = true;
+    if (feature === RELEASE_2) this.#jobs.isRelease2 = this.#changes.schedules.followsWallClock = true;
   }
 
   counts(): Readonly<Record<string, number>> {
     const { queues, bytes, allocatedBytes } = this.#jobs;
     return {
       queues: queues.count,
-      queue_waiting_jobs: this.#jobs.mapOf(State.waiting).count,
+      queue_waiting_jobs: this.#jobs.mapOf(State.waiting).count + this.#jobs.ranked.count,
       queue_delayed_jobs: this.#jobs.mapOf(State.delayed).count,
       queue_taken_jobs: this.#jobs.mapOf(State.taken).count,
       queue_failed_jobs: this.#jobs.mapOf(State.failed).count,
+      queue_results: this.#jobs.results.count,
+      queue_groups: this.#jobs.groups.numbers.count,
       queue_bytes: bytes,
       queue_allocated_bytes: allocatedBytes,
       ...this.#changes.moves.totals,
@@ -100,11 +126,11 @@ export class QueuePart implements MachinePart {
       return Status.ok;
     }
     const { name } = command;
-    const isThere = jobs.queues.find(bytes, name.start, name.end);
-    if (isThere) jobs.key.queue = jobs.head.open(jobs.queues.entry).number;
+    const isThere = jobs.find(bytes, name.start, name.end);
+    const { pushTimes } = this.#changes.moves;
     switch (command.op) {
       case QueueOp.info:
-        if (isThere) writeInfo(jobs.head, out);
+        if (isThere) writeInfo(jobs, out);
         break;
       case QueueOp.failed:
         if (isThere) listFailed(jobs, command, out);
@@ -112,6 +138,23 @@ export class QueuePart implements MachinePart {
       case QueueOp.schedules:
         if (isThere) listSchedules(jobs, out, meta?.timeMs ?? 0);
         break;
+      case QueueOp.groups:
+        if (isThere) listGroups(jobs, command, bytes, out);
+        break;
+      case QueueOp.jobs: {
+        const given = Buffer.from(bytes.subarray(command.state.start, command.state.end)).toString();
+        const state = JOB_STATES.find((one) => one === given);
+        if (state === undefined) return refuse(out, `The state is one of ${JOB_STATES.join(', ')}.`);
+        if (isThere) listJobs(jobs, pushTimes, state, command, out);
+        break;
+      }
+      case QueueOp.job: {
+        jobs.key.id = command.id;
+        const state = isThere ? readJob(jobs) : null;
+        if (state === null) return refuseWith(out, Status.notFound, 'noJob', command.id);
+        writeJob(jobs, pushTimes, state, out);
+        break;
+      }
       default:
         return refuse(out, 'A command, not a query.');
     }
@@ -120,18 +163,32 @@ export class QueuePart implements MachinePart {
     return Status.notFound;
   }
 
+  /** The answer about a job can wait until it is done or has failed for good, or until its version is no longer `seen`. */
+  waitMs(bytes: Uint8Array, start: number, end: number): number {
+    const command = this.#command;
+    if (!command.parse(bytes, start, end) || command.op !== QueueOp.job || command.waitMs === NONE) return 0;
+    const { id, name, seen, waitMs } = command;
+    // This node may not have applied the push yet.
+    if (id > this.#changes.moves.lastId) return waitMs;
+    const jobs = this.#jobs;
+    if (!jobs.find(bytes, name.start, name.end)) return 0;
+    jobs.key.id = id;
+    const state = jobs.readAny();
+    if (state === null || state === State.failed) return 0;
+    return seen === NONE || seen === versionOf(jobs, state) ? waitMs : 0;
+  }
+
   /** A worker can wait for the next job, whether or not the queue exists. */
   stock(bytes: Uint8Array, start: number, end: number): Stock | null {
     const command = this.#command;
     if (!command.parse(bytes, start, end) || command.op !== QueueOp.take) return null;
-    const { queues, head } = this.#jobs;
-    if (!queues.find(bytes, command.name.start, command.name.end)) return NO_STOCK;
-    head.open(queues.entry);
-    return { ready: head.ready, taken: head.takes };
+    const jobs = this.#jobs;
+    if (!jobs.find(bytes, command.name.start, command.name.end)) return NO_STOCK;
+    return { ready: jobs.ready, taken: jobs.head.takes };
   }
 
   dueMs(): number | null {
-    return this.#jobs.dropped.count > 0 ? 0 : this.#jobs.firstMs();
+    return this.#jobs.dropped.count > 0 ? 0 : this.#jobs.times.firstMs();
   }
 
   tick(meta: TickMeta): void {
@@ -142,16 +199,19 @@ export class QueuePart implements MachinePart {
   snapshot(): SnapshotView {
     const view = this.#jobs.view();
     const { lastQueue, moves } = this.#changes;
-    const header = new ByteWriter(HEADER_BYTES)
-      .u32(FORMAT)
+    const { groups, isRelease2 } = this.#jobs;
+    const out = new ByteWriter(256);
+    out
+      .u32(isRelease2 ? FORMAT : FIRST_FORMAT)
       .u64(moves.lastId)
       .u64(lastQueue)
-      .u64(moves.leaderMs)
-      .take();
+      .u64(moves.leaderMs);
+    if (isRelease2) moves.pushTimes.write(out.u64(groups.lastGroup));
+    const header = out.take();
     return {
       *chunks() {
         yield header;
-        yield* JobStore.write(view);
+        yield* JobStore.write(view, isRelease2);
       },
       release() {
         view.release();
@@ -166,10 +226,16 @@ export class QueuePart implements MachinePart {
     const changes = new QueueChanges(jobs);
     try {
       const format = await reader.u32();
-      if (format !== FORMAT) throw damaged(`format ${format} of the queues is unknown`);
+      if (format !== FORMAT && format !== FIRST_FORMAT)
+        throw damaged(`format ${format} of the queues is unknown`);
       changes.moves.lastId = await reader.u64();
       changes.lastQueue = await reader.u64();
       changes.moves.leaderMs = await reader.u64();
+      jobs.isRelease2 = format === FORMAT;
+      if (jobs.isRelease2) {
+        jobs.groups.lastGroup = await reader.u64();
+        await changes.moves.pushTimes.load(reader);
+      }
       await jobs.load(reader);
       if (!(await reader.atEnd())) throw damaged('bytes behind the last job');
       this.#jobs = jobs;

@@ -1,6 +1,10 @@
 import { decode, encode } from '@msgpack/msgpack';
+import { RELEASE_2 } from '../../../lib/machine/features.ts';
+import { SETTINGS } from '../../../lib/machine/queues/queue-settings.ts';
 import { QueuePart } from '../../../lib/machine/queues/queue-part.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { QueueOp } from '../../../protocol/machines/queues.ts';
 
 /** A part whose every change has the next revision, at a time that the test sets. */
 export class Queues {
@@ -37,5 +41,83 @@ export class Queues {
       ticks++;
     }
     return ticks;
+  }
+}
+
+export interface Taken {
+  readonly id: number;
+  readonly token: number;
+  readonly value?: unknown;
+}
+
+const PUSH = 'delayMs key group priority maxTries backoffMs timeLimitMs keepResultMs'.split(' ');
+const TAKEN = 'id token tries leaseMs value group timeLimitMs keepResultMs'.split(' ');
+const JOB =
+  'id state tries version pushedMs untilMs failedMs key group priority reason progress value result'.split(
+    ' ',
+  );
+
+const named = (names: readonly string[], row: unknown): Record<string, unknown> =>
+  Object.fromEntries((row as unknown[]).map((field, i) => [names[i]!, field]));
+
+/** The queue `q` of a part that has all features, with fields by name. */
+export class Jobs extends Queues {
+  constructor() {
+    super();
+    this.part.activate(RELEASE_2);
+  }
+
+  get bytes(): number {
+    return this.part.counts()['queue_bytes']!;
+  }
+
+  set(settings: Readonly<Record<string, number>>): void {
+    const answer = this.run(
+      QueueOp.set,
+      'q',
+      SETTINGS.map(([name]) => settings[name] ?? null),
+    );
+    if (answer[0] !== Status.ok) throw new Error(String(answer[1]));
+  }
+
+  withQueue(settings: Readonly<Record<string, number>> = {}): this {
+    this.set(settings);
+    return this;
+  }
+
+  push(value: unknown, options: Readonly<Record<string, unknown>> = {}): number {
+    const [status, id] = this.run(QueueOp.push, 'q', value, ...PUSH.map((name) => options[name] ?? null));
+    if (status !== Status.ok) throw new Error(String(id));
+    return id as number;
+  }
+
+  take(): Taken | null {
+    const [status, job] = this.run(QueueOp.take, 'q');
+    return status === Status.ok ? (named(TAKEN, job) as unknown as Taken) : null;
+  }
+
+  ack({ id, token }: Taken, ...result: unknown[]): [number, unknown] {
+    return this.run(QueueOp.ack, 'q', id, token, ...result);
+  }
+
+  fail({ id, token }: Taken, reason: string): [number, unknown] {
+    return this.run(QueueOp.fail, 'q', id, token, reason);
+  }
+
+  /** Takes and acknowledges jobs, and returns their values. */
+  drain(most: number = Infinity): unknown[] {
+    const values: unknown[] = [];
+    for (let job; values.length < most && (job = this.take()) !== null; this.ack(job)) values.push(job.value);
+    return values;
+  }
+
+  job(id: number): Record<string, unknown> | null {
+    const [status, job] = this.ask(QueueOp.job, 'q', id);
+    return status === Status.ok ? named(JOB, job) : null;
+  }
+
+  list(state: string, ...page: number[]): Record<string, unknown>[] {
+    const [, [, jobs]] = this.ask(QueueOp.jobs, 'q', state, ...page) as [number, [boolean, unknown[]]];
+    return jobs.map((job) => named(JOB, job));
   }
 }
