@@ -8,6 +8,7 @@ export { RaftNode, type CloseOptions, type NodeEvents, type TransferOptions } fr
 export type { NodeOptions, NodeTlsOptions } from './node/options/node-options.ts';
 export type { CertificateOptions } from './transport/certificates/certificate-store.ts';
 export { systemRuntime } from './util/runtime.ts';
+export { builtInMachine } from './machine/built-in.ts';
 export { VERSION } from './version.ts';
 export type * from './node/index.ts';
 export {

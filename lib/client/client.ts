@@ -8,6 +8,8 @@ import { type CounterInfo, decodeCounters } from '../machine/counters/operations
 import { decodeMaps, type MapInfo } from '../machine/maps/operations.ts';
 import { decodeLocks, type LockInfo } from '../machine/locks/operations.ts';
 import type { QueueInfo } from '../machine/queues/operations.ts';
+import { Cache, type CacheOptions } from './apps/cache.ts';
+import { Topic } from './apps/topic.ts';
 import type { QueryOptions } from './client-core.ts';
 import { Counter } from './counters/counter.ts';
 import { Election } from './locks/election.ts';
@@ -106,6 +108,16 @@ export class Client extends StackClient {
   /** Lists the maps that have keys, sorted by name, with the number of their keys. */
   maps(prefix = '', options?: QueryOptions): AsyncGenerator<MapInfo, void, undefined> {
     return listNamed(this.#calls, MapOp.maps, prefix, decodeMaps, options);
+  }
+
+  /** Returns a handle for a cache that all replicas share, without sending a request. */
+  cache<Value = unknown>(name: string, options: CacheOptions): Cache<Value> {
+    return new Cache<Value>(this.#calls, name, options);
+  }
+
+  /** Returns a handle for publishing and subscribing, without sending a request. */
+  topic<Message = unknown>(name: string): Topic<Message> {
+    return new Topic<Message>(this.#calls, name);
   }
 
   /**

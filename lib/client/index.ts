@@ -28,6 +28,8 @@ export {
   type QuorumChange,
   type ReplacementNode,
 } from './cluster-admin.ts';
+export { Cache, type CacheOptions } from './apps/cache.ts';
+export { type SubscribeOptions, type Subscription, Topic } from './apps/topic.ts';
 export type { MachineClient } from './machine-client.ts';
 export type {
   CommandsOf,

@@ -1,4 +1,8 @@
-/** The simulator: whole clusters in one thread over virtual time, and checkers for what their clients observed. */
+/**
+ * A node for tests, and the simulator: whole clusters in one thread over virtual time, with checkers for what their
+ * clients observed.
+ */
+export { startTestNode, type TestNode, type TestNodeOptions } from './test-node.ts';
 export { simulate, type Replica, type SimulateOptions, type SimulateResult } from './simulate.ts';
 export { Simulation, type SimClientOptions, type SimulationOptions } from './cluster/simulation.ts';
 export type { SimNode } from './cluster/sim-node.ts';

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { setImmediate } from 'node:timers';
 import type { TLSSocket } from 'node:tls';
 
 import { type Lane, PEER_MAGIC, PeerKind, PREAMBLE_BYTES } from '../../protocol/constants.ts';

@@ -1,4 +1,5 @@
 import type { Server, Socket } from 'node:net';
+import { setImmediate } from 'node:timers';
 
 /** About as much as the kernel usually has ready at once; four times what Node requests by default. */
 const READ_BYTES = 256 << 10;

@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import type { TransportLimits } from './transport-options.ts';
 
 /** After a connection is lost, it redials at once, then after 1, 2, 4 and 8 ms, before the back-off begins. */

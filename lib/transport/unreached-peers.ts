@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import type { NodeId } from '../core/types.ts';
 import { type DialFault, faultText } from './dial-fault.ts';
 

@@ -2,6 +2,7 @@ import { readFileSync } from 'node:fs';
 import { uptime } from 'node:os';
 // Imported because the global `performance` is a getter, which would run at each use.
 import { performance } from 'node:perf_hooks';
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 
 /**
  * Clock, timers and random numbers of a node, so that the same node runs on the machine's clock and on a simulated one.
@@ -54,12 +55,15 @@ function uptimeMs(): number {
   }
 }
 
-/** The machine's own clock and event loop. */
+/**
+ * The machine's own clock and event loop. Its functions are taken when this module is loaded: the fake timers of test
+ * runners replace the global ones, and a turn that waits for a fake `setImmediate` never comes.
+ */
 export const systemRuntime: Runtime = {
   waitedMs,
   uptimeMs,
   now: () => performance.now(),
-  wallNow: () => Date.now(),
+  wallNow: Date.now,
   busyMs: () => performance.eventLoopUtilization().active,
   defer: (callback) => {
     setImmediate(callback);
@@ -73,6 +77,13 @@ export const systemRuntime: Runtime = {
   },
   random: () => Math.floor(Math.random() * 4294967296),
 };
+
+const resolved = Promise.resolve();
+
+/** Like `queueMicrotask`, which Jest's fake timers replace and no module of Node exports. */
+export function soon(callback: () => void): void {
+  void resolved.then(callback);
+}
 
 export function pause(runtime: Runtime, ms: number): Promise<void> {
   return new Promise((resolve) => {

@@ -1,4 +1,5 @@
 import { type AbortListener, forgetAbort, listenForAbort } from './deadlines/abort-listeners.ts';
+import { soon } from '../../util/runtime.ts';
 
 interface Waiter extends AbortListener {
   readonly signal: AbortSignal | undefined;
@@ -51,7 +52,7 @@ export class Backpressure {
     this.#leave(first);
     first.resolve();
     // The next caller is woken after this one has made its call.
-    queueMicrotask(this.#wakeNext);
+    soon(this.#wakeNext);
   };
 
   #leave(waiter: Waiter): void {

@@ -1,5 +1,5 @@
 import { Limits } from '../../../protocol/constants.ts';
-import type { Runtime } from '../../util/runtime.ts';
+import { type Runtime, soon } from '../../util/runtime.ts';
 import type { Call } from '../calls/call.ts';
 import { HIGH_WATER_BYTES } from '../link/channel.ts';
 import type { Connection } from '../link/connection.ts';
@@ -108,7 +108,7 @@ export class Sender {
     }
     this.#flushScheduled = true;
     this.#now = this.#runtime.now();
-    if (this.inFlight === 0) queueMicrotask(this.#flushNow);
+    if (this.inFlight === 0) soon(this.#flushNow);
     else this.#runtime.defer(this.#flushNow);
   }
 

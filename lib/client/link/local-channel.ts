@@ -6,6 +6,7 @@ import type { Sink } from '../../node/loop/sink.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import { machineNameOf } from '../calls/machine-name.ts';
 import { type Channel, type ChannelEvents, HIGH_WATER_BYTES } from './channel.ts';
+import { soon } from '../../util/runtime.ts';
 
 const KEPT_BUFFER_BYTES = 1 << 20;
 
@@ -131,7 +132,7 @@ export class LocalChannel implements Channel {
   #deliverSoon(): void {
     if (this.#deliveryScheduled) return;
     this.#deliveryScheduled = true;
-    queueMicrotask(() => {
+    soon(() => {
       this.#deliveryScheduled = false;
       this.#deliver();
     });
@@ -151,6 +152,6 @@ export class LocalChannel implements Channel {
   #end(error: Error): void {
     const events = this.#events;
     this.close();
-    queueMicrotask(() => events?.onClose(error));
+    soon(() => events?.onClose(error));
   }
 }

@@ -1,3 +1,4 @@
+import { clearTimeout, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { badOption, MAX_TIMER_MS, wholeNumber } from '../../util/check-options.ts';
 import { assertLastOptions } from '../calls/check-call.ts';

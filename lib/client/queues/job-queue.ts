@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import { badArgument } from '../../../protocol/errors.ts';
 import { QueueOp } from '../../../protocol/machines/queues.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';

@@ -1,3 +1,5 @@
+import { performance } from 'node:perf_hooks';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { QueueOp } from '../../../protocol/machines/queues.ts';
 import { decodeNumber, type TakenJob, writeQueueOp } from '../../machine/queues/operations.ts';

@@ -1,3 +1,4 @@
+import { clearTimeout, setTimeout } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { assertOptions } from '../calls/check-call.ts';

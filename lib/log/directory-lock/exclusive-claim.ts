@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
+import { performance } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
 import { claimantOf, isClaimAlive, isUnfinishedClaim, makeClaim, remove } from './lock-claim.ts';
 import type { Claim, ClaimKind } from './lock-claim.ts';

@@ -1,4 +1,5 @@
 import { readFile } from 'node:fs/promises';
+import { clearInterval, setInterval } from 'node:timers';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
 import type { DirectoryLock } from '../directory-lock/directory-lock.ts';

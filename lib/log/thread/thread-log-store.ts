@@ -1,3 +1,4 @@
+import { clearInterval, setInterval } from 'node:timers';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';

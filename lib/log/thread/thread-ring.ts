@@ -1,5 +1,5 @@
-// Imported because the global is a getter that is called on each access.
-import process from 'node:process';
+// Imported because the global is a getter that is called on each access, and fake timers replace `process.hrtime`.
+import { hrtime } from 'node:process';
 
 /**
  * Sends messages from the main thread to the log thread without a port: numbers in shared memory, and one word on which
@@ -174,6 +174,6 @@ export class RingReader {
 
 /** A clock that all threads share; `performance.now()` counts from the start of each thread. */
 function threadsNow(): number {
-  const [s, ns] = process.hrtime();
+  const [s, ns] = hrtime();
   return s * 1000 + ns / 1e6;
 }

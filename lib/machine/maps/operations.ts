@@ -71,12 +71,17 @@ export interface MapPage<Value = unknown> {
   readonly entries: readonly MapEntry<Value>[];
 }
 
-/** A change that a watch reports. */
+/** A change that a watch reports. Each type names `key` and `value`, so that a loop can destructure them. */
 export type MapEvent<Value = unknown> =
   | ({ readonly type: 'put' } & MapEntry<Value>)
-  | { readonly type: 'delete'; readonly key: string; readonly revision: number }
-  /** Everything up to this revision has been reported. */
-  | { readonly type: 'progress'; readonly revision: number };
+  | { readonly type: 'delete'; readonly key: string; readonly value?: undefined; readonly revision: number }
+  /** Everything up to this revision has been reported. Comes only if the watch asks for `progress`. */
+  | {
+      readonly type: 'progress';
+      readonly key?: undefined;
+      readonly value?: undefined;
+      readonly revision: number;
+    };
 
 /** Writes `[op, map, key]`, or the beginning of an array with more `elements`. */
 export function writeKeyOp(out: ByteWriter, op: MapOp, map: string, key: string, elements = 3): void {

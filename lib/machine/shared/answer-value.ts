@@ -1,3 +1,4 @@
+import { Buffer } from 'node:buffer';
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
@@ -12,11 +13,29 @@ import { sentenceOf } from './refusals.ts';
  */
 export function decodeAnswerValue(status: number, bytes: Uint8Array, start: number, end: number): unknown {
   if (status !== Status.ok) throw machineError(status, bytes, start, end);
-  return start === end ? undefined : decodeOrKeep(bytes, start, end);
+  return start === end ? undefined : decodePlain(bytes, start, end);
+}
+
+/**
+ * Like `decodePlain`, but binary values are Buffers. On the wire a Buffer and a `Uint8Array` are the same, and only a
+ * Buffer serves those who stored either: `toString('base64')` of a `Uint8Array` gives `71,73,70` without an error.
+ */
+export function decodeOrKeep(bytes: Uint8Array, start: number, end: number): unknown {
+  return withBuffers(decodePlain(bytes, start, end));
+}
+
+/** Changes arrays and maps in place. The Buffers are views, so no bytes are copied. */
+function withBuffers(value: unknown): unknown {
+  if (typeof value !== 'object' || value === null) return value;
+  if (ArrayBuffer.isView(value)) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
+  const holder = value as Record<string, unknown>;
+  if (Array.isArray(value)) for (let i = 0; i < value.length; i++) value[i] = withBuffers(value[i]);
+  else for (const key in holder) if (typeof holder[key] === 'object') holder[key] = withBuffers(holder[key]);
+  return value;
 }
 
 /** Like `decodeValue`, but an error contains the bytes, because the caller of a pop has no other way to get them. */
-export function decodeOrKeep(bytes: Uint8Array, start: number, end: number): unknown {
+export function decodePlain(bytes: Uint8Array, start: number, end: number): unknown {
   try {
     return decodeValue(bytes, start, end);
   } catch (cause) {

@@ -3,7 +3,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { decodeOrKeep, machineError } from '../shared/answer-value.ts';
+import { decodePlain, machineError } from '../shared/answer-value.ts';
 
 /*
  * Encodes commands and queries of the stack machine, and decodes its results for callers. All clients of the machine
@@ -49,7 +49,7 @@ export function decodeSize(status: number, bytes: Uint8Array, start: number, end
 
 /** Returns the value, or undefined if the stack is empty. */
 export function decodeTaken(status: number, bytes: Uint8Array, start: number, end: number): unknown {
-  if (status === Status.ok) return decodeOrKeep(bytes, start, end);
+  if (status === Status.ok) return decodePlain(bytes, start, end);
   if (status === Status.empty) return undefined;
   throw stackError(status, bytes, start, end);
 }
@@ -69,7 +69,7 @@ export function decodeTakenBytes(
 export function decodeValues(status: number, bytes: Uint8Array, start: number, end: number): unknown[] {
   if (status === Status.empty) return [];
   if (status !== Status.ok) throw stackError(status, bytes, start, end);
-  const values = decodeOrKeep(bytes, start, end);
+  const values = decodePlain(bytes, start, end);
   if (!Array.isArray(values)) throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not an array');
   return values;
 }

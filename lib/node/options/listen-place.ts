@@ -1,5 +1,6 @@
 import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
+import { setTimeout } from 'node:timers';
 import { type Address, parseAddress } from '../../../protocol/address.ts';
 
 /** Longest wait for a name server. A server that does not answer must not prevent a node from starting. */

@@ -34,6 +34,7 @@ export class WaitingQueries {
   #bytes = 0;
   #nextMs = Infinity;
   #revision = -1;
+  #appliedIndex = -1;
 
   constructor(core: Pick<RaftCore, 'leader'>, state: ReplicatedState, replies: Replies) {
     this.#core = core;
@@ -71,9 +72,11 @@ export class WaitingQueries {
   /** Answers the queries that are due. Called in each turn, after entries were applied. */
   turn(nowMs: number): void {
     if (this.#queries.length === 0) return;
-    const { revision } = this.#state;
-    if (revision === this.#revision && nowMs < this.#nextMs) return;
+    const { revision, appliedIndex } = this.#state;
+    // The revision alone would not do: it stays 0 for a machine that has neither features nor timers.
+    if (revision === this.#revision && appliedIndex === this.#appliedIndex && nowMs < this.#nextMs) return;
     this.#revision = revision;
+    this.#appliedIndex = appliedIndex;
     this.#nextMs = Infinity;
     const waiting: WaitingQuery[] = [];
     for (const query of this.#queries) {

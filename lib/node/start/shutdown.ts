@@ -5,6 +5,7 @@ import type { Snapshots } from '../snapshots/snapshots.ts';
 import { tell } from '../../util/listeners.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import type { Logger } from '../../util/logger.ts';
+import { soon } from '../../util/runtime.ts';
 
 export interface ShutdownParts {
   readonly loop: TurnLoop;
@@ -50,7 +51,7 @@ export class Shutdown {
     this.#failureListeners.add(listener);
     const failure = this.#failure;
     if (failure !== null)
-      queueMicrotask(() => {
+      soon(() => {
         if (this.#failureListeners.delete(listener)) listener(failure);
       });
     return () => this.#failureListeners.delete(listener);

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers';
 import { Random } from '../../core/random.ts';
 import type { Message, NodeId } from '../../core/types.ts';
 import { Client } from '../../client/client.ts';

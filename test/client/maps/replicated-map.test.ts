@@ -148,3 +148,31 @@ t.test('a list and its watch show every change while others write', async (t) =>
   await writing;
   t.same(Object.fromEntries(seen), Object.fromEntries(expected));
 });
+
+t.test('the events of a watch can be destructured, as the manual shows', async (t) => {
+  const stock = client.map<number>('destructured');
+  await stock.put('pear', 2);
+  for await (const { type, key, value } of stock.watch('', { initial: true })) {
+    t.strictSame([type, key, value], ['put', 'pear', 2]);
+    break;
+  }
+});
+
+t.test('a Buffer comes back as a Buffer', async (t) => {
+  const gif = Buffer.from('GIF89a');
+  const files = client.map<Buffer>('buffers');
+  await files.put('a', gif);
+  t.equal((await files.get('a'))!.toString('base64'), 'R0lGODlh');
+  t.strictSame((await files.entry('a'))!.value, gif);
+  t.strictSame((await take(files.list(), 1))[0]!.value, gif);
+  t.strictSame((await take(files.watch('', { after: 0 }), 1))[0]!.value, gif);
+
+  const nested = { files: [gif, { large: Buffer.alloc(1000, 1) }], at: new Date(5), none: null };
+  await client.map('buffers').put('b', nested);
+  t.strictSame(await client.map('buffers').get('b'), nested);
+  await client.queue('buffers').push(nested);
+  t.strictSame((await client.queue('buffers').take())!.value, nested);
+
+  await client.push('buffers', new Uint8Array([1]));
+  t.strictSame(await client.pop('buffers'), new Uint8Array([1]), 'stacks answer as they always have');
+});

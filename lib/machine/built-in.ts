@@ -1,0 +1,25 @@
+import { combine } from './combined/combine.ts';
+import type { MachinePart } from './combined/machine-part.ts';
+import { CounterPart } from './counters/counter-part.ts';
+import { LockPart } from './locks/lock-part.ts';
+import { MapPart } from './maps/map-part.ts';
+import { QueuePart } from './queues/queue-part.ts';
+import { StackMachine } from './stacks/stack-machine.ts';
+import type { StateMachine } from './state-machine.ts';
+
+/**
+ * The parts of the server besides stacks. In an upgraded cluster, each part is activated by its first command
+ * (docs/operations.md, "Upgrade"). New parts may be added, but none may ever be removed.
+ */
+function newParts(): MachinePart[] {
+  const locks = new LockPart();
+  return [new MapPart({ locks }), locks, new CounterPart(), new QueuePart()];
+}
+
+/**
+ * Creates the state machine that `cordwood start` runs: stacks, maps, queues, locks and counters. Until a part is active,
+ * the data contains only stacks, which version 0.1.0 can read.
+ */
+export function builtInMachine(): StateMachine {
+  return combine({ name: 'stack', base: new StackMachine(), parts: newParts() });
+}

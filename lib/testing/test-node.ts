@@ -1,0 +1,61 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import { Client } from '../client/client.ts';
+import { builtInMachine } from '../machine/built-in.ts';
+import type { StateMachine } from '../machine/state-machine.ts';
+import { RaftNode } from '../node/node.ts';
+import { callback, checkOptions, logger, object, type Rules } from '../util/check-options.ts';
+import type { Logger } from '../util/logger.ts';
+
+export interface TestNodeOptions {
+  /** Default: `builtInMachine()`, with stacks, maps, queues, locks and counters. */
+  readonly machine?: StateMachine | undefined;
+  /**
+   * The test runner's way to run something after the test, such as Vitest's `onTestFinished`. It is given the function
+   * that closes the node.
+   */
+  readonly after?: ((close: () => Promise<void>) => unknown) | undefined;
+  /** Default: no logging. */
+  readonly logger?: Logger | undefined;
+}
+
+export interface TestNode extends AsyncDisposable {
+  readonly node: RaftNode;
+  readonly client: Client;
+  /** Closes the client and the node, and removes their data. Idempotent. */
+  readonly close: () => Promise<void>;
+}
+
+const RULES: Rules<TestNodeOptions> = { machine: object, after: callback, logger };
+
+/**
+ * Starts a cluster of one node for a test: in a temporary directory, on a free port of the loopback. It runs in real
+ * time, also while the test uses fake timers.
+ *
+ * @example
+ * const { client } = await startTestNode({ after: onTestFinished });
+ * await client.queue('mails').push({ to: 'ann' });
+ */
+export async function startTestNode(options: TestNodeOptions = {}): Promise<TestNode> {
+  checkOptions(options, RULES);
+  const { machine = builtInMachine(), after, logger } = options;
+  const dataDir = mkdtempSync(path.join(tmpdir(), 'cordwood-test-'));
+  let node: RaftNode | undefined;
+  let client: Client | undefined;
+  const close = async (): Promise<void> => {
+    await client?.close();
+    await node?.close();
+    rmSync(dataDir, { recursive: true, force: true });
+  };
+  try {
+    node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir, machine, logger });
+    await node.ready();
+    client = Client.local(node);
+    after?.(close);
+    return { node, client, close, [Symbol.asyncDispose]: close };
+  } catch (error) {
+    await close();
+    throw error;
+  }
+}
