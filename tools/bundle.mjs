@@ -53,13 +53,10 @@ function banner({ moduleIds }) {
 }
 
 /**
- * Writes the program of the snapshot thread into `snapshot-program.js` as a text, so that the thread needs no files when it
- * starts. Its map would no longer fit.
+ * Writes a thread's program, which begins with the code `start`, into `file` as the text `name`. So the thread needs no
+ * files when it starts. The map of `file` would no longer fit.
  */
-async function embedSnapshotProgram(rollup, at) {
-  const start = `import serve from ${JSON.stringify(at('lib/log/thread/snapshot-worker.js'))};
-import { parentPort } from 'node:worker_threads';
-parentPort.once('message', (task) => serve(task).then(() => parentPort.postMessage(null)));`;
+async function embedProgram(rollup, start, file, name) {
   const text = {
     name: 'text',
     resolveId: (id) => (id === 'start' ? id : null),
@@ -73,8 +70,7 @@ parentPort.once('message', (task) => serve(task).then(() => parentPort.postMessa
   });
   const { output } = await bundled.generate({ format: 'cjs', banner });
   await bundled.close();
-  const file = at('lib/log/thread/snapshot-program.js');
-  writeFileSync(file, `export const snapshotProgram = ${JSON.stringify(output[0].code)};\n`);
+  writeFileSync(file, `export const ${name} = ${JSON.stringify(output[0].code)};\n`);
   rmSync(`${file}.map`, { force: true });
 }
 
@@ -107,7 +103,12 @@ export async function bundle(directory) {
   if (!existsSync(path.join(root, 'node_modules/@rollup/wasm-node'))) return;
   const { rollup } = await import('@rollup/wasm-node');
   const at = (name) => path.join(root, directory, name);
-  await embedSnapshotProgram(rollup, at);
+  const snapshots = `import serve from ${JSON.stringify(at('lib/log/thread/snapshot-worker.js'))};
+import { parentPort } from 'node:worker_threads';
+parentPort.once('message', (task) => serve(task).then(() => parentPort.postMessage(null)));`;
+  await embedProgram(rollup, snapshots, at('lib/log/thread/snapshot-program.js'), 'snapshotProgram');
+  const json = `import ${JSON.stringify(at('lib/server/json/json-worker.js'))};`;
+  await embedProgram(rollup, json, at('lib/server/json/json-program.js'), 'jsonProgram');
   const bundled = await rollup({
     // The second is named so that nothing that it needs ends up in the first, which waits for it.
     input: { cordwood: at('bin/cordwood.js'), 'parts/main': at('bin/main.js') },

@@ -33,3 +33,10 @@ export function writeSized(out: ByteWriter, type: number, size: number, bytes: n
   out.u8(type);
   for (let shift = 8 * (bytes - 1); shift >= 0; shift -= 8) out.u8(size >>> shift);
 }
+
+/** Moves everything written from `at` on by `bytes` bytes. */
+export function makeRoom(out: ByteWriter, at: number, bytes: number): void {
+  out.ensure(bytes);
+  out.buffer.copyWithin(at + bytes, at, out.position);
+  out.position += bytes;
+}

@@ -29,12 +29,17 @@ export function writeText(out: ByteWriter, text: string): boolean {
   const bytes = Buffer.byteLength(text);
   if (bytes !== length && !isWellFormed(text)) return false;
   out.ensure(bytes + 5);
+  writeTextHeader(out, bytes);
+  out.position += out.buffer.write(text, out.position, 'utf8');
+  return true;
+}
+
+/** Writes the header of a string; its `bytes` bytes of UTF-8 follow. */
+export function writeTextHeader(out: ByteWriter, bytes: number): void {
   if (bytes < 32) out.u8(0xa0 | bytes);
   else if (bytes < 0x100) writeSized(out, 0xd9, bytes, 1);
   else if (bytes < 0x10000) writeSized(out, 0xda, bytes, 2);
   else writeSized(out, 0xdb, bytes, 4);
-  out.position += out.buffer.write(text, out.position, 'utf8');
-  return true;
 }
 
 /** Writes a short string. Returns false, with nothing written, if a character is not ASCII. */

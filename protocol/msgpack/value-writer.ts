@@ -2,7 +2,14 @@ import { ExtData } from '@msgpack/msgpack';
 import type { ByteWriter } from '../byte-writer.ts';
 import { faultOfInstance, isBytes, isDate, isPlainObject, timeOf } from './encodable.ts';
 import { Misfit } from './misfit.ts';
-import { MAP, MEDIUM_COUNT, SHORT_COUNT, writeArrayHeader, writeMapHeader } from './msgpack-header.ts';
+import {
+  makeRoom,
+  MAP,
+  MEDIUM_COUNT,
+  SHORT_COUNT,
+  writeArrayHeader,
+  writeMapHeader,
+} from './msgpack-header.ts';
 import {
   writeBigint,
   writeBinary,
@@ -169,13 +176,6 @@ export class ValueWriter {
     writeMapHeader(out, count);
     out.position = end;
   }
-}
-
-/** Moves everything written from `at` on by `bytes` bytes. */
-function makeRoom(out: ByteWriter, at: number, bytes: number): void {
-  out.ensure(bytes);
-  out.buffer.copyWithin(at + bytes, at, out.position);
-  out.position += bytes;
 }
 
 /** Whether a program has added properties to the prototype of all objects that a loop over any object includes. */

@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { encodeJsonText } from '../../../lib/server/json/json-text.ts';
+import { encodeJsonText } from '../../../protocol/msgpack/json-reader.ts';
 import { UsageError } from './exit-codes.ts';
 import { foreignLine, looksLikeText, TO_UTF8, unmarked } from '../input-text.ts';
 

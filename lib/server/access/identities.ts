@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { type Right, Rights } from '../../../protocol/constants.ts';
-import { encodeJsonText } from '../json/json-text.ts';
+import { encodeJsonText } from '../../../protocol/msgpack/json-reader.ts';
 import { ANONYMOUS, type Caller, maskOfRights } from './caller.ts';
 import { type Rate, RATE_KEYS, readRate } from './rate.ts';
 import { digestOf, isToken, isUserName, USER_NAME_FORM } from './token.ts';

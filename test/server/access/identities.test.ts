@@ -87,8 +87,8 @@ t.test('the error for a wrong file shows the place of the mistake, and never a t
   const cases: [string, RegExp][] = [
     ['', /not JSON/],
     ['{"users":{"ci":{"tokens":["cw_ci_', /not JSON: it ends too early/],
-    ['{\n  "users": {},\n}', /not JSON: line 3, byte 1 \(\}\) cannot stand there/],
-    ['// users\n{}', /not JSON: byte 1 \(\/\) cannot stand there/],
+    ['{\n  "users": {},\n}', /not JSON: line 3, byte 1 \(\}\) is not expected here/],
+    ['// users\n{}', /not JSON: byte 1 \(\/\) is not expected here/],
     ['[]', /must be an object/],
     [file({ user: {} }), /unknown key "user"/],
     [file({ users: { 'a b': { rights: [] } } }), /"a b"/],

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import t from 'tap';
-import { encodeJsonText } from '../../../lib/server/json/json-text.ts';
+import { encodeJsonText } from '../../../protocol/msgpack/json-reader.ts';
 import { jsonOf } from '../../../lib/server/http/bodies/encoded-value.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 

@@ -1,6 +1,5 @@
-import { isUtf8 } from 'node:buffer';
 import { skipValue } from '../../../../protocol/msgpack/msgpack-scan.ts';
-import { createJsonWriter } from '../../json/json-writer.ts';
+import { msgpackToJson } from '../../../../protocol/msgpack/json-writer.ts';
 
 /*
  * Reads msgpack values directly from their bytes, without decoding them as a whole. The bytes must have passed
@@ -23,15 +22,13 @@ export function scalarOf(bytes: Uint8Array): Scalar {
   return { type: 'other', bytes };
 }
 
-const writeJson = createJsonWriter(isUtf8);
-
 /**
  * Converts a value to JSON text. Values without a JSON form are converted as follows: bin is `{"$bin": base64}`, an
  * extension is `{"$ext": [type, base64]}`, a timestamp is an ISO 8601 string, NaN and the infinities are null. 64-bit
  * integers are written with all their digits, and a map key that is not a string becomes its JSON text.
  */
 export function jsonOf(bytes: Uint8Array): string {
-  return writeJson(bytes, '', '').toString();
+  return msgpackToJson(bytes).toString();
 }
 
 /** Returns the values in a msgpack array, as views on its bytes. */

@@ -2,7 +2,7 @@ import { Limits } from '../../../../protocol/constants.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { bigEndian, skipValue } from '../../../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import type { ReadJson } from '../../json/json-reader.ts';
+import type { ReadJson } from '../../../../protocol/msgpack/json-reader.ts';
 import { readJson, toUtf8 } from '../../json/json-thread.ts';
 
 /** Maximum length of a quotation from a request in an error. */
