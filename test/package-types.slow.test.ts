@@ -87,6 +87,14 @@ t.test('the types can be read by TypeScript 5.0', async (t) => {
     .filter(({ fileName }) => fileName.startsWith(published))
     .flatMap(({ text }) => text.match(/^[^*\n]*\b(?:Big)?(?:Ui|I|F)\w+Array<.*$/gm) ?? []);
   t.same(newer, []);
+  // Since 5.2, some elements of a tuple may have names while others have none.
+  const mixed: string[] = [];
+  const visit = (node: ts.Node): void => {
+    if (ts.isTupleTypeNode(node) && new Set(node.elements.map(ts.isNamedTupleMember)).size > 1) mixed.push(node.getText());
+    ts.forEachChild(node, visit);
+  };
+  for (const file of program.getSourceFiles()) if (file.fileName.startsWith(published)) visit(file);
+  t.same(mixed, []);
 });
 
 t.test('projects that find types in the way of Node 10 have those of all entries', async (t) => {

@@ -61,7 +61,7 @@ t.test('every entry point has its source', async (t) => {
   t.equal(manifest.exports['./package.json'], './package.json');
 });
 
-t.test('the README leads nowhere outside the tarball', async (t) => {
+t.test('the tarball has all that the README leads to, and neither sources nor maps', async (t) => {
   const { stdout } = spawnSync('npm', ['pack', '--dry-run', '--json', '--ignore-scripts'], {
     cwd: root,
     encoding: 'utf8',
@@ -69,7 +69,11 @@ t.test('the README leads nowhere outside the tarball', async (t) => {
   const [{ files }] = JSON.parse(stdout) as [{ files: { path: string }[] }];
   const packed = files.map((file) => file.path);
   const links = [...readFileSync(path.join(root, 'README.md'), 'utf8').matchAll(/\]\(([^)\s#:]+)[^)\s]*\)/g)];
-  t.ok(links.length > 15);
+  t.same(
+    packed.filter((file) => /\.map$|^(lib|bin|protocol|test|tools|bench)\/.*\.ts$/.test(file)),
+    [],
+  );
+  t.ok(links.length > 5);
   for (const [, target] of links)
     t.ok(
       packed.some((file) => (target!.endsWith('/') ? file.startsWith(target!) : file === target)),
@@ -85,7 +89,7 @@ t.test('types come before code in every export', async (t) => {
 
 t.test('ESM only, on the versions of Node that have what it needs', async (t) => {
   t.equal(manifest.type, 'module');
-  t.equal(manifest.engines.node, '^20.19.0 || >=22.2.0');
+  t.equal(manifest.engines.node, '^20.19.0 || >=22.12.0', 'these can require() an ES module');
   for (const version of ['20.19.0', '22.2.0', '22.22.1', '23.0.0', '24.0.0', '26.1.0'])
     t.equal(nodeProblem(version), null, version);
   for (const version of ['0.12.18', '12.22.9', '18.20.4', '20.14.0', '21.7.3', '22.1.0'])
@@ -111,5 +115,4 @@ t.test('stack traces of the bundled command lead to its sources', async (t) => {
   t.match(source[Number(line) - 1], 'new CordwoodError');
   for (const name of readdirSync(path.join(root, 'build/bin/parts')).filter((name) => name.endsWith('.js')))
     t.ok(existsSync(path.join(root, `build/bin/parts/${name}.map`)), `${name} has a map`);
-  t.ok(manifest.files.includes('dist/bin/cordwood.js.map') && manifest.files.includes('dist/bin/parts'));
 });

@@ -7,7 +7,7 @@ import { root } from './support/root.ts';
 export function emitPublishedTypes(directory: string): void {
   const compiler = path.join(root, 'node_modules/@typescript/native/bin/tsc');
   // They are checked where they are built; here they are only written.
-  const flags = ['--emitDeclarationOnly', '--noCheck', '--declarationMap', 'false'];
+  const flags = ['--emitDeclarationOnly', '--noCheck'];
   const project = ['-p', path.join(root, 'tsconfig.build.json'), '--outDir', path.join(directory, 'dist')];
   const { status, stdout } = spawnSync(process.execPath, [compiler, ...project, ...flags], {
     encoding: 'utf8',

@@ -17,6 +17,9 @@ const compiledMaps = {
   },
 };
 
+/** The build for tests has source maps. The package has neither them nor the sources. */
+const hasMaps = (at) => existsSync(at('bin/main.js.map'));
+
 /**
  * Writes characters beyond ASCII as escapes. Node keeps the text of each file in memory, and one `…` in it, if only in a
  * comment, makes each of its characters take two bytes: 3.6 MB for a node, not 1.8.
@@ -89,7 +92,7 @@ async function bundleLogThread(rollup, at) {
     file: at('bin/parts/log-worker.js'),
     format: 'es',
     banner,
-    sourcemap: true,
+    sourcemap: hasMaps(at),
     sourcemapExcludeSources: true,
   });
   await bundled.close();
@@ -125,8 +128,7 @@ parentPort.once('message', (task) => serve(task).then(() => parentPort.postMessa
     // A thread is to load what it needs, not what the parts that it needs could load.
     hoistTransitiveImports: false,
     banner,
-    // Node reads the maps only with --enable-source-maps. The sources lie beside dist/, in the package too.
-    sourcemap: true,
+    sourcemap: hasMaps(at),
     sourcemapExcludeSources: true,
   });
   await bundled.close();

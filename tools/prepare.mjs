@@ -1,38 +1,80 @@
-// Runs as npm's `prepare` and as `npm run build`: compiles dist/ in a checkout, and steps aside where it cannot or need not.
-// A packed tarball has no such files. A production install (`npm ci --omit=dev`) lacks the types that checking
-// needs; where a compiler came along with another package, dist/ is made without checking, so that the checkout runs.
+// Runs as npm's `prepare` and as `npm run build`: compiles dist/ in a checkout. A packed tarball does not have this file.
 //
-// Nodes may run from dist/ meanwhile, and load some of it only when it is needed. So `npx cordwood`, for which npm prepares
-// the checkout too, takes the command as it is, and a build replaces the directory only when it is complete.
-import { chmodSync, existsSync, renameSync, rmSync } from 'node:fs';
+// Nodes may run from dist/ meanwhile, and load some of it only when it is needed. So a build replaces the directory only
+// when it is complete, and `npx cordwood`, for which npm also prepares the checkout, uses the last build.
 import { spawnSync } from 'node:child_process';
+import { appendFileSync, chmodSync, existsSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { bundle } from './bundle.mjs';
 
-const at = (path) => fileURLToPath(new URL(`../${path}`, import.meta.url));
+const at = (name) => fileURLToPath(new URL(`../${name}`, import.meta.url));
 const compiler = ['@typescript/native/bin/tsc', 'typescript/lib/tsc.js']
   .map((file) => at(`node_modules/${file}`))
   .find((file) => existsSync(file));
+/** A production install (`npm ci --omit=dev`) lacks the types, but another package may have brought a compiler. */
 const canCheck = existsSync(at('node_modules/@types/node/package.json'));
-const project = at(canCheck ? 'tsconfig.build.json' : 'tools/tsconfig.unchecked.json');
+const { npm_command: command, npm_config_loglevel: logLevel } = process.env;
 
-const called = process.env.npm_command === 'exec' && existsSync(at('dist/bin/cordwood.js'));
+/** Reports progress. `npm install` hides the output of its scripts, so there it goes to the terminal itself. */
+function say(text) {
+  if (logLevel === 'silent') return;
+  const line = `cordwood: ${text}\n`;
+  process.stderr.write(line);
+  if (command !== 'install' || process.stderr.isTTY) return;
+  try {
+    appendFileSync(process.platform === 'win32' ? '\\\\.\\CONOUT$' : '/dev/tty', `\r${line}`, { flag: 'r+' });
+  } catch {
+    // There is no terminal.
+  }
+}
 
-if (existsSync(project) && compiler !== undefined && !called) {
-  // Beside dist/, so that source maps lead to the sources from both.
+/** Returns whether the compiler succeeded. */
+function compile(directory, flags) {
+  const args = [compiler, '-p', at('tsconfig.build.json'), '--outDir', at(directory), ...flags.split(' ')];
+  const { error, status } = spawnSync(process.execPath, args, { cwd: at('.'), stdio: 'inherit' });
+  if (error) throw error;
+  return status === 0;
+}
+
+/** Removes the declarations that no entry point leads to. */
+function pruneDeclarations(directory) {
+  const { exports } = JSON.parse(readFileSync(at('package.json'), 'utf8'));
+  const entries = Object.values(exports).flatMap(({ types }) => types ?? []);
+  const needed = new Set(entries.map((entry) => at(entry.replace('./dist', directory))));
+  for (const file of needed)
+    for (const [, name] of readFileSync(file, 'utf8').matchAll(/(?:from |import ?\(?)['"](\.[^'"]+)\.[jt]s['"]/g))
+      if (existsSync(path.resolve(file, '..', `${name}.d.ts`))) needed.add(path.resolve(file, '..', `${name}.d.ts`));
+  for (const name of readdirSync(at(directory), { recursive: true })) {
+    const file = path.join(at(directory), name);
+    if (name.endsWith('.d.ts') && !needed.has(file)) rmSync(file);
+  }
+}
+
+/** Returns whether the build succeeded. Declarations keep their comments, for editors; the code does not need them. */
+async function build(directory) {
+  say('building (1/2): compiling');
+  if (canCheck) {
+    if (!compile(directory, '--emitDeclarationOnly')) return false;
+    pruneDeclarations(directory);
+  }
+  const code = '--noCheck --removeComments --declaration false --isolatedDeclarations false';
+  if (!compile(directory, canCheck ? code : `${code} --types null`)) return false;
+  say('building (2/2): bundling the command');
+  await bundle(directory);
+  // npm does so only when it first links the command.
+  chmodSync(at(`${directory}/bin/cordwood.js`), 0o755);
+  return true;
+}
+
+if (compiler !== undefined && !(command === 'exec' && existsSync(at('dist/bin/cordwood.js')))) {
   const [made, old] = [`dist.${process.pid}.new`, `dist.${process.pid}.old`];
   try {
-    const args = [compiler, '-p', project, '--outDir', at(made)];
-    const result = spawnSync(process.execPath, args, { cwd: at('.'), stdio: 'inherit' });
-    if (result.error) throw result.error;
-    process.exitCode = result.status ?? 1;
-    if (result.status === 0) {
-      await bundle(made);
-      // npm does so only when it first links the command.
-      chmodSync(at(`${made}/bin/cordwood.js`), 0o755);
+    if (await build(made)) {
       if (existsSync(at('dist'))) renameSync(at('dist'), at(old));
       renameSync(at(made), at('dist'));
-    }
+      say('built dist/');
+    } else process.exitCode = 1;
   } finally {
     for (const directory of [made, old]) rmSync(at(directory), { recursive: true, force: true });
   }

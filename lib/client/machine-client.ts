@@ -25,7 +25,7 @@ export class MachineClient<Machine> {
   /** Runs a command on every node, and resolves to its result. Options come after the input. */
   send<Name extends NamesOf<CommandsOf<Machine>>>(
     name: Name,
-    ...[input, options]: [...InputOf<CommandsOf<Machine>[Name]>, options?: CommandOptions]
+    ...[input, options]: [...input: InputOf<CommandsOf<Machine>[Name]>, options?: CommandOptions]
   ): Promise<OutputOf<CommandsOf<Machine>[Name]>> {
     return this.#client.send(this.#toCall(name, input), options as CommandOptions | undefined);
   }
@@ -50,7 +50,7 @@ export class MachineClient<Machine> {
   /** Sends a query, and resolves to its answer. Options come after the input. */
   ask<Name extends NamesOf<QueriesOf<Machine>>>(
     name: Name,
-    ...[input, options]: [...InputOf<QueriesOf<Machine>[Name]>, options?: QueryOptions]
+    ...[input, options]: [...input: InputOf<QueriesOf<Machine>[Name]>, options?: QueryOptions]
   ): Promise<OutputOf<QueriesOf<Machine>[Name]>> {
     return this.#client.ask(this.#toCall(name, input), options as QueryOptions | undefined);
   }
