@@ -11,6 +11,7 @@ const node = await RaftNode.start({
   machine: combine({ name: 'scheduler', parts: [new QueuePart()] }),
 });
 const jobs = Client.local(node, { timeoutMs: 60_000 }).queue('jobs');
+console.log(`Scheduler ${id} is up. Jobs run while two of the three are.`);
 
 // All three set the schedules; each job runs in one of them.
 await jobs.schedule('report', { everyMs: 1000 }, 'write the report');

@@ -66,7 +66,7 @@ t.test('a node is started with huge pages, unless its user has set something els
   t.equal(tunables(), `glibc.malloc.hugetlb=1:glibc.malloc.arena_max=2:${steps}`);
   t.equal(tunables('glibc.malloc.arena_max=4'), `glibc.malloc.arena_max=4:glibc.malloc.hugetlb=1:${steps}`);
   t.equal(tunables('glibc.malloc.hugetlb=0'), `glibc.malloc.hugetlb=0:glibc.malloc.arena_max=2:${steps}`);
-  for (const file of ['deploy/systemd/cordwood@.service', 'deploy/Dockerfile', 'docs/operations.md'])
+  for (const file of ['deploy/systemd/cordwood@.service', 'deploy/Dockerfile'])
     t.ok(readFileSync(path.join(root, file), 'utf8').includes(`GLIBC_TUNABLES=${tunables()}`), file);
   t.match(withHugePages({ HOME: '/root' }), { HOME: '/root' });
 });

@@ -33,6 +33,12 @@ t.test('links', async (t) => {
   t.pass('all files are there');
 });
 
+t.test('the index names every page', async (t) => {
+  const index = readDocument('docs/README.md');
+  for (const file of documents('docs').filter((name) => name !== 'docs/README.md'))
+    t.match(index, `](${file.slice('docs/'.length)})`, file);
+});
+
 t.test('files that are named', async (t) => {
   const named = /`((?:\.ci|bench|bin|docs|examples|lib|protocol|test|tools)\/[\w./-]+)`/g;
   for (const file of documents()) {

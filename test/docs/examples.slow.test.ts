@@ -93,7 +93,7 @@ async function checkScheduler(t: Test, code: string): Promise<void> {
     nodes.reduce((sum, node) => sum + (node.stdout().match(/write the report/g)?.length ?? 0), 0);
   await until('two reports', () => count() >= 2);
   // One that works, so that its next job must go to another.
-  const busy = nodes.findIndex((node) => node.stdout() !== '');
+  const busy = nodes.findIndex((node) => node.stdout().includes('write the report'));
   nodes[busy]!.child.kill('SIGKILL');
   await nodes[busy]!.finished;
   const before = count();
