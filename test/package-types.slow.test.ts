@@ -90,7 +90,8 @@ t.test('the types can be read by TypeScript 5.0', async (t) => {
   // Since 5.2, some elements of a tuple may have names while others have none.
   const mixed: string[] = [];
   const visit = (node: ts.Node): void => {
-    if (ts.isTupleTypeNode(node) && new Set(node.elements.map(ts.isNamedTupleMember)).size > 1) mixed.push(node.getText());
+    if (ts.isTupleTypeNode(node) && new Set(node.elements.map(ts.isNamedTupleMember)).size > 1)
+      mixed.push(node.getText());
     ts.forEachChild(node, visit);
   };
   for (const file of program.getSourceFiles()) if (file.fileName.startsWith(published)) visit(file);

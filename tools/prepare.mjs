@@ -3,7 +3,15 @@
 // Nodes may run from dist/ meanwhile, and load some of it only when it is needed. So a build replaces the directory only
 // when it is complete, and `npx cordwood`, for which npm also prepares the checkout, uses the last build.
 import { spawnSync } from 'node:child_process';
-import { appendFileSync, chmodSync, existsSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
+import {
+  appendFileSync,
+  chmodSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+} from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { bundle } from './bundle.mjs';
@@ -43,8 +51,11 @@ function pruneDeclarations(directory) {
   const entries = Object.values(exports).flatMap(({ types }) => types ?? []);
   const needed = new Set(entries.map((entry) => at(entry.replace('./dist', directory))));
   for (const file of needed)
-    for (const [, name] of readFileSync(file, 'utf8').matchAll(/(?:from |import ?\(?)['"](\.[^'"]+)\.[jt]s['"]/g))
-      if (existsSync(path.resolve(file, '..', `${name}.d.ts`))) needed.add(path.resolve(file, '..', `${name}.d.ts`));
+    for (const [, name] of readFileSync(file, 'utf8').matchAll(
+      /(?:from |import ?\(?)['"](\.[^'"]+)\.[jt]s['"]/g,
+    ))
+      if (existsSync(path.resolve(file, '..', `${name}.d.ts`)))
+        needed.add(path.resolve(file, '..', `${name}.d.ts`));
   for (const name of readdirSync(at(directory), { recursive: true })) {
     const file = path.join(at(directory), name);
     if (name.endsWith('.d.ts') && !needed.has(file)) rmSync(file);

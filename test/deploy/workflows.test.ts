@@ -14,7 +14,8 @@ interface Job {
 }
 
 const read = (name: string): unknown => parse(readFileSync(path.join(root, '.github', name), 'utf8'));
-const jobsOf = (name: string): Record<string, Job> => (read(`workflows/${name}`) as { jobs: Record<string, Job> }).jobs;
+const jobsOf = (name: string): Record<string, Job> =>
+  (read(`workflows/${name}`) as { jobs: Record<string, Job> }).jobs;
 const commandsOf = ({ steps = [] }: Job): string => steps.map(({ run }) => run).join('\n');
 
 t.test('tests run on three systems, and before a version is published with its provenance', async (t) => {

@@ -1,0 +1,27 @@
+import t from 'tap';
+import { RaftNode } from '../../lib/index.ts';
+import { combine, LockPart, QueuePart } from '../../lib/primitives/index.ts';
+import { startServer } from '../../lib/server/index.ts';
+
+t.test('a machine of your own has the routes of its parts, and no others', async (t) => {
+  const machine = combine({ name: 'scheduler', parts: [new QueuePart(), new LockPart()] });
+  const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: t.testdir(), machine });
+  const server = await startServer({ node, listen: { port: 0 } });
+  t.teardown(async () => {
+    await server.close();
+    await node.close();
+  });
+  await node.ready();
+  const statusOf = async (path: string, body?: string): Promise<number> => {
+    const answer = await fetch(
+      `http://${server.address}${path}`,
+      body === undefined ? {} : { method: 'POST', body },
+    );
+    await answer.arrayBuffer();
+    return answer.status;
+  };
+  t.equal(await statusOf('/v1/locks/report', '{"owner":"a","ttlMs":60000}'), 200);
+  t.equal(await statusOf('/v1/locks'), 200);
+  t.equal(await statusOf('/v1/queues'), 200);
+  t.equal(await statusOf('/v1/maps'), 400);
+});
