@@ -246,6 +246,8 @@ export const PeerKind = {
    * it has.
    */
   mergedClose: 0x42,
+  /** Follows merged data on its lane, to find out whether the connection still carries anything. */
+  mergedProbe: 0x43,
 } as const;
 export type PeerKind = (typeof PeerKind)[keyof typeof PeerKind];
 

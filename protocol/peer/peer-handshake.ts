@@ -30,6 +30,8 @@ export const PeerFeature = {
   summaries: 'summaries',
   /** The node answers `clock` frames. */
   clocks: 'clocks',
+  /** The node confirms `mergedProbe` frames. */
+  probes: 'probes',
 } as const;
 
 /** How each side of a connection between nodes introduces itself. */

@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../byte-writer.ts';
 import { readU32 } from '../byte-writer.ts';
-import { PEER_HEADER_BYTES, PeerKind } from '../constants.ts';
+import { Lane, PEER_HEADER_BYTES, PeerKind } from '../constants.ts';
 import { beginPeerFrame, checkPeerFrame, peerError, sealPeerFrame } from './peer-frame.ts';
 
 /** Maximum time for which a member can be asked to accept no changes. */
@@ -38,4 +38,22 @@ export function decodeMergedClose(bytes: Uint8Array, start: number, end: number)
   const forMs = readU32(bytes, start + 12);
   if (end - start !== PEER_HEADER_BYTES || forMs > MAX_CLOSED_MS) throw peerError('mergedClose is malformed');
   return forMs;
+}
+
+/** Follows merged data on a lane. The receiver confirms it on the control lane. */
+export interface MergedProbe {
+  readonly lane: Lane;
+  readonly confirms: boolean;
+}
+
+export function encodeMergedProbe(out: ByteWriter, { lane, confirms }: MergedProbe): void {
+  sealPeerFrame(out, beginPeerFrame(out, PeerKind.mergedProbe, confirms ? 1 : 0, lane));
+}
+
+/** @throws CordwoodError `PROTOCOL_ERROR` */
+export function decodeMergedProbe(bytes: Uint8Array, start: number, end: number): MergedProbe {
+  checkPeerFrame(bytes, start, end, end);
+  const lane = readU32(bytes, start + 12);
+  if (end - start !== PEER_HEADER_BYTES || lane > Lane.bulk) throw peerError('mergedProbe is malformed');
+  return { lane: lane as Lane, confirms: bytes[start + 5] === 1 };
 }

@@ -15,6 +15,12 @@ import type { Decode } from './call.ts';
 /** The result of a step that has ended its request without what it asked for. */
 export const ENDED: unique symbol = Symbol('ended');
 
+/**
+ * What the last step is answered with. A machine of somebody else's may run it instead of refusing it. If that did not end
+ * the request, it would take last steps for ever.
+ */
+const GOT_NOTHING: readonly number[] = [Status.badCommand, Status.empty, Status.notFound];
+
 /** Sends a command with the key of a step. */
 export type SendStep = <T>(key: string | undefined, command: Uint8Array, decode: Decode<T>) => Promise<T>;
 
@@ -57,7 +63,7 @@ export async function takeStep<T>(
   if (key === undefined) return givesUp ? ENDED : send(key, command, decode);
   const run = (): Promise<T> => send(key, command, decode);
   const finish = (): Promise<T | typeof ENDED> =>
-    send(key, end, (status, ...body) => (status === Status.badCommand ? ENDED : decode(status, ...body)));
+    send(key, end, (status, ...body) => (GOT_NOTHING.includes(status) ? ENDED : decode(status, ...body)));
   const [first, second] = givesUp ? [finish, run] : [run, finish];
   try {
     return await first();

@@ -61,7 +61,6 @@ export async function takeWhenReady<T>(
     );
     if (taken === ENDED) return decode(Status.empty, NIL, 0, 1);
     if (taken !== null) return taken.value;
-    if (!isReady && end === command) return decode(Status.empty, NIL, 0, 1);
     // Another client that had not waited was faster. This one keeps its place in the queue.
   }
 }

@@ -134,6 +134,7 @@ export class PeerInbox {
       case PeerKind.mergedQuestion:
       case PeerKind.mergedChanges:
       case PeerKind.mergedClose:
+      case PeerKind.mergedProbe:
         this.#parts.merged.takePeer(from, kind, bytes, start, end);
         break;
       default:

@@ -6,6 +6,7 @@ import type { MergedData } from '../../merge/index.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { Journal } from './journal.ts';
+import type { LaneProbes } from './lane-probes.ts';
 
 /** Pause between two comparisons with a node that is not known to be equal. */
 export const COMPARE_EVERY_MS = 3_000;
@@ -32,6 +33,7 @@ export interface SyncParts {
   readonly journal: Journal;
   readonly transport: Pick<Transport, 'send' | 'flush'>;
   readonly runtime: Runtime;
+  readonly probes: LaneProbes;
   /** Nodes that are connected and understand merged data. */
   peers(): readonly NodeId[];
   /** Called with a description of what a node has. For this node itself, that covers only data on the disk. */
@@ -115,6 +117,7 @@ export class MergedSync {
       if (this.#isClosed) return;
       heard(id, question);
       transport.send(peer, Lane.control, [this.#encode(PeerKind.mergedQuestion, [question])]);
+      this.#parts.probes.follow(peer, Lane.control);
       transport.flush();
     });
   }
@@ -127,6 +130,7 @@ export class MergedSync {
     const missing = data.answer(question, ANSWER_BYTES);
     if (missing !== null) {
       transport.send(peer, Lane.bulk, [this.#encode(PeerKind.mergedChanges, [missing])]);
+      this.#parts.probes.follow(peer, Lane.bulk);
       transport.flush();
     }
     const { leads, differs } = data.compare(question);

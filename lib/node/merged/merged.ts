@@ -1,7 +1,8 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { frameKind } from '../../../protocol/client/client-codec.ts';
 import { Kind, PeerKind, Status } from '../../../protocol/constants.ts';
-import { decodeMergedClose } from '../../../protocol/peer/peer-merged.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import { decodeMergedClose, decodeMergedProbe } from '../../../protocol/peer/peer-merged.ts';
 import { isMember } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
@@ -18,6 +19,7 @@ import type { ResolvedOptions } from '../options/options.ts';
 import type { Activation } from '../members/activation.ts';
 import { AnswersSoon } from './answers-soon.ts';
 import { aboutMerged } from './explain-merged.ts';
+import { LaneProbes } from './lane-probes.ts';
 import type { MergedFiles } from './merged-files.ts';
 import { answerWithout, type WriteRefusal } from './merged-requests.ts';
 import type { MergedStanding, MergedStatus } from './merged-status.ts';
@@ -26,7 +28,7 @@ import { OpenMerged } from './open-merged.ts';
 export interface MergedParts {
   /** Undefined if this node cannot have merged data. */
   readonly files: MergedFiles | undefined;
-  readonly options: Pick<ResolvedOptions, 'id' | 'runtime' | 'logger'>;
+  readonly options: Pick<ResolvedOptions, 'id' | 'runtime' | 'logger' | 'electionTimeoutMs'>;
   readonly core: RaftCore;
   readonly loop: TurnLoop;
   readonly transport: Transport;
@@ -57,6 +59,7 @@ export class Merged {
   readonly #parts: MergedParts;
   readonly #replies: Replies;
   readonly #answersSoon: AnswersSoon;
+  readonly #probes: LaneProbes;
   #open: OpenMerged | null = null;
   #opening: Promise<void> | null = null;
   #waiting: WaitingFrame[] = [];
@@ -72,6 +75,12 @@ export class Merged {
     this.#parts = parts;
     this.#replies = new Replies(parts.options.id);
     this.#answersSoon = new AnswersSoon(parts.options.runtime, this.#replies);
+    this.#probes = new LaneProbes({
+      transport: parts.transport,
+      runtime: parts.options.runtime,
+      patienceMs: 5 * parts.options.electionTimeoutMs,
+      answers: (peer) => parts.registry.factsOf(peer)?.features.includes(PeerFeature.probes) === true,
+    });
   }
 
   /** The data; null if there is none. */
@@ -118,6 +127,10 @@ export class Merged {
 
   /** Handles a frame of another node. Throws `PROTOCOL_ERROR`. */
   takePeer(from: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): void {
+    if (kind === PeerKind.mergedProbe) {
+      this.#probes.take(from, decodeMergedProbe(bytes, start, end));
+      return;
+    }
     if (kind === PeerKind.mergedClose) {
       this.#closedUntilMs = this.#parts.loop.now + decodeMergedClose(bytes, start, end);
       this.#open?.sync.ask(from);
@@ -200,6 +213,7 @@ export class Merged {
     const open = this.#open ?? this.#failed;
     this.#open = null;
     await open?.close();
+    this.#probes.close();
     this.#refuseWaiting();
   }
 
@@ -254,6 +268,7 @@ export class Merged {
         loop,
         activation,
         transport,
+        probes: this.#probes,
         replies: this.#replies,
         answersSoon: this.#answersSoon,
         isAlone: core.config.members.length <= 1,

@@ -17,6 +17,7 @@ import { LastChanges } from './last-changes.ts';
 import { MergedDecisions } from './merged-decisions.ts';
 import { type MergedState, type MergedView, saveMerged } from './merged-files.ts';
 import { MergedRequests, type WriteRefusal } from './merged-requests.ts';
+import type { LaneProbes } from './lane-probes.ts';
 import { MergedSync } from './merged-sync.ts';
 import { recoverMerged } from './recover-merged.ts';
 import { RememberedKeys } from './remembered-keys.ts';
@@ -26,6 +27,7 @@ export interface OpenMergedParts {
   readonly runtime: Runtime;
   readonly logger: Logger;
   readonly transport: Pick<Transport, 'send' | 'flush'>;
+  readonly probes: LaneProbes;
   readonly replies: Replies;
   readonly answersSoon: AnswersSoon;
   /** Whether no other node can have a copy of the data. */
@@ -106,6 +108,7 @@ export class OpenMerged {
         journal,
         transport,
         runtime,
+        probes: parts.probes,
         peers: () => parts.peers(),
         heard: (member, question) => {
           if (member !== id) this.#lookForOlderCopy(member, question);

@@ -38,6 +38,8 @@ export interface SimClientOptions {
   readonly timeoutMs?: number | undefined;
   /** Client addresses of the nodes that the client knows at first. Default: those of the first members. */
   readonly addresses?: readonly string[] | undefined;
+  /** See `ClientOptions.preferLeader`. */
+  readonly preferLeader?: boolean | undefined;
 }
 
 const DISK_BYTES_PER_MS = 100_000;

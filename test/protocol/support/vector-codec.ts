@@ -21,6 +21,7 @@ import {
 import * as introductions from '../../../protocol/peer/introduction.ts';
 import * as handshake from '../../../protocol/peer/peer-handshake.ts';
 import { decodeReport, encodeReport, type PeerReport } from '../../../protocol/peer/peer-report.ts';
+import { decodeClock, encodeClock } from '../../../protocol/peer/peer-clock.ts';
 import * as merged from '../../../protocol/peer/peer-merged.ts';
 import * as summaries from '../../../protocol/peer/peer-summary.ts';
 import * as transfer from '../../../protocol/peer/peer-transfer.ts';
@@ -147,6 +148,10 @@ export function encodePeerFrame(fields: Fields): Uint8Array {
       return written((out) =>
         merged.encodeMerged(out, PeerKind[kind as 'mergedChanges'], [unhex(rest['content'])]),
       );
+    case 'mergedProbe':
+      return written((out) => merged.encodeMergedProbe(out, rest as never));
+    case 'clock':
+      return written((out) => encodeClock(out, rest as never));
     case 'mergedClose':
       return written((out) => merged.encodeMergedClose(out, rest['forMs']));
     case 'snapshotAck':
@@ -199,6 +204,10 @@ export function decodePeerFrame(bytes: Uint8Array): Fields {
       const content = hex(bytes.subarray(merged.decodeMerged(bytes, 0, end)));
       return { kind: kind === PeerKind.mergedChanges ? 'mergedChanges' : 'mergedQuestion', content };
     }
+    case PeerKind.mergedProbe:
+      return { kind: 'mergedProbe', ...merged.decodeMergedProbe(bytes, 0, end) };
+    case PeerKind.clock:
+      return { kind: 'clock', ...decodeClock(bytes, 0, end) };
     case PeerKind.mergedClose:
       return { kind: 'mergedClose', forMs: merged.decodeMergedClose(bytes, 0, end) };
     case PeerKind.snapshotBegin:

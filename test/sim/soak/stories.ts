@@ -6,11 +6,12 @@ import { mapChaos } from '../support/map-chaos.ts';
 import { mergedChaos } from '../support/merged-chaos.ts';
 import { queueStory } from '../support/queue-story.ts';
 import { timeStory } from '../support/time-story.ts';
+import { waitingStory } from '../support/waiting-story.ts';
 import { coreChaos } from '../../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { StoryFailure, type StoryOptions } from '../../../lib/testing/faults/story.ts';
 
-export const kinds = ['core', 'cluster', 'maps', 'queues', 'locks', 'merged', 'time'] as const;
+export const kinds = ['core', 'cluster', 'maps', 'queues', 'locks', 'merged', 'time', 'waits'] as const;
 export type Kind = (typeof kinds)[number];
 
 /** Seeds given to a worker at a time: about as much work of either kind. */
@@ -22,10 +23,11 @@ export const CHUNK: Readonly<Record<Kind, number>> = {
   locks: 4,
   merged: 4,
   time: 2,
+  waits: 4,
 };
 
 /** Kinds whose stories can be told with some of their faults only. */
-export const shrinkable: ReadonlySet<Kind> = new Set(['core', 'cluster']);
+export const shrinkable: ReadonlySet<Kind> = new Set(['core', 'cluster', 'waits']);
 
 export interface Failure {
   readonly kind: Kind;
@@ -62,6 +64,8 @@ export async function tell(kind: Kind, seed: number, options: StoryOptions = {})
       return (await lockChaos(seed, trace)).simulatedMs;
     case 'merged':
       return (await mergedChaos(seed, trace)).simulatedMs;
+    case 'waits':
+      return (await waitingStory(seed, options)).virtualMs;
     case 'time':
       return (await timeStory(seed, trace)).simulatedMs;
   }
