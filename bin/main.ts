@@ -10,6 +10,9 @@ import { VERSION } from '../lib/version.ts';
 import type { CommandModule } from './machine-commands.ts';
 import { machines } from './machines.ts';
 
+const cluster = (): Promise<CommandModule> => import('./commands/cluster.ts');
+const files = (): Promise<CommandModule> => import('./commands/files.ts');
+
 const COMMANDS: Readonly<Record<string, () => Promise<CommandModule>>> = {
   start: () => import('./commands/start.ts'),
   local: () => import('./commands/local.ts'),
@@ -17,18 +20,18 @@ const COMMANDS: Readonly<Record<string, () => Promise<CommandModule>>> = {
   merged: () => import('./merged/merged.ts'),
   nc: () => import('./commands/nc.ts'),
   dapr: () => import('./commands/dapr.ts'),
-  status: () => import('./commands/status.ts'),
-  members: () => import('./commands/members.ts'),
+  status: cluster,
+  members: cluster,
   member: () => import('./commands/member.ts'),
-  transfer: () => import('./commands/transfer.ts'),
-  activate: () => import('./commands/activate.ts'),
-  explain: () => import('./commands/explain.ts'),
-  reload: () => import('./commands/reload.ts'),
+  transfer: cluster,
+  activate: cluster,
+  explain: cluster,
+  reload: cluster,
   token: () => import('./commands/token.ts'),
-  backup: () => import('./commands/backup.ts'),
-  restore: () => import('./commands/restore.ts'),
-  inspect: () => import('./commands/inspect.ts'),
-  recover: () => import('./commands/recover.ts'),
+  backup: files,
+  restore: files,
+  inspect: files,
+  recover: files,
   cert: () => import('./commands/cert.ts'),
 };
 
@@ -44,7 +47,7 @@ export async function main(args: readonly string[]): Promise<number> {
   const named = COMMANDS[given[0] ?? ''];
   const wanted =
     named !== undefined ? [named] : ASKS_VERSION.has(given[0] ?? '') ? [] : Object.values(COMMANDS);
-  for (const load of wanted) (await load()).register(program);
+  for (const load of new Set(wanted)) (await load()).register(program);
   try {
     if (given.length === 0) program.help();
     acceptQuotes(program);

@@ -12,10 +12,18 @@ import { shellCommand } from '../../lib/util/shell-command.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { clientPorts, peerList } from '../support/cluster/addresses.ts';
 import { oneLine, UsageError } from '../support/options/exit-codes.ts';
-import type { NewClusterOptions } from './new-cluster-options.ts';
 import { ownCommand } from '../support/options/own-command.ts';
 import { printLine } from '../support/output/print.ts';
 import { counted } from '../../lib/util/counted.ts';
+
+/** Options of the commands that write the data directories of a new cluster. */
+export interface NewClusterOptions {
+  readonly data?: string;
+  readonly cluster?: string;
+  readonly id?: number;
+  readonly newId?: string;
+  readonly json?: boolean;
+}
 
 /** A cluster that is not running yet. */
 export interface NewCluster {

@@ -15,9 +15,8 @@ import type { RecoveryPlan } from '../../lib/node/members/recovery-plan.ts';
 import { encodeConfig } from '../../protocol/peer/config-codec.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { ExitCode, oneLine, UsageError } from '../support/options/exit-codes.ts';
-import { planCluster, writeCluster } from './new-cluster.ts';
+import { type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 import type { NewCluster } from './new-cluster.ts';
-import type { NewClusterOptions } from './new-cluster-options.ts';
 import { printLine, time } from '../support/output/print.ts';
 
 export interface RecoverOptions extends NewClusterOptions {

@@ -3,8 +3,7 @@ import { bootstrapOf } from '../../lib/node/options/options.ts';
 import { mergedBeginning } from '../../lib/node/merged/salvage-merged.ts';
 import { openBackup } from './describe-backup.ts';
 import { ExitCode } from '../support/options/exit-codes.ts';
-import { planCluster, writeCluster } from './new-cluster.ts';
-import type { NewClusterOptions } from './new-cluster-options.ts';
+import { type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 
 /** `cordwood restore FILE`. Resolves to the exit status. */
 export async function restore(given: string, options: NewClusterOptions): Promise<number> {

@@ -6,7 +6,7 @@ import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { withHugePages } from '../node/huge-pages.ts';
 import type { LocalNode } from '../support/cluster/local-layout.ts';
 import type { NodeReport } from '../support/cluster/node-table.ts';
-import type { FromNode, ToNode } from '../node/supervised.ts';
+import type { FromNode, ToNode } from '../node/supervisor.ts';
 import { SUPERVISED } from '../support/options/environment.ts';
 
 export interface ChildEvents {

@@ -2,7 +2,7 @@ import path from 'node:path';
 import type { Requests } from '../../lib/node/api/requests.ts';
 import { SUPERVISED } from '../support/options/environment.ts';
 import { readControlFile } from './control-file.ts';
-import type { FromNode, ToNode } from './supervised.ts';
+import type { NodeStatus } from '../../lib/node/status/status.ts';
 
 /**
  * Connects a node to the `cordwood local up` that started it: reports events and receives commands. Without a
@@ -79,3 +79,16 @@ function isSupervised(dataDir: string): boolean {
   if (process.env[SUPERVISED] !== undefined) return true;
   return readControlFile(path.dirname(path.resolve(dataDir)))?.pid === process.ppid;
 }
+
+/** Messages from the supervisor of a local cluster to a node's process. */
+export type ToNode =
+  | { readonly type: 'status'; readonly seq: number }
+  /** `transfer`: transfer leadership first. */
+  | { readonly type: 'stop'; readonly transfer: boolean };
+
+/** Messages from a node's process to its supervisor. */
+export type FromNode =
+  | { readonly type: 'ready' }
+  | { readonly type: 'leader'; readonly leader: number | null; readonly term: number }
+  | { readonly type: 'status'; readonly seq: number; readonly status: NodeStatus }
+  | { readonly type: 'failed'; readonly message: string };

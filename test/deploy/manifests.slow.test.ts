@@ -4,7 +4,7 @@ import path from 'node:path';
 import { Command } from 'commander';
 import t from 'tap';
 import { parse, parseAllDocuments } from 'yaml';
-import { register as registerBackup } from '../../bin/commands/backup.ts';
+import { register as registerBackup } from '../../bin/commands/files.ts';
 import { register as registerStart } from '../../bin/commands/start.ts';
 import { readEnvironment, variableOf } from '../../bin/support/options/environment.ts';
 import { root } from '../support/root.ts';

@@ -1,11 +1,9 @@
 import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
+import { spawnSync } from 'node:child_process';
 import { isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
-import { lockOpenFile } from './file-lock.ts';
-import { isListening, listenAlone } from './live-socket.ts';
-import type { LiveSocket } from './live-socket.ts';
-import { isAlive, markOf } from './process-mark.ts';
-import type { ProcessMark } from './process-mark.ts';
+import { isListening, listenAlone, type LiveSocket } from './live-socket.ts';
+import { isAlive, markOf, type ProcessMark } from './process-mark.ts';
 import { shortPathTo } from '../disk/short-path.ts';
 import { isShared } from '../disk/shared-file-system.ts';
 
@@ -227,5 +225,24 @@ export function remove(file: string): void {
     fs.rmSync(file, { force: true });
   } catch {
     // The file stays.
+  }
+}
+
+/**
+ * Locks an open file with `flock`, for which Node has no call. The lock belongs to the open file, not to the `flock`
+ * command that requests it here, and ends when this process does. Other machines that mount the same file system see it
+ * if the file system passes locks on.
+ *
+ * `busy`: another process holds the lock; `unsupported`: the file system or the machine has no such locks.
+ */
+function lockOpenFile(fd: number, mode: 'exclusive' | 'shared'): 'locked' | 'busy' | 'unsupported' {
+  if (process.platform === 'win32') return 'unsupported';
+  const flag = mode === 'exclusive' ? '-x' : '-s';
+  try {
+    const { status } = spawnSync('flock', [flag, '-n', '3'], { stdio: ['ignore', 'ignore', 'ignore', fd] });
+    return status === 0 ? 'locked' : status === 1 ? 'busy' : 'unsupported';
+  } catch {
+    // Node's own permissions (`--permission`) may forbid starting other programs.
+    return 'unsupported';
   }
 }

@@ -2,18 +2,14 @@ import { randomFillSync, randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Member, NodeId } from '../../core/types.ts';
-import { lockDirectory } from '../directory-lock/directory-lock.ts';
-import type { DirectoryLock, LockRemark } from '../directory-lock/directory-lock.ts';
+import { lockDirectory, type DirectoryLock, type LockRemark } from '../directory-lock/directory-lock.ts';
 import { watchDirectory } from './directory-watch.ts';
 import { diskError, diskErrorCode, PATH_FAULTS } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
-import { forgetUnused } from './forget-unused.ts';
-import { IDENTITY_FILE, readIdentity, writeIdentity } from './identity.ts';
-import type { Identity } from './identity.ts';
+import { IDENTITY_FILE, readIdentity, writeIdentity, type Identity } from './identity.ts';
 import { PEER_FILE, PeerFile } from './peer-file.ts';
 import { LogEngine } from '../engine/log-engine.ts';
-import { defaultLogSizes } from '../log-options.ts';
-import type { LogSizes } from '../log-options.ts';
+import { defaultLogSizes, type LogSizes } from '../log-options.ts';
 import { recoverLog } from '../recovery/log-recovery.ts';
 import { UNFINISHED } from './new-directory.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
@@ -22,6 +18,7 @@ import { makeDirectory } from '../disk/make-directory.ts';
 import { SEGMENT_HEADER_BYTES, segmentSequence } from '../segments/segment-format.ts';
 import { SegmentReader } from '../segments/segment-reader.ts';
 import { VoteFile } from '../recovery/vote-file.ts';
+import { hasMergedStore } from '../merged/merged-directory.ts';
 
 export interface DataDirectoryOptions {
   /** Created if it is missing, readable by its owner only. */
@@ -281,4 +278,34 @@ export function unusable(error: unknown, directory: string): unknown {
   if (!PATH_FAULTS.includes(code)) return diskError(error);
   const message = `the data directory ${directory} cannot be used: ${(error as Error).message}`;
   return new CordwoodError('BAD_OPTION', message, { cause: error });
+}
+
+/**
+ * Removes the identity of a directory that was created for another cluster and never used, so that it can be created
+ * anew. Returns whether it did.
+ *
+ * The first start binds a directory to its list of members. If a name in that list is wrong, the nodes do not meet, and
+ * without this function a start with a corrected list would fail, although the directory was never used.
+ */
+function forgetUnused(disk: Disk, directory: string, clusterId: string): boolean {
+  const identity = readIdentity(disk, directory);
+  if (identity.clusterId === clusterId || !isUnused(disk, directory, identity)) return false;
+  disk.unlink(`${directory}/${IDENTITY_FILE}`);
+  disk.syncDirectory(directory);
+  return true;
+}
+
+/** Whether nothing depends on the directory: it has no entry and no vote, and no node knows it. */
+function isUnused(disk: Disk, directory: string, identity: Identity): boolean {
+  if (identity.joined === true || identity.origin !== undefined || hasMergedStore(disk, directory))
+    return false;
+  const owner = ownerOf(identity.clusterId, identity.nodeId, identity.incarnation);
+  const votes = VoteFile.open(disk, directory, owner);
+  if (typeof votes === 'string' || votes.state.hardState.term > 0 || votes.state.quarantine !== null)
+    return false;
+  const peers = new PeerFile(disk, directory);
+  if (peers.damage !== null || peers.known.length > 0) return false;
+  if (disk.readdir(`${directory}/${SNAPSHOT_DIRECTORY}`).length > 0) return false;
+  const log = recoverLog(disk, `${directory}/${LOG_DIRECTORY}`, owner);
+  return log?.damage === null && log.image.lastIndex === 0 && log.hardState.term === 0;
 }

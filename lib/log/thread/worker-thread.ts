@@ -1,14 +1,11 @@
 import { existsSync } from 'node:fs';
 import { setImmediate } from 'node:timers';
 import { fileURLToPath } from 'node:url';
-import { MessageChannel } from 'node:worker_threads';
-import type { MessagePort } from 'node:worker_threads';
+import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads';
 import { Piscina } from 'piscina';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { checkWorkingDirectory, hasSubstitute } from '../working-directory.ts';
 import { snapshotProgram } from './snapshot-program.ts';
-import { TextThread } from './text-thread.ts';
-import type { TaskThread } from './text-thread.ts';
 
 /** The worker files beside this one, without extension. Their default exports receive a task with a port. */
 export type WorkerName = 'log-worker' | 'snapshot-worker';
@@ -154,4 +151,48 @@ function newPool(name: WorkerName, filename: string): TaskThread {
     died,
     destroy: () => threads.destroy(),
   };
+}
+
+/** A thread that runs one task with a port. `WorkerThread` gives it the task, perhaps a while after the start. */
+interface TaskThread {
+  /** Resolves when the task has ended. */
+  run(task: object, port: MessagePort): Promise<void>;
+  /** Rejects when the thread ends, even before it has a task. */
+  readonly died: Promise<never>;
+  /** Ends the thread at once. */
+  destroy(): Promise<unknown>;
+}
+
+/**
+ * A thread whose program is given as text, so it needs no file. The program takes its task as the first message and
+ * answers when the task has ended.
+ */
+class TextThread implements TaskThread {
+  readonly #worker: Worker;
+  readonly died: Promise<never>;
+
+  constructor(name: string, program: string) {
+    const worker = new Worker(program, { eval: true, execArgv: [], name: `cordwood-${name}` });
+    this.#worker = worker;
+    this.died = new Promise<never>((_, reject) => {
+      worker.on('error', reject);
+      worker.on('exit', () => reject(new Error('it exited')));
+    });
+    // The task reports the failure, if there ever is a task.
+    this.died.catch(() => {});
+    // Without a task, the thread does not keep the process alive.
+    worker.unref();
+  }
+
+  run(task: object, port: MessagePort): Promise<void> {
+    this.#worker.ref();
+    return new Promise((resolve) => {
+      this.#worker.once('message', () => resolve());
+      this.#worker.postMessage({ ...task, port }, [port]);
+    });
+  }
+
+  destroy(): Promise<unknown> {
+    return this.#worker.terminate();
+  }
 }

@@ -3,7 +3,7 @@
  * it behaves: `fail` ends with a reason, `crash` without one, `late` knows no leader until it is asked how it is,
  * `mute` never says that it serves.
  */
-import type { FromNode, ToNode } from '../../../bin/node/supervised.ts';
+import type { FromNode, ToNode } from '../../../bin/node/supervisor.ts';
 
 const id = Number(process.argv[process.argv.indexOf('--id') + 1]);
 const mode =

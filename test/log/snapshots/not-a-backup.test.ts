@@ -21,21 +21,21 @@ function problemOf(name: string, content: Uint8Array | string): string {
   }
 }
 
-t.test('a file that is no backup is not called a damaged one', async (t) => {
+t.test('a file that is not a backup is not called a damaged one', async (t) => {
   const bytes = readFileSync(path.join(root, 'test/fixtures/data-v1/stacks.backup'));
   t.equal(problemOf('whole', bytes), '');
 
   t.equal(
     problemOf('packed', gzipSync(bytes)),
-    'FILE: this is a file of gzip, and no backup yet: unpack it first',
+    'FILE: this is a gzip file, not a backup: unpack it first',
   );
   t.equal(problemOf('empty', ''), 'FILE: the file is empty');
   t.equal(
     problemOf('answer', '{"error":{"code":"UNAUTHORIZED"}}\n'),
-    'FILE: this is no backup, and begins with "{\\"error\\":{\\"code\\":\\"UNAUTHORIZED\\"}}"',
+    'FILE: this is not a backup, and begins with "{\\"error\\":{\\"code\\":\\"UNAUTHORIZED\\"}}"',
   );
-  t.equal(problemOf('token', 'cw_ops_c0f09ea552ae52daf345c6069f32\n'), 'FILE: this is no backup');
-  t.equal(problemOf('noise', Buffer.from([7, 0, 0, 1, 255, 3])), 'FILE: this is no backup');
+  t.equal(problemOf('token', 'cw_ops_c0f09ea552ae52daf345c6069f32\n'), 'FILE: this is not a backup');
+  t.equal(problemOf('noise', Buffer.from([7, 0, 0, 1, 255, 3])), 'FILE: this is not a backup');
   t.equal(problemOf('cut', bytes.subarray(0, -1)), 'FILE: its end is missing or damaged');
   t.equal(problemOf('begun', bytes.subarray(0, 10)), 'FILE is cut short');
 });

@@ -1,0 +1,112 @@
+import type { Command } from 'commander';
+import { clusterOptions } from '../support/options/cluster-options.ts';
+import { integer } from '../support/options/numbers.ts';
+import type { BackupCommandOptions } from '../files/backup-file.ts';
+import type { InspectOptions } from '../files/inspect.ts';
+import type { RecoverOptions } from '../files/recover.ts';
+import { MAX_MEMBERS } from '../../protocol/constants.ts';
+import type { NewClusterOptions } from '../files/new-cluster.ts';
+
+/** Adds the commands for backups, and for the data of stopped nodes. */
+export function register(program: Command): void {
+  registerBackup(program);
+  registerRestore(program);
+  registerInspect(program);
+  registerRecover(program);
+}
+
+function registerBackup(program: Command): void {
+  const command = program
+    .command('backup')
+    .summary('write the whole state of a running cluster to a file')
+    .description(
+      'Writes the whole state of a running cluster to a file, with everything acknowledged before the command. The file ' +
+        'appears under its name only once it is complete, checked and synced. Use it with cordwood restore.',
+    )
+    .argument('<file>', 'file to write; with --keep, the directory for it')
+    .option('--force', 'replace an existing file, or the target of a link')
+    .option(
+      '--keep <n>',
+      'name the file after the time, and then delete all but the newest n backups in the directory',
+      integer('--keep', 1, 1_000_000),
+    );
+  clusterOptions(command).action(async (file: string, options: BackupCommandOptions) => {
+    const { backup } = await import('../files/backup-file.ts');
+    process.exitCode = await backup(file, options);
+  });
+}
+
+function registerRestore(program: Command): void {
+  const command = program
+    .command('restore')
+    .summary('create a new cluster from a backup')
+    .description(
+      'Writes the data directories of a new cluster that starts with the state in a backup. The new cluster has its own ' +
+        'id, so nodes and clients of the old cluster cannot connect to it.',
+    )
+    .argument('<file>', 'backup written by cordwood backup');
+  newClusterOptions(command, 'file').action(async (file: string, options: NewClusterOptions) => {
+    const { restore } = await import('../files/restore.ts');
+    process.exitCode = await restore(file, options);
+  });
+}
+
+function registerInspect(program: Command): void {
+  program
+    .command('inspect')
+    .summary("read a stopped node's directory and verify every checksum")
+    .description(
+      "Reads a stopped node's data directory, or a backup file, verifies every checksum in it, and prints what it " +
+        'contains. Changes nothing. Exit status 1 if data is damaged or missing.',
+    )
+    .argument('<path>', 'data directory, or a file written by cordwood backup')
+    .option('--records', 'list every record of the log')
+    .option('--json', 'print JSON; with --records a line for each record first')
+    .action(async (path: string, options: InspectOptions) => {
+      const { inspect } = await import('../files/inspect.ts');
+      process.exitCode = await inspect(path, options);
+    });
+}
+
+function registerRecover(program: Command): void {
+  const command = program
+    .command('recover')
+    .summary('create a new cluster after a majority of the nodes was lost permanently')
+    .description(
+      'Use this when a majority of the nodes is lost permanently. Reads the remaining data directories, shows which has the ' +
+        'most data and what may be lost, asks for confirmation, and writes the data directories of a new cluster that ' +
+        'starts with that data. The old directories stay unchanged; nodes that return with one cannot join the new cluster.',
+    )
+    .argument('<dir...>', 'data directories of stopped nodes; give all that remain');
+  newClusterOptions(command, 'old directories')
+    .option('--dry-run', 'show what would be done, but change nothing')
+    .option('--yes', 'do not ask for confirmation')
+    .option('--force', 'proceed even if the directories are a majority, which could keep running as it is')
+    .action(async (directories: string[], options: RecoverOptions) => {
+      const { recover } = await import('../files/recover.ts');
+      process.exitCode = await recover(directories, options);
+    });
+}
+
+/**
+ * `source`: the data from which the new cluster is created. It must be the same on every machine where a part of the
+ * cluster is written.
+ */
+function newClusterOptions(command: Command, source: string): Command {
+  return command
+    .option('--cluster <list>', 'peer addresses host:port,… of the new nodes 1, 2, …')
+    .option('--data <dir>', "where to write: node N's directory is DIR/N, or DIR itself with --id")
+    .option('--id <n>', 'write only the directory of this node', integer('--id', 1, MAX_MEMBERS))
+    .option(
+      '--new-id <text>',
+      'any text; required to create a second cluster from the same source at the same addresses',
+    )
+    .option('--json', 'print JSON')
+    .addHelpText(
+      'after',
+      `
+Either write all directories on one machine, without --id, and copy each to its
+node, or run the command on every machine, each with its own --id and with the
+same ${source}, --cluster and --new-id everywhere.`,
+    );
+}
