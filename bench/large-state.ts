@@ -1,6 +1,6 @@
 /**
  * `npm run bench:large-state`: how long a large state of collections blocks its node. Commands change random entries:
- * alone, while a snapshot is written, and while the node restarts from that snapshot and the log behind it.
+ * alone, while a snapshot is written, and while the node restarts from that snapshot and the log after it.
  */
 import { spawnSync } from 'node:child_process';
 import { subscribe } from 'node:diagnostics_channel';

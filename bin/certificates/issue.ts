@@ -60,7 +60,9 @@ export function newCluster(dir: string, { nodes, name, days }: NewClusterOptions
 /** `cordwood cert node` */
 export function issueForNode(dir: string, id: number, hosts: readonly string[], days: number): void {
   const place = writeForNode(dir, openAuthority(dir), id, hosts.map(hostOf), days);
-  printLine(`Next: copy ${place} to node ${id}. A node that has --certs takes up the new files by itself.`);
+  printLine(
+    `Next: copy ${place} to node ${id}. A node that has --certs picks up the new files automatically.`,
+  );
 }
 
 /** `cordwood cert client` */
@@ -83,7 +85,7 @@ export function renewAll(dir: string, days: number): void {
       write(place, own, { commonName: user, uris: [userUri(own.cluster, user)], usages: ['client'], days });
   }
   printLine(
-    'Next: copy the directories to their nodes and clients. Nodes take up the new files by themselves.',
+    'Next: copy the directories to their nodes and clients. Nodes pick up the new files automatically.',
   );
 }
 

@@ -57,8 +57,8 @@ export function register(program: Command): void {
     });
   cert
     .command('renew')
-    .summary('make all certificates anew')
-    .description('Makes all certificates in the directory anew, for the same names and with new keys.')
+    .summary('renew all certificates')
+    .description('Renews all certificates in the directory, for the same names and with new keys.')
     .argument('<dir>', 'directory that "cordwood cert new" has written')
     .addOption(days())
     .action(async (dir: string, options: { days: number }) => {
@@ -87,9 +87,9 @@ export function register(program: Command): void {
     });
   cert
     .command('show')
-    .summary('print for whom a certificate is, and until when')
+    .summary('print whom a certificate names, and when it expires')
     .description(
-      'Prints for whom a certificate is and until when. Exits with status 1 if it, or its key and authority in a directory, cannot be used.',
+      'Prints whom a certificate names and when it expires. Exits with status 1 if it, or its key and authority in a directory, cannot be used.',
     )
     .argument('<file>', 'a certificate, or a directory with tls.crt, tls.key and ca.crt')
     .action(async (file: string) => {

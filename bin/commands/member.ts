@@ -94,7 +94,7 @@ export function register(program: Command): void {
         'Puts a new node in the place of a member, such as one that has lost its data. The new node first catches up ' +
           'as a learner. The old number cannot be used again.',
       )
-      .argument('<old>', 'number of the member that goes', nodeId)
+      .argument('<old>', 'number of the member to replace', nodeId)
       .argument('[new]', 'number of the new node (default: the only one that waits to be added)', nodeId)
       .argument('[host:port]', 'address where the other nodes reach it, if it does not wait'),
   ).action(

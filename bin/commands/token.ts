@@ -40,8 +40,8 @@ export function register(program: Command): void {
     });
   token
     .command('retire')
-    .summary('remove the older one of two tokens')
-    .description('Removes the older one of two tokens, once the client uses the newer one.')
+    .summary('remove the older of two tokens')
+    .description('Removes the older of two tokens, once the client uses the newer one.')
     .argument('<name>', 'name of the client')
     .requiredOption('--auth <file>', 'the file to change')
     .action(async (name: string, options: { auth: string }) => {

@@ -98,5 +98,5 @@ export function printFacts(file: string, facts: BackupFacts, json: boolean): voi
   printLine(`            sessions ${sessions}, idempotency keys ${keys}`);
   if (facts.mergedBytes > 0) printLine(`merged data ${facts.mergedBytes} bytes, as node ${nodeId} had it`);
   printLine(`digest      ${facts.digest}, of the state`);
-  printLine('whole       every checksum holds');
+  printLine('whole       every checksum is correct');
 }

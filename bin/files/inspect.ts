@@ -96,7 +96,7 @@ function printReport(report: DirectoryReport): void {
   for (const { file, offset, reason } of problems) {
     printLine(`DAMAGED     ${oneLine(file)} at offset ${offset}: ${oneLine(reason)}`);
   }
-  printLine(problems.length === 0 ? 'whole       every checksum holds' : 'NOT WHOLE   see above');
+  printLine(problems.length === 0 ? 'whole       every checksum is correct' : 'NOT WHOLE   see above');
 }
 
 function printConfig(config: DirectoryReport['config'], initial: Config['members'] | null): void {

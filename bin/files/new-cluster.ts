@@ -64,7 +64,7 @@ function checkPlaces(places: NewCluster['places']): void {
   } catch (error) {
     if (places.length === 1 || !CordwoodError.is(error)) throw error;
     const advice =
-      'if an earlier try was broken off, make those that are missing one by one: --id N --data DIR/N';
+      'if an earlier attempt was interrupted, write the missing ones one by one: --id N --data DIR/N';
     throw new CordwoodError(error.code, `${error.message}; ${advice}`, { cause: error });
   }
 }
@@ -136,5 +136,5 @@ export async function writeCluster(
   }
   if (written.length < members.length)
     printLine('The other nodes: the same command there, each with its own --id.');
-  printLine('Clients of the old cluster must be started anew: their sessions mean nothing to this one.');
+  printLine('Clients of the old cluster must be restarted: their sessions mean nothing to this one.');
 }

@@ -49,7 +49,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
     if (options.json !== true || options.dryRun === true) show(plan, cluster, options);
     if (plan.quorumLeft && options.force !== true) {
       const text =
-        'a majority is here, and whole: start these nodes as they are; --force recovers all the same';
+        'these directories are an intact majority: start their nodes as they are; --force recovers anyway';
       process.stderr.write(`cordwood: ${text}\n`);
       return ExitCode.negative;
     }

@@ -11,7 +11,7 @@ export function parseName(rest: Buffer): { readonly text: string; readonly end: 
     end = 1;
     while (end < rest.length && rest[end] !== 0x22) end += rest[end] === 0x5c ? 2 : 1;
     end = Math.min(end + 1, rest.length);
-    if (end < rest.length && rest[end] !== 0x20) return 'a space is missing behind the name';
+    if (end < rest.length && rest[end] !== 0x20) return 'a space is missing after the name';
   }
   const raw = rest.subarray(0, end);
   if (raw.length === 0) return 'the name is missing';

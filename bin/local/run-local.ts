@@ -127,7 +127,7 @@ async function introduction(
   return [
     '',
     nodeTable(reports),
-    ...(lead ? [] : ['', 'No leader yet: the logs lie beside the data.']),
+    ...(lead ? [] : ['', 'No leader yet: the logs are in the data directory.']),
     '',
     'Try it from another terminal:',
     ...(standard ? [] : [`  export CORDWOOD_ADDR=${addresses.join(',')}`]),

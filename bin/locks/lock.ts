@@ -22,7 +22,7 @@ export function register(program: Command): void {
         'name: prints all locks (holders, tab, clients that wait, tab, name).',
     )
     .argument('[name]', 'name of the lock')
-    .argument('[program...]', 'the program and its arguments, behind --')
+    .argument('[program...]', 'the program and its arguments, after --')
     .option(
       '--wait <ms>',
       'how long to wait, such as 30s; exit status 1 after that',
@@ -39,7 +39,7 @@ export function register(program: Command): void {
       'how long nobody gets the lock after this process has vanished',
       time('--delay', { min: 0, max: MAX_LOCK_DELAY_MS }),
     )
-    .option('--permits <n>', 'run so many at a time', integer('--permits', 1, MAX_PERMITS), 1)
+    .option('--permits <n>', 'how many may run at a time', integer('--permits', 1, MAX_PERMITS), 1)
     .option('--release <owner>', 'take the lock away from this owner')
     .addHelpText(
       'after',

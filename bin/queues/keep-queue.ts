@@ -58,11 +58,7 @@ export function registerKeeping(queue: Command): void {
     (await load()).failed(name, options),
   );
   for (const [verb, summary, description] of [
-    [
-      'retry',
-      'let failed jobs begin anew',
-      'Lets a failed job begin anew, or all of them. Prints how many those are.',
-    ],
+    ['retry', 'retry failed jobs', 'Retries a failed job, or all of them. Prints how many.'],
     [
       'discard',
       'remove jobs',
@@ -84,14 +80,14 @@ export function registerKeeping(queue: Command): void {
   );
   const schedule = named(
     'schedule',
-    'add a job again and again',
-    'Adds a job again and again. Prints when the next one comes.',
+    'add a recurring job',
+    'Adds a recurring job. Prints when the next one comes.',
   )
     .argument('<name>', 'name of the schedule')
     .argument('<value>', 'text, or - to read stdin')
     .option(
       '--every <ms>',
-      'after each such time',
+      'interval between two jobs',
       time('--every', { min: 1, max: MAX_DELAY_MS, warn: toStderr }),
     )
     .option('--cron <expression>', "minute, hour, day, month, day of the week, as '0 6 * * mon'")

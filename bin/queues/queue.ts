@@ -45,7 +45,7 @@ export function register(program: Command): void {
     .argument('<queue>', 'name of the queue')
     .option(
       '--wait <seconds>',
-      'wait so long for a job',
+      'how long to wait for a job',
       time('--wait', { min: 0.001, max: 86_400, unit: 's' }),
     )
     .option(
@@ -63,7 +63,7 @@ export function register(program: Command): void {
       .description(description)
       .argument('<queue>', 'name of the queue')
       .argument('<id>', 'number of the job', number)
-      .argument('<token>', 'what take printed behind it', number);
+      .argument('<token>', 'the token that take printed', number);
   const ack = settle('ack', 'say that a job is done', 'Says that a job is done: it does not come again.');
   clusterOptions(ack).action(async (name: string, id: number, token: number, options: ClusterOptions) =>
     (await load()).settle('ack', name, id, token, undefined, options),

@@ -236,7 +236,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     writeBody: (out: ByteWriter, item: Item) => void,
   ): Promise<T[]> {
     if (!Array.isArray(items))
-      return Promise.reject(badArgument(new TypeError('many commands are given as an array')));
+      return Promise.reject(badArgument(new TypeError('the commands must be an array')));
     if ((options as CommandOptions | undefined)?.idempotencyKey !== undefined)
       return Promise.reject(badArgument(new TypeError('one idempotencyKey cannot stand for many commands')));
     const { bursts, routes } = this.#dispatcher;

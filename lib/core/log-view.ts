@@ -72,13 +72,7 @@ export class LogView {
   }
 
   append(term: Term, sizeBytes: number): Index {
-    invariant(
-      term >= this.lastTerm,
-      'TERM_REGRESSED',
-      'entry of term % behind one of %',
-      term,
-      this.lastTerm,
-    );
+    invariant(term >= this.lastTerm, 'TERM_REGRESSED', 'entry of term % after one of %', term, this.lastTerm);
     const index = ++this.#lastIndex;
     if (this.#runTerm.length === 0 || term > this.lastTerm) {
       this.#runFirst.push(index);

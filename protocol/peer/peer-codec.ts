@@ -286,7 +286,7 @@ function decodeAppend(bytes: Uint8Array, start: number, end: number): Append {
     lastTerm = header.term;
     at += sizeBytes;
   }
-  if (at !== end) throw peerError('append: bytes behind the last record');
+  if (at !== end) throw peerError('append: bytes after the last record');
   return { kind: 'append', term, prevIndex, prevTerm, commit, last, entries };
 }
 

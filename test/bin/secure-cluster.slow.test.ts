@@ -60,7 +60,7 @@ t.test('every command connects with --ca and --token-file', async (t) => {
     [['members'], /^1\tvoter/],
     [['explain'], new RegExp(`^${address} `)],
     [['member', 'promote', '1', '--dry-run'], /nothing to do/],
-    [['backup', path.join(directory, 'backup')], /every checksum holds/],
+    [['backup', path.join(directory, 'backup')], /every checksum is correct/],
   ];
   for (const [args, output] of commands) {
     const { code, stdout, stderr } = await host.run([...args, ...options]);

@@ -27,7 +27,7 @@ async function setUp(t: Test, answers: Told[]): Promise<{ client: Client; node: 
 }
 
 t.test('a change that was not committed in time is reported as such', async (t) => {
-  const message = 'waited in vain for the change to be committed; it may yet take effect';
+  const message = 'timed out waiting for the change to be committed; it may yet take effect';
   const { client, node } = await setUp(t, [
     [Status.unknown, { code: 'TIMEOUT', message }],
     [Status.refused, { code: 'CHANGE_PENDING', message: 'another change is under way' }],

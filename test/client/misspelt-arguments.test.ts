@@ -25,7 +25,7 @@ t.test('a misspelt field of an argument is refused, because it would have no eff
       'unknown option: changes[0].ttl (did you mean changes[0].ttlMs?)',
     ],
     [() => stock.transact(any({ changes: { key: 'a', value: 1 } })), 'changes must be a list'],
-    [() => client.for(null).sendMany(any('add'), any(5)), 'many commands are given as an array'],
+    [() => client.for(null).sendMany(any('add'), any(5)), 'the commands must be an array'],
     [() => stock.transact(any(undefined)), 'the options must be an object'],
     [() => stock.watch('', any({ initail: true })).next(), /initail \(did you mean initial\?\)/],
     [() => jobs.set(any({ maxTrys: 3 })), /maxTrys \(did you mean maxTries\?\)/],

@@ -140,7 +140,7 @@ t.test('if no session can be opened, commands fail and reads continue', async (t
   t.equal(await client.exists('a'), false);
 });
 
-t.test('a command that waited in vain for its session says that the cluster is silent', async (t) => {
+t.test('a command that timed out waiting for its session says that the cluster is silent', async (t) => {
   const cluster = await FakeCluster.start();
   t.teardown(() => cluster.close());
   cluster.node(1).onFrame = (frame, link) => {

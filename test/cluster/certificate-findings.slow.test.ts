@@ -8,7 +8,11 @@ import { RaftNode } from '../../lib/node/node.ts';
 import type { Logger } from '../../lib/util/logger.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { freePorts } from '../support/free-ports.ts';
-import { authority, nodeCertificate, writeCertificates } from '../transport/certificates/support/certificate-files.ts';
+import {
+  authority,
+  nodeCertificate,
+  writeCertificates,
+} from '../transport/certificates/support/certificate-files.ts';
 
 const ignore = (): void => undefined;
 
@@ -22,7 +26,10 @@ const ofCertificates = ({ code }: Finding): boolean => code.startsWith('CERT_');
 
 t.test('both ports announce the end of their certificate until there is a new one', async (t) => {
   const dir = t.testdir();
-  const certs = writeCertificates(path.join(dir, 'certs'), nodeCertificate(1, { days: 365 }, authority, new Date(Date.now() - 345 * 86_400_000)));
+  const certs = writeCertificates(
+    path.join(dir, 'certs'),
+    nodeCertificate(1, { days: 365 }, authority, new Date(Date.now() - 345 * 86_400_000)),
+  );
   const [port] = await freePorts(1);
   const { logger, warnings } = memoryLog();
   await using node = await RaftNode.start({

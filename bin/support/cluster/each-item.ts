@@ -10,7 +10,7 @@ export interface Page<Item> {
 /**
  * Passes up to `limit` items of a list to `show`, page by page.
  *
- * @param fetch returns at most `count` items, from behind the item `last`; null: from the beginning
+ * @param fetch returns at most `count` items, from after the item `last`; null: from the beginning
  */
 export async function eachItem<Item>(
   limit: number,

@@ -44,7 +44,7 @@ export async function withAdmin<T>(
 export async function changeMembers(
   options: ChangeCommandOptions,
   change: (admin: ClusterAdmin, call: ChangeCallOptions) => Promise<ChangeResult>,
-  unchanged = 'the members are as wanted',
+  unchanged = 'the members are as requested',
 ): Promise<void> {
   const { timeout: timeoutMs, dryRun, force, ifIndex: expectedConfigIndex } = options;
   const result = await withAdmin(options, (admin) =>

@@ -29,7 +29,7 @@ export interface TakenText {
 
 /** What becomes of what was taken when it cannot be printed. */
 const FATES: Readonly<Record<Taken, string>> = {
-  value: 'this was removed from its stack and stands nowhere else',
+  value: 'this was removed from its stack and exists nowhere else',
   job: 'this was taken from its queue, and comes again when its lease ends',
 };
 

@@ -7,7 +7,7 @@ const FIRST_CHUNK_BYTES = 4 << 10;
 const MIN_ROOM_BYTES = 1024;
 const SPARE_CHUNKS = 16;
 
-/** Frames of many calls, one behind the other. */
+/** Frames of many calls, one after the other. */
 export class Chunk {
   readonly writer: ByteWriter;
   /** Number of calls whose frame lies here and may still be sent. */

@@ -42,7 +42,7 @@ function whyExpired(call: Call, refusal: ErrorCode | null, link: ClusterLink): s
   if (link.active === null) return `no answer in time; ${end}; not connected to ${link.book.describe()}`;
   if (refusal === 'NO_LEADER')
     return `no leader was found in time; ${end}${link.whyNoLeader === '' ? '' : `; ${link.whyNoLeader}`}`;
-  if (refusal !== null) return `refused until the time was over (${refusal}); ${end}`;
+  if (refusal !== null) return `refused until the time limit (${refusal}); ${end}`;
   if (call.connection !== null) return `no answer in time; ${end}`;
   // The first command waits for a session, for which a majority must answer.
   return call.wantsSession && call.session === null

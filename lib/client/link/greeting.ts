@@ -54,7 +54,7 @@ export class Greeting {
     } catch (error) {
       const known = CordwoodError.is(error);
       this.#host.fail(
-        known ? error : new CordwoodError('BAD_OPTION', 'the function token failed', { cause: error }),
+        known ? error : new CordwoodError('BAD_OPTION', 'the token function failed', { cause: error }),
       );
     }
   }

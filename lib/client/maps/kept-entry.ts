@@ -6,7 +6,7 @@ import type { CallOptions } from '../options.ts';
 import { isPassing } from '../persist.ts';
 
 export interface KeepOptions extends CallOptions {
-  /** How long the entry outlives contact with this program. Default 30 s. */
+  /** How long the entry is kept after the last contact with this program. Default 30 s. */
   readonly ttlMs?: number | undefined;
 }
 

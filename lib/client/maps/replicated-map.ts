@@ -43,7 +43,7 @@ export interface PutOptions extends CommandOptions {
 }
 
 export interface MapListOptions extends QueryOptions {
-  /** Begin behind this key. */
+  /** Begin after this key. */
   readonly after?: string | undefined;
   /** Number of entries to fetch per request. Default 1000. */
   readonly pageSize?: number | undefined;

@@ -107,7 +107,7 @@ export async function requireReached(
   if (after <= revision) return;
   throw new CordwoodError(
     'COMPACTED',
-    `The cluster has not reached revision ${after}: perhaps a backup was restored. List the map, and go on from the ` +
+    `The cluster has not reached revision ${after}: perhaps a backup was restored. List the map, and continue from the ` +
       `revision of the list (${revision} by now).`,
   );
 }

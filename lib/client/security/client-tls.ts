@@ -119,7 +119,7 @@ function invalidText(leaf: X509Certificate, code: string, hasAuthority: boolean)
       dateFault({ validFrom: Date.parse(leaf.validFrom), validTo: Date.parse(leaf.validTo) }) ??
       'comes from an authority that is not valid now: renew the authority, or correct the clock'
     );
-  if (code === 'INVALID_PURPOSE') return 'is not one for servers: give the node the one made for it';
+  if (code === 'INVALID_PURPOSE') return 'is not a server certificate: give the node the one made for it';
   return hasAuthority
     ? `comes from another authority than those in tls.ca (${code}): use the ca.crt of this cluster`
     : `does not come from a public authority (${code}): name the ca.crt of this cluster in tls.ca`;

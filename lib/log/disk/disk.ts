@@ -75,7 +75,7 @@ function writeRest(
       skip = 0;
     }
     const more = disk.write(fd, rest, position + done);
-    if (more <= 0) throw Object.assign(new Error('the disk takes no more bytes'), { code: 'EIO' });
+    if (more <= 0) throw Object.assign(new Error('the disk accepts no more bytes'), { code: 'EIO' });
     done += more;
   }
   return done;

@@ -152,7 +152,7 @@ export class LogTail {
       if (write.records.length > 0) throw new RangeError('records without an index');
       return;
     }
-    if (write.first <= image.prevIndex) throw new RangeError(`entry ${write.first} is behind a snapshot`);
+    if (write.first <= image.prevIndex) throw new RangeError(`entry ${write.first} is covered by a snapshot`);
     let expected = write.first;
     this.#builder.addRecords(write, (index, term, offset, size) => {
       if (index !== expected) throw refusedWrite(`entry ${index} is not ${expected}`);

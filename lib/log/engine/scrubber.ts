@@ -133,7 +133,11 @@ export class Scrubber {
       while (block < until && reader.position < end) {
         const { position } = reader;
         if (this.#reading(path, position, () => reader.next(block)) === null) {
-          throw new Rot({ file: path, offset: position, reason: `block ${block} does not verify any more` });
+          throw new Rot({
+            file: path,
+            offset: position,
+            reason: `block ${block} no longer matches its checksum`,
+          });
         }
         block++;
       }

@@ -219,7 +219,7 @@ class LogReplay {
       const kind = recordKind(bytes, at);
       if (kind === HARD_STATE_KIND) {
         const state = decodeHardState(bytes, at);
-        if (state === null) return 'a hard state record makes no sense';
+        if (state === null) return 'a hard state record is malformed';
         if (state.term < this.#hardState.term) return `the term goes back to ${state.term}`;
         this.#hardState = state;
       } else {

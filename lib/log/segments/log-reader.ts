@@ -129,7 +129,7 @@ function verify(image: LogImage, from: Index, last: Index, bytes: Uint8Array): v
   for (let index = from; index <= last; index++) {
     const size = verifyRecord(bytes, at, bytes.length);
     if (size === 0 || recordIndex(bytes, at) !== index || recordTerm(bytes, at) !== image.termAt(index)) {
-      throw new CordwoodError('LOG_DAMAGED', `entry ${index} does not verify any more`);
+      throw new CordwoodError('LOG_DAMAGED', `entry ${index} no longer matches its checksum`);
     }
     at += size;
   }

@@ -33,7 +33,7 @@ export class BackupFile {
     let merged: SnapshotFileReader | null = null;
     try {
       if (reader.origin === undefined)
-        throw new CordwoodError('SNAPSHOT_DAMAGED', `${path}: a node's own snapshot, and no backup`);
+        throw new CordwoodError('SNAPSHOT_DAMAGED', `${path}: a node's own snapshot, not a backup`);
       reader.verify(true);
       if (parts !== null) merged = new SnapshotFileReader(disk, path, false, parts.merged);
       merged?.verify(true);

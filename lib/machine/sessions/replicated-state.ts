@@ -284,7 +284,7 @@ export class ReplicatedState {
   #enter(meta: ApplyMeta): void {
     this.#failure.check();
     if (meta.index !== this.#appliedIndex + 1) {
-      throw this.#failure.record(`entry ${meta.index} came behind entry ${this.#appliedIndex}`);
+      throw this.#failure.record(`entry ${meta.index} came after entry ${this.#appliedIndex}`);
     }
     this.#appliedIndex = meta.index;
     this.#runner.enter(meta.timeMs);

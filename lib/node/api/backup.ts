@@ -150,7 +150,7 @@ export class Backups {
         // While a leader's snapshot is replacing the state, there is no state to look at.
         if (!core.installing) return;
         if (loop.now >= deadlineMs)
-          throw new CordwoodError('TIMEOUT', 'a snapshot was being installed all the time');
+          throw new CordwoodError('TIMEOUT', 'a snapshot was being installed the whole time');
       } catch (error) {
         const again = CordwoodError.is(error) && (error.code === 'NO_LEADER' || error.code === 'BUSY');
         if (!again || loop.now >= deadlineMs) throw error;

@@ -104,7 +104,7 @@ export class AnswerCheck {
     if (!outvoted) return;
     const text =
       `the answers of this node differ from those of ${against} others at entry ${report.checkIndex}: its memory fails, or ` +
-      'its machine does not do the same on every node; start it again, and if it stops again, mend the machine, or replace ' +
+      'its machine does not do the same on every node; start it again, and if it stops again, fix the machine, or replace ' +
       'the member by a new one';
     this.#parts.failed(new CordwoodError('STATE_DIVERGED', text));
   }

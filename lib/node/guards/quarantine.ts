@@ -50,7 +50,7 @@ export function quarantineReason(recovery: Recovery, alone: boolean, logger: Log
   }
   const where = describeDamage(damage);
   if (!recovery.hardStateKnown) {
-    const text = `the log is damaged, and so is the second record of its votes; remove this node and add it anew`;
+    const text = `the log is damaged, and so is the second record of its votes; remove this node and add it again`;
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${where}`);
   }
   if (alone) {

@@ -40,7 +40,7 @@ export class EntryCache {
 
   /** Adds the record after the last one and keeps its slab alive. */
   add(index: Index, record: CachedRecord): void {
-    if (index !== this.last + 1) throw new RangeError(`record ${index} behind ${this.last}`);
+    if (index !== this.last + 1) throw new RangeError(`record ${index} after ${this.last}`);
     record.slab.live++;
     this.#records.push(record);
     this.#bytes += record.length;

@@ -130,7 +130,7 @@ export class Pipeline {
 
   /**
    * Whether another batch may be proposed now. If nothing is in flight, it is proposed at once, or waits for
-   * `ReturningClients`. Behind another batch it waits and grows, unless it is full or the other one is late: on a fast
+   * `ReturningClients`. After another batch it waits and grows, unless it is full or the other one is late: on a fast
    * disk and network, one large batch at a time costs least; on slow ones, several keep both busy. On a thread that is
    * full anyway, large batches always cost least.
    */

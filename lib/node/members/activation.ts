@@ -104,7 +104,7 @@ export class Activation {
       if (refusal?.status === Status.unsupported) throw new CordwoodError('UNSUPPORTED', refusal.message);
       return refusal === null;
     };
-    await waitUntil(loop, isProposed, waiting, 'waited in vain for other changes of the members to end');
+    await waitUntil(loop, isProposed, waiting, 'timed out waiting for other changes of the members to end');
     const { config, configIndex, term } = core;
     if (!dryRun)
       await untilCommitted(core, loop, configIndex, term, waiting, () => isCommitted(core, config));
@@ -147,7 +147,7 @@ export class Activation {
       const message =
         index === 'changePending'
           ? 'another change of the members is under way'
-          : 'this node has only begun to lead';
+          : 'this node has only just become the leader';
       return { status: Status.busy, message };
     }
     loop.wake();

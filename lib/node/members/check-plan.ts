@@ -33,7 +33,7 @@ export function checkVoters(plan: MembershipPlan, config: Config, canVote: (id: 
   throw new CordwoodError(
     'WOULD_LOSE_QUORUM',
     `of the ${count} voters ${needed} must be alive and whole, and ${namedNodes(dead)} cannot be reached, or ` +
-      `${dead.length === 1 ? 'is' : 'are'} in quarantine: nothing could be decided any more`,
+      `${dead.length === 1 ? 'is' : 'are'} in quarantine: the cluster could no longer decide anything`,
   );
 }
 

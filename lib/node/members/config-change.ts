@@ -54,7 +54,7 @@ export async function untilCommitted(
     return false;
   };
   try {
-    await waitUntil(loop, isSettled, waiting, 'waited in vain for the change to be committed');
+    await waitUntil(loop, isSettled, waiting, 'timed out waiting for the change to be committed');
   } catch (error) {
     if (!CordwoodError.is(error) || error.outcome === 'unknown' || error.code === 'NOT_LEADER') throw error;
     throw unknownAfter(error, 'the change is in the log and may yet take effect');

@@ -78,5 +78,5 @@ function adviceFor(config: Config, up: readonly NodeId[]): string {
   ];
   return options.length === 0
     ? ''
-    : `. To go on without the others: cordwood member set ${options.join(' ')}`;
+    : `. To continue without the others: cordwood member set ${options.join(' ')}`;
 }

@@ -253,7 +253,7 @@ export class MembershipChange {
   }
 
   async #until(what: string, done: () => boolean, waiting: WaitLimits = this.#waiting): Promise<void> {
-    await waitUntil(this.#parts.loop, done, waiting, `waited in vain for ${what}`);
+    await waitUntil(this.#parts.loop, done, waiting, `timed out waiting for ${what}`);
   }
 
   #result(plan: MembershipPlan, done: boolean, changed: boolean): ChangeResult {

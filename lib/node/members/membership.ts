@@ -97,7 +97,7 @@ export class Membership {
     };
     void end.then(mark, mark);
     const waiting = { deadlineMs: loop.now + timeoutMs };
-    const late = 'waited in vain for the end of this change, which had been asked for before';
+    const late = 'timed out waiting for the end of this change, which had been asked for before';
     try {
       await waitUntil(loop, () => ended, waiting, late);
     } catch (error) {

@@ -65,7 +65,7 @@ export class LastChanges {
       return this.#leaving.get(member) === true;
     };
     try {
-      await waitUntil(loop, hasAll, waiting, `waited in vain for the merged data of node ${member}`);
+      await waitUntil(loop, hasAll, waiting, `timed out waiting for the merged data of node ${member}`);
     } catch (error) {
       this.#close(member, 0);
       throw error;
@@ -86,7 +86,7 @@ export class LastChanges {
       loop,
       hasHeir,
       waiting,
-      'waited in vain until another node had all merged data of this one',
+      'timed out waiting until another node had all merged data of this one',
     );
   }
 

@@ -78,7 +78,7 @@ export class MergedDecisions {
       if (refusal !== null && refusal.code !== 'BUSY') throw refusal;
       return refusal === null;
     };
-    await waitUntil(loop, propose, limits, 'the members are being changed all the time');
+    await waitUntil(loop, propose, limits, 'the members keep changing');
     const { configIndex, term } = core;
     const isCommitted = (): boolean =>
       core.commitIndex >= configIndex && (core.prevIndex >= configIndex || core.termAt(configIndex) === term);

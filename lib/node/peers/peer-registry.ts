@@ -148,7 +148,7 @@ export class PeerRegistry {
       );
       return {
         code: 'DISK_FULL',
-        message: `node ${this.#options.id} cannot note down who node ${other.from} is`,
+        message: `node ${this.#options.id} cannot record who node ${other.from} is`,
       };
     }
     this.#contacts.noteAddress(other);

@@ -158,7 +158,7 @@ export class RemoteSink implements Sink {
   }
 }
 
-/** Returns an error that replaces the answer at `at`. Without it, the answers behind it would not arrive, either. */
+/** Returns an error that replaces the answer at `at`. Without it, the answers after it would not arrive, either. */
 function tooLarge(answers: Uint8Array, at: number): Uint8Array {
   const out = new ByteWriter(64);
   const text = 'it ran, and only the leader can answer: the answer is too large to be passed on';

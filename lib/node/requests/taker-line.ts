@@ -38,7 +38,7 @@ export class TakerLine {
     return this.#takers.length === 0 && this.#called.length === 0;
   }
 
-  /** Adds a client behind those that have waited longer. */
+  /** Adds a client after those that have waited longer. */
   add(taker: Taker): void {
     let place = this.#takers.length;
     while (place > 0 && this.#takers[place - 1]!.sinceMs > taker.sinceMs) place--;

@@ -4,7 +4,7 @@ import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts
 import type { Runtime } from '../../util/runtime.ts';
 
 export interface SnapshotTakerEvents {
-  /** Called when the snapshot is durable and the newest one: the log can be compacted behind it. */
+  /** Called when the snapshot is durable and the newest one: the log can be compacted up to it. */
   taken(meta: SnapshotMeta): void;
   failed(error: Error): void;
   /** Called when the machine wrote so many bytes at once that the node noticeably stalled. */

@@ -14,7 +14,7 @@ export interface SnapshotTrouble {
 const NEXT_STEPS: ReadonlyMap<ErrorCode, string> = new Map<ErrorCode, string>([
   ['DISK_FULL', 'make room on the disk of this node'],
   ['LOG_FAILED', 'look at the disk of this node, then restart it'],
-  ['SNAPSHOT_DAMAGED', 'look at the disk of this node: what it wrote reads differently'],
+  ['SNAPSHOT_DAMAGED', 'look at the disk of this node: what it reads back differs from what it wrote'],
   ['MACHINE_FAILED', 'change the state machine so that its state can be saved'],
 ]);
 

@@ -39,7 +39,7 @@ export interface SnapshotsParts extends InstallParts {
 }
 
 /**
- * The snapshots of one node: decides when to take one, what to compact behind it and which followers need it, and
+ * The snapshots of one node: decides when to take one, how far to compact the log and which followers need it, and
  * installs those of leaders.
  */
 export class Snapshots {

@@ -27,7 +27,7 @@ export function aboutOpenClientPort(
   if (hasAuth) return [openPort('clients', `${where} TLS: others on the way can read the data. Add --certs`)];
   const missing = hasTls ? 'logins' : 'logins and TLS';
   const remedy = hasTls ? 'Add --auth' : 'Add --auth and --certs';
-  const text = `${where} ${missing}: anyone who can reach this port can read and change the stacks. ${remedy}`;
+  const text = `${where} ${missing}: anyone who can reach this port can read and change all data. ${remedy}`;
   return [openPort('clients', text)];
 }
 

@@ -155,14 +155,16 @@ export function aboutPeers(node: ConnectedNode): Finding[] {
     const behind = core.lastIndex - progress.match;
     const silentMs = Math.round(node.loop.now - progress.lastActiveMs);
     if (!node.liveness.isLive(id))
-      add('PEER_SILENT', 'warning', `has said nothing for ${silentMs} ms`, { silentMs });
+      add('PEER_SILENT', 'warning', `has been silent for ${silentMs} ms`, { silentMs });
     else if (progress.state === 'snapshot') {
       add('PEER_SNAPSHOT', 'info', `gets a snapshot: it is ${counted(behind, 'entry', 'entries')} behind`, {
         behind,
       });
     } else if (progress.match < core.commitIndex) {
       const why =
-        progress.state === 'probe' ? 'it is being asked where its log agrees' : 'entries are on their way';
+        progress.state === 'probe'
+          ? 'the leader is finding out where their logs agree'
+          : 'entries are on their way';
       add('PEER_LAGS', 'info', `is ${counted(behind, 'entry', 'entries')} behind: ${why}`, {
         behind,
         match: progress.match,

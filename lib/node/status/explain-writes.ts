@@ -40,7 +40,7 @@ export function aboutDiskAndProcess(node: WorkingNode): Finding[] {
   if (space.low) {
     const { full, freeBytes } = space;
     const effect = full
-      ? 'it takes no more entries, and what is asked of it may wait until there is room'
+      ? 'it takes no more entries, and requests to it may wait until there is room'
       : 'it takes no writes as a leader';
     findings.push({
       topic: 'disk',

@@ -44,11 +44,11 @@ export async function openAccess({ node, logger, auth, audit }: AccessSettings):
       tell({}, 'every user of this machine can read the names and rights of the clients: chmod o-r', true),
     onChange: () => {
       tellPeers();
-      tell({}, 'the file of identities has changed and is in force');
+      tell({}, 'the --auth file has changed and is in force');
       reloaded('ok');
     },
     onFault: (fault) => {
-      if (fault === null) tell({}, 'the file of identities can be used again');
+      if (fault === null) tell({}, 'the --auth file can be used again');
       else {
         tell({ fault }, 'the identities stay as they are: their file cannot be used', true);
         reloaded('failed');

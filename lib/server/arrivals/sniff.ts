@@ -91,11 +91,11 @@ interface Refused {
 const PLAIN: Refused = { needsTls: false, isEncrypted: false };
 
 const HINTS: Readonly<Partial<Record<Protocol, string>>> = {
-  http2: ' HTTP/2 is not spoken: use HTTP/1.1.',
+  http2: ' HTTP/2 is not supported: use HTTP/1.1.',
   peer: ' This is the port for clients; nodes talk to each other on the ports given to --cluster.',
-  proxy: ' A PROXY header is taken once, at the beginning, and only from the networks in --proxy-from.',
+  proxy: ' A PROXY header is accepted once, at the beginning, and only from the networks in --proxy-from.',
   'bad-proxy': ' The PROXY header is malformed or too long.',
-  more: ' Nothing it understands arrived in time.',
+  more: ' No valid request arrived in time.',
 };
 const NO_TLS = ' It does not speak TLS: use http:// instead of https://.';
 const TLS_INSIDE = ' This connection is encrypted already.';

@@ -17,7 +17,7 @@ export function revisionOf({ etag }: WriteRequest): number | undefined {
   const text = etag?.value ?? '';
   if (text === '') return undefined;
   if (/^[1-9]\d{0,15}$/.test(text)) return Number(text);
-  throw etagError('invalid', `${JSON.stringify(text)} is no ETag of this store`);
+  throw etagError('invalid', `${JSON.stringify(text)} is not an ETag of this store`);
 }
 
 /** Returns the time after which an entry ends by itself; undefined if it does not. */

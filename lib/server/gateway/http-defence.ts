@@ -42,7 +42,7 @@ export function refusalOf(headers: IncomingHttpHeaders, policy: DefencePolicy): 
     const name = hostName(host);
     const known = isLoopback(name) || policy.hosts.has(name) || (!policy.loopback && isIP(name) !== 0);
     if (!known && (policy.loopback || origin !== undefined))
-      return 'this node is not called by that host name; --allow-host adds names';
+      return 'this node does not accept that host name; --allow-host adds names';
   }
   const site = headers['sec-fetch-site'];
   if (site === 'cross-site') return 'requests from pages of other sites are refused';

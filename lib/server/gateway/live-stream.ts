@@ -124,7 +124,8 @@ export class LiveStream {
     const refused = this.#parts.refuse(incoming);
     if (refused !== null) return refused;
     if (this.#closed) return errorReply(503, 'SHUTTING_DOWN', 'the node is stopping');
-    if (this.#watchers.size >= MAX_WATCHERS) return errorReply(503, 'BUSY', 'too many watch already');
+    if (this.#watchers.size >= MAX_WATCHERS)
+      return errorReply(503, 'BUSY', 'too many clients are watching already');
     if (show === 'overview' && this.#parts.overview === null)
       return errorReply(400, 'UNSUPPORTED', 'this node has no overview');
     if (show !== 'status' && show !== 'overview')

@@ -35,7 +35,7 @@ export function metricsRoute(node: Requests, door: DoorCounts, warn: (message: s
     path: '/metrics',
     right: 'metrics',
     handle: async () => {
-      if (node.metrics === undefined) return errorReply(400, 'UNSUPPORTED', 'this node counts nothing');
+      if (node.metrics === undefined) return errorReply(400, 'UNSUPPORTED', 'this node has no metrics');
       const { PrometheusText: Text } = await loadPrometheus();
       const text = new Text();
       const metrics = node.metrics();

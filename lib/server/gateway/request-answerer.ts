@@ -155,7 +155,7 @@ export class RequestAnswerer {
 function refuseExpectation({ headers: { expect } }: IncomingMessage): Reply | null {
   return expect === undefined || expect.toLowerCase().includes('100-continue')
     ? null
-    : errorReply(417, 'UNSUPPORTED', 'only 100-continue can be expected');
+    : errorReply(417, 'UNSUPPORTED', 'Expect must be 100-continue');
 }
 
 /** The reply to a request for data on a connection beyond the limit. */

@@ -99,7 +99,7 @@ export class Handshakes {
       counted: null,
       stopReading: readEarly(socket, head),
       stopWaiting: inputDeadline(timeoutMs, () => {
-        if (this.#end(handshake)) this.#onFailure(remote, 'too many clients wanted one at the same time');
+        if (this.#end(handshake)) this.#onFailure(remote, 'too many handshakes were under way');
         socket.destroy();
       }),
     };
@@ -193,7 +193,7 @@ function reasonOf({ code = '', message }: NodeJS.ErrnoException): string {
   if (REFUSED.test(code))
     return "the client does not accept this node's certificate: give it the authority's certificate (ca.crt)";
   if (code.endsWith('ALERT_CERTIFICATE_EXPIRED'))
-    return "the client takes this node's certificate for expired";
+    return "the client considers this node's certificate expired";
   if (code === 'ECONNRESET') return 'the client left';
   return message;
 }

@@ -49,7 +49,7 @@ async function logIn(pass: Pass | undefined, { incoming, body }: Request): Promi
   const token = (await JsonFields.read(body, ['token'])).text('token').trim();
   if (pass === undefined || pass.isOpen) return describe(pass);
   if (isExposed(incoming))
-    return errorReply(403, 'UNAUTHORIZED', 'tokens are taken only over https, or on this machine');
+    return errorReply(403, 'UNAUTHORIZED', 'tokens are accepted only over https, or on this machine');
   if (!pass.logIn(token)) return refuseLogin(pass, token);
   return describe(pass, sessionCookie(incoming.headers, isHttps(incoming), pass.openSession()));
 }

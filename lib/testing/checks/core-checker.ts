@@ -160,7 +160,7 @@ export class CoreChecker {
     if (m.kind === 'appendAck' && !m.rejected && m.match > node.disk.lastIndex) {
       fail(node, `acked ${m.match}, its disk ends at ${node.disk.lastIndex}`);
     }
-    if (m.kind === 'append' && m.prevTerm < 0) fail(node, `sent an append behind an unknown term`);
+    if (m.kind === 'append' && m.prevTerm < 0) fail(node, `sent an append after an unknown term`);
   }
 
   /** Checks that a snapshot contains the configuration that was in force at its index, not an older or newer one. */

@@ -107,7 +107,7 @@ export class SimStorage {
 
   /**
    * Damages one sector of the data at rest: changes a byte, clears the sector, or overwrites it with another one.
-   * Spares the last block of the log: if exactly that block is damaged before anything is written behind it, the result
+   * Spares the last block of the log: if exactly that block is damaged before anything is written after it, the result
    * cannot be distinguished from an unfinished write (docs/internals/testing.md, "What is not tolerated"). Returns a
    * description of the damage; empty if there is nothing to damage.
    */

@@ -24,7 +24,7 @@ export class CoreDisk {
   snapshot: SnapshotMeta | null = null;
   /**
    * Set if a part of the log was lost from outside and has not been restored. `hole`: the log accepts nothing except a
-   * restart behind the snapshot; `short`: the log is consistent but incomplete.
+   * restart after the snapshot; `short`: the log is consistent but incomplete.
    */
   damage: 'hole' | 'short' | null = null;
   #writes: ModelWrite[] = [];
@@ -87,7 +87,7 @@ export class CoreDisk {
     return Math.max(this.log.lastIndex, this.snapshot?.index ?? 0);
   }
 
-  /** Returns the state a start finds. A log that does not reach the snapshot is emptied and restarts behind it. */
+  /** Returns the state a start finds. A log that does not reach the snapshot is emptied and restarts after it. */
   recover(bootstrap: Config, nowMs: number): CoreInit {
     const { log } = this;
     const meta = this.snapshot;

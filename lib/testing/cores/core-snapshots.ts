@@ -18,7 +18,7 @@ export interface SnapshotCluster {
   snapshotDone(receiver: SnapshotNode, sender: NodeId): void;
 }
 
-/** Takes a snapshot of the applied and durable state. The log behind it is removed, except for `trailing` entries. */
+/** Takes a snapshot of the applied and durable state. The log that it covers is removed, except for `trailing` entries. */
 export function takeSnapshot(cluster: SnapshotCluster, node: SnapshotNode, trailing: number): void {
   const { core, disk, log, applied: index } = node;
   if (core.installing || index > core.durableIndex || index <= (disk.snapshot?.index ?? 0)) return;

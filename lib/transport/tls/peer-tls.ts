@@ -120,7 +120,7 @@ export class PeerTls {
   get plainRefusal(): Refusal {
     return {
       code: 'TLS_REQUIRED',
-      message: `node ${this.#id} takes encrypted connections only: start the other node with --certs, too`,
+      message: `node ${this.#id} accepts encrypted connections only: start the other node with --certs, too`,
     };
   }
 

@@ -102,7 +102,7 @@ t.test('a server with the wrong identity gets no data, and the error names the n
       'a client',
       server({ uris: [userUri('shop', 'ann')], usages: ['client'] }),
       { ca },
-      /not one for servers/,
+      /not a server certificate/,
     ],
   ];
   for (const [name, tls, options, message] of cases) {

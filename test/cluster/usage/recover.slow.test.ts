@@ -37,7 +37,7 @@ t.test('one directory of three becomes a cluster of its own', async (t) => {
   const target = ['--cluster', `127.0.0.1:${peers[0]!}`, '--data', out, '--id', '1'];
   t.match(await cordwood(['recover', nodes[0]!.dataDir, nodes[1]!.dataDir, ...target, '--yes']), {
     code: 1,
-    stderr: /a majority is here/,
+    stderr: /are an intact majority/,
   });
 
   const survivor = nodes[2]!;

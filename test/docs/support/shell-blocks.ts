@@ -18,7 +18,7 @@ export const NOT_RUN: ReadonlyMap<string, string> = new Map([
   ['CONTRIBUTING.md: npm ci', 'this test would run itself: .ci/run'],
 ]);
 
-/** The blocks of all documents, in order. Their names leave out the comment behind the first command. */
+/** The blocks of all documents, in order. Their names leave out the comment after the first command. */
 export function shellBlocks(): Fence[] {
   return documents()
     .flatMap((file) => fences(file))
@@ -125,7 +125,7 @@ async function interrupted(node: Running): Promise<number | null> {
   return (await node.finished).code;
 }
 
-/** The curl command, made to print the status in a line behind the answer. */
+/** The curl command, made to print the status in a line after the answer. */
 function asked(text: string): string {
   return text.replace(/^curl /, "curl -sS -w '\\n%{http_code}' ");
 }

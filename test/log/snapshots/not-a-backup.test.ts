@@ -25,10 +25,7 @@ t.test('a file that is not a backup is not called a damaged one', async (t) => {
   const bytes = readFileSync(path.join(root, 'test/fixtures/data-v1/stacks.backup'));
   t.equal(problemOf('whole', bytes), '');
 
-  t.equal(
-    problemOf('packed', gzipSync(bytes)),
-    'FILE: this is a gzip file, not a backup: unpack it first',
-  );
+  t.equal(problemOf('packed', gzipSync(bytes)), 'FILE: this is a gzip file, not a backup: unpack it first');
   t.equal(problemOf('empty', ''), 'FILE: the file is empty');
   t.equal(
     problemOf('answer', '{"error":{"code":"UNAUTHORIZED"}}\n'),

@@ -119,7 +119,7 @@ export class CrashLife {
     while (this.engine.compact(through));
   }
 
-  /** A snapshot arrives from a leader, and the log restarts behind it. */
+  /** A snapshot arrives from a leader, and the log restarts after it. */
   installSnapshot(index: number, term: number, bytes: number, sick: boolean = this.state.sick): void {
     const handle = this.snapshots.create({ index, term, config, configIndex: 0 });
     this.snapshots.write(handle, new Uint8Array(bytes).fill(index));

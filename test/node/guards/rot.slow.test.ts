@@ -112,7 +112,7 @@ t.test('a leader stops if it cannot read entries that its followers need', async
   disk.corrupt(path, offset, 1);
   await cluster.boot(other);
   await node.closed;
-  t.match(node.failure, { code: 'LOG_DAMAGED', message: /does not verify/ });
+  t.match(node.failure, { code: 'LOG_DAMAGED', message: /no longer matches its checksum/ });
 
   await cluster.boot(last);
   cluster.nodes.delete(id);

@@ -50,7 +50,7 @@ t.test('a PROXY header names the client, before either protocol and in any piece
 t.test('unexpected headers are refused with a message', async (t) => {
   const listed = await open(t, ['127.0.0.1']);
   const other = await open(t, ['10.0.0.0/8']);
-  t.match(await raw(listed.port, V1 + V1 + HEALTH), /^cordwood: .*taken once.*--proxy-from/);
+  t.match(await raw(listed.port, V1 + V1 + HEALTH), /^cordwood: .*accepted once.*--proxy-from/);
   t.match(await raw(listed.port, TOO_LONG), /^cordwood: .*malformed or too long/);
   for (const header of [V1, 'PROXY UNKNOWN\r\n', headerV2('203.0.113.5', 1)])
     t.match(await raw(other.port, header), /^cordwood: .*only from the networks in --proxy-from/);

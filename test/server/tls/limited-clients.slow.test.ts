@@ -39,7 +39,7 @@ t.test('a PROXY header is accepted only before TLS', async (t) => {
   t.teardown(() => client.destroy());
   t.match(await client.frame(1), { value: { version: 1 } });
   t.equal(await raw(server.port, HEADER), '', 'one connection is enough for this address');
-  t.match(await sayEncrypted(server.port, HEADER + HEALTH), /^cordwood: .*PROXY header is taken once/);
+  t.match(await sayEncrypted(server.port, HEADER + HEALTH), /^cordwood: .*PROXY header is accepted once/);
 });
 
 t.test('only a proxy may pass on decrypted requests', async (t) => {

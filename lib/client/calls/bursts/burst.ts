@@ -21,7 +21,7 @@ export interface Results {
 }
 
 /**
- * The commands of one call that has several. They are sent together, one frame behind the other, and each gets its own
+ * The commands of one call that has several. They are sent together, one frame after the other, and each gets its own
  * answer. A command that is refused leaves the burst and becomes a separate call, which can then be retried like any
  * other.
  */

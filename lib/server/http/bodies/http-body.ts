@@ -36,7 +36,8 @@ export function readBody(incoming: IncomingMessage, limits: BodyLimits, room: Bo
       reject(error);
     };
     const silent = (): void => {
-      if (room.isWanted) fail(new CordwoodError('BUSY', 'the body stopped coming, and others need its room'));
+      if (room.isWanted)
+        fail(new CordwoodError('BUSY', 'the body stalled, and other requests need its memory'));
       else silence = setTimeout(silent, Math.min(silenceMs, RECHECK_MS));
     };
     const listen = (): void => {

@@ -74,7 +74,8 @@ function onlyPart(form: Uint8Array, boundary: string): { type: string; content: 
     const type = /\r\ncontent-type:[ \t]*([^\r\n]+)/i.exec(text.toString('latin1', start, content))?.[1];
     return { type: type ?? 'text/plain', content: text.subarray(content, Math.max(content, end)) };
   }
-  const message = 'a form is taken if it has one field: send the text itself, as with curl -d, or JSON';
+  const message =
+    'a form is accepted only if it has one field: send the text itself, as with curl -d, or JSON';
   const accept = `text/plain, ${JSON_TYPE}, ${BYTES}`;
   throw new RefusedRequest(errorReply(415, 'UNSUPPORTED', message, 'not_applied', { accept }));
 }
@@ -120,7 +121,7 @@ async function decode(
 }
 
 function unknownCoding(coding: string): RefusedRequest {
-  const message = `bodies are not taken as ${JSON.stringify(coding.slice(0, 64))}, only as ${CODINGS}, or as they are`;
+  const message = `bodies are not accepted as ${JSON.stringify(coding.slice(0, 64))}, only as ${CODINGS}, or as they are`;
   return new RefusedRequest(
     errorReply(415, 'UNSUPPORTED', message, 'not_applied', { 'accept-encoding': CODINGS }),
   );

@@ -17,7 +17,7 @@ export function beginningOf(fields: object): string {
  * Completes an object that has a stored value. Values become JSON without being decoded, so that large numbers keep
  * their digits.
  *
- * @param after text behind the object
+ * @param after text after the object
  */
 export function objectInJson([beginning, value]: ListElement, after = ''): Promise<Uint8Array> {
   if (value === null) return Promise.resolve(Buffer.from(`${beginning}}${after}`));

@@ -153,7 +153,7 @@ function openPlan(change, steps, warnings) {
     warnings.map((warning) => h('p', { class: 'fault' }, h('strong', null, 'Warning: '), warning)),
     confirmView({
       expected: String(change.id),
-      label: `Type ${change.id}, the number of the node, to go on`,
+      label: `Type ${change.id}, the number of the node, to continue`,
       action: change.action,
       isBusy,
       onConfirm: () => void onConfirm(),
@@ -184,7 +184,7 @@ function openEnd({ action }, text) {
 function openFailure({ action }, error) {
   if (!(error instanceof Refused)) throw error;
   const outcome = error.isUnknown
-    ? 'It may have been done all the same: look at the nodes.'
+    ? 'It may have been done anyway: look at the nodes.'
     : 'Nothing was changed.';
   openDialog(action, () => [
     h('p', { class: 'fault', role: 'alert' }, error.message),

@@ -29,7 +29,7 @@ function openCounter({ name, value }, rights, onNews) {
           title: `Delete ${name}`,
           warning: 'The counter gives out numbers that it has given out before.',
           expected: name,
-          label: 'Type the name of the counter to go on',
+          label: 'Type the name of the counter to continue',
           action: 'Let it begin at 0',
           path: `v1/counters/${encodeURIComponent(name)}`,
           done: 'The counter begins at 0.',

@@ -52,9 +52,9 @@ function openLock({ name }, rights, onNews) {
     rights.includes('write') &&
     removeButton('Take it away …', {
       title: `Take ${name} away`,
-      warning: `${owner} may be at work still. It is told within a third of its time, and the next one gets the lock now.`,
+      warning: `${owner} may still be working. It is told within a third of its time, and the next one gets the lock now.`,
       expected: name,
-      label: 'Type the name of the lock to go on',
+      label: 'Type the name of the lock to continue',
       action: 'Take it away',
       path: `${path}/${encodeURIComponent(owner)}`,
       done: `${owner} no longer holds the lock.`,

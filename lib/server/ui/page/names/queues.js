@@ -138,7 +138,7 @@ function openQueue({ name }, rights, onNews) {
           title: `Drop ${name}`,
           warning: 'All its jobs and schedules are lost, and nothing brings them back.',
           expected: name,
-          label: 'Type the name of the queue to go on',
+          label: 'Type the name of the queue to continue',
           action: 'Drop it with all jobs',
           path,
           done: 'The queue is gone.',

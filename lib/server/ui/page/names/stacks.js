@@ -40,7 +40,7 @@ function openStack({ name, size }, rights, onNews) {
           title: `Drop ${name}`,
           warning: 'All its values are lost, and nothing brings them back.',
           expected: name,
-          label: 'Type the name of the stack to go on',
+          label: 'Type the name of the stack to continue',
           action: 'Drop it with all values',
           path: pathOf(name),
           done: 'The stack is gone.',
