@@ -1,12 +1,9 @@
-import type { Command } from 'commander';
 import type { Client } from '../lib/client/index.ts';
 import type { CallOptions } from '../lib/server/http/http-request.ts';
-import type { Taken } from './support/output/lost-output.ts';
+import type { CommandModule } from './data/data-commands.ts';
+import type { TakenReply } from './nc/reply-writer.ts';
 
-/** A module that adds a subcommand. Modules that only the subcommand needs are imported when it runs. */
-export interface CommandModule {
-  register(program: Command): void;
-}
+export type { TakenReply };
 
 /** A state machine's part of the command line. */
 export interface MachineCommands {
@@ -23,12 +20,6 @@ export interface LineCommand {
   readonly op: string;
   /** The value. It is an array of bytes if it is not valid UTF-8, and is stored unchanged. */
   readonly value?: string | Uint8Array;
-}
-
-/** A reply that holds what its line has taken from the cluster. */
-export interface TakenReply {
-  readonly text: string;
-  readonly what: Taken;
 }
 
 /** Carries out lines for one state machine. */

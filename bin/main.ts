@@ -7,7 +7,7 @@ import { refuseEmpty } from './support/options/refuse-empty.ts';
 import { acceptQuotes } from './support/options/accept-quotes.ts';
 import { debugStack } from '../lib/util/debug-log.ts';
 import { VERSION } from '../lib/version.ts';
-import type { CommandModule } from './machine-commands.ts';
+import { type CommandModule, DATA_COMMANDS } from './data/data-commands.ts';
 import { machines } from './machines.ts';
 
 const cluster = (): Promise<CommandModule> => import('./commands/cluster.ts');
@@ -16,8 +16,10 @@ const files = (): Promise<CommandModule> => import('./commands/files.ts');
 const COMMANDS: Readonly<Record<string, () => Promise<CommandModule>>> = {
   start: () => import('./commands/start.ts'),
   local: () => import('./commands/local.ts'),
+  ...DATA_COMMANDS,
+  watch: () => import('./data/watch.ts'),
+  lock: () => import('./locks/lock.ts'),
   ...Object.fromEntries(machines.flatMap(({ commands }) => Object.entries(commands))),
-  merged: () => import('./merged/merged.ts'),
   nc: () => import('./commands/nc.ts'),
   dapr: () => import('./commands/dapr.ts'),
   status: cluster,
@@ -75,7 +77,8 @@ function errorLine(text: string): string {
     .trimEnd()
     .replace(/^error: /, 'cordwood: ')
     .replace(/\n\(Did you mean (.*)\?\)$/s, ' (did you mean $1?)')
-    .replaceAll('\n', ' ');
+    .replaceAll('\n', ' ')
+    .replace(/unknown option '-[^-][^']*'$/, '$& (put -- before an argument that begins with a dash)');
 }
 
 function newProgram(): Command {

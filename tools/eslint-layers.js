@@ -1,7 +1,7 @@
 /**
  * The house's layers, as a lint rule. Imports go down this list and never up or sideways:
  *
- *   bin > lib/testing, lib/server, lib/primitives > lib/client > lib/node > lib/machine > lib/transport > lib/log > lib/merge
+ *   bin > lib/testing, lib/server, lib/primitives > lib/operations > lib/client > lib/node > lib/machine > lib/transport > lib/log > lib/merge
  *     > lib/bytes > lib/util > protocol > lib/core
  *
  * - lib/index.ts is the public entry: it may import everything below bin.
@@ -21,6 +21,7 @@ const RANK = new Map([
   ['lib/testing', 11],
   ['lib/server', 11],
   ['lib/primitives', 11],
+  ['lib/operations', 10.5],
   ['lib/client', 10],
   ['lib/node', 9],
   ['lib/machine', 8],

@@ -7,7 +7,7 @@ import { dataDirOf } from '../node/data-dir.ts';
 import { logLevelOption } from '../node/log-levels.ts';
 import { showVariables, unusedVariables } from '../support/options/environment.ts';
 import { networkList } from '../support/options/networks.ts';
-import { integer } from '../support/options/numbers.ts';
+import { integer, time } from '../support/options/numbers.ts';
 import { PEER_TLS_MODES } from '../node/peer-tls.ts';
 import { CLIENT_TLS_MODES } from '../node/client-tls.ts';
 import { AUTO, type StartOptions } from '../node/start-options.ts';
@@ -105,7 +105,7 @@ export function register(program: Command): void {
     .option(
       '--http-idle-ms <ms>',
       'close HTTP connections that have been idle for this long; choose more than the load balancer does (default: 75000)',
-      integer('--http-idle-ms', 1000, 86_400_000),
+      time('--http-idle-ms', { min: 1000, max: 86_400_000 }),
     )
     .option('--audit <file>', 'write to this file who did what: logins, backups and changes of members')
     .option('--audit-writes', 'record commands, too: how many for each stack, client and second')
@@ -120,22 +120,22 @@ export function register(program: Command): void {
     .option(
       '--statsd-interval-ms <ms>',
       'time between two reports to StatsD (default: 10000)',
-      integer('--statsd-interval-ms', 100, 3_600_000),
+      time('--statsd-interval-ms', { min: 100, max: 3_600_000 }),
     )
     .option(
       '--heartbeat-ms <ms>',
       'time between the heartbeats of the leader (default: 100)',
-      integer('--heartbeat-ms', 1, 60_000),
+      time('--heartbeat-ms', { min: 1, max: 60_000 }),
     )
     .option(
       '--election-timeout-ms <ms>',
       'elect a new leader after one to two times this long without a heartbeat (default: 1000)',
-      integer('--election-timeout-ms', 10, 600_000),
+      time('--election-timeout-ms', { min: 10, max: 600_000 }),
     )
     .option(
       '--rest-ms <ms>',
       'how long the leader of an idle cluster may pause its heartbeats to save CPU time (0: never)',
-      integer('--rest-ms', 0, MAX_REST_MS),
+      time('--rest-ms', { min: 0, max: MAX_REST_MS }),
       5000,
     )
     .option(

@@ -1,11 +1,9 @@
-import { LockOp } from '../../protocol/machines/locks.ts';
-import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { Locks } from '../../protocol/machines/locks.ts';
 import type { Client } from '../../lib/client/index.ts';
-import { sendCommand } from '../../lib/server/http/part-requests.ts';
-import { Status } from '../../protocol/constants.ts';
+import { runCommand } from '../data/run-command.ts';
 import { whileConnected, withClient } from '../support/cluster/with-client.ts';
 import type { ClusterOptions } from '../support/options/cluster-options.ts';
-import { NegativeAnswer, oneLine, UsageError } from '../support/options/exit-codes.ts';
+import { NegativeAnswer, oneLine } from '../support/options/exit-codes.ts';
 import { printLine } from '../support/output/print.ts';
 import { Program } from './program.ts';
 
@@ -28,11 +26,10 @@ export async function runLock(
     });
     return;
   }
-  await withClient(options, async (client) => {
-    if (name === undefined) await printLocks(client, options);
-    else if (options.release !== undefined) await release(client, name, options.release);
-    else await printHolders(client, name, options);
-  });
+  if (name === undefined) await runCommand(Locks.locks, {}, options);
+  else if (options.release !== undefined)
+    await runCommand(Locks.release, { name, owner: options.release }, { ...options, json: false });
+  else await withClient(options, (client) => printHolders(client, name, options));
 }
 
 /** Returns the exit status. */
@@ -67,22 +64,4 @@ async function printHolders(client: Client, name: string, { json }: LockOptions)
   else for (const { token, owner } of state.holders) printLine(`${token}\t${oneLine(owner)}`);
   if (state.holders.length === 0)
     throw new NegativeAnswer('NOT_FOUND', oneLine(`nobody holds the lock ${JSON.stringify(name)}`));
-}
-
-async function printLocks(client: Client, { json }: LockOptions): Promise<void> {
-  for await (const info of client.locks())
-    printLine(
-      json === true ? JSON.stringify(info) : `${info.holders}\t${info.waiting}\t${oneLine(info.name)}`,
-    );
-}
-
-async function release(client: Client, name: string, owner: string): Promise<void> {
-  const { status } = await sendCommand(client, encodeValue([LockOp.release, name, owner]));
-  if (status === Status.badCommand) throw new UsageError('the name of the lock or its owner is not valid');
-  if (status !== Status.ok)
-    throw new NegativeAnswer(
-      'NOT_FOUND',
-      oneLine(`${JSON.stringify(owner)} neither holds the lock ${JSON.stringify(name)} nor waits for it`),
-    );
-  printLine('released');
 }

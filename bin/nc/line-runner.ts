@@ -1,18 +1,22 @@
 import type { Writable } from 'node:stream';
 import type { Client } from '../../lib/client/index.ts';
-import type { CallOptions } from '../../lib/server/http/http-request.ts';
-import type { LineCommand, MachineLines, LineCaller, TakenReply } from '../machine-commands.ts';
-import { ExitCode, oneLine, verdictOf } from '../support/options/exit-codes.ts';
+import { scalarOf } from '../../lib/operations/encoded-value.ts';
+import { malformed } from '../../lib/operations/operation-request.ts';
+import type { Call } from '../../lib/operations/run-operation.ts';
+import { COMMANDS, firstWordOf, parseLine, SHORT_LINES, usageOf } from '../../lib/operations/words.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { parseLine } from '../lines/line-command.ts';
-import { type DueReply, ReplyWriter } from './reply-writer.ts';
+import { withoutIndent } from '../lines/line-command.ts';
+import type { MachineLines } from '../machine-commands.ts';
+import { ExitCode, oneLine, verdictOf } from '../support/options/exit-codes.ts';
+import { replyTo } from './line-reply.ts';
+import { type DueReply, ReplyWriter, type TakenReply } from './reply-writer.ts';
 
 export interface LineRunnerOptions {
   readonly client: Client;
   /** The state machines whose lines are understood, besides `status`, `help` and `quit`. */
   readonly machines: readonly MachineLines[];
   readonly output: Writable;
-  readonly call: CallOptions;
+  readonly call: Pick<Call, 'timeoutMs'>;
   readonly json: boolean;
   /** Maximum number of lines in progress at a time. */
   readonly window: number;
@@ -32,6 +36,23 @@ export interface LineRunnerOptions {
  */
 const MAX_UNDER_WAY_BYTES = 16 << 20;
 
+const ALL_LINES = [
+  ...SHORT_LINES,
+  ...COMMANDS.filter(({ words }) => !SHORT_LINES.some((short) => short.words[0] === words[0])),
+];
+const HELP = [...ALL_LINES.map(usageOf), 'status', 'help', 'quit'].join(' | ');
+/** Lines that end with only a carriage return look like one line: the commands after the first would be taken for text. */
+const LOST_LINE = new RegExp(
+  `\\r *(?:${ALL_LINES.map(({ words }) => words[0]).join('|')}|status|quit)(?=[ \\r]|$)`,
+  'i',
+);
+
+/** A line that has been understood. */
+interface Line {
+  readonly writes: boolean;
+  run(): Promise<string | TakenReply>;
+}
+
 /**
  * Carries out many lines at a time and writes their replies in the order of the lines.
  *
@@ -41,10 +62,6 @@ const MAX_UNDER_WAY_BYTES = 16 << 20;
  */
 export class LineRunner {
   readonly #options: LineRunnerOptions;
-  /** Callers by the first word of a line. */
-  readonly #callers = new Map<string, LineCaller>();
-  readonly #writes = new Set<string>();
-  readonly #help: string;
   readonly #replies: ReplyWriter;
   /** Total size of the lines that have no reply yet. */
   #lineBytes = 0;
@@ -63,15 +80,6 @@ export class LineRunner {
 
   constructor(options: LineRunnerOptions) {
     this.#options = options;
-    const { client, machines, call, json } = options;
-    for (const machine of machines) {
-      const caller = machine.callerOf(client, call, json);
-      for (const [word, kind] of machine.words) {
-        this.#callers.set(word, caller);
-        if (kind === 'write') this.#writes.add(word);
-      }
-    }
-    this.#help = [...machines.flatMap(({ usage }) => usage), 'status', 'help', 'quit'].join(' | ');
     this.#replies = new ReplyWriter(options.output, {
       onReply: () => options.onReply(),
       onWritten: () => {
@@ -120,21 +128,15 @@ export class LineRunner {
 
   /** Returns false if the line must wait for others to finish. */
   #start(line: Buffer): boolean {
-    const command = parseLine(line, this.#options.machines);
+    let command: Line | null;
+    try {
+      command = this.#parse(line.at(-1) === 0x0d ? line.subarray(0, -1) : line);
+    } catch (error) {
+      this.#replies.settle(this.#replies.reserve(), this.#failure(error));
+      return true;
+    }
     if (command === null) return true;
-    if (typeof command === 'string') {
-      this.#replies.settle(this.#replies.reserve(), this.#failure(new CordwoodError('MALFORMED', command)));
-      return true;
-    }
-    if (command.op === 'quit') {
-      this.#quit = true;
-      return true;
-    }
-    if (command.value !== undefined && typeof command.value !== 'string' && !this.#toldForeign) {
-      this.#toldForeign = true;
-      this.#options.onForeign?.(this.#count);
-    }
-    const writes = this.#writes.has(command.op);
+    const { writes } = command;
     if (this.#running > 0 && this.#runningWrites !== writes) return false;
     this.#runningWrites = writes;
     this.#running++;
@@ -145,21 +147,48 @@ export class LineRunner {
       this.#lineBytes -= length;
       this.#finish(due, reply);
     };
-    this.#run(command).then(finish, (error: unknown) => finish(this.#failure(error)));
+    command.run().then(finish, (error: unknown) => finish(this.#failure(error)));
     return true;
   }
 
-  async #run(command: LineCommand): Promise<string | TakenReply> {
-    const caller = this.#callers.get(command.op);
-    if (caller !== undefined) return caller.run(command);
-    if (command.op === 'status') return this.#options.status();
-    return this.#options.json ? JSON.stringify({ help: this.#help }) : this.#help;
+  /** Returns null for a line that has no reply. Throws `MALFORMED`. */
+  #parse(line: Buffer): Line | null {
+    const { client, call, json, machines } = this.#options;
+    const [word, rest] = firstWordOf(line);
+    if (word === '') return null;
+    if (line.includes(0x0d) && LOST_LINE.test(line.toString('latin1')))
+      throw malformed("the lines end with carriage returns only: convert them, with tr '\\r' '\\n'");
+    const request = parseLine(line);
+    if (request !== undefined) {
+      const value = request.fields['value'] as Uint8Array | undefined;
+      if (value !== undefined && !this.#toldForeign && scalarOf(value).type === 'bin') {
+        this.#toldForeign = true;
+        this.#options.onForeign?.(this.#count);
+      }
+      return { writes: request.operation.right === 'write', run: () => replyTo(client, request, call, json) };
+    }
+    const machine = machines.find(({ words }) => words.has(word));
+    if (machine !== undefined) {
+      const command = machine.parse(word, withoutIndent(rest));
+      if (typeof command === 'string') throw malformed(command);
+      return {
+        writes: machine.words.get(word) === 'write',
+        run: () => machine.callerOf(client, call, json).run(command),
+      };
+    }
+    if (word === 'status') return { writes: false, run: () => this.#options.status() };
+    if (word === 'help')
+      return { writes: false, run: async () => (json ? JSON.stringify({ help: HELP }) : HELP) };
+    if (word !== 'quit') throw malformed(`unknown command ${JSON.stringify(word)}; try help`);
+    this.#quit = true;
+    return null;
   }
 
   #failure(error: unknown): string {
     const { exitCode } = verdictOf(error);
-    // "There is no such stack" is an ordinary answer and not a failure.
-    if (exitCode !== ExitCode.negative) this.exitCode = Math.max(this.exitCode, exitCode);
+    // "There is no such stack" is an ordinary answer. But after a lock that another holds, a script must not go on.
+    const isAnswer = CordwoodError.is(error) && error.code === 'NOT_FOUND';
+    if (!isAnswer) this.exitCode = Math.max(this.exitCode, exitCode);
     const code = CordwoodError.is(error) ? error.code : 'INTERNAL';
     const outcome = CordwoodError.is(error) ? error.outcome : 'unknown';
     const message = oneLine(error instanceof Error ? error.message : String(error));

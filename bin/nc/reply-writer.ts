@@ -1,10 +1,15 @@
 import type { Writable } from 'node:stream';
-import type { TakenReply } from '../machine-commands.ts';
-import { rescue } from '../support/output/lost-output.ts';
+import { rescue, type Taken } from '../support/output/lost-output.ts';
 import { visibleText } from '../support/output/visible-text.ts';
 
 /** Collected output is written once it reaches this size, even in the middle of a turn. */
 const WRITE_BYTES = 64 << 10;
+
+/** A reply that holds what its line has taken from the cluster. */
+export interface TakenReply {
+  readonly text: string;
+  readonly what: Taken;
+}
 
 /** The place of a reply in the output; null until the reply is there. */
 export interface DueReply {

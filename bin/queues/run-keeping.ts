@@ -1,4 +1,4 @@
-import { jsonOf } from '../../lib/server/http/bodies/encoded-value.ts';
+import { jsonOf, valueBytes } from '../../lib/operations/encoded-value.ts';
 import type { QueueInfo } from '../../lib/client/index.ts';
 import { recurrenceOf, ruleOf } from '../../lib/machine/queues/operations.ts';
 import type { StoredFailure } from '../../lib/server/queues/queue-calls.ts';
@@ -6,7 +6,7 @@ import { QueueOp } from '../../protocol/machines/queues.ts';
 import type { ClusterOptions } from '../support/options/cluster-options.ts';
 import { NegativeAnswer, oneLine, UsageError } from '../support/options/exit-codes.ts';
 import { readValues } from '../support/options/read-values.ts';
-import { printLine, time, valueBytes } from '../support/output/print.ts';
+import { printLine, time } from '../support/output/print.ts';
 import { eachItem } from '../support/cluster/each-item.ts';
 import { withQueues } from './with-queues.ts';
 

@@ -1,10 +1,10 @@
-import { jsonOf } from '../../lib/server/http/bodies/encoded-value.ts';
+import { jsonOf, valueBytes } from '../../lib/operations/encoded-value.ts';
 import type { StoredJob } from '../../lib/server/queues/queue-calls.ts';
 import { QueueOp } from '../../protocol/machines/queues.ts';
 import type { ClusterOptions } from '../support/options/cluster-options.ts';
 import { NegativeAnswer, oneLine, UsageError } from '../support/options/exit-codes.ts';
 import { readValues } from '../support/options/read-values.ts';
-import { printLine, valueBytes } from '../support/output/print.ts';
+import { printLine } from '../support/output/print.ts';
 import { withQueues } from './with-queues.ts';
 
 export async function push(

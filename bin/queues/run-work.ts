@@ -1,9 +1,9 @@
+import { valueBytes } from '../../lib/operations/encoded-value.ts';
 import { spawn } from 'node:child_process';
 import type { Client, Job } from '../../lib/client/index.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { ClusterOptions } from '../support/options/cluster-options.ts';
 import { oneLine, UsageError } from '../support/options/exit-codes.ts';
-import { valueBytes } from '../support/output/print.ts';
 import { whenNpmStops } from '../support/signals/npm-shell.ts';
 import { whileConnected } from '../support/cluster/with-client.ts';
 

@@ -119,9 +119,9 @@ export class CommandFields {
   }
 
   /** Reads a value of any type without decoding it. */
-  value(what: string, maxBytes: number): void {
+  value(what: string, maxBytes: number, maxDepth: number = Limits.maxValueDepth): void {
     if (!this.#isThere(what)) return;
-    const next = msgpackEnd(this.#bytes, this.#at, this.#end, Limits.maxValueDepth);
+    const next = msgpackEnd(this.#bytes, this.#at, this.#end, maxDepth);
     if (next < 0) this.#fail(`The ${what} is cut off, not msgpack, or nested too deeply.`);
     else if (next - this.#at > maxBytes) this.#fail(`The ${what} has more than ${maxBytes} bytes.`);
     else {
@@ -131,10 +131,28 @@ export class CommandFields {
     }
   }
 
+  /** Reads an array of values, which then lie back to back from `valueStart` to `valueEnd`. Returns their number. */
+  values(what: string, least: number, most: number): number {
+    if (!this.#isThere(what)) return 0;
+    const bytes = this.#bytes;
+    const end = this.#end;
+    const count = arrayLength(bytes, this.#at, end);
+    if (count < least || count > most)
+      return this.#fail(`The ${what} must be an array of ${least} to ${most}.`, 0);
+    let at = (this.valueStart = this.#at + headerBytes(bytes[this.#at]!));
+    // There may be millions of one-byte values, and a function call for each would dominate the time.
+    for (let i = 0; i < count && at >= 0; i++)
+      at = at < end && isOneByte(bytes[at]!) ? at + 1 : msgpackEnd(bytes, at, end, Limits.maxValueDepth);
+    if (at < 0) return this.#fail(`One of the ${what} is cut off, not msgpack, or nested too deeply.`, 0);
+    this.valueEnd = this.#at = at;
+    this.#left--;
+    return count;
+  }
+
   /** Returns whether the command is valid and has no more fields. */
   end(): boolean {
     if (this.problem === '' && this.#left > 0) this.#fail('The command has too many fields.');
-    if (this.problem === '' && this.#at !== this.#end) this.#fail('Bytes behind the command.');
+    if (this.problem === '' && this.#at !== this.#end) this.#fail('Unexpected bytes after the command.');
     this.#bytes = NOTHING;
     return this.problem === '';
   }

@@ -1,17 +1,16 @@
 import { checkOptions, having, MAX_TIMER_MS, required } from '../util/check-options.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { OpenChannel } from './link/channel.ts';
-import { CounterOp } from '../../protocol/machines/counters.ts';
-import { LockOp } from '../../protocol/machines/locks.ts';
-import { MapOp } from '../../protocol/machines/maps.ts';
-import { type CounterInfo, decodeCounters } from '../machine/counters/operations.ts';
-import { decodeMaps, type MapInfo } from '../machine/maps/operations.ts';
-import { decodeLocks, type LockInfo } from '../machine/locks/operations.ts';
+import { Counters } from '../../protocol/machines/counters.ts';
+import { Locks } from '../../protocol/machines/locks.ts';
+import { Maps } from '../../protocol/machines/maps.ts';
+import type { MapInfo } from '../machine/maps/operations.ts';
+import type { LockInfo } from '../machine/locks/operations.ts';
 import type { QueueInfo } from '../machine/queues/operations.ts';
 import { Cache, type CacheOptions } from './apps/cache.ts';
 import { Topic } from './apps/topic.ts';
 import type { QueryOptions } from './client-core.ts';
-import { Counter } from './counters/counter.ts';
+import { Counter, type CounterInfo } from './counters/counter.ts';
 import { Election } from './locks/election.ts';
 import { Lock } from './locks/lock.ts';
 import { ReplicatedMap } from './maps/replicated-map.ts';
@@ -107,7 +106,7 @@ export class Client extends StackClient {
 
   /** Lists the maps that have keys, sorted by name, with the number of their keys. */
   maps(prefix = '', options?: QueryOptions): AsyncGenerator<MapInfo, void, undefined> {
-    return listNamed(this.#calls, MapOp.maps, prefix, decodeMaps, options);
+    return listNamed(this.#calls, Maps.maps, prefix, options);
   }
 
   /** Returns a handle for a cache that all replicas share, without sending a request. */
@@ -145,7 +144,7 @@ export class Client extends StackClient {
 
   /** Lists the locks that clients hold or wait for, sorted by name. */
   locks(prefix = '', options?: QueryOptions): AsyncGenerator<LockInfo, void, undefined> {
-    return listNamed(this.#calls, LockOp.locks, prefix, decodeLocks, options);
+    return listNamed(this.#calls, Locks.locks, prefix, options);
   }
 
   /** Returns a handle for one counter, without sending a request. */
@@ -155,7 +154,7 @@ export class Client extends StackClient {
 
   /** Lists the counters, sorted by name, with their values. */
   counters(prefix = '', options?: QueryOptions): AsyncGenerator<CounterInfo, void, undefined> {
-    return listNamed(this.#calls, CounterOp.counters, prefix, decodeCounters, options);
+    return listNamed(this.#calls, Counters.counters, prefix, options);
   }
 
   /** Returns a handle for one queue, without sending a request. */

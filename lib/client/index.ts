@@ -75,7 +75,7 @@ export { MergedCounter } from './merged/merged-counter.ts';
 export { MergedMap } from './merged/merged-map.ts';
 export { MergedSet } from './merged/merged-set.ts';
 export type { WatchOptions } from './maps/watch-map.ts';
-export type { CounterInfo } from '../machine/counters/operations.ts';
+export type { AddOptions, CounterInfo, ExpiringCount } from './counters/counter.ts';
 export { Counter } from './counters/counter.ts';
 export type { LockHolder, LockInfo, LockState, LockWaiter } from '../machine/locks/operations.ts';
 export { Election } from './locks/election.ts';

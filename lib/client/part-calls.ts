@@ -1,9 +1,13 @@
 import type { ByteWriter } from '../../protocol/byte-writer.ts';
+import { Status } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { writeValue } from '../../protocol/msgpack/msgpack.ts';
+import type { Fields, Operation, Result } from '../../protocol/machines/operation.ts';
+import { machineError } from '../machine/shared/answer-value.ts';
+import { AS_OBJECTS, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
 import type { Runtime } from '../util/runtime.ts';
 import type { Decode } from './calls/call.ts';
-import type { CommandOptions, QueryOptions } from './options.ts';
+import { keyOfStep } from './calls/keyed-steps.ts';
+import type { CommandOptions, QueryOptions, TakeOptions } from './options.ts';
 
 /** How the handles of maps, locks and counters send their requests. */
 export interface PartCalls {
@@ -36,19 +40,92 @@ export function noParts(machine: string | undefined): CordwoodError {
   );
 }
 
-/** Lists items whose names begin with `prefix`, page by page, with the query `[op, prefix, after]`. */
+/**
+ * Sends the command or query of an operation, and resolves to its answer, with values as objects. An operation that
+ * `confirms` something resolves to whether it was done; any other to undefined if there was nothing to find or take.
+ */
+export function call<T>(
+  calls: Pick<PartCalls, 'write' | 'read'>,
+  operation: Operation,
+  fields: Fields,
+  options: TakeOptions | QueryOptions | undefined,
+): Promise<T> {
+  const decode = decoderOf(operation) as Decode<T>;
+  const writeBody = (out: ByteWriter): void => {
+    writeRequest(out, operation, fields, AS_OBJECTS);
+  };
+  return operation.right === 'write'
+    ? calls.write(options, decode, writeBody)
+    : calls.read(options, decode, writeBody);
+}
+
+/** Like `call`, for an operation that takes several commands or queries (`run`). */
+export function callInSteps<T>(
+  calls: Pick<PartCalls, 'write' | 'read'>,
+  operation: Operation,
+  fields: Fields,
+  options: CommandOptions | QueryOptions | undefined,
+): Promise<T> {
+  return runSteps(operation, fields, options ?? {}, (...step) => call(calls, ...step)) as Promise<T>;
+}
+
+/**
+ * Carries out the `run` of an operation. Each of its commands gets an idempotency key of its own, so a request that is
+ * repeated gets the answers of the steps that were taken before.
+ */
+export function runSteps<Options extends CommandOptions>(
+  { run }: Operation,
+  fields: Fields,
+  options: Options,
+  send: (operation: Operation, fields: Fields, options: Options) => Promise<Result | null>,
+): Promise<Result | null> {
+  let commands = 0;
+  return run!(fields, async (step, given) => {
+    if (step.right === 'read') return send(step, given, options);
+    const taken = commands++;
+    try {
+      return await send(step, given, {
+        ...options,
+        idempotencyKey: keyOfStep(options.idempotencyKey, taken),
+      });
+    } catch (error) {
+      if (taken === 0 || !CordwoodError.is(error) || error.outcome === 'unknown') throw error;
+      const message = `only a part was done; repeat the request for the rest (${error.code}: ${error.message})`;
+      throw new CordwoodError('OUTCOME_UNKNOWN', message, { cause: error });
+    }
+  });
+}
+
+/** Made once for each operation. */
+const decoders = new Map<Operation, Decode<unknown>>();
+
+function decoderOf(operation: Operation): Decode<unknown> {
+  let decode = decoders.get(operation);
+  if (decode !== undefined) return decode;
+  const { answers, confirms, unless, notFound, empty } = operation;
+  decode = (status, bytes, start, end) => {
+    if (status === Status.ok)
+      return confirms !== undefined || (answers && readAnswer(answers, bytes, start, end, AS_OBJECTS));
+    const isNo =
+      (status === Status.notFound && notFound !== undefined) ||
+      (status === Status.empty && empty !== undefined) ||
+      (unless !== undefined && status === Status[unless]);
+    if (isNo) return confirms === undefined ? undefined : false;
+    throw machineError(status, bytes, start, end);
+  };
+  decoders.set(operation, decode);
+  return decode;
+}
+
+/** Lists the items whose names begin with `prefix`, page by page. */
 export async function* listNamed<Info extends { readonly name: string }>(
   calls: PartCalls,
-  op: number,
+  operation: Operation,
   prefix: string,
-  decode: Decode<Info[]>,
   options: QueryOptions | undefined,
 ): AsyncGenerator<Info, void, undefined> {
-  for (let after: string | null = null; ;) {
-    const query = [op, prefix, after];
-    const page: Info[] = await calls.read(options, decode, (out) => {
-      writeValue(out, query);
-    });
+  for (let after: string | undefined; ;) {
+    const page = await call<Info[]>(calls, operation, { prefix, after }, options);
     yield* page;
     if (page.length === 0) return;
     after = page.at(-1)!.name;

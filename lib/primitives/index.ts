@@ -14,7 +14,7 @@ export type {
   MapTransaction,
 } from '../machine/maps/operations.ts';
 export { CounterPart } from '../machine/counters/counter-part.ts';
-export type { CounterInfo } from '../machine/counters/operations.ts';
+export type { AddOptions, CounterInfo, ExpiringCount } from '../client/counters/counter.ts';
 export { Counter } from '../client/counters/counter.ts';
 export { type LockHolders, LockPart } from '../machine/locks/lock-part.ts';
 export type { LockHolder, LockInfo, LockState, LockWaiter } from '../machine/locks/operations.ts';

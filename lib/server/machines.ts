@@ -1,11 +1,37 @@
-import { counterRoutes } from './counters/counter-routes.ts';
+import { Counters } from '../../protocol/machines/counters.ts';
+import { Locks } from '../../protocol/machines/locks.ts';
 import type { MachineRoutes } from './http/machine-routes.ts';
-import { lockRoutes } from './locks/lock-routes.ts';
+import { operationRoutes } from './http/operation-routes.ts';
 import { mapRoutes } from './maps/map-routes.ts';
 import { queueRoutes } from './queues/queue-routes.ts';
 import { stackRoutes } from './stacks/stack-routes.ts';
 
-/** The HTTP interfaces of this package's machines. A new machine gets a folder beside `stacks/` and an entry here. */
+const lockRoutes: MachineRoutes = {
+  machine: 'stack',
+  keeps: 'locks',
+  examples: (address) => [`curl http://${address}/v1/locks/printer           who holds a lock?`],
+  routes: (client) =>
+    operationRoutes(client, Locks, {
+      acquire: {
+        before: ({ call }, fields) => {
+          if ('waitMs' in fields) fields['waitMs'] = Math.min(fields['waitMs'] as number, call.timeoutMs);
+        },
+      },
+      holders: {
+        // The wait for another holder ends as soon as the caller loses its right.
+        before: ({ call, loss }) => void (call.signal = loss ?? undefined),
+      },
+    }),
+};
+
+const counterRoutes: MachineRoutes = {
+  machine: 'stack',
+  keeps: 'counters',
+  examples: (address) => [`curl -X POST http://${address}/v1/counters/visits    add 1 to a counter`],
+  routes: (client) => operationRoutes(client, Counters),
+};
+
+/** The HTTP interfaces of this package's machines. */
 export const machines: readonly MachineRoutes[] = [
   stackRoutes,
   mapRoutes,

@@ -1,10 +1,14 @@
-/* Numbers of the locks, as listed in PROTOCOL.md. */
+import { CordwoodError } from '../errors.ts';
+import { flag, integer, list, optional, pageFields, text, time, value } from './fields.ts';
+import { MAX_WAIT_MS } from './maps.ts';
+import { type Operations, operations, read, type Result, write } from './operation.ts';
 
 /** Operations on locks. The body of a command or query is a msgpack array that begins with one of these. */
 export const LockOp = {
   acquire: 40,
   renew: 41,
   release: 42,
+  withdraw: 43,
   claim: 50,
   holders: 51,
   locks: 52,
@@ -28,3 +32,142 @@ export const MAX_LOCK_DELAY_MS = 3_600_000;
 export const MAX_PERMITS = 1_000_000;
 /** How long a claim is valid by default, in milliseconds. */
 export const DEFAULT_LEASE_MS = 30_000;
+
+const name = text('name', { max: MAX_LOCK_NAME_BYTES, help: 'name of the lock' });
+const owner = text('owner', {
+  max: MAX_LOCK_OWNER_BYTES,
+  help: 'names the claim; no other client may use the same text',
+});
+const ttlMs = time('ttlMs', {
+  min: 1,
+  max: MAX_LEASE_MS,
+  help: 'the claim ends after this time, unless it is renewed',
+});
+const terms = [
+  optional(integer('permits', { min: 1, max: MAX_PERMITS, help: 'how many may hold the lock at a time' })),
+  optional(
+    time('delayMs', {
+      max: MAX_LOCK_DELAY_MS,
+      help: 'how long the lock stays taken after its holder has vanished',
+    }),
+  ),
+  optional(value({ max: MAX_LOCK_VALUE_BYTES, help: 'what the holder shares with others' })),
+];
+const token = optional(
+  integer('token', { help: 'wait until the newest holder has another token; 0: nobody holds the lock' }),
+);
+const waitMs = optional(time('waitMs', { max: MAX_WAIT_MS }));
+/** The token is the revision at which the claim got the lock, and nil while it waits. */
+const claim = [integer('token', { isNullable: true }), integer('endMs'), integer('revision')];
+const notFound = '{owner} neither holds the lock {name} nor waits for it';
+
+export const Locks: Operations<keyof typeof LockOp> = operations(
+  {
+    name: 'lock',
+    keeps: 'locks',
+    numbers: LockOp,
+    group: {
+      word: 'locks',
+      summary: 'acquire, renew, release and list locks',
+      help: 'Locks for callers that renew them by themselves. `cordwood lock` does all that around a program.',
+    },
+  },
+  {
+    acquire: write([name, owner, ttlMs, optional(flag('waits')), ...terms], {
+      summary: 'acquire a lock',
+      help: 'Acquires a lock, and prints: token, tab, owner. Exit status 1 if others hold it.',
+      takes: [
+        name,
+        optional(owner),
+        optional(ttlMs, DEFAULT_LEASE_MS),
+        optional(time('waitMs', { max: 86_400_000, unit: 's', help: 'how long to wait for the lock' })),
+        ...terms,
+      ],
+      answers: claim,
+      conflict: 'the lock {name} is held by another client: try again, or wait for it',
+      conflictStatus: 409,
+      shows: 'owner token endMs',
+      text: '{token}\t{owner}',
+      http: 'POST /v1/locks/:name',
+      command: 'locks acquire <name> [owner]',
+      line: 'lock <name> <owner> [ttlMs]',
+      at: { line: { shows: 'token endMs', text: '{token}' } },
+    }),
+    renew: write([name, owner, ttlMs], {
+      summary: 'keep a lock for longer',
+      help: 'Renews a claim, and prints its token. Exit status 1 if it has ended.',
+      makesRoom: true,
+      takes: [name, owner, optional(ttlMs, DEFAULT_LEASE_MS)],
+      answers: claim,
+      notFound,
+      shows: 'token endMs',
+      text: '{token}',
+      http: 'PUT /v1/locks/:name/:owner',
+      command: 'locks renew <name> <owner>',
+    }),
+    release: write([name, owner], {
+      summary: 'release a lock',
+      help: 'Ends a claim, whether it holds the lock or waits for it. Exit status 1 if there is none.',
+      makesRoom: true,
+      confirms: 'released',
+      notFound,
+      http: 'DELETE /v1/locks/:name/:owner',
+      command: 'locks release <name> <owner>',
+      line: 'unlock <name> <owner>',
+      at: { line: { text: 'unlocked' } },
+    }),
+    withdraw: write([name, owner, integer('endMs')], {
+      summary: 'end a claim that still waits, and that nobody has renewed since it got this end',
+      since: 2,
+      makesRoom: true,
+      confirms: 'withdrawn',
+      notFound,
+    }),
+    claim: read([name, owner, optional(integer('revision')), waitMs], {
+      summary: 'wait until a claim, which was made at this revision, no longer waits',
+      answers: claim,
+      notFound,
+    }),
+    holders: read([name, token, waitMs], {
+      summary: 'print who holds a lock',
+      help: 'Prints one line for each holder: token, tab, owner.',
+      takes: [name, token],
+      answers: [
+        integer('revision'),
+        integer('waiting'),
+        list('holders', [text('owner'), integer('token'), integer('endMs'), value()]),
+      ],
+      lists: 'holders',
+      text: '{token}\t{owner}',
+      http: 'GET /v1/locks/:name',
+      command: 'locks holders <name>',
+      line: 'holder <name>',
+      at: { line: { shows: 'holders', reply: (result, isJson) => (isJson ? undefined : ownersOf(result)) } },
+    }),
+    waiting: read([name, optional(integer('limit', { min: 1, help: 'list at most this many' }), 1_000_000)], {
+      summary: 'print who waits for a lock',
+      help: 'Prints the owners of the claims that wait, the next one first.',
+      answers: list('waiting', [text('owner'), integer('endMs'), value()]),
+      lists: 'waiting',
+      text: '{owner}',
+      http: 'GET /v1/locks/:name/waiting',
+      command: 'locks waiting <name>',
+    }),
+    locks: read(pageFields('name', MAX_LOCK_NAME_BYTES), {
+      summary: 'list the locks',
+      help: 'Prints one line for each lock: holders, tab, clients that wait, tab, name.',
+      answers: list('locks', [text('name'), integer('holders'), integer('waiting')]),
+      lists: 'locks',
+      pagedBy: 'name',
+      text: '{holders}\t{waiting}\t{name}',
+      http: 'GET /v1/locks',
+      command: 'locks list [prefix]',
+    }),
+  },
+);
+
+function ownersOf({ name, holders }: Result): string {
+  const owners = (holders as Result[]).map(({ owner }) => owner as string);
+  if (owners.length > 0) return owners.join(' ');
+  throw new CordwoodError('NOT_FOUND', `nobody holds the lock ${JSON.stringify(name)}`);
+}

@@ -1,4 +1,14 @@
-/* Numbers of the maps, as listed in PROTOCOL.md. */
+import { data, flag, integer, list, lock, optional, pageFields, text, time, value } from './fields.ts';
+import {
+  type Fields,
+  type Operation,
+  type Operations,
+  operations,
+  read,
+  type Result,
+  type Send,
+  write,
+} from './operation.ts';
 
 /** Operations on maps. The body of a command or query is a msgpack array that begins with one of these. */
 export const MapOp = {
@@ -25,3 +35,139 @@ export const MAX_TRANSACTION_STEPS = 10_000;
 
 /** Maximum time for which an answer to `changes` waits for a change, in milliseconds. */
 export const MAX_WAIT_MS = 60_000;
+
+const name = text('name', { max: MAX_MAP_NAME_BYTES, word: 'map', help: 'name of the map' });
+const key = text('key', { max: MAX_MAP_KEY_BYTES, help: 'the key' });
+const ifRevision = optional(
+  integer('ifRevision', {
+    help: 'only if the entry still has this revision; 0: only if there is no such key',
+  }),
+);
+const ttlMs = optional(time('ttlMs', { min: 1, max: MAX_TTL_MS, help: 'the entry expires after this time' }));
+const ifLock = optional(
+  lock('ifLock', { help: 'only if NAME:TOKEN, such as $CORDWOOD_LOCK, still holds the lock' }),
+);
+const [prefix, after, limit] = pageFields('key', MAX_MAP_KEY_BYTES);
+const withValues = optional(
+  flag('withValues', { word: 'values', json: 'values', help: 'also list the values, after another tab' }),
+);
+const revision = integer('revision');
+const endMs = optional(integer('endMs'));
+/** A deletion has only the first two. */
+const entry = [text('key'), revision, endMs, optional(value())];
+const notFound = 'the map {name} has no key {key}';
+
+export const Maps: Operations<keyof typeof MapOp> = operations(
+  {
+    name: 'map',
+    keeps: 'maps',
+    numbers: MapOp,
+    group: {
+      word: 'map',
+      summary: 'put, get, list and watch the entries of maps',
+      help: 'Maps from keys to values. A map exists as long as it has a key.',
+    },
+  },
+  {
+    put: write([name, key, value(), ifRevision, ttlMs, ifLock], {
+      summary: 'set the value of a key',
+      help: 'Sets the value of a key, and prints the revision of the change.',
+      answers: revision,
+      http: 'PUT /v1/maps/:name/:key{.+}',
+      wholeBody: 'any',
+      command: 'map put <name> <key> <value>',
+      line: 'put <name> <key> <value>',
+    }),
+    get: read([name, key], {
+      summary: 'print the value of a key',
+      help: 'Prints the value of a key. Exit status 1 if there is none.',
+      answers: [revision, endMs, value()],
+      notFound,
+      shows: 'key revision endMs value',
+      text: '{value}',
+      http: 'GET /v1/maps/:name/:key{.+}',
+      command: 'map get <name> <key>',
+      line: 'get <name> <key>',
+      at: { http: { shows: 'value' }, line: { shows: 'value revision' } },
+    }),
+    delete: write([name, key, ifRevision, ifLock], {
+      summary: 'delete a key',
+      help: 'Deletes a key. Exit status 1 if there is none.',
+      makesRoom: true,
+      answers: revision,
+      confirms: 'deleted',
+      notFound,
+      http: 'DELETE /v1/maps/:name/:key{.+}',
+      command: 'map delete <name> <key>',
+      line: 'delete <name> <key>',
+    }),
+    list: read([name, prefix, after, limit, withValues], {
+      summary: 'list keys, or all maps',
+      help: 'Prints one line for each key: revision, tab, key. Without a map: the maps and their sizes.',
+      variants: { maps: (fields) => !('name' in fields) },
+      answers: [revision, flag('more'), list('entries', entry)],
+      lists: 'entries',
+      pagedBy: 'key',
+      text: '{revision}\t{key}\t{value}',
+      http: 'GET /v1/maps/:name',
+      command: 'map list [name] [prefix]',
+      line: 'keys <name> [prefix]',
+      at: {
+        command: { defaults: { withValues: false } },
+        line: { reply: ({ entries }) => JSON.stringify((entries as Result[]).map(({ key }) => key)) },
+      },
+    }),
+    maps: read(pageFields('name', MAX_MAP_NAME_BYTES), {
+      summary: 'list the maps',
+      help: 'Prints one line for each map: number of keys, tab, name.',
+      answers: list('maps', [text('name'), integer('size')]),
+      lists: 'maps',
+      pagedBy: 'name',
+      text: '{size}\t{name}',
+      http: 'GET /v1/maps',
+      command: 'map names [prefix]',
+    }),
+    count: read([name, prefix, after], {
+      summary: 'print the number of keys',
+      takes: [name, { ...prefix, help: 'count only keys that begin with this' }],
+      answers: [integer('count'), optional(text('after'))],
+      run: (fields, send) => inPieces(Maps.count, 'count', fields, send),
+      shows: 'count',
+      http: 'GET /v1/maps/:name?count',
+      command: 'map count <name> [prefix]',
+    }),
+    transact: write([data('conditions'), data('changes'), ifLock], {
+      summary: 'make several changes, all or none',
+      help: 'Makes all changes, or none if a condition does not hold. Prints their revision.',
+      takes: [
+        optional(data('conditions', { help: 'what must hold, in JSON: [{"map","key","revision"}]' })),
+        optional(
+          data('changes', { help: 'in JSON: [{"map","key","value","ttlMs"}], or with "delete":true' }),
+        ),
+        ifLock,
+      ],
+      answers: revision,
+      http: 'POST /v1/maps',
+      command: 'map transact <changes>',
+      at: { http: { isJson: true } },
+    }),
+    changes: read(
+      [name, prefix, optional(integer('position')), optional(time('waitMs', { max: MAX_WAIT_MS }))],
+      {
+        summary: 'wait for the changes after a revision',
+        answers: [integer('position'), list('changes', entry)],
+      },
+    ),
+  },
+);
+
+/** Repeats an operation that does a piece of its work and says where to continue, and adds up the field `sum`. */
+async function inPieces(operation: Operation, sum: string, fields: Fields, send: Send): Promise<Result> {
+  let total = 0;
+  for (let after: unknown; ;) {
+    const piece = (await send(operation, { ...fields, after }))!;
+    total += piece[sum] as number;
+    after = piece['after'];
+    if (after === undefined) return { [sum]: total };
+  }
+}

@@ -46,9 +46,9 @@ t.test('nc has lines for counters', async (t) => {
     '-7',
     '1',
     '-7',
-    'ERR MALFORMED add takes a counter and a whole number',
-    'ERR MALFORMED value takes a counter and nothing else',
-    'ERR MALFORMED the name is missing',
+    'ERR MALFORMED the number must be a whole number up to 2^53 - 1, not "x"',
+    'ERR MALFORMED usage: value NAME',
+    'ERR MALFORMED usage: add NAME [NUMBER] [--ttl]',
     '',
   ]);
 });

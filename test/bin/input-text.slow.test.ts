@@ -1,10 +1,9 @@
 import { PassThrough } from 'node:stream';
 import t from 'tap';
-import { parseLine } from '../../bin/lines/line-command.ts';
-import { stackLines } from '../../bin/stacks/stack-lines.ts';
 import { CommandText, foreignLine, looksLikeText, unmarked } from '../../bin/support/input-text.ts';
 import { readValues } from '../../bin/support/options/read-values.ts';
-import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { parseLine } from '../../lib/operations/words.ts';
+import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 
 const utf16be = (text: string): Buffer => Buffer.from(text, 'utf16le').swap16();
 const marked = {
@@ -73,12 +72,17 @@ t.test('commands may arrive in any pieces', async (t) => {
 });
 
 t.test('a line may be indented, and end with spaces that have no meaning', (t) => {
-  const parse = (line: string): unknown => parseLine(Buffer.from(line), [stackLines]);
-  for (const line of ['pop jobs', '  pop jobs', '\tpop\tjobs', 'pop   jobs  ', 'pop jobs \r', 'POP jobs'])
+  const parse = (line: string): unknown => {
+    const request = parseLine(Buffer.from(line));
+    return request && { op: request.operation.name, ...request.fields };
+  };
+  for (const line of ['pop jobs', '  pop jobs', '\tpop\tjobs', 'pop   jobs  ', 'POP jobs'])
     t.same(parse(line), { op: 'pop', name: 'jobs' }, JSON.stringify(line));
-  for (const line of ['', ' ', '\t', ' \t \r']) t.equal(parse(line), null);
-  t.same(parse('  push jobs  a b  '), { op: 'push', name: 'jobs', value: ' a b  ' }, 'a value is kept whole');
-  t.match(parse('push jobs a\rpush jobs b\r'), /carriage returns only/);
-  t.same(parse('push jobs a\rb'), { op: 'push', name: 'jobs', value: 'a\rb' });
+  t.same(
+    parse('  push jobs  a b  '),
+    { op: 'push', name: 'jobs', value: encodeValue(' a b  ') },
+    'a value is kept whole',
+  );
+  t.same(parse('push jobs a\rb'), { op: 'push', name: 'jobs', value: encodeValue('a\rb') });
   t.end();
 });

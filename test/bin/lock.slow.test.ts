@@ -90,13 +90,13 @@ t.test('nc has lines for locks', async (t) => {
   t.match(lines[0], /^\d+$/);
   t.same(lines.slice(1), [
     lines[0],
-    'ERR CONFLICT the lock is held by another client',
+    'ERR CONFLICT the lock "a" is held by another client: try again, or wait for it',
     'me',
-    'ERR NOT_FOUND "you" does not hold the lock "a"',
+    'ERR NOT_FOUND "you" neither holds the lock "a" nor waits for it',
     'unlocked',
     'ERR NOT_FOUND nobody holds the lock "a"',
-    'ERR MALFORMED lock takes a lock and an owner',
-    'ERR MALFORMED lock takes a lock, an owner and a time in milliseconds',
+    'ERR MALFORMED usage: lock NAME OWNER [TTL] [--wait] [--permits] [--delay] [--value]',
+    'ERR MALFORMED the ttl must be a time from 1 to 86400000 milliseconds, such as 30s or 5m, not "c"',
     '',
   ]);
 });

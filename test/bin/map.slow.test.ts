@@ -41,7 +41,7 @@ t.test('maps can be used from the shell', async (t) => {
     /^cordwood: CONFLICT .* \(not_applied\)\n$/,
   );
   await check(t, ['get', 'config', 'color'], 0, /^red\n$/);
-  await check(t, ['get', 'config', 'size'], 1, /^$/, /NOT_FOUND map "config" has no key "size"/);
+  await check(t, ['get', 'config', 'size'], 1, /^$/, /NOT_FOUND the map "config" has no key "size"/);
   await check(
     t,
     ['put', 'config', 'size\n', '--json-value', '{"x":[1,2]}', '--ttl', '3600000'],
@@ -82,9 +82,9 @@ t.test('nc has lines for maps', async (t) => {
     '["a/1","b c"]',
     '["a/1"]',
     'deleted',
-    'ERR NOT_FOUND map "m" has no key "b c"',
-    'ERR MALFORMED put takes a map, a key and a value',
-    'ERR MALFORMED get takes the name of a map and a key',
+    'ERR NOT_FOUND the map "m" has no key "b c"',
+    'ERR MALFORMED usage: put MAP KEY VALUE',
+    'ERR MALFORMED usage: get MAP KEY',
     '',
   ]);
 });

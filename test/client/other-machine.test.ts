@@ -6,7 +6,8 @@ import type { ChangeMeta, StateMachine } from '../../lib/machine/state-machine.t
 import { CounterPart, type MachinePart, QueuePart } from '../../lib/primitives/index.ts';
 import { sendCommand } from '../../lib/server/http/part-requests.ts';
 import { startServer } from '../../lib/server/index.ts';
-import { stackCalls } from '../../lib/server/stacks/stack-calls.ts';
+import { runOperation } from '../../lib/operations/run-operation.ts';
+import { Stacks } from '../../protocol/machines/stacks.ts';
 import { Kind, Status } from '../../protocol/constants.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { NodeCluster } from '../node/support/node-cluster.ts';
@@ -15,7 +16,6 @@ import { FakeCluster } from './support/fake-cluster.ts';
 /** Every way to a stack. */
 function stackRequests(client: Client): Promise<unknown>[] {
   const stack = client.stack('jobs');
-  const calls = stackCalls(client);
   const call = { timeoutMs: 1000 };
   return [
     client.push('jobs', 1),
@@ -33,8 +33,8 @@ function stackRequests(client: Client): Promise<unknown>[] {
     client.list().next(),
     stack.push(1),
     stack.pop(),
-    calls.push('jobs', Uint8Array.of(1), call),
-    calls.list('', '', 10, call),
+    runOperation(client, { operation: Stacks.push, fields: { name: 'jobs', value: Uint8Array.of(1) } }, call),
+    runOperation(client, { operation: Stacks.list, fields: {} }, call),
   ];
 }
 

@@ -6,7 +6,9 @@ import { nodeRoutes } from '../../lib/server/gateway/node-routes.ts';
 import { backupRoute } from '../../lib/server/gateway/backup-route.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { machines } from '../../lib/server/machines.ts';
-import { mergedRoutes } from '../../lib/server/merged/merged-routes.ts';
+import { shownPath } from '../../lib/server/http/http-routes.ts';
+import { operationRoutes } from '../../lib/server/http/operation-routes.ts';
+import { Merged } from '../../protocol/machines/merged.ts';
 import { FakeNode } from '../server/support/fake-node.ts';
 import { readDocument } from './support/fences.ts';
 
@@ -17,13 +19,10 @@ t.test('every route is documented, and nothing else', async (t) => {
   const routes = [
     ...nodeRoutes(node, machines),
     ...machines.flatMap((machine) => machine.routes(client)),
-    ...mergedRoutes(client),
+    ...operationRoutes(client, Merged),
     ...adminRoutes(client.admin),
     backupRoute(node),
-  ].map(
-    ({ method, path }) =>
-      `${method} ${path.replace(/:(\w+)(\{.+?\})?/g, (_, name: string) => name.toUpperCase())}`,
-  );
+  ].map(({ method, path }) => `${method} ${shownPath(path)}`);
   const text = readDocument('docs/http.md');
   const documented = [...text.matchAll(/^\| `((?:GET|PUT|POST|DELETE) \/[^`]*)`/gm)].map(
     ([, route]) => route!,

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { Limits } from '../../../protocol/constants.ts';
-import { UsageError } from './exit-codes.ts';
+import { parseKey } from '../../../lib/operations/operation-request.ts';
+import { asUsage } from './exit-codes.ts';
 import { time } from './numbers.ts';
 
 /** Options of every command that connects. */
@@ -43,7 +43,5 @@ export function securityOptions(command: Command): Command {
 
 /** Parses an idempotency key, for commander. */
 export function idempotencyKey(text: string): string {
-  const bytes = Buffer.byteLength(text);
-  if (bytes > 0 && bytes <= Limits.maxIdempotencyKeyBytes) return text;
-  throw new UsageError(`--key must have 1 to ${Limits.maxIdempotencyKeyBytes} bytes, not ${bytes}`);
+  return asUsage(() => parseKey(text));
 }

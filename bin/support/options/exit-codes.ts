@@ -38,6 +38,15 @@ export class UsageError extends Error {
   override readonly name = 'UsageError';
 }
 
+/** Reports what `parse` finds malformed as an error in the command line. */
+export function asUsage<T>(parse: () => T): T {
+  try {
+    return parse();
+  } catch (error) {
+    throw CordwoodError.is(error) && error.code === 'MALFORMED' ? new UsageError(error.message) : error;
+  }
+}
+
 /** The answer is no: `code` is `NOT_FOUND` or `EMPTY`. Printed as one line, with exit status 1. */
 export class NegativeAnswer extends Error {
   override readonly name = 'NegativeAnswer';

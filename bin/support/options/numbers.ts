@@ -1,3 +1,4 @@
+import { millisecondsOf } from '../../../lib/operations/operation-request.ts';
 import { UsageError } from './exit-codes.ts';
 
 /**
@@ -16,7 +17,6 @@ export function integer(what: string, min: number, max: number, or = ''): (text:
   };
 }
 
-const UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
 /** Times below this, in milliseconds and without a unit, were probably meant in seconds. */
 const SUSPICIOUS_MS = 1000;
 
@@ -32,17 +32,26 @@ export interface TimeRange {
 /** Returns a parser for commander that accepts a time: a number, or one with a unit, such as `500ms`, `30s`, `5m`. */
 export function time(what: string, { min, max, unit = 'ms', warn }: TimeRange): (text: string) => number {
   return (text) => {
-    const [, number, given = unit] = /^(\d+) ?(ms|s|m|h|d)?$/.exec(text.trim()) ?? [];
-    const value = number === undefined ? NaN : (Number(number) * UNITS[given]!) / UNITS[unit]!;
+    const value = millisecondsOf(text, unit) / (unit === 's' ? 1000 : 1);
     // Also if it is no number.
     if (!(value >= min && value <= max)) {
       const range = `from ${min} to ${max} ${unit === 's' ? 'seconds' : 'milliseconds'}`;
       throw new UsageError(`${what} must be a time ${range}, such as 30s or 5m, not "${text}"`);
     }
-    if (value > 0 && value < SUSPICIOUS_MS && !/[a-z]/.test(text))
-      warn?.(`${what} ${value} is ${value} milliseconds; for seconds write ${value}s`);
+    if (warn !== undefined) warnIfShort(what, text, value, warn);
     return value;
   };
+}
+
+/** Warns of a short time without a unit. */
+export function warnIfShort(
+  what: string,
+  text: string,
+  ms: number,
+  warn: (text: string) => void = toStderr,
+): void {
+  if (ms > 0 && ms < SUSPICIOUS_MS && !/[a-z]/.test(text))
+    warn(`${what} ${ms} is ${ms} milliseconds; for seconds write ${ms}s`);
 }
 
 /** For `TimeRange.warn`. */

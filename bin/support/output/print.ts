@@ -1,4 +1,4 @@
-import { jsonOf, scalarOf } from '../../../lib/server/http/bodies/encoded-value.ts';
+import { valueBytes } from '../../../lib/operations/encoded-value.ts';
 import { rescue, type Taken } from './lost-output.ts';
 import { visibleText } from './visible-text.ts';
 
@@ -41,12 +41,6 @@ export function printOn(lines: readonly string[]): Promise<boolean> {
 export function printValues(values: readonly Uint8Array[], end: string, what?: Taken): void {
   const bytes = Buffer.concat(values.flatMap((value) => [valueBytes(value), Buffer.from(end)]));
   print(process.stdout.isTTY ? visibleText(bytes.toString()) : bytes, what);
-}
-
-/** Returns a value for text output: strings and bytes unchanged, anything else as JSON. */
-export function valueBytes(value: Uint8Array): Uint8Array {
-  const { type, bytes } = scalarOf(value);
-  return type === 'other' ? Buffer.from(jsonOf(value)) : bytes;
 }
 
 /** Formats milliseconds since 1970 as an ISO date; a number that is not a valid date is returned unchanged. */

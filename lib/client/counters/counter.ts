@@ -1,8 +1,23 @@
-import { CounterOp } from '../../../protocol/machines/counters.ts';
-import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { decodeDeletedCounter, decodeNumber } from '../../machine/counters/operations.ts';
+import { Counters } from '../../../protocol/machines/counters.ts';
 import type { CommandOptions, QueryOptions } from '../client-core.ts';
-import type { PartCalls } from '../part-calls.ts';
+import { call, type PartCalls } from '../part-calls.ts';
+
+export interface CounterInfo {
+  readonly name: string;
+  readonly value: number;
+}
+
+export interface AddOptions extends CommandOptions {
+  /** The counter is deleted after this time, unless it has a time to live already. Default: it stays. */
+  readonly ttlMs?: number | undefined;
+}
+
+/** The value of a counter that has a time to live. */
+export interface ExpiringCount {
+  readonly value: number;
+  /** In how many milliseconds the counter begins at 0 again. */
+  readonly remainingMs: number;
+}
 
 /**
  * A handle for one counter, made by `client.counter(name)`. That sends no request. A counter that was never used is 0.
@@ -26,24 +41,31 @@ export class Counter {
    *
    * @throws CordwoodError `LIMIT` if the sum would be beyond ±(2^53 − 1); the counter has not changed
    */
-  add(by = 1, options?: CommandOptions): Promise<number> {
-    return this.#calls.write(options, decodeNumber, (out) => {
-      writeValue(out, [CounterOp.add, this.name, by]);
-    });
+  add(by = 1, options?: AddOptions): Promise<number> {
+    if (options?.ttlMs === undefined)
+      return call(this.#calls, Counters.add, { name: this.name, by }, options);
+    return this.addExpiring(by, options.ttlMs, options).then(({ value }) => value);
+  }
+
+  /**
+   * Like `add`, and gives the counter a time to live if it has none. Later calls do not prolong it, so the counter counts
+   * what happens within `ttlMs` of the first call.
+   *
+   * @example
+   * const { value, remainingMs } = await client.counter(`logins/${user}`).addExpiring(1, 60_000);
+   * if (value > 5) throw new Error(`try again in ${remainingMs} ms`);
+   */
+  addExpiring(by: number, ttlMs: number, options?: CommandOptions): Promise<ExpiringCount> {
+    return call(this.#calls, Counters.addExpiring, { name: this.name, by, ttlMs }, options);
   }
 
   /** Resolves to the value. */
   get(options?: QueryOptions): Promise<number> {
-    return this.#calls.read(options, decodeNumber, (out) => {
-      writeValue(out, [CounterOp.get, this.name]);
-    });
+    return call(this.#calls, Counters.get, { name: this.name }, options);
   }
 
   /** Deletes the counter, so that it begins at 0 again. Resolves to false if it was never used. */
-  async delete(options?: CommandOptions): Promise<boolean> {
-    const last = await this.#calls.write(options, decodeDeletedCounter, (out) => {
-      writeValue(out, [CounterOp.delete, this.name]);
-    });
-    return last !== null;
+  delete(options?: CommandOptions): Promise<boolean> {
+    return call(this.#calls, Counters.delete, { name: this.name }, options);
   }
 }

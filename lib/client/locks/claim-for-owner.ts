@@ -1,4 +1,4 @@
-import { MAX_WAITING_LEASE_MS } from '../../../protocol/machines/locks.ts';
+import { Locks, MAX_WAITING_LEASE_MS } from '../../../protocol/machines/locks.ts';
 import {
   type ClaimState,
   decodeClaim,
@@ -9,7 +9,7 @@ import { pause } from '../../util/runtime.ts';
 import { ENDED, endOf, keyOfStep, type SendStep, takeStep } from '../calls/keyed-steps.ts';
 import { encodeBody } from '../calls/request-body.ts';
 import type { CommandOptions } from '../options.ts';
-import type { PartCalls } from '../part-calls.ts';
+import { call, type PartCalls } from '../part-calls.ts';
 import { isPassing } from '../persist.ts';
 import { follow, releaseLock } from './claim-lock.ts';
 
@@ -44,6 +44,8 @@ export async function claimForOwner(
   const send: SendStep = (key, body, decode) =>
     calls.write({ idempotencyKey: key, signal, timeoutMs }, decode, (out) => out.bytes(body));
   let claim: ClaimState | null = null;
+  /** The end that this call's own last command gave the claim. What `follow` reads may be the work of a repetition. */
+  let ownEndMs: number | undefined;
   const hasLock = (): boolean => claim !== null && claim.token !== null;
   try {
     for (let step = 0; ;) {
@@ -58,6 +60,7 @@ export async function claimForOwner(
         );
         if (answer === ENDED) break;
         claim = answer;
+        ownEndMs = answer?.endMs;
       } catch (error) {
         if (!isPassing(error) || runtime.now() >= untilMs) throw error;
         await pause(runtime, PAUSE_MS);
@@ -71,14 +74,20 @@ export async function claimForOwner(
       else claim = await follow(calls, request, claim, Math.min(askedMs + leaseMs / 3, untilMs), signal);
     }
   } catch (error) {
-    leave(calls, request).catch(() => undefined);
+    leave(calls, request, ownEndMs).catch(() => undefined);
     throw error;
   }
-  await leave(calls, request);
+  await leave(calls, request, ownEndMs);
   return null;
 }
 
-/** Withdraws a claim that does not wait any more. One that others may have renewed is left to lapse. */
-async function leave(calls: PartCalls, request: OwnerRequest): Promise<void> {
+/**
+ * Ends a claim that this call no longer waits for. Otherwise it might get the lock, and keep it from others until it
+ * lapses. A claim whose owner others may know is withdrawn only if it still waits, and nobody has renewed it.
+ */
+async function leave(calls: PartCalls, request: OwnerRequest, endMs: number | undefined): Promise<void> {
   if (request.isPrivate) await releaseLock(calls, request, undefined);
+  // If this fails, as it does until all nodes know the operation, the claim lapses.
+  else if (endMs !== undefined)
+    await call(calls, Locks.withdraw, { ...request, endMs }, undefined).catch(() => undefined);
 }

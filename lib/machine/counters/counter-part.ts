@@ -1,34 +1,49 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { COUNTER_OPS, CounterOp, MAX_COUNTER_NAME_BYTES } from '../../../protocol/machines/counters.ts';
+import {
+  COUNTER_OPS,
+  CounterOp,
+  Counters,
+  MAX_COUNTER_NAME_BYTES,
+} from '../../../protocol/machines/counters.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import type { MachinePart } from '../combined/machine-part.ts';
+import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
+import { writeArrayHeader, writeNil, writeText, writeUint } from '../../bytes/msgpack-in-place.ts';
+import type { MachinePart } from '../combined/machine-part.ts';
+import { RELEASE_2 } from '../features.ts';
+import { CommandReader } from '../shared/command-reader.ts';
 import { listNames } from '../shared/list-names.ts';
-import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
-import { CommandFields } from '../../bytes/command-fields.ts';
-import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
-import type { SnapshotView } from '../state-machine.ts';
+import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
 
 /** Limit for the size of all names and values. It affects results, so it must never change. */
 const MAX_BYTES: number = 256 * 1024 ** 2;
-/** The head of a counter: | value f64 |, which holds every whole number up to 2^53 − 1. */
-const VALUE_BYTES = 8;
+/** Values and times are f64, which holds every whole number up to 2^53 − 1. */
+const NUMBER_BYTES = 8;
+/** How many counters expire in one step, so that the node can do other work in between. */
+const ENDED_AT_ONCE = 500;
 const NOTHING = new Uint8Array(0);
-/** A snapshot: `| format u32 | counters |`, with the counters in the format of `keyed-snapshot.ts`. */
-const FORMAT = 1;
+/**
+ * A snapshot: `| format u32 | values | ends | times |`, in the format of `keyed-snapshot.ts`. While no counter has a
+ * time to live, it has the format that version 0.1.0 reads, which ends after the values.
+ */
+const FORMAT = 2;
+const FORMAT_WITHOUT_TIMES = 1;
+
+class CounterStore {
+  readonly store = new KeyedStore();
+  /** By name: the value. */
+  readonly values: KeyedMap = this.store.map(NUMBER_BYTES);
+  /** By name: when the counter expires, if it does. */
+  readonly ends: KeyedMap = this.store.map(NUMBER_BYTES);
+  /** The same by time and name. Positive f64 in big-endian sort like their values. */
+  readonly times: KeyedMap = this.store.map();
+}
 
 /**
- * Counters, for `combine`. A counter that does not exist counts as 0.
- *
- * | command or query | status and body |
- * |---|---|
- * | [add, name, n?] | ok: the new value · limit: it would exceed ±(2^53 − 1), and is unchanged |
- * | [delete, name] | ok: the value it had · notFound: nil |
- * | [get, name] | ok: the value |
- * | [counters, prefix?, after?, limit?] | ok: [[name, value], …] |
+ * Counters, for `combine`. A counter that does not exist counts as 0. `Counters` lists the commands and queries.
  *
  * @example
  * const machine = combine({ name: 'shop', parts: [new CounterPart()] });
@@ -38,60 +53,87 @@ export class CounterPart implements MachinePart {
   readonly version = 1;
   readonly keeps: readonly string[] = ['counters'];
   readonly ops: readonly [number, number] = COUNTER_OPS;
-  readonly #fields = new CommandFields();
-  readonly #name = Buffer.alloc(MAX_COUNTER_NAME_BYTES);
-  #store = new KeyedStore();
-  #counters: KeyedMap = this.#store.map(VALUE_BYTES);
+  readonly features: readonly string[] = [RELEASE_2];
+  readonly #reader = new CommandReader(Counters);
+  /** A time, and the name of the counter that is being worked on. */
+  readonly #key = Buffer.alloc(NUMBER_BYTES + MAX_COUNTER_NAME_BYTES);
+  readonly #name = this.#reader.slot('name').copyTo(this.#key, NUMBER_BYTES);
+  readonly #by = this.#reader.slot('by');
+  readonly #ttl = this.#reader.slot('ttlMs');
+  #counters = new CounterStore();
+  /** When the first counter expires; undefined: it must be looked up. */
+  #dueMs: number | null | undefined = null;
   #adds = 0;
 
   counts(): Readonly<Record<string, number>> {
-    return { counters: this.#counters.count, counter_add_total: this.#adds };
+    return { counters: this.#counters.values.count, counter_add_total: this.#adds };
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    return this.#fields.begin(bytes, start, end) === CounterOp.delete;
+    return this.#reader.makesRoom(bytes, start, end);
   }
 
-  apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
-    const fields = this.#fields;
-    const op = fields.begin(bytes, start, end);
-    const nameEnd = this.#readName();
-    if (op === CounterOp.add) {
-      const by = fields.has() ? fields.integer('number to add') : 1;
-      return fields.end() ? this.#add(nameEnd, by, out) : refuse(out, fields.problem);
-    }
-    if (op !== CounterOp.delete) return refuse(out, fields.problem || 'Unknown command.');
-    if (!fields.end()) return refuse(out, fields.problem);
-    if (!this.#counters.find(this.#name, 0, nameEnd)) {
+  featureOf(bytes: Uint8Array, start: number, end: number): string | null {
+    return this.#reader.featureOf(bytes, start, end);
+  }
+
+  apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
+    const op = this.#reader.command(bytes, start, end);
+    if (op < 0) return this.#reader.refuse(out);
+    const { values, ends } = this.#counters;
+    // The tick that deletes it may still be to come. A limit for each second must not count into the next one.
+    if (ends.count > 0 && (this.#find(ends) ?? Infinity) <= meta.timeMs) this.#delete();
+    if (op !== CounterOp.delete) return this.#add(out, op === CounterOp.addExpiring ? meta.timeMs : null);
+    const value = this.#find(values);
+    if (value === null) {
       writeNil(out);
       return Status.notFound;
     }
-    writeValue(out, valueOf(this.#counters));
-    this.#counters.delete(this.#name, 0, nameEnd);
+    this.#delete();
+    writeValue(out, value);
     return Status.ok;
   }
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
-    const fields = this.#fields;
-    const op = fields.begin(bytes, start, end);
-    if (op === CounterOp.counters)
-      return listNames(fields, this.#counters, out, 1, ({ page, headAt }) => {
-        writeValue(out, page.getFloat64(headAt, true));
-      });
-    const nameEnd = this.#readName();
-    if (op !== CounterOp.get) return refuse(out, fields.problem || 'Unknown query.');
-    if (!fields.end()) return refuse(out, fields.problem);
-    writeValue(out, this.#counters.find(this.#name, 0, nameEnd) ? valueOf(this.#counters) : 0);
-    return Status.ok;
+    const { values } = this.#counters;
+    switch (this.#reader.query(bytes, start, end)) {
+      case CounterOp.get:
+        writeValue(out, this.#find(values) ?? 0);
+        return Status.ok;
+      case CounterOp.counters:
+        return listNames(this.#reader, values, out, 1, ({ page, headAt }) => {
+          writeValue(out, page.getFloat64(headAt, true));
+        });
+      default:
+        return this.#reader.refuse(out);
+    }
+  }
+
+  dueMs(): number | null {
+    if (this.#dueMs === undefined) {
+      const first = this.#counters.times.cursor();
+      this.#dueMs = first.next() ? first.key.buffer.readDoubleBE(0) : null;
+    }
+    return this.#dueMs;
+  }
+
+  tick({ timeMs }: TickMeta): void {
+    for (let i = 0; i < ENDED_AT_ONCE && (this.dueMs() ?? Infinity) <= timeMs; i++) {
+      const first = this.#counters.times.cursor();
+      first.next();
+      this.#name.end = first.key.buffer.copy(this.#key, 0, 0, first.key.position);
+      this.#delete();
+    }
   }
 
   /** Takes constant time: pages are shared, and copied when they change while the view is open. */
   snapshot(): SnapshotView {
-    const view = this.#store.view();
+    const view = this.#counters.store.view();
+    const hasTimes = this.#counters.ends.count > 0;
     return {
       *chunks() {
-        yield new ByteWriter(4).u32(FORMAT).take();
-        yield* writeMap(view.maps[0]!);
+        yield new ByteWriter(4).u32(hasTimes ? FORMAT : FORMAT_WITHOUT_TIMES).take();
+        for (const map of hasTimes ? view.maps : [view.maps[0]!]) yield* writeMap(map);
       },
       release() {
         view.release();
@@ -102,51 +144,76 @@ export class CounterPart implements MachinePart {
   /** Keeps the old counters until the new ones are complete. Rejects with `SNAPSHOT_DAMAGED`. */
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const reader = new ChunkReader(chunks);
-    const store = new KeyedStore();
-    const counters = store.map(VALUE_BYTES);
+    const counters = new CounterStore();
+    const { values, ends, times } = counters;
     try {
       const format = await reader.u32();
-      if (format !== FORMAT) throw damaged(`format ${format} of the counters is unknown`);
-      await readMap(reader, counters);
-      if (!(await reader.atEnd())) throw damaged('bytes behind the last counter');
-      this.#store = store;
+      if (format !== FORMAT && format !== FORMAT_WITHOUT_TIMES)
+        throw damaged(`format ${format} of the counters is unknown`);
+      for (const map of format === FORMAT ? [values, ends, times] : [values]) await readMap(reader, map);
+      if (!(await reader.atEnd())) throw damaged('bytes after the last counter');
       this.#counters = counters;
+      this.#dueMs = undefined;
     } finally {
       await reader.close();
     }
   }
 
-  #readName(): number {
-    return this.#fields.text('name of the counter', MAX_COUNTER_NAME_BYTES, this.#name, 0);
-  }
-
-  #add(nameEnd: number, by: number, out: ByteWriter): number {
-    const counters = this.#counters;
-    const isNew = !counters.touch(this.#name, 0, nameEnd);
-    const value = (isNew ? 0 : valueOf(counters)) + by;
+  /** `nowMs` is null unless the command has a time to live. */
+  #add(out: ByteWriter, nowMs: number | null): number {
+    const { values } = this.#counters;
+    const { start, end } = this.#name;
+    const isNew = !values.touch(this.#key, start, end);
+    const value = (isNew ? 0 : numberOf(values)) + this.#by.number;
     if (!Number.isSafeInteger(value)) {
       writeText(out, 'A counter holds whole numbers up to 2^53 - 1, and the sum would be beyond that.');
       return Status.limit;
     }
-    if (isNew && counters.bytes + nameEnd + VALUE_BYTES > MAX_BYTES) {
+    if (isNew && values.bytes + end - start + NUMBER_BYTES > MAX_BYTES) {
       writeText(out, 'There are too many counters.');
       return Status.limit;
     }
-    if (isNew) counters.set(this.#name, 0, nameEnd, NOTHING, 0, 0);
-    const { page, headAt } = counters.entry;
-    page.setFloat64(headAt, value, true);
+    if (isNew) values.set(this.#key, start, end, NOTHING, 0, 0);
+    values.entry.page.setFloat64(values.entry.headAt, value, true);
     this.#adds++;
+    if (nowMs !== null) writeArrayHeader(out, 2);
     writeValue(out, value);
+    if (nowMs !== null)
+      writeUint(out, (this.#find(this.#counters.ends) ?? this.#endAt(nowMs + this.#ttl.number)) - nowMs);
     return Status.ok;
+  }
+
+  /** Lets the counter expire, and returns `endMs`. */
+  #endAt(endMs: number): number {
+    const { ends, times } = this.#counters;
+    const { start, end } = this.#name;
+    ends.set(this.#key, start, end, NOTHING, 0, 0);
+    ends.entry.page.setFloat64(ends.entry.headAt, endMs, true);
+    this.#key.writeDoubleBE(endMs, 0);
+    times.set(this.#key, 0, end, NOTHING, 0, 0);
+    if (this.#dueMs !== undefined) this.#dueMs = Math.min(this.#dueMs ?? Infinity, endMs);
+    return endMs;
+  }
+
+  #delete(): void {
+    const { values, ends, times } = this.#counters;
+    const { start, end } = this.#name;
+    values.delete(this.#key, start, end);
+    const endMs = this.#find(ends);
+    if (endMs === null) return;
+    ends.delete(this.#key, start, end);
+    this.#key.writeDoubleBE(endMs, 0);
+    times.delete(this.#key, 0, end);
+    this.#dueMs = undefined;
+  }
+
+  /** Returns the number that `map` has for the counter; null if it has none. */
+  #find(map: KeyedMap): number | null {
+    return map.find(this.#key, this.#name.start, this.#name.end) ? numberOf(map) : null;
   }
 }
 
-/** Value of the counter that was found last. */
-function valueOf({ entry }: KeyedMap): number {
+/** The number in the entry that was found last. */
+function numberOf({ entry }: KeyedMap): number {
   return entry.page.getFloat64(entry.headAt, true);
-}
-
-function refuse(out: ByteWriter, problem: string): number {
-  writeText(out, problem);
-  return Status.badCommand;
 }

@@ -1,9 +1,10 @@
 import { viewOf } from '../../../protocol/byte-writer.ts';
 import { MAX_LOCK_NAME_BYTES, MAX_LOCK_OWNER_BYTES } from '../../../protocol/machines/locks.ts';
-import type { CommandFields } from '../../bytes/command-fields.ts';
+import type { CommandReader, Slot } from '../shared/command-reader.ts';
 
 /** Space before a key for the time at which its claim expires. */
 export const TIME_BYTES = 8;
+export const ZERO_IN_NAME = 'The name of a lock must not have a zero character.';
 
 /**
  * The key of a claim: the name of its lock, a zero byte, and its owner. One instance serves all commands, and another
@@ -19,13 +20,23 @@ export class ClaimKey {
   /** Hash of the last name. Never 0. */
   nameHash = 0;
 
-  /** Reads the name of a lock. Until an owner is read, this key sorts before all claims to that lock. */
-  readName(fields: CommandFields): void {
-    const end = fields.text('name of the lock', MAX_LOCK_NAME_BYTES, this.bytes, TIME_BYTES);
-    if (this.#endName(end)) fields.problem = 'The name of a lock has no zero character.';
+  /** Lets a reader copy names and owners straight into this key. Returns their slots. */
+  slotsOf(reader: CommandReader): readonly [name: Slot, owner: Slot] {
+    const name = reader.slot('name').copyTo(this.bytes, TIME_BYTES);
+    return [name, reader.slot('owner').copyTo(this.bytes, name)];
   }
 
-  /** Sets the name to `source[start, end)`, as `readName` does. */
+  /**
+   * Completes the key that was read. Without an owner, it sorts before all claims to its lock. Returns false if the name
+   * is not valid.
+   */
+  complete(name: Slot, owner: Slot | null): boolean {
+    const hasZero = this.#endName(name.end);
+    if (owner !== null) this.end = owner.end;
+    return !hasZero;
+  }
+
+  /** Sets the name to `source[start, end)`. */
   setName(source: Uint8Array, start: number, end: number): void {
     for (let i = start; i < end; i++) this.bytes[TIME_BYTES + i - start] = source[i]!;
     this.#endName(TIME_BYTES + end - start);
@@ -53,10 +64,6 @@ export class ClaimKey {
     this.nameEnd = end;
     this.end = end + 1;
     return hasZero;
-  }
-
-  readOwner(fields: CommandFields): void {
-    this.end = fields.text('owner', MAX_LOCK_OWNER_BYTES, this.bytes, this.nameEnd + 1);
   }
 
   /** Copies a key that begins with a time. */

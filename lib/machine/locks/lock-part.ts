@@ -3,18 +3,17 @@ import { Status } from '../../../protocol/constants.ts';
 import {
   LOCK_OPS,
   LockOp,
-  MAX_LEASE_MS,
-  MAX_LOCK_DELAY_MS,
+  Locks,
   MAX_LOCK_VALUE_BYTES,
-  MAX_PERMITS,
   MAX_WAITING_LEASE_MS,
 } from '../../../protocol/machines/locks.ts';
 import type { MachinePart } from '../combined/machine-part.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
-import { CommandFields } from '../../bytes/command-fields.ts';
 import { writeBool, writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
+import { RELEASE_2 } from '../features.ts';
+import { CommandReader } from '../shared/command-reader.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
-import { ClaimKey } from './claim-key.ts';
+import { ClaimKey, ZERO_IN_NAME } from './claim-key.ts';
 import { LockQueries, writeClaim } from './lock-queries.ts';
 import { LockTable } from './lock-table.ts';
 
@@ -40,15 +39,10 @@ export interface LockHolders {
  * Locks, semaphores and elections, for `combine`. All of them are claims to a name. A claim waits, then holds the lock,
  * and ends when it is released or expires without renewal. Waiting claims get the lock in the order of their arrival.
  *
- * | command | status and body |
- * |---|---|
- * | [acquire, name, owner, leaseMs, waits?, permits?, delayMs?, value?] | ok: a claim · conflict: text, it is locked |
- * | [renew, name, owner, leaseMs] | ok: a claim · notFound: nil |
- * | [release, name, owner] | ok: true · notFound: nil |
+ * `Locks` lists the commands and queries.
  *
  * A claim is `[token or nil, endMs, revision]`, with nil while it waits. The token is the revision at which it got the
  * lock. Tokens only increase, so a resource that the lock protects can tell a former holder from the present one.
- * `LockQueries` lists the queries.
  *
  * @example
  * const locks = new LockPart();
@@ -59,8 +53,16 @@ export class LockPart implements MachinePart, LockHolders {
   readonly keeps: readonly string[] = ['locks'];
   readonly version = 1;
   readonly ops: readonly [number, number] = LOCK_OPS;
-  readonly #fields = new CommandFields();
+  readonly features: readonly string[] = [RELEASE_2];
+  readonly #reader = new CommandReader(Locks);
   readonly #key = new ClaimKey();
+  readonly #slots = this.#key.slotsOf(this.#reader);
+  readonly #ttl = this.#reader.slot('ttlMs');
+  readonly #waits = this.#reader.slot('waits');
+  readonly #permits = this.#reader.slot('permits');
+  readonly #delay = this.#reader.slot('delayMs');
+  readonly #value = this.#reader.slot('value');
+  readonly #endMs = this.#reader.slot('endMs');
   /** Key of the waiting claim that is being given the lock. */
   readonly #next = new ClaimKey();
   readonly #queries = new LockQueries();
@@ -88,27 +90,28 @@ export class LockPart implements MachinePart, LockHolders {
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    const op = this.#fields.begin(bytes, start, end);
-    return op === LockOp.renew || op === LockOp.release;
+    return this.#reader.makesRoom(bytes, start, end);
+  }
+
+  featureOf(bytes: Uint8Array, start: number, end: number): string | null {
+    return this.#reader.featureOf(bytes, start, end);
   }
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
     this.#revision = meta.revision;
     this.#steps = MAX_STEPS;
-    const fields = this.#fields;
-    const op = fields.begin(bytes, start, end);
-    this.#key.readName(fields);
-    this.#key.readOwner(fields);
-    switch (op) {
-      case LockOp.acquire:
-        return this.#acquire(bytes, out, meta);
-      case LockOp.renew:
-        return this.#renew(out, meta);
-      case LockOp.release:
-        return this.#release(out, meta);
-      default:
-        return refuse(out, fields.problem || 'Unknown command.');
-    }
+    const op = this.#reader.command(bytes, start, end);
+    if (op < 0) return this.#reader.refuse(out);
+    if (!this.#key.complete(this.#slots[0], this.#slots[1])) return this.#reader.refuse(out, ZERO_IN_NAME);
+    if (op === LockOp.acquire) return this.#acquire(bytes, out, meta);
+    if (op === LockOp.release) return this.#release(out, meta);
+    const table = this.#table;
+    table.settle(this.#key);
+    if (!table.findClaim(this.#key) || table.claim.vanished) return notFound(out);
+    if (op === LockOp.renew) return this.#prolong(this.#ttl.number, out, meta.timeMs);
+    // A client that has repeated its request at another node may hold the lock by now, or wait for it there.
+    const isAsItWas = table.claim.token === 0 && table.claim.endMs === this.#endMs.number;
+    return isAsItWas ? this.#release(out, meta) : notFound(out);
   }
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
@@ -171,15 +174,8 @@ export class LockPart implements MachinePart, LockHolders {
   }
 
   #acquire(bytes: Uint8Array, out: ByteWriter, { revision, timeMs }: ChangeMeta): number {
-    const fields = this.#fields;
-    const leaseMs = fields.uint('lease', 1, MAX_LEASE_MS);
-    const waits = fields.has() && fields.flag('wish to wait');
-    const permits = fields.has() ? fields.uint('number of permits', 1, MAX_PERMITS) : 1;
-    const delayMs = fields.has() ? fields.uint('delay', 0, MAX_LOCK_DELAY_MS) : 0;
-    const hasValue = fields.has();
-    if (hasValue) fields.value('value', MAX_LOCK_VALUE_BYTES);
-    if (!fields.end()) return refuse(out, fields.problem);
-
+    const leaseMs = this.#ttl.number;
+    const permits = this.#permits.isGiven ? this.#permits.number : 1;
     const table = this.#table;
     const key = this.#key;
     const { claim } = table;
@@ -189,7 +185,7 @@ export class LockPart implements MachinePart, LockHolders {
     const isThere = table.holders + table.waiting > 0 && table.findClaim(key);
     if (isThere && !claim.vanished) return this.#prolong(leaseMs, out, timeMs);
     const isFree = table.waiting === 0 && table.holders < permits;
-    if (isThere || (!isFree && !waits)) {
+    if (isThere || (!isFree && this.#waits.number === 0)) {
       writeText(out, 'The lock is held by another client.');
       return Status.conflict;
     }
@@ -202,33 +198,19 @@ export class LockPart implements MachinePart, LockHolders {
     claim.leaseMs = isFree ? leaseMs : Math.min(leaseMs, MAX_WAITING_LEASE_MS);
     claim.endMs = timeMs + claim.leaseMs;
     claim.permits = permits;
-    claim.delayMs = delayMs;
+    claim.delayMs = this.#delay.number;
     claim.extensions = 0;
     claim.vanished = false;
-    if (hasValue) table.addWithValue(key, bytes, fields.valueStart, fields.valueEnd);
+    if (this.#value.isGiven) table.addWithValue(key, bytes, this.#value.start, this.#value.end);
     else table.add(key);
     if (isFree) this.#acquired++;
     return this.#answer(out);
   }
 
-  #renew(out: ByteWriter, { timeMs }: ChangeMeta): number {
-    const leaseMs = this.#fields.uint('lease', 1, MAX_LEASE_MS);
-    if (!this.#fields.end()) return refuse(out, this.#fields.problem);
-    this.#table.settle(this.#key);
-    if (this.#table.findClaim(this.#key) && !this.#table.claim.vanished)
-      return this.#prolong(leaseMs, out, timeMs);
-    writeNil(out);
-    return Status.notFound;
-  }
-
   #release(out: ByteWriter, meta: ChangeMeta): number {
-    if (!this.#fields.end()) return refuse(out, this.#fields.problem);
     const table = this.#table;
     if (!table.removeFresh(this.#key)) {
-      if (!table.findClaim(this.#key) || table.claim.vanished) {
-        writeNil(out);
-        return Status.notFound;
-      }
+      if (!table.findClaim(this.#key) || table.claim.vanished) return notFound(out);
       table.remove(this.#key);
       if (table.waiting > 0) this.#serve(meta);
     }
@@ -298,7 +280,7 @@ export class LockPart implements MachinePart, LockHolders {
   }
 }
 
-function refuse(out: ByteWriter, problem: string): number {
-  writeText(out, problem);
-  return Status.badCommand;
+function notFound(out: ByteWriter): number {
+  writeNil(out);
+  return Status.notFound;
 }

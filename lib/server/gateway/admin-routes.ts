@@ -1,4 +1,3 @@
-import { CordwoodError } from '../../../protocol/errors.ts';
 import type { ChangeCallOptions, ClusterAdmin, MemberPlace } from '../../client/index.ts';
 import type { ReloadOutcome } from '../reload.ts';
 import { integerOf, JsonFields, textOf } from '../http/bodies/http-json.ts';
@@ -7,6 +6,8 @@ import { JSON_TYPE } from '../http/content-types.ts';
 import { jsonReply } from '../http/http-reply.ts';
 import { hasTimeout, type Request } from '../http/http-request.ts';
 import type { Route } from '../http/http-routes.ts';
+import { refuseStray } from '../http/request-fields.ts';
+import { malformed } from '../../operations/operation-request.ts';
 
 /** How long a change is tried if the request sets no timeout. A new node may need long to catch up. */
 const CHANGE_TIMEOUT_MS = 50_000;
@@ -117,11 +118,32 @@ export function reloadRoute(reload: () => Promise<readonly ReloadOutcome[]>): Ro
   };
 }
 
-/** Reads the fields of a request; without a body, there are none. */
-async function fieldsOf({ incoming, body }: Request, known: readonly string[]): Promise<JsonFields> {
-  if (contentTypeOf(incoming) !== JSON_TYPE)
-    throw new CordwoodError('MALFORMED', 'admin requests come as application/json');
-  return JsonFields.read(body.length === 0 ? Buffer.from('{}') : body, known);
+/** Reads the fields of a request, from its body and its address. */
+async function fieldsOf(request: Request, known: readonly string[]): Promise<JsonFields> {
+  const { incoming, body, query } = request;
+  if (contentTypeOf(incoming) !== JSON_TYPE) throw malformed('admin requests come as application/json');
+  const fields = await JsonFields.read(body.length === 0 ? Buffer.from('{}') : body, known);
+  if (query.size === 0) return fields;
+  const all = new Map(known.filter((name) => fields.has(name)).map((name) => [name, fields.get(name)]));
+  for (const [name, text] of query) {
+    if (!known.includes(name)) refuseStray(name, known);
+    else if (all.has(name)) throw malformed(`"${name}" is given twice, in the address or in the body`);
+    else all.set(name, parameterOf(name, text));
+  }
+  // The audit log must show that it was a dry run, and which member it was about.
+  request.body = Buffer.from(JSON.stringify(Object.fromEntries(all)));
+  return JsonFields.read(request.body, known);
+}
+
+/** Returns a parameter as the body would have it. `?dryRun` is true, and `?voters=1,2,3` a list. */
+function parameterOf(name: string, text: string): unknown {
+  if (name === 'address' || name === 'zone') return text;
+  const isList = ['voters', 'learners'].includes(name) && !text.startsWith('[');
+  try {
+    return JSON.parse(isList ? `[${text}]` : text || 'true');
+  } catch {
+    return text;
+  }
 }
 
 function optionsOf(request: Request, fields: JsonFields): ChangeCallOptions {

@@ -1,8 +1,9 @@
+import { Merged } from '../../../protocol/machines/merged.ts';
 import type { Client } from '../../client/index.ts';
 import { errorReply } from '../http/http-reply.ts';
 import type { Route } from '../http/http-routes.ts';
 import { routesOfMachines } from '../http/machine-routes.ts';
-import { mergedRoutes } from '../merged/merged-routes.ts';
+import { operationRoutes } from '../http/operation-routes.ts';
 import type { OverviewFeed } from '../overview/overview-feed.ts';
 import { overviewRoutes } from '../overview/overview-routes.ts';
 import { pageFileRoutes } from '../ui/page-routes.ts';
@@ -33,11 +34,11 @@ export function allRoutes(
     page === null
       ? []
       : [...sessionRoutes(({ socket }) => connections.of(socket).pass ?? undefined), ...pageFileRoutes(page)];
+  const data = [...routesOfMachines(machines, node, client), ...operationRoutes(client, Merged)];
   return [
-    ...nodeRoutes(node, machines, page !== null),
+    ...nodeRoutes(node, machines, data, page !== null),
     ...dashboard,
-    ...routesOfMachines(machines, node, client),
-    ...mergedRoutes(client),
+    ...data,
     ...adminRoutes(client.admin),
     ...overviewRoutes(feed),
     reloadRoute(() => reload()),

@@ -4,7 +4,7 @@ import type { CarryOut } from './http-pipeline.ts';
 import { errorReply } from '../http/http-reply.ts';
 import type { Reply } from '../http/http-reply.ts';
 import { toOriginForm } from '../http/http-request.ts';
-import { METHODS } from '../http/http-routes.ts';
+import { METHODS, shownPath } from '../http/http-routes.ts';
 import { rememberLast } from '../http/remember-last.ts';
 import type { Route } from '../http/http-routes.ts';
 
@@ -37,9 +37,7 @@ export function createRouter(routes: readonly Route[], answer: Answer): CarryOut
   for (const [path, known] of methods) {
     const headers = { allow: [...known, 'OPTIONS'].join(', ') };
     router.add('OPTIONS', path, { status: 204, headers });
-    // `/v1/maps/:name/:key{.+}` is written as in the documents: `/v1/maps/NAME/KEY`.
-    const shown = path.replace(/:(\w+)(\{[^}]*\})?/g, (_, name: string) => name.toUpperCase());
-    const message = `${shown} takes ${known.join(', ')}`;
+    const message = `${shownPath(path)} takes ${known.join(', ')}`;
     router.add(ALL, path, errorReply(405, 'UNSUPPORTED', message, 'not_applied', headers));
   }
   const search = (method: string, path: string): Route | Reply | undefined => {

@@ -2,8 +2,7 @@ import type { Requests } from '../../node/api/requests.ts';
 import { errorReply, jsonReply, lineReply } from '../http/http-reply.ts';
 import { TEXT } from '../http/content-types.ts';
 import type { Reply } from '../http/http-reply.ts';
-import type { Route } from '../http/http-routes.ts';
-import { MERGED_PATHS } from '../merged/merged-paths.ts';
+import { type Route, shownPath } from '../http/http-routes.ts';
 import type { MachineRoutes } from '../http/machine-routes.ts';
 import { toPage } from '../ui/page-routes.ts';
 import { wantsPage } from '../ui/wants-page.ts';
@@ -11,11 +10,13 @@ import { wantsPage } from '../ui/wants-page.ts';
 /**
  * Pages about the node itself: help, health, status.
  *
+ * @param data the routes for data, which the help lists
  * @param hasDashboard whether browsers that request the help page are redirected to the dashboard
  */
 export function nodeRoutes(
   node: Requests,
   machines: readonly MachineRoutes[],
+  data: readonly Route[] = [],
   hasDashboard = false,
 ): Route[] {
   return [
@@ -26,7 +27,11 @@ export function nodeRoutes(
       handle: ({ incoming: { headers } }) =>
         hasDashboard && wantsPage(headers)
           ? toPage('ui/')
-          : { status: 200, type: TEXT, body: help(machines, headers.host ?? node.status().clientAddress) },
+          : {
+              status: 200,
+              type: TEXT,
+              body: help(machines, data, headers.host ?? node.status().clientAddress),
+            },
     },
     {
       method: 'GET',
@@ -80,7 +85,6 @@ function mergedFaultOf(node: Requests): Reply | null {
 }
 
 const PATHS = [
-  ...MERGED_PATHS,
   'GET /v1/status',
   'GET /v1/members',
   'GET /v1/explain',
@@ -93,7 +97,7 @@ const PATHS = [
 ];
 const LINE_LENGTH = 110;
 
-function help(machines: readonly MachineRoutes[], host: string): string {
+function help(machines: readonly MachineRoutes[], data: readonly Route[], host: string): string {
   // The host comes from the caller, so it is returned only as text, and only if it looks like a host.
   const at = /^[\w.:[\]-]{1,255}$/.test(host) ? host : 'HOST:PORT';
   return `Cordwood: replicated, fault-tolerant ${machines.map(({ keeps }) => keeps).join(', ')}. Any node takes any of these:
@@ -104,9 +108,17 @@ ${machines.map((machine) => inLines(machine.examples(at))).join('\n')}
   -H 'Idempotency-Key: ANYTHING'           a repeated request runs once
   -H 'X-Timeout-Ms: 2000'                  time limit (default 5000)
 
-${inLines(filled([...machines.flatMap(({ paths }) => paths), ...PATHS]))}
+${inLines(filled([...pathsOf(data), ...PATHS]))}
 The binary protocol is spoken on the same port: see PROTOCOL.md.
 `;
+}
+
+/** Returns each path under `/v1/` with its methods: `GET PUT DELETE /v1/stacks/NAME`. */
+function pathsOf(routes: readonly Route[]): string[] {
+  const methods = new Map<string, string[]>();
+  for (const { method, path } of routes)
+    if (path.startsWith('/v1/')) methods.set(path, [...(methods.get(path) ?? []), method]);
+  return [...methods].map(([path, all]) => `${all.join(' ')} ${shownPath(path)}`);
 }
 
 function inLines(lines: readonly string[]): string {

@@ -1,7 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { ErrorCode, Outcome } from '../../../protocol/errors.ts';
 import { writeJson } from '../json/json-thread.ts';
-import { scalarOf } from './bodies/encoded-value.ts';
+import { scalarOf } from '../../operations/encoded-value.ts';
 import { BYTES, JSON_TYPE, TEXT } from './content-types.ts';
 import type { Form } from './reply-form.ts';
 

@@ -26,7 +26,8 @@ export interface CallOptions {
  */
 export interface Request {
   readonly incoming: IncomingMessage;
-  readonly body: Uint8Array;
+  /** For a request under `/v1/admin/`, its parameters are added before it is carried out and recorded. */
+  body: Uint8Array;
   /** Path segments after the leading slash, still percent-encoded. */
   readonly segments: readonly string[];
   readonly query: URLSearchParams;

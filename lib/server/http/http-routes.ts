@@ -20,5 +20,10 @@ export function titleOf({ method, path }: Route): string {
   return `${method} ${path}`;
 }
 
+/** Returns a path as the documents write it: `/v1/maps/NAME/KEY` for `/v1/maps/:name/:key{.+}`. */
+export function shownPath(path: string): string {
+  return path.replace(/:(\w+)(\{[^}]*\})?/g, (_, name: string) => name.toUpperCase());
+}
+
 /** Methods that any path may accept. */
 export const METHODS: readonly string[] = ['GET', 'HEAD', 'POST', 'PUT', 'DELETE', 'OPTIONS'];

@@ -15,8 +15,6 @@ export interface MachineRoutes {
   readonly keeps: string;
   /** Example commands, one per line. `address` is the address at which the caller reaches the node. */
   examples(address: string): readonly string[];
-  /** Methods and path of the other routes: `GET PUT DELETE /v1/stacks/NAME`. */
-  readonly paths: readonly string[];
   /** Creates the routes; `client` is one of the node's own clients. */
   routes(client: Client): readonly Route[];
   /** Returns the data that can be followed over `/v1/live`, if there is any. */

@@ -23,7 +23,7 @@ import {
 import { keyOfStep } from '../../client/calls/keyed-steps.ts';
 import type { CallOptions } from '../http/http-request.ts';
 import { numberOf, partsOf } from '../http/bodies/answer-parts.ts';
-import { arrayItems } from '../http/bodies/encoded-value.ts';
+import { arrayItems } from '../../operations/encoded-value.ts';
 import { sendCommand, sendQuery } from '../http/part-requests.ts';
 
 /** A job whose value is still encoded as msgpack. */

@@ -1,7 +1,9 @@
 import { QueueOp } from '../../../protocol/machines/queues.ts';
 import type { QueueSettings } from '../../machine/queues/operations.ts';
 import { SETTINGS } from '../../machine/queues/queue-settings.ts';
-import { JsonFields, malformed } from '../http/bodies/http-json.ts';
+import { JsonFields } from '../http/bodies/http-json.ts';
+import { arrayItems } from '../../operations/encoded-value.ts';
+import { malformed } from '../../operations/operation-request.ts';
 import { beginningOf, listReply, objectInJson } from '../http/bodies/values-in-json.ts';
 import { wholeValue } from '../http/bodies/value-in-body.ts';
 import { errorReply, jsonReply, lineReply, type Reply } from '../http/http-reply.ts';
@@ -47,17 +49,6 @@ export const queueRoutes: MachineRoutes = {
   examples: (address) => [
     `curl http://${address}/v1/queues/mail/push -d '{"value":1}'   add a job`,
     `curl -X POST http://${address}/v1/queues/mail/take               take it`,
-  ],
-  paths: [
-    'GET /v1/queues',
-    'GET PUT DELETE /v1/queues/NAME',
-    'POST /v1/queues/NAME/push|take',
-    'POST /v1/queues/NAME/jobs/ID/ack|extend|back|fail',
-    'DELETE /v1/queues/NAME/jobs/ID',
-    'GET DELETE /v1/queues/NAME/failed',
-    'POST /v1/queues/NAME/failed/retry',
-    'GET /v1/queues/NAME/schedules',
-    'PUT DELETE /v1/queues/NAME/schedules/SCHEDULE',
   ],
   routes: (client) => routesOf(client),
 };
@@ -123,7 +114,8 @@ async function push(queues: StoredQueues, request: Request): Promise<Reply> {
       throw malformed('the body needs either "value" or a list of "values"');
     if (fields.has('values')) {
       if (fields.has('key') || query.has('key')) throw malformed('only a single "value" can have a "key"');
-      const { values, count } = fields.values('values');
+      const items = arrayItems(fields.values('values'));
+      const [values, count] = [Buffer.concat(items), items.length];
       const first = await queues.pushMany(queue, values, count, delayMs, call);
       return jsonReply(200, { ids: Array.from({ length: count }, (_, i) => first + i) });
     }

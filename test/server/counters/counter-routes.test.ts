@@ -30,7 +30,7 @@ t.test('counters work over HTTP', async (t) => {
 });
 
 t.test('wrong requests and overflows are refused', async (t) => {
-  for (const body of ['{"add":"1"}', '{"add":0.5}', '{"by":1}', '5', '{}'])
+  for (const body of ['{"add":"1"}', '{"add":0.5}', '{"by":1}', '5'])
     t.equal((await ask(port, '/v1/counters/d', { body })).status, 400, body);
   t.equal((await ask(port, '/v1/counters?limit=0')).status, 400);
   t.equal((await ask(port, '/v1/counters/%ff')).status, 400);

@@ -33,7 +33,12 @@ async function ask(
   body: string,
   headers: object = { 'content-type': 'application/json' },
 ): Promise<unknown> {
-  const request = { incoming: { headers }, body: Buffer.from(body), call: { timeoutMs: 1234 } };
+  const request = {
+    incoming: { headers },
+    query: new URLSearchParams(),
+    body: Buffer.from(body),
+    call: { timeoutMs: 1234 },
+  };
   const reply = await routes.get(route)!.handle(request as unknown as Request);
   return JSON.parse(String(reply.body));
 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import t from 'tap';
 import { encodeJsonText } from '../../../protocol/msgpack/json-reader.ts';
-import { jsonOf } from '../../../lib/server/http/bodies/encoded-value.ts';
+import { jsonOf } from '../../../lib/operations/encoded-value.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
 const encode = (text: string): Uint8Array => encodeJsonText(Buffer.from(text));

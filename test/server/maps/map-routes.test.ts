@@ -83,7 +83,10 @@ t.test('the error for text that curl sends as a form says how to send it', async
   const form = { 'content-type': 'application/x-www-form-urlencoded' };
   for (const body of ['red', '5']) {
     const reply = await ask(port, '/v1/maps/config/color', { method: 'PUT', body, headers: form });
-    t.match(errorOf(reply), { message: 'takes {"value"}, or text with the header Content-Type: text/plain' });
+    t.match(errorOf(reply), {
+      message:
+        'takes {"value", "ifRevision", "ttlMs", "ifLock"}, or text with the header Content-Type: text/plain',
+    });
   }
 });
 

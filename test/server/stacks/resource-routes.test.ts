@@ -165,7 +165,7 @@ t.test('invalid bodies are refused', async (t) => {
 
 t.test('a push with both "value" and "values", or an unknown field, is refused', async (t) => {
   for (const [path, body, message] of [
-    ['push', { value: 1, values: [2] }, 'the body has both "value" and "values"'],
+    ['push', { value: 1, values: [2] }, '"value" cannot be used together with "values"'],
     ['push', {}, 'the body needs "value" or a list of "values"'],
     ['push', { values: 1 }, '"values" must be a list'],
     [
@@ -190,7 +190,7 @@ t.test('unknown methods and paths are refused', async (t) => {
   t.equal(errorOf(wrong).outcome, 'not_applied');
   t.equal(
     (await ask(port, '/v1/stacks/x', { method: 'PATCH' })).headers['allow'],
-    'PUT, GET, HEAD, DELETE, OPTIONS',
+    'GET, HEAD, PUT, DELETE, OPTIONS',
   );
   const options = await ask(port, '/v1/stacks', { method: 'OPTIONS' });
   t.equal(options.status, 204);

@@ -2,7 +2,7 @@ import { Status } from '../../../../protocol/constants.ts';
 import { decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { Answer } from '../../../client/index.ts';
 import { machineError } from '../../../machine/shared/answer-value.ts';
-import { arrayItems } from './encoded-value.ts';
+import { arrayItems } from '../../../operations/encoded-value.ts';
 
 /** Returns the body of an answer with the status `ok`. Throws the error of any other status. */
 export function resultOf({ status, body }: Answer): Uint8Array {

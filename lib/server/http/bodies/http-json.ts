@@ -1,9 +1,9 @@
 import { Limits } from '../../../../protocol/constants.ts';
-import { CordwoodError } from '../../../../protocol/errors.ts';
 import { bigEndian, skipValue } from '../../../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { ReadJson } from '../../../../protocol/msgpack/json-reader.ts';
 import { readJson, toUtf8 } from '../../json/json-thread.ts';
+import { malformed } from '../../../operations/operation-request.ts';
 
 /** Maximum length of a quotation from a request in an error. */
 const MAX_SHOWN_LENGTH = 64;
@@ -68,13 +68,17 @@ export class JsonFields {
     return this.#fields.get(name)!;
   }
 
-  /** Returns the encoded values of a list, back to back. */
-  values(name: string): { readonly values: Uint8Array; readonly count: number } {
+  /** Returns the encoded list of values in a field, which must be present. */
+  values(name: string): Uint8Array {
     const bytes = this.#fields.get(name)!;
-    const [count, header] = containerOf(bytes, 0x90, 0xdc);
-    if (header === 0) throw malformed(`${quoted(name)} must be a list`);
+    if (containerOf(bytes, 0x90, 0xdc)[1] === 0) throw malformed(`${quoted(name)} must be a list`);
     this.#checkDepth(2);
-    return { values: bytes.subarray(header), count };
+    return bytes;
+  }
+
+  /** Like `get`, for a field that holds values and so may be large. */
+  structure(name: string): unknown {
+    return decodeValue(this.value(name));
   }
 
   /** Checks the depth of the values to be stored, the deepest part of a request: its other fields are scalars. */
@@ -164,8 +168,4 @@ function containerOf(bytes: Uint8Array, short: number, long: number): [count: nu
 
 function quoted(name: string): string {
   return `"${name}"`;
-}
-
-export function malformed(message: string): CordwoodError {
-  return new CordwoodError('MALFORMED', message);
 }

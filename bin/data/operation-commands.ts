@@ -1,0 +1,97 @@
+import { Argument, type Command, Option } from 'commander';
+import { type Field, fieldsOf } from '../../protocol/machines/fields.ts';
+import type { Table } from '../../protocol/machines/operation.ts';
+import { parseField } from '../../lib/operations/operation-request.ts';
+import { COMMANDS, findCommand, type Syntax, wordOf } from '../../lib/operations/words.ts';
+import { clusterOptions, idempotencyKey } from '../support/options/cluster-options.ts';
+import { asUsage } from '../support/options/exit-codes.ts';
+import { warnIfShort } from '../support/options/numbers.ts';
+import type { OperationOptions } from './run-command.ts';
+
+/* The commands of the tables of operations. */
+
+/** Adds the command of a table with its subcommands, and returns it. */
+export function registerGroup(program: Command, table: Table): Command {
+  const { word, summary, help } = table.group!;
+  const group = program.command(word).summary(summary).description(help);
+  for (const syntax of COMMANDS) if (syntax.operation.table === table) registerOperation(group, syntax);
+  return group;
+}
+
+/** Adds a command that has only one word. */
+export function registerWord(program: Command, word: string): void {
+  registerOperation(program, findCommand([word])!);
+}
+
+function registerOperation(parent: Command, syntax: Syntax): void {
+  const { operation, words, args, options } = syntax;
+  const { summary, help, right, takes, answers, at } = operation;
+  const command = parent
+    .command(words.at(-1)!)
+    .summary(summary)
+    .description(help ?? sentenceOf(summary));
+  for (const { field, isRequired, isRest } of args) {
+    const word = `${wordOf(field)}${isRest ? '...' : ''}`;
+    const argument = new Argument(isRequired ? `<${word}>` : `[${word}]`, helpOf(field));
+    if (field.choices !== undefined) argument.choices(field.choices);
+    else if (!['text', 'value'].includes(field.type))
+      argument.argParser(parserOf(field, `the ${wordOf(field)}`));
+    command.addArgument(argument);
+  }
+  const named = [...options].map(([flag, field]) => {
+    const option = new Option(`${flag}${placeholderOf(field)}`, helpOf(field));
+    if (!['flag', 'value'].includes(field.type)) option.argParser(parserOf(field, flag));
+    command.addOption(option);
+    return [field.name, option.attributeName()] as const;
+  });
+  if (takes.some(({ type }) => type === 'value'))
+    command.option('--json-value', 'parse values as JSON: numbers, lists, objects, …');
+  if (
+    fieldsOf(answers).some(({ type }) => type === 'value') &&
+    [undefined, '{value}'].includes(operation.text as string)
+  )
+    command.option('--raw', 'print no newline after the value');
+  if (right === 'write')
+    command.option(
+      '--key <text>',
+      'idempotency key: a command repeated with the same key runs only once',
+      idempotencyKey,
+    );
+  if (at?.command?.isOneObject === true) command.option('--json-lines', 'print a line of JSON for each item');
+  clusterOptions(command).action(async () => {
+    const given = command.opts<OperationOptions & Record<string, unknown>>();
+    const entries = [
+      ...args.map(({ field }, i) => [field.name, command.processedArgs[i] as unknown] as const),
+      ...named.map(([name, attribute]) => [name, given[attribute]] as const),
+    ];
+    const fields = Object.fromEntries(entries.filter(([, content]) => content !== undefined));
+    await (await import('./run-command.ts')).runCommand(operation, fields, given);
+  });
+}
+
+/** `print the value` becomes `Prints the value.` */
+function sentenceOf(summary: string): string {
+  return `${summary.replace(/^(\w)(\w*)/, (_, first: string, rest: string) => `${first.toUpperCase()}${rest}s`)}.`;
+}
+
+function helpOf({ type, help, fallback }: Field): string {
+  const text = help ?? (type === 'value' ? 'text, or - to read stdin' : '');
+  return fallback === undefined ? text : `${text} (default: ${String(fallback)})`;
+}
+
+function placeholderOf({ type, unit }: Field): string {
+  if (type === 'flag') return '';
+  if (type === 'time') return unit === 's' ? ' <seconds>' : ' <ms>';
+  return ` <${type === 'integer' ? 'n' : type === 'lock' ? 'lock' : type === 'data' ? 'json' : 'text'}>`;
+}
+
+function parserOf(field: Field, what: string): (text: string) => unknown {
+  const limited = field.name === 'limit' ? { ...field, min: 1 } : field;
+  return (text) => {
+    const content = asUsage(() => parseField(limited, text, what, field.unit));
+    // Something that lasts for 30 ms was probably meant to last for 30 s.
+    if (field.type === 'time' && field.unit === undefined && field.min > 0)
+      warnIfShort(what, text, content as number);
+    return content;
+  };
+}

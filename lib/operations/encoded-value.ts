@@ -1,0 +1,84 @@
+import { isUtf8 } from 'node:buffer';
+import { ByteWriter, copyBytes, viewOf } from '../../protocol/byte-writer.ts';
+import { msgpackToJson } from '../../protocol/msgpack/json-writer.ts';
+import { writeArrayHeader } from '../../protocol/msgpack/msgpack-header.ts';
+import { skipValue } from '../../protocol/msgpack/msgpack-scan.ts';
+import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+
+/*
+ * Reads msgpack values directly from their bytes, without decoding them as a whole. The bytes must have passed
+ * `skipValue`: they are one whole value, nested no deeper than that function allows.
+ */
+
+/** The outermost type of a value: text, bytes, or anything else. */
+export interface Scalar {
+  readonly type: 'str' | 'bin' | 'other';
+  /** Content of a str or bin value; a view on the value's bytes. */
+  readonly bytes: Uint8Array;
+}
+
+/** Decodes the value in `bytes` as far as plain text needs it. */
+export function scalarOf(bytes: Uint8Array): Scalar {
+  const type = bytes[0]!;
+  if (type >= 0xa0 && type < 0xc0) return { type: 'str', bytes: bytes.subarray(1) };
+  if (type >= 0xd9 && type <= 0xdb) return { type: 'str', bytes: bytes.subarray(1 + (1 << (type - 0xd9))) };
+  if (type >= 0xc4 && type <= 0xc6) return { type: 'bin', bytes: bytes.subarray(1 + (1 << (type - 0xc4))) };
+  return { type: 'other', bytes };
+}
+
+/**
+ * Converts a value to JSON text. Values without a JSON form are converted as follows: bin is `{"$bin": base64}`, an
+ * extension is `{"$ext": [type, base64]}`, a timestamp is an ISO 8601 string, NaN and the infinities are null. 64-bit
+ * integers are written with all their digits, and a map key that is not a string becomes its JSON text.
+ */
+export function jsonOf(bytes: Uint8Array): string {
+  return msgpackToJson(bytes).toString();
+}
+
+/** Returns the values in a msgpack array, as views on its bytes. */
+export function arrayItems(bytes: Uint8Array): Uint8Array[] {
+  const type = bytes[0]!;
+  let at = type === 0xdc ? 3 : type === 0xdd ? 5 : 1;
+  const items: Uint8Array[] = [];
+  while (at < bytes.length) {
+    const end = skipValue(bytes, at, bytes.length);
+    if (end === -1) break;
+    items.push(bytes.subarray(at, end));
+    at = end;
+  }
+  return items;
+}
+
+/** Returns a value for text output: strings and bytes unchanged, anything else as JSON. */
+export function valueBytes(value: Uint8Array): Uint8Array {
+  const { type, bytes } = scalarOf(value);
+  return type === 'other' ? Buffer.from(jsonOf(value)) : bytes;
+}
+
+/** From this size on, msgpack writes the length of a text in 4 bytes. */
+const LONG_TEXT_BYTES = 65_536;
+const LONG_TEXT_HEADER = 5;
+
+/** Encodes a value that was sent as raw bytes: as text if it is valid text, otherwise as bin. */
+export function textValue(bytes: Uint8Array): Uint8Array {
+  if (!isUtf8(bytes)) return encodeValue(bytes);
+  if (bytes.length < LONG_TEXT_BYTES) return encodeValue(utf8Of(bytes));
+  // The same encoding without an intermediate string of that length, which the garbage collector would have to free.
+  const value = new Uint8Array(LONG_TEXT_HEADER + bytes.length);
+  value[0] = 0xdb;
+  viewOf(value).setUint32(1, bytes.length);
+  copyBytes(bytes, 0, bytes.length, value, LONG_TEXT_HEADER);
+  return value;
+}
+
+/** Returns the msgpack array of encoded values. */
+export function arrayOf(values: readonly Uint8Array[]): Uint8Array {
+  const out = new ByteWriter(64);
+  writeArrayHeader(out, values.length);
+  for (const value of values) out.bytes(value);
+  return out.take();
+}
+
+export function utf8Of(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('utf8');
+}

@@ -1,0 +1,163 @@
+import { Limits } from '../../protocol/constants.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import type { Field } from '../../protocol/machines/fields.ts';
+import type { DoorView, Fields, Operation } from '../../protocol/machines/operation.ts';
+import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { encodeJsonText } from '../../protocol/msgpack/json-reader.ts';
+import { textValue } from './encoded-value.ts';
+
+/* What a caller has asked for, in the form that all doors bring it into. */
+
+/** The ways to ask. `command` is also that of RESP, and of the lines of `cordwood nc` that are not short forms. */
+export type Door = 'http' | 'command' | 'line';
+
+export interface OperationRequest {
+  /** The operation that serves the request, which may be a variant of the one that was named. */
+  readonly operation: Operation;
+  readonly fields: Fields;
+  /** How its result is shown. */
+  readonly view: DoorView;
+  /** Given with `--key`. */
+  readonly idempotencyKey?: string;
+}
+
+/**
+ * Checks that the fields belong together, and adds the defaults. `label` says what the caller calls a field.
+ *
+ * @throws CordwoodError `MALFORMED`
+ */
+export function requestOf(
+  named: Operation,
+  given: Fields,
+  door: Door = 'command',
+  label: (field: Field) => string = ({ name }) => name,
+): OperationRequest {
+  const operation = variantOf(named, given);
+  if (operation !== named) {
+    const isIn = (all: readonly Field[], { name }: Field): boolean =>
+      all.some((field) => field.name === name);
+    const present = named.takes.filter(({ name, choices }) => name in given && choices === undefined);
+    const stray = present.find((field) => !isIn(operation.takes, field));
+    const cause = present.find((field) => isIn(operation.takes, field) && !isIn(named.sends, field));
+    const when = cause === undefined ? `to ${operation.summary}` : `together with ${label(cause)}`;
+    if (stray !== undefined) throw malformed(`${label(stray)} cannot be used ${when}`);
+  }
+  const view = viewOf(operation, door);
+  const fields: Record<string, unknown> = { ...view.defaults, ...given };
+  for (const field of operation.takes) {
+    if (field.name in fields) continue;
+    if (field.isOptional !== true) throw malformed(`${label(field)} is missing`);
+    if (field.fallback !== undefined) fields[field.name] = field.fallback;
+  }
+  return { operation, fields, view };
+}
+
+function variantOf(operation: Operation, fields: Fields): Operation {
+  for (const name in operation.variants)
+    if (operation.variants[name]!(fields)) return operation.table.operations[name]!;
+  return operation;
+}
+
+const views: Readonly<Record<Door, Map<Operation, DoorView>>> = {
+  http: new Map(),
+  command: new Map(),
+  line: new Map(),
+};
+
+/** Returns how a door shows the results of an operation. */
+export function viewOf(operation: Operation, door: Door): DoorView {
+  let view = views[door].get(operation);
+  if (view === undefined) {
+    const { shows, text, lists, at = {} } = operation;
+    view = {
+      ...(shows === undefined ? {} : { shows }),
+      ...(text === undefined ? {} : { text }),
+      isJson: lists !== undefined,
+      ...(door === 'line' ? at.command : {}),
+      ...at[door],
+    };
+    views[door].set(operation, view);
+  }
+  return view;
+}
+
+const UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+/** Returns the milliseconds of a time such as `500ms`, `1.5s` or `5m`; NaN if it is none, or not whole milliseconds. */
+export function millisecondsOf(text: string, unit: 'ms' | 's' = 'ms'): number {
+  const [, number, given = unit] = /^(\d+(?:\.\d+)?) ?(ms|s|m|h|d)?$/.exec(text.trim()) ?? [];
+  const ms = Number(number) * UNITS[given]!;
+  // 1.1 × 1000 is not quite 1100.
+  return Math.abs(ms - Math.round(ms)) < 1e-6 ? Math.round(ms) : NaN;
+}
+
+/**
+ * Reads a field from text: a word, or a parameter of an address. `what` is its name there, and `unit` that of a time
+ * which has none.
+ *
+ * @throws CordwoodError `MALFORMED`
+ */
+export function parseField(field: Field, text: string, what: string, unit: 'ms' | 's' = 'ms'): unknown {
+  const { type, min, max, choices } = field;
+  const refuse = (expected: string): never => {
+    throw malformed(`${what} must be ${expected}, not ${JSON.stringify(text.slice(0, 64))}`);
+  };
+  switch (type) {
+    case 'integer': {
+      // Settings files written on Windows leave a carriage return at the end.
+      const number = /^[+-]?\d+$/.test(text.trim()) ? Number(text) : NaN;
+      if (number >= min && number <= max) return number;
+      return refuse(`a whole number ${rangeOf(field)}`);
+    }
+    case 'time': {
+      const ms = millisecondsOf(text, unit);
+      if (ms >= min && ms <= max) return ms;
+      const range = unit === 's' ? `${min / 1000} to ${max / 1000} seconds` : `${min} to ${max} milliseconds`;
+      return refuse(`a time from ${range}, such as 30s or 5m`);
+    }
+    case 'flag':
+      if (['', 'true', '1'].includes(text.toLowerCase())) return true;
+      return ['false', '0'].includes(text.toLowerCase()) ? false : refuse('true or false');
+    case 'lock': {
+      const [, name, token] = /^(.+):(\d{1,15})$/s.exec(text) ?? [];
+      return name === undefined ? refuse('NAME:TOKEN') : { name, token: Number(token) };
+    }
+    case 'value':
+      return textValue(Buffer.from(text));
+    case 'values': {
+      const values = parseJson(Buffer.from(text), what);
+      return text.trimStart().startsWith('[') ? values : refuse('a list in JSON');
+    }
+    case 'data':
+      return decodeValue(parseJson(Buffer.from(text), what));
+    default:
+      return choices === undefined || choices.includes(text) ? text : refuse(`one of ${choices.join(', ')}`);
+  }
+}
+
+/** Says which numbers a field takes: `from 1 to 100`. */
+export function rangeOf({ min, max }: Field): string {
+  if (min === -max) return 'up to 2^53 - 1';
+  return max === Number.MAX_SAFE_INTEGER ? `from ${min}` : `from ${min} to ${max}`;
+}
+
+/** Encodes JSON text as it is stored. */
+export function parseJson(text: Uint8Array, what: string): Uint8Array {
+  try {
+    return encodeJsonText(text);
+  } catch (error) {
+    const problem = error instanceof SyntaxError ? `${what} is not JSON` : 'not a value that can be stored';
+    throw malformed(`${problem}: ${(error as Error).message}`);
+  }
+}
+
+/** Checks an idempotency key. */
+export function parseKey(text: string): string {
+  const bytes = Buffer.byteLength(text);
+  if (bytes > 0 && bytes <= Limits.maxIdempotencyKeyBytes) return text;
+  throw malformed(`--key must have 1 to ${Limits.maxIdempotencyKeyBytes} bytes, not ${bytes}`);
+}
+
+export function malformed(message: string): CordwoodError {
+  return new CordwoodError('MALFORMED', message);
+}

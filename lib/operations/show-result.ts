@@ -1,0 +1,122 @@
+import { fieldsOf } from '../../protocol/machines/fields.ts';
+import type { Datum, Result } from '../../protocol/machines/operation.ts';
+import { oneLine } from '../util/one-line.ts';
+import { arrayItems, jsonOf, utf8Of, valueBytes } from './encoded-value.ts';
+import type { OperationRequest } from './operation-request.ts';
+import { itemsOf } from './run-operation.ts';
+
+/* The result of an operation as JSON and as text, the same at all doors. */
+
+type Cell = (datum: Datum | undefined) => string;
+
+/** Returns the object that the JSON of a result has. */
+export function shownOf({ operation: { confirms }, fields, view }: OperationRequest, result: Result): Result {
+  const shows = view.shows ?? confirms;
+  if (shows === undefined) return result;
+  const shown: Record<string, Datum | undefined> = {};
+  for (const name of shows.split(' ')) shown[name] = name in result ? result[name] : (fields[name] as Datum);
+  return shown;
+}
+
+/**
+ * Returns the JSON of a result as texts and stored values in turn, with a text at both ends. Values become JSON without
+ * being decoded, so that large numbers keep their digits, and each door decides on which thread.
+ */
+export function jsonPieces(datum: Datum): (string | Uint8Array)[] {
+  const pieces: (string | Uint8Array)[] = [];
+  let text = '';
+  const add = (one: Datum): void => {
+    if (one instanceof Uint8Array) {
+      pieces.push(text, one);
+      text = '';
+    } else if (typeof one !== 'object' || one === null) text += JSON.stringify(one);
+    else if (Array.isArray(one)) {
+      let before = '';
+      text += '[';
+      for (const item of one as Datum[]) {
+        text += before;
+        add(item);
+        before = ',';
+      }
+      text += ']';
+    } else {
+      let before = '';
+      text += '{';
+      for (const name in one) {
+        const member = (one as Result)[name];
+        if (member === undefined) continue;
+        text += `${before}"${name}":`;
+        add(member);
+        before = ',';
+      }
+      text += '}';
+    }
+  };
+  add(datum);
+  return [...pieces, text];
+}
+
+/** Returns the JSON of a result. This blocks the thread for as long as its values take. */
+export function jsonText(datum: Datum): string {
+  return jsonPieces(datum)
+    .map((piece) => (typeof piece === 'string' ? piece : jsonOf(piece)))
+    .join('');
+}
+
+/** Returns the stored values of a result whose text is nothing but these, so that they are passed on unchanged. */
+export function bareValues(request: OperationRequest, result: Result): Uint8Array[] | null {
+  if (request.operation.lists !== undefined) return null;
+  const { value, values } = result;
+  const text = templateOf(request);
+  if (text === '{value}' && value instanceof Uint8Array) return [value];
+  return text === '{values}' ? arrayItems(values as Uint8Array) : null;
+}
+
+/**
+ * Returns the text of a result: a line, or one for each item of a list. Control characters are escaped,
+ * unless `cell` is `plainText`.
+ */
+export function textLines(request: OperationRequest, result: Result, cell: Cell = cellOf): string[] {
+  const { operation, fields, view } = request;
+  const bare = bareValues(request, result);
+  if (bare !== null) return bare.map(cell);
+  if (operation.lists === undefined)
+    return [filled(templateOf(request), { ...(fields as Result), ...result }, cell)];
+  return itemsOf(operation, result).map((item) => {
+    if (typeof item !== 'object') return cell(item);
+    const row = item as Result;
+    return view.text === undefined ? Object.values(row).map(cell).join('\t') : filled(view.text, row, cell);
+  });
+}
+
+function templateOf({
+  operation: { confirms, answers },
+  view,
+}: OperationRequest): string | ((result: Result) => string) {
+  if (view.text !== undefined) return view.text;
+  return (
+    confirms ??
+    fieldsOf(answers)
+      .map(({ name }) => `{${name}}`)
+      .join('\t')
+  );
+}
+
+/** A field that is missing takes its tab with it. */
+function filled(template: string | ((result: Result) => string), result: Result, cell: Cell): string {
+  if (typeof template !== 'string') return template(result);
+  return template.replace(/(\t?)\{(\w+)\}/g, (_, tab: string, name: string) =>
+    result[name] === undefined ? '' : tab + cell(result[name]),
+  );
+}
+
+/** Returns a part of a result as text on one line. */
+export function cellOf(datum: Datum | undefined): string {
+  return oneLine(plainText(datum));
+}
+
+export function plainText(datum: Datum | undefined): string {
+  if (datum === null || datum === undefined) return '';
+  if (datum instanceof Uint8Array) return utf8Of(valueBytes(datum));
+  return typeof datum === 'object' ? jsonText(datum) : String(datum);
+}

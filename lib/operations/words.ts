@@ -1,0 +1,272 @@
+import { isUtf8 } from 'node:buffer';
+import type { Field } from '../../protocol/machines/fields.ts';
+import type { Operation } from '../../protocol/machines/operation.ts';
+import { OPERATIONS } from '../../protocol/machines/tables.ts';
+import { nearName } from '../util/near-name.ts';
+import { arrayOf, textValue, utf8Of } from './encoded-value.ts';
+import {
+  type Door,
+  malformed,
+  type OperationRequest,
+  parseField,
+  parseJson,
+  parseKey,
+  requestOf,
+} from './operation-request.ts';
+
+/* Operations as words: `map put users ann 5 --ttl 30s`. The command line, `cordwood nc` and RESP have the same ones. */
+
+export type Word = string | Uint8Array;
+
+export interface Argument {
+  readonly field: Field;
+  readonly isRequired: boolean;
+  /** It takes all further words: several values, or in a short form the rest of the line. */
+  readonly isRest: boolean;
+}
+
+export interface Syntax {
+  readonly operation: Operation;
+  readonly door: Door;
+  /** The words that name the operation. */
+  readonly words: readonly string[];
+  readonly args: readonly Argument[];
+  /** By their flags: `--ttl`. */
+  readonly options: ReadonlyMap<string, Field>;
+}
+
+function syntaxOf(operation: Operation, door: 'command' | 'line'): Syntax[] {
+  const parts = operation[door]?.split(' ') ?? [];
+  const args = parts.flatMap((part) => {
+    const [, bracket, name, dots] = /^([<[])(\w+)(\.\.\.)?[>\]]$/.exec(part) ?? [];
+    if (name === undefined) return [];
+    const field = operation.takes.find((one) => one.name === name)!;
+    return [
+      {
+        field,
+        isRequired: bracket === '<',
+        isRest: dots !== undefined || (door === 'line' && name === 'value'),
+      },
+    ];
+  });
+  const others = operation.takes.filter(
+    (field) => field.type !== 'values' && !args.some((arg) => arg.field === field),
+  );
+  const options = new Map(others.map((field) => [`--${wordOf(field)}`, field]));
+  const words = parts.slice(0, parts.length - args.length);
+  return parts.length === 0 ? [] : [{ operation, door, words, args, options }];
+}
+
+/** All operations that have words. */
+export const COMMANDS: readonly Syntax[] = OPERATIONS.flatMap((operation) => syntaxOf(operation, 'command'));
+/** The short forms of `cordwood nc`. */
+export const SHORT_LINES: readonly Syntax[] = OPERATIONS.flatMap((operation) => syntaxOf(operation, 'line'));
+
+const byWords = (all: readonly Syntax[]): ReadonlyMap<string, Syntax> =>
+  new Map(all.map((syntax) => [syntax.words.join(' '), syntax]));
+const COMMAND_OF = byWords(COMMANDS);
+const SHORT_LINE_OF = byWords(SHORT_LINES);
+
+/** What a field is called among words: `ifRevision` is `if-revision`, and `ttlMs` is `ttl`. */
+export function wordOf({ name, word }: Field): string {
+  return word ?? name.replace(/Ms$/, '').replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
+}
+
+/** Returns words and arguments as the help shows them: `counter add NAME [NUMBER]`. */
+export function usageOf({ words, args }: Syntax): string {
+  const shown = args.map(({ field, isRequired }) => {
+    const word = wordOf(field).toUpperCase();
+    return isRequired ? word : `[${word}]`;
+  });
+  return [...words, ...shown].join(' ');
+}
+
+/** Returns the command that `words` begin with, in upper or lower case. */
+export function findCommand(words: readonly Word[]): Syntax | undefined {
+  const first = lowerCase(words[0]);
+  return COMMAND_OF.get(first) ?? COMMAND_OF.get(`${first} ${lowerCase(words[1])}`);
+}
+
+function lowerCase(word: Word = ''): string {
+  return word.length > 32 ? '' : (typeof word === 'string' ? word : utf8Of(word)).toLowerCase();
+}
+
+/**
+ * Parses a command, with the words that name it. Required arguments are taken as they are, so a value may begin with
+ * `--`. Options stand before or after them, and `--` ends the options. Besides its fields, a write takes `--key`, and one
+ * with values `--json-value`.
+ *
+ * @throws CordwoodError `MALFORMED`
+ */
+export function parseWords(syntax: Syntax, words: readonly Word[]): OperationRequest {
+  const { operation, args } = syntax;
+  const required = args.filter(({ isRequired }) => isRequired).length;
+  const fields: Record<string, unknown> = {};
+  const given: Word[] = [];
+  const extras: Extras = {};
+  let hasOptions = true;
+  for (let i = syntax.words.length; i < words.length; i++) {
+    const word = words[i]!;
+    const mayBeOption =
+      hasOptions && startsWithDashes(word) && (given.length === 0 || given.length >= required);
+    const [flag = '', inline] = mayBeOption ? textOf(word, 'an option').split(/=(.*)/s) : [];
+    const field = syntax.options.get(flag);
+    const next = (): string => {
+      if (inline === undefined && ++i === words.length) throw malformed(`${flag} needs a value`);
+      return inline ?? textOf(words[i]!, flag);
+    };
+    if (field?.type === 'value') extras.value = next();
+    else if (field !== undefined)
+      fields[field.name] = parseField(
+        field,
+        field.type === 'flag' ? (inline ?? '') : next(),
+        flag,
+        field.unit,
+      );
+    else if (flag === '--key' && operation.right === 'write') extras.idempotencyKey = parseKey(next());
+    else if (flag === '--json-value' && operation.takes.some(({ type }) => type === 'value'))
+      extras.isJson = true;
+    else if (!mayBeOption || given.length < required) given.push(word);
+    else if (flag === '--') hasOptions = false;
+    else throw unknownOption(syntax, flag);
+  }
+  if (given.length < required || (given.length > args.length && args.at(-1)?.isRest !== true))
+    throw malformed(
+      `usage: ${usageOf(syntax)}${[...syntax.options.keys()].map((flag) => ` [${flag}]`).join('')}`,
+    );
+  return requestOfWords(syntax, given, fields, extras);
+}
+
+interface Extras {
+  /** A value that was given as an option. */
+  value?: string;
+  isJson?: boolean;
+  idempotencyKey?: string;
+}
+
+function requestOfWords(
+  { operation, door, args }: Syntax,
+  given: readonly Word[],
+  fields: Record<string, unknown>,
+  { value, isJson, idempotencyKey }: Extras,
+): OperationRequest {
+  const encode = (word: Word): Uint8Array => {
+    const bytes = typeof word === 'string' ? Buffer.from(word) : word;
+    return isJson === true ? parseJson(bytes, 'the value') : textValue(bytes);
+  };
+  if (value !== undefined) fields['value'] = encode(value);
+  for (const [i, { field, isRest }] of args.slice(0, given.length).entries()) {
+    const words = given.slice(i, isRest ? undefined : i + 1);
+    const what = `the ${wordOf(field)}`;
+    if (field.type === 'value') Object.assign(fields, valueFields(words.map(encode)));
+    else
+      fields[field.name] = parseField(
+        field,
+        words.map((word) => textOf(word, what)).join(' '),
+        what,
+        field.unit,
+      );
+  }
+  const request = requestOf(operation, fields, door, flagOf);
+  return idempotencyKey === undefined ? request : { ...request, idempotencyKey };
+}
+
+/** Returns the field for the encoded values of an argument: `value` for one, `values` for several. */
+export function valueFields(values: readonly Uint8Array[]): Record<string, Uint8Array> {
+  return values.length === 1 ? { value: values[0]! } : { values: arrayOf(values) };
+}
+
+export function flagOf(field: Field): string {
+  return `--${wordOf(field)}`;
+}
+
+function startsWithDashes(word: Word): boolean {
+  return typeof word === 'string' ? word.startsWith('--') : word[0] === 0x2d && word[1] === 0x2d;
+}
+
+function textOf(word: Word, what: string): string {
+  if (typeof word === 'string') return word;
+  if (!isUtf8(word)) throw malformed(`${what} is not UTF-8`);
+  return utf8Of(word);
+}
+
+function unknownOption({ words, options }: Syntax, flag: string): Error {
+  const meant = nearName(flag, [...options.keys()]);
+  const hint = meant === undefined ? 'put -- before arguments that begin with --' : `did you mean ${meant}?`;
+  return malformed(`${words.join(' ')} has no option ${flag.slice(0, 40)} (${hint})`);
+}
+
+const SPACE = 0x20;
+const QUOTE = 0x22;
+
+/**
+ * Parses a line of `cordwood nc`, without its line break: a short form, or a command. A word with spaces in it is written
+ * as a JSON string. Returns undefined if the line names no operation.
+ *
+ * @throws CordwoodError `MALFORMED`
+ */
+export function parseLine(line: Buffer): OperationRequest | undefined {
+  const [first, rest] = firstWordOf(line);
+  const short = SHORT_LINE_OF.get(first);
+  if (short === undefined) {
+    const syntax = findCommand([first, firstWordOf(rest)[0]]);
+    return syntax && parseWords(syntax, [first, ...splitWords(rest, Infinity)]);
+  }
+  const restAt = short.args.findIndex(({ isRest }) => isRest);
+  if (short.args[0]?.field.name === 'prefix' && /[^ "] +$/.test(rest.toString('latin1')))
+    throw malformed('a space at the end may be part of the prefix: write the prefix in quotes');
+  if (restAt === -1) return parseWords(short, [first, ...splitWords(rest, Infinity)]);
+  const given = splitWords(rest, restAt);
+  if (given.length < short.args.filter(({ isRequired }) => isRequired).length)
+    throw malformed(`usage: ${usageOf(short)}`);
+  return requestOfWords(short, given, {}, {});
+}
+
+/** Returns the first word of a line in lower case, and what follows it. */
+export function firstWordOf(line: Buffer): [word: string, rest: Buffer] {
+  const start = skipBlanks(line, 0);
+  let end = start;
+  while (end < line.length && !isBlank(line[end]!)) end++;
+  return [line.toString('latin1', start, Math.min(end, start + 40)).toLowerCase(), line.subarray(end)];
+}
+
+/** Splits a line at spaces. After `most` words, all that follows the next space is one more word, unchanged. */
+export function splitWords(line: Buffer, most: number): Word[] {
+  const words: Word[] = [];
+  let end = 0;
+  while (words.length < most) {
+    const start = skipBlanks(line, end);
+    if (start === line.length) return words;
+    if (line[start] === QUOTE) {
+      for (end = start + 1; end < line.length && line[end] !== QUOTE;) end += line[end] === 0x5c ? 2 : 1;
+      end = Math.min(end + 1, line.length);
+      if (end < line.length && line[end] !== SPACE)
+        throw malformed('a space is missing after a word in quotes');
+      words.push(unquoted(line.subarray(start, end)));
+      continue;
+    }
+    end = line.indexOf(SPACE, start);
+    if (end === -1) end = line.length;
+    words.push(line.subarray(start, end));
+  }
+  if (end < line.length) words.push(line.subarray(end + 1));
+  return words;
+}
+
+function unquoted(word: Buffer): string {
+  const text = textOf(word, 'a word in quotes');
+  try {
+    return JSON.parse(text) as string;
+  } catch {
+    throw malformed('a word in quotes is not a JSON string');
+  }
+}
+
+function skipBlanks(line: Buffer, at: number): number {
+  while (at < line.length && isBlank(line[at]!)) at++;
+  return at;
+}
+
+function isBlank(byte: number): boolean {
+  return byte === SPACE || byte === 0x09;
+}

@@ -1,0 +1,224 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Datum, Operation, Operations, Result } from '../../../protocol/machines/operation.ts';
+import type { Client } from '../../client/index.ts';
+import { writeJson } from '../json/json-thread.ts';
+import {
+  malformed,
+  type OperationRequest,
+  parseField,
+  requestOf,
+} from '../../operations/operation-request.ts';
+import { conflictOf, MAX_PAGE_LENGTH, runOperation } from '../../operations/run-operation.ts';
+import {
+  bareValues,
+  cellOf,
+  jsonPieces,
+  plainText,
+  shownOf,
+  textLines,
+} from '../../operations/show-result.ts';
+import { JSON_TYPE, TEXT } from './content-types.ts';
+import { giveWay } from './give-way.ts';
+import { emptyReply, errorReply, type Reply, valueReply } from './http-reply.ts';
+import type { Request } from './http-request.ts';
+import { METHODS, type Route } from './http-routes.ts';
+import type { Form } from './reply-form.ts';
+import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
+import { whileConnected } from './while-connected.ts';
+
+/* The HTTP routes of a table of operations. */
+
+/** What only HTTP does for an operation, such as `ETag` and `If-Match`. */
+export interface Refinement {
+  /** Checks, adds or changes fields. */
+  readonly before?: (request: Request, fields: GivenFields) => void;
+  /** Changes the reply to a result. */
+  readonly after?: (request: Request, result: Result, reply: Reply) => Reply;
+}
+
+/** One of the `http` of an operation. */
+export interface Address {
+  readonly method: Route['method'];
+  /** In Hono's notation. */
+  readonly path: string;
+  /** The fields in the path, with the number of their segment, and whether they take all further ones. */
+  readonly parts: readonly { readonly name: string; readonly at: number; readonly isRest: boolean }[];
+  /** What tells it from others with the same method and path. */
+  readonly parameter: string | undefined;
+  readonly segment: { readonly at: number; readonly text: string } | undefined;
+}
+
+const DEFAULT_PAGE_LENGTH = 100;
+
+export function addressesOf({ http = [] }: Operation): Address[] {
+  return [http].flat().map((declared) => {
+    const [method, target, parameter] = declared.split(/[ ?]/) as [Route['method'], string, string?];
+    const segments = target.slice(1).split('/');
+    const parts = segments.flatMap((segment, at) => {
+      const [, name, rest] = /^:(\w+)(\{.*\})?$/.exec(segment) ?? [];
+      return name === undefined ? [] : [{ name, at, isRest: rest !== undefined }];
+    });
+    const at = segments.findIndex((segment) => segment.includes('='));
+    const segment = at === -1 ? undefined : { at, text: segments[at]!.split('=')[1]! };
+    return { method, path: target.replace(/=\w+/, ''), parts, parameter, segment };
+  });
+}
+
+/** Returns the routes of all operations that have one. */
+export function operationRoutes<Name extends string>(
+  client: Client,
+  operations: Operations<Name>,
+  refinements: Partial<Record<Name, Refinement>> = {},
+): Route[] {
+  const shared = new Map<string, { operation: Operation; address: Address; handle: Route['handle'] }[]>();
+  for (const operation of Object.values<Operation>(operations))
+    for (const address of addressesOf(operation)) {
+      const handle = handlerOf(client, operation, address, refinements[operation.name as Name]);
+      const title = `${address.method} ${address.path}`;
+      shared.set(title, [...(shared.get(title) ?? []), { operation, address, handle }]);
+    }
+  const routes = [...shared.values()].map((all): Route => {
+    const { operation, address, handle } = all[0]!;
+    const choose: Route['handle'] = (request) => {
+      const chosen =
+        all.find(({ address: { parameter, segment } }) =>
+          segment === undefined
+            ? request.query.has(parameter ?? '')
+            : request.segments[segment.at] === segment.text,
+        ) ?? all.find(({ address: { parameter, segment } }) => (parameter ?? segment) === undefined);
+      if (chosen !== undefined) return chosen.handle(request);
+      const known = all.map((one) => one.address.segment?.text ?? one.address.parameter).join(', ');
+      return errorReply(404, 'NOT_FOUND', `no such path; this one takes ${known}`);
+    };
+    const { method, path } = address;
+    return { method, path, right: operation.right, handle: all.length === 1 ? handle : choose };
+  });
+  // The order is that of the header `Allow`.
+  return routes.sort((a, b) => METHODS.indexOf(a.method) - METHODS.indexOf(b.method));
+}
+
+function handlerOf(
+  client: Client,
+  operation: Operation,
+  address: Address,
+  refinement: Refinement = {},
+): Route['handle'] {
+  const { method, parts, parameter } = address;
+  const reader = new RequestFields(
+    operation,
+    parts.map(({ name }) => name),
+  );
+  const inPath = parts.map((part) => ({
+    ...part,
+    field: operation.takes.find(({ name }) => name === part.name)!,
+  }));
+  const besides = parameter === undefined ? ['format'] : ['format', parameter];
+  const isList = operation.lists !== undefined && operation.takes.some(({ name }) => name === 'limit');
+  return async (request) => {
+    const { segments, query } = request;
+    const fields: GivenFields = {};
+    for (const { field, at, isRest } of inPath) {
+      const text = isRest ? segments.slice(at).map(decoded).join('/') : decoded(segments[at]!);
+      fields[field.name] = parseField(field, text, `the ${field.name} in the path`);
+    }
+    reader.addQuery(query, fields, besides);
+    if (method !== 'GET') await reader.addBody(request, fields);
+    if (isList)
+      fields['limit'] = Math.min(
+        (fields['limit'] as number | undefined) ?? DEFAULT_PAGE_LENGTH,
+        MAX_PAGE_LENGTH,
+      );
+    refinement.before?.(request, fields);
+    const asked = requestOf(operation, fields, 'http', (field) => `"${jsonName(field)}"`);
+    return answer(client, request, asked, 'json', refinement.after);
+  };
+}
+
+export function decoded(segment: string): string {
+  try {
+    return decodeURIComponent(segment);
+  } catch {
+    throw malformed('the path is not percent-encoded UTF-8');
+  }
+}
+
+/** Carries out a request, and replies in the form that it asks for, or in the `usual` one. */
+export async function answer(
+  client: Client,
+  request: Request,
+  asked: OperationRequest,
+  usual: Form,
+  after?: Refinement['after'],
+): Promise<Reply> {
+  const { operation, fields } = asked;
+  const form = formOf(request, asked, usual);
+  const stored = (fields['value'] ?? fields['values']) as Uint8Array | undefined;
+  if (stored !== undefined) await giveWay(stored.length);
+  let result: Result | null;
+  try {
+    result = await ('waitMs' in fields
+      ? waitFor(client, request, asked)
+      : runOperation(client, asked, request.call));
+  } catch (error) {
+    if (operation.conflictStatus === undefined || !CordwoodError.is(error) || error.code !== 'CONFLICT')
+      throw error;
+    return errorReply(operation.conflictStatus, error.code, error.message);
+  }
+  if (result === null) return emptyReply;
+  let reply = await replyOf(asked, result, form);
+  const { next = null } = result;
+  if (next !== null) reply = { ...reply, headers: { link: `<${linkAfter(next, request)}>; rel="next"` } };
+  return after?.(request, result, reply) ?? reply;
+}
+
+/** A client that has hung up takes nothing. */
+async function waitFor(client: Client, request: Request, asked: OperationRequest): Promise<Result | null> {
+  const waitMs = Math.min(asked.fields['waitMs'] as number, request.maxWaitMs);
+  const waiting = { ...asked, fields: { ...asked.fields, waitMs } };
+  const result = await whileConnected(request, (signal) =>
+    runOperation(client, waiting, { ...request.call, signal }),
+  );
+  if (result === null && asked.operation.empty === undefined) throw conflictOf(asked);
+  return result;
+}
+
+function formOf(request: Request, { view }: OperationRequest, usual: Form): Form {
+  const format = request.query.get('format');
+  if (format === null) return view.isJson === true ? 'json' : request.form(usual);
+  if (format === 'json' || format === 'text') return format;
+  throw malformed('format must be json or text');
+}
+
+async function replyOf(asked: OperationRequest, result: Result, form: Form): Promise<Reply> {
+  const { lists } = asked.operation;
+  if (form === 'json' || (form === 'bytes' && lists !== undefined))
+    return { status: 200, type: JSON_TYPE, body: await jsonBytes(shownOf(asked, result), '', '\n') };
+  if ('value' in result) {
+    const [value] = bareValues(asked, result) ?? [];
+    if (value !== undefined) return valueReply(form, value);
+  }
+  // A name is answered exactly as it was sent, except among other columns.
+  const lines = textLines(asked, result, asked.view.isJson === true ? cellOf : plainText);
+  return { status: 200, type: TEXT, body: lines.map((line) => `${line}\n`).join('') };
+}
+
+/** Returns the JSON of a result between two texts. Large values are converted by another thread. */
+export async function jsonBytes(datum: Datum, before: string, after: string): Promise<string | Uint8Array> {
+  const pieces = jsonPieces(datum);
+  pieces[0] = before + (pieces[0] as string);
+  const last = (pieces.pop() as string) + after;
+  if (pieces.length === 0) return last;
+  const chunks: Uint8Array[] = [];
+  for (let i = 0; i < pieces.length; i += 2)
+    chunks.push(
+      await writeJson(pieces[i + 1] as Uint8Array, pieces[i] as string, i + 2 === pieces.length ? last : ''),
+    );
+  return chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks);
+}
+
+function linkAfter(next: Datum, { segments, query }: Request): string {
+  const more = new URLSearchParams(query);
+  more.set('after', typeof next === 'string' ? next : JSON.stringify(next));
+  // A client may send characters unencoded that would end the link.
+  return `/${segments.map((segment) => encodeURIComponent(decoded(segment))).join('/')}?${more.toString()}`;
+}

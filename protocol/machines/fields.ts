@@ -1,0 +1,132 @@
+/* The fields of requests and answers, as the tables of operations declare them (`operation.ts`). */
+
+/**
+ * What a field holds at the doors, and so how it is written:
+ *
+ * | type | in `Fields` and results | as a word |
+ * |---|---|---|
+ * | `text` | string | the text |
+ * | `integer` | number | digits |
+ * | `time` | number of milliseconds | digits, with a unit or without |
+ * | `flag` | boolean | the option by itself |
+ * | `value` | the stored msgpack, never decoded | text, or bytes |
+ * | `values` | a msgpack array of such values | several words |
+ * | `lock` | `{ name, token }` | `NAME:TOKEN` |
+ * | `data` | anything, decoded | JSON |
+ * | `list`, `record` | only in answers: an array, an object | |
+ */
+export type FieldType =
+  'text' | 'integer' | 'time' | 'flag' | 'value' | 'values' | 'lock' | 'data' | 'list' | 'record';
+
+export interface FieldDetails {
+  /** Limits: of a number, of the bytes of a text or value, or of the number of values. */
+  readonly min?: number;
+  readonly max?: number;
+  /** For `--help` and OpenAPI. */
+  readonly help?: string;
+  /** What the command calls it, if not by its name: `map` for `<map>`, `unique` for `--unique`. */
+  readonly word?: string;
+  /** Its name in HTTP requests, if that is another. */
+  readonly json?: string;
+  /** What a time without a unit means on a command line. Default: milliseconds. */
+  readonly unit?: 's';
+  /** The texts that it may be. */
+  readonly choices?: readonly string[];
+  /** The release that added the field to an operation that was there before. */
+  readonly since?: 2;
+  /** In an answer: nil is shown as null. (An optional field is left out then.) */
+  readonly isNullable?: boolean;
+}
+
+export interface Field extends FieldDetails {
+  readonly name: string;
+  readonly type: FieldType;
+  readonly min: number;
+  readonly max: number;
+  /** On the wire, an optional field may be nil, or missing at the end. */
+  readonly isOptional?: boolean;
+  /** The value of an optional field that is not given. */
+  readonly fallback?: number | string | boolean;
+  /** The items of a list, or the fields of a record. */
+  readonly of?: Shape;
+}
+
+/** The form of an answer: one field, or an array of fields. */
+export type Shape = Field | readonly Field[];
+
+export const MAX_INTEGER: number = Number.MAX_SAFE_INTEGER;
+
+function field(type: FieldType, name: string, details: FieldDetails, min = 0): Field {
+  return { name, type, min, max: MAX_INTEGER, ...details };
+}
+
+/** A text in UTF-8. It must not be empty unless `min` is 0. */
+export function text(name: string, details: FieldDetails = {}): Field {
+  return field('text', name, details, 1);
+}
+
+/** A whole number, from 0 unless `min` says otherwise. */
+export function integer(name: string, details: FieldDetails = {}): Field {
+  return field('integer', name, details);
+}
+
+/** A duration. The name ends in `Ms`, which its option leaves out: `ttlMs` is `--ttl`. */
+export function time(name: string, details: FieldDetails = {}): Field {
+  return field('time', name, details);
+}
+
+export function flag(name: string, details: FieldDetails = {}): Field {
+  return field('flag', name, details);
+}
+
+/** What a user stores. Its name is always `value`. */
+export function value(details: FieldDetails = {}): Field {
+  return field('value', 'value', details);
+}
+
+/** Several such values. The name is always `values`. */
+export function values(details: FieldDetails = {}): Field {
+  return field('values', 'values', details);
+}
+
+/** A lock with its token; on the wire `[name, token]`. */
+export function lock(name: string, details: FieldDetails = {}): Field {
+  return field('lock', name, details);
+}
+
+/** A structure that the operation checks by itself. */
+export function data(name: string, details: FieldDetails = {}): Field {
+  return field('data', name, details);
+}
+
+/** An array of items that have the same shape. */
+export function list(name: string, of: Shape): Field {
+  return { ...field('list', name, {}), of };
+}
+
+/** An array of fields within an answer. Without a name, they count as fields of the answer itself. */
+export function record(name: string, of: readonly Field[]): Field {
+  return { ...field('record', name, {}), of };
+}
+
+export function optional(given: Field, fallback?: number | string | boolean): Field {
+  return { ...given, isOptional: true, ...(fallback === undefined ? {} : { fallback }) };
+}
+
+/** The three fields of a query for a page of a list: `prefix`, `after` and `limit`. */
+export function pageFields(what: string, maxBytes: number): readonly [Field, Field, Field] {
+  return [
+    optional(text('prefix', { min: 0, max: maxBytes, help: `list only ${what}s that begin with this` })),
+    optional(text('after', { min: 0, max: maxBytes, help: `list only ${what}s after this one` })),
+    optional(integer('limit', { max: 2 ** 32, help: `list at most this many ${what}s` })),
+  ];
+}
+
+export function isOneField(shape: Shape): shape is Field {
+  return !Array.isArray(shape);
+}
+
+/** Returns the fields that a result of this shape has. */
+export function fieldsOf(shape: Shape | undefined): readonly Field[] {
+  return [shape ?? []].flat().flatMap((one) => (one.name === '' ? fieldsOf(one.of) : [one]));
+}

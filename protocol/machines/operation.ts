@@ -1,0 +1,161 @@
+import type { Field, Shape } from './fields.ts';
+
+/*
+ * Each kind of data has one table that says what its operations are called, take, answer and refuse. The machine's
+ * parser, the HTTP routes, the commands, the lines of `cordwood nc`, RESP, OpenAPI and the manual's tables derive from
+ * it. docs/internals/parts.md shows how to add an operation.
+ */
+
+/** The fields of a request, by name. `FieldType` says what they hold. */
+export type Fields = Readonly<Record<string, unknown>>;
+
+/** A part of a result. Bytes are a stored value, as msgpack. */
+export type Datum = string | number | boolean | null | Uint8Array | Result | readonly Datum[];
+
+/** What an operation has answered, for any door. */
+export interface Result {
+  readonly [name: string]: Datum | undefined;
+}
+
+/** Sends one command or query of an operation that takes several. Resolves to null if there was nothing to take. */
+export type Send = (operation: Operation, fields: Fields) => Promise<Result | null>;
+
+/** How a result is shown. It may also name the fields of the request. */
+export interface View {
+  /** The members of the JSON object, such as `name size`. Default: the whole result. */
+  readonly shows?: string;
+  /** The text, such as `{size}\t{name}`; for a list, that of each item. Default: all fields, with tabs between. */
+  readonly text?: string | ((result: Result) => string);
+}
+
+/** Where one door has shown a result in its own way since version 0.1.0. New operations need none of this. */
+export interface DoorView extends View {
+  /** Values for fields that the request leaves out. */
+  readonly defaults?: Fields;
+  /** The reply is JSON whatever `Accept` says, and text only with `?format=text`. So it is for all lists, by default. */
+  readonly isJson?: boolean;
+  /** The command prints a list as one JSON object, and not as one for each item. */
+  readonly isOneObject?: boolean;
+  /** The whole reply of `cordwood nc`, with `--json` or without; undefined: the usual one. */
+  readonly reply?: (result: Result, isJson: boolean) => string | undefined;
+}
+
+/** What a table says about an operation. */
+export interface Declaration extends View {
+  /** A few words, for the list of commands. */
+  readonly summary: string;
+  /** Whole sentences, for `--help` and OpenAPI. */
+  readonly help?: string;
+  /** Its number on the wire. Default: the one that the table's `numbers` have for its name. */
+  readonly op?: number;
+  /** The release that added it. Replicas apply it only when all of them have that release. */
+  readonly since?: 2;
+  /** It is accepted while the disk or the memory is nearly full. */
+  readonly makesRoom?: boolean;
+  /** The fields that callers give. Default: those on the wire. A write that takes `waitMs` can wait for something. */
+  readonly takes?: readonly Field[];
+
+  /** The body of an answer with the status `ok`. */
+  readonly answers?: Shape;
+  /** A flag of the result that says no more than that it was done: `deleted`. */
+  readonly confirms?: string;
+  /** The status that makes this flag false. */
+  readonly unless?: 'exists' | 'notFound';
+  /** What the statuses mean, such as `there is no stack {name}`. An answer `false` counts as `notFound`. */
+  readonly notFound?: string;
+  readonly conflict?: string;
+  readonly empty?: string;
+  /** The field of the result that is a list, and so is printed item by item. */
+  readonly lists?: string;
+  /** The list comes in pages: this field of its last item is the `after` of the next page ('': the item itself). */
+  readonly pagedBy?: string;
+  /** What the result holds that exists nowhere else, so that a door must not lose it. */
+  readonly removes?: 'value' | 'job';
+
+  /** Other operations of the table that serve a request with certain fields, such as `popMany` for a `count`. */
+  readonly variants?: Readonly<Record<string, (fields: Fields) => boolean>>;
+  /** Carries out an operation that is not simply one command or query. It may throw a `CordwoodError`. */
+  readonly run?: (fields: Fields, send: Send) => Promise<Result | null>;
+
+  /**
+   * Its routes: `POST /v1/counters/:name`. Other fields come from the address or the body. Operations share a route
+   * with `?count`, for requests that have this parameter, or with `:action=ack`, for those that have this segment.
+   */
+  readonly http?: string | readonly string[];
+  /** The body may be the value itself; with `typed`, only if its content type says so. */
+  readonly wholeBody?: 'any' | 'typed';
+  /** The status of a conflict, if it is not 412. */
+  readonly conflictStatus?: 409;
+  /** Its words and arguments, at the command line, in `nc` and in RESP: `counter add <name> [by]`. Other fields are options. */
+  readonly command?: string;
+  /** A short form for `cordwood nc`. A value, or a text written `[reason...]`, is the rest of the line. */
+  readonly line?: string;
+  readonly at?: { readonly http?: DoorView; readonly command?: DoorView; readonly line?: DoorView };
+}
+
+export interface Declared extends Declaration {
+  readonly right: 'read' | 'write';
+  /** The fields on the wire, after the number. */
+  readonly sends: readonly Field[];
+}
+
+export interface Operation extends Declared {
+  readonly table: Table;
+  readonly name: string;
+  readonly takes: readonly Field[];
+  /** Its name in the audit log: `counter.add`. */
+  readonly audit: string;
+}
+
+export interface TableHead {
+  /** What the names in the audit log begin with; empty for stacks. */
+  readonly name: string;
+  /** What a machine must keep for these operations: `counters`. */
+  readonly keeps: string;
+  readonly numbers: Readonly<Record<string, number>>;
+  /** The command that has these operations as its subcommands; stacks have none. */
+  readonly group?: { readonly word: string; readonly summary: string; readonly help: string };
+}
+
+export interface Table<Name extends string = string> extends TableHead {
+  readonly operations: Readonly<Record<Name, Operation>>;
+}
+
+/** Declares a command, which needs the right `write`. */
+export function write(sends: readonly Field[], declaration: Declaration): Declared {
+  return { ...declaration, right: 'write', sends };
+}
+
+/** Declares a query, which needs the right `read`. */
+export function read(sends: readonly Field[], declaration: Declaration): Declared {
+  return { ...declaration, right: 'read', sends };
+}
+
+/** The operations of a table, by name. */
+export type Operations<Name extends string> = Readonly<Record<Name, Operation>>;
+
+export function operations<Name extends string>(
+  head: TableHead,
+  declared: Readonly<Record<Name, Declared>>,
+): Operations<Name> {
+  const made = {} as Record<Name, Operation>;
+  const table: Table = { ...head, operations: made };
+  for (const [name, one] of Object.entries<Declared>(declared)) {
+    const op = head.numbers[name];
+    const audit = head.name === '' ? name : `${head.name}.${name}`;
+    made[name as Name] = {
+      ...(op === undefined ? {} : { op }),
+      takes: one.sends,
+      ...one,
+      table,
+      name,
+      audit,
+    };
+  }
+  return made;
+}
+
+/** Returns the table that has these operations. */
+export function tableOf(all: Operations<string>): Table {
+  return Object.values(all)[0]!.table;
+}
