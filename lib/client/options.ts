@@ -61,7 +61,7 @@ export interface ClientOptions {
    * it, and only over TLS or within this machine.
    */
   readonly token?: TokenOption | undefined;
-  /** A file with the token, read anew for each connection. */
+  /** A file with the token, read again for each connection. */
   readonly tokenFile?: string | undefined;
   /** Aborts `connect`. It has no effect once the client is connected. */
   readonly signal?: AbortSignal | undefined;
@@ -89,7 +89,7 @@ export interface TakeOptions extends CommandOptions {
    * the order in which they came. If nothing comes, the command is not sent, and the call ends as if it had found
    * nothing. `timeoutMs` starts after this time. Default: do not wait.
    *
-   * `signal` ends the wait. Once the command has been sent, the call waits for its answer all the same, because the value
+   * `signal` ends the wait. Once the command has been sent, the call waits for its answer anyway, because the value
    * that it has taken exists nowhere else.
    */
   readonly waitMs?: number | undefined;

@@ -17,7 +17,7 @@
  * acknowledged to L itself is not beyond `index`, and of later entries L counts only new acks. So once this node
  * durably holds L's log up to `index`, every vote it refuses or grants is as good as before.
  *
- * The node may go through several leaders until it gets there, and asks each of them anew.
+ * The node may go through several leaders until it gets there, and asks each of them again.
  */
 import type { CoreState, PendingPersist } from './state.ts';
 import { loseTarget } from './elections/transfer.ts';
@@ -36,14 +36,14 @@ export interface Quarantine {
   needed: Index;
 }
 
-/** Begins the quarantine: from now on this node neither votes nor campaigns, and asks each leader anew. */
+/** Begins the quarantine: from now on this node neither votes nor campaigns, and asks each leader again. */
 export function enterQuarantine(s: CoreState, nonce: number, mustRestart: boolean): void {
   s.quarantine = { nonce, mustRestart, base: s.log.prevIndex, agreedTerm: 0, needed: 0 };
   s.ackDue = false;
 }
 
 /**
- * Whether replication may go on. Until the leader of this term has forgotten what this node acknowledged, the node
+ * Whether replication may continue. Until the leader of this term has forgotten what this node acknowledged, the node
  * accepts nothing from it and repeats `lostLog` after each of its messages.
  *
  * The quarantine begins once its mark is on the disk. Until then, the node sends nothing at all. Counter-example: the

@@ -255,7 +255,7 @@ export class CoreState {
   /**
    * Returns how long to wait for a silent leader from now on. The dissertation draws from one to two timeouts (3.4), so
    * that few nodes ask for votes at the same time. Half that range is enough here: if several nodes ask for pre-votes
-   * together, one of them goes on. And a shorter range means less time without a leader.
+   * together, one of them continues. And a shorter range means less time without a leader.
    */
   randomElectionTimeoutMs(): number {
     const { electionTimeoutMs } = this.options;

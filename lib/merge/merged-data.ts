@@ -25,7 +25,7 @@ const STEP = 1000;
 const MAX_IDLE_QUESTIONS = 16;
 
 export interface MergedOptions {
-  /** The replica that this process writes as: `replicaId`, generated anew at every start. */
+  /** The replica that this process writes as: `replicaId`, generated again at every start. */
   readonly replica: Uint8Array;
   /** From this size on, clients can only remove. Default: 256 MiB. */
   readonly maxBytes?: number | undefined;

@@ -31,7 +31,7 @@ export class HandshakeBuffer {
   }
 
   /**
-   * Whether the frame is whole; it then lies in `bytes[offsetBytes, bytes.length)`.
+   * Whether the frame is whole; it is then in `bytes[offsetBytes, bytes.length)`.
    *
    * @throws CordwoodError `PROTOCOL_ERROR` or `TOO_LARGE`. Nothing may follow the frame before it is answered.
    */

@@ -175,7 +175,7 @@ t.test('the input stops while the output is not read', async (t) => {
   });
   const done = converse(client, input, output, { timeout: 5_000, window: 16 }, false);
   let written = 0;
-  // Until the input is full, which it never would be if the runner went on reading.
+  // Until the input is full, which it never would be if the runner continued reading.
   while (input.write(`push slow ${++written}\n`)) await new Promise(setImmediate);
   t.ok(written < 100_000);
   const size = await client.size('slow');

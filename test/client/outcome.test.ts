@@ -261,7 +261,7 @@ t.test('the timeout of a call starts when it is made, even in a long turn', asyn
   await client.push('a', 0);
   client.requests.delayMs = 60;
   client.push('a', 1).catch(() => {});
-  // The program works for 400 ms before it goes on.
+  // The program works for 400 ms before it continues.
   client.runtime.advance(400);
   const given = client.push('a', 2, { timeoutMs: 300 });
   const calls = [given, ...Array.from({ length: 128 }, (_, i) => client.push('a', i))];

@@ -1,4 +1,4 @@
-// After which errors workers, waiting clients and watchers go on: all after the same ones.
+// After which errors workers, waiting clients and watchers continue: all after the same ones.
 import t from 'tap';
 import { takeWhenReady } from '../../lib/client/calls/take-when-ready.ts';
 import { persist } from '../../lib/client/persist.ts';

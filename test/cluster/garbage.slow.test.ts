@@ -1,4 +1,4 @@
-// Whatever arrives on the ports of a node, it goes on serving those who behave, and its memory stays bounded.
+// Whatever arrives on the ports of a node, it continues serving those who behave, and its memory stays bounded.
 import { connect, type Socket } from 'node:net';
 import t from 'tap';
 import { CLIENT_MAGIC, Kind, PEER_MAGIC } from '../../protocol/constants.ts';
@@ -114,7 +114,7 @@ t.test('garbage on every port, under load', async (t) => {
         for (let i = 0; i < 5; i++) sent.push(send(port, pieces(), i >= 3));
       }
     }
-    // Those that linger are cut off by deadlines, some of seconds: they go on beside what follows.
+    // Those that linger are cut off by deadlines, some of seconds: they continue beside what follows.
     await Promise.race([Promise.all(sent), until('a push', () => pushed > 0)]);
     t.ok(
       cluster.nodes.every((node) => node.alive),

@@ -1,4 +1,4 @@
-// Requests are small and answers need not be: what a node holds for its clients is bounded all the same.
+// Requests are small and answers need not be: what a node holds for its clients is bounded anyway.
 import t from 'tap';
 import { Client } from '../../lib/client/client.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';

@@ -99,7 +99,7 @@ t.test('three nodes', async (t) => {
       await healed();
       const leader = await cluster.settled();
       const [follower, other] = others(leader) as [TestNode, TestNode];
-      // One that the others go on without, and that hears of them again before it has missed them.
+      // One that the others continue without, and that hears of them again before it has missed them.
       cluster.link(follower, leader).strand();
       cluster.link(leader, follower).strand();
       cluster.link(other, follower).state = 'hole';

@@ -5,7 +5,7 @@ import { replayScript } from './support/script.ts';
 
 /**
  * Stories about cores with everything that must happen in them: test/golden/*.txt. After a change that is meant,
- * `UPDATE_GOLDEN=1 node build/test/core/golden.test.js` writes them anew; review the difference as text.
+ * `UPDATE_GOLDEN=1 node build/test/core/golden.test.js` writes them again; review the difference as text.
  */
 // Compiled to build/test/core: the stories stay where they were written.
 const root = import.meta.dirname.replace(/([\\/])build\1test\1core$/, '$1test$1core');

@@ -1,5 +1,5 @@
 // docs/commands.md holds the help of every command as it is, and no document names an option that does not exist.
-// UPDATE_DOCS=1 writes the page anew.
+// UPDATE_DOCS=1 writes the page again.
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';

@@ -26,7 +26,7 @@ import { type Fields, hex, unhex } from './support/vector-codec.ts';
 
 /*
  * Golden vectors: what this package writes, byte for byte, for clients in other languages to test against.
- * UPDATE_VECTORS=1 writes the files anew; a change there is a change of the protocol.
+ * UPDATE_VECTORS=1 writes the files again; a change there is a change of the protocol.
  */
 
 interface Vector {

@@ -65,7 +65,7 @@ t.test('a follower that froze during hibernation neither counts as alive nor bec
   }
 });
 
-// Stories with lulls, in which leaders fall silent while faults go on (`hasLulls`).
+// Stories with lulls, in which leaders fall silent while faults continue (`hasLulls`).
 const FROM = 2_000_000_000;
 
 t.test('random runs of cores keep all rules when leaders hibernate', async (t) => {

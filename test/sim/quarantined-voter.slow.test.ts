@@ -3,7 +3,7 @@ import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 
-/** Three nodes, led by node 1, and a rotten log on node 3, which takes its time to fetch it anew. */
+/** Three nodes, led by node 1, and a rotten log on node 3, which takes its time to fetch it again. */
 async function withRottenLog(): Promise<Simulation> {
   const simulation = new Simulation({
     seed: 3,
@@ -15,7 +15,7 @@ async function withRottenLog(): Promise<Simulation> {
   const client = simulation.client();
   const sick = simulation.node(3)!;
   let count = 0;
-  // Rot that a snapshot covers costs nothing, so the log must go on behind the last one.
+  // Rot that a snapshot covers costs nothing, so the log must continue behind the last one.
   while (count < 100 || entriesBehindSnapshot(sick) < 8) {
     client.push('jobs', `${count++}:${'x'.repeat(500)}`).catch(() => undefined);
     await simulation.run(count < 100 ? 6 : 500);

@@ -52,7 +52,7 @@ function isFree(port: number): Promise<boolean> {
   return listens(port, false);
 }
 
-/** Whether this process could listen on the port; if so it goes on until the process ends, or stops at once. */
+/** Whether this process could listen on the port; if so it continues until the process ends, or stops at once. */
 function listens(port: number, on: boolean): Promise<boolean> {
   return new Promise((resolve) => {
     const server = createServer();

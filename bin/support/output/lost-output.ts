@@ -44,7 +44,7 @@ function tellLost({ message }: Error, outcome: 'not_applied' | 'unknown'): void 
 
 /**
  * Prints on stderr what was taken from the cluster and did not reach the reader of the output: nobody else can get it.
- * That is `taken`, whose write failed with `error`, and what was written before and still lies in the pipe.
+ * That is `taken`, whose write failed with `error`, and what was written before and is still in the pipe.
  */
 export function rescue(error: Error, taken: readonly TakenText[]): void {
   const unread = isReaderGone(error) ? readUnread(process.stdout.fd) : Buffer.alloc(0);
@@ -89,7 +89,7 @@ export function watchOutput(args: readonly string[]): void {
 }
 
 /**
- * Reads what lies in a pipe whose reader has ended, given the descriptor that this process writes to. A successful write
+ * Reads what is in a pipe whose reader has ended, given the descriptor that this process writes to. A successful write
  * says only that the text is in the pipe. On Linux, the pipe can be opened again for reading; elsewhere, and for other
  * outputs, the result is empty.
  */

@@ -2,7 +2,7 @@ import type { Client } from '../../../lib/client/index.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { StopSignals } from './stop-signals.ts';
 
-/** How long a command waits for the answers to what it has sent, once nobody wants it to go on. */
+/** How long a command waits for the answers to what it has sent, once nobody wants it to continue. */
 export const GRACE_MS = 5_000;
 
 /**

@@ -16,7 +16,7 @@ import { persist } from '../persist.ts';
 export interface SubscribeOptions {
   /**
    * Called if messages were skipped, because the subscriber was away or slow for longer than nodes keep changes. The
-   * subscription goes on with the next message.
+   * subscription continues with the next message.
    */
   readonly onMissed?: (() => void) | undefined;
   /** Ends the subscription. */

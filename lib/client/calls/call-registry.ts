@@ -264,7 +264,7 @@ export class CallRegistry {
     });
   }
 
-  /** Refuses calls from now on, for this reason. The existing ones go on. */
+  /** Refuses calls from now on, for this reason. The existing ones continue. */
   refuse(reason: CordwoodError): void {
     this.#refusing ??= reason;
   }

@@ -22,7 +22,7 @@ export class Chunk {
  * The memory for the frames of unanswered calls. A frame is written once, when the call is made, and is sent from
  * there, also if it has to be sent again.
  *
- * Frames of successive calls lie one after the other, so that a burst of them is one write.
+ * Frames of successive calls are one after the other, so that a burst of them is one write.
  */
 export class FrameStore {
   #chunk: Chunk = new Chunk(FIRST_CHUNK_BYTES);

@@ -182,7 +182,7 @@ export class ReplicatedMap<Value = unknown> {
 
   /**
    * Follows the changes of the keys that begin with `prefix`: those that are made from now on, those after a revision,
-   * or all entries first (`initial`). Each change comes once, in order, even when nodes fail; the watch goes on at
+   * or all entries first (`initial`). Each change comes once, in order, even when nodes fail; the watch continues at
    * another one until you leave the loop, `signal` aborts or the client closes.
    *
    * @throws CordwoodError `COMPACTED` if the changes after that revision are no longer kept: a watcher that was away or

@@ -22,7 +22,7 @@ export interface ClientContext {
   readonly hasAuthority: boolean;
 }
 
-/** So many are remembered, the latest used. */
+/** How many are remembered; the most recently used stay. */
 const MAX_CONTEXTS = 16;
 const contexts = new Map<string, ClientContext>();
 

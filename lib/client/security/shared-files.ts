@@ -1,7 +1,7 @@
 import { stat } from 'node:fs/promises';
 import { type FileReading, readFile } from '../../transport/certificates/read-file.ts';
 
-/** So many files are remembered, the latest used. */
+/** How many files are remembered; the most recently used stay. */
 const MAX_FILES = 256;
 /** Larger files are read each time. */
 const MAX_KEPT_BYTES = 64 << 10;

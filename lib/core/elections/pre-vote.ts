@@ -1,6 +1,6 @@
 /**
  * Pre-votes (dissertation 9.6): a node that misses the leader first asks whether it could win, and only then disturbs
- * the others with a new term. If several nodes ask at once, one of them goes on.
+ * the others with a new term. If several nodes ask at once, one of them continues.
  */
 import {
   armCampaignTimer,

@@ -219,7 +219,7 @@ function isFileAlive(file: string): boolean | null {
   }
 }
 
-/** Removes a file if possible. A failing disk often becomes read-only, but a claim left on it is dead all the same. */
+/** Removes a file if possible. A failing disk often becomes read-only, but a claim left on it is dead anyway. */
 export function remove(file: string): void {
   try {
     fs.rmSync(file, { force: true });

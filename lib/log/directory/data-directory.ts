@@ -282,7 +282,7 @@ export function unusable(error: unknown, directory: string): unknown {
 
 /**
  * Removes the identity of a directory that was created for another cluster and never used, so that it can be created
- * anew. Returns whether it did.
+ * again. Returns whether it did.
  *
  * The first start binds a directory to its list of members. If a name in that list is wrong, the nodes do not meet, and
  * without this function a start with a corrected list would fail, although the directory was never used.

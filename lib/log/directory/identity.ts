@@ -11,7 +11,7 @@ import { readSmallFile, replaceSmallFile } from '../disk/disk.ts';
 export interface Identity {
   readonly clusterId: string;
   readonly nodeId: NodeId;
-  /** Random: distinguishes this directory from one that was wiped and created anew under the same node id. */
+  /** Random: distinguishes this directory from one that was wiped and created again under the same node id. */
   readonly incarnation: string;
   /** The members the node was first started with; once the log has a configuration, that one counts. */
   readonly members: readonly Member[];

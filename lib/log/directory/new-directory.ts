@@ -32,7 +32,7 @@ export const UNFINISHED = 'unfinished';
 const PARTS = [SNAPSHOT_DIRECTORY, LOG_DIRECTORY, VOTE_FILE, MERGED_DIRECTORY, IDENTITY_FILE];
 
 /** Names that file systems and desktops create in an empty volume, and that do not count as content. */
-const FURNITURE: ReadonlySet<string> = new Set([
+const HARMLESS_NAMES: ReadonlySet<string> = new Set([
   'lost+found',
   '.snapshot',
   '.zfs',
@@ -120,7 +120,7 @@ export function checkEmpty(directory: string): void {
   const isUnfinished = names.includes(UNFINISHED) && !names.includes(IDENTITY_FILE);
   const strange = names.find(
     (name) =>
-      !FURNITURE.has(name) && !isLockFile(name) && !(isUnfinished && [UNFINISHED, ...PARTS].includes(name)),
+      !HARMLESS_NAMES.has(name) && !isLockFile(name) && !(isUnfinished && [UNFINISHED, ...PARTS].includes(name)),
   );
   if (strange === undefined) return;
   throw new CordwoodError('NOT_EMPTY', `${directory} already exists and is not empty: it was not changed`);

@@ -265,7 +265,7 @@ export class MemoryDisk implements Disk {
 
   /**
    * Returns a separate disk in the same state, including data that was not synced: crash the copy to see what this disk
-   * might have left, while this one goes on. Files that are open here are not open there.
+   * might have left, while this one continues. Files that are open here are not open there.
    */
   fork(): MemoryDisk {
     const copy = new MemoryDisk();

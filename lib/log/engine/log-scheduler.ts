@@ -231,7 +231,7 @@ export class LogScheduler {
     try {
       result = this.#engine.read(operation.from, operation.to, operation.maxBytes, operation.into);
     } catch (error) {
-      // A failed read only affects its caller: the log itself goes on.
+      // A failed read only affects its caller: the log itself continues.
       const { from, to } = operation;
       result = error instanceof RangeError ? error : readError(error, `entries ${from} to ${to}`);
     }

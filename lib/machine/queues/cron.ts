@@ -65,7 +65,7 @@ export class Cron {
    * Like `next`, in the local time of a zone. Replicas must not call this: versions of Node have different data about
    * zones. When daylight saving begins or ends, an expression that names hours still matches once: a time that is
    * skipped comes as much later as the clocks were put forward, and of a time that comes twice, the first counts. One
-   * for every hour goes on at its pace.
+   * for every hour continues at its pace.
    *
    * @throws RangeError if the zone is unknown
    */

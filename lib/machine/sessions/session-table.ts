@@ -71,7 +71,7 @@ export class SessionTable {
 
   /**
    * Opens a session with one of the lifetimes in `SESSION_TTLS_MS`. The number is at least the current time. Otherwise,
-   * if a cluster is created anew at the same addresses, clients that have not noticed would use session numbers that
+   * if a cluster is created again at the same addresses, clients that have not noticed would use session numbers that
    * now belong to others. With numbers from 1 on, such a client got the answers to another client's commands, and its
    * own pushes were lost.
    */

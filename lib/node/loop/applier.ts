@@ -123,7 +123,7 @@ export class Applier {
     this.#generation++;
   }
 
-  /** Starts to apply the slice that was read ahead, while the disk goes on with the next one. */
+  /** Starts to apply the slice that was read ahead, while the disk continues with the next one. */
   #takeAhead(index: Index, commit: Index): void {
     const { first, last, bytes } = this.#ahead!;
     this.#ahead = null;

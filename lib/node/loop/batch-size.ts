@@ -7,7 +7,7 @@ const APPLY_MS = 1;
 /** At first, nothing is compiled yet. */
 const FIRST_BYTES = 64 << 10;
 const LEAST_BYTES = 32 << 10;
-/** The thread may wait for a core while it applies a batch. The fastest of so many did not. */
+/** The thread may wait for a core while it applies a batch. The fastest of this many did not. */
 const COMPARED = 4;
 
 /**

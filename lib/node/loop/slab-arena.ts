@@ -36,7 +36,7 @@ interface Released {
  * collector can add up to a gigabyte.
  *
  * A released slab is not reused at once. A socket may still be reading from it, and so may the log: entries that were
- * replaced while their write was in flight are written all the same. If their memory were reused, the bytes on disk
+ * replaced while their write was in flight are written anyway. If their memory were reused, the bytes on disk
  * would not match their checksum.
  */
 export class SlabArena {

@@ -91,7 +91,7 @@ export async function* readJournal(
   }
 }
 
-/** Yields the records that lie in `bytes` back to back. */
+/** Yields the records that are in `bytes` back to back. */
 export function* recordsIn(bytes: Uint8Array): Generator<JournalRecord> {
   for (let at = 0; at < bytes.length;) {
     const body = at + RECORD_HEADER_BYTES;

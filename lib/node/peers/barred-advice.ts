@@ -32,7 +32,7 @@ export function supersededMessage(id: NodeId, why: string): string {
   );
 }
 
-/** The other node goes on with advice of its own, which is about the cluster without this node. */
+/** The other node continues with advice of its own, which is about the cluster without this node. */
 function firstSentence(why: string): string {
   return `(${why.split('. ', 1)[0]})`;
 }

@@ -51,7 +51,7 @@ export class Snapshots {
   /** `applier.appliedBytes` when the last snapshot was begun. */
   #bytesAtLast = 0;
   #spread: number;
-  /** Data on disk is damaged, or lies in far too many files, and a snapshot must replace it. */
+  /** Data on disk is damaged, or is in far too many files, and a snapshot must replace it. */
   #renewDue = false;
   #renewing = false;
   /** Cancels the next attempt to replace damaged data. */

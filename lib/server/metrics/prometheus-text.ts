@@ -44,7 +44,7 @@ function watchProcess(): ProcessMetrics {
 }
 
 /**
- * Renders the counters of other parts as text for Prometheus. It is created anew for each scrape, so it keeps nothing
+ * Renders the counters of other parts as text for Prometheus. It is created again for each scrape, so it keeps nothing
  * if there are no scrapes.
  */
 export class PrometheusText implements MetricSink {

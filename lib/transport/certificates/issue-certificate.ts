@@ -146,7 +146,7 @@ function nameOf(commonName: string): Uint8Array {
 
 /**
  * Returns the subject of a certificate as its original bytes. Programs compare them byte by byte with the issuer of a
- * signed certificate, so they are copied and not encoded anew: an authority created elsewhere may have a name of
+ * signed certificate, so they are copied and not encoded again: an authority created elsewhere may have a name of
  * several parts.
  */
 function subjectOf(certificate: X509Certificate): Uint8Array {

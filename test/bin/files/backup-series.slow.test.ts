@@ -26,7 +26,7 @@ t.test('--keep names backups by time and removes the oldest', async (t) => {
     'other files stay',
   );
 
-  // After the clock has gone back, the new backup has not the latest name, and stays all the same.
+  // After the clock has gone back, the new backup has not the latest name, and stays anyway.
   const later = ['2999-01-01', '2999-01-02'].map((day) => `cordwood-${day}T00-00-00-000Z.backup`);
   for (const name of later) writeFileSync(path.join(dir, name), 'later');
   t.match(await backup(dir), { code: 0 });

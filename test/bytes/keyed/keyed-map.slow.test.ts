@@ -65,7 +65,7 @@ t.test('a map behaves like a sorted Map, and open views keep their old content',
     const views: { view: ReturnType<KeyedStore['view']>; entries: [string, string][] }[] = [];
     let key = '';
     for (let step = 0; step < 2500; step++) {
-      // Keys that come one after the other often lie on the same page.
+      // Keys that come one after the other often are on the same page.
       key = random(3) === 0 ? make.key() : `${key.slice(0, -1)}${random(36).toString(36)}`;
       // Phases in which the map grows, and in which it shrinks.
       if (random(10) < (step % 2500 < 1250 ? 7 : 2)) {

@@ -102,7 +102,7 @@ t.test('a token is never sent where others could read it, and the errors say so'
   const code = 'UNAUTHENTICATED';
   const message = /token was not sent because the connection is not encrypted: use https/;
   await t.rejects(Client.connect(options, open), { code, message });
-  // Where a login is optional the client goes on without, as it did before the node asked for any.
+  // Where a login is optional the client continues without, as it did before the node asked for any.
   cluster.auth = 'optional';
   await using client = await Client.connect(options, open);
   t.equal(await client.push('s', 1), 1);

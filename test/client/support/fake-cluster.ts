@@ -175,7 +175,7 @@ export class FakeCluster {
     const low = frame.seq - frame.window;
     if (low > session.low) {
       session.low = low;
-      // Nearly in order: what is left behind is refused by `low` all the same.
+      // Nearly in order: what is left behind is refused by `low` anyway.
       for (const seq of session.answers.keys()) {
         if (seq >= low) break;
         session.answers.delete(seq);

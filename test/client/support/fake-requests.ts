@@ -117,7 +117,7 @@ export class FakeRequests implements Requests {
 }
 
 /**
- * A client whose clock goes on when it is told to, and the node in this process that it asks, unless `openChannel` leads to
+ * A client whose clock continues when it is told to, and the node in this process that it asks, unless `openChannel` leads to
  * another.
  */
 export class ClockedClient extends Client {

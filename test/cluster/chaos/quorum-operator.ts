@@ -39,7 +39,7 @@ export class QuorumOperator {
     this.#firstNodes = cluster.nodes.length;
   }
 
-  /** Puts the voters into zones, adds one more, and goes on from then on until `finish`. */
+  /** Puts the voters into zones, adds one more, and continues from then on until `finish`. */
   async start(): Promise<void> {
     const zones = this.#cluster.nodes.map(({ id }) => `${id}=${ZONES[id % ZONES.length]!}`);
     await this.#insist(['set', '--zone', zones.join(','), '--copies', '2', '--zones', '2']);

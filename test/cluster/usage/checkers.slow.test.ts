@@ -26,7 +26,7 @@ function play(sketches: readonly Sketch[], at: readonly number[]): Op[] {
   const stack: string[] = [];
   const ops = order.map(({ s, i }): Op => {
     const value = s.kind === 'push' ? `v${i}` : null;
-    // A lost answer: half of these ran all the same.
+    // A lost answer: half of these ran anyway.
     const runs = !s.lost || i % 2 === 0;
     const result = runs ? apply(stack, s.kind, value) : EMPTY;
     const outcome = s.lost ? 'unknown' : 'ok';

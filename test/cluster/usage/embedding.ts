@@ -62,7 +62,7 @@ t.test('from the packed tarball, in an empty project', async (t) => {
       const { code: exit, out, err } = run(process.execPath, [`example-${i}.js`], project);
       t.equal(exit, 0, `example ${i}, ${round} run, ends by itself: ${err}`);
       t.equal(err, '', 'nothing is printed unless a logger is given');
-      // What the comments promise; a second run of the counter goes on from the first.
+      // What the comments promise; a second run of the counter continues from the first.
       const promised = [...code.matchAll(/console\.log\(.*\/\/ (.*)$/gm)].map((match) => match[1]!);
       if (round === 'first') t.equal(out.trim(), promised.join('\n'));
     }

@@ -1,4 +1,4 @@
-// Clients may hold all connections they can get: the node goes on, and still has files for its log.
+// Clients may hold all connections they can get: the node continues, and still has files for its log.
 import { execFile, spawn } from 'node:child_process';
 import fs from 'node:fs';
 import { connect, type Socket } from 'node:net';

@@ -22,7 +22,7 @@ t.test('one directory of three becomes a cluster of its own', async (t) => {
   const clusterId = client.clusterId;
   const { nodes } = cluster;
   const before = await cluster.converged();
-  // A node that runs is not touched, and a majority can go on as it is.
+  // A node that runs is not touched, and a majority can continue as it is.
   t.match(await cordwood(['recover', nodes[0]!.dataDir, '--dry-run']), {
     code: 5,
     stderr: /DIRECTORY_LOCKED/,

@@ -1,4 +1,4 @@
-// Whoever reads a node's log may stop reading: the node goes on, and still ends when it is asked to.
+// Whoever reads a node's log may stop reading: the node continues, and still ends when it is asked to.
 import { spawn } from 'node:child_process';
 import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';

@@ -61,7 +61,7 @@ t.test('a stall, unreliable clocks and a leadership transfer end a lease', async
   trio.pass(100);
   trio.settle();
 
-  // The order to campaign is lost, the transfer expires, heartbeats go on: but the order may yet arrive.
+  // The order to campaign is lost, the transfer expires, heartbeats continue: but the order may yet arrive.
   t.equal(leader.transfer(2), 2);
   trio.settle((_from, _to, m) => m.kind !== 'timeoutNow');
   for (let i = 0; i < 20; i++) {

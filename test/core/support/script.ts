@@ -20,7 +20,7 @@ import { ModelLog, type ModelEntry } from '../../../lib/testing/checks/model-log
  *   deliver A B [KIND]      deliver what is under way from A to B; also `drop` and `twice`
  *   hold A / durable A [n]  writes of A wait from now on; finish the oldest n (all); `free A`: no longer wait
  *   cut A B / heal          messages from A to B are lost while settling
- *   sleep MS [A …]          clocks go on, nothing else happens
+ *   sleep MS [A …]          clocks continue, nothing else happens
  *   elect A                 A is made leader, and everyone knows; only the result is shown
  *   timeout A               A's election timer runs out; `beat A`: A's heartbeat is due; `tick A`
  *   propose A [n] [BYTES]   `read A`, `transfer A B`, `stepdown A`, `lost A B`, `refused A B`

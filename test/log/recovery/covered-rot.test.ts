@@ -191,7 +191,7 @@ t.test('recovering a cluster keeps the entries after rot that a snapshot covers'
       t.same(disk.files(), before, 'nothing is changed');
     }
   }
-  // Also where a start would not go on: what is there is there.
+  // Also where a start would not continue: what is there is there.
   const hurt = whole.clone();
   hurt.corrupt(covered[0]!.path, 100, 1);
   const { path, prevIndex, end } = segments(whole).at(-1)!;

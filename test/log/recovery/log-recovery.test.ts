@@ -64,7 +64,7 @@ t.test('a last block that was torn at any byte is cut off, and nothing else', as
       const wanted = states.map((state) => state.show(0));
       const found = show(opened);
       if (found !== wanted[2] && !(rest === 0 && found === wanted[3])) t.fail(`cut at ${cut}: ${found}`);
-      // The place is used again, and the log goes on.
+      // The place is used again, and the log continues.
       const last = opened.recovery.lastIndex;
       opened.engine.write([writeOf(9, [entry(last + 1, 1, 99)])]);
       opened.engine.sync();

@@ -185,7 +185,7 @@ export class CrashLife {
     }
   }
 
-  /** Opens the directory, compares, crashes again, goes on writing. */
+  /** Opens the directory, compares, crashes again, continues writing. */
   #check(image: MemoryDisk, step: string): void {
     const found = this.#open(image, this.states, step);
     if (found === null) return;

@@ -373,7 +373,7 @@ const quarantine: CrashStory = {
       });
       return life;
     },
-    // A damaged log: terms go on, a snapshot takes its place, and only then the node is whole.
+    // A damaged log: terms continue, a snapshot takes its place, and only then the node is whole.
     () => {
       const life = damaged();
       life.during(() => {
@@ -387,7 +387,7 @@ const quarantine: CrashStory = {
       });
       return life;
     },
-    // The vote file is gone: it is made anew, and says so.
+    // The vote file is gone: it is made again, and says so.
     () => {
       const life = long();
       life.close();

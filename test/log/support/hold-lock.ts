@@ -3,7 +3,7 @@ import { claimAlone } from '../../../lib/log/directory-lock/exclusive-claim.ts';
 import type { ClaimKind } from '../../../lib/log/directory-lock/lock-claim.ts';
 
 // Started by directory-lock.test.ts: `hold-lock.js DIRECTORY [KIND]` takes the lock, or only a claim of one kind, says in a
-// line what came of it, and holds on until it is killed or its input ends.
+// line the result, and holds on until it is killed or its input ends.
 const [directory = '', kind] = process.argv.slice(2);
 try {
   if (kind === undefined) await lockDirectory(directory);

@@ -1,4 +1,4 @@
-// Makes what lies in test/fixtures/data-v1, in the directory named on the command line. Not part of the tests: what is
+// Makes what is in test/fixtures/data-v1, in the directory named on the command line. Not part of the tests: what is
 // in the repository was written by a version with these formats, and every later one must open it as it is.
 import { freePorts } from '../../support/free-ports.ts';
 import { liveStory } from './data-story.ts';

@@ -332,7 +332,7 @@ t.test('an integer without an exact number is refused, because two ids could bec
     t.match(value, /too large/);
     t.match(ask(machine, Buffer.from(encodeValue([id]))), { status: Status.badCommand });
   }
-  // What JavaScript sends as a number comes as one, however it lies on the wire.
+  // What JavaScript sends as a number comes as one, however it is on the wire.
   for (const exact of [2 ** 60, 1e18, -(2 ** 63), Number.MAX_SAFE_INTEGER]) {
     t.equal(run(machine, Buffer.from(encodeValue(['id', exact]))).status, Status.ok);
     t.same(ask(machine, 0).value, [['id', exact]]);

@@ -128,7 +128,7 @@ function randomEntries(seed: number, entries: number): { writes: Write[]; timeMs
       if (dice === 0) return { kind: Kind.openSession, body: { ttlMs: 1000 * random(8), nonce: random(12) } };
       if (dice === 1 && random(4) === 0) return { kind: Kind.closeSession, session: s.id };
       if (dice === 2) {
-        // Clients go on under sessions that may have ended, and new ones come up.
+        // Clients continue under sessions that may have ended, and new ones come up.
         s.id += 6;
         s.next = s.low = 1;
       }

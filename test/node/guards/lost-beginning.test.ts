@@ -55,7 +55,7 @@ t.test('a first node that lost the entries about the other members is repaired b
 
 t.test('a first node that dies during this repair does not lead alone afterwards', async (t) => {
   const { cluster, disk } = await startDamaged(t, 'late 3 ');
-  // Its log begins anew, and then the node dies: what it has is whole, and of the days when it was alone.
+  // Its log begins again, and then the node dies: what it has is whole, and of the days when it was alone.
   let cut = false;
   disk.onCall = (call) => {
     if (call.operation === 'unlink' && call.path.endsWith('.log')) cut = true;

@@ -36,7 +36,7 @@ t.test('a node that returns with an empty directory and its old number does no h
   t.equal(other.status().leader, null, 'no majority without the truth');
   t.equal(other.status().term, term, 'and nobody was disturbed');
 
-  // With the one that knows, the cluster goes on without the empty node.
+  // With the one that knows, the cluster continues without the empty node.
   await cluster.startNode(leader.id);
   await cluster.leader();
   t.same(await new Caller(other).query(StackOp.top, 'jobs'), { status: Status.ok, value: 'precious' });

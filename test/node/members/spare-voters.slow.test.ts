@@ -50,7 +50,7 @@ function spareIn(up: number, all: number, works: (set: number) => boolean): numb
   return spare;
 }
 
-/** Remembers which sets of nodes can do everything, and which can go on writing. */
+/** Remembers which sets of nodes can do everything, and which can continue writing. */
 function worksIn(config: Config, all: number): readonly (readonly [all: boolean, writes: boolean])[] {
   return Array.from({ length: all + 1 }, (_, set) => {
     const isIn = (id: NodeId): boolean => has(set, id);

@@ -19,7 +19,7 @@ const identityOf = (members: readonly Member[], clusterId: string): Identity => 
 t.test('the same list may be written in another way', async (t) => {
   const plain = options(['a:1', '[::1]:2']);
   t.equal(clusterIdOf(options(['http://A:1/', '[0:0::1]:2'])), clusterIdOf(plain));
-  // Earlier versions kept the case, and their directories go on.
+  // Earlier versions kept the case, and their directories continue.
   const old = [{ id: 1, peerAddress: 'A:1' }];
   const identity = identityOf(old, clusterIdOf({ clusterName: 'x', members: old }));
   t.not(identity.clusterId, clusterIdOf(options(['a:1'], 'x')));

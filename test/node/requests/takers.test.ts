@@ -158,7 +158,7 @@ t.test('a client that lost the answer to its pop gets the value when it repeats 
   t.equal(await client.pop('jobs', key), 'a', 'at once, though the stack is empty');
   const next = client.pop('jobs', { ...key, idempotencyKey: 'job 18' });
   await waiting(leader, 1);
-  // Somebody had asked with this key before there was anything: the wait goes on.
+  // Somebody had asked with this key before there was anything: the wait continues.
   t.equal(await client.pop('jobs', { idempotencyKey: 'job 18' }), undefined);
   await client.push('jobs', 'b');
   t.equal(await next, 'b');

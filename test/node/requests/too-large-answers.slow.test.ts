@@ -23,7 +23,7 @@ t.test('a command whose answer is too large runs once, and its client gets an er
   const options = {
     // A busy machine must not decide whether there is an election.
     electionTimeoutMs: 5000,
-    // Read anew for each node.
+    // Read again for each node.
     get machine() {
       return echo();
     },

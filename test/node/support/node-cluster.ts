@@ -58,7 +58,7 @@ export class NodeCluster {
     return this.#running.get(id)!;
   }
 
-  /** Makes the disk of a node stand still, and go on. */
+  /** Makes the disk of a node stand still, and continue. */
   gate(id: number): DiskGate {
     let gate = this.#gates.get(id);
     if (gate === undefined) this.#gates.set(id, (gate = new DiskGate()));

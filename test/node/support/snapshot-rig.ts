@@ -20,7 +20,7 @@ export const LEADER = 1;
 export const PAUSE_MS = 100;
 export const META: SnapshotMeta = { index: 50, term: 3, config, configIndex: 0 };
 
-/** A clock that goes on when it is told to. */
+/** A clock that continues when it is told to. */
 export class ManualRuntime implements Runtime {
   #nowMs = 0;
   #timers: { readonly dueMs: number; readonly run: () => void }[] = [];

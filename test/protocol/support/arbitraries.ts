@@ -129,7 +129,7 @@ export const appends: fc.Arbitrary<AppendWithRecords> = fc
     };
   });
 
-/** Bytes that differ from `bytes` in one place, are cut short, or go on too long. */
+/** Bytes that differ from `bytes` in one place, are cut short, or continue too long. */
 export function damaged(bytes: Uint8Array): fc.Arbitrary<Uint8Array> {
   return fc.oneof(
     fc.tuple(fc.nat(bytes.length - 1), fc.integer({ min: 1, max: 255 })).map(([at, flip]) => {

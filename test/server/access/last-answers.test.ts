@@ -119,7 +119,7 @@ for (const [title, end] of Object.entries({ ...losses, 'the server stops': stop 
 
 for (const [title, end] of Object.entries({ ...losses, 'the server stops': stop })) {
   t.test(`${title}: who still waits is told, and takes nothing`, async (t) => {
-    // A client of the library goes on waiting at another node.
+    // A client of the library continues waiting at another node.
     const waiting = end === stop ? overHttp : ways;
     const before = real.metrics().takers;
     const { server, takers } = await enter(t, waiting);

@@ -103,7 +103,7 @@ t.test('backups, failed logins, missing rights and commands are recorded', async
   client.destroy();
   await line({ action: 'push', target: 'jobs', name: 'ops', count: 1 });
   await line({ action: 'push', target: 'more', name: 'ops', count: 1 });
-  // This node has only stacks: it refuses the command, which was made all the same.
+  // This node has only stacks: it refuses the command, which was made anyway.
   await ask(port, '/v1/maps/users/ann', { method: 'PUT', headers: bearer(ops), body: 'secret value' });
   await line({ action: 'map.put', target: 'users', name: 'ops', count: 1 });
   const headers = { ...bearer(ops), 'content-type': 'application/json' };

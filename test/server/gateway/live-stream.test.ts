@@ -84,7 +84,7 @@ async function watchBy(
 t.test('after a stall, a node disconnects no watcher that has answered in the meantime', async (t) => {
   const { socket, allIsDue } = await watchBy({});
   allIsDue();
-  // Timers come before input: the answer lies in the socket.
+  // Timers come before input: the answer is in the socket.
   allIsDue();
   socket.close(1000);
   t.equal((await once(socket, 'close'))[0], 1000);

@@ -50,7 +50,7 @@ export interface WaitingStoryResult {
 
 /**
  * Callers wait for values, jobs and locks, lose patience, and repeat their request elsewhere, as callers over HTTP do.
- * The first try goes on meanwhile, and notices late that its caller has left. Each value must reach exactly one caller,
+ * The first try continues meanwhile, and notices late that its caller has left. Each value must reach exactly one caller,
  * and a lock must stay with the caller that was told that it has it.
  */
 export async function waitingStory(seed: number, options: StoryOptions = {}): Promise<WaitingStoryResult> {

@@ -38,7 +38,7 @@ interface Step {
  * same stack twice (Wing and Gong, with Lowe's memory). The sizes that pushes return keep the search narrow.
  *
  * Operations of unknown outcome may be placed anywhere after their call, or nowhere. As each value is pushed once and
- * the stack is popped empty at the end, much is known about them all the same: a push whose value was seen took place
+ * the stack is popped empty at the end, much is known about them anyway: a push whose value was seen took place
  * before that was; a pop without an answer can only have taken a value that no other pop returned.
  */
 export function checkLinearizable(ops: readonly Op[]): Verdict {

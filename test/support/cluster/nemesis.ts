@@ -51,7 +51,7 @@ export class Nemesis {
   }
 
   /**
-   * Goes on until the time is up and each deed was done at least once, however slow the machine; then all nodes run. None
+   * Continues until the time is up and each deed was done at least once, however slow the machine; then all nodes run. None
    * is repeated before that: drawn freely, a short round may never touch the leader.
    */
   async rage(durationMs: number, deeds: readonly Deed[] = ALL_DEEDS): Promise<void> {

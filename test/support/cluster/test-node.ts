@@ -16,7 +16,7 @@ export interface NodeSpec {
   readonly peerPort: number;
   /** Peer addresses of all nodes, as `--cluster` takes them. */
   readonly cluster: string;
-  /** Directory of the cluster: data and log of each node lie in it. */
+  /** Directory of the cluster: data and log of each node are in it. */
   readonly dir: string;
   readonly args: readonly string[];
 }

@@ -82,7 +82,7 @@ export function attributes(inode: Inode, blockBytes: number): Buffer {
   return body;
 }
 
-/** Neither names nor attributes are kept by the kernel: each look is answered anew. */
+/** Neither names nor attributes are kept by the kernel: each look is answered again. */
 export function entryReply(inode: Inode, blockBytes: number): Buffer {
   const head = Buffer.alloc(40);
   head.writeBigUInt64LE(BigInt(inode.id), 0);

@@ -5,7 +5,7 @@ import { DAY_MS, TestAuthority } from '../support/peer-certificates.ts';
 
 const authority = new TestAuthority();
 /**
- * A node also dials a lane anew when its peer does, unless its own connection is young. On a slow machine, connecting
+ * A node also dials a lane again when its peer does, unless its own connection is young. On a slow machine, connecting
  * takes so long that this would happen here.
  */
 const limits = { encryptAgainMs: 20, minRenewedAgeMs: 600_000 };

@@ -3,7 +3,7 @@ import { Lane } from '../../../protocol/constants.ts';
 import { DAY_MS, TestAuthority } from '../support/peer-certificates.ts';
 import { frame, joined, type Node } from '../support/transport-pair.ts';
 
-/** Nodes also dial anew when their peer does, unless their own connection is young: here only the test does. */
+/** Nodes also dial again when their peer does, unless their own connection is young: here only the test does. */
 const limits = { maxRedialMs: 20, minRenewedAgeMs: 600_000 };
 
 /** Sends in both directions over the connections that are there. */
@@ -16,7 +16,7 @@ async function talk(t: Test, nodes: readonly [Node, Node], text: string): Promis
   }
 }
 
-/** Makes both nodes connect anew. */
+/** Makes both nodes connect again. */
 function reconnect([one, two]: readonly [Node, Node]): void {
   for (const { events } of [one, two]) events.told.length = 0;
   one.transport.renew(2, Lane.data);

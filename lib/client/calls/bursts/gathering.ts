@@ -30,7 +30,7 @@ export class Gathering {
 
   /**
    * Adds a call without options to the last one, and returns that call. Returns null if they cannot share a burst: they
-   * need the same route and the same deadline, and their frames must lie one after the other.
+   * need the same route and the same deadline, and their frames must be one after the other.
    */
   join(
     route: Route,

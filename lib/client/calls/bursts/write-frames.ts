@@ -3,7 +3,7 @@ import { beginWrite, endFrame } from '../../../../protocol/client/client-codec.t
 import type { Kind } from '../../../../protocol/constants.ts';
 import type { Chunk, FrameStore } from '../frame-store.ts';
 
-/** Frames that lie one after the other in one chunk. */
+/** Frames that are one after the other in one chunk. */
 export interface FrameRun {
   readonly chunk: Chunk;
   readonly start: number;

@@ -4,7 +4,7 @@ const SLOTS = 256;
 export const TICK_MS = 20;
 
 /**
- * The deadlines of all calls with a single timer: a wheel of 256 slots of 20 ms. A call lies in the slot of its
+ * The deadlines of all calls with a single timer: a wheel of 256 slots of 20 ms. A call is in the slot of its
  * deadline. If the deadline is more than one turn of the wheel away, the call is checked once each turn and stays.
  */
 export class Deadlines {

@@ -1,5 +1,5 @@
 /*
- * A worker of node:cluster that runs a node and its server, tells the primary how that went, and goes on until it is
+ * A worker of node:cluster that runs a node and its server, tells the primary how that went, and continues until it is
  * killed.
  */
 import { StackMachine } from '../../../../lib/machine/stacks/stack-machine.ts';

@@ -1,0 +1,9 @@
+import t from 'tap';
+import { clientList } from '../../../bin/support/cluster/addresses.ts';
+
+t.test('a command says once that it has added the default port', async (t) => {
+  const written = t.capture(process.stderr, 'write');
+  t.same(clientList('db1:1,5', '--addr'), ['db1:1', '127.0.0.1:5']);
+  for (let i = 0; i < 2; i++) t.same(clientList('db1:1,db2', '--addr'), ['db1:1', 'db2:12380']);
+  t.same(written.args(), [['cordwood: --addr names no port: using db2:12380\n']]);
+});
