@@ -9,11 +9,26 @@ const [peerPort, port] = (await freePorts(2)) as [number, number];
 
 for (const [what, args, said] of [
   ['its peer address', `--id 1 --cluster 192.0.2.1:${peerPort}`, /WARN +waiting for the peer address/],
-  ['the address that gives it a number', `--id auto --cluster 192.0.2.1:${peerPort}`, /WARN +waiting for the address/],
-  ['its client address', `--id 1 --cluster 127.0.0.1:${peerPort} --host 192.0.2.1`, /WARN +waiting for the client address/],
+  [
+    'the address that gives it a number',
+    `--id auto --cluster 192.0.2.1:${peerPort}`,
+    /WARN +waiting for the address/,
+  ],
+  [
+    'its client address',
+    `--id 1 --cluster 127.0.0.1:${peerPort} --host 192.0.2.1`,
+    /WARN +waiting for the client address/,
+  ],
 ] as const)
   t.test(`a node waits for ${what}, and can be stopped meanwhile`, async (t) => {
-    const node = start(process.execPath, [PROGRAM, ...args.split(' '), '--port', String(port), '--data', t.testdir()]);
+    const node = start(process.execPath, [
+      PROGRAM,
+      ...args.split(' '),
+      '--port',
+      String(port),
+      '--data',
+      t.testdir(),
+    ]);
     t.teardown(() => node.child.kill('SIGKILL'));
     await until(node.stderr, () => said.test(node.stderr()));
     t.match(node.stderr(), /^\d{4}-\d\d-\d\dT[\d:.]+Z /, 'lines have a date and a zone');

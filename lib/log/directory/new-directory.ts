@@ -120,7 +120,9 @@ export function checkEmpty(directory: string): void {
   const isUnfinished = names.includes(UNFINISHED) && !names.includes(IDENTITY_FILE);
   const strange = names.find(
     (name) =>
-      !HARMLESS_NAMES.has(name) && !isLockFile(name) && !(isUnfinished && [UNFINISHED, ...PARTS].includes(name)),
+      !HARMLESS_NAMES.has(name) &&
+      !isLockFile(name) &&
+      !(isUnfinished && [UNFINISHED, ...PARTS].includes(name)),
   );
   if (strange === undefined) return;
   throw new CordwoodError('NOT_EMPTY', `${directory} already exists and is not empty: it was not changed`);
