@@ -11,7 +11,13 @@ export type { Place, SimNetwork } from './cluster/sim-network.ts';
 export type { EventQueue } from './event-queue.ts';
 export type { Random } from '../core/random.ts';
 export type { VersionRange } from '../../protocol/constants.ts';
-export { fairWeather, type Weather } from './faults/weather.ts';
+export {
+  normalConditions,
+  type Conditions,
+  // The names of version 0.1.0.
+  normalConditions as fairWeather,
+  type Conditions as Weather,
+} from './faults/conditions.ts';
 export { SafetyViolation } from './checks/core-checker.ts';
 export {
   checkLinearizable,

@@ -7,7 +7,7 @@ import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 t.test('a node that the cluster refuses follows no leader, and its clients use other nodes', async (t) => {
   for (let seed = 1; seed <= 16; seed++) {
     const simulation = new Simulation({ seed, nodes: 3, machine: () => new StackMachine() });
-    simulation.weather.maxDelayMs = 20;
+    simulation.conditions.maxDelayMs = 20;
     const client = simulation.client({ timeoutMs: 5000 });
     void client.push('jobs', seed);
     await simulation.until('a push', () => (simulation.leader?.raft?.core.commitIndex ?? 0) > 2, 5000);

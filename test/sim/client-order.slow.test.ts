@@ -9,7 +9,7 @@ const CLIENT = 1001;
 for (let seed = 1; seed <= 5; seed++) {
   t.test(`commands run in order when the client changes to the leader, seed ${seed}`, async (t) => {
     const simulation = new Simulation({ seed, nodes: 3, machine: () => new StackMachine() });
-    simulation.weather.maxDelayMs = 20;
+    simulation.conditions.maxDelayMs = 20;
     await simulation.until('a leader', () => simulation.leader !== undefined, 5000);
     const leader = simulation.leader!.id;
     const follower = leader === 1 ? 2 : 1;

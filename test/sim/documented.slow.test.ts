@@ -1,13 +1,15 @@
-// README.md beside this file names every scenario and every bug of the zoo, and nothing that is not there.
+// README.md beside this file names every scenario and every known bug, and nothing that is not there.
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { faultNames } from '../../lib/testing/cluster/nemesis.ts';
-import { clusterZoo } from './bug-zoo-cluster.ts';
-import { lockZoo } from './bug-zoo-locks.ts';
-import { mergedZoo } from './bug-zoo-merged.ts';
-import { queueZoo } from './bug-zoo-queues.ts';
-import { zoo } from './bug-zoo.ts';
+import { clusterBugs } from './known-bugs/cluster-bugs.ts';
+import { lockBugs } from './known-bugs/lock-bugs.ts';
+import { mergedBugs } from './known-bugs/merged-bugs.ts';
+import { queueBugs } from './known-bugs/queue-bugs.ts';
+import { coreBugs } from './known-bugs/core-bugs.ts';
+import { timeBugs } from './known-bugs/time-bugs.ts';
+import { waitingBugs } from './known-bugs/waiting-bugs.ts';
 import { root } from '../support/root.ts';
 
 const text = readFileSync(path.join(root, 'test', 'sim', 'README.md'), 'utf8');
@@ -22,13 +24,15 @@ function itemsUnder(heading: string): string[] {
   return items.map((item) => item.split('\n\n')[0]!.trim().replace(/\s+/g, ' '));
 }
 
-t.test('the README lists every bug of the zoo', async (t) => {
+t.test('the README lists every known bug', async (t) => {
   const lists = [
-    { heading: '### In the simulator of cores', bugs: zoo },
-    { heading: '### In the simulator of clusters', bugs: clusterZoo },
-    { heading: '### In the simulator of clusters, with queues', bugs: queueZoo },
-    { heading: '### In the simulator of clusters, with locks', bugs: lockZoo },
-    { heading: '### In stories of merged data', bugs: mergedZoo },
+    { heading: '### In the simulator of cores', bugs: coreBugs },
+    { heading: '### In the simulator of clusters', bugs: clusterBugs },
+    { heading: '### In the simulator of clusters, with queues', bugs: queueBugs },
+    { heading: '### In the simulator of clusters, with locks', bugs: lockBugs },
+    { heading: '### In the simulator of clusters, with repeated waits', bugs: waitingBugs },
+    { heading: '### In the simulator of clusters, with wrong clocks', bugs: timeBugs },
+    { heading: '### In stories of merged data', bugs: mergedBugs },
   ];
   for (const { heading, bugs } of lists) {
     const inCode = bugs.map(({ name, seenIn }) => `${name}: ${seenIn}`);

@@ -1,15 +1,12 @@
 // Queues under every fault that the simulator knows: each command by rules from outside, and their histories.
 import t from 'tap';
-import { combine } from '../../lib/machine/combined/combine.ts';
-import { QueuePart } from '../../lib/machine/queues/queue-part.ts';
-import { simulate } from '../../lib/testing/simulate.ts';
 import { queueStory } from './support/queue-story.ts';
 
 t.test('no job is lost, has two holders or loses its place', async (t) => {
   let operations = 0;
   let checked = 0;
   for (let seed = 1; seed <= 12; seed++) {
-    const result = await queueStory(seed, { simulate, combine, QueuePart });
+    const result = await queueStory(seed);
     operations += result.operations;
     checked += result.checked;
   }

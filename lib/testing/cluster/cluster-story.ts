@@ -116,7 +116,7 @@ export class ClusterStory<I, O> {
       },
       trace: options.trace,
     });
-    const weather = Object.assign(this.simulation.weather, {
+    const conditions = Object.assign(this.simulation.conditions, {
       lossRate: pick(dice, [0, 0.02, 0.1]),
       maxDelayMs: pick(dice, [2, 5, 20, 50]),
       maxDiskMs: pick(dice, [1, 3, 20, 80]),
@@ -130,7 +130,7 @@ export class ClusterStory<I, O> {
       seed,
       plan: this.plan,
       faults: options.kinds,
-      weather: { ...weather },
+      conditions: { ...conditions },
       clients: Array.from({ length: clients }, (_, i) => 1001 + i),
     });
     for (let i = 0; i < clients; i++) this.#plan(this.#actor(`${i}`, { timeoutMs: this.#timeoutMs }));
@@ -227,7 +227,7 @@ export class ClusterStory<I, O> {
     });
   }
 
-  // --- fair weather -------------------------------------------------------------------------------------------------
+  // --- after faults -------------------------------------------------------------------------------------------------
 
   /** Changes the quorum settings before the first fault, because the first such change needs all nodes. */
   async #chooseQuorum(): Promise<void> {

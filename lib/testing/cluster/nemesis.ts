@@ -7,7 +7,7 @@ import type { DiskFault, Rot } from './sim-storage.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 import { diceFor, hasQuorums, pick, pickWeighted, type FaultPlan } from '../faults/story.ts';
-import { fairWeather, type Weather } from '../faults/weather.ts';
+import { normalConditions, type Conditions } from '../faults/conditions.ts';
 
 /** Names of the faults that a simulation can inject. */
 export const faultNames = [
@@ -21,6 +21,7 @@ export const faultNames = [
   'healed network',
   'broken connections',
   'mute connection',
+  // A slow network that loses packets.
   'bad weather',
   'slow disk',
   'disk error',
@@ -59,7 +60,7 @@ const catalogue: readonly Fault[] = [
   { name: 'healed network', weight: 12, run: (n) => n.simulation.network.heal() },
   { name: 'broken connections', weight: 5, run: (n, dice) => n.breakConnections(dice) },
   { name: 'mute connection', weight: 5, run: (n, dice) => n.muteConnection(dice) },
-  { name: 'bad weather', weight: 5, run: (n, dice) => n.badWeather(dice) },
+  { name: 'bad weather', weight: 5, run: (n, dice) => n.slowNetwork(dice) },
   { name: 'slow disk', weight: 5, run: (n, dice) => n.slowDisk(dice) },
   { name: 'disk error', weight: 3, run: (n, dice) => n.failDisk(dice, 'EIO') },
   { name: 'no room for a write', weight: 2, run: (n, dice) => n.failDisk(dice, 'ENOSPC') },
@@ -84,7 +85,7 @@ export interface NemesisOptions {
   /** Which faults to inject; default all. */
   readonly faults?: readonly FaultName[] | undefined;
   /** The conditions that return after each disturbance. */
-  readonly weather: Readonly<Weather>;
+  readonly conditions: Readonly<Conditions>;
   /** Network places of clients, which partitions may also isolate. */
   readonly clients: readonly number[];
 }
@@ -108,7 +109,7 @@ export class Nemesis {
     const faults = quorums ? catalogue.filter(({ name }) => name !== 'wiped directory') : catalogue;
     this.#faults = faults.filter(({ name }) => options.faults?.includes(name) ?? true);
     const damages = this.#faults.some(({ name }) => damaging.has(name));
-    this.operator = new Operator(simulation, damages ? 3 : 1, quorums);
+    this.operator = new Operator(simulation, damages ? 3 : 1, options.seed);
     simulation.onDown = (node) => {
       this.#restartLater(node);
     };
@@ -134,8 +135,9 @@ export class Nemesis {
   heal(): void {
     const { simulation } = this;
     this.#calm = true;
-    simulation.trace('fair weather');
-    Object.assign(simulation.weather, fairWeather);
+    this.operator.repeats = 0;
+    simulation.trace('the faults end');
+    Object.assign(simulation.conditions, normalConditions);
     simulation.network.heal();
     simulation.slowDisks.clear();
     for (const node of simulation.nodes) {
@@ -203,13 +205,13 @@ export class Nemesis {
     if (pipes.length > 0) pick(dice, pipes).mute();
   }
 
-  badWeather(dice: Random): void {
-    const { weather } = this.simulation;
-    weather.lossRate = pick(dice, [0.05, 0.3]);
-    weather.maxDelayMs = dice.between(20, 200);
+  slowNetwork(dice: Random): void {
+    const { conditions } = this.simulation;
+    conditions.lossRate = pick(dice, [0.05, 0.3]);
+    conditions.maxDelayMs = dice.between(20, 200);
     this.#later(dice.between(100, 1000), () => {
-      const { lossRate, maxDelayMs } = this.#options.weather;
-      Object.assign(weather, { lossRate, maxDelayMs });
+      const { lossRate, maxDelayMs } = this.#options.conditions;
+      Object.assign(conditions, { lossRate, maxDelayMs });
     });
   }
 

@@ -5,7 +5,7 @@ import type { MembershipTarget } from '../../node/members/membership-plan.ts';
 import { memberOf } from './sim-addresses.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
-import { drawQuorum, pick, zoneOf } from '../faults/story.ts';
+import { drawQuorum, hasImpatience, hasQuorums, pick, zoneOf } from '../faults/story.ts';
 
 /** The most machines in one story. */
 const MAX_NODES = 8;
@@ -17,15 +17,18 @@ export class Operator {
   readonly #leastVoters: number;
   /** Whether to change the quorum settings, too. */
   readonly #quorums: boolean;
+  /** How often a change is repeated without waiting for its answer. Set to 0 when the faults end. */
+  repeats: number;
   /** Number of changes that were carried out. */
   changes = 0;
   /** Number of changes of the quorum settings. */
   quorums = 0;
 
-  constructor(simulation: Simulation, leastVoters: number, quorums: boolean) {
+  constructor(simulation: Simulation, leastVoters: number, seed: number) {
     this.#simulation = simulation;
     this.#leastVoters = leastVoters;
-    this.#quorums = quorums;
+    this.#quorums = hasQuorums(seed);
+    this.repeats = hasImpatience(seed) ? 4 : 0;
   }
 
   /**
@@ -33,14 +36,36 @@ export class Operator {
    * of copies that a write needs.
    */
   reconfigure(dice: Random, copies?: number): void {
-    const simulation = this.#simulation;
-    const leader = simulation.leader;
+    const { leader } = this.#simulation;
     if (leader === undefined) return;
     const { config } = leader.core;
     let target: MembershipTarget | null;
     if (copies !== undefined) target = { voters: config.voters, learners: config.learners, copies, zones: 1 };
     else target = this.#quorums ? this.#withQuorum(config, dice) : this.#target(config, dice);
     if (target === null) return;
+    this.#ask(leader, target, dice);
+    if (copies === undefined && this.repeats > 0) this.#insist(leader, target, dice);
+  }
+
+  /** Repeats a change at whichever node leads, sometimes with other copies. Often the first leader dies meanwhile. */
+  #insist(first: SimNode, target: MembershipTarget, dice: Random): void {
+    const later = (mostMs: number, action: () => void): void => {
+      this.#simulation.events.after(dice.between(0, mostMs), () => {
+        if (this.repeats > 0) action();
+      });
+    };
+    if (dice.next() < 0.5) later(100, () => first.crash(true));
+    for (let i = 0; i < this.repeats; i++)
+      later(800, () => {
+        const { leader, nodes } = this.#simulation;
+        const quorum = dice.next() < 0.5 ? drawQuorum(dice, target.voters.length) : {};
+        // A damaged disk must not become more important.
+        if (leader && !nodes.some((n) => n.tainted)) this.#ask(leader, { ...target, ...quorum }, dice);
+      });
+  }
+
+  #ask(leader: SimNode, target: MembershipTarget, dice: Random): void {
+    const simulation = this.#simulation;
     const { voters, learners = [] } = target;
     const setsQuorum = target.copies !== undefined;
     const quorum = setsQuorum ? `, a write with ${target.copies} copies in ${target.zones!} zones` : '';
@@ -75,7 +100,9 @@ export class Operator {
   #withQuorum(config: Config, dice: Random): MembershipTarget | null {
     const { voters, learners } = config;
     const target =
-      dice.next() < 0.6 ? { voters, learners, members: config.members } : this.#target(config, dice);
+      dice.next() < (this.repeats > 0 ? 0.2 : 0.6)
+        ? { voters, learners, members: config.members }
+        : this.#target(config, dice);
     if (target === null || voters.length === 0) return null;
     const members = target.members?.map((member) => ({ ...member, zone: zoneOf(member.id) }));
     return { ...target, members, ...drawQuorum(dice, target.voters.length) };

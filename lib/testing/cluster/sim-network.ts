@@ -1,6 +1,6 @@
 import type { Random } from '../../core/random.ts';
 import type { EventQueue } from '../event-queue.ts';
-import type { Weather } from '../faults/weather.ts';
+import type { Conditions } from '../faults/conditions.ts';
 
 /** A place in the network: that of a node or a client. For a node, it is the node's id. */
 export type Place = number;
@@ -22,15 +22,20 @@ const WINDOW = 10;
 export class SimNetwork {
   readonly events: EventQueue;
   readonly random: Random;
-  readonly weather: Weather;
+  readonly conditions: Conditions;
   readonly #cut = new Set<string>();
   readonly #pipes = new Set<SimPipe>();
 
   /** @internal Created by a simulation. */
-  constructor(events: EventQueue, random: Random, weather: Weather) {
+  constructor(events: EventQueue, random: Random, conditions: Conditions) {
     this.events = events;
     this.random = random;
-    this.weather = weather;
+    this.conditions = conditions;
+  }
+
+  /** The former name of `conditions`. */
+  get weather(): Conditions {
+    return this.conditions;
   }
 
   /** Stops all traffic from `from` to `to`. */
@@ -52,9 +57,9 @@ export class SimNetwork {
   }
 
   delayMs(): number {
-    const { random, weather } = this;
-    let delayMs = random.between(weather.minDelayMs, weather.maxDelayMs);
-    for (let again = RESEND_MS; random.next() < weather.lossRate && again < 1000; again *= 2)
+    const { random, conditions } = this;
+    let delayMs = random.between(conditions.minDelayMs, conditions.maxDelayMs);
+    for (let again = RESEND_MS; random.next() < conditions.lossRate && again < 1000; again *= 2)
       delayMs += again;
     return delayMs;
   }

@@ -18,7 +18,7 @@ import { SimNode } from './sim-node.ts';
 import { SimRuntime } from './sim-runtime.ts';
 import type { SimNodeOptions } from './sim-world.ts';
 import { hasAckingLogs } from '../faults/story.ts';
-import { fairWeather, type Weather } from '../faults/weather.ts';
+import { normalConditions, type Conditions } from '../faults/conditions.ts';
 
 export interface SimulationOptions {
   /** Seed for all random choices: the same seed gives the same run. */
@@ -66,10 +66,10 @@ export class Simulation {
   readonly random: Random;
   /** @internal */
   readonly checker: CoreChecker = new CoreChecker();
-  readonly weather: Weather = { ...fairWeather };
+  readonly conditions: Conditions = { ...normalConditions };
   readonly network: SimNetwork;
   readonly nodes: SimNode[] = [];
-  /** The disks that are slower than `weather`, with the longest duration of a sync. */
+  /** The disks that are slower than `conditions`, with the longest duration of a sync. */
   readonly slowDisks: Map<NodeId, number> = new Map();
   readonly clockDrift: number;
   /** @internal */
@@ -93,7 +93,7 @@ export class Simulation {
     this.random = new Random(options.seed);
     this.logsAck = hasAckingLogs(options.seed);
     this.clockDrift = options.clockDrift ?? 0;
-    this.network = new SimNetwork(this.events, this.random, this.weather);
+    this.network = new SimNetwork(this.events, this.random, this.conditions);
     const ids = Array.from({ length: options.nodes }, (_, i) => i + 1);
     this.#founders = ids.map((id) => memberOf(id).peerAddress);
     for (const id of ids) this.nodes.push(new SimNode(this, id, this.#optionsOf(id, this.#founders)));
@@ -141,6 +141,11 @@ export class Simulation {
       clientAddress: clientAddressOf(id),
       ...givenOf(this.#options.options ?? {}),
     };
+  }
+
+  /** The former name of `conditions`. */
+  get weather(): Conditions {
+    return this.conditions;
   }
 
   get nowMs(): number {
@@ -226,13 +231,14 @@ export class Simulation {
   /** @internal */
   diskMs(id: NodeId, step: DirectStep, bytes: number): number {
     if (step === 'deliver') return 0;
-    const { weather, random } = this;
-    const maxMs = this.slowDisks.get(id) ?? weather.maxDiskMs;
-    if (step === 'sync') return random.between(weather.minDiskMs, maxMs);
+    const { conditions, random } = this;
+    const maxMs = this.slowDisks.get(id) ?? conditions.maxDiskMs;
+    if (step === 'sync') return random.between(conditions.minDiskMs, maxMs);
     // The logs are small, so the maximum size of a read says little about the number of bytes that it returns.
     const moved = step === 'read' ? Math.min(bytes, 16 << 10) : bytes;
     return (
-      random.between(0, maxMs > weather.maxDiskMs ? maxMs / 4 : weather.minDiskMs) + moved / DISK_BYTES_PER_MS
+      random.between(0, maxMs > conditions.maxDiskMs ? maxMs / 4 : conditions.minDiskMs) +
+      moved / DISK_BYTES_PER_MS
     );
   }
 

@@ -10,6 +10,7 @@ import { takeSnapshot } from './core-snapshots.ts';
 import {
   drawQuorum,
   FaultPlan,
+  hasImpatience,
   hasLulls,
   hasQuorums,
   lullMs,
@@ -85,7 +86,7 @@ class Story {
     this.#chaosMs = dice.between(2000, 8000);
     this.#loadMs = this.#pick([5, 20, 60]);
     this.#snapshots = dice.next() < 0.7;
-    const changes = dice.next() < 0.6;
+    const changes = dice.next() < 0.6 || hasImpatience(seed);
     this.#readRate = this.#pick([0.1, 0.3, 1]);
     const spares = changes ? this.#pick([0, 1, 2]) : 0;
     this.cluster = new CoreCluster({
@@ -98,7 +99,7 @@ class Story {
       trace: options.trace,
     });
     const maxDiskMs = this.#pick([1, 3, 20, 100]);
-    Object.assign(this.cluster.weather, {
+    Object.assign(this.cluster.conditions, {
       lossRate: this.#pick([0, 0, 0.02, 0.1]),
       duplicateRate: this.#pick([0, 0.05, 0.2]),
       reorder: dice.next() < 0.4,
@@ -154,7 +155,7 @@ class Story {
     }
   }
 
-  // --- fair weather -------------------------------------------------------------------------------------------------
+  // --- after faults -------------------------------------------------------------------------------------------------
 
   #settle(): void {
     const { cluster } = this;

@@ -8,7 +8,7 @@ import type { CoreWorld } from './core-world.ts';
 import { EventQueue } from '../event-queue.ts';
 import { describePacket, isLossReport, laneOf, type Packet } from './packet.ts';
 import { hasAckingLogs, hasQuorums, zoneOf } from '../faults/story.ts';
-import { fairWeather, type Weather } from '../faults/weather.ts';
+import { normalConditions, type Conditions } from '../faults/conditions.ts';
 
 export interface CoreClusterOptions {
   readonly seed: number;
@@ -29,7 +29,7 @@ export class CoreCluster implements CoreWorld<CoreNode> {
   readonly events: EventQueue = new EventQueue();
   readonly random: Random;
   readonly checker: CoreChecker = new CoreChecker();
-  readonly weather: Weather = { ...fairWeather };
+  readonly conditions: Conditions = { ...normalConditions };
   readonly nodes: CoreNode[] = [];
   readonly clockDrift: number;
   readonly #options: CoreClusterOptions;
@@ -112,19 +112,19 @@ export class CoreCluster implements CoreWorld<CoreNode> {
   }
 
   send(from: CoreNode, to: NodeId, packet: Packet): void {
-    const { random, weather } = this;
+    const { random, conditions } = this;
     if (packet.kind === 'message' && packet.message.kind === 'heartbeat' && packet.message.restMs > 0)
       this.rests++;
-    const lost = this.#cut.has(`${from.id}>${to}`) || random.next() < weather.lossRate;
+    const lost = this.#cut.has(`${from.id}>${to}`) || random.next() < conditions.lossRate;
     if (this.tracing) this.trace(`${from.id} → ${to}  ${describePacket(packet)}${lost ? '  (lost)' : ''}`);
     if (lost) return;
     const lane = `${from.id}>${to}${laneOf(packet)}`;
     const { incarnation } = from;
     const addressee = this.node(to)?.incarnation;
-    const copies = random.next() < weather.duplicateRate ? 2 : 1;
+    const copies = random.next() < conditions.duplicateRate ? 2 : 1;
     for (let i = 0; i < copies; i++) {
-      let atMs = this.nowMs + random.between(weather.minDelayMs, weather.maxDelayMs);
-      if (!weather.reorder && i === 0) {
+      let atMs = this.nowMs + random.between(conditions.minDelayMs, conditions.maxDelayMs);
+      if (!conditions.reorder && i === 0) {
         atMs = Math.max(atMs, this.#laneBusy.get(lane) ?? 0);
         this.#laneBusy.set(lane, atMs);
       }
@@ -161,8 +161,8 @@ export class CoreCluster implements CoreWorld<CoreNode> {
 
   /** Called when the receiver has finished processing a snapshot. Its answer may be lost, too. */
   snapshotDone(receiver: CoreNode, sender: NodeId): void {
-    if (this.#cut.has(`${receiver.id}>${sender}`) || this.random.next() < this.weather.lossRate) return;
-    this.events.after(this.random.between(this.weather.minDelayMs, this.weather.maxDelayMs), () => {
+    if (this.#cut.has(`${receiver.id}>${sender}`) || this.random.next() < this.conditions.lossRate) return;
+    this.events.after(this.random.between(this.conditions.minDelayMs, this.conditions.maxDelayMs), () => {
       const node = this.node(sender)!;
       if (node.up) node.act(() => node.core.snapshotFinished(receiver.id));
     });
@@ -180,7 +180,7 @@ export class CoreCluster implements CoreWorld<CoreNode> {
     const { incarnation } = node;
     const covered = node.disk.pending;
     this.#syncing.set(node.id, incarnation);
-    this.events.after(this.random.between(this.weather.minDiskMs, this.weather.maxDiskMs), () => {
+    this.events.after(this.random.between(this.conditions.minDiskMs, this.conditions.maxDiskMs), () => {
       if (node.incarnation !== incarnation || !node.up) return;
       for (let i = 1; i < covered; i++) node.disk.complete();
       const last = node.disk.complete();
@@ -204,7 +204,7 @@ export class CoreCluster implements CoreWorld<CoreNode> {
   /** Runs `action` on `node` after some disk work outside the log's lane, unless the node crashes first. */
   later(node: CoreNode, action: () => void): void {
     const { incarnation } = node;
-    const delayMs = this.random.between(this.weather.minDiskMs, this.weather.maxDiskMs) * 4;
+    const delayMs = this.random.between(this.conditions.minDiskMs, this.conditions.maxDiskMs) * 4;
     this.events.after(delayMs, () => {
       if (node.incarnation === incarnation && node.up) node.act(action);
     });

@@ -1,11 +1,14 @@
 import { isMember } from '../../core/quorum.ts';
 import type { Random } from '../../core/random.ts';
-import type { NodeId } from '../../core/types.ts';
+import type { Config, NodeId } from '../../core/types.ts';
 import { memberOf, type CoreCluster } from './core-cluster.ts';
 import type { CoreNode } from './core-node.ts';
 import { partition, partitionKinds } from '../faults/partitions.ts';
-import { drawQuorum, hasQuorums, pick, type FaultPlan } from '../faults/story.ts';
-import { fairWeather } from '../faults/weather.ts';
+import { drawQuorum, hasImpatience, hasQuorums, pick, type FaultPlan } from '../faults/story.ts';
+import { normalConditions } from '../faults/conditions.ts';
+
+/** How many further leaders an impatient operator asks for the same change. */
+const REPEATS = 3;
 
 export interface CoreNemesisOptions {
   readonly seed: number;
@@ -45,8 +48,8 @@ export class CoreNemesis {
   heal(): void {
     const cluster = this.#cluster;
     this.#calm = true;
-    cluster.trace('fair weather');
-    Object.assign(cluster.weather, fairWeather);
+    cluster.trace('the faults end');
+    Object.assign(cluster.conditions, normalConditions);
     cluster.healLinks();
     for (const node of cluster.nodes) {
       if (!node.up) cluster.restart(node);
@@ -142,32 +145,81 @@ export class CoreNemesis {
   }
 
   #slowDisk(fate: Random): void {
-    const { weather, events } = this.#cluster;
-    weather.maxDiskMs = fate.between(50, 600);
+    const { conditions, events } = this.#cluster;
+    conditions.maxDiskMs = fate.between(50, 600);
     events.after(fate.between(50, 500), () => {
-      if (!this.#calm) weather.maxDiskMs = this.#options.maxDiskMs;
+      if (!this.#calm) conditions.maxDiskMs = this.#options.maxDiskMs;
     });
   }
 
   #changeConfig(leader: CoreNode, fate: Random): void {
     // A node that must not vote until its log is complete must not be needed for a majority.
     if (this.#cluster.nodes.some((n) => n.tainted)) return;
+    const { seed } = this.#options;
     const ids = this.#cluster.nodes.map((n) => n.id);
     // In stories about quorums, often only the quorum settings are changed.
-    const keeps = hasQuorums(this.#options.seed) && fate.next() < 0.6;
-    const voters = keeps ? [...leader.core.config.voters] : ids.filter(() => fate.next() < 0.6);
+    const keeps = hasQuorums(seed) && !hasImpatience(seed) && fate.next() < 0.6;
+    const shareOf = (id: NodeId): number => (hasImpatience(seed) && id === leader.id ? 0.2 : 0.6);
+    const voters = keeps ? [...leader.core.config.voters] : ids.filter((id) => fate.next() < shareOf(id));
     const learners = ids.filter((id) => !voters.includes(id) && fate.next() < 0.5);
+    this.#propose(leader, { voters, learners }, fate, hasImpatience(seed) ? REPEATS : 0);
+  }
+
+  #propose(
+    leader: CoreNode,
+    target: Pick<Config, 'voters' | 'learners'>,
+    fate: Random,
+    repeats: number,
+  ): void {
+    const cluster = this.#cluster;
     const { seed } = this.#options;
-    const members = ids.map((id) => memberOf(id, seed));
+    const { voters, learners } = target;
+    const members = cluster.nodes.map(({ id }) => memberOf(id, seed));
     const quorum = hasQuorums(seed) ? drawQuorum(fate, voters.length) : {};
-    const result = leader.core.proposeConfig(
-      { voters, learners, members, ...quorum },
-      leader.core.configIndex,
-    );
+    const result = leader.core.proposeConfig({ ...target, members, ...quorum }, leader.core.configIndex);
     if (hasQuorums(seed) && typeof result === 'number') this.quorums++;
-    this.#cluster.trace(
+    cluster.trace(
       `${leader.id} config voters ${voters.join(' ')} learners ${learners.join(' ')} ${JSON.stringify(quorum)}: ${result}`,
     );
+    if (repeats === 0) return;
+    if (typeof result === 'number' && fate.next() < 0.9) this.#interrupt(leader, fate);
+    const { term } = leader.core;
+    const repeatAt = (next: CoreNode): void => {
+      if (!cluster.nodes.some((n) => n.tainted))
+        next.act(() => this.#propose(next, target, fate, repeats - 1));
+    };
+    this.#when(() => this.#leaderAfter(term), repeatAt);
+  }
+
+  /** Cuts a leader off as soon as it has appended the next configuration, or this one, and lets it crash then. */
+  #interrupt(leader: CoreNode, fate: Random): void {
+    const cluster = this.#cluster;
+    const index = leader.core.configIndex + (leader.core.termCommitted ? 1 : 0);
+    this.#when(
+      () => (leader.running && leader.core.configIndex >= index ? leader : undefined),
+      () => {
+        for (const { id } of cluster.nodes) if (id !== leader.id) cluster.cut(leader.id, id);
+        cluster.events.after(fate.between(0, 2 * this.#options.maxDiskMs + 5), () => {
+          if (this.#calm) return;
+          this.#crash(leader, fate);
+          cluster.healLinks();
+        });
+      },
+    );
+  }
+
+  #leaderAfter(term: number): CoreNode | undefined {
+    return this.#cluster.nodes.find((n) => n.running && n.core.role === 'leader' && n.core.term > term);
+  }
+
+  /** Calls `action` with the node that `find` returns, as soon as it returns one. Gives up after two seconds. */
+  #when(find: () => CoreNode | undefined, action: (node: CoreNode) => void, leftMs = 2000): void {
+    this.#cluster.events.after(1, () => {
+      if (this.#calm || leftMs === 0) return;
+      const node = find();
+      if (node === undefined) this.#when(find, action, leftMs - 1);
+      else action(node);
+    });
   }
 
   #onLeader(action: (leader: CoreNode) => void): void {

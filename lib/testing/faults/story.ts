@@ -38,6 +38,16 @@ export function hasQuorums(seed: number): boolean {
   return seed >= QUORUMS_FROM;
 }
 
+/**
+ * From this seed on, operators are impatient: they repeat a change of the members at whichever node leads, sometimes with
+ * other copies. The change often removes the leader, and the leader often dies in the middle of it.
+ */
+export const IMPATIENCE_FROM = 4_000_000_000;
+
+export function hasImpatience(seed: number): boolean {
+  return seed >= IMPATIENCE_FROM;
+}
+
 /** Returns the zone of a node in stories with zones. */
 export function zoneOf(id: number): string {
   return 'abc'[id % 3]!;

@@ -1,7 +1,7 @@
 // MIT 6.5840, lab 3C: what survives a crash. Own words, own core.
 import t from 'tap';
 import { ELECTION_TIMEOUT_MS, Lab, unreliable, veryLate } from '../support/lab.ts';
-import type { Weather } from '../../../lib/testing/faults/weather.ts';
+import type { Conditions } from '../../../lib/testing/faults/conditions.ts';
 
 t.test('Persist1: committed entries survive crashes of all nodes, the leader or a follower', async (t) => {
   const lab = new Lab(3);
@@ -102,12 +102,12 @@ t.test('UnreliableAgree: many entries at once over a network that loses, doubles
   t.ok(lab.committed >= 20);
 });
 
-for (const [name, weather] of [
+for (const [name, conditions] of [
   ['unreliable', unreliable],
   ['messages later than elections', veryLate],
 ] as const) {
   t.test(`Figure8Unreliable: leaders come and go while messages arrive long after (${name})`, async (t) => {
-    const lab = new Lab(5, weather);
+    const lab = new Lab(5, conditions);
     for (let round = 0; round < 400; round++) {
       for (const node of lab.nodes) if (node.core.role === 'leader') lab.propose(node);
       lab.run(lab.dice.next() < 0.1 ? lab.dice.between(0, 500) : lab.dice.between(0, 13));
@@ -117,15 +117,15 @@ for (const [name, weather] of [
       else if (away.length > 0) lab.rejoin(away[0]!);
     }
     lab.rejoin(1, 2, 3, 4, 5);
-    Object.assign(lab.cluster.weather, { lossRate: 0, maxDelayMs: 30 });
+    Object.assign(lab.cluster.conditions, { lossRate: 0, maxDelayMs: 30 });
     lab.agree();
     lab.until('equal logs', () => lab.settled);
     t.pass(`${lab.committed} entries`);
   });
 }
 
-function churn(weather: Partial<Weather>): Lab {
-  const lab = new Lab(5, weather);
+function churn(conditions: Partial<Conditions>): Lab {
+  const lab = new Lab(5, conditions);
   for (let round = 0; round < 20; round++) {
     // Everybody is asked, all the time; who leads takes it.
     for (let i = 0; i < 10; i++) {

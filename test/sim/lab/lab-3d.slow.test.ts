@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { CoreNode } from '../../../lib/testing/cores/core-node.ts';
 import { takeSnapshot } from '../../../lib/testing/cores/core-snapshots.ts';
-import type { Weather } from '../../../lib/testing/faults/weather.ts';
+import type { Conditions } from '../../../lib/testing/faults/conditions.ts';
 import { Lab, unreliable } from '../support/lab.ts';
 
 /** Every node takes a snapshot and drops the whole log behind it. */
@@ -21,8 +21,8 @@ t.test('SnapshotBasic: logs are cut behind snapshots while entries keep coming',
 });
 
 /** A node is away, cut off or crashed, while the others go on and drop what it would need. */
-function install(weather: Partial<Weather>, crashes: boolean): Lab {
-  const lab = new Lab(3, weather);
+function install(conditions: Partial<Conditions>, crashes: boolean): Lab {
+  const lab = new Lab(3, conditions);
   lab.agree();
   for (let round = 0; round < 8; round++) {
     const leader = lab.leader();

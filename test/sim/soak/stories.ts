@@ -1,6 +1,3 @@
-import { combine } from '../../../lib/machine/combined/combine.ts';
-import { QueuePart } from '../../../lib/machine/queues/queue-part.ts';
-import { simulate } from '../../../lib/testing/simulate.ts';
 import { lockChaos } from '../support/lock-chaos.ts';
 import { mapChaos } from '../support/map-chaos.ts';
 import { mergedChaos } from '../support/merged-chaos.ts';
@@ -59,7 +56,7 @@ export async function tell(kind: Kind, seed: number, options: StoryOptions = {})
     case 'maps':
       return (await mapChaos(seed, trace)).simulatedMs;
     case 'queues':
-      return (await queueStory(seed, { simulate, combine, QueuePart }, trace)).simulatedMs;
+      return (await queueStory(seed, trace)).simulatedMs;
     case 'locks':
       return (await lockChaos(seed, trace)).simulatedMs;
     case 'merged':

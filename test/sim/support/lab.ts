@@ -2,14 +2,14 @@ import type { NodeId } from '../../../lib/core/types.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { CoreCluster } from '../../../lib/testing/cores/core-cluster.ts';
 import type { CoreNode } from '../../../lib/testing/cores/core-node.ts';
-import type { Weather } from '../../../lib/testing/faults/weather.ts';
+import type { Conditions } from '../../../lib/testing/faults/conditions.ts';
 
 export const ELECTION_TIMEOUT_MS = 200;
 /** As much time as anything here may take. */
 const PATIENCE_MS = 20_000;
 
 /** Messages get lost, doubled, late and out of order. */
-export const unreliable: Partial<Weather> = {
+export const unreliable: Partial<Conditions> = {
   lossRate: 0.1,
   duplicateRate: 0.1,
   reorder: true,
@@ -18,7 +18,12 @@ export const unreliable: Partial<Weather> = {
 };
 
 /** Late enough to be of another time: the "long reordering" of the labs. */
-export const veryLate: Partial<Weather> = { lossRate: 0.1, reorder: true, minDelayMs: 1, maxDelayMs: 1200 };
+export const veryLate: Partial<Conditions> = {
+  lossRate: 0.1,
+  reorder: true,
+  minDelayMs: 1,
+  maxDelayMs: 1200,
+};
 
 export interface Sent {
   readonly from: NodeId;
@@ -37,7 +42,7 @@ export class Lab {
   readonly dice: Random;
   readonly #apart = new Set<NodeId>();
 
-  constructor(nodes: number, weather: Partial<Weather> = {}, seed = 1) {
+  constructor(nodes: number, conditions: Partial<Conditions> = {}, seed = 1) {
     this.dice = new Random(seed ^ 0x1234567);
     this.cluster = new CoreCluster({
       seed,
@@ -58,7 +63,7 @@ export class Lab {
         if (found) this.sent.push({ from: Number(found[1]), to: Number(found[2]), text: found[3]! });
       },
     });
-    Object.assign(this.cluster.weather, weather);
+    Object.assign(this.cluster.conditions, conditions);
   }
 
   get nodes(): readonly CoreNode[] {

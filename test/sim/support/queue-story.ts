@@ -1,18 +1,11 @@
-import type { combine } from '../../../lib/machine/combined/combine.ts';
-import type { QueuePart } from '../../../lib/machine/queues/queue-part.ts';
+import { combine } from '../../../lib/machine/combined/combine.ts';
+import { QueuePart } from '../../../lib/machine/queues/queue-part.ts';
 import type { SequentialModel } from '../../../lib/testing/checks/linearizability.ts';
 import type { Actor } from '../../../lib/testing/cluster/cluster-story.ts';
-import type { simulate, SimulateResult } from '../../../lib/testing/simulate.ts';
+import { simulate, type SimulateResult } from '../../../lib/testing/simulate.ts';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { QueueRules } from './queue-rules.ts';
-
-/** The code under test, which may be a copy with a bug in it. */
-export interface QueueCode {
-  readonly simulate: typeof simulate;
-  readonly combine: typeof combine;
-  readonly QueuePart: typeof QueuePart;
-}
 
 /** Every command on the queue `rules` is checked by `QueueRules`; those on `history` must be linearizable. */
 const RULES = 'rules';
@@ -46,7 +39,6 @@ const model = (): SequentialModel<string, Input, Output> => ({
 /** Runs workers and those who push on a simulated cluster, under every fault that the simulator knows. */
 export async function queueStory(
   seed: number,
-  { simulate, combine, QueuePart }: QueueCode,
   trace?: (line: string) => void,
 ): Promise<SimulateResult & { readonly checked: number }> {
   const rules = new QueueRules(RULES);

@@ -1,7 +1,7 @@
-import type { Bug } from './bug-zoo.ts';
+import type { Bug } from './find-bugs.ts';
 
 /** Bugs of lock services, found by `support/lock-chaos.ts`. `file` is in lib/, without its ending. */
-export const lockZoo: readonly Bug[] = [
+export const lockBugs: readonly Bug[] = [
   {
     name: 'a claim that nobody renews is prolonged forever',
     seenIn: 'etcd #9888',

@@ -1,7 +1,7 @@
-import type { Bug } from './bug-zoo.ts';
+import type { Bug } from './find-bugs.ts';
 
 /** Bugs of data that merges, found by `test/merge/support/merged-world.ts`. `file` is in lib/, without its ending. */
-export const mergedZoo: readonly Bug[] = [
+export const mergedBugs: readonly Bug[] = [
   {
     name: 'a node goes on as its former self',
     seenIn: 'actor-ts #955; Yjs, client ids that are used again',

@@ -1,5 +1,5 @@
 /** Current conditions of the network and the disks; a nemesis may change them. Times in milliseconds. */
-export interface Weather {
+export interface Conditions {
   minDelayMs: number;
   maxDelayMs: number;
   /** Share of messages that are lost or, on a connection, must be resent, which delays those behind them. */
@@ -11,7 +11,7 @@ export interface Weather {
   maxDiskMs: number;
 }
 
-export const fairWeather: Readonly<Weather> = {
+export const normalConditions: Readonly<Conditions> = {
   minDelayMs: 1,
   maxDelayMs: 5,
   lossRate: 0,

@@ -1,26 +1,13 @@
-import { QUORUMS_FROM } from '../../lib/testing/faults/story.ts';
-
-/** A known bug, as a change of one line or a few in the compiled core. */
-export interface Bug {
-  readonly name: string;
-  /** Who had it. */
-  readonly seenIn: string;
-  /** File of lib/core (in the zoo of whole nodes: of lib), without its ending. */
-  readonly file: string;
-  readonly change: readonly (readonly [from: string, to: string])[];
-  /** Seeds within which it must be found. */
-  readonly within: number;
-  /** The first seed that is tried; default 1. */
-  readonly from?: number;
-}
+import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/faults/story.ts';
+import type { Bug } from './find-bugs.ts';
 
 /**
  * Bugs of Raft implementations, this one's own included. A simulator that has never caught anything proves nothing:
  * each of these must be found. (Bugs that need a rarer coincidence than a thousand seeds make have their golden story.)
- * A change whose text is not in the file any more fails the test, so that the zoo keeps up
+ * A change whose text is not in the file any more fails the test, so that the list keeps up
  * with the code.
  */
-export const zoo: readonly Bug[] = [
+export const coreBugs: readonly Bug[] = [
   {
     name: 'votes and vote requests leave before they are durable',
     seenIn: 'sofa-jraft #1241 and PR 1245',
@@ -48,6 +35,7 @@ export const zoo: readonly Bug[] = [
       ],
     ],
     within: 1000,
+    foundBy: 582,
   },
   {
     name: 'entries of earlier terms are committed by counting',
@@ -88,6 +76,7 @@ export const zoo: readonly Bug[] = [
     file: 'persistence',
     change: [['p.lastIndex = Math.min(p.lastIndex, index - 1);', ';']],
     within: 1000,
+    foundBy: 155,
   },
   {
     name: 'half of the voters are a majority',
@@ -144,6 +133,7 @@ export const zoo: readonly Bug[] = [
     file: 'replication',
     change: [['s.configs.truncateFrom(first);', ';']],
     within: 300,
+    foundBy: 49,
   },
   {
     name: 'a snapshot keeps the configuration of the log it replaces',
@@ -151,6 +141,7 @@ export const zoo: readonly Bug[] = [
     file: 'snapshot',
     change: [['s.configs.reset({ index: meta.configIndex, config: meta.config });', ';']],
     within: 1000,
+    foundBy: 50,
   },
   {
     name: 'reads are answered without asking anyone',
@@ -158,6 +149,7 @@ export const zoo: readonly Bug[] = [
     file: 'reads',
     change: [['(s.progress.get(id)?.readSeq ?? 0)', 's.readRound']],
     within: 1000,
+    foundBy: 51,
   },
   {
     name: 'reads are answered before the first commit of the term',
@@ -179,6 +171,7 @@ export const zoo: readonly Bug[] = [
     file: 'elections/transfer',
     change: [['return !s.isVoter && s.configs.currentIndex <= s.commitIndex', 'return false']],
     within: 300,
+    foundBy: 50,
   },
   {
     name: 'a joint configuration whose leader died is never left',
@@ -186,6 +179,7 @@ export const zoo: readonly Bug[] = [
     file: 'commit',
     change: [['const configNews = termNews ||', 'const configNews =']],
     within: 300,
+    foundBy: 49,
   },
   {
     name: 'a node that alone has the entry that removes it does not campaign',
@@ -195,6 +189,21 @@ export const zoo: readonly Bug[] = [
       ['return s.isVoter || s.configs.sinceCommitted(s.commitIndex).some(', 'return s.isVoter || [].some('],
     ],
     within: 1000,
+    foundBy: 88,
+  },
+  {
+    name: 'a node that was a voter two configurations ago does not campaign',
+    seenIn: 'here',
+    file: 'config-stack',
+    change: [
+      [
+        'slice(Math.max(this.#stack.findLastIndex(isCommitted), 0))',
+        'slice(Math.max(this.#stack.findLastIndex(isCommitted), 0)).slice(-2)',
+      ],
+    ],
+    from: IMPATIENCE_FROM,
+    foundBy: IMPATIENCE_FROM + 74,
+    within: 1000,
   },
   {
     name: 'an append asks behind an entry that is compacted away',
@@ -202,6 +211,7 @@ export const zoo: readonly Bug[] = [
     file: 'replication',
     change: [['if (pr.next - 1 < s.log.prevIndex)\n        pr.becomeProbe(pr.match + 1);', 'if (false) ;']],
     within: 100,
+    foundBy: 33,
   },
   {
     name: 'a leader elected and deposed in one turn leaves its no-op behind',
@@ -211,6 +221,7 @@ export const zoo: readonly Bug[] = [
     // One story in 1,400: candidates help no rivals any more, so that hardly anybody is deposed at once.
     from: 12_601,
     within: 1000,
+    foundBy: 12882,
   },
   {
     name: 'a lease outlives the promises it stands on',
@@ -218,6 +229,7 @@ export const zoo: readonly Bug[] = [
     file: 'elections/lease',
     change: [['promise * (1 - CLOCK_DRIFT)', 'promise * 1.5']],
     within: 1000,
+    foundBy: 415,
   },
   {
     name: 'a leader that has asked for a transfer keeps its lease',
@@ -225,6 +237,7 @@ export const zoo: readonly Bug[] = [
     file: 'elections/lease',
     change: [['if (s.transfer !== null || s.leaseVoid)', 'if (false)']],
     within: 1000,
+    foundBy: 72,
   },
   {
     name: 'a node with a damaged log votes',
@@ -232,6 +245,7 @@ export const zoo: readonly Bug[] = [
     file: 'elections/election',
     change: [['!hasLost(s) && (', '(']],
     within: 1000,
+    foundBy: 472,
   },
   {
     name: 'the commit index of a leader counts for entries that were not compared with its own',
@@ -239,6 +253,7 @@ export const zoo: readonly Bug[] = [
     file: 'replication',
     change: [['Math.min(m.commit, s.verifiedIndex)));', 'Math.min(m.commit, log.lastIndex)));']],
     within: 300,
+    foundBy: 29,
   },
   {
     name: 'what was verified with a leader outlives a candidacy',
@@ -251,6 +266,7 @@ export const zoo: readonly Bug[] = [
       ],
     ],
     within: 1000,
+    foundBy: 598,
   },
   {
     name: 'the leader does not forget what a damaged node acknowledged',
@@ -258,5 +274,6 @@ export const zoo: readonly Bug[] = [
     file: 'quarantine',
     change: [['pr.forget(m.nonce, s.log.lastIndex);', 'pr.lostNonce = m.nonce;']],
     within: 1000,
+    foundBy: 30,
   },
 ];

@@ -1,10 +1,10 @@
-import type { Bug } from './bug-zoo.ts';
+import type { Bug } from './find-bugs.ts';
 
 /**
  * Bugs outside of the core (or of what only whole nodes do with it), found by the simulator of whole nodes. `file` is in
  * lib/, without its ending.
  */
-export const clusterZoo: readonly Bug[] = [
+export const clusterBugs: readonly Bug[] = [
   {
     name: 'a write is acknowledged before it is synced',
     seenIn: 'ra 39490978; Redis, PostgreSQL (ATC 2020)',

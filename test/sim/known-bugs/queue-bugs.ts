@@ -1,7 +1,7 @@
-import type { Bug } from './bug-zoo.ts';
+import type { Bug } from './find-bugs.ts';
 
 /** Bugs of queues, found by the simulator with workers that die and come back late. */
-export const queueZoo: readonly Bug[] = [
+export const queueBugs: readonly Bug[] = [
   {
     name: 'a job goes with the worker that has taken it',
     seenIn: 'go-redis #697, Redis #949',

@@ -1,0 +1,13 @@
+import t from 'tap';
+import { findBugs } from './find-bugs.ts';
+import { lockBugs } from './lock-bugs.ts';
+import { mergedBugs } from './merged-bugs.ts';
+import { queueBugs } from './queue-bugs.ts';
+import { timeBugs } from './time-bugs.ts';
+import { waitingBugs } from './waiting-bugs.ts';
+
+findBugs(t, { module: 'test/sim/support/queue-story', name: 'queueStory' }, queueBugs);
+findBugs(t, { module: 'test/sim/support/lock-chaos', name: 'lockChaos' }, lockBugs);
+findBugs(t, { module: 'test/sim/support/waiting-story', name: 'waitingStory' }, waitingBugs);
+findBugs(t, { module: 'test/sim/support/time-story', name: 'timeStory' }, timeBugs);
+findBugs(t, { module: 'test/merge/support/merged-world', name: 'mergedChaos' }, mergedBugs);

@@ -1,0 +1,21 @@
+import type { Bug } from './find-bugs.ts';
+
+/** Bugs of clocks, found by `support/time-story.ts`. */
+export const timeBugs: readonly Bug[] = [
+  {
+    name: "the cluster's clock hurries after wall clocks that were set",
+    seenIn: 'here',
+    file: 'node/clock/cluster-clock',
+    change: [['SLEW = 0.001', 'SLEW = 0.5']],
+    within: 10,
+  },
+  {
+    name: "cron follows the leader's own clock",
+    seenIn: 'here',
+    file: 'node/clock/wall-clocks',
+    change: [
+      ['return Math.floor(atMs + this.#agreedAheadMs)', 'return Math.floor(this.#parts.runtime.wallNow())'],
+    ],
+    within: 10,
+  },
+];
