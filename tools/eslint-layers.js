@@ -1,8 +1,8 @@
 /**
  * The house's layers, as a lint rule. Imports go down this list and never up or sideways:
  *
- *   bin > lib/testing, lib/server, lib/primitives > lib/operations > lib/client > lib/node > lib/machine > lib/transport > lib/log > lib/merge
- *     > lib/bytes > lib/util > protocol > lib/core
+ *   bin > lib/testing, lib/server, lib/primitives, lib/bullmq > lib/operations > lib/client > lib/node > lib/machine
+ *     > lib/transport > lib/log > lib/merge > lib/bytes > lib/util > protocol > lib/core
  *
  * - lib/index.ts is the public entry: it may import everything below bin.
  * - Any other file directly in lib/ would be a leaf: everything above lib/core may import it, and it imports only
@@ -10,7 +10,8 @@
  * - lib/core imports nothing outside lib/core, not even Node's own modules.
  * - protocol may import only types from lib/core.
  * - lib/merge and lib/bytes are pure: of Node's own modules they import only those in PURE_MODULES.
- * - Packages: below the front door only those in LIBRARY_PACKAGES. lib/server and bin may use any dependency.
+ * - Packages: below the front door only those in LIBRARY_PACKAGES. lib/server and bin may use any dependency,
+ *   and lib/bullmq the types of BullMQ.
  *
  * Type-only imports and `import()` count like any other import.
  */
@@ -21,6 +22,7 @@ const RANK = new Map([
   ['lib/testing', 11],
   ['lib/server', 11],
   ['lib/primitives', 11],
+  ['lib/bullmq', 11],
   ['lib/operations', 10.5],
   ['lib/client', 10],
   ['lib/node', 9],
@@ -54,13 +56,14 @@ function packageOf(specifier) {
   return specifier.startsWith('@') ? parts.slice(0, 2).join('/') : parts[0];
 }
 
-function checkPackage(from, specifier) {
+function checkPackage(from, specifier, typeOnly) {
   if (from === 'lib/core') return `lib/core imports nothing outside lib/core ('${specifier}')`;
   if (PURE.has(from))
     return PURE_MODULES.has(specifier) ? undefined : `${from} is pure, and does not import '${specifier}'`;
   if (specifier.startsWith('node:')) return undefined;
   const name = packageOf(specifier);
   if (name === 'cordwood') return `import '${specifier}' by its relative path`;
+  if (from === 'lib/bullmq' && name === 'bullmq' && typeOnly) return undefined;
   if (ANY_PACKAGE.has(from) || LIBRARY_PACKAGES.has(name)) return undefined;
   return `package '${name}' is for lib/server and bin only, not for ${from}`;
 }
@@ -111,7 +114,7 @@ export const layers = {
       } else if (specifier.startsWith('.')) {
         why = checkLayer(from, layerOf(path.join(path.dirname(file), specifier)), isTypeOnly(node));
       } else {
-        why = checkPackage(from, specifier);
+        why = checkPackage(from, specifier, isTypeOnly(node));
       }
       if (why !== undefined) context.report({ node: source, messageId: 'layer', data: { why } });
     }

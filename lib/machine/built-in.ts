@@ -1,3 +1,4 @@
+import { BullPart } from './bullmq/bull-part.ts';
 import { combine } from './combined/combine.ts';
 import type { MachinePart } from './combined/machine-part.ts';
 import { CounterPart } from './counters/counter-part.ts';
@@ -13,12 +14,12 @@ import type { StateMachine } from './state-machine.ts';
  */
 function newParts(): MachinePart[] {
   const locks = new LockPart();
-  return [new MapPart({ locks }), locks, new CounterPart(), new QueuePart()];
+  return [new MapPart({ locks }), locks, new CounterPart(), new QueuePart(), new BullPart()];
 }
 
 /**
- * Creates the state machine that `cordwood start` runs: stacks, maps, queues, locks and counters. Until a part is active,
- * the data contains only stacks, which version 0.1.0 can read.
+ * Creates the state machine that `cordwood start` runs: stacks, maps, queues, locks, counters and BullMQ's queues. Until
+ * a part is active, the data contains only stacks, which version 0.1.0 can read.
  */
 export function builtInMachine(): StateMachine {
   return combine({ name: 'stack', base: new StackMachine(), parts: newParts() });

@@ -13,6 +13,7 @@ export type {
   MapPage,
   MapTransaction,
 } from '../machine/maps/operations.ts';
+export { BullPart } from '../machine/bullmq/bull-part.ts';
 export { CounterPart } from '../machine/counters/counter-part.ts';
 export type { AddOptions, CounterInfo, ExpiringCount } from '../client/counters/counter.ts';
 export { Counter } from '../client/counters/counter.ts';

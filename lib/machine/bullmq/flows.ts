@@ -1,0 +1,174 @@
+import { List, LISTS, type Parent, Standing } from './calls.ts';
+import { dropClaim } from './deduplication.ts';
+import { delay, enqueue } from './moves.ts';
+import { type Job, sortable } from './records.ts';
+import type { Store } from './store.ts';
+
+/*
+ * Parents and their children, and the removal of jobs, which concerns both. Nothing here is recursive: a flow may be
+ * deeper than the stack, and a job can be made its own ancestor.
+ */
+
+export function childPrefix(parentKey: string, standing: Standing): string {
+  return `${parentKey}\0${standing}`;
+}
+
+export function hasChild(store: Store, parent: Job, standing: Standing): boolean {
+  if (parent.details?.isParent !== true) return false;
+  return store.tables.children.first({ prefix: childPrefix(parent.key, standing) }) !== undefined;
+}
+
+function link(store: Store, parent: Job, standing: Standing, child: Job, value = ''): void {
+  if (parent.details?.isParent !== true) parent.note({ isParent: true });
+  store.tables.children.set(childPrefix(parent.key, standing) + child.key, value);
+}
+
+/** Returns whether the child had this standing. */
+function unlink(store: Store, parent: Job, standing: Standing, child: Job): boolean {
+  return store.tables.children.delete(childPrefix(parent.key, standing) + child.key);
+}
+
+/** Makes `child` a child of `parent`, which gets its result at once if it has one. */
+export function adopt(store: Store, parent: Job, child: Job, { fpof, cpof, idof, rdof }: Parent): void {
+  const isSet = (flag: unknown): true | undefined => (flag === true ? true : undefined);
+  const { id, queue } = parent;
+  child.note({
+    parent: { id, queueKey: queue.name, fpof: isSet(fpof), rdof: isSet(rdof), idof: isSet(idof), cpof: isSet(cpof) },
+  });
+  if (child.state === List.completed) link(store, parent, Standing.processed, child, child.returnValue!);
+  else link(store, parent, Standing.unprocessed, child);
+}
+
+/** Lets a parent go on if it waits for its children and none is left. */
+export function releaseIfDone(store: Store, parent: Job, atMs: number): void {
+  if (parent.state === List.waitingChildren && !hasChild(store, parent, Standing.unprocessed))
+    release(store, parent, atMs);
+}
+
+function release(store: Store, parent: Job, atMs: number): void {
+  if (parent.delay > 0) {
+    delay(store, parent, atMs, parent.delay);
+    return;
+  }
+  enqueue(store, parent, true);
+  parent.queue.emit(['waiting', parent.id, 'prev', 'waiting-children']);
+}
+
+export function reportCompletion(store: Store, child: Job, result: string, atMs: number): void {
+  const parent = store.jobAt(child.parentKey);
+  if (parent === undefined || !unlink(store, parent, Standing.unprocessed, child)) return;
+  link(store, parent, Standing.processed, child, result);
+  releaseIfDone(store, parent, atMs);
+}
+
+/** Does to the parent what the child's options say. Without such an option, the parent keeps waiting. */
+export function reportFailure(store: Store, child: Job, reason: string, atMs: number): void {
+  const parent = store.jobAt(child.parentKey);
+  if (parent === undefined) return;
+  const { fpof, cpof, idof, rdof } = child.details!.parent!;
+  if (!(fpof ?? cpof ?? idof ?? rdof) || !unlink(store, parent, Standing.unprocessed, child)) return;
+  if (fpof) {
+    link(store, parent, Standing.failed, child, sortable(atMs));
+    if (parent.state !== List.failed) parent.note({ deferredFailure: `child ${child.key} failed` });
+    if (parent.state === List.delayed) parent.delay = 0;
+    if (parent.state === List.delayed || parent.state === List.waitingChildren) release(store, parent, atMs);
+    return;
+  }
+  if (cpof ?? idof) link(store, parent, Standing.ignored, child, reason);
+  if (!cpof) releaseIfDone(store, parent, atMs);
+  else if (parent.state === List.waitingChildren) release(store, parent, atMs);
+}
+
+/** Forgets how a job has ended, and makes its parent wait for it again. The caller then moves it. */
+export function reopen(store: Store, child: Job): void {
+  child.processedOn = child.finishedOn = 0;
+  if (child.state === List.failed) child.note({ failedReason: undefined });
+  else child.returnValue = null;
+  const parent = store.jobAt(child.parentKey);
+  if (parent === undefined) return;
+  const standings = child.state === List.failed ? [Standing.failed, Standing.ignored] : [Standing.processed];
+  if (standings.some((standing) => unlink(store, parent, standing, child)))
+    link(store, parent, Standing.unprocessed, child);
+}
+
+/** Ends a parent's wait for a child, and lets it go on if that was the last. Returns whether it had waited for it. */
+export function disown(store: Store, parent: Job | undefined, child: Job): boolean {
+  if (parent === undefined || !unlink(store, parent, Standing.unprocessed, child)) return false;
+  if (isOrphaned(store, parent)) {
+    store.put(parent, List.wait, parent.queue.nextPlace(true));
+    parent.queue.emit(['waiting', parent.id, 'prev', 'waiting-children']);
+  }
+  return true;
+}
+
+function isOrphaned(store: Store, parent: Job): boolean {
+  return parent.state === List.waitingChildren && !hasChild(store, parent, Standing.unprocessed);
+}
+
+/** Removes a finished job that is not to be kept. Its deduplication id lasts for its time. */
+export function retire(store: Store, job: Job): void {
+  store.erase(job);
+  disown(store, store.jobAt(job.parentKey), job);
+}
+
+/** Removes a job without an event, and with it a parent in the same queue that waited only for it. */
+export function purge(store: Store, first: Job): void {
+  for (let job: Job | undefined = first; job !== undefined && job.state !== null;) {
+    dropClaim(store, job);
+    store.erase(job);
+    const parent = store.jobAt(job.parentKey);
+    if (parent === undefined || !unlink(store, parent, Standing.unprocessed, job) || !isOrphaned(store, parent))
+      return;
+    job = parent.queue === first.queue ? parent : undefined;
+    if (job === undefined) store.put(parent, List.wait, parent.queue.nextPlace(true));
+  }
+}
+
+function childrenOf(store: Store, parent: Job, standings: readonly Standing[]): Job[] {
+  if (parent.details?.isParent !== true) return [];
+  return standings.flatMap((standing) => {
+    const prefix = childPrefix(parent.key, standing);
+    const keys = [...store.tables.children.keys({ prefix })];
+    return keys.flatMap((key) => store.jobAt(key.slice(prefix.length)) ?? []);
+  });
+}
+
+/** Whether a worker holds the job, or one of its pending descendants. */
+export function isTreeLocked(store: Store, root: Job): boolean {
+  const jobs = new Set([root]);
+  for (const job of jobs) {
+    if (job.holder(store.nowMs) !== null) return true;
+    for (const child of childrenOf(store, job, [Standing.unprocessed])) jobs.add(child);
+  }
+  return false;
+}
+
+/** Removes a job with an event, but not its children. */
+export function remove(store: Store, job: Job): void {
+  if (job.state === null) return;
+  job.queue.emit(['removed', job.id, 'prev', LISTS[job.state]]);
+  dropClaim(store, job);
+  store.erase(job);
+}
+
+/** Removes the descendants of a job, children before their parents: all, or those that have not begun or failed. */
+export function removeDescendants(store: Store, root: Job, which: 'all' | 'unprocessed'): void {
+  const { processed, ignored, failed, unprocessed } = Standing;
+  const standings = which === 'all' ? [processed, ignored, failed, unprocessed] : [unprocessed];
+  const visit = (job: Job): [Job, Job[]] => [job, childrenOf(store, job, standings).reverse()];
+  const seen = new Set([root]);
+  const path = [visit(root)];
+  while (path.length > 0) {
+    const [parent, children] = path.at(-1)!;
+    const child = children.pop();
+    if (child === undefined) {
+      path.pop();
+      if (parent !== root) remove(store, parent);
+    } else if (!seen.has(child)) {
+      seen.add(child);
+      if (which === 'unprocessed' && (child.state === List.failed || child.holder(store.nowMs) !== null)) continue;
+      disown(store, parent, child);
+      path.push(visit(child));
+    }
+  }
+}

@@ -1,0 +1,103 @@
+import { List, type NewJob, type NoJob, type StoredJob, type Taker } from './calls.ts';
+import { type Job, keyPart, type Queue, sortable, text, whole } from './records.ts';
+import type { Store } from './store.ts';
+
+/* How jobs get into the lists of a queue. */
+
+/** Most delayed jobs that one command moves when they are due. */
+const MAX_PROMOTED = 1000;
+
+/** Makes a job that is in no list yet. */
+export function create(store: Store, queue: Queue, id: string, given: NewJob, timestamp: number): Job {
+  const [, name, data, options, , placement] = given;
+  const job = store.create(queue, id, keyPart(`${queue.name}:${id}`), [text(name), text(data), text(options)]);
+  job.timestamp = timestamp;
+  if (placement !== null) {
+    const { delay = 0, priority = 0, scheduler, deduplication } = placement;
+    job.delay = whole(delay);
+    job.priority = whole(priority);
+    if (scheduler !== undefined) job.note({ scheduler: keyPart(scheduler) });
+    if (deduplication !== undefined) job.note({ deduplicationId: keyPart(deduplication.id) });
+  }
+  queue.emit(['added', id, 'name', name]);
+  return job;
+}
+
+/** Puts a new job where its delay and priority say. */
+export function admit(store: Store, job: Job, lifo: boolean): void {
+  if (job.delay > 0) {
+    delay(store, job, job.timestamp, job.delay);
+    return;
+  }
+  enqueue(store, job, lifo);
+  job.queue.emit(['waiting', job.id]);
+}
+
+/** Lets a job wait for a worker. A job with a priority comes after all others of that priority, whatever `lifo` is. */
+export function enqueue(store: Store, job: Job, lifo: boolean): void {
+  const { queue, priority } = job;
+  if (priority === 0) store.put(job, List.wait, queue.nextPlace(lifo));
+  else store.put(job, List.prioritized, sortable(priority) + queue.nextPlace());
+}
+
+/** Lets a job wait before all others of its priority. */
+export function enqueueFirst(store: Store, job: Job): void {
+  if (job.priority === 0) enqueue(store, job, true);
+  else store.put(job, List.prioritized, sortable(job.priority) + sortable(0) + job.id);
+}
+
+export function delay(store: Store, job: Job, fromMs: number, delayMs: number): void {
+  const dueMs = whole(fromMs + delayMs);
+  job.delay = delayMs;
+  store.put(job, List.delayed, sortable(dueMs) + job.queue.nextPlace());
+  job.queue.emit(['delayed', job.id, 'delay', dueMs]);
+}
+
+/** Puts a job into a list that is sorted by time, and then by id as a text. */
+export function putByTime(store: Store, job: Job, list: List, timeMs: number): void {
+  store.put(job, list, sortable(timeMs) + job.id);
+}
+
+/** Lets a delayed job wait for a worker. */
+export function promote(store: Store, job: Job): void {
+  job.delay = 0;
+  enqueue(store, job, false);
+  job.queue.emit(['waiting', job.id, 'prev', 'delayed']);
+}
+
+export function promoteDue(store: Store, queue: Queue, untilMs: number): void {
+  if ((store.firstMs(queue, List.delayed) ?? Infinity) > untilMs) return;
+  for (const job of store.jobs(queue, List.delayed, MAX_PROMOTED, { untilMs })) promote(store, job);
+}
+
+/** Starts the next job. Returns null if the queue would give one, but has none, not even a delayed one. */
+export function take(store: Store, queue: Queue, atMs: number, taker: Taker): StoredJob | NoJob | null {
+  const [token, lockMs, name, limitMax, limitMs] = taker;
+  promoteDue(store, queue, atMs);
+  // The queue's own limit wins over the worker's.
+  const max = queue.limitMax >= 0 || limitMax === null ? queue.limitMax : whole(limitMax);
+  const limitedMs = queue.limitedMs(max, store.nowMs);
+  if (limitedMs > 0) return [limitedMs, 0];
+  if (queue.isPaused || queue.isMaxed) return [0, 0];
+
+  const job = store.first(queue, List.wait) ?? store.first(queue, List.prioritized);
+  if (job === undefined) {
+    const dueMs = store.firstMs(queue, List.delayed);
+    return dueMs === null ? null : [0, dueMs];
+  }
+  // A job that is only taken to be failed does no work that needs a limit.
+  if (max >= 0 && job.details?.deferredFailure === undefined) {
+    if (queue.windowEndMs <= store.nowMs) {
+      queue.started = 0;
+      queue.windowEndMs = store.nowMs + (queue.limitMs >= 0 ? queue.limitMs : whole(limitMs ?? 0));
+    }
+    queue.started = whole(queue.started + 1);
+  }
+  store.put(job, List.active, queue.nextPlace());
+  if (token !== '0') job.lock(text(token), whole(lockMs), store.nowMs);
+  if (name !== null) job.note({ processedBy: text(name) });
+  job.processedOn = atMs;
+  job.attemptsStarted++;
+  queue.emit(['active', job.id, 'prev', 'waiting']);
+  return store.show(job);
+}

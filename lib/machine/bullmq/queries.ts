@@ -1,0 +1,201 @@
+import {
+  type EventId,
+  type EventRun,
+  List,
+  LISTS,
+  type Outlook,
+  type Scheduler,
+  Standing,
+  type StoredJob,
+} from './calls.ts';
+import { claimKey } from './deduplication.ts';
+import { childPrefix } from './flows.ts';
+import { numberAt, type Queue, sortable, SORTABLE_LENGTH, whole } from './records.ts';
+import { schedulerOf } from './scheduling.ts';
+import { Lease, listPrefix, type Metrics, type Store } from './store.ts';
+
+/* Every export is a query. Ranges include both ends, and negative positions count from the end, as in Redis. */
+
+/** An answer with events ends after about so many characters. */
+const MAX_EVENT_CHARACTERS = 1 << 20;
+
+export function job(store: Store, queue: Queue, id: string): StoredJob | null {
+  const found = store.job(queue, id);
+  return found === undefined ? null : store.show(found);
+}
+
+export function state(store: Store, queue: Queue, id: string): List | null {
+  return store.job(queue, id)?.state ?? null;
+}
+
+/** Returns the state of a job with its result, or why it has failed. */
+export function outcome(store: Store, queue: Queue, id: string): [List, string | null] | null {
+  const found = store.job(queue, id);
+  if (found === undefined) return null;
+  return [found.state!, found.state === List.failed ? found.details!.failedReason! : found.returnValue];
+}
+
+/** Returns the length of each of `LISTS`. With `dueBeforeMs`, later delayed jobs do not count. */
+export function counts(store: Store, queue: Queue, dueBeforeMs: number | null): number[] {
+  if (dueBeforeMs === null) return queue.counts;
+  const prefix = listPrefix(queue, List.delayed);
+  const due = store.tables.lists.count({ prefix, before: prefix + sortable(whole(dueBeforeMs)) });
+  return queue.counts.with(List.delayed, due);
+}
+
+export function countsByPriority(store: Store, queue: Queue, priorities: readonly number[]): number[] {
+  const prefix = listPrefix(queue, List.prioritized);
+  return priorities.map((priority) =>
+    priority === 0 ? queue.count(List.wait) : store.tables.lists.count({ prefix: prefix + sortable(whole(priority)) }),
+  );
+}
+
+/** Returns the ids in a range of each list, counted from its first job, or from its last. */
+export function ids(
+  store: Store,
+  queue: Queue,
+  lists: readonly (List | null)[],
+  start: number,
+  end: number,
+  reverse: boolean,
+): string[][] {
+  return lists.map((list) => {
+    if (list === null || !(list in LISTS)) return [];
+    const entries = store.tables.lists.entries({ prefix: listPrefix(queue, list), reverse });
+    return slice(entries, queue.count(list), start, end).map(([, id]) => id);
+  });
+}
+
+function slice<T>(items: Iterable<T>, length: number, start: number, end: number): T[] {
+  const first = start < 0 ? length + start : start;
+  const last = end < 0 ? length + end : end;
+  const found: T[] = [];
+  let at = 0;
+  for (const item of items) {
+    if (at > last) break;
+    if (at++ >= first) found.push(item);
+  }
+  return found;
+}
+
+/** Returns a range of a job's log, and the number of its lines. */
+export function logs(
+  store: Store,
+  queue: Queue,
+  id: string,
+  start: number,
+  end: number,
+  reverse: boolean,
+): [lines: string[], count: number] {
+  const [first, next] = store.job(queue, id)?.details?.logs ?? [0, 0];
+  const entries = store.tables.logs.entries({ prefix: `${queue.name}:${id}\0`, reverse });
+  return [slice(entries, next - first, start, end).map(([, line]) => line), next - first];
+}
+
+export function childCounts(store: Store, queue: Queue, id: string, standings: readonly Standing[]): number[] {
+  const { children } = store.tables;
+  return standings.map((standing) => children.count({ prefix: childPrefix(`${queue.name}:${id}`, standing) }));
+}
+
+/** Returns ranges of a job's children: for each, their keys with their results or reasons, and how many there are. */
+export function children(
+  store: Store,
+  queue: Queue,
+  id: string,
+  ranges: readonly (readonly [standing: Standing, start: number, end: number])[],
+): [children: [key: string, value: string][], count: number][] {
+  return ranges.map(([standing, start, end]) => {
+    const prefix = childPrefix(`${queue.name}:${id}`, standing);
+    const count = store.tables.children.count({ prefix });
+    let entries: Iterable<[string, string]> = store.tables.children.entries({ prefix });
+    if (standing === Standing.failed) entries = [...entries].sort((a, b) => numberAt(a[1], 0) - numberAt(b[1], 0));
+    return [slice(entries, count, start, end).map(([key, value]) => [key.slice(prefix.length), value]), count];
+  });
+}
+
+/** Returns a job of any queue. */
+export function jobAt(store: Store, _queue: Queue, key: string): StoredJob | null {
+  const found = store.jobAt(key);
+  return found === undefined ? null : store.show(found);
+}
+
+export function deduplicatedBy(store: Store, queue: Queue, id: string): string | null {
+  return store.lease(claimKey(queue, id))?.[0] ?? null;
+}
+
+export function scheduler(store: Store, queue: Queue, id: string): Scheduler | null {
+  return schedulerOf(store, queue, id) ?? null;
+}
+
+export function schedulers(
+  store: Store,
+  queue: Queue,
+  start: number,
+  end: number,
+  reverse: boolean,
+): [id: string, nextMs: number][] {
+  const prefix = listPrefix(queue, List.schedulers);
+  const entries = slice(store.tables.lists.entries({ prefix, reverse }), queue.count(List.schedulers), start, end);
+  return entries.map(([key, id]) => [id, numberAt(key, prefix.length)]);
+}
+
+export function settings(store: Store, queue: Queue): readonly (readonly [name: string, value: string])[] {
+  return store.tables.settings.get(queue.name) ?? [];
+}
+
+export function isMaxed(_store: Store, queue: Queue): boolean {
+  return queue.isMaxed;
+}
+
+/** Returns for how long a limit of `max` jobs, or the queue's, lasts. Without either: the window, or −2 if there is none. */
+export function limitedMs(store: Store, queue: Queue, max: number | null): number {
+  if (max !== null || queue.limitMax >= 0) return queue.limitedMs(max ?? queue.limitMax, store.nowMs);
+  return queue.windowEndMs > store.nowMs ? queue.windowEndMs - store.nowMs : -2;
+}
+
+export function metrics(
+  store: Store,
+  queue: Queue,
+  list: 'completed' | 'failed',
+  start: number,
+  end: number,
+): [totals: Metrics, points: number[], count: number] {
+  const key = `${queue.name}\0${list}`;
+  const points = store.tables.points.get(key) ?? [];
+  return [store.tables.metrics.get(key) ?? [0, 0, 0], slice(points, points.length, start, end), points.length];
+}
+
+/** Returns the workers and readers of events. */
+export function clients(store: Store, queue: Queue): [id: string, name: string][] {
+  const prefix = `${Lease.client}${queue.name}\0`;
+  const leases = [...store.tables.leases.entries({ prefix })].filter(([, [, endMs]]) => endMs > store.nowMs);
+  return leases.map(([key, [name]]) => [key.slice(prefix.length), name]);
+}
+
+/** Waits until there are events after an id. Returns them, and up to which number those of the first run are trimmed. */
+export function events(
+  store: Store,
+  queue: Queue,
+  [ms, number]: EventId,
+  _waitMs: number,
+): [runs: EventRun[], trimmed: number] {
+  const prefix = `${queue.name}\0`;
+  const after = prefix + sortable(whole(ms)) + sortable(whole(number));
+  const runs: EventRun[] = [];
+  let characters = 0;
+  for (const [key, run] of store.tables.events.entries({ prefix, after })) {
+    runs.push([numberAt(key, prefix.length), numberAt(key, prefix.length + SORTABLE_LENGTH), run]);
+    if ((characters += run.length) > MAX_EVENT_CHARACTERS) break;
+  }
+  return [runs, queue.trimmedEvents];
+}
+
+export function lastEvent(_store: Store, queue: Queue): EventId {
+  return [queue.eventMs, queue.events];
+}
+
+/** Waits until the queue has changed since `_seen` and has a job to take, or until its next delayed job is another. */
+export function outlook(store: Store, queue: Queue, _seen: Outlook, _waitMs: number): Outlook {
+  if (queue.isPaused || queue.isMaxed) return [queue.revision, false, 0];
+  return [queue.revision, queue.hasWaiting, store.firstMs(queue, List.delayed) ?? 0];
+}

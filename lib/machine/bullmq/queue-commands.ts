@@ -1,0 +1,146 @@
+import { type EventId, List, LISTS, type QueueEvent } from './calls.ts';
+import { purge, reopen } from './flows.ts';
+import { DEFAULT_MAX_EVENTS, type Job, keyPart, type Queue, text, whole } from './records.ts';
+import { deleteScheduler, isNextOfScheduler } from './scheduling.ts';
+import { Lease, listPrefix, type Store } from './store.ts';
+
+/* Commands about a whole queue. Every export is a command. Those that visit jobs take a limit, and clients repeat them. */
+
+export { advanceScheduler, removeScheduler, setScheduler } from './scheduling.ts';
+
+/** A node does nothing else while a command runs. BullMQ cleans in pages of this size. */
+const MAX_PAGE = 10_000;
+
+function page(limit: number): number {
+  return Math.min(whole(limit) || MAX_PAGE, MAX_PAGE);
+}
+
+/** Sets settings, and removes those whose value is null. Returns how many have come or gone. */
+export function configure(
+  store: Store,
+  queue: Queue,
+  changes: readonly (readonly [name: string, value: string | null])[],
+): number {
+  const settings = new Map(store.tables.settings.get(queue.name));
+  const before = settings.size;
+  for (const [name, value] of changes) {
+    if (value === null) settings.delete(name);
+    else settings.set(text(name), text(value));
+  }
+  store.tables.settings.set(queue.name, [...settings]);
+  const number = (name: string, otherwise: number): number => {
+    const value = Number(settings.get(name));
+    return Number.isNaN(value) ? otherwise : whole(value);
+  };
+  queue.isPaused = settings.has('paused');
+  queue.concurrency = number('concurrency', -1);
+  queue.limitMax = number('max', -1);
+  queue.limitMs = number('duration', -1);
+  queue.maxEvents = number('opts.maxLenEvents', DEFAULT_MAX_EVENTS);
+  queue.isChanged = true;
+  return Math.abs(settings.size - before);
+}
+
+export function pause(store: Store, queue: Queue, isPaused: boolean): void {
+  configure(store, queue, [['paused', isPaused ? '1' : null]]);
+  queue.emit([isPaused ? 'paused' : 'resumed', null]);
+}
+
+/** Lets workers with a rate limit start no job for `forMs`; 0 ends the window. Returns 1 if there was a window. */
+export function limit(store: Store, queue: Queue, forMs: number): 0 | 1 {
+  const wasOpen = queue.windowEndMs > store.nowMs;
+  queue.started = Number.MAX_SAFE_INTEGER;
+  queue.windowEndMs = whole(store.nowMs + forMs);
+  queue.isChanged = true;
+  return wasOpen ? 1 : 0;
+}
+
+/**
+ * Lets the jobs of a list wait, without regard to their priorities: finished ones that ended by `untilMs`, or delayed ones.
+ * Returns 1 if there may be more.
+ */
+export function requeue(store: Store, queue: Queue, from: List, untilMs: number, limit: number): 0 | 1 {
+  if (from !== List.completed && from !== List.failed && from !== List.delayed) return 0;
+  const jobs = store.jobs(queue, from, page(limit), { untilMs: whole(untilMs) });
+  for (const job of jobs) {
+    if (from !== List.delayed) reopen(store, job);
+    store.put(job, List.wait, queue.nextPlace());
+    queue.emit(['waiting', job.id, 'prev', LISTS[from]]);
+  }
+  return jobs.length < page(limit) ? 0 : 1;
+}
+
+/** Removes up to `limit` jobs of a list, but not the next jobs of schedulers. Returns how many, and how many are left. */
+export function drain(store: Store, queue: Queue, list: List, limit: number): [removed: number, left: number] {
+  let removed = 0;
+  if (list !== List.wait && list !== List.prioritized && list !== List.delayed) return [0, 0];
+  for (const [, id] of store.tables.lists.entries({ prefix: listPrefix(queue, list) })) {
+    const job = store.job(queue, id)!;
+    if (isNextOfScheduler(store, job)) continue;
+    purge(store, job);
+    if (++removed >= page(limit)) break;
+  }
+  return [removed, queue.count(list)];
+}
+
+/** Removes those among the first `limit` jobs of a list that are from `untilMs` or earlier. Returns their ids. */
+export function clean(store: Store, queue: Queue, list: List | null, untilMs: number, limit: number): string[] {
+  const isSorted = list === List.completed || list === List.failed || list === List.waitingChildren;
+  const isOld = (job: Job): boolean => {
+    const sinceMs = list === List.prioritized ? job.timestamp : job.processedOn || job.timestamp;
+    return sinceMs <= untilMs && job.holder(store.nowMs) === null && !isNextOfScheduler(store, job);
+  };
+  let jobs: Job[] = [];
+  if (isSorted) jobs = untilMs < 0 ? [] : store.jobs(queue, list, page(limit), { untilMs: whole(untilMs) });
+  else if (list !== null && list !== List.schedulers) jobs = store.jobs(queue, list, page(limit)).filter(isOld);
+  if (list === List.wait || list === List.active) jobs.reverse();
+  for (const job of jobs) purge(store, job);
+  queue.emit(['cleaned', null, 'count', jobs.length]);
+  return jobs.map(({ id }) => id);
+}
+
+/**
+ * Removes up to `limit` jobs and schedulers of a paused queue, and then the queue. As with Redis, parents stay that wait
+ * for children in other queues.
+ */
+export function obliterate(
+  store: Store,
+  queue: Queue,
+  isForced: boolean,
+  limit: number,
+): 'notPaused' | 'active' | 'more' | 'done' {
+  if (!queue.isPaused) return 'notPaused';
+  if (queue.count(List.active) > 0 && !isForced) return 'active';
+  let left = page(limit);
+  for (const [, id] of store.tables.lists.entries({ prefix: listPrefix(queue, List.schedulers) })) {
+    deleteScheduler(store, queue, id);
+    if (--left === 0) return 'more';
+  }
+  for (const list of [List.active, List.delayed, List.completed, List.wait, List.prioritized, List.failed]) {
+    const jobs = store.jobs(queue, list, left, { reverse: list === List.wait || list === List.active });
+    for (const job of jobs) purge(store, job);
+    left -= jobs.length;
+    if (left === 0) return 'more';
+  }
+  store.forget(queue);
+  return 'done';
+}
+
+export function publish(store: Store, queue: Queue, event: readonly string[], keep: number): EventId {
+  const [name, ...fields] = event.map(text);
+  queue.emit([text(name), null, ...fields] satisfies QueueEvent);
+  store.saveEvents(queue, whole(keep));
+  return [queue.eventMs, queue.events];
+}
+
+export function trimEvents(store: Store, queue: Queue, keep: number): number {
+  return store.trimEvents(queue, whole(keep));
+}
+
+/** Lists a worker or a reader of events for `forMs`; with 0, no longer. Returns the id of the last event. */
+export function announce(store: Store, queue: Queue, id: string, name: string, forMs: number): EventId {
+  const key = `${Lease.client}${queue.name}\0${keyPart(id)}`;
+  if (whole(forMs) === 0) store.endLease(key);
+  else store.setLease(key, text(name), whole(store.nowMs + forMs));
+  return [queue.eventMs, queue.events];
+}

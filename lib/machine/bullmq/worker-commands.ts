@@ -1,0 +1,253 @@
+import {
+  type Failure,
+  List,
+  LISTS,
+  type NoJob,
+  Refusal,
+  type Retention,
+  Standing,
+  type StoredJob,
+  type Taker,
+} from './calls.ts';
+import { endClaim } from './deduplication.ts';
+import { childPrefix, hasChild, reportCompletion, reportFailure, retire } from './flows.ts';
+import * as moves from './moves.ts';
+import { Job, type Queue, text, whole } from './records.ts';
+import { schedulerOf } from './scheduling.ts';
+import type { Store } from './store.ts';
+
+/*
+ * Commands of workers. Every export is a command. `atMs` is the time on the worker's clock. With a `taker`, a command that
+ * ends a job also takes the next one, so that a job costs one command.
+ */
+
+/** Most finished jobs that one command removes. If a queue has more than it is to keep, later commands go on. */
+const MAX_RETIRED = 10_000;
+const MINUTE_MS = 60_000;
+/** A year of minutes. */
+const MAX_POINTS = 527_040;
+
+export function take(store: Store, queue: Queue, atMs: number, taker: Taker): StoredJob | NoJob {
+  return moves.take(store, queue, whole(atMs), taker) ?? [0, 0];
+}
+
+/** `result` is JSON. `points`: how many minutes of metrics are kept; 0 for none. */
+export function complete(
+  store: Store,
+  queue: Queue,
+  id: string,
+  token: string,
+  atMs: number,
+  result: string,
+  retention: Retention | null,
+  points: number,
+  taker: Taker | null,
+): StoredJob | NoJob | 0 | Refusal {
+  const found = store.job(queue, id);
+  if (found !== undefined && hasChild(store, found, Standing.unprocessed)) return Refusal.pendingChildren;
+  if (found !== undefined && hasChild(store, found, Standing.failed)) return Refusal.failedChildren;
+  const job = heldJob(store, found, token);
+  if (!(job instanceof Job)) return job;
+  const endMs = whole(atMs);
+  job.returnValue = text(result);
+  endClaim(store, job, endMs);
+  reportCompletion(store, job, result, endMs);
+  end(store, job, List.completed, endMs, retention, points);
+  queue.emit(['completed', job.id, 'returnvalue', result, 'prev', 'active']);
+  return goOn(store, queue, endMs, taker);
+}
+
+/** Fails a job for good. `attempts` is the number that its options allow. */
+export function fail(
+  store: Store,
+  queue: Queue,
+  id: string,
+  token: string,
+  atMs: number,
+  failure: Failure,
+  attempts: number,
+  retention: Retention | null,
+  points: number,
+  taker: Taker | null,
+): StoredJob | NoJob | 0 | Refusal {
+  const job = heldJob(store, store.job(queue, id), token);
+  if (!(job instanceof Job)) return job;
+  const endMs = whole(atMs);
+  const reason = text(failure[0]);
+  noteFailure(job, failure);
+  job.note({ deferredFailure: undefined });
+  endClaim(store, job, endMs);
+  reportFailure(store, job, reason, endMs);
+  end(store, job, List.failed, endMs, retention, points);
+  queue.emit(['failed', job.id, 'failedReason', reason, 'prev', 'active']);
+  if (job.attemptsMade >= attempts) queue.emit(['retries-exhausted', job.id, 'attemptsMade', job.attemptsMade]);
+  return goOn(store, queue, endMs, taker);
+}
+
+/** Returns the job if it is active and `token` may end that. */
+function heldJob(store: Store, job: Job | undefined, token: string): Job | Refusal {
+  if (job === undefined) return Refusal.noJob;
+  const holder = job.holder(store.nowMs);
+  if (token !== '0' && holder !== token) return holder === null ? Refusal.noLock : Refusal.otherLock;
+  return job.state === List.active ? job : Refusal.wrongState;
+}
+
+function noteFailure(job: Job, failure: Failure | null): void {
+  const [reason, stacktrace] = failure ?? [null, null];
+  if (reason !== null) job.note({ failedReason: text(reason) });
+  if (stacktrace !== null) job.note({ stacktrace: text(stacktrace) });
+}
+
+function end(store: Store, job: Job, list: List, endMs: number, retention: Retention | null, points: number): void {
+  const { queue } = job;
+  job.attemptsMade++;
+  job.finishedOn = endMs;
+  if (points > 0) countEnd(store, queue, list, endMs, Math.min(whole(points), MAX_POINTS));
+  if (retention?.[0] === 0) {
+    retire(store, job);
+    return;
+  }
+  moves.putByTime(store, job, list, endMs);
+  if (retention === null) return;
+  const [count, ageMs, atOnce] = retention;
+  if (ageMs !== null && store.firstMs(queue, list)! <= endMs - ageMs) {
+    const range = { untilMs: whole(endMs - ageMs), reverse: true };
+    for (const old of store.jobs(queue, list, Math.min(atOnce, MAX_RETIRED), range)) retire(store, old);
+  }
+  for (let left = MAX_RETIRED; count > 0 && queue.count(list) > count && left > 0; left--)
+    retire(store, store.first(queue, list)!);
+}
+
+/** The first job that ends in a new minute makes the point of the last one, and zeros for those between. */
+function countEnd(store: Store, queue: Queue, list: List, endMs: number, maxPoints: number): void {
+  const { metrics, points } = store.tables;
+  const key = `${queue.name}\0${LISTS[list]}`;
+  const [count, pointMs, pointCount] = metrics.get(key) ?? [0, endMs, 0];
+  const minutes = Math.min(Math.floor(endMs / MINUTE_MS) - Math.floor(pointMs / MINUTE_MS), maxPoints);
+  metrics.set(key, minutes > 0 ? [count + 1, endMs, count] : [count + 1, pointMs, pointCount]);
+  if (minutes <= 0) return;
+  const zeros = new Array<number>(minutes - 1).fill(0);
+  points.set(key, zeros.concat(count - pointCount, points.get(key) ?? []).slice(0, maxPoints));
+}
+
+function goOn(store: Store, queue: Queue, atMs: number, taker: Taker | null): StoredJob | NoJob | 0 {
+  const next = taker === null ? null : moves.take(store, queue, atMs, taker);
+  if (next === null && !queue.hasWaiting && queue.count(List.active) === 0) queue.emit(['drained', null]);
+  return next ?? 0;
+}
+
+/** Lets an active job run again after a delay. With a `failure`, this counts as an attempt. */
+export function postpone(
+  store: Store,
+  queue: Queue,
+  id: string,
+  token: string,
+  atMs: number,
+  delayMs: number,
+  failure: Failure | null,
+  taker: Taker | null,
+): StoredJob | 0 | Refusal {
+  const job = heldJob(store, store.job(queue, id), token);
+  if (!(job instanceof Job)) return job;
+  noteFailure(job, failure);
+  if (failure !== null) job.attemptsMade++;
+  moves.delay(store, job, whole(atMs), whole(delayMs));
+  const next = taker === null ? null : moves.take(store, queue, whole(atMs), taker);
+  return next === null || next.length === 2 ? 0 : next;
+}
+
+/** Lets an active job whose attempt has failed run again without a delay. */
+export function retry(
+  store: Store,
+  queue: Queue,
+  id: string,
+  token: string,
+  atMs: number,
+  lifo: boolean,
+  failure: Failure,
+): 0 | Refusal {
+  moves.promoteDue(store, queue, whole(atMs));
+  const job = heldJob(store, store.job(queue, id), token);
+  if (!(job instanceof Job)) return job;
+  noteFailure(job, failure);
+  job.attemptsMade++;
+  moves.enqueue(store, job, lifo);
+  queue.emit(['waiting', job.id, 'prev', 'active']);
+  return 0;
+}
+
+/** Puts an active job back at the front. Returns for how long the window of the rate limit lasts. */
+export function giveBack(store: Store, queue: Queue, id: string, token: string): number {
+  const job = heldJob(store, store.job(queue, id), token);
+  if (job instanceof Job) {
+    moves.enqueueFirst(store, job);
+    queue.emit(['waiting', job.id, 'prev', 'active']);
+  } else if (job !== Refusal.wrongState) return job;
+  return Math.max(queue.windowEndMs - store.nowMs, 0);
+}
+
+/** Lets an active job wait for its children, if one is pending, or the one with `childKey`. Returns 1 if it waits. */
+export function awaitChildren(
+  store: Store,
+  queue: Queue,
+  id: string,
+  token: string,
+  atMs: number,
+  childKey: string | null,
+): 0 | 1 | Refusal {
+  const found = store.job(queue, id);
+  if (found === undefined) return Refusal.noJob;
+  if (hasChild(store, found, Standing.failed)) return Refusal.failedChildren;
+  const isPending =
+    childKey === null
+      ? hasChild(store, found, Standing.unprocessed)
+      : store.tables.children.has(childPrefix(found.key, Standing.unprocessed) + childKey);
+  if (!isPending) return 0;
+  const job = heldJob(store, found, token);
+  if (!(job instanceof Job)) return job;
+  moves.putByTime(store, job, List.waitingChildren, whole(atMs));
+  queue.emit(['waiting-children', job.id, 'prev', 'active']);
+  return 1;
+}
+
+/** Returns the ids of the jobs whose locks have ended or belong to others. */
+export function extendLocks(
+  store: Store,
+  queue: Queue,
+  ids: readonly string[],
+  tokens: readonly (string | null)[],
+  lockMs: number,
+): string[] {
+  return ids.filter((id, at) => {
+    const job = store.job(queue, id);
+    const holder = job?.holder(store.nowMs) ?? null;
+    if (holder === null || holder !== tokens[at]) return true;
+    job!.lock(holder, whole(lockMs), store.nowMs);
+    return false;
+  });
+}
+
+/**
+ * Puts back the jobs that were active at the last check already, and have no lock now. All workers together check at most
+ * once in `intervalMs`. Returns the ids of these jobs.
+ */
+export function rescueStalled(store: Store, queue: Queue, intervalMs: number, maxStalls: number): string[] {
+  if (store.nowMs < queue.nextStalledCheckMs) return [];
+  queue.nextStalledCheckMs = store.nowMs + whole(intervalMs);
+  queue.isChanged = true;
+  const stalled: string[] = [];
+  for (const job of store.jobs(queue, List.active, Infinity)) {
+    if (job.details?.isSuspect !== true) job.note({ isSuspect: true });
+    else if (job.holder(store.nowMs) === null) {
+      const { stalls = 0, scheduler } = job.details;
+      job.note({ stalls: stalls + 1 });
+      if (stalls >= maxStalls && (scheduler === undefined || schedulerOf(store, queue, scheduler) === undefined))
+        job.note({ deferredFailure: 'job stalled more than allowable limit' });
+      store.put(job, List.wait, queue.nextPlace(true));
+      queue.emit(['waiting', job.id, 'prev', 'active']);
+      queue.emit(['stalled', job.id]);
+      stalled.push(job.id);
+    }
+  }
+  return stalled;
+}
