@@ -40,7 +40,10 @@ export type {
   StackLimits,
   StateMachine,
   TickMeta,
+  PartDefinition,
+  TypedCalls,
   TypedMachine,
+  WaitFunctions,
   ValueOf,
 } from './machine/index.ts';
 export * from './client/index.ts';

@@ -37,6 +37,7 @@ export type {
   NamesOf,
   OutputOf,
   QueriesOf,
+  TypedCalls,
   TypedMachine,
 } from '../machine/defined/machine-types.ts';
 export type { CallOptions, ClientOptions } from './options.ts';

@@ -43,7 +43,7 @@ export type { CommandOptions, QueryOptions, ReadLevelName } from '../client/clie
 export type { CallOptions } from '../client/options.ts';
 export { combine } from '../machine/combined/combine.ts';
 export type { CombineOptions } from '../machine/combined/combine.ts';
-export type { TypedMachine } from '../machine/defined/machine-types.ts';
+export type { TypedCalls, TypedMachine } from '../machine/defined/machine-types.ts';
 export type { MachinePart } from '../machine/combined/machine-part.ts';
 export type {
   ApplyMeta,

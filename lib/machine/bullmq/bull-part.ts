@@ -1,4 +1,5 @@
-import { type CollectionDefinition } from '../defined/collection-machine.ts';
+import type { MachinePart } from '../combined/machine-part.ts';
+import type { CollectionDefinition } from '../defined/collection-machine.ts';
 import { CollectionPart } from '../defined/collection-part.ts';
 import { collection } from '../defined/define-machine.ts';
 import type { ApplyMeta, TickMeta } from '../state-machine.ts';
@@ -32,7 +33,7 @@ const MAX_ENDED = 5000;
 /** Longest wait of a query. */
 const MAX_WAIT_MS = 60_000;
 
-const COMMANDS: Commands = { ...jobCommands, ...queueCommands, ...workerCommands };
+export const COMMANDS: Commands = { ...jobCommands, ...queueCommands, ...workerCommands };
 const TABLES: readonly (keyof Tables)[] = [
   'queues',
   'settings',
@@ -81,18 +82,9 @@ const WAITS = {
   },
 };
 
-/**
- * Keeps the queues of BullMQ, for `combine`. It needs no code of BullMQ. Programs reach it through
- * `createCordwoodBackend` of `cordwood/bullmq`.
- *
- * @example
- * const machine = combine({ name: 'jobs', parts: [new BullPart()] });
- */
-export class BullPart extends CollectionPart {
-  constructor();
-  /** @internal For tests, which make the part of a later release. */
-  constructor(newestRules: number, commands: Commands);
-  constructor(newestRules: number = NEWEST_RULES, commands: Commands = COMMANDS) {
+/** The part of a release. Tests make those of later ones. */
+export class RulesPart extends CollectionPart {
+  constructor(newestRules: number, commands: Commands) {
     const later = Array.from({ length: newestRules - 1 }, (_, at) => at + 2);
     const features = Object.fromEntries(later.map((rules) => [`rules-${rules}`, [`adoptRules${rules}`]]));
     const adoptions = later.map((rules) => [
@@ -121,6 +113,19 @@ export class BullPart extends CollectionPart {
     return Object.fromEntries(Object.entries(super.counts()).map(([name, count]) => [`bullmq_${name}`, count]));
   }
 }
+
+/**
+ * Keeps the queues of BullMQ, for `combine`. It needs no code of BullMQ. Programs reach it through
+ * `createCordwoodBackend` of `cordwood/bullmq`.
+ *
+ * @example
+ * const machine = combine({ name: 'jobs', parts: [new BullPart()] });
+ */
+export const BullPart: new () => MachinePart = class BullPart extends RulesPart {
+  constructor() {
+    super(NEWEST_RULES, COMMANDS);
+  }
+};
 
 /** Makes functions for a definition, whose input is `[queue, …]`. */
 function callsOf(rules: Readonly<Record<string, Rule>>, saves: boolean): object {

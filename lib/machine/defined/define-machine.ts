@@ -14,6 +14,7 @@ import type {
   WaitFunctions,
 } from './machine-types.ts';
 import { type MachineDefinition, WholeStateMachine } from './whole-state-machine.ts';
+import type { MachinePart } from '../combined/machine-part.ts';
 import { RELEASE_2 } from '../features.ts';
 import { faultOfName, type StateMachine, type TickMeta } from '../state-machine.ts';
 
@@ -173,7 +174,7 @@ export function definePart<
   Types extends CollectionTypes,
   Commands extends CommandFunctions<Collections<Types>>,
   Queries extends QueryFunctions<ReadonlyCollections<Types>>,
->(definition: PartDefinition<Types, Commands, Queries>): CollectionPart & TypedCalls<Commands, Queries> {
+>(definition: PartDefinition<Types, Commands, Queries>): MachinePart & TypedCalls<Commands, Queries> {
   if (!Number.isInteger(definition.op))
     throw badArgument(new TypeError('A part needs an op, a whole number.'));
   const checked = checkDefinition(definition as unknown as GivenDefinition);
