@@ -1,7 +1,7 @@
 export type { ApplyMeta, ChangeMeta, SnapshotView, StateMachine, TickMeta } from './state-machine.ts';
 export { CommandError } from './defined/command-error.ts';
-export { collection, defineMachine, definePart } from './defined/define-machine.ts';
-export type { CollectionMachineDefinition, PartDefinition } from './defined/define-machine.ts';
+export { collection, defineMachine } from './defined/define-machine.ts';
+export type { CollectionMachineDefinition } from './defined/define-machine.ts';
 export type { Collection, EntryRange, ReadonlyCollection } from './defined/collection.ts';
 export type {
   Collections,
@@ -26,3 +26,5 @@ export { hashSnapshot } from './shared/snapshot-stream.ts';
 export { combine } from './combined/combine.ts';
 export type { CombineOptions } from './combined/combine.ts';
 export type { MachinePart } from './combined/machine-part.ts';
+export { definePart } from './combined/define-part.ts';
+export type { PartDefinition } from './combined/define-part.ts';

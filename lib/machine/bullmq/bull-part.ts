@@ -1,6 +1,6 @@
 import type { MachinePart } from '../combined/machine-part.ts';
 import type { CollectionDefinition } from '../defined/collection-machine.ts';
-import { CollectionPart } from '../defined/collection-part.ts';
+import { CollectionPart } from '../combined/define-part.ts';
 import { collection } from '../defined/define-machine.ts';
 import type { ApplyMeta, TickMeta } from '../state-machine.ts';
 import { BULL_OP, type EventId, List, type Outlook } from './calls.ts';

@@ -1,7 +1,6 @@
 import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { badArgument } from '../../../protocol/errors.ts';
 import { type CollectionDefinition, CollectionMachine } from './collection-machine.ts';
-import { CollectionPart } from './collection-part.ts';
 import type {
   Collections,
   CollectionType,
@@ -9,13 +8,10 @@ import type {
   CommandFunctions,
   QueryFunctions,
   ReadonlyCollections,
-  TypedCalls,
   TypedMachine,
   WaitFunctions,
 } from './machine-types.ts';
 import { type MachineDefinition, WholeStateMachine } from './whole-state-machine.ts';
-import type { MachinePart } from '../combined/machine-part.ts';
-import { RELEASE_2 } from '../features.ts';
 import { faultOfName, type StateMachine, type TickMeta } from '../state-machine.ts';
 
 /**
@@ -134,64 +130,15 @@ export function defineMachine(definition: unknown): StateMachine {
   return defineWholeState(definition as MachineDefinition<unknown, unknown, unknown, unknown, unknown>);
 }
 
-type GivenDefinition = Partial<CollectionDefinition> & Pick<CollectionDefinition, 'name'>;
+/** @internal */
+export type GivenDefinition = Partial<CollectionDefinition> & Pick<CollectionDefinition, 'name'>;
 
 function defineCollections(given: GivenDefinition): CollectionMachine {
   return new CollectionMachine(checkDefinition(given));
 }
 
-/** The definition of a part, for `definePart`. */
-export interface PartDefinition<
-  Types extends CollectionTypes,
-  Commands extends CommandFunctions<Collections<Types>>,
-  Queries extends QueryFunctions<ReadonlyCollections<Types>>,
-> extends CollectionMachineDefinition<Types, Commands, Queries> {
-  /**
-   * The number with which all commands and queries of the part begin, up to 1023. It must never change, and no other
-   * part may have it. Numbers below 500 belong to this package.
-   */
-  readonly op: number;
-  /**
-   * Commands that a later version of the part has added, under a name for that addition: `{ refunds: ['refund'] }`. The
-   * cluster refuses them with `UNSUPPORTED` until all nodes have them. After their first use, it refuses nodes without
-   * them. A feature must stay in all later versions. Its name and the part's may have 31 bytes together.
-   */
-  readonly features?: Readonly<Record<string, readonly (keyof Commands & string)[]>> | undefined;
-}
-
-/**
- * Makes a part for `combine` that is defined like a machine, so that one cluster can have several. Its clients are made
- * with `client.for(part, { op })`.
- *
- * @throws TypeError if something is missing or wrong
- *
- * @example
- * const invoices = () => definePart({ name: 'invoices', op: 500, collections: { … }, commands: { … } });
- * const shop = () => combine({ name: 'orders', base: orders(), parts: [invoices()] });
- * await client.for(invoices, { op: 500 }).send('write', { order: '17' });
- */
-export function definePart<
-  Types extends CollectionTypes,
-  Commands extends CommandFunctions<Collections<Types>>,
-  Queries extends QueryFunctions<ReadonlyCollections<Types>>,
->(definition: PartDefinition<Types, Commands, Queries>): MachinePart & TypedCalls<Commands, Queries> {
-  if (!Number.isInteger(definition.op))
-    throw badArgument(new TypeError('A part needs an op, a whole number.'));
-  const checked = checkDefinition(definition as unknown as GivenDefinition);
-  const { features = {} } = definition;
-  if (!isPlainObject(features) || !Object.values(features).every(Array.isArray))
-    throw badArgument(new TypeError('Give features as { name: [command, …] }.'));
-  for (const [feature, commands] of Object.entries(features)) {
-    if (feature.includes('.') || feature === RELEASE_2)
-      throw badArgument(new TypeError(`features: "${feature}" has a dot, or belongs to this package.`));
-    for (const command of commands)
-      if (!Object.hasOwn(checked.commands, command))
-        throw badArgument(new TypeError(`features: there is no command ${JSON.stringify(command)}.`));
-  }
-  return new CollectionPart(checked, definition);
-}
-
-function checkDefinition(given: GivenDefinition): CollectionDefinition {
+/** @internal */
+export function checkDefinition(given: GivenDefinition): CollectionDefinition {
   const { name, version = 1, oldestVersion, collections, commands, queries = {}, waits = {} } = given;
   const { makesRoom, dueMs, tick } = given;
   const fault = faultOfName({ name, version, oldestVersion });

@@ -1,0 +1,117 @@
+import { badArgument } from '../../../protocol/errors.ts';
+import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
+import { arrayLength, headerBytes, msgpackEnd, strLength } from '../../bytes/msgpack-in-place.ts';
+import { type CollectionDefinition, CollectionMachine } from '../defined/collection-machine.ts';
+import { CommandError } from '../defined/command-error.ts';
+import { checkDefinition, type CollectionMachineDefinition, type GivenDefinition } from '../defined/define-machine.ts';
+import type { Collections, CollectionTypes, CommandFunctions, QueryFunctions, ReadonlyCollections, TypedCalls } from '../defined/machine-types.ts';
+import { RELEASE_2 } from '../features.ts';
+import type { MachinePart } from './machine-part.ts';
+
+/** The definition of a part, for `definePart`. */
+export interface PartDefinition<
+  Types extends CollectionTypes,
+  Commands extends CommandFunctions<Collections<Types>>,
+  Queries extends QueryFunctions<ReadonlyCollections<Types>>,
+> extends CollectionMachineDefinition<Types, Commands, Queries> {
+  /**
+   * The number with which all commands and queries of the part begin, up to 1023. It must never change, and no other
+   * part may have it. Numbers below 500 belong to this package.
+   */
+  readonly op: number;
+  /**
+   * Commands that a later version of the part has added, under a name for that addition: `{ refunds: ['refund'] }`. The
+   * cluster refuses them with `UNSUPPORTED` until all nodes have them. After their first use, it refuses nodes without
+   * them. A feature must stay in all later versions. Its name and the part's may have 31 bytes together.
+   */
+  readonly features?: Readonly<Record<string, readonly (keyof Commands & string)[]>> | undefined;
+}
+
+/**
+ * Makes a part for `combine` that is defined like a machine, so that one cluster can have several. Its clients are made
+ * with `client.for(part, { op })`.
+ *
+ * @throws TypeError if something is missing or wrong
+ *
+ * @example
+ * const invoices = () => definePart({ name: 'invoices', op: 500, collections: { … }, commands: { … } });
+ * const shop = () => combine({ name: 'orders', base: orders(), parts: [invoices()] });
+ * await client.for(invoices, { op: 500 }).send('write', { order: '17' });
+ */
+export function definePart<
+  Types extends CollectionTypes,
+  Commands extends CommandFunctions<Collections<Types>>,
+  Queries extends QueryFunctions<ReadonlyCollections<Types>>,
+>(definition: PartDefinition<Types, Commands, Queries>): MachinePart & TypedCalls<Commands, Queries> {
+  if (!Number.isInteger(definition.op))
+    throw badArgument(new TypeError('A part needs an op, a whole number.'));
+  const checked = checkDefinition(definition as unknown as GivenDefinition);
+  const { features = {} } = definition;
+  if (!isPlainObject(features) || !Object.values(features).every(Array.isArray))
+    throw badArgument(new TypeError('Give features as { name: [command, …] }.'));
+  for (const [feature, commands] of Object.entries(features)) {
+    if (feature.includes('.') || feature === RELEASE_2)
+      throw badArgument(new TypeError(`features: "${feature}" has a dot, or belongs to this package.`));
+    for (const command of commands)
+      if (!Object.hasOwn(checked.commands, command))
+        throw badArgument(new TypeError(`features: there is no command ${JSON.stringify(command)}.`));
+  }
+  return new CollectionPart(checked, definition);
+}
+
+/** What a part has besides the definition of a machine. */
+export interface PartTraits {
+  readonly op: number;
+  /** For each feature, the commands that need it. */
+  readonly features?: Readonly<Record<string, readonly string[]>> | undefined;
+}
+
+/** A part that is defined like a machine: its commands and queries are `[op, name, input]`. */
+export class CollectionPart extends CollectionMachine {
+  readonly ops: readonly [first: number, last: number];
+  readonly features: readonly string[];
+  /** The feature of each command that has one. */
+  readonly #needs = new Map<string, string>();
+  /** Features that are not active. `combine` keeps the others in its snapshots, and activates them after a restore. */
+  readonly #inactive: Set<string>;
+
+  constructor(definition: CollectionDefinition, { op, features = {} }: PartTraits) {
+    const inactive = new Set(Object.keys(features));
+    const commands = { ...definition.commands };
+    for (const [feature, names] of Object.entries(features))
+      for (const name of names) {
+        const run = commands[name]!;
+        // A leader of an earlier version lets the command into the log, and refuses it there. So must all others.
+        commands[name] = (state, input, meta) => {
+          if (inactive.has(feature))
+            throw new CommandError(`"${name}" needs "${feature}": upgrade all nodes first.`);
+          return run(state, input, meta);
+        };
+      }
+    super({ ...definition, commands });
+    this.ops = [op, op];
+    this.features = Object.keys(features);
+    this.#inactive = inactive;
+    for (const feature of this.features)
+      for (const name of features[feature]!) this.#needs.set(name, feature);
+  }
+
+  featureOf(bytes: Uint8Array, start: number, end: number): string | null {
+    if (this.#inactive.size === 0 || arrayLength(bytes, start, end) < 2) return null;
+    const at = msgpackEnd(bytes, start + headerBytes(bytes[start]!), end, 0);
+    const length = at < 0 ? -1 : strLength(bytes, at, end);
+    if (length < 0) return null;
+    const from = at + headerBytes(bytes[at]!);
+    return this.#needs.get(names.decode(bytes.subarray(from, Math.min(from + length, end)))) ?? null;
+  }
+
+  activate(feature: string): void {
+    this.#inactive.delete(feature);
+  }
+
+  protected override callOf(decoded: unknown): unknown {
+    return (decoded as unknown[]).slice(1);
+  }
+}
+
+const names = new TextDecoder();
