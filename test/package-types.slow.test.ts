@@ -19,7 +19,10 @@ const entries = new Map(
 );
 
 /** Entries of no use without another one, and which that is. */
-const BESIDE = new Map([['./testing', '.'], ['./bullmq', '.']]);
+const BESIDE = new Map([
+  ['./testing', '.'],
+  ['./bullmq', '.'],
+]);
 
 const program = ts.createProgram([...entries.values()], {
   module: ts.ModuleKind.NodeNext,

@@ -67,7 +67,12 @@ export function createCordwoodBackend(
   options: BackendOptions,
   { withBlockingConnection: isWorker = false }: { readonly withBlockingConnection?: boolean } = {},
 ): IQueueBackend {
-  const backend = new CordwoodBackend(Connection.acquire(options.connection), name, options, isWorker ? 'worker' : 'other');
+  const backend = new CordwoodBackend(
+    Connection.acquire(options.connection),
+    name,
+    options,
+    isWorker ? 'worker' : 'other',
+  );
   if (isWorker) void backend.setName(backend.clientName(options.name ? `:w:${options.name}` : ''));
   return backend;
 }
@@ -77,7 +82,12 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
   readonly #options: BackendOptions;
   readonly #isWorker: boolean;
 
-  constructor(connection: Connection, name: string, options: BackendOptions, user: 'worker' | 'flow' | 'other') {
+  constructor(
+    connection: Connection,
+    name: string,
+    options: BackendOptions,
+    user: 'worker' | 'flow' | 'other',
+  ) {
     super(connection, options.prefix ?? 'bull', name, user !== 'flow');
     this.#options = options;
     this.#isWorker = user === 'worker';
@@ -116,7 +126,13 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
   }
 
   async addFlow(
-    entries: { jobData: JobJson; jobId: string; parentKeyOpts: ParentKeyOpts; prefix: string; queueName: string }[],
+    entries: {
+      jobData: JobJson;
+      jobId: string;
+      parentKeyOpts: ParentKeyOpts;
+      prefix: string;
+      queueName: string;
+    }[],
   ): Promise<[Error | null, string | number][]> {
     const jobs = entries.map(
       ({ jobData, jobId, parentKeyOpts, prefix, queueName }) =>
@@ -131,7 +147,13 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
     return toNext(await this.#work('take', Date.now(), this.#taker(token, name)));
   }
 
-  async moveToCompleted(job: GivenJob, value: unknown, keep: Keep, token: string, fetchNext: boolean): Promise<Finished> {
+  async moveToCompleted(
+    job: GivenJob,
+    value: unknown,
+    keep: Keep,
+    token: string,
+    fetchNext: boolean,
+  ): Promise<Finished> {
     const finishedOn = Date.now();
     const next = await this.#work(
       'complete',
@@ -177,16 +199,33 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
     { skipAttempt, fieldsToUpdate, fetchNext = false }: MoveToDelayedOpts = {},
   ): Promise<unknown[]> {
     const failure = skipAttempt ? null : toFailure(fieldsToUpdate);
-    const next = await this.#work('postpone', jobId, token, timestamp, Number(delay), failure, this.#nextTaker(token, fetchNext));
+    const next = await this.#work(
+      'postpone',
+      jobId,
+      token,
+      timestamp,
+      Number(delay),
+      failure,
+      this.#nextTaker(token, fetchNext),
+    );
     return toNext(accepted(next, 'moveToDelayed', active(jobId)));
   }
 
-  async retryJob(jobId: string, lifo: boolean, token = '0', { fieldsToUpdate }: RetryJobOpts = {}): Promise<void> {
+  async retryJob(
+    jobId: string,
+    lifo: boolean,
+    token = '0',
+    { fieldsToUpdate }: RetryJobOpts = {},
+  ): Promise<void> {
     const code = await this.#work('retry', jobId, token, Date.now(), lifo, toFailure(fieldsToUpdate));
     accepted(code, 'retryJob', active(jobId));
   }
 
-  async moveToWaitingChildren(jobId: string, token: string, { child }: MoveToWaitingChildrenOpts = {}): Promise<boolean> {
+  async moveToWaitingChildren(
+    jobId: string,
+    token: string,
+    { child }: MoveToWaitingChildrenOpts = {},
+  ): Promise<boolean> {
     const childKey = child ? `${child.queue}:${child.id}` : null;
     const code = await this.#work('awaitChildren', jobId, token, Date.now(), childKey);
     return accepted(code, 'moveToWaitingChildren', active(jobId)) === 1;
@@ -256,7 +295,10 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
   }
 
   async changeDelay(jobId: string, delay: number): Promise<void> {
-    accepted(await this.send('setDelay', jobId, Date.now(), delay), 'changeDelay', { jobId, state: 'delayed' });
+    accepted(await this.send('setDelay', jobId, Date.now(), delay), 'changeDelay', {
+      jobId,
+      state: 'delayed',
+    });
   }
 
   async changePriority(jobId: string, priority = 0, lifo = false): Promise<void> {
@@ -267,13 +309,20 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
     accepted(await this.send('promote', jobId), 'promote', { jobId, state: 'delayed' });
   }
 
-  async retryFinishedJob(job: GivenJob, state: 'failed' | 'completed', options: RetryOptions = {}): Promise<void> {
+  async retryFinishedJob(
+    job: GivenJob,
+    state: 'failed' | 'completed',
+    options: RetryOptions = {},
+  ): Promise<void> {
     const how = {
       lifo: Boolean(job.opts.lifo),
       resetsMade: Boolean(options.resetAttemptsMade),
       resetsStarted: Boolean(options.resetAttemptsStarted),
     };
-    accepted(await this.send('rerun', job.id!, toList(state)!, how), 'reprocessJob', { jobId: job.id, state });
+    accepted(await this.send('rerun', job.id!, toList(state)!, how), 'reprocessJob', {
+      jobId: job.id,
+      state,
+    });
   }
 
   async remove(jobId: string, removeChildren: boolean): Promise<number> {
@@ -319,7 +368,13 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
       data,
       options: translate.toOptions(template),
     };
-    const added = await this.send('setScheduler', id, Date.now(), schedule, translate.toIteration(nextMillis, next));
+    const added = await this.send(
+      'setScheduler',
+      id,
+      Date.now(),
+      schedule,
+      translate.toIteration(nextMillis, next),
+    );
     return [...accepted(added, 'addJobScheduler', {})];
   }
 
@@ -331,14 +386,24 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
     next: JobsOptions,
     producerId?: string,
   ): Promise<string | null> {
-    return this.#work('advanceScheduler', id, Date.now(), producerId ?? null, translate.toIteration(nextMillis, next));
+    return this.#work(
+      'advanceScheduler',
+      id,
+      Date.now(),
+      producerId ?? null,
+      translate.toIteration(nextMillis, next),
+    );
   }
 
   async removeJobScheduler(id: string): Promise<number> {
     return (await this.send('removeScheduler', id)) ? 0 : 1;
   }
 
-  retryFinishedJobs(state: 'failed' | 'completed' = 'failed', count = 1000, timestamp: number = Date.now()): Promise<number> {
+  retryFinishedJobs(
+    state: 'failed' | 'completed' = 'failed',
+    count = 1000,
+    timestamp: number = Date.now(),
+  ): Promise<number> {
     return this.send('requeue', toList(state)!, timestamp, count);
   }
 
@@ -383,11 +448,17 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
   }
 
   setQueueMeta(values: Record<string, string | number>): Promise<number> {
-    return this.send('configure', Object.entries(values).map(([name, value]) => [name, String(value)] as const));
+    return this.send(
+      'configure',
+      Object.entries(values).map(([name, value]) => [name, String(value)] as const),
+    );
   }
 
   removeQueueMetaFields(fields: string[]): Promise<number> {
-    return this.send('configure', fields.map((name) => [name, null] as const));
+    return this.send(
+      'configure',
+      fields.map((name) => [name, null] as const),
+    );
   }
 
   async setRateLimit(expireTimeMs: number): Promise<void> {
@@ -402,8 +473,13 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
     return this.send('trimEvents', maxLength);
   }
 
-  async publishEvent({ event, ...fields }: Record<string, string | number>, maxEvents: number): Promise<string> {
-    return (await this.send('publish', [event, ...Object.entries(fields).flat()].map(toText), maxEvents)).join('-');
+  async publishEvent(
+    { event, ...fields }: Record<string, string | number>,
+    maxEvents: number,
+  ): Promise<string> {
+    return (
+      await this.send('publish', [event, ...Object.entries(fields).flat()].map(toText), maxEvents)
+    ).join('-');
   }
 }
 

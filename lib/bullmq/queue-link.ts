@@ -127,7 +127,9 @@ export class QueueLink extends EventEmitter {
     if (this.#listing === null) return;
     const { id, cancel } = this.#listing;
     cancel();
-    await this.connection.send('announce', this.qualifiedName, [id, '', 0], { timeoutMs: LEAVE_MS }).catch(() => null);
+    await this.connection
+      .send('announce', this.qualifiedName, [id, '', 0], { timeoutMs: LEAVE_MS })
+      .catch(() => null);
   }
 
   /** Resolves to when a worker should look for a job; to null after `seconds`. */
@@ -167,7 +169,12 @@ export class QueueLink extends EventEmitter {
     const { signal } = (this.#reading ??= new AbortController());
     const options: QueryOptions = { level: 'local', timeoutMs: waitMs + ANSWER_MS, signal };
     try {
-      const [runs, trimmed] = await this.connection.ask('events', this.qualifiedName, [after, waitMs], options);
+      const [runs, trimmed] = await this.connection.ask(
+        'events',
+        this.qualifiedName,
+        [after, waitMs],
+        options,
+      );
       return runs.length === 0 ? null : [[this.toKey('events'), toEntries(runs, trimmed, after)]];
     } catch (error) {
       throw signal.aborted ? connectionClosed() : await this.connection.explain(error);

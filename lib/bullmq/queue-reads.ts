@@ -3,7 +3,9 @@ import { List, Standing, type StoredJob } from '../machine/bullmq/calls.ts';
 import { QueueLink } from './queue-link.ts';
 import { toJobJson, toList, toSchedulerFields, toState } from './translate.ts';
 
-type Answer<Name extends keyof IQueueBackend> = IQueueBackend[Name] extends (...inputs: never[]) => infer Result
+type Answer<Name extends keyof IQueueBackend> = IQueueBackend[Name] extends (
+  ...inputs: never[]
+) => infer Result
   ? Awaited<Result>
   : never;
 
@@ -95,13 +97,17 @@ export class QueueReads extends QueueLink {
       const next = ranges[at]![2] + 1;
       // With Redis, only the cursor of failed children does not return to 0.
       if (paged.length > 0)
-        answer[`next${kind[0]!.toUpperCase()}${kind.slice(1)}Cursor`] = next < count || kind === 'failed' ? next : 0;
+        answer[`next${kind[0]!.toUpperCase()}${kind.slice(1)}Cursor`] =
+          next < count || kind === 'failed' ? next : 0;
     }
     return answer;
   }
 
   /** `key` is a job's, with `:processed` or `:dependencies`. */
-  async paginate(key: string, opts: { start: number; end: number; fetchJobs?: boolean }): Promise<Answer<'paginate'>> {
+  async paginate(
+    key: string,
+    opts: { start: number; end: number; fetchJobs?: boolean },
+  ): Promise<Answer<'paginate'>> {
     const [, id, kind] = /^(.*):(processed|dependencies)$/s.exec(key.slice(this.toKey('').length)) ?? [];
     if (id === undefined) throw new Error(`Only the children of jobs have pages, and not ${key}.`);
     const standing = kind === 'processed' ? Standing.processed : Standing.unprocessed;
@@ -110,7 +116,9 @@ export class QueueReads extends QueueLink {
     const jobs = opts.fetchJobs ? await Promise.all(keys.map((child) => this.ask('jobAt', child))) : [];
     return {
       cursor: '0',
-      items: children.map(([child, json]) => (json === '' ? { id: child } : { id: child, v: JSON.parse(json) as unknown })),
+      items: children.map(([child, json]) =>
+        json === '' ? { id: child } : { id: child, v: JSON.parse(json) as unknown },
+      ),
       total,
       jobs: jobs.map((job) => toJobJson(job ?? REMOVED_JOB)),
     };
@@ -118,7 +126,9 @@ export class QueueReads extends QueueLink {
 
   async getJobScheduler(id: string): Promise<[string[] | null, string | null]> {
     const scheduler = await this.ask('scheduler', id);
-    return scheduler === null ? [null, null] : [Object.entries(toSchedulerFields(scheduler)).flat(), String(scheduler.next)];
+    return scheduler === null
+      ? [null, null]
+      : [Object.entries(toSchedulerFields(scheduler)).flat(), String(scheduler.next)];
   }
 
   async getJobSchedulerData(id: string): Promise<Record<string, string>> {

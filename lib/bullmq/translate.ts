@@ -41,8 +41,22 @@ export function toNewJob(job: JobJson, id: string | undefined, awaitsChildren: b
   return [id ? String(id) : null, toText(job.name), job.data, JSON.stringify(opts), job.timestamp, placement];
 }
 
-function toDeduplication({ id, ttl, extend, replace, reschedule, keepLastIfActive }: Deduplication): Deduplication {
-  return { id: String(id), ttl: ttl ? Number(ttl) : undefined, extend, replace, reschedule, keepLastIfActive };
+function toDeduplication({
+  id,
+  ttl,
+  extend,
+  replace,
+  reschedule,
+  keepLastIfActive,
+}: Deduplication): Deduplication {
+  return {
+    id: String(id),
+    ttl: ttl ? Number(ttl) : undefined,
+    extend,
+    replace,
+    reschedule,
+    keepLastIfActive,
+  };
 }
 
 export function toJobJson(job: StoredJob): JobJson {
@@ -95,7 +109,10 @@ export function toRetention(keep: boolean | number | KeepJobs | null | undefined
 
 export function toFailure(fields: Readonly<Record<string, unknown>> = {}): Failure {
   const { failedReason, stacktrace } = fields;
-  return [failedReason === undefined ? null : toText(failedReason), (stacktrace as string | undefined) ?? null];
+  return [
+    failedReason === undefined ? null : toText(failedReason),
+    (stacktrace as string | undefined) ?? null,
+  ];
 }
 
 /** Redis keeps no nulls in options, and BullMQ hands those of schedulers back to the program. */

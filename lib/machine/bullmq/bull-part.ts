@@ -110,7 +110,9 @@ export class RulesPart extends CollectionPart {
 
   /** With names of their own, because other parts have keys and bytes too. */
   override counts(): Readonly<Record<string, number>> {
-    return Object.fromEntries(Object.entries(super.counts()).map(([name, count]) => [`bullmq_${name}`, count]));
+    return Object.fromEntries(
+      Object.entries(super.counts()).map(([name, count]) => [`bullmq_${name}`, count]),
+    );
   }
 }
 

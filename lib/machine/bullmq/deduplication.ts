@@ -44,7 +44,14 @@ export function deduplicate(store: Store, queue: Queue, id: string, given: NewJo
     const deduplication = { id: how.id, keepLastIfActive: true };
     const kept = { delay: whole(delay), priority: whole(priority), lifo: lifo === true, deduplication };
     keyPart(`${queue.name}:${id}`);
-    store.tables.successors.set(successorKey(queue, how.id), [id, text(name), text(data), text(options), 0, kept]);
+    store.tables.successors.set(successorKey(queue, how.id), [
+      id,
+      text(name),
+      text(data),
+      text(options),
+      0,
+      kept,
+    ]);
     store.setLease(key, holderId, 0);
   } else if (replaces) return holderId;
   else if (how.extend === true && (how.ttl ?? 0) > 0) store.setLease(key, holderId, endOf(store, how));

@@ -33,7 +33,14 @@ export function adopt(store: Store, parent: Job, child: Job, { fpof, cpof, idof,
   const isSet = (flag: unknown): true | undefined => (flag === true ? true : undefined);
   const { id, queue } = parent;
   child.note({
-    parent: { id, queueKey: queue.name, fpof: isSet(fpof), rdof: isSet(rdof), idof: isSet(idof), cpof: isSet(cpof) },
+    parent: {
+      id,
+      queueKey: queue.name,
+      fpof: isSet(fpof),
+      rdof: isSet(rdof),
+      idof: isSet(idof),
+      cpof: isSet(cpof),
+    },
   });
   if (child.state === List.completed) link(store, parent, Standing.processed, child, child.returnValue!);
   else link(store, parent, Standing.unprocessed, child);
@@ -117,7 +124,11 @@ export function purge(store: Store, first: Job): void {
     dropClaim(store, job);
     store.erase(job);
     const parent = store.jobAt(job.parentKey);
-    if (parent === undefined || !unlink(store, parent, Standing.unprocessed, job) || !isOrphaned(store, parent))
+    if (
+      parent === undefined ||
+      !unlink(store, parent, Standing.unprocessed, job) ||
+      !isOrphaned(store, parent)
+    )
       return;
     job = parent.queue === first.queue ? parent : undefined;
     if (job === undefined) store.put(parent, List.wait, parent.queue.nextPlace(true));
@@ -166,7 +177,8 @@ export function removeDescendants(store: Store, root: Job, which: 'all' | 'unpro
       if (parent !== root) remove(store, parent);
     } else if (!seen.has(child)) {
       seen.add(child);
-      if (which === 'unprocessed' && (child.state === List.failed || child.holder(store.nowMs) !== null)) continue;
+      if (which === 'unprocessed' && (child.state === List.failed || child.holder(store.nowMs) !== null))
+        continue;
       disown(store, parent, child);
       path.push(visit(child));
     }

@@ -117,7 +117,13 @@ export function setDelay(store: Store, queue: Queue, id: string, atMs: number, d
   return 0;
 }
 
-export function setPriority(store: Store, queue: Queue, id: string, priority: number, lifo: boolean): 0 | Refusal {
+export function setPriority(
+  store: Store,
+  queue: Queue,
+  id: string,
+  priority: number,
+  lifo: boolean,
+): 0 | Refusal {
   const job = store.job(queue, id);
   if (job === undefined) return Refusal.noJob;
   job.priority = whole(priority);
@@ -172,7 +178,12 @@ export function removeUnprocessedChildren(store: Store, queue: Queue, id: string
 }
 
 /** Returns 1 if the parent had waited for the job, and 0 if not. */
-export function leaveParent(store: Store, queue: Queue, id: string, parentKey: string | null): 0 | 1 | Refusal {
+export function leaveParent(
+  store: Store,
+  queue: Queue,
+  id: string,
+  parentKey: string | null,
+): 0 | 1 | Refusal {
   const job = store.job(queue, id);
   if (job === undefined) return Refusal.noJob;
   const parent = store.jobAt(parentKey);

@@ -10,7 +10,11 @@ const MAX_PROMOTED = 1000;
 /** Makes a job that is in no list yet. */
 export function create(store: Store, queue: Queue, id: string, given: NewJob, timestamp: number): Job {
   const [, name, data, options, , placement] = given;
-  const job = store.create(queue, id, keyPart(`${queue.name}:${id}`), [text(name), text(data), text(options)]);
+  const job = store.create(queue, id, keyPart(`${queue.name}:${id}`), [
+    text(name),
+    text(data),
+    text(options),
+  ]);
   job.timestamp = timestamp;
   if (placement !== null) {
     const { delay = 0, priority = 0, scheduler, deduplication } = placement;

@@ -46,7 +46,9 @@ export function counts(store: Store, queue: Queue, dueBeforeMs: number | null): 
 export function countsByPriority(store: Store, queue: Queue, priorities: readonly number[]): number[] {
   const prefix = listPrefix(queue, List.prioritized);
   return priorities.map((priority) =>
-    priority === 0 ? queue.count(List.wait) : store.tables.lists.count({ prefix: prefix + sortable(whole(priority)) }),
+    priority === 0
+      ? queue.count(List.wait)
+      : store.tables.lists.count({ prefix: prefix + sortable(whole(priority)) }),
   );
 }
 
@@ -92,9 +94,16 @@ export function logs(
   return [slice(entries, next - first, start, end).map(([, line]) => line), next - first];
 }
 
-export function childCounts(store: Store, queue: Queue, id: string, standings: readonly Standing[]): number[] {
+export function childCounts(
+  store: Store,
+  queue: Queue,
+  id: string,
+  standings: readonly Standing[],
+): number[] {
   const { children } = store.tables;
-  return standings.map((standing) => children.count({ prefix: childPrefix(`${queue.name}:${id}`, standing) }));
+  return standings.map((standing) =>
+    children.count({ prefix: childPrefix(`${queue.name}:${id}`, standing) }),
+  );
 }
 
 /** Returns ranges of a job's children: for each, their keys with their results or reasons, and how many there are. */
@@ -108,8 +117,12 @@ export function children(
     const prefix = childPrefix(`${queue.name}:${id}`, standing);
     const count = store.tables.children.count({ prefix });
     let entries: Iterable<[string, string]> = store.tables.children.entries({ prefix });
-    if (standing === Standing.failed) entries = [...entries].sort((a, b) => numberAt(a[1], 0) - numberAt(b[1], 0));
-    return [slice(entries, count, start, end).map(([key, value]) => [key.slice(prefix.length), value]), count];
+    if (standing === Standing.failed)
+      entries = [...entries].sort((a, b) => numberAt(a[1], 0) - numberAt(b[1], 0));
+    return [
+      slice(entries, count, start, end).map(([key, value]) => [key.slice(prefix.length), value]),
+      count,
+    ];
   });
 }
 
@@ -135,7 +148,12 @@ export function schedulers(
   reverse: boolean,
 ): [id: string, nextMs: number][] {
   const prefix = listPrefix(queue, List.schedulers);
-  const entries = slice(store.tables.lists.entries({ prefix, reverse }), queue.count(List.schedulers), start, end);
+  const entries = slice(
+    store.tables.lists.entries({ prefix, reverse }),
+    queue.count(List.schedulers),
+    start,
+    end,
+  );
   return entries.map(([key, id]) => [id, numberAt(key, prefix.length)]);
 }
 
@@ -162,7 +180,11 @@ export function metrics(
 ): [totals: Metrics, points: number[], count: number] {
   const key = `${queue.name}\0${list}`;
   const points = store.tables.points.get(key) ?? [];
-  return [store.tables.metrics.get(key) ?? [0, 0, 0], slice(points, points.length, start, end), points.length];
+  return [
+    store.tables.metrics.get(key) ?? [0, 0, 0],
+    slice(points, points.length, start, end),
+    points.length,
+  ];
 }
 
 /** Returns the workers and readers of events. */

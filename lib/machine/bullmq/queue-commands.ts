@@ -71,7 +71,12 @@ export function requeue(store: Store, queue: Queue, from: List, untilMs: number,
 }
 
 /** Removes up to `limit` jobs of a list, but not the next jobs of schedulers. Returns how many, and how many are left. */
-export function drain(store: Store, queue: Queue, list: List, limit: number): [removed: number, left: number] {
+export function drain(
+  store: Store,
+  queue: Queue,
+  list: List,
+  limit: number,
+): [removed: number, left: number] {
   let removed = 0;
   if (list !== List.wait && list !== List.prioritized && list !== List.delayed) return [0, 0];
   for (const [, id] of store.tables.lists.entries({ prefix: listPrefix(queue, list) })) {
@@ -84,7 +89,13 @@ export function drain(store: Store, queue: Queue, list: List, limit: number): [r
 }
 
 /** Removes those among the first `limit` jobs of a list that are from `untilMs` or earlier. Returns their ids. */
-export function clean(store: Store, queue: Queue, list: List | null, untilMs: number, limit: number): string[] {
+export function clean(
+  store: Store,
+  queue: Queue,
+  list: List | null,
+  untilMs: number,
+  limit: number,
+): string[] {
   const isSorted = list === List.completed || list === List.failed || list === List.waitingChildren;
   const isOld = (job: Job): boolean => {
     const sinceMs = list === List.prioritized ? job.timestamp : job.processedOn || job.timestamp;
@@ -92,7 +103,8 @@ export function clean(store: Store, queue: Queue, list: List | null, untilMs: nu
   };
   let jobs: Job[] = [];
   if (isSorted) jobs = untilMs < 0 ? [] : store.jobs(queue, list, page(limit), { untilMs: whole(untilMs) });
-  else if (list !== null && list !== List.schedulers) jobs = store.jobs(queue, list, page(limit)).filter(isOld);
+  else if (list !== null && list !== List.schedulers)
+    jobs = store.jobs(queue, list, page(limit)).filter(isOld);
   if (list === List.wait || list === List.active) jobs.reverse();
   for (const job of jobs) purge(store, job);
   queue.emit(['cleaned', null, 'count', jobs.length]);

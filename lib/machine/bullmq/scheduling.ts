@@ -63,7 +63,8 @@ export function setScheduler(
     if (holder !== undefined) purge(store, holder);
   } else {
     const last = before?.every === every ? before.next : null;
-    dueMs = last === null ? firstTime(every, offset, nowMs, startDate) : timeAfter(last, every, offset, nowMs);
+    dueMs =
+      last === null ? firstTime(every, offset, nowMs, startDate) : timeAfter(last, every, offset, nowMs);
     if (offset === 0) offset = whole(dueMs % every);
     if (isReplaced && last !== null) dueMs = last;
     for (let slots = 0; holderOf(dueMs) !== undefined; dueMs = whole(dueMs + every))
@@ -96,7 +97,8 @@ export function advanceScheduler(
   const { every, offset = iteration.offset } = before;
   const next = every === undefined ? whole(iteration.dueMs) : timeAfter(before.next, every, offset, nowMs);
   if (store.job(queue, jobIdOf(id, next)) === undefined)
-    return addNext(store, queue, id, { ...before, next, iterations: before.iterations + 1 }, iteration, nowMs).id;
+    return addNext(store, queue, id, { ...before, next, iterations: before.iterations + 1 }, iteration, nowMs)
+      .id;
   queue.emit(['duplicated', jobIdOf(id, next)]);
   return null;
 }
@@ -132,7 +134,13 @@ function addNext(
   const rest = options === '{}' ? '}' : `,${text(options).slice(1)}`;
   const allOptions = `{"jobId":${JSON.stringify(jobId)},"delay":${delay}${rest}`;
   const placement = { delay, priority, scheduler: id };
-  const job = create(store, queue, jobId, [jobId, scheduler.name, scheduler.data, allOptions, nowMs, placement], nowMs);
+  const job = create(
+    store,
+    queue,
+    jobId,
+    [jobId, scheduler.name, scheduler.data, allOptions, nowMs, placement],
+    nowMs,
+  );
   admit(store, job, lifo);
   return job;
 }

@@ -80,7 +80,8 @@ export function fail(
   reportFailure(store, job, reason, endMs);
   end(store, job, List.failed, endMs, retention, points);
   queue.emit(['failed', job.id, 'failedReason', reason, 'prev', 'active']);
-  if (job.attemptsMade >= attempts) queue.emit(['retries-exhausted', job.id, 'attemptsMade', job.attemptsMade]);
+  if (job.attemptsMade >= attempts)
+    queue.emit(['retries-exhausted', job.id, 'attemptsMade', job.attemptsMade]);
   return goOn(store, queue, endMs, taker);
 }
 
@@ -98,7 +99,14 @@ function noteFailure(job: Job, failure: Failure | null): void {
   if (stacktrace !== null) job.note({ stacktrace: text(stacktrace) });
 }
 
-function end(store: Store, job: Job, list: List, endMs: number, retention: Retention | null, points: number): void {
+function end(
+  store: Store,
+  job: Job,
+  list: List,
+  endMs: number,
+  retention: Retention | null,
+  points: number,
+): void {
   const { queue } = job;
   job.attemptsMade++;
   job.finishedOn = endMs;
@@ -241,7 +249,10 @@ export function rescueStalled(store: Store, queue: Queue, intervalMs: number, ma
     else if (job.holder(store.nowMs) === null) {
       const { stalls = 0, scheduler } = job.details;
       job.note({ stalls: stalls + 1 });
-      if (stalls >= maxStalls && (scheduler === undefined || schedulerOf(store, queue, scheduler) === undefined))
+      if (
+        stalls >= maxStalls &&
+        (scheduler === undefined || schedulerOf(store, queue, scheduler) === undefined)
+      )
         job.note({ deferredFailure: 'job stalled more than allowable limit' });
       store.put(job, List.wait, queue.nextPlace(true));
       queue.emit(['waiting', job.id, 'prev', 'active']);

@@ -3,8 +3,19 @@ import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { arrayLength, headerBytes, msgpackEnd, strLength } from '../../bytes/msgpack-in-place.ts';
 import { type CollectionDefinition, CollectionMachine } from '../defined/collection-machine.ts';
 import { CommandError } from '../defined/command-error.ts';
-import { checkDefinition, type CollectionMachineDefinition, type GivenDefinition } from '../defined/define-machine.ts';
-import type { Collections, CollectionTypes, CommandFunctions, QueryFunctions, ReadonlyCollections, TypedCalls } from '../defined/machine-types.ts';
+import {
+  checkDefinition,
+  type CollectionMachineDefinition,
+  type GivenDefinition,
+} from '../defined/define-machine.ts';
+import type {
+  Collections,
+  CollectionTypes,
+  CommandFunctions,
+  QueryFunctions,
+  ReadonlyCollections,
+  TypedCalls,
+} from '../defined/machine-types.ts';
 import { RELEASE_2 } from '../features.ts';
 import type { MachinePart } from './machine-part.ts';
 
