@@ -55,7 +55,8 @@ export async function showMembers(options: ClusterOptions): Promise<number> {
     const isChosen = quorum !== undefined && (!quorum.isMajority || quorum.zones > 1);
     if (quorum !== undefined && (isChosen || process.stdout.isTTY))
       printLine(`quorum\t${oneLine(quorum.text)}`);
-    if (features.length > 0) printLine(`features\t${oneLine(features.join(', '))}`);
+    const isPartly = answer.members.some((member) => member.features?.some((one) => !features.includes(one)));
+    if (features.length > 0 && (isPartly || process.stdout.isTTY)) printLine(`features\t${oneLine(features.join(', '))}`);
   }
   return ExitCode.ok;
 }

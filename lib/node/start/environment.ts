@@ -1,4 +1,3 @@
-import type { Member } from '../../core/types.ts';
 import type { Recovery } from '../../log/log-store.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import { DataDirectory, hasMergedStore, NodeDisk, openLogStore, openMergedStore } from '../../log/index.ts';
@@ -66,7 +65,7 @@ async function openFiles(
       onProgress: options.onProgress,
     });
     try {
-      if (isWhole(log.recovery)) checkCluster(directory, resolved, storedMembers(log.recovery));
+      if (isWhole(log.recovery)) checkCluster(directory, resolved, storedConfig(log.recovery));
     } catch (error) {
       // Close the log, because its thread would keep the process alive.
       await log.close();
@@ -117,20 +116,26 @@ async function openFiles(
   }
 }
 
+type StoredConfig = Recovery['configs'][number];
+
+/** The entry in which a new cluster activates its features. */
+const FIRST_ACTIVATION = 2;
+
 /**
  * Checks the list in the options. As long as the members are those with which the cluster began, another list is a
  * mistake in the directory or in the list. Once the members have changed, the list of the command line is outdated, and
  * the configuration on disk is used.
  *
- * A configuration on disk does not mean that the members have changed: the first request for maps stores one, too.
+ * A configuration on disk does not mean that the members have changed: activating a feature stores one, too.
  */
 function checkCluster(
   { identity, isNew, path }: DataDirectory,
   options: ResolvedOptions,
-  stored: readonly Member[] | null,
+  stored: StoredConfig | null,
 ): void {
   if (isNew || identity.joined === true || options.join !== null) return;
-  if (stored === null || (isSameList(stored, identity.members) && wouldSplit(stored, options.members)))
+  const { index = 0, config: { members } = identity } = stored ?? {};
+  if (isSameList(members, identity.members) && (index <= FIRST_ACTIVATION || wouldSplit(members, options.members)))
     checkList(path, identity, options);
 }
 
@@ -142,9 +147,8 @@ function isWhole({ damage, doubt }: Recovery): boolean {
   return damage === null && doubt === null;
 }
 
-/** The members in the last configuration on disk; null if there is none. */
-function storedMembers({ configs, snapshot }: Recovery): readonly Member[] | null {
-  const last = configs.at(-1)?.config;
-  if (last !== undefined) return last.members;
-  return snapshot !== null && snapshot.configIndex > 0 ? snapshot.config.members : null;
+/** The last configuration on disk; null if there is none. */
+function storedConfig({ configs, snapshot }: Recovery): StoredConfig | null {
+  if (snapshot === null || snapshot.configIndex === 0) return configs.at(-1) ?? null;
+  return configs.at(-1) ?? { index: snapshot.configIndex, config: snapshot.config };
 }
