@@ -42,6 +42,19 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} is nearly full
           description: Make room, or the cluster will take no writes.
+      - alert: CordwoodMemoryLow
+        expr: cordwood_memory_fill_ratio > 0.8
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The memory of {{ $labels.instance }} is nearly full
+          description: Remove data, or give all nodes more memory.
+      - alert: CordwoodMemoryFull
+        expr: cordwood_memory_full == 1
+        labels: { severity: critical }
+        annotations:
+          summary: The memory of {{ $labels.instance }} is full
+          description: Commands that add data are refused. Remove data, or give all nodes more memory.
       - alert: CordwoodSnapshotsFail
         expr: increase(cordwood_snapshots_total{outcome="failed"}[30m]) > 0
         labels: { severity: warning }

@@ -19,6 +19,7 @@ export const ErrorCodes = [
   'TOO_LARGE',
   'MALFORMED',
   'DISK_FULL',
+  'MEMORY_FULL',
   'SHUTTING_DOWN',
   'UNAUTHORIZED',
   'UNAUTHENTICATED',

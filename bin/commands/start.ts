@@ -144,6 +144,11 @@ export function register(program: Command): void {
       integer('--snapshot-log-mb', 1, 1_048_576),
     )
     .option(
+      '--max-memory-mb <n>',
+      'MiB of memory that the process may take; data is refused before that (default: the limit of the container or host)',
+      integer('--max-memory-mb', 128, 16_777_216),
+    )
+    .option(
       '--log-ahead-mb <n>',
       'MiB of disk space to preallocate for the log while the node is idle (default: 1, and the next log file before it is needed)',
       integer('--log-ahead-mb', 0, 65_536),

@@ -46,6 +46,7 @@ export function nodeSettings(options: NumberedOptions): Omit<NodeOptions, 'machi
     electionTimeoutMs: options.electionTimeoutMs,
     restMs: options.restMs,
     snapshotLogBytes: bytesOf(options.snapshotLogMb),
+    maxMemoryBytes: bytesOf(options.maxMemoryMb),
     logAheadBytes: bytesOf(options.logAheadMb),
   };
 }

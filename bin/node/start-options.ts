@@ -19,6 +19,7 @@ export interface StartOptions extends PeerTlsArguments, ClientTlsArguments {
   readonly electionTimeoutMs?: number;
   readonly restMs: number;
   readonly snapshotLogMb?: number;
+  readonly maxMemoryMb?: number;
   readonly logAheadMb?: number;
   readonly logLevel: 'debug' | 'info' | 'warn' | 'error' | 'silent';
   readonly logFormat: 'human' | 'json';

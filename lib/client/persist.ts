@@ -12,6 +12,7 @@ const PAUSE_MS = 100;
  *   Sending it again shows whether it was carried out.
  * - `SESSION_FULL`: the answers to many calls were in flight at the same time.
  * - `DISK_FULL`: the leader transfers leadership to a node that has room.
+ * - `MEMORY_FULL`: other clients remove data, such as the workers of a queue.
  *
  * All others mean that the same request would fail again, or that the client is closed. After `UNAUTHENTICATED` or
  * `UNSUPPORTED`, for example, a caller that kept trying would hide forever a problem that somebody must fix.
@@ -20,6 +21,7 @@ const PASSING: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'BUSY',
   'CONNECTION_LOST',
   'DISK_FULL',
+  'MEMORY_FULL',
   'NO_LEADER',
   'NOT_LEADER',
   'OUTCOME_UNKNOWN',

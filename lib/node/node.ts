@@ -216,6 +216,14 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     );
   }
 
+  /**
+   * Resolves to whether this node has caught up with the cluster, within half an election timeout. This is for readiness
+   * probes: unlike `ready`, it does not keep an idle cluster awake. Never rejects.
+   */
+  isCaughtUp(): Promise<boolean> {
+    return this.#parts.catchUp.check(this);
+  }
+
   status(): NodeStatus {
     return this.#parts.view.status();
   }

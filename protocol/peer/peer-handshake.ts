@@ -32,6 +32,8 @@ export const PeerFeature = {
   clocks: 'clocks',
   /** The node confirms `mergedProbe` frames. */
   probes: 'probes',
+  /** The node understands the flag of a `report` which says that the sender's memory is full. */
+  memory: 'memory',
 } as const;
 
 /** How each side of a connection between nodes introduces itself. */

@@ -17,6 +17,8 @@ export interface PeerReport {
    * a quorum.
    */
   readonly quarantined: boolean;
+  /** Its memory is full, so the data must not grow. Only for peers with the feature `memory`: others refuse the frame. */
+  readonly memoryFull?: boolean | undefined;
   readonly freeBytes: number;
   /** Index of the entry after which `answersHash` was computed; 0: not computed yet. */
   readonly checkIndex: number;
@@ -30,10 +32,11 @@ const REPORT_BYTES = PEER_HEADER_BYTES + 24;
 const LOW = 1;
 const UNWELL = 2;
 const QUARANTINED = 4;
+const MEMORY_FULL = 8;
 
 export function encodeReport(out: ByteWriter, report: PeerReport): void {
   const flags =
-    (report.low ? LOW : 0) | (report.unwell ? UNWELL : 0) | (report.quarantined ? QUARANTINED : 0);
+    (report.low ? LOW : 0) | (report.unwell ? UNWELL : 0) | (report.quarantined ? QUARANTINED : 0) | (report.memoryFull === true ? MEMORY_FULL : 0);
   const start = beginPeerFrame(out, PeerKind.report, flags, report.identities ?? 0);
   out.u64(report.freeBytes).u64(report.checkIndex).u64(report.answersHash);
   sealPeerFrame(out, start);
@@ -44,7 +47,7 @@ export function decodeReport(bytes: Uint8Array, start: number, end: number): Pee
   if (end - start !== REPORT_BYTES) throw peerError('a report has another length');
   checkPeerFrame(bytes, start, end, end);
   const flags = bytes[start + 5]!;
-  if ((flags & ~(LOW | UNWELL | QUARANTINED)) !== 0) throw peerError('unknown flags');
+  if ((flags & ~(LOW | UNWELL | QUARANTINED | MEMORY_FULL)) !== 0) throw peerError('unknown flags');
   const at = start + PEER_HEADER_BYTES;
   const answersHash = readField(bytes, at + 16);
   if (answersHash > 0xffffffff) throw peerError('a hash is too large');
@@ -54,6 +57,7 @@ export function decodeReport(bytes: Uint8Array, start: number, end: number): Pee
     low: (flags & LOW) !== 0,
     unwell: (flags & UNWELL) !== 0,
     quarantined: (flags & QUARANTINED) !== 0,
+    ...((flags & MEMORY_FULL) === 0 ? {} : { memoryFull: true }),
     freeBytes: readField(bytes, at),
     checkIndex: readField(bytes, at + 8),
     answersHash,

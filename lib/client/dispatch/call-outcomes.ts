@@ -95,6 +95,7 @@ export class CallOutcomes {
     const isTold =
       status === Status.refused ||
       status === Status.unauthorized ||
+      (status === Status.diskFull && body.code === 'MEMORY_FULL') ||
       (verdict === Verdict.unknown && (call.kind === Kind.admin || body.code === 'TOO_LARGE'));
     const code = (isTold ? knownCode(body.code) : errorCodeOfStatus(status)) ?? 'OUTCOME_UNKNOWN';
     switch (verdict) {

@@ -48,6 +48,9 @@ export interface Requests {
   metrics?(): NodeMetrics;
   /** See `RaftNode.merged`. Absent if there is no merged data here. */
   merged?(): MergedStatus | null;
+
+  /** See `RaftNode.isCaughtUp`. */
+  isCaughtUp?(): Promise<boolean>;
   /** See `RaftNode.backup`. Absent if there is nothing to back up. */
   backup?(options: BackupOptions): Promise<Backup>;
   /** See `RaftNode.explain`. Absent if this object explains nothing. */

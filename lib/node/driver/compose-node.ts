@@ -11,6 +11,7 @@ import { measureNode } from '../overview/measure-node.ts';
 import { NodeOverview } from '../overview/node-overview.ts';
 import { mustKnowFeatures } from '../peers/features.ts';
 import type { Activation } from '../members/activation.ts';
+import type { CatchUp } from '../guards/catch-up.ts';
 import { LeaderWatch } from '../members/leader-watch.ts';
 import { Leadership } from '../members/leadership.ts';
 import { Membership } from '../members/membership.ts';
@@ -45,6 +46,7 @@ export interface ComposedNode {
   readonly backups: Backups;
   readonly membership: Membership;
   readonly activation: Activation;
+  readonly catchUp: CatchUp;
   readonly leadership: Leadership;
   readonly leaderWatch: LeaderWatch;
   readonly view: NodeView;
@@ -66,9 +68,10 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
     shutdown.fail(error);
   };
   const driver = new Driver(
-    { ...parts, options },
+    { ...parts, options, ram: environment.ram },
     {
       changed: () => {
+        driver.catchUp.doubt();
         leaderWatch.follow();
         overview.followLeader(core.leader);
       },
@@ -168,11 +171,13 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
     transport,
     registry,
     space: driver.space,
+    memory: driver.memory,
     connected: driver.connected,
     activation: driver.activation,
     failed,
   });
-  view.addFindings(() => merged.findings());
+  view.addFindings(() => [...merged.findings(), ...driver.catchUp.findings()]);
+  driver.memory.mergedBytes = () => merged.open?.data.bytes ?? 0;
 
   const admin = new Admin({
     core,
@@ -216,6 +221,7 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
     overview,
     answers: driver.answers,
     wallClocks: driver.wallClocks,
+    catchUp: driver.catchUp,
     snapshots,
     merged,
     admin,
@@ -275,6 +281,7 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
     }),
     membership,
     activation: driver.activation,
+    catchUp: driver.catchUp,
     leadership,
     leaderWatch,
     view,

@@ -19,7 +19,10 @@ import { LoopLoad } from '../loop/loop-load.ts';
 import { MachineTimer } from './machine-timer.ts';
 import { PeerSender } from '../loop/peer-sender.ts';
 import { AnswerCheck } from '../guards/answer-check.ts';
+import { CatchUp } from '../guards/catch-up.ts';
 import { Hibernation } from '../guards/hibernation.ts';
+import { MemoryGuard } from '../guards/memory-guard.ts';
+import type { ProcessMemory } from '../guards/process-memory.ts';
 import { Liveness } from '../guards/liveness.ts';
 import { PeerReports } from '../peers/peer-reports.ts';
 import { ReportSender } from '../guards/report-sender.ts';
@@ -48,6 +51,7 @@ export interface DriverParts {
   readonly clock: ClusterClock;
   readonly options: ResolvedOptions;
   readonly registry: PeerRegistry;
+  readonly ram?: ProcessMemory | undefined;
   /** Why the node starts in quarantine; null or absent if it does not. */
   readonly quarantine?: string | null;
 }
@@ -79,6 +83,8 @@ export class Driver {
   readonly snapshots: Snapshots;
   readonly quarantine: Quarantine;
   readonly space: SpaceGuard;
+  readonly memory: MemoryGuard;
+  readonly catchUp: CatchUp;
   readonly answers: AnswerCheck;
   readonly reports: PeerReports = new PeerReports();
   readonly reportSender: ReportSender;
@@ -107,7 +113,7 @@ export class Driver {
    * are not called while this runs.
    */
   constructor(
-    { core, log, transport, state, clock, options, registry, quarantine = null }: DriverParts,
+    { core, log, transport, state, clock, options, registry, ram, quarantine = null }: DriverParts,
     events: DriverEvents,
   ) {
     const { id, runtime, logger, electionTimeoutMs, maxBatchBytes, maxUncommittedBytes } = options;
@@ -125,6 +131,9 @@ export class Driver {
     const hibernation = new Hibernation(core, loop, electionTimeoutMs);
     const health = new Health({ core, options, registry, reports, liveness, hibernation });
     const space = new SpaceGuard({ core, options, reports, liveness, hibernation });
+    const memory = new MemoryGuard({ core, log, state, reports, connected, options }, ram, () => {
+      snapshots.ask();
+    });
     const answers = new AnswerCheck({ core, state, reports, logger, failed });
 
     const records = new RecordBuffer(core.lastIndex + 1, clock);
@@ -178,6 +187,7 @@ export class Driver {
       reads,
       replies,
       space,
+      memory,
       hibernation,
       giveWay,
       id,
@@ -212,12 +222,16 @@ export class Driver {
     this.giveWay = giveWay;
     this.health = health;
     this.space = space;
+    this.memory = memory;
+    this.catchUp = new CatchUp(core, state, options);
     this.answers = answers;
     this.reportSender = new ReportSender({
       core,
       transport,
       options,
       space,
+      memory,
+      registry,
       health,
       answers,
       reports,
@@ -276,6 +290,7 @@ export class Driver {
     // The log may have acknowledged entries to the leader without telling this node yet. They must not be treated as
     // lost.
     if (message.kind === 'refetch') this.log.poll();
+    if (message.kind === 'append') this.catchUp.hearOf(message.commit);
     if (this.space.refuses(message)) return;
     // A voter's lease promise counts from the core's clock, so that clock must not be behind the arrival of the
     // message.

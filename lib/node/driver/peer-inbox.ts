@@ -22,6 +22,7 @@ import type { Admin } from '../api/admin.ts';
 import type { WallClocks } from '../clock/wall-clocks.ts';
 import type { Admission } from '../requests/admission.ts';
 import type { AnswerCheck } from '../guards/answer-check.ts';
+import type { CatchUp } from '../guards/catch-up.ts';
 import { RemoteSink, type Forwarder } from '../requests/forwarder.ts';
 import type { NodeOverview } from '../overview/node-overview.ts';
 import type { Merged } from '../merged/merged.ts';
@@ -47,6 +48,7 @@ export interface PeerInboxParts {
   readonly overview: NodeOverview;
   readonly answers: AnswerCheck;
   readonly snapshots: Snapshots;
+  readonly catchUp: CatchUp;
   readonly merged: Pick<Merged, 'takePeer'>;
   readonly admin: Admin;
   readonly maxUncommittedBytes: number;
@@ -122,9 +124,12 @@ export class PeerInbox {
         overview.sender.passOn(summary.id, bytes, start, end);
         break;
       }
-      case PeerKind.snapshotBegin:
-        snapshots.begin(from, decodeSnapshotBegin(bytes, start, end));
+      case PeerKind.snapshotBegin: {
+        const manifest = decodeSnapshotBegin(bytes, start, end);
+        this.#parts.catchUp.hearOf(manifest.meta.index);
+        snapshots.begin(from, manifest);
         break;
+      }
       case PeerKind.snapshotChunk:
         snapshots.chunk(from, decodeSnapshotChunk(bytes, start, end), bytes, start, end);
         break;

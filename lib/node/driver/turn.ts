@@ -73,6 +73,7 @@ export class Turn implements TurnSteps {
     roleWatcher.followRole();
     driver.quarantine.turn(now);
     driver.wallTimer.turn(now);
+    driver.memory.turn(now);
     if (driver.reportSender.isUrgent) driver.reportSender.send();
     if (now >= this.#sweepDueMs) this.#sweep(now);
     this.#releaseMemory();

@@ -1,11 +1,14 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { encodeReport } from '../../../protocol/peer/peer-report.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, Index, NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { AnswerCheck } from './answer-check.ts';
 import type { Health } from './health.ts';
+import type { MemoryGuard } from './memory-guard.ts';
+import type { PeerRegistry } from '../peers/peer-registry.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import type { SpaceGuard } from './space-guard.ts';
@@ -22,6 +25,8 @@ export interface ReportSenderParts {
   readonly transport: Pick<Transport, 'send'>;
   readonly options: Pick<ResolvedOptions, 'id' | 'electionTimeoutMs' | 'runtime'>;
   readonly space: Pick<SpaceGuard, 'low' | 'freeBytes'>;
+  readonly memory: Pick<MemoryGuard, 'full'>;
+  readonly registry: Pick<PeerRegistry, 'factsOf'>;
   readonly health: Pick<Health, 'unwell'>;
   readonly answers: Pick<AnswerCheck, 'lastIndex' | 'lastSum'>;
   readonly reports: Pick<PeerReports, 'ownIdentities'>;
@@ -42,6 +47,7 @@ export class ReportSender {
   #toldUnwell = false;
   #toldIdentities = 0;
   #toldQuarantined = false;
+  #toldMemoryFull = false;
 
   constructor(parts: ReportSenderParts) {
     this.#parts = parts;
@@ -50,11 +56,11 @@ export class ReportSender {
   /**
    * Whether the others must hear something at once: this node went into quarantine or left it, and a change of members
    * would count on its vote, or be refused for lack of it; or the server has read its file of identities, which the
-   * others would take for a node without one.
+   * others would take for a node without one; or its memory is full, or no longer.
    */
   get isUrgent(): boolean {
-    const { core, reports } = this.#parts;
-    return core.quarantined !== this.#toldQuarantined || reports.ownIdentities !== this.#toldIdentities;
+    const { core, memory, reports } = this.#parts;
+    return memory.full !== this.#toldMemoryFull || core.quarantined !== this.#toldQuarantined || reports.ownIdentities !== this.#toldIdentities;
   }
 
   /**
@@ -77,7 +83,7 @@ export class ReportSender {
 
   /** Reports to all members now. */
   send(): void {
-    const { answers, core, transport, options, health, space, connected, reports } = this.#parts;
+    const { answers, core, transport, options, health, space, connected, reports, memory, registry } = this.#parts;
     this.#toldMs = options.runtime.now();
     this.#toldIndex = answers.lastIndex;
     this.#toldConfig = core.config;
@@ -85,8 +91,8 @@ export class ReportSender {
     this.#toldUnwell = health.unwell;
     this.#toldIdentities = reports.ownIdentities;
     this.#toldQuarantined = core.quarantined;
-    const out = new ByteWriter(64);
-    encodeReport(out, {
+    this.#toldMemoryFull = memory.full;
+    const report = {
       low: space.low,
       unwell: this.#toldUnwell,
       quarantined: this.#toldQuarantined,
@@ -94,10 +100,13 @@ export class ReportSender {
       checkIndex: answers.lastIndex,
       answersHash: answers.lastSum,
       identities: this.#toldIdentities,
-    });
-    const frame = out.buffer.subarray(0, out.position);
+    };
     for (const { id } of core.config.members) {
-      if (id === options.id || transport.send(id, Lane.control, [frame])) continue;
+      if (id === options.id) continue;
+      const memoryFull = memory.full && registry.factsOf(id)?.features.includes(PeerFeature.memory);
+      const out = new ByteWriter(64);
+      encodeReport(out, { ...report, memoryFull });
+      if (transport.send(id, Lane.control, [out.buffer.subarray(0, out.position)])) continue;
       // The peer's queue is full, so the next check tries again. A node that is not connected gets a report when it
       // connects.
       if (connected.has(id)) this.#toldMs = -Infinity;

@@ -4,7 +4,7 @@ import {
   patchRequestId,
 } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { errorCodeOfStatus } from '../../../protocol/errors.ts';
+import { type ErrorCode, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import type { Sink } from './sink.ts';
 import type { NodeId } from '../../core/types.ts';
@@ -48,9 +48,9 @@ export class Replies {
     sink: Sink,
     status: Status,
     message: string,
+    code: ErrorCode = errorCodeOfStatus(status) ?? 'OUTCOME_UNKNOWN',
   ): void {
     if (start >= end) return;
-    const code = errorCodeOfStatus(status) ?? 'OUTCOME_UNKNOWN';
     const text = (status === Status.noLeader ? this.reason() : null) ?? message;
     const { out } = sink;
     const first = out.position;

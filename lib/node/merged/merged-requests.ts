@@ -2,8 +2,10 @@ import { ByteWriter, copyOf, readU16 } from '../../../protocol/byte-writer.ts';
 import { encodeErrorResponse, frameKind, frameRequestId } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, Kind, Limits, Status } from '../../../protocol/constants.ts';
 import { crcOf } from '../../../protocol/crc.ts';
-import { errorCodeOfStatus } from '../../../protocol/errors.ts';
+import { type ErrorCode, errorCodeOfStatus } from '../../../protocol/errors.ts';
+import { MergedOp } from '../../../protocol/machines/merged.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { CommandFields } from '../../bytes/command-fields.ts';
 import type { NodeId } from '../../core/types.ts';
 import { finishResponse } from '../../machine/sessions/response-frame.ts';
 import { MergedData, replicaId } from '../../merge/index.ts';
@@ -21,14 +23,16 @@ const PAIR = 0x92;
 export interface WriteRefusal {
   readonly status: Status;
   readonly message: string;
+  /** Default: that of the status. */
+  readonly code?: ErrorCode;
 }
 
 export interface MergedRequestsParts {
   readonly state: MergedState;
   readonly journal: Journal;
   readonly runtime: Runtime;
-  /** Returns why this node accepts no changes now; null if it does. */
-  refusal(): WriteRefusal | null;
+  /** Returns why this node does not accept a change now; null if it does. */
+  refusal(removes: boolean): WriteRefusal | null;
   /** Members whose latest changes may be missing here. */
   unheard(): readonly NodeId[];
   /** Called after each change. */
@@ -44,6 +48,7 @@ export interface MergedRequestsParts {
 export class MergedRequests {
   readonly #parts: MergedRequestsParts;
   readonly #body = new ByteWriter(256);
+  readonly #fields = new CommandFields();
   #unheard: readonly NodeId[] | null = null;
   #encodedUnheard: Uint8Array = new Uint8Array(0);
 
@@ -70,7 +75,9 @@ export class MergedRequests {
   #write(answers: HeldAnswers, kind: number, bytes: Uint8Array, start: number, end: number): void {
     const requestId = frameRequestId(bytes, start);
     const body = start + FRAME_HEADER_BYTES;
-    const refusal = this.#parts.refusal();
+    const command = kind === Kind.keyedMergedWrite && end - body >= 2 ? body + 2 + readU16(bytes, body) : body;
+    const op = command < end ? this.#fields.begin(bytes, command, end) : -1;
+    const refusal = this.#parts.refusal(op === MergedOp.setRemove || op === MergedOp.mapDelete);
     if (refusal !== null) this.#refuse(answers, requestId, refusal);
     else if (kind === Kind.keyedMergedWrite) this.#keyed(answers, bytes, body, end, requestId);
     else {
@@ -134,8 +141,8 @@ export class MergedRequests {
     writeResponse(out, status, requestId, body, length, this.#unheardBytes());
   }
 
-  #refuse({ out }: HeldAnswers, requestId: number, { status, message }: WriteRefusal): void {
-    encodeErrorResponse(out, requestId, status, errorCodeOfStatus(status) ?? 'MALFORMED', message);
+  #refuse({ out }: HeldAnswers, requestId: number, { status, code, message }: WriteRefusal): void {
+    encodeErrorResponse(out, requestId, status, code ?? errorCodeOfStatus(status) ?? 'MALFORMED', message);
   }
 
   #unheardBytes(): Uint8Array {

@@ -9,6 +9,7 @@ import type { NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Finding } from '../../util/finding.ts';
+import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import type { WaitLimits } from '../loop/wait-until.ts';
@@ -34,6 +35,7 @@ export interface MergedParts {
   readonly transport: Transport;
   readonly registry: Pick<PeerRegistry, 'barred' | 'factsOf'>;
   readonly space: Pick<SpaceGuard, 'low'>;
+  readonly memory: Pick<MemoryGuard, 'refusal'>;
   /** Peers whose control lane is up. */
   readonly connected: ReadonlySet<NodeId>;
   readonly activation: Pick<Activation, 'activate'>;
@@ -274,7 +276,7 @@ export class Merged {
         isAlone: core.config.members.length <= 1,
         peers: () => this.#peers(),
         unheard: () => this.#membersUnheard(),
-        refusal: () => this.#refusal(),
+        refusal: (removes) => this.#refusal() ?? (removes ? null : this.#lackOfMemory()),
       });
     } catch (error) {
       await store.close();
@@ -302,6 +304,12 @@ export class Merged {
       return { status: Status.shuttingDown, message: 'this node is being removed from the cluster' };
     if (space.low) return { status: Status.diskFull, message: 'the disk of this node is nearly full' };
     return null;
+  }
+
+  #lackOfMemory(): WriteRefusal | null {
+    const { refusal } = this.#parts.memory;
+    if (refusal === null) return null;
+    return { status: Status.diskFull, code: 'MEMORY_FULL', message: `${refusal}. Data can still be removed` };
   }
 
   #peers(): NodeId[] {

@@ -36,7 +36,7 @@ export interface OpenMergedParts {
   peers(): readonly NodeId[];
   /** Members whose latest changes may be missing here. */
   unheard(): readonly NodeId[];
-  refusal(): WriteRefusal | null;
+  refusal(removes: boolean): WriteRefusal | null;
   readonly core: RaftCore;
   readonly loop: TurnLoop;
   readonly activation: Pick<Activation, 'activate'>;
@@ -153,7 +153,7 @@ export class OpenMerged {
       state,
       journal,
       runtime,
-      refusal: () => parts.refusal(),
+      refusal: (removes) => parts.refusal(removes),
       unheard: () => parts.unheard(),
       changed: () => {
         this.sync.changed();

@@ -63,6 +63,8 @@ export interface ResolvedOptions {
   readonly logAheadBytes: number;
   /** 0 if the size of the disk determines it. */
   readonly minFreeBytes: number;
+  /** Undefined if the system determines it. */
+  readonly maxMemoryBytes: number | undefined;
   readonly maxFrameBytes: number;
   /** The features that this node supports beyond version 0.1.0, see lib/machine/features.ts. */
   readonly features: readonly string[];
@@ -102,6 +104,7 @@ const RULES: Rules<NodeOptions> = {
   snapshotLogBytes: positive,
   logAheadBytes: notNegative,
   minFreeBytes: positive,
+  maxMemoryBytes: positive,
   onProgress: callback,
   logger,
   runtime: having('a runtime', 'now', 'wallNow', 'defer', 'timer', 'random'),
@@ -190,6 +193,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     snapshotLogBytes: options.snapshotLogBytes ?? 256 << 20,
     logAheadBytes: options.logAheadBytes ?? 0,
     minFreeBytes: options.minFreeBytes ?? 0,
+    maxMemoryBytes: options.maxMemoryBytes,
     maxFrameBytes: Limits.maxFrameBytes,
     features: [...supportedFeatures(options.machine), ...CLUSTER_FEATURES],
     logger: log,

@@ -7,6 +7,7 @@ export class PeerReports {
   ownIdentities = 0;
   readonly #reports = new Map<NodeId, PeerReport>();
   #someLow = false;
+  #fullOfData: readonly NodeId[] = [];
 
   of(id: NodeId): PeerReport | undefined {
     return this.#reports.get(id);
@@ -21,8 +22,14 @@ export class PeerReports {
     return this.#someLow;
   }
 
+  /** The nodes that have reported that their memory is full. */
+  get fullOfData(): readonly NodeId[] {
+    return this.#fullOfData;
+  }
+
   take(from: NodeId, report: PeerReport): void {
     this.#reports.set(from, report);
     this.#someLow = [...this.#reports.values()].some((r) => r.low);
+    this.#fullOfData = [...this.#reports.keys()].filter((id) => this.of(id)!.memoryFull === true);
   }
 }

@@ -1,4 +1,4 @@
-import { Status } from '../../../protocol/constants.ts';
+import { Kind, Status } from '../../../protocol/constants.ts';
 import { canElect } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
@@ -6,9 +6,9 @@ import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Activation } from '../members/activation.ts';
 import type { Forwarder } from './forwarder.ts';
 import { HeldWrites } from './held-writes.ts';
-import { makesRoom } from './makes-room.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import type { Hibernation } from '../guards/hibernation.ts';
+import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { PendingReads } from './pending-reads.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import type { Replies } from '../loop/replies.ts';
@@ -21,6 +21,7 @@ import type { TurnLoop } from '../loop/turn-loop.ts';
 /** The answer to clients while the node must not serve, for a while or permanently. They then ask another node. */
 export const IN_QUARANTINE = 'this node is in quarantine and does not serve';
 const STILL_TAKEN = '. Commands that remove data are still accepted';
+const NONE_NAMED = '. Give the nodes more memory, or name the commands that remove data in makesRoom of the machine';
 const NO_LEADER = 'no leader is known';
 
 /** How many election timeouts writes wait for a leader, if one can be elected. */
@@ -36,6 +37,7 @@ export interface AdmissionParts {
   readonly reads: PendingReads;
   readonly replies: Replies;
   readonly space: SpaceGuard;
+  readonly memory: MemoryGuard;
   readonly hibernation: Hibernation;
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly activation: Activation;
@@ -148,28 +150,55 @@ export class Admission {
   }
 
   #lead(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { activation, giveWay, machine, space, pipeline } = this.#parts;
+    const { activation, giveWay, machine, pipeline, replies, space } = this.#parts;
     giveWay.end();
-    const refusal = space.refusal;
+    const full = this.#lackOfRoom();
     const { isGated } = activation;
-    if (refusal === null && !isGated) pipeline.batcher.add(bytes, start, end, sink);
-    else if (refusal !== null && (machine.makesRoom === undefined || !space.hasReserve))
-      this.#refuse(bytes, start, end, sink, Status.diskFull, refusal);
-    else {
-      const full = refusal === null ? null : { status: Status.diskFull, message: refusal + STILL_TAKEN };
-      const objectionTo = (at: number, next: number): WriteObjection | null => {
-        if (full !== null && !makesRoom(bytes, at, next, machine)) return full;
-        const command = isGated ? commandStart(bytes, at, next) : -1;
-        return command < 0 ? null : activation.activateFor(bytes, command, next);
-      };
-      splitRun(bytes, start, end, objectionTo, (from, to, objection) => {
-        if (objection === null) pipeline.batcher.add(bytes, from, to, sink);
-        else this.#refuse(bytes, from, to, sink, objection.status, objection.message);
-      });
+    if (full === null && !isGated) {
+      pipeline.batcher.add(bytes, start, end, sink);
+      return;
     }
+    const takesNothing = full?.code === 'DISK_FULL' && (machine.makesRoom === undefined || !space.hasReserve);
+    const objectionTo = (at: number, next: number): WriteObjection | null => {
+      if (full !== null && (takesNothing || !makesRoom(bytes, at, next, machine))) return full;
+      const command = isGated ? commandStart(bytes, at, next) : -1;
+      return command < 0 ? null : activation.activateFor(bytes, command, next);
+    };
+    splitRun(bytes, start, end, objectionTo, (from, to, objection) => {
+      if (objection === null) pipeline.batcher.add(bytes, from, to, sink);
+      else replies.refuseRun(bytes, from, to, sink, objection.status, objection.message, objection.code);
+    });
+  }
+
+  /** Returns the answer to commands that add data while disks or memory are full; null if there is room. */
+  #lackOfRoom(): WriteObjection | null {
+    const { machine, memory, space } = this.#parts;
+    const ofDisk = space.refusal;
+    const why = ofDisk ?? memory.refusal;
+    if (why === null) return null;
+    const isNamed = machine.makesRoom !== undefined;
+    // Memory has the status of the disk, because clients take a status that they do not know for an unknown outcome.
+    const status = Status.diskFull;
+    if (ofDisk === null) return { status, code: 'MEMORY_FULL', message: why + (isNamed ? STILL_TAKEN : NONE_NAMED) };
+    return { status, code: 'DISK_FULL', message: isNamed && space.hasReserve ? why + STILL_TAKEN : why };
   }
 
   #refuse(bytes: Uint8Array, start: number, end: number, sink: Sink, status: Status, message: string): void {
     this.#parts.replies.refuseRun(bytes, start, end, sink, status, message);
+  }
+}
+
+/**
+ * Whether the write frame at `at` is accepted although disks or memory are full: it only removes data, or it opens the
+ * session that a client needs first.
+ */
+function makesRoom(bytes: Uint8Array, at: number, next: number, machine: StateMachine): boolean {
+  const kind = bytes[at + 4]!;
+  if (kind !== Kind.command && kind !== Kind.keyedCommand) return true;
+  const command = commandStart(bytes, at, next);
+  try {
+    return command >= 0 && machine.makesRoom?.(bytes, command, next) === true;
+  } catch {
+    return false;
   }
 }

@@ -1,10 +1,13 @@
 import { readU16, readU32 } from '../../../protocol/byte-writer.ts';
 import { Kind, WRITE_HEADER_BYTES, type Status } from '../../../protocol/constants.ts';
+import type { ErrorCode } from '../../../protocol/errors.ts';
 
 /** Why a write may not enter the log now. It is certainly not applied. */
 export interface WriteObjection {
   readonly status: Status;
   readonly message: string;
+  /** Default: that of the status. */
+  readonly code?: ErrorCode;
 }
 
 /** Gets the pieces of a run: `objection` is null for those that may enter the log. */

@@ -14,6 +14,7 @@ import type { Introduce } from '../peers/introduce.ts';
 import { PeerRegistry, type PeerMemory } from '../peers/peer-registry.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { MergedFiles } from '../merged/merged-files.ts';
+import type { ProcessMemory } from '../guards/process-memory.ts';
 import { isAlone, newestConfig, quarantineReason } from '../guards/quarantine.ts';
 import { introductionOf } from './introduction-of.ts';
 import { Newcomers, type NumberMemory } from '../auto-id/newcomers.ts';
@@ -46,6 +47,8 @@ export interface Environment {
   readonly certificates?: PeerCertificates | undefined;
   /** The files in which the node keeps its merged data. Absent if it can have none. */
   readonly merged?: MergedFiles;
+  /** The memory of the process. Absent if it has no limit. */
+  readonly ram?: ProcessMemory | undefined;
   /** Releases the directory. Called last. */
   release(): Promise<void>;
 }

@@ -1,3 +1,4 @@
+import { processMemory } from '../guards/process-memory.ts';
 import type { Recovery } from '../../log/log-store.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import { DataDirectory, hasMergedStore, NodeDisk, openLogStore, openMergedStore } from '../../log/index.ts';
@@ -41,6 +42,7 @@ async function openFiles(
   const introduce: Introduce = (address, timeoutMs, signal, request) =>
     askIntroduction(address, { timeoutMs, signal, tls, request });
   const closing = new AbortController();
+  const ram = processMemory();
   const sizes = { lowSpaceBytes: resolved.minFreeBytes, aheadBytes: resolved.logAheadBytes };
   const directory = await DataDirectory.open({
     path: options.dataDir,
@@ -93,6 +95,7 @@ async function openFiles(
         return transport;
       },
       certificates: secure?.certificates,
+      ram,
       merged: {
         exists: () => hasMergedStore(new NodeDisk(), directory.path),
         open: (mergedEvents) =>

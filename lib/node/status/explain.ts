@@ -7,6 +7,7 @@ import { aboutIdentities, aboutLeader, aboutPeers, type ConnectedNode } from './
 import { aboutMissingVoters, aboutQuorum } from '../members/explain-quorum.ts';
 import { aboutDiskAndProcess, aboutWrites, type WorkingNode, type WritingNode } from './explain-writes.ts';
 import type { Finding } from '../../util/finding.ts';
+import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { Quarantine } from '../guards/quarantine.ts';
 
 export interface Explanation {
@@ -22,6 +23,7 @@ export interface ExplainedNode extends ConnectedNode, WritingNode, WorkingNode {
   readonly options: ConnectedNode['options'] & WritingNode['options'];
   readonly quarantine: Quarantine;
   readonly activation: Activation;
+  readonly memory: MemoryGuard;
 }
 
 export interface ExplainParts {
@@ -56,6 +58,7 @@ function aboutAll(parts: ExplainParts): Finding[] {
     ...aboutLeader(node),
     ...aboutMissingVoters(node),
     ...aboutDiskAndProcess(node),
+    ...node.memory.findings(),
     ...aboutWrites(node),
     ...aboutPeers(node),
     ...aboutIdentities(node),

@@ -4,6 +4,7 @@ import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Admission } from '../requests/admission.ts';
 import type { ClockOffsets, WallClocks } from '../clock/wall-clocks.ts';
 import type { Health } from '../guards/health.ts';
+import type { MemoryGuard, MemoryStatus } from '../guards/memory-guard.ts';
 import type { MergedStatus } from '../merged/merged-status.ts';
 import type { LatencyCounts } from '../loop/latency.ts';
 import type { PendingReads } from '../requests/pending-reads.ts';
@@ -32,6 +33,8 @@ export interface NodeMetrics {
   readonly commit: LatencyCounts;
   /** How far this node's clocks are ahead of the time that most nodes agree on. */
   readonly clockOffsets?: ClockOffsets;
+  /** Absent in the simulator. */
+  readonly memory?: MemoryStatus | undefined;
   /** The merged data; absent if there is none. */
   readonly merged?: MergedStatus;
   /** The machine's own counters, by name. */
@@ -57,11 +60,12 @@ export interface MetricsParts {
   readonly health: Health;
   readonly takers: Takers;
   readonly wallClocks: WallClocks;
+  readonly memory: MemoryGuard;
 }
 
 /** Collects the figures that the parts of a node count anyway. Collecting takes some time, counting hardly any. */
 export function metricsOf(
-  { log, state, admission, reads, pipeline, snapshots, health, takers, wallClocks }: MetricsParts,
+  { log, state, admission, reads, pipeline, snapshots, health, takers, wallClocks, memory }: MetricsParts,
   status: NodeStatus,
   leaderChanges: number,
 ): NodeMetrics {
@@ -78,6 +82,7 @@ export function metricsOf(
     sync: health.sync.counts(),
     commit: pipeline.proposals.latency.counts(),
     clockOffsets: wallClocks.offsets(),
+    memory: memory.status,
     ...countsOf(state.machine),
   };
 }

@@ -43,9 +43,9 @@ export function nodeRoutes(
       method: 'GET',
       path: '/readyz',
       right: null,
-      handle: (request) => {
+      handle: async (request) => {
         const isForMerged = request.query.get('for') === 'merged';
-        const fault = isForMerged ? mergedFaultOf(node) : faultOf(node);
+        const fault = isForMerged ? mergedFaultOf(node) : await faultOf(node);
         if (fault !== null) return request.mayRead ? fault : NOT_READY;
         const leader = isForMerged || !request.mayRead ? {} : { leader: node.leader!.id };
         const ready = { ready: true, ...leader };
@@ -58,9 +58,16 @@ export function nodeRoutes(
 
 const RETRY = { 'retry-after': '1' };
 const NOT_READY = errorReply(503, 'NOT_READY', 'this node is not ready', 'not_applied', RETRY);
+const BEHIND = errorReply(503, 'NOT_READY', 'this node has not caught up yet', 'not_applied', RETRY);
 
 /** Returns the reply that says why the node is not ready; null if it is ready. */
-function faultOf(node: Requests): Reply | null {
+async function faultOf(node: Requests): Promise<Reply | null> {
+  if (faultOfStatus(node) === null && (await node.isCaughtUp?.()) === false) return faultOfStatus(node) ?? BEHIND;
+  // Look again, because the leader may have been lost meanwhile.
+  return faultOfStatus(node);
+}
+
+function faultOfStatus(node: Requests): Reply | null {
   const { quarantine, quarantineCode, diskFull, role, peers, whyNoLeader } = node.status();
   if (quarantineCode !== null) return errorReply(503, quarantineCode, `in quarantine: ${quarantine}`);
   const { leader } = node;

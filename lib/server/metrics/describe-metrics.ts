@@ -1,4 +1,5 @@
 import { Kind, Status } from '../../../protocol/constants.ts';
+import type { MemoryStatus } from '../../node/guards/memory-guard.ts';
 import type { LatencyCounts } from '../../node/loop/latency.ts';
 import type { NodeMetrics } from '../../node/status/metrics.ts';
 import type { MergedStatus } from '../../node/merged/merged-status.ts';
@@ -83,6 +84,7 @@ export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
   to.gauge('cordwood_snapshot_bytes', 'The newest snapshot on disk.', metrics.snapshotBytes);
   to.gauge('cordwood_disk_free_bytes', 'Room on the disk; 0: not known.', status.diskFreeBytes);
   to.gauge('cordwood_disk_low', '1: too little room to take writes.', Number(status.diskLow));
+  if (metrics.memory !== undefined) describeMemory(to, metrics.memory);
   to.gauge('cordwood_quarantined', '1: neither votes nor serves.', Number(status.quarantine !== null));
   const { wallMs = 0, clusterMs = 0 } = metrics.clockOffsets ?? {};
   to.gauge('cordwood_clock_offset_seconds', 'How far this clock is ahead of most nodes.', wallMs / 1000);
@@ -118,6 +120,12 @@ export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
     'On the leader: what is durable there.',
     status.peers.flatMap(({ id: peer, match }) => (match === null ? [] : [[{ peer }, match]])),
   );
+}
+
+function describeMemory(to: MetricSink, { limitBytes, fill, full }: MemoryStatus): void {
+  to.gauge('cordwood_memory_limit_bytes', 'Memory that the process may take.', limitBytes);
+  to.gauge('cordwood_memory_fill_ratio', 'Share of it that the node needs, with room for snapshots.', fill);
+  to.gauge('cordwood_memory_full', '1: commands that add data are refused.', Number(full));
 }
 
 function describeMerged(to: MetricSink, { names, memoryBytes, diskBytes, peers }: MergedStatus): void {

@@ -43,6 +43,9 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     `Give the machine of node ${node} more memory or processor time.`,
     'Look for swapping and for virtual machines that are suspended.',
   ],
+  MEMORY_LOW: () => ['Remove data, or give all nodes more memory, one after the other.'],
+  MEMORY_FULL: () => ['Remove data, or give all nodes more memory, one after the other.'],
+  CATCHING_UP: WAIT,
   SNAPSHOT_FAILED: ({ node }) => [`Make room on the disk of node ${node}, or do what the message says.`],
   SNAPSHOT_SLOW: ({ node }) => [`Look for a slow disk on node ${node}, or send less.`],
   ANSWERS_DIFFER: ({ node, about }) => [

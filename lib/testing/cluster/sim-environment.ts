@@ -105,7 +105,7 @@ export function simEnvironment(
           clientAddress: clientAddressOf(node.id),
           peerAddress: memberOf(node.id).peerAddress,
           leaseMs: options.leaseReads === true ? options.electionTimeoutMs! : 0,
-          features: [...features, PeerFeature.summaries, PeerFeature.clocks, PeerFeature.probes],
+          features: [...features, PeerFeature.summaries, PeerFeature.clocks, PeerFeature.probes, PeerFeature.memory],
         },
         events,
         policy,

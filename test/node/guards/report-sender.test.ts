@@ -14,6 +14,7 @@ function reportsOf(connected: ReadonlySet<number>, refuses: ReadonlySet<number>)
     core: { quarantined: false, config: { members: [{ id: 1 }, { id: 2 }, { id: 3 }] } },
     options: { id: 1, electionTimeoutMs: TIMEOUT_MS, runtime },
     space: { freeBytes: 1 << 30, low: false },
+    memory: { full: false },
     health: { unwell: false },
     reports: { ownIdentities: 0 },
     transport: {

@@ -1,6 +1,8 @@
 import { once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import t, { type Test } from 'tap';
+import { CLUSTER_FEATURES, supportedFeatures } from '../../../lib/machine/features.ts';
+import { StackMachine } from '../../../lib/machine/index.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
@@ -28,6 +30,7 @@ function withData(t: Test, incarnation: string): Promise<string> {
       peerAddress,
       clientAddress: '',
       empty: false,
+      features: [...supportedFeatures(new StackMachine()), ...CLUSTER_FEATURES],
       config: bootstrapOf([]),
       configIndex: 0,
     }),

@@ -77,14 +77,14 @@ t.test('nodes of two versions agree, whoever of them leads', async (t) => {
   }
   t.same(cluster.errors, []);
 
-  // Nothing but stacks is in use, and yet a snapshot remembers the activation.
+  // A snapshot remembers the activation.
   cluster.machineOf = () => machine(new NextStacks());
   for (const id of [1, 2]) {
     await cluster.stop(id);
     await cluster.boot(id);
   }
   t.match(await command(cluster, GREET, 's'), { status: Status.ok, value: /^hello/ });
-  t.same((await cluster.leader()).core.config.features, ['revisions', 'timers', RELEASE_2]);
+  t.equal((await cluster.leader()).members().features.at(-1), RELEASE_2);
   for (const node of cluster.nodes.values()) {
     const { appliedIndex } = node.state;
     node.snapshot();

@@ -2,6 +2,7 @@ import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
+import type { ProcessMemory } from '../../../lib/node/guards/process-memory.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
 import type { Logger } from '../../../lib/util/logger.ts';
 import type { Transport, TransportEvents } from '../../../lib/transport/transport.ts';
@@ -24,6 +25,8 @@ export interface MemoryClusterOptions {
   readonly electionTimeoutMs?: number;
   /** What node `id` sends through, in place of its transport. */
   readonly through?: (id: number, transport: Transport) => Transport;
+  /** The memory that node `id` takes for that of its process. Default: it has no limit. */
+  readonly ramOf?: (id: number) => ProcessMemory | undefined;
   /** What node `id` runs. */
   readonly machineOf?: (id: number) => StateMachine;
 }
@@ -68,6 +71,7 @@ export class MemoryCluster {
       snapshotLogBytes: options.snapshotLogBytes ?? 64 << 20,
       electionTimeoutMs: options.electionTimeoutMs ?? 1000,
       through: options.through ?? ((_id, transport) => transport),
+      ramOf: options.ramOf ?? (() => undefined),
       machineOf: options.machineOf ?? (() => new StackMachine()),
     };
     this.machineOf = this.#options.machineOf;
@@ -112,6 +116,7 @@ export class MemoryCluster {
         if (environment.log instanceof DirectLogStore) this.logs.set(id, environment.log);
         return {
           ...environment,
+          ram: this.#options.ramOf(id),
           connect: async (events, policy) => {
             this.inboxes.set(id, events);
             return this.#options.through(id, await environment.connect(this.#listening(id, events), policy));

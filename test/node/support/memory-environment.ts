@@ -77,7 +77,7 @@ export function memoryEnvironment(
             clientAddress: resolved.clientAddress,
             peerAddress: resolved.peerAddress,
             priority: resolved.priority,
-            features: [...resolved.features, PeerFeature.summaries],
+            features: [...resolved.features, PeerFeature.summaries, PeerFeature.memory],
             leaseMs: resolved.leaseReads ? resolved.electionTimeoutMs : 0,
           },
           listen: parseAddress(resolved.peerAddress),

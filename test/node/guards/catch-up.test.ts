@@ -1,0 +1,41 @@
+import t from 'tap';
+import { startServer } from '../../../lib/server/index.ts';
+import { Lane } from '../../../protocol/constants.ts';
+import { until } from '../../support/until.ts';
+import { MemoryCluster, replacing, setFree } from '../support/memory-cluster.ts';
+
+t.test('a node is ready only when it has caught up, also after it has fallen behind again', async (t) => {
+  /** The node that gets heartbeats, but no entries. */
+  let starved = 0;
+  const cluster = await MemoryCluster.start(t, 3, {
+    electionTimeoutMs: 400,
+    through: (_id, transport) =>
+      replacing(transport, {
+        send: (to, lane, parts) => (to === starved && lane !== Lane.control) || transport.send(to, lane, parts),
+      }),
+  });
+  for (const node of cluster.nodes.values()) await until('a new cluster to be ready', () => node.isCaughtUp());
+  const id = ((await cluster.leader()).id % 3) + 1;
+  await cluster.stop(id);
+  await cluster.push(0, 40);
+  starved = id;
+  const node = await cluster.boot(id);
+  await using server = await startServer({ node, listen: { port: 0 } });
+  const ask = async (): Promise<unknown> => {
+    const answer = await fetch(`http://${server.address}/readyz`, { headers: { accept: 'application/json' } });
+    return { status: answer.status, ...((await answer.json()) as object) };
+  };
+  await until('the leader to be known', () => node.leader !== null && node.status().peers.every((p) => p.connected));
+  t.match(await ask(), { status: 503, error: { code: 'NOT_READY', message: /not caught up/ } });
+  starved = 0;
+  await until('all entries', () => node.isCaughtUp());
+  t.match(await ask(), { status: 200, ready: true });
+  t.ok(node.status().appliedIndex > 40);
+
+  // A full disk takes no entries.
+  setFree(cluster, id, 0);
+  await until('the disk to be full', () => node.status().diskFull);
+  await cluster.push(40, 80);
+  await until('the node to know', () => node.explain().findings.some(({ code }) => code === 'CATCHING_UP'));
+  t.equal(await node.isCaughtUp(), false);
+});

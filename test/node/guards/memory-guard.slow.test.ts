@@ -1,0 +1,123 @@
+import t from 'tap';
+import { Client } from '../../../lib/client/client.ts';
+import { defineMachine, StackMachine } from '../../../lib/machine/index.ts';
+import type { StateMachine } from '../../../lib/machine/state-machine.ts';
+import { processMemory, type ProcessMemory } from '../../../lib/node/guards/process-memory.ts';
+import { RaftNode } from '../../../lib/node/node.ts';
+import { freePorts } from '../../support/free-ports.ts';
+import { until } from '../../support/until.ts';
+import { MemoryCluster } from '../support/memory-cluster.ts';
+
+const MIB = 1 << 20;
+const FULL = { code: 'MEMORY_FULL', outcome: 'not_applied' };
+const codesOf = (node: RaftNode): string[] => node.explain().findings.map(({ code }) => code);
+
+/** A process of 400 MiB whose figures a test sets. */
+class Pretended implements ProcessMemory {
+  readonly atStart = { heap: 0, buffers: 0 };
+  readonly heapLimitBytes = Infinity;
+  live = { heap: 0, buffers: 0 };
+  garbage = 0;
+  collections = 0;
+  limitBytes = (): number => 400 * MIB;
+  held = (): Pretended['live'] => ({ ...this.live, buffers: this.live.buffers + this.garbage });
+
+  collect(): void {
+    this.garbage = 0;
+    this.collections++;
+  }
+}
+
+t.test('one member whose memory is full stops growth, and nothing else', async (t) => {
+  const rams = [1, 2, 3].map(() => new Pretended());
+  const cluster = await MemoryCluster.start(t, 3, { ramOf: (id) => rams[id - 1], electionTimeoutMs: 400 });
+  const leader = await cluster.leader();
+  await using client = Client.local(leader);
+  // So much that the memory of the process can be that of the data.
+  for (let i = 0; i < 5; i++) await client.push('big', Buffer.alloc(MIB));
+  await client.merged.map('m').put('k', 1);
+  const other = cluster.nodes.get((leader.id % 3) + 1)!;
+  const ram = rams[other.id - 1]!;
+  t.equal(ram.collections, 0, 'far from the limit, nothing is collected');
+
+  ram.garbage = 300 * MIB;
+  await until('a collection', () => ram.garbage === 0);
+  t.match(other.metrics().memory, { full: false, limitBytes: 400 * MIB }, 'garbage is no data');
+
+  ram.live.buffers = 120 * MIB;
+  await until('the warning', () => codesOf(other).includes('MEMORY_LOW'));
+  await client.push('s', 1);
+
+  ram.live.buffers = 150 * MIB;
+  await until('the leader to know', () => codesOf(leader).includes('MEMORY_FULL'));
+  await t.rejects(client.push('s', 2), { ...FULL, message: new RegExp(`memory of node ${other.id} is full`) });
+  await t.rejects(client.merged.map('m').put('l', 1), FULL);
+  await t.rejects(client.merged.counter('c').add(1, { idempotencyKey: 'once' }), FULL);
+  await using newcomer = Client.local(other);
+  t.equal(await newcomer.pop('s'), 1);
+  await client.merged.map('m').delete('k');
+
+  ram.live.buffers = 0;
+  await until('room', () => !codesOf(leader).includes('MEMORY_FULL'));
+  t.equal(await client.push('s', 3), 1);
+});
+
+t.test('the memory of the program around a small state counts only once', async (t) => {
+  const ram = new Pretended();
+  const cluster = await MemoryCluster.start(t, 1, { ramOf: () => ram, electionTimeoutMs: 400 });
+  const node = await cluster.leader();
+  await using client = Client.local(node);
+  await client.push('s', 1);
+  ram.live.heap = 200 * MIB;
+  await until('a second look', () => ram.collections > 0 && node.metrics().memory!.fill < 0.8);
+  t.equal(await client.push('s', 2), 2);
+});
+
+const inHeap = (): StateMachine =>
+  defineMachine({
+    name: 'texts',
+    version: 1,
+    initial: () => ({ texts: [] as string[] }),
+    apply: (state, command: string) => (command === 'clear' ? (state.texts = []).length : state.texts.push(command)),
+    query: ({ texts }) => texts.length,
+    makesRoom: (command) => command === 'clear',
+  });
+
+const KINDS = {
+  stacks: {
+    machineOf: (): StateMachine => new StackMachine(),
+    add: (client: Client) => client.push('s', Buffer.alloc(MIB / 2)),
+    clear: (client: Client) => client.drop('s'),
+  },
+  'a state in the heap': {
+    machineOf: inHeap,
+    add: (client: Client) => client.send('x'.repeat(MIB / 2)),
+    clear: (client: Client) => client.send('clear'),
+  },
+};
+
+for (const [kind, { machineOf, add, clear }] of Object.entries(KINDS))
+  t.test(`real memory is full before its limit, and free at once when cleared: ${kind}`, async (t) => {
+    const real = processMemory();
+    real.collect();
+    const atStart = real.held();
+    const limitBytes = atStart.heap + atStart.buffers + 200 * MIB;
+    const dataDir = t.testdir();
+    const [port] = await freePorts(1);
+    await using node = await RaftNode.start({
+      id: 1,
+      cluster: [`127.0.0.1:${port}`],
+      dataDir,
+      machine: machineOf(),
+      maxMemoryBytes: limitBytes,
+    });
+    await using client = Client.local(node);
+    let added = 0;
+    const fill = async (): Promise<void> => {
+      for (; added < 200; added++) await add(client);
+    };
+    await t.rejects(fill(), FULL);
+    t.ok(added > 20 && added < 110, `${added / 2} MiB fit, with room for a second copy`);
+    await clear(client);
+    await t.resolves(add(client));
+  });
