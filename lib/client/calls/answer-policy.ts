@@ -62,10 +62,14 @@ export const mayTellMore: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 ]);
 
 /**
- * Returns the delay before the next try after refusal number `refusals` in a row, counted from 1. Tries are frequent
- * while a leader is being elected, so that work continues within milliseconds of the election. `random` is in [0, 1).
+ * Returns the delay before the next try after refusal number `refusals` in a row, counted from 1. `random` is in [0, 1).
+ *
+ * Without a leader, the delay grows from 10–20 ms to 500–1000 ms within four seconds. That costs a failover nothing,
+ * because the node announces the next leader, which ends the delay. A node that refuses although it names a leader
+ * (`isLeaderNamed`) has nothing to announce when that ends, so it is asked more often.
  */
-export function retryDelayMs(status: number, refusals: number, random: number): number {
+export function retryDelayMs(status: number, refusals: number, random: number, isLeaderNamed: boolean): number {
   if (status === Status.busy) return Math.min(100, 2 ** Math.min(refusals, 7)) * (0.5 + random);
-  return 10 + 10 * random;
+  const growth = status === Status.noLeader ? Math.min(1.2 ** (refusals - 1), isLeaderNamed ? 5 : 50) : 1;
+  return (10 + 10 * random) * growth;
 }

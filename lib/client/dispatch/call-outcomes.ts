@@ -102,8 +102,12 @@ export class CallOutcomes {
       case Verdict.refused:
         call.refusal = code;
         if (code === 'NO_LEADER') link.whyNoLeader = `node ${connection.welcome?.nodeId} says: ${told}`;
-        if (call.retry === Retry.byCaller) this.end(call, call.failure(code, told));
-        else this.#tryAgain(call, status);
+        if (call.retry !== Retry.byCaller) this.#tryAgain(call, status);
+        else {
+          // The caller's next try waits in the queue, like that of any other call.
+          if (status === Status.noLeader) this.#hold(call, status);
+          this.end(call, call.failure(code, told));
+        }
         return;
       case Verdict.unknown:
         if (call.isWrite) call.uncertain = true;
@@ -148,10 +152,14 @@ export class CallOutcomes {
   };
 
   #tryAgain(call: Call, status: number): void {
-    const { runtime, sender } = this.#carriers;
-    call.queue.refused(status, call.refusal, runtime.now(), runtime.random() / 4294967296);
+    this.#hold(call, status);
     call.queue.return(call);
-    sender.flushSoon();
+    this.#carriers.sender.flushSoon();
+  }
+
+  #hold({ queue, refusal }: Call, status: number): void {
+    const { link, runtime } = this.#carriers;
+    queue.refused(status, refusal, runtime.now(), runtime.random() / 4294967296, link.leader !== null);
   }
 }
 

@@ -70,11 +70,12 @@ export class MemoryGuard {
   #foreign: HeldMemory;
   #limit = { bytes: 0, readMs: -Infinity };
   #dueMs = 0;
-  #collected = { ms: -Infinity, index: -1, mergedBytes: 0, fill: 0 };
+  #collected = { ms: -Infinity, version: '', fill: 0 };
   /** Until when the time that collections have taken keeps others from being made. */
   #collectionsPaidMs = 0;
   /** The moment of which a snapshot is to show how large the state was; null if none is awaited. */
   #probe: { readonly index: Index; readonly held: HeldMemory; readonly mergedBytes: number } | null = null;
+  /** The fill at which the last such snapshot was asked for. */
   #probedFill = 0;
 
   /** Without `memory`, as in the simulator, only the reports of other nodes count. */
@@ -164,8 +165,13 @@ export class MemoryGuard {
 
   /** Whether memory may have been released since the last collection. */
   #isChanged(nowMs: number): boolean {
-    const { ms, index, mergedBytes } = this.#collected;
-    return this.#node.state.appliedIndex !== index || this.mergedBytes() !== mergedBytes || nowMs - ms >= STALE_MS;
+    return this.#version !== this.#collected.version || nowMs - this.#collected.ms >= STALE_MS;
+  }
+
+  /** Changes with the data, and at the end of a snapshot, which holds on to what was removed. */
+  get #version(): string {
+    const { log, state } = this.#node;
+    return `${state.appliedIndex} ${this.mergedBytes()} ${log.snapshots.latest?.meta.index}`;
   }
 
   #collect(memory: ProcessMemory, nowMs: number): HeldMemory {
@@ -175,10 +181,10 @@ export class MemoryGuard {
     this.#collectionsPaidMs = Math.max(this.#collectionsPaidMs, nowMs) + COLLECTION_SHARE * tookMs;
     const held = memory.held();
     const fill = this.#fillOf(held);
-    this.#collected = { ms: nowMs, index: state.appliedIndex, mergedBytes: this.mergedBytes(), fill };
+    this.#collected = { ms: nowMs, version: this.#version, fill };
     if (fill >= Math.max(LOW_FILL, 1.1 * this.#probedFill)) {
       this.#probedFill = fill;
-      this.#probe = { ...this.#collected, held };
+      this.#probe = { index: state.appliedIndex, held, mergedBytes: this.mergedBytes() };
       this.#askSnapshot();
     }
     return held;
@@ -200,5 +206,7 @@ export class MemoryGuard {
       buffers: Math.max(atStart.buffers, held.buffers - dataBytes),
     };
     this.#probe = null;
+    // Another snapshot would show the same, and keep data in memory that clients remove meanwhile.
+    if (dataBytes > held.heap + held.buffers) this.#probedFill = Infinity;
   }
 }

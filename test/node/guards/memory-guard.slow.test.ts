@@ -118,6 +118,7 @@ for (const [kind, { machineOf, add, clear }] of Object.entries(KINDS))
     };
     await t.rejects(fill(), FULL);
     t.ok(added > 20 && added < 110, `${added / 2} MiB fit, with room for a second copy`);
+    await until('no snapshot to hold the data', () => !node.metrics().snapshots.running);
     await clear(client);
     await t.resolves(add(client));
   });
