@@ -36,7 +36,10 @@ const MEMORY_FULL = 8;
 
 export function encodeReport(out: ByteWriter, report: PeerReport): void {
   const flags =
-    (report.low ? LOW : 0) | (report.unwell ? UNWELL : 0) | (report.quarantined ? QUARANTINED : 0) | (report.memoryFull === true ? MEMORY_FULL : 0);
+    (report.low ? LOW : 0) |
+    (report.unwell ? UNWELL : 0) |
+    (report.quarantined ? QUARANTINED : 0) |
+    (report.memoryFull === true ? MEMORY_FULL : 0);
   const start = beginPeerFrame(out, PeerKind.report, flags, report.identities ?? 0);
   out.u64(report.freeBytes).u64(report.checkIndex).u64(report.answersHash);
   sealPeerFrame(out, start);

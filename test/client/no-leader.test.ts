@@ -12,7 +12,9 @@ const WAITS = {
 for (const [name, call] of Object.entries(WAITS))
   t.test(`without a leader, ${name} is tried ever more rarely, and at once when there is one`, async (t) => {
     const client = new ClockedClient({ timeoutMs: 60_000 });
-    t.teardown(() => { void client.close(); });
+    t.teardown(() => {
+      void client.close();
+    });
     const node = client.requests;
     await client.pass(10);
     node.setLeader(null);
@@ -24,7 +26,7 @@ for (const [name, call] of Object.entries(WAITS))
     t.ok(node.frames.length < 45, `${node.frames.length} tries in ten seconds`);
 
     // Right after a try, the next is half a second away at least.
-    for (const tries = node.frames.length; node.frames.length === tries; ) await client.pass(10);
+    for (const tries = node.frames.length; node.frames.length === tries;) await client.pass(10);
     await client.pass(50);
     const tries = node.frames.length;
     node.answers = () => false;

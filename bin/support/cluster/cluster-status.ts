@@ -56,7 +56,8 @@ export async function showMembers(options: ClusterOptions): Promise<number> {
     if (quorum !== undefined && (isChosen || process.stdout.isTTY))
       printLine(`quorum\t${oneLine(quorum.text)}`);
     const isPartly = answer.members.some((member) => member.features?.some((one) => !features.includes(one)));
-    if (features.length > 0 && (isPartly || process.stdout.isTTY)) printLine(`features\t${oneLine(features.join(', '))}`);
+    if (features.length > 0 && (isPartly || process.stdout.isTTY))
+      printLine(`features\t${oneLine(features.join(', '))}`);
   }
   return ExitCode.ok;
 }

@@ -68,7 +68,12 @@ export const mayTellMore: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
  * because the node announces the next leader, which ends the delay. A node that refuses although it names a leader
  * (`isLeaderNamed`) has nothing to announce when that ends, so it is asked more often.
  */
-export function retryDelayMs(status: number, refusals: number, random: number, isLeaderNamed: boolean): number {
+export function retryDelayMs(
+  status: number,
+  refusals: number,
+  random: number,
+  isLeaderNamed: boolean,
+): number {
   if (status === Status.busy) return Math.min(100, 2 ** Math.min(refusals, 7)) * (0.5 + random);
   const growth = status === Status.noLeader ? Math.min(1.2 ** (refusals - 1), isLeaderNamed ? 5 : 50) : 1;
   return (10 + 10 * random) * growth;

@@ -95,7 +95,13 @@ export class CallQueue<Item extends Queued<Item>> {
   }
 
   /** A call was refused: the queue waits before the next try. The refusals of one burst count as one. */
-  refused(status: number, code: ErrorCode | null, nowMs: number, random: number, isLeaderNamed = false): void {
+  refused(
+    status: number,
+    code: ErrorCode | null,
+    nowMs: number,
+    random: number,
+    isLeaderNamed = false,
+  ): void {
     this.lastRefusal = code;
     this.probing = true;
     if (this.holdUntil > nowMs) return;

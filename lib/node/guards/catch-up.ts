@@ -22,7 +22,11 @@ export class CatchUp {
   #isConfirmed = false;
   #asking: Promise<boolean> | null = null;
 
-  constructor(core: RaftCore, state: ReplicatedState, options: Pick<ResolvedOptions, 'electionTimeoutMs' | 'runtime'>) {
+  constructor(
+    core: RaftCore,
+    state: ReplicatedState,
+    options: Pick<ResolvedOptions, 'electionTimeoutMs' | 'runtime'>,
+  ) {
     this.#core = core;
     this.#state = state;
     this.#options = options;

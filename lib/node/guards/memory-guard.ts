@@ -27,7 +27,7 @@ const ROOMY_FILL = 0.97;
 const BYTES_PER_MS = 2 * MIB;
 /** Collections take at most one part in so many of the time, apart from a burst when the memory is full. */
 const COLLECTION_SHARE = 20;
-const BURST_MS = 5000;
+const BURST_MS = 60_000;
 /** After this time, the limit and the result of a collection may have changed, whatever the node did. */
 const STALE_MS = 5000;
 
@@ -132,7 +132,8 @@ export class MemoryGuard {
     }
     const { logger, maxMemoryBytes } = this.#node.options;
     // A container can be given more memory while it runs.
-    if (nowMs - this.#limit.readMs >= STALE_MS) this.#limit = { bytes: maxMemoryBytes ?? memory.limitBytes(), readMs: nowMs };
+    if (nowMs - this.#limit.readMs >= STALE_MS)
+      this.#limit = { bytes: maxMemoryBytes ?? memory.limitBytes(), readMs: nowMs };
     const limitBytes = this.#limit.bytes;
     const fullFrom = this.full ? ROOMY_FILL : 1;
     let held = memory.held();
@@ -141,7 +142,8 @@ export class MemoryGuard {
     const fill = this.#fillOf(held);
     if (fill < LOW_FILL) this.#probedFill = 0;
     const full = fill >= fullFrom;
-    if (full && !this.full) logger.error({ limitBytes }, 'the memory is full: commands that add data are refused');
+    if (full && !this.full)
+      logger.error({ limitBytes }, 'the memory is full: commands that add data are refused');
     if (!full && this.full) logger.info({ limitBytes }, 'there is enough memory again');
     this.#status = { limitBytes, heldBytes: held.heap + held.buffers, fill, full };
     const roomBytes = (1 - fill) * Math.min(limitBytes, memory.heapLimitBytes);
@@ -158,7 +160,8 @@ export class MemoryGuard {
 
   /** Whether to find out how much of `fill` is garbage. Far from the limit that does not matter, and costs nothing. */
   #wantsCollection(fill: number, fullFrom: number, nowMs: number): boolean {
-    if (fill >= fullFrom) return (!this.full || this.#isChanged(nowMs)) && nowMs >= this.#collectionsPaidMs - BURST_MS;
+    if (fill >= fullFrom)
+      return (!this.full || this.#isChanged(nowMs)) && nowMs >= this.#collectionsPaidMs - BURST_MS;
     const mayDiffer = Math.abs(fill - this.#collected.fill) > 0.02 || nowMs - this.#collected.ms >= STALE_MS;
     return fill >= LOW_FILL && mayDiffer && nowMs >= this.#collectionsPaidMs;
   }

@@ -60,7 +60,11 @@ export class ReportSender {
    */
   get isUrgent(): boolean {
     const { core, memory, reports } = this.#parts;
-    return memory.full !== this.#toldMemoryFull || core.quarantined !== this.#toldQuarantined || reports.ownIdentities !== this.#toldIdentities;
+    return (
+      memory.full !== this.#toldMemoryFull ||
+      core.quarantined !== this.#toldQuarantined ||
+      reports.ownIdentities !== this.#toldIdentities
+    );
   }
 
   /**
@@ -83,7 +87,8 @@ export class ReportSender {
 
   /** Reports to all members now. */
   send(): void {
-    const { answers, core, transport, options, health, space, connected, reports, memory, registry } = this.#parts;
+    const { answers, core, transport, options, health, space, connected, reports, memory, registry } =
+      this.#parts;
     this.#toldMs = options.runtime.now();
     this.#toldIndex = answers.lastIndex;
     this.#toldConfig = core.config;

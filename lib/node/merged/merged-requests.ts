@@ -75,7 +75,8 @@ export class MergedRequests {
   #write(answers: HeldAnswers, kind: number, bytes: Uint8Array, start: number, end: number): void {
     const requestId = frameRequestId(bytes, start);
     const body = start + FRAME_HEADER_BYTES;
-    const command = kind === Kind.keyedMergedWrite && end - body >= 2 ? body + 2 + readU16(bytes, body) : body;
+    const command =
+      kind === Kind.keyedMergedWrite && end - body >= 2 ? body + 2 + readU16(bytes, body) : body;
     const op = command < end ? this.#fields.begin(bytes, command, end) : -1;
     const refusal = this.#parts.refusal(op === MergedOp.setRemove || op === MergedOp.mapDelete);
     if (refusal !== null) this.#refuse(answers, requestId, refusal);

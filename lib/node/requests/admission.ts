@@ -21,7 +21,8 @@ import type { TurnLoop } from '../loop/turn-loop.ts';
 /** The answer to clients while the node must not serve, for a while or permanently. They then ask another node. */
 export const IN_QUARANTINE = 'this node is in quarantine and does not serve';
 const STILL_TAKEN = '. Commands that remove data are still accepted';
-const NONE_NAMED = '. Give the nodes more memory, or name the commands that remove data in makesRoom of the machine';
+const NONE_NAMED =
+  '. Give the nodes more memory, or name the commands that remove data in makesRoom of the machine';
 const NO_LEADER = 'no leader is known';
 
 /** How many election timeouts writes wait for a leader, if one can be elected. */
@@ -179,7 +180,8 @@ export class Admission {
     const isNamed = machine.makesRoom !== undefined;
     // Memory has the status of the disk, because clients take a status that they do not know for an unknown outcome.
     const status = Status.diskFull;
-    if (ofDisk === null) return { status, code: 'MEMORY_FULL', message: why + (isNamed ? STILL_TAKEN : NONE_NAMED) };
+    if (ofDisk === null)
+      return { status, code: 'MEMORY_FULL', message: why + (isNamed ? STILL_TAKEN : NONE_NAMED) };
     return { status, code: 'DISK_FULL', message: isNamed && space.hasReserve ? why + STILL_TAKEN : why };
   }
 

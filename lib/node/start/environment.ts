@@ -138,7 +138,10 @@ function checkCluster(
 ): void {
   if (isNew || identity.joined === true || options.join !== null) return;
   const { index = 0, config: { members } = identity } = stored ?? {};
-  if (isSameList(members, identity.members) && (index <= FIRST_ACTIVATION || wouldSplit(members, options.members)))
+  if (
+    isSameList(members, identity.members) &&
+    (index <= FIRST_ACTIVATION || wouldSplit(members, options.members))
+  )
     checkList(path, identity, options);
 }
 

@@ -62,7 +62,8 @@ const BEHIND = errorReply(503, 'NOT_READY', 'this node has not caught up yet', '
 
 /** Returns the reply that says why the node is not ready; null if it is ready. */
 async function faultOf(node: Requests): Promise<Reply | null> {
-  if (faultOfStatus(node) === null && (await node.isCaughtUp?.()) === false) return faultOfStatus(node) ?? BEHIND;
+  if (faultOfStatus(node) === null && (await node.isCaughtUp?.()) === false)
+    return faultOfStatus(node) ?? BEHIND;
   // Look again, because the leader may have been lost meanwhile.
   return faultOfStatus(node);
 }

@@ -11,10 +11,12 @@ t.test('a node is ready only when it has caught up, also after it has fallen beh
     electionTimeoutMs: 400,
     through: (_id, transport) =>
       replacing(transport, {
-        send: (to, lane, parts) => (to === starved && lane !== Lane.control) || transport.send(to, lane, parts),
+        send: (to, lane, parts) =>
+          (to === starved && lane !== Lane.control) || transport.send(to, lane, parts),
       }),
   });
-  for (const node of cluster.nodes.values()) await until('a new cluster to be ready', () => node.isCaughtUp());
+  for (const node of cluster.nodes.values())
+    await until('a new cluster to be ready', () => node.isCaughtUp());
   const id = ((await cluster.leader()).id % 3) + 1;
   await cluster.stop(id);
   await cluster.push(0, 40);
@@ -22,10 +24,15 @@ t.test('a node is ready only when it has caught up, also after it has fallen beh
   const node = await cluster.boot(id);
   await using server = await startServer({ node, listen: { port: 0 } });
   const ask = async (): Promise<unknown> => {
-    const answer = await fetch(`http://${server.address}/readyz`, { headers: { accept: 'application/json' } });
+    const answer = await fetch(`http://${server.address}/readyz`, {
+      headers: { accept: 'application/json' },
+    });
     return { status: answer.status, ...((await answer.json()) as object) };
   };
-  await until('the leader to be known', () => node.leader !== null && node.status().peers.every((p) => p.connected));
+  await until(
+    'the leader to be known',
+    () => node.leader !== null && node.status().peers.every((p) => p.connected),
+  );
   t.match(await ask(), { status: 503, error: { code: 'NOT_READY', message: /not caught up/ } });
   starved = 0;
   await until('all entries', () => node.isCaughtUp());

@@ -50,7 +50,10 @@ t.test('one member whose memory is full stops growth, and nothing else', async (
 
   ram.live.buffers = 150 * MIB;
   await until('the leader to know', () => codesOf(leader).includes('MEMORY_FULL'));
-  await t.rejects(client.push('s', 2), { ...FULL, message: new RegExp(`memory of node ${other.id} is full`) });
+  await t.rejects(client.push('s', 2), {
+    ...FULL,
+    message: new RegExp(`memory of node ${other.id} is full`),
+  });
   await t.rejects(client.merged.map('m').put('l', 1), FULL);
   await t.rejects(client.merged.counter('c').add(1, { idempotencyKey: 'once' }), FULL);
   await using newcomer = Client.local(other);
@@ -78,7 +81,8 @@ const inHeap = (): StateMachine =>
     name: 'texts',
     version: 1,
     initial: () => ({ texts: [] as string[] }),
-    apply: (state, command: string) => (command === 'clear' ? (state.texts = []).length : state.texts.push(command)),
+    apply: (state, command: string) =>
+      command === 'clear' ? (state.texts = []).length : state.texts.push(command),
     query: ({ texts }) => texts.length,
     makesRoom: (command) => command === 'clear',
   });
