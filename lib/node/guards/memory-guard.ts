@@ -185,7 +185,7 @@ export class MemoryGuard {
     const held = memory.held();
     const fill = this.#fillOf(held);
     this.#collected = { ms: nowMs, version: this.#version, fill };
-    if (fill >= Math.max(LOW_FILL, 1.1 * this.#probedFill)) {
+    if (this.#probe === null && fill >= Math.max(LOW_FILL, 1.1 * this.#probedFill)) {
       this.#probedFill = fill;
       this.#probe = { index: state.appliedIndex, held, mergedBytes: this.mergedBytes() };
       this.#askSnapshot();

@@ -11,6 +11,7 @@ export function overviewHealth(cluster: KnownCluster, findings: readonly Overvie
   const canWrite =
     canRead &&
     cluster.spare.besidesLeader >= 0 &&
+    !findings.some(({ code }) => code === 'MEMORY_FULL') &&
     !findings.some(({ code, level, node }) => code === 'DISK_LOW' && level === 'problem' && node === leader);
   const worst = findings.find(({ level }) => level !== 'info');
   const level = !canWrite || worst?.level === 'problem' ? 'problem' : worst === undefined ? 'ok' : 'warning';
