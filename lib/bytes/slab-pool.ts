@@ -28,6 +28,9 @@ export type Slab = number;
 const PLACE_BITS = 8;
 const PLACE_MASK = (1 << PLACE_BITS) - 1;
 
+/** The pools that may have slabs to reclaim. */
+const unsettled = new Set<WeakRef<SlabPool>>();
+
 interface Loan {
   readonly slab: Slab;
   readonly lastView: number;
@@ -141,6 +144,7 @@ export class SlabPool {
   #lent: Loan[] = [];
   /** Lent slabs that may have become free since a view was closed. */
   #due: Loan[] = [];
+  #weakly: WeakRef<SlabPool> | undefined;
 
   constructor(views: SlabViews) {
     this.#views = views;
@@ -223,6 +227,19 @@ export class SlabPool {
     this.#due = this.#due.length === 0 ? this.#lent : this.#due.concat(this.#lent);
     this.#lent = [];
     this.#settle(LOANS_AT_ONCE);
+    if (this.#due.length > 0) unsettled.add((this.#weakly ??= new WeakRef(this)));
+  }
+
+  /**
+   * Reclaims the slabs of all closed views in this process. This is for a node whose memory is full: it refuses the
+   * commands that would reclaim them in passing, so what was removed during a snapshot would stay for good.
+   */
+  static settleAll(): void {
+    for (const weakly of unsettled) {
+      const pool = weakly.deref();
+      if (pool !== undefined) pool.#settle(Infinity);
+    }
+    unsettled.clear();
   }
 
   /** Reclaims a few slabs of views that have been closed. Cheap if there are none. */

@@ -1,6 +1,7 @@
 import { totalmem } from 'node:os';
 import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
+import { SlabPool } from '../../bytes/slab-pool.ts';
 
 /** Memory that the JavaScript runtime has handed out and not yet taken back, in bytes. It includes garbage. */
 export interface HeldMemory {
@@ -34,6 +35,7 @@ export function processMemory(): ProcessMemory {
     heapLimitBytes: getHeapStatistics().heap_size_limit || Infinity,
     held,
     collect() {
+      SlabPool.settleAll();
       gc ??= collector();
       gc();
       // Another thread frees the buffers, and the next collection waits for it.

@@ -52,7 +52,13 @@ export async function connectPeers(
       clientAddress: resolved.clientAddress,
       peerAddress: resolved.peerAddress,
       priority: resolved.priority,
-      features: [...resolved.features, PeerFeature.summaries, PeerFeature.clocks, PeerFeature.probes, PeerFeature.memory],
+      features: [
+        ...resolved.features,
+        PeerFeature.summaries,
+        PeerFeature.clocks,
+        PeerFeature.probes,
+        PeerFeature.memory,
+      ],
       leaseMs: resolved.leaseReads ? Math.floor(resolved.electionTimeoutMs) : 0,
     },
     events: {
