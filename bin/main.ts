@@ -8,7 +8,6 @@ import { acceptQuotes } from './support/options/accept-quotes.ts';
 import { debugStack } from '../lib/util/debug-log.ts';
 import { VERSION } from '../lib/version.ts';
 import { type CommandModule, DATA_COMMANDS } from './data/data-commands.ts';
-import { machines } from './machines.ts';
 
 const cluster = (): Promise<CommandModule> => import('./commands/cluster.ts');
 const files = (): Promise<CommandModule> => import('./commands/files.ts');
@@ -19,7 +18,6 @@ const COMMANDS: Readonly<Record<string, () => Promise<CommandModule>>> = {
   ...DATA_COMMANDS,
   watch: () => import('./data/watch.ts'),
   lock: () => import('./locks/lock.ts'),
-  ...Object.fromEntries(machines.flatMap(({ commands }) => Object.entries(commands))),
   nc: () => import('./commands/nc.ts'),
   dapr: () => import('./commands/dapr.ts'),
   status: cluster,

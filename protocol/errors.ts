@@ -32,6 +32,7 @@ export const ErrorCodes = [
   'LIMIT',
   'CONFLICT',
   'COMPACTED',
+  'JOB_FAILED',
   'NOT_FOUND',
   // changing members
   'NOT_LEADER',

@@ -2,7 +2,6 @@ import type { Command } from 'commander';
 import { securityOptions } from '../support/options/cluster-options.ts';
 import { integer, time } from '../support/options/numbers.ts';
 import { SHORT_LINES, usageOf } from '../../lib/operations/words.ts';
-import { machines } from '../machines.ts';
 import type { NcOptions } from '../nc/run-nc.ts';
 
 export function register(program: Command): void {
@@ -33,7 +32,7 @@ A line has the words and options of any command for data:
   merged add likes
 Write a word with spaces as a JSON string. There are short forms, too, in which
 a value is the rest of the line:
-${SHORT_LINES.map((syntax) => `  ${usageOf(syntax).padEnd(29)}${syntax.operation.command!.replace(/ [<[].*/, '')}\n`).join('')}${machines.map(({ linesHelp }) => linesHelp).join('')}  status   help   quit
+${SHORT_LINES.map((syntax) => `  ${usageOf(syntax).padEnd(29)}${syntax.operation.command!.replace(/ [<[].*/, '')}\n`).join('')}  status   help   quit
 Lists, and values that are not one line of text, are printed as JSON.
 A command that fails prints ERR CODE message. Empty lines are skipped.
 For an empty stack, pop and top print ERR EMPTY message, or {"empty":true} with --json.

@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { Maps } from '../../protocol/machines/maps.ts';
+import { Queues } from '../../protocol/machines/queues.ts';
 import { TABLES } from '../../protocol/machines/tables.ts';
 
 /** A module that adds a subcommand. Modules that only the subcommand needs are imported when it runs. */
@@ -10,7 +11,10 @@ export interface CommandModule {
 type Load = () => Promise<CommandModule>;
 
 /** The subcommands of a table that are written by hand, because they run until they are stopped. */
-const BY_HAND = new Map<unknown, Load>([[Maps.put.table, () => import('./watch.ts')]]);
+const BY_HAND = new Map<unknown, Load>([
+  [Maps.put.table, () => import('./watch.ts')],
+  [Queues.push.table, () => import('./work.ts')],
+]);
 
 /** The commands for all kinds of data, by their first word. */
 export const DATA_COMMANDS: Readonly<Record<string, Load>> = Object.fromEntries(

@@ -5,16 +5,12 @@ import { malformed } from '../../lib/operations/operation-request.ts';
 import type { Call } from '../../lib/operations/run-operation.ts';
 import { COMMANDS, firstWordOf, parseLine, SHORT_LINES, usageOf } from '../../lib/operations/words.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { withoutIndent } from '../lines/line-command.ts';
-import type { MachineLines } from '../machine-commands.ts';
 import { ExitCode, oneLine, verdictOf } from '../support/options/exit-codes.ts';
 import { replyTo } from './line-reply.ts';
 import { type DueReply, ReplyWriter, type TakenReply } from './reply-writer.ts';
 
 export interface LineRunnerOptions {
   readonly client: Client;
-  /** The state machines whose lines are understood, besides `status`, `help` and `quit`. */
-  readonly machines: readonly MachineLines[];
   readonly output: Writable;
   readonly call: Pick<Call, 'timeoutMs'>;
   readonly json: boolean;
@@ -153,8 +149,8 @@ export class LineRunner {
 
   /** Returns null for a line that has no reply. Throws `MALFORMED`. */
   #parse(line: Buffer): Line | null {
-    const { client, call, json, machines } = this.#options;
-    const [word, rest] = firstWordOf(line);
+    const { client, call, json } = this.#options;
+    const [word] = firstWordOf(line);
     if (word === '') return null;
     if (line.includes(0x0d) && LOST_LINE.test(line.toString('latin1')))
       throw malformed("the lines end with carriage returns only: convert them, with tr '\\r' '\\n'");
@@ -166,15 +162,6 @@ export class LineRunner {
         this.#options.onForeign?.(this.#count);
       }
       return { writes: request.operation.right === 'write', run: () => replyTo(client, request, call, json) };
-    }
-    const machine = machines.find(({ words }) => words.has(word));
-    if (machine !== undefined) {
-      const command = machine.parse(word, withoutIndent(rest));
-      if (typeof command === 'string') throw malformed(command);
-      return {
-        writes: machine.words.get(word) === 'write',
-        run: () => machine.callerOf(client, call, json).run(command),
-      };
     }
     if (word === 'status') return { writes: false, run: () => this.#options.status() };
     if (word === 'help')

@@ -4,7 +4,6 @@ import { Client } from '../../lib/client/index.ts';
 import type { ClientOptions } from '../../lib/client/index.ts';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { machines } from '../machines.ts';
 import { connectOptions } from '../support/cluster/connect-options.ts';
 import { GRACE_MS, untilStopped } from '../support/signals/until-stopped.ts';
 import type { ConnectionOptions } from '../support/options/cluster-options.ts';
@@ -70,7 +69,6 @@ export async function converse(
   let prompt = (): void => {};
   const runner = new LineRunner({
     client,
-    machines: await Promise.all(machines.map((machine) => machine.loadLines())),
     output,
     call: { timeoutMs: options.timeout },
     json: options.json === true,

@@ -6,7 +6,7 @@ import { Locks } from '../../protocol/machines/locks.ts';
 import { Maps } from '../../protocol/machines/maps.ts';
 import type { MapInfo } from '../machine/maps/operations.ts';
 import type { LockInfo } from '../machine/locks/operations.ts';
-import type { QueueInfo } from '../machine/queues/operations.ts';
+import type { QueueInfo } from './queues/job-types.ts';
 import { Cache, type CacheOptions } from './apps/cache.ts';
 import { Topic } from './apps/topic.ts';
 import type { QueryOptions } from './client-core.ts';
@@ -158,8 +158,8 @@ export class Client extends StackClient {
   }
 
   /** Returns a handle for one queue, without sending a request. */
-  queue<Value = unknown>(name: string): JobQueue<Value> {
-    return new JobQueue<Value>(this.#calls, name);
+  queue<Value = unknown, Result = unknown>(name: string): JobQueue<Value, Result> {
+    return new JobQueue<Value, Result>(this.#calls, name);
   }
 
   /**

@@ -82,15 +82,9 @@ export type { LockHolder, LockInfo, LockState, LockWaiter } from '../machine/loc
 export { Election } from './locks/election.ts';
 export { HeldLock } from './locks/held-lock.ts';
 export { type AcquireOptions, Lock } from './locks/lock.ts';
-export type {
-  FailedJob,
-  QueueInfo,
-  QueueSettings,
-  QueueStatus,
-  Recurrence,
-  Schedule,
-} from '../machine/queues/operations.ts';
-export { JobQueue, type PushOptions, type TakeJobOptions } from './queues/job-queue.ts';
+export type * from './queues/job-types.ts';
+export type { Recurrence } from '../machine/queues/recurrence.ts';
+export { JobQueue } from './queues/job-queue.ts';
 export type { Job } from './queues/job.ts';
 export type { JobsOptions, WorkOptions } from './queues/work.ts';
 export type { CronJob, CronOptions, CronWork } from './queues/cron-job.ts';

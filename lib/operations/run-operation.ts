@@ -7,13 +7,16 @@ import { LockOp, Locks, MAX_LOCK_OWNER_BYTES } from '../../protocol/machines/loc
 import { Maps, MAX_WAIT_MS } from '../../protocol/machines/maps.ts';
 import { Merged, type MergedKindName } from '../../protocol/machines/merged.ts';
 import type { Datum, Fields, Operation, Result } from '../../protocol/machines/operation.ts';
+import { jobFailed, Queues, withStackApart } from '../../protocol/machines/queues.ts';
 import { Stacks } from '../../protocol/machines/stacks.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { encodeBody } from '../client/calls/request-body.ts';
 import type { Answer, Client, ReadLevelName } from '../client/index.ts';
 import { claimForOwner, type OwnerRequest } from '../client/locks/claim-for-owner.ts';
 import { type PartCalls, runSteps } from '../client/part-calls.ts';
+import { isPassing } from '../client/persist.ts';
 import { type MapTransaction, writeTransaction } from '../machine/maps/operations.ts';
+import { nextTimeOf, ruleOf, type SentRule } from '../machine/queues/recurrence.ts';
 import { machineError } from '../machine/shared/answer-value.ts';
 import { AS_BYTES, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
 import { systemRuntime } from '../util/runtime.ts';
@@ -197,6 +200,9 @@ const BY_HAND = new Map<Operation, Run>([
   [Locks.acquire, acquire],
   [Locks.holders, holders],
   [Maps.transact, transact],
+  [Queues.job, job],
+  [Queues.result, jobResult],
+  [Queues.schedule, schedule],
   [Merged.dropCounter, dropMerged('counter')],
   [Merged.dropSet, dropMerged('set')],
   [Merged.dropMap, dropMerged('map')],
@@ -258,6 +264,40 @@ function holders(client: Client, fields: Fields, call: Call): Promise<Result | n
   const waitMs = Math.min(Math.max(0, call.timeoutMs - MARGIN_MS), MAX_WAIT_MS);
   const patient = { ...call, timeoutMs: call.timeoutMs + LATE_MS, level: 'local' } as const;
   return send(client, Locks.holders, { ...fields, waitMs }, patient);
+}
+
+/** With `waitMs`, the answer waits until the job is done or has failed for good. */
+async function job(client: Client, { waitMs = 0, ...fields }: Fields, call: Call): Promise<Result> {
+  const untilMs = systemRuntime.now() + (waitMs as number);
+  for (;;) {
+    const found = (await send(client, Queues.job, fields, call))!;
+    const leftMs = Math.min(Math.ceil(untilMs - systemRuntime.now()), MAX_WAIT_MS);
+    if (found['state'] === 'done' || found['state'] === 'failed' || leftMs <= 0) return withStackApart(found);
+    // Only a node's own state can be waited for. It may be out of date, so the answer is merely a signal to ask again.
+    const patient = { ...call, timeoutMs: leftMs + LATE_MS, level: 'local' } as const;
+    await send(client, Queues.job, { ...fields, waitMs: leftMs }, patient).catch((error: unknown) => {
+      if (!isPassing(error) && !(CordwoodError.is(error) && error.code === 'NOT_FOUND')) throw error;
+    });
+  }
+}
+
+async function jobResult(client: Client, fields: Fields, call: Call): Promise<Result | null> {
+  const found = await job(client, fields, call);
+  if (found['state'] === 'failed') throw jobFailed(found);
+  return found['state'] === 'done' ? { value: found['result'] } : null;
+}
+
+async function schedule(client: Client, fields: Fields, call: Call): Promise<Result> {
+  if ('cron' in fields === 'everyMs' in fields)
+    throw malformed('a schedule needs either --every or --cron (over HTTP: "everyMs" or "cron")');
+  let rule: SentRule;
+  try {
+    rule = ruleOf(fields);
+  } catch (error) {
+    throw malformed((error as Error).message);
+  }
+  const { nextMs } = (await send(client, Queues.schedule, { ...fields, rule }, call))!;
+  return { name: fields['schedule'] as string, nextMs: nextTimeOf(rule, nextMs as number | null) };
 }
 
 async function transact(client: Client, fields: Fields, call: Call): Promise<Result | null> {

@@ -29,14 +29,21 @@ export type { WatchOptions } from '../client/maps/watch-map.ts';
 export { QueuePart } from '../machine/queues/queue-part.ts';
 export type {
   FailedJob,
+  GroupInfo,
+  GroupLimits,
+  JobInfo,
+  JobOptions,
+  JobState,
+  PushOptions,
   QueueInfo,
   QueueSettings,
   QueueStatus,
-  Recurrence,
+  ResultOptions,
   Schedule,
-} from '../machine/queues/operations.ts';
+  TakeJobOptions,
+} from '../client/queues/job-types.ts';
+export type { Recurrence } from '../machine/queues/recurrence.ts';
 export { JobQueue } from '../client/queues/job-queue.ts';
-export type { PushOptions, TakeJobOptions } from '../client/queues/job-queue.ts';
 export type { Job } from '../client/queues/job.ts';
 export type { JobsOptions, WorkOptions } from '../client/queues/work.ts';
 export type { CommandOptions, QueryOptions, ReadLevelName } from '../client/client-core.ts';

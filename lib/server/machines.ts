@@ -1,9 +1,9 @@
 import { Counters } from '../../protocol/machines/counters.ts';
 import { Locks } from '../../protocol/machines/locks.ts';
+import { Queues } from '../../protocol/machines/queues.ts';
 import type { MachineRoutes } from './http/machine-routes.ts';
 import { operationRoutes } from './http/operation-routes.ts';
 import { mapRoutes } from './maps/map-routes.ts';
-import { queueRoutes } from './queues/queue-routes.ts';
 import { stackRoutes } from './stacks/stack-routes.ts';
 
 const lockRoutes: MachineRoutes = {
@@ -29,6 +29,16 @@ const counterRoutes: MachineRoutes = {
   keeps: 'counters',
   examples: (address) => [`curl -X POST http://${address}/v1/counters/visits    add 1 to a counter`],
   routes: (client) => operationRoutes(client, Counters),
+};
+
+const queueRoutes: MachineRoutes = {
+  machine: 'stack',
+  keeps: 'queues',
+  examples: (address) => [
+    `curl http://${address}/v1/queues/mail/push -d '{"value":1}'   add a job`,
+    `curl -X POST http://${address}/v1/queues/mail/take               take it`,
+  ],
+  routes: (client) => operationRoutes(client, Queues),
 };
 
 /** The HTTP interfaces of this package's machines. */

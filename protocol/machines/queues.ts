@@ -1,4 +1,28 @@
-/* Numbers of the queues, as listed in PROTOCOL.md. */
+import { CordwoodError } from '../errors.ts';
+import {
+  data,
+  type Field,
+  flag,
+  integer,
+  list,
+  optional,
+  pageFields,
+  record,
+  text,
+  time,
+  value,
+  values,
+} from './fields.ts';
+import {
+  type Fields,
+  type Operation,
+  type Operations,
+  operations,
+  read,
+  type Result,
+  type Send,
+  write,
+} from './operation.ts';
 
 /** Operations on queues. The body of a command or query is a msgpack array that begins with one of these. */
 export const QueueOp = {
@@ -54,3 +78,504 @@ export const MAX_JOBS_AT_ONCE = 10_000;
 export const MAX_DELAY_MS: number = 2 ** 40;
 /** The longest lease, in milliseconds: a week. */
 export const MAX_LEASE_MS: number = 7 * 24 * 60 * 60 * 1000;
+export const MAX_TRIES = 0x7fff;
+/** How many failed jobs a command retries or discards if it names no limit. */
+export const MOVED_AT_ONCE = 1000;
+
+const name = text('name', { max: MAX_QUEUE_NAME_BYTES, word: 'queue', help: 'name of the queue' });
+const id = integer('id', { min: 1, help: 'number of the job' });
+const token = integer('token', { help: 'what take printed after the number' });
+const key = text('key', { max: MAX_JOB_KEY_BYTES, help: 'key of the job' });
+const group = text('group', { max: MAX_JOB_KEY_BYTES, help: 'name of the group' });
+const scheduleName = text('schedule', { max: MAX_JOB_KEY_BYTES, word: 'name', help: 'name of the schedule' });
+const delayMs = optional(
+  time('delayMs', { max: MAX_DELAY_MS, help: 'the job can be taken after this time' }),
+);
+const lease = (help: string): Field => optional(time('leaseMs', { min: 1, max: MAX_LEASE_MS, help }));
+const takenFor = lease("the job is yours for this time; default: the queue's setting");
+const span = (field: string, min: number, help: string): Field =>
+  optional(time(field, { min, max: MAX_LEASE_MS, help }));
+const most = (field: string, max: number, help: string): Field =>
+  optional(integer(field, { max, help: `${help}; 0: no limit` }));
+const maxTries = optional(integer('maxTries', { min: 1, max: MAX_TRIES, help: 'how often a job is tried' }));
+const backoffMs = span('backoffMs', 0, 'pause after the first failure; it doubles');
+const waitMs = optional(time('waitMs', { max: 86_400_000, unit: 's', help: 'how long to wait for a job' }));
+const patience = { ...waitMs, help: 'how long to wait until the job is done or has failed for good' };
+const limit = optional(integer('limit', { min: 1, max: MAX_JOBS_AT_ONCE }));
+const [prefix, after, pageLimit] = pageFields('name', MAX_QUEUE_NAME_BYTES);
+const jobPage = [
+  optional(integer('after', { help: 'list only jobs after this number' })),
+  { ...pageLimit, help: 'list at most this many jobs' },
+];
+const state = text('state', { max: 16, choices: JOB_STATES, help: JOB_STATES.join(', ') });
+
+/** What a push can say about its jobs. */
+export const JOB_OPTIONS: readonly Field[] = [
+  optional({ ...group, help: 'groups, such as customers, take turns and have limits of their own' }),
+  optional(
+    integer('priority', {
+      min: -MAX_PRIORITY,
+      max: MAX_PRIORITY,
+      help: 'higher ones are taken first; default 0',
+    }),
+  ),
+  maxTries,
+  backoffMs,
+  span('timeLimitMs', 1, 'a try that takes longer has failed'),
+  span('keepResultMs', 1, 'keep the result of the job for this time'),
+].map((field) => ({ ...field, since: 2 }));
+
+/** The settings of a queue, in the order in which they are sent. */
+export const QUEUE_SETTINGS: readonly Field[] = [
+  lease('how long workers have a job'),
+  maxTries,
+  backoffMs,
+  span('maxBackoffMs', 0, 'the longest pause'),
+  most('maxJobs', 0xffffffff, 'the most jobs that it keeps'),
+  most('maxTaken', 0xffff, 'the most jobs that workers have at a time'),
+  most('perMinute', MAX_JOB_RATE, 'the most tries that begin in any minute'),
+  most('groupMaxTaken', MAX_JOB_RATE, 'like --max-taken, for each group'),
+  most('groupPerMinute', MAX_JOB_RATE, 'like --per-minute, for each group'),
+  span('timeLimitMs', 0, 'a try that takes longer has failed; 0: no limit'),
+  span('keepResultMs', 0, 'keep the result of every job for this time'),
+];
+/** Number of settings in the first version. */
+export const FIRST_SETTINGS = 5;
+
+const counts = ['waiting', 'delayed', 'taken', 'failed'].map((field) => integer(field));
+const job = [
+  id,
+  state,
+  integer('tries'),
+  integer('version'),
+  ...['pushedMs', 'untilMs', 'failedMs'].map((field) => optional(integer(field))),
+  optional(key),
+  optional(group),
+  integer('priority', { min: -MAX_PRIORITY }),
+  optional(text('reason')),
+  ...['progress', 'value', 'result'].map((field) => ({ ...value(), name: field })),
+];
+const notFound = 'there is no queue {name}';
+/** Doors differ in what version 0.1.0 answered about a worker's job. */
+const AT_WORKERS = { http: { isJson: true }, line: { shows: 'id', text: 'ok' } } as const;
+const AS_JSON = { http: { isJson: true } } as const;
+
+export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
+  {
+    name: 'queue',
+    keeps: 'queues',
+    numbers: QueueOp,
+    group: {
+      word: 'queue',
+      summary: 'push jobs to queues, take them and work on them',
+      help:
+        'Queues of jobs. A worker takes a job for a limited time, its lease, and acknowledges it when it is done. ' +
+        'Otherwise the job is taken again.',
+    },
+  },
+  {
+    push: write([name, value(), delayMs, optional(key), ...JOB_OPTIONS], {
+      summary: 'add jobs',
+      help: 'Adds jobs at the end, all or none, and prints their numbers. Creates the queue if there is none.',
+      takes: [
+        name,
+        value(),
+        optional(values()),
+        delayMs,
+        optional({
+          ...key,
+          word: 'unique',
+          help: 'add nothing while a job with this key is waiting, delayed or taken',
+        }),
+        ...JOB_OPTIONS,
+      ],
+      variants: { pushMany: (fields) => 'values' in fields },
+      answers: id,
+      http: 'POST /v1/queues/:name/push',
+      wholeBody: 'typed',
+      command: 'queue push <name> <value...>',
+      line: 'enqueue <name> <value>',
+      at: AS_JSON,
+    }),
+    pushMany: write([name, values({ min: 1, max: MAX_JOBS_AT_ONCE }), delayMs, ...JOB_OPTIONS], {
+      summary: 'add several jobs',
+      answers: id,
+      run: async (fields, send) => {
+        const first = (await send(Queues.pushMany, fields))!['id'] as number;
+        const ids = Array.from({ length: countOf(fields['values'] as Uint8Array) }, (_, i) => first + i);
+        return { ids, jobs: ids.map((one) => ({ id: one })) };
+      },
+      lists: 'jobs',
+      shows: 'ids',
+    }),
+    take: write([name, takenFor], {
+      summary: 'take the next job',
+      help: 'Takes the next job, and prints its number, token, tries and value. Exit status 1 if there is none.',
+      makesRoom: true,
+      takes: [name, waitMs, takenFor],
+      answers: [
+        id,
+        token,
+        integer('tries'),
+        time('leaseMs'),
+        value(),
+        optional(group),
+        optional(time('timeLimitMs')),
+        optional(time('keepResultMs')),
+      ],
+      removes: 'job',
+      empty: 'no job waits in the queue {name}',
+      text: '{id}\t{token}\t{tries}\t{value}',
+      http: 'POST /v1/queues/:name/take',
+      command: 'queue take <name>',
+      line: 'take <name>',
+      at: AS_JSON,
+    }),
+    ack: write(
+      [
+        name,
+        id,
+        token,
+        optional(value({ since: 2, word: 'result', json: 'result', help: 'what the job has yielded' })),
+      ],
+      {
+        summary: 'say that a job is done',
+        help: 'Says that a job is done, so that it is not taken again. Its result is kept for those who wait for it.',
+        makesRoom: true,
+        shows: 'id',
+        text: 'done',
+        http: 'POST /v1/queues/:name/jobs/:id/:action=ack',
+        command: 'queue ack <name> <id> <token> [value]',
+        line: 'ack <name> <id> <token>',
+        at: AT_WORKERS,
+      },
+    ),
+    extend: write([name, id, token, lease('for this time from now; default: as long as before')], {
+      summary: 'keep a job for longer',
+      makesRoom: true,
+      answers: time('leaseMs'),
+      run: (fields, send) => withAlias(send(Queues.extend, fields), 'leaseMs', 'nextMs'),
+      shows: 'id leaseMs',
+      text: 'yours for {leaseMs} ms',
+      http: 'POST /v1/queues/:name/jobs/:id/:action=extend',
+      command: 'queue extend <name> <id> <token>',
+      at: { ...AS_JSON, command: { shows: 'id nextMs leaseMs' } },
+    }),
+    progress: write(
+      [name, id, token, value({ max: MAX_PROGRESS_BYTES, word: 'progress', json: 'progress' })],
+      {
+        summary: 'report how far a job has got',
+        help: 'Reports how far a job has got. Exit status 1 if it was cancelled or is no longer yours.',
+        since: 2,
+        makesRoom: true,
+        shows: 'id',
+        text: 'reported',
+        http: 'POST /v1/queues/:name/jobs/:id/:action=progress',
+        command: 'queue progress <name> <id> <token> <value>',
+      },
+    ),
+    giveBack: write([name, id, token, delayMs], {
+      summary: 'give a job back untried',
+      makesRoom: true,
+      shows: 'id',
+      text: 'given back',
+      http: 'POST /v1/queues/:name/jobs/:id/:action=back',
+      command: 'queue back <name> <id> <token>',
+      line: 'back <name> <id> <token>',
+      at: AT_WORKERS,
+    }),
+    fail: write([name, id, token, optional(text('reason', { min: 0, max: MAX_REASON_BYTES, help: 'why' }))], {
+      summary: 'say that a job has failed',
+      help: 'Says that a job has failed. It is tried again after a pause, or joins the failed jobs.',
+      makesRoom: true,
+      answers: time('retryMs', { isNullable: true }),
+      run: (fields, send) => withAlias(send(Queues.fail, fields), 'retryMs', 'nextMs'),
+      shows: 'id retryMs',
+      text: ({ retryMs }) => (retryMs === null ? 'failed for good' : `again in ${retryMs as number} ms`),
+      http: 'POST /v1/queues/:name/jobs/:id/:action=fail',
+      command: 'queue fail <name> <id> <token>',
+      line: 'fail <name> <id> <token> [reason...]',
+      at: { ...AT_WORKERS, command: { shows: 'id nextMs retryMs' } },
+    }),
+    cancel: write([name, optional(key), optional(id)], {
+      summary: 'cancel a job',
+      help: 'Cancels the job with a key or a number, and prints its number. A worker that has it is told to stop.',
+      since: 2,
+      makesRoom: true,
+      answers: id,
+      http: 'POST /v1/queues/:name/cancel',
+      command: 'queue cancel <name> [key]',
+    }),
+    job: read([name, id, patience, optional(integer('seen'))], {
+      summary: 'print a job',
+      help: 'Prints number, state, tries and value of a job; with --json also its progress, result and last failure.',
+      takes: [name, id, patience],
+      answers: job,
+      text: '{id}\t{state}\t{tries}\t{value}',
+      http: 'GET /v1/queues/:name/jobs/:id',
+      command: 'queue job <name> <id>',
+      at: AS_JSON,
+    }),
+    result: read([name, id, patience], {
+      summary: 'print the result of a job',
+      help: 'Prints the result of a job. Exit status 1 if the job is not done, has failed, or no result is kept.',
+      answers: value(),
+      empty: 'job {id} is not done yet',
+      http: 'GET /v1/queues/:name/jobs/:id/result',
+      command: 'queue result <name> <id>',
+    }),
+    jobs: read([name, optional(state, 'waiting'), ...jobPage], {
+      summary: 'list the jobs in a state',
+      help: 'Prints one line for each job, the oldest first: number, tries, value.',
+      answers: [flag('more'), list('jobs', job)],
+      run: (fields, send) => withStacksApart(send(Queues.jobs, fields)),
+      notFound,
+      lists: 'jobs',
+      pagedBy: 'id',
+      text: '{id}\t{tries}\t{value}',
+      http: 'GET /v1/queues/:name/jobs',
+      command: 'queue jobs <name> [state]',
+    }),
+    queues: read([after, pageLimit, prefix], {
+      summary: 'list the queues',
+      help: 'Prints one line for each queue: waiting, delayed, taken and failed jobs, and its name.',
+      answers: [flag('more'), list('queues', [text('name'), ...counts])],
+      lists: 'queues',
+      pagedBy: 'name',
+      text: '{waiting}\t{delayed}\t{taken}\t{failed}\t{name}',
+      http: 'GET /v1/queues',
+      command: 'queue list [prefix]',
+    }),
+    info: read([name], {
+      summary: 'count the jobs, and print the settings',
+      help: 'Prints how many jobs are in each state, and the settings.',
+      answers: [record('', counts), record('settings', QUEUE_SETTINGS)],
+      notFound,
+      shows: 'name waiting delayed taken failed settings',
+      text: ({ waiting, delayed, taken, failed, settings }) =>
+        Object.entries({ waiting, delayed, taken, failed, ...(settings as Result) })
+          .map((pair) => pair.join('\t'))
+          .join('\n'),
+      http: 'GET /v1/queues/:name',
+      command: 'queue status <name>',
+      line: 'jobs <name>',
+      at: { ...AS_JSON, line: { reply: (result) => JSON.stringify({ name: result['name'], ...result }) } },
+    }),
+    set: write([name, data('settings')], {
+      summary: 'change the settings',
+      help: 'Changes settings. Those that are left out stay as they are.',
+      takes: [name, ...QUEUE_SETTINGS],
+      run: async (fields, send) => {
+        const settings = QUEUE_SETTINGS.map((setting) => fields[setting.name] ?? null);
+        // Nodes of earlier versions accept only the first ones.
+        while (settings.length > FIRST_SETTINGS && settings.at(-1) === null) settings.pop();
+        await send(Queues.set, { name: fields['name'], settings });
+        return {};
+      },
+      shows: ['name', ...QUEUE_SETTINGS.map((setting) => setting.name)].join(' '),
+      text: 'set',
+      http: 'PUT /v1/queues/:name',
+      command: 'queue set <name>',
+      at: AS_JSON,
+    }),
+    setGroup: write(
+      [
+        name,
+        group,
+        most('maxTaken', MAX_JOB_RATE, 'the most jobs of the group that workers have at a time'),
+        most('perMinute', MAX_JOB_RATE, 'the most tries of the group that begin in any minute'),
+      ],
+      {
+        summary: 'give a group limits of its own',
+        help: "Replaces the limits of one group. For a limit that is left out, the queue's setting for groups holds.",
+        since: 2,
+        shows: 'group maxTaken perMinute',
+        text: 'set',
+        http: 'PUT /v1/queues/:name/groups/:group',
+        command: 'queue set-group <name> <group>',
+      },
+    ),
+    groups: read([name, after, pageLimit, prefix], {
+      summary: 'list the groups',
+      help: 'Prints one line for each group: waiting and taken jobs, and its name.',
+      answers: [
+        flag('more'),
+        list('groups', [
+          text('name'),
+          ...['waiting', 'taken', 'jobs', 'started', 'maxTaken', 'perMinute'].map((field) => integer(field)),
+        ]),
+      ],
+      notFound,
+      lists: 'groups',
+      pagedBy: 'name',
+      text: '{waiting}\t{taken}\t{name}',
+      http: 'GET /v1/queues/:name/groups',
+      command: 'queue groups <name> [prefix]',
+    }),
+    failed: read([name, ...jobPage], {
+      summary: 'list the jobs that failed for good',
+      help: 'Prints one line for each job that failed for good: number, tries, reason, value.',
+      answers: [
+        flag('more'),
+        list('jobs', [id, integer('tries'), integer('failedMs'), text('reason'), value()]),
+      ],
+      run: (fields, send) => withStacksApart(send(Queues.failed, fields)),
+      lists: 'jobs',
+      pagedBy: 'id',
+      text: '{id}\t{tries}\t{reason}\t{value}',
+      http: 'GET /v1/queues/:name/failed',
+      command: 'queue failed <name>',
+    }),
+    retry: write([name, optional(id), limit], {
+      summary: 'retry failed jobs',
+      help: 'Retries a job that failed for good, or all of them. Prints how many those are.',
+      takes: [name, optional(id)],
+      answers: integer('retried'),
+      run: (fields, send) => moveAll(Queues.retry, 'retried', fields, send),
+      shows: 'retried',
+      http: 'POST /v1/queues/:name/failed/retry',
+      command: 'queue retry <name> [id]',
+      at: { ...AS_JSON, command: { shows: 'jobs retried' } },
+    }),
+    discard: write([name, optional(id), limit], {
+      summary: 'remove jobs',
+      help: 'Removes a job that failed, waits or is delayed; without a number, all that failed. Prints how many.',
+      makesRoom: true,
+      takes: [name, optional(id)],
+      answers: integer('discarded'),
+      run: (fields, send) => moveAll(Queues.discard, 'discarded', fields, send),
+      shows: 'discarded',
+      http: ['DELETE /v1/queues/:name/jobs/:id', 'DELETE /v1/queues/:name/failed'],
+      command: 'queue discard <name> [id]',
+      at: { ...AS_JSON, command: { shows: 'jobs discarded' } },
+    }),
+    drop: write([name], {
+      summary: 'remove a queue with all its jobs',
+      help: 'Removes a queue with all its jobs, schedules and settings.',
+      makesRoom: true,
+      confirms: 'dropped',
+      notFound,
+      shows: 'name dropped',
+      http: 'DELETE /v1/queues/:name',
+      command: 'queue drop <name>',
+      at: AS_JSON,
+    }),
+    schedule: write([name, scheduleName, data('rule'), value()], {
+      summary: 'add a job at regular times',
+      help: 'Adds a job at regular times. Prints when the next one is due.',
+      takes: [
+        name,
+        scheduleName,
+        value(),
+        optional(time('everyMs', { min: 1, max: MAX_DELAY_MS, help: 'at this interval' })),
+        optional(text('cron', { help: "minute, hour, day, month, day of the week, as '0 6 * * mon'" })),
+        optional(text('tz', { help: 'time zone of --cron, such as Europe/Berlin; default: UTC' })),
+      ],
+      answers: integer('nextMs', { isNullable: true }),
+      shows: 'name nextMs',
+      text: ({ nextMs }) => new Date(nextMs as number).toISOString(),
+      http: 'PUT /v1/queues/:name/schedules/:schedule',
+      command: 'queue schedule <name> <schedule> <value>',
+      at: AS_JSON,
+    }),
+    unschedule: write([name, scheduleName], {
+      summary: 'end a schedule',
+      makesRoom: true,
+      confirms: 'deleted',
+      notFound: 'there is no schedule {schedule}',
+      run: async (fields, send) => ({
+        ...(await send(Queues.unschedule, fields)),
+        name: fields['schedule'] as string,
+      }),
+      shows: 'name deleted',
+      http: 'DELETE /v1/queues/:name/schedules/:schedule',
+      command: 'queue unschedule <name> <schedule>',
+      at: AS_JSON,
+    }),
+    schedules: read([name], {
+      summary: 'list the schedules',
+      help: 'Prints one line for each schedule: next time, rule, name, value.',
+      answers: list('schedules', [text('name'), integer('nextMs'), data('rule'), value()]),
+      run: async (fields, send) => {
+        const { schedules } = (await send(Queues.schedules, fields))!;
+        return { schedules: (schedules as Result[]).map(shownSchedule) };
+      },
+      lists: 'schedules',
+      text: '{due}\t{rule}\t{name}\t{value}',
+      http: 'GET /v1/queues/:name/schedules',
+      command: 'queue schedules <name>',
+    }),
+    advance: write(
+      [
+        name,
+        scheduleName,
+        data('rule'),
+        ...['lastMs', 'nextMs'].map((field) => integer(field, { max: 2 ** 48 - 1 })),
+      ],
+      {
+        summary: 'move a cron schedule on to its next time; sent by the leader',
+        since: 2,
+      },
+    ),
+  },
+);
+
+/** Number of values in a msgpack array. */
+function countOf(array: Uint8Array): number {
+  const view = new DataView(array.buffer, array.byteOffset, array.length);
+  return array[0]! < 0xa0 ? array[0]! & 0x0f : array[0] === 0xdc ? view.getUint16(1) : view.getUint32(1);
+}
+
+/** Adds the name under which the command has always printed a field, unless that is null. */
+async function withAlias(sent: Promise<Result | null>, field: string, alias: string): Promise<Result> {
+  const result = (await sent)!;
+  return { ...result, [alias]: result[field] ?? undefined };
+}
+
+/** Retries or discards one job, or all failed ones, in as many commands as that takes. */
+async function moveAll(operation: Operation, sum: string, fields: Fields, send: Send): Promise<Result> {
+  for (let jobs = 0; ;) {
+    const moved = (await send(operation, fields))![sum] as number;
+    jobs += moved;
+    if (moved < MOVED_AT_ONCE) return { jobs, [sum]: jobs };
+  }
+}
+
+/** A worker sends the reason of a failure with the lines of its stack after it. This returns them as two fields. */
+export function withStackApart<Job extends { readonly reason?: unknown }>(
+  job: Job,
+): Job & { stack?: string } {
+  const at = typeof job.reason === 'string' ? job.reason.indexOf('\n    at ') : -1;
+  if (at === -1) return job;
+  const reason = job.reason as string;
+  return { ...job, reason: reason.slice(0, at), stack: reason.slice(at + 1) };
+}
+
+async function withStacksApart(sent: Promise<Result | null>): Promise<Result> {
+  const page = (await sent)!;
+  return { ...page, jobs: (page['jobs'] as Result[]).map(withStackApart) };
+}
+
+/** Returns the error for those who wait for the result of a job that has failed for good. */
+export function jobFailed(job: { readonly id?: unknown; readonly reason?: unknown }): CordwoodError {
+  const { id: number, reason = '' } = withStackApart(job);
+  return new CordwoodError('JOB_FAILED', `job ${number as number} has failed: ${reason as string}`);
+}
+
+/** Returns the rule of a schedule, as it is sent, in the form in which it was given. */
+export function recurrenceOf(rule: unknown): Result {
+  if (typeof rule === 'number') return { everyMs: rule };
+  const [cron, tz] = [rule].flat() as string[];
+  return tz === undefined ? { cron } : { cron, tz };
+}
+
+/** `due` and `rule` are texts for people. */
+function shownSchedule({ rule, value: stored, ...schedule }: Result): Result {
+  return {
+    ...schedule,
+    ...recurrenceOf(rule),
+    due: new Date(schedule['nextMs'] as number).toISOString(),
+    rule: typeof rule === 'number' ? `${rule} ms` : ([rule].flat() as string[]).join(' '),
+    value: stored,
+  };
+}

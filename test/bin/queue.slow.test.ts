@@ -81,6 +81,35 @@ t.test('work runs a program for each job', async (t) => {
   await check(t, 'take run', 0, /\t1\tbad\n$/);
 });
 
+t.test('options, groups, progress, results and cancelling have commands', async (t) => {
+  await check(t, 'set more --group-max-taken 1 --json', 0, /^\{"name":"more","groupMaxTaken":1\}\n$/);
+  await check(t, 'set-group more b --per-minute 5', 0, /^set\n$/);
+  await check(t, 'push more low --group a --priority -5 --unique low', 0, /^\d+\n$/);
+  const id = (
+    await check(t, 'push more high --group a --keep-result 1h --time-limit 2h', 0, /^\d+\n$/)
+  ).trim();
+  const token = (await check(t, 'take more --lease 1h', 0, /\thigh\n$/)).split('\t')[1]!;
+  await check(t, 'take more --wait 0.05', 1, /^$/, /EMPTY/);
+  await check(t, 'groups more', 0, /^1\t1\ta\n0\t0\tb\n$/);
+  await check(t, 'jobs more', 0, /^\d+\t0\tlow\n$/);
+  await check(t, `progress more ${id} ${token} 50 --json-value`, 0, /^reported\n$/);
+  await check(t, `job more ${id} --json`, 0, /"state":"taken".*"group":"a".*"progress":50,"value":"high"/);
+  await check(t, `result more ${id} --wait 0.05`, 1, /^$/, /EMPTY job \d+ is not done yet/);
+  await check(t, `ack more ${id} ${token} fine`, 0, /^done\n$/);
+  await check(t, `result more ${id}`, 0, /^fine\n$/);
+  await check(t, 'cancel more low', 0, /^\d+\n$/);
+  await check(t, 'cancel more low', 1, /^$/, /NOT_FOUND no job with this key/);
+  await check(t, 'schedule more night x --cron @midnight', 0, /T00:00:00.000Z\n$/);
+
+  const asked = (await check(t, 'push print 21 --keep-result 1h --group g', 0, /\d/)).trim();
+  const script = 'console.log(process.env.CORDWOOD_JOB_GROUP, 2 * fs.readFileSync(0, "utf8"))';
+  const working = run(['queue', 'work', 'print', '--until-empty', '--', process.execPath, '-e', script], {
+    env,
+  });
+  await check(t, `result print ${asked} --wait 60`, 0, /^g 42\n$/);
+  t.match(await working, { code: 0, stdout: /^$/ });
+});
+
 t.test('nc has lines for queues', async (t) => {
   const client = await Client.connect({ addresses: [server.address] });
   t.teardown(() => client.close());
@@ -103,9 +132,9 @@ t.test('nc has lines for queues', async (t) => {
   t.same(answers.slice(0, 4), [
     'ok',
     `ERR CONFLICT the lease of job ${id} has ended: the job is no longer yours`,
-    'ERR MALFORMED ack takes a queue, and the number and the token of a job',
+    'ERR MALFORMED usage: ack QUEUE ID TOKEN',
     'ERR EMPTY no job waits in the queue "none"',
   ]);
   t.match(answers[4], /^\{"name":"lines","waiting":1,/);
-  t.equal(answers[5], 'ERR MALFORMED enqueue takes a queue and a value');
+  t.equal(answers[5], 'ERR MALFORMED usage: enqueue QUEUE VALUE');
 });

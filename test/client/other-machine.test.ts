@@ -4,9 +4,9 @@ import { combine } from '../../lib/machine/combined/combine.ts';
 import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
 import type { ChangeMeta, StateMachine } from '../../lib/machine/state-machine.ts';
 import { CounterPart, type MachinePart, QueuePart } from '../../lib/primitives/index.ts';
-import { sendCommand } from '../../lib/server/http/part-requests.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { runOperation } from '../../lib/operations/run-operation.ts';
+import { Queues } from '../../protocol/machines/queues.ts';
 import { Stacks } from '../../protocol/machines/stacks.ts';
 import { Kind, Status } from '../../protocol/constants.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
@@ -112,7 +112,7 @@ t.test(
           client.queue('a').push(1),
           client.queue('a').take(),
           client.counter('a').add(1),
-          sendCommand(client, encodeValue([20, 'a']), { timeoutMs: 5000 }),
+          runOperation(client, { operation: Queues.drop, fields: { name: 'a' } }, { timeoutMs: 5000 }),
         ];
         for (const request of requests)
           await t.rejects(request, {

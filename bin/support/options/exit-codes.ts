@@ -97,6 +97,7 @@ export function withOwnOptions(text: string, code?: string): string {
 const EXIT_CODES: ReadonlyMap<ErrorCode, ExitCode> = new Map<ErrorCode, ExitCode>([
   ['NOT_FOUND', ExitCode.negative],
   ['CONFLICT', ExitCode.negative],
+  ['JOB_FAILED', ExitCode.negative],
   // Retrying these never helps.
   ['BAD_OPTION', ExitCode.usage],
   ['BAD_COMMAND', ExitCode.usage],

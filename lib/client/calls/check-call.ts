@@ -23,7 +23,18 @@ const CALL_OPTIONS: ReadonlySet<string> = new Set([
 ]);
 
 /** These never reach a call. They are known here so that a misspelt one is recognised. */
-const TAKEN_OUT_BEFORE = ['waitMs', 'leaseMs', 'concurrency', 'onError'];
+const TAKEN_OUT_BEFORE = [
+  'waitMs',
+  'leaseMs',
+  'concurrency',
+  'onError',
+  'group',
+  'priority',
+  'maxTries',
+  'backoffMs',
+  'timeLimitMs',
+  'keepResultMs',
+];
 
 /** Why a call with these options must not be made; null if it may be. `timeoutMs` is the call's or the client's. */
 export function faultOfCall(options: CallOptions | undefined, timeoutMs: number): Error | null {

@@ -1,68 +1,60 @@
 import { performance } from 'node:perf_hooks';
-import { badArgument } from '../../../protocol/errors.ts';
-import { QueueOp } from '../../../protocol/machines/queues.ts';
-import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { isDeepStrictEqual } from 'node:util';
+import { Status } from '../../../protocol/constants.ts';
+import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
+import type { Fields, Operation, Result as Row } from '../../../protocol/machines/operation.ts';
 import {
-  decodeFailed,
-  decodeFound,
-  decodeJob,
-  decodeNumber,
-  decodeQueues,
-  decodeSchedules,
-  decodeStatus,
-  type FailedJob,
-  nextTimeOf,
-  type QueueInfo,
-  type QueuePage,
-  type QueueSettings,
-  type QueueStatus,
-  type Recurrence,
-  ruleOf,
-  type Schedule,
-  queuesQuery,
-  settingsOf,
-  writePush,
-  writeQueueOp,
-} from '../../machine/queues/operations.ts';
-import { SETTINGS } from '../../machine/queues/queue-settings.ts';
+  DEFAULT_KEEP_RESULT_MS,
+  jobFailed,
+  QUEUE_SETTINGS,
+  QueueOp,
+  Queues,
+  recurrenceOf,
+  withStackApart,
+} from '../../../protocol/machines/queues.ts';
+import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { nextTimeOf, type Recurrence, ruleOf } from '../../machine/queues/recurrence.ts';
+import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts';
 import { assertKnown } from '../../util/check-options.ts';
 import { assertOptions } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../client-core.ts';
-import type { CallOptions } from '../options.ts';
-import { Job } from './job.ts';
-import type { PartCalls } from '../part-calls.ts';
+import { call, callInSteps, type PartCalls, runSteps } from '../part-calls.ts';
+import { isPassing, persist } from '../persist.ts';
+import { decodeNumber, Job, type TakenJob } from './job.ts';
+import type {
+  FailedJob,
+  GroupInfo,
+  GroupLimits,
+  JobInfo,
+  JobOptions,
+  JobState,
+  PushOptions,
+  QueueInfo,
+  QueueSettings,
+  QueueStatus,
+  ResultOptions,
+  Schedule,
+  TakeJobOptions,
+} from './job-types.ts';
 import { type JobsOptions, takeJobs, work, type WorkOptions } from './work.ts';
 
-export interface PushOptions extends CommandOptions {
-  /** The job can be taken after this time. Default: at once. */
-  readonly delayMs?: number | undefined;
-  /** As long as a job with this key is waiting, delayed or taken, no other one is added. 1 to 255 bytes. */
-  readonly key?: string | undefined;
-}
-
-export interface TakeJobOptions extends CallOptions {
-  /**
-   * How long to wait for a job, in milliseconds, at most a day. Workers that wait get jobs in the order in which they
-   * came. `timeoutMs` starts after this time. Default: do not wait.
-   */
-  readonly waitMs?: number | undefined;
-  /** How long this worker has the job. Default: the queue's setting, or 30 s if it has none. */
-  readonly leaseMs?: number | undefined;
-}
+/** How long one question for news about a job waits, and how much longer its answer may take. */
+const NEWS_MS = 30_000;
+const PATIENCE_MS = 5000;
 
 /**
  * A handle for one queue, made by `client.queue(name)`. That sends no request. A queue exists as soon as it has a job.
  *
  * Each job is taken by one worker at a time, and stays in the cluster until it is acknowledged. If its worker dies,
- * another worker gets it, so a job may run more than once. `Value` is the type of the values; it is not checked at run
- * time.
+ * another worker gets it, so a job may run more than once. `Value` and `Result` are the types of values and results; they
+ * are not checked at run time.
  *
  * @example
  * const mails = client.queue<Mail>('mail');
  * await mails.push({ to: 'ann@example.org' });
  * await mails.work(async (job) => send(job.value));
  */
-export class JobQueue<Value = unknown> {
+export class JobQueue<Value = unknown, Result = unknown> {
   readonly name: string;
   readonly #calls: PartCalls;
 
@@ -78,32 +70,91 @@ export class JobQueue<Value = unknown> {
    * @throws CordwoodError `LIMIT` if the queue is full
    */
   push(value: Value, options?: PushOptions): Promise<number> {
-    const write = this.#calls.write(options, decodeNumber, (out) => {
-      writePush(
-        out,
-        this.name,
-        (body) => {
-          writeValue(body, value);
-        },
-        options?.delayMs,
-        options?.key,
-      );
-    });
-    return write as Promise<number>;
+    if (options !== undefined || typeof this.name !== 'string')
+      return this.#push(Queues.push, { value }, options);
+    // Written by hand, because most jobs take this path.
+    return this.#calls.write(options, decodeNumber, (out) => {
+      writeValue(out.u8(0x93).u8(QueueOp.push), this.name);
+      writeValue(out, value);
+    }) as Promise<number>;
   }
 
   /** Adds up to 10,000 jobs, or none. Resolves to their numbers. */
-  async pushMany(
-    values: readonly Value[],
-    options?: CommandOptions & Pick<PushOptions, 'delayMs'>,
-  ): Promise<number[]> {
+  async pushMany(values: readonly Value[], options?: CommandOptions & JobOptions): Promise<number[]> {
+    if ((options as PushOptions | undefined)?.key !== undefined)
+      throw badArgument(new TypeError('only a single job can have a key: use push'));
     if (values.length === 0) return [];
-    const first = await this.#command(options, QueueOp.pushMany, values, options?.delayMs);
-    return values.map((_, i) => first! + i);
+    const first = await this.#push(Queues.pushMany, { values }, options);
+    return values.map((_, i) => first + i);
   }
 
   /**
-   * Takes the first job. Resolves to undefined if there is none. With `waitMs`, it waits for a job first, even if the
+   * Adds a job, and resolves to its result. See `push` and `result`.
+   *
+   * @example
+   * const rows = await imports.run({ file: 'users.csv' }, { onProgress: console.log });
+   */
+  async run(value: Value, options: PushOptions & ResultOptions = {}): Promise<Result> {
+    const { keepResultMs = DEFAULT_KEEP_RESULT_MS, onProgress, ...others } = options;
+    const id = await this.push(value, { ...others, keepResultMs });
+    return this.result(id, { onProgress, signal: others.signal, timeoutMs: others.timeoutMs });
+  }
+
+  /**
+   * Waits until a job is done, and resolves to its result. Any program can do that, also while nodes fail. The job or
+   * the queue must have `keepResultMs`.
+   *
+   * @throws CordwoodError `JOB_FAILED` after its last try; `NOT_FOUND` if it was cancelled, or no result is kept
+   */
+  async result(id: number, options: ResultOptions = {}): Promise<Result> {
+    assertKnown(options, ['signal', 'timeoutMs', 'onProgress']);
+    const { onProgress, timeoutMs } = options;
+    const timeUp = timeoutMs === undefined ? undefined : AbortSignal.timeout(timeoutMs);
+    const signal = AbortSignal.any([options.signal ?? [], timeUp ?? []].flat());
+    try {
+      for (let progress: unknown = null; ;) {
+        const job = await persist(this.#calls.runtime, signal, () =>
+          this.#call<JobInfo<Value, Result>>(Queues.job, { id }, { signal }),
+        );
+        if (job.state === 'done') return job.result as Result;
+        if (!isDeepStrictEqual(job.progress, progress)) onProgress?.(job.progress);
+        progress = job.progress;
+        if (job.state === 'failed') throw jobFailed(job);
+        // Only a node's own state can be waited for. It may be out of date, so the answer is merely a signal to ask again.
+        const news = { id, waitMs: NEWS_MS, seen: onProgress && job.version };
+        await this.#call(Queues.job, news, {
+          level: 'local',
+          signal,
+          timeoutMs: NEWS_MS + PATIENCE_MS,
+        }).catch((error: unknown) => {
+          if (!isPassing(error) && !isNotFound(error)) throw error;
+        });
+      }
+    } catch (error) {
+      if (timeUp?.aborted !== true || !CordwoodError.is(error) || error.code !== 'ABORTED') throw error;
+      throw new CordwoodError('TIMEOUT', `job ${id} was not done within ${timeoutMs} ms; it may still be`, {
+        outcome: 'unknown',
+      });
+    }
+  }
+
+  /** Resolves to what is known about a job; to undefined if there is none, or it is done and no result is kept. */
+  async job(id: number, options?: QueryOptions): Promise<JobInfo<Value, Result> | undefined> {
+    const job = await this.#call<JobInfo<Value, Result>>(Queues.job, { id }, options).catch(unlessNotFound);
+    return job && withStackApart(job);
+  }
+
+  /**
+   * Cancels the job with a key, or with a number. If a worker has it, its signal aborts at the next renewal or report of
+   * progress. Resolves to false if there is no such job.
+   */
+  async cancel(keyOrId: string | number, options?: CommandOptions): Promise<boolean> {
+    const job = typeof keyOrId === 'number' ? { id: keyOrId } : { key: keyOrId };
+    return (await this.#call(Queues.cancel, job, options).catch(unlessNotFound)) !== undefined;
+  }
+
+  /**
+   * Takes the next job. Resolves to undefined if there is none. With `waitMs`, it waits for a job first, even if the
    * queue does not exist yet.
    */
   async take(given?: TakeJobOptions): Promise<Job<Value> | undefined> {
@@ -115,10 +166,14 @@ export class JobQueue<Value = unknown> {
       (status, bytes, start, end) => {
         // The command was sent only when there was a job.
         if (options.waitMs !== undefined) sentMs = performance.now();
-        return decodeJob(status, bytes, start, end);
+        if (status === Status.empty) return undefined;
+        if (status !== Status.ok) throw machineError(status, bytes, start, end);
+        return decodeOrKeep(bytes, start, end) as TakenJob;
       },
       (out) => {
-        writeQueueOp(out, QueueOp.take, this.name, leaseMs);
+        if (typeof this.name !== 'string') throw new TypeError('the name of a queue must be a string');
+        writeValue(out.u8(leaseMs === undefined ? 0x92 : 0x93).u8(QueueOp.take), this.name);
+        if (leaseMs !== undefined) writeValue(out, leaseMs);
       },
     );
     return job === undefined ? undefined : new Job<Value>(this.#calls, this.name, job, sentMs);
@@ -140,7 +195,7 @@ export class JobQueue<Value = unknown> {
 
   /**
    * Calls `handler` for each job, up to `concurrency` at a time. A job is acknowledged when its handler has ended, and
-   * has failed if it threw. Resolves when `signal` has aborted and the last handler has ended.
+   * has failed if it threw. What the handler returns is the result of a job with `keepResultMs`. Resolves when `signal` has aborted and the last handler has ended.
    */
   work(handler: (job: Job<Value>) => unknown, options: WorkOptions<Value> = {}): Promise<void> {
     return work<Value>(this, handler, options);
@@ -148,32 +203,61 @@ export class JobQueue<Value = unknown> {
 
   /** Resolves to the number of jobs in each state and the settings; to undefined if there is no such queue. */
   async status(options?: QueryOptions): Promise<QueueStatus | undefined> {
-    const status = await this.#query(options, decodeStatus, QueueOp.info);
-    return status === undefined ? undefined : { name: this.name, ...status };
+    const status = await this.#call<Omit<QueueStatus, 'name'> | undefined>(Queues.info, {}, options);
+    // Nodes of the first version do not answer with `maxTaken`.
+    return (
+      status && {
+        name: this.name,
+        ...status,
+        settings: { ...status.settings, maxTaken: status.settings.maxTaken ?? 0 },
+      }
+    );
   }
 
   /** Changes the settings of the queue. Settings that are left out stay unchanged. */
   async set(settings: QueueSettings, options?: CommandOptions): Promise<void> {
     assertKnown(
       settings,
-      SETTINGS.map(([name]) => name),
+      QUEUE_SETTINGS.map(({ name }) => name),
     );
-    await this.#command(options, QueueOp.set, settingsOf(settings));
+    await callInSteps(this.#calls, Queues.set, { ...settings, name: this.name }, options);
+  }
+
+  /** Gives one group limits of its own, in place of `groupMaxTaken` and `groupPerMinute`. `{}` removes them. */
+  async setGroup(group: string, limits: GroupLimits, options?: CommandOptions): Promise<void> {
+    assertKnown(limits, ['maxTaken', 'perMinute']);
+    await this.#call(Queues.setGroup, { ...limits, group }, options);
+  }
+
+  /** Lists the groups that have jobs or limits of their own, sorted by name. */
+  groups(options?: QueryOptions): AsyncGenerator<GroupInfo, void, undefined> {
+    return listPages(this.#calls, Queues.groups, { name: this.name }, options);
+  }
+
+  /** Lists the jobs in a state, the oldest first. */
+  async *list(
+    state: JobState,
+    options?: QueryOptions,
+  ): AsyncGenerator<JobInfo<Value, Result>, void, undefined> {
+    const fields = { name: this.name, state };
+    for await (const job of listPages<JobInfo<Value, Result>>(this.#calls, Queues.jobs, fields, options))
+      yield withStackApart(job);
   }
 
   /** Lists the jobs that failed permanently, the oldest first. */
   async *failed(options?: QueryOptions): AsyncGenerator<FailedJob<Value>, void, undefined> {
-    for (let after: number | undefined; ;) {
-      const page = await this.#query(options, decodeFailed, QueueOp.failed, after);
-      yield* page.elements as FailedJob<Value>[];
-      if (!page.more || page.elements.length === 0) return;
-      after = page.elements.at(-1)!.id;
-    }
+    for await (const job of listPages<FailedJob<Value>>(
+      this.#calls,
+      Queues.failed,
+      { name: this.name },
+      options,
+    ))
+      yield withStackApart(job);
   }
 
   /** Retries a failed job, or all of them. Resolves to the number of jobs that are retried. */
   retry(id?: number, options?: CommandOptions): Promise<number> {
-    return this.#move(options, QueueOp.retry, id);
+    return this.#move(Queues.retry, 'retried', id, options);
   }
 
   /**
@@ -183,7 +267,7 @@ export class JobQueue<Value = unknown> {
    * @throws CordwoodError `NOT_FOUND`, or `CONFLICT` if a worker has the job
    */
   discard(id?: number, options?: CommandOptions): Promise<number> {
-    return this.#move(options, QueueOp.discard, id);
+    return this.#move(Queues.discard, 'discarded', id, options);
   }
 
   /**
@@ -203,68 +287,93 @@ export class JobQueue<Value = unknown> {
       throw badArgument(new TypeError('a schedule begins with its name and { everyMs } or { cron }'));
     assertKnown(recurrence, ['everyMs', 'cron', 'tz']);
     const rule = ruleOf(recurrence);
-    return nextTimeOf(rule, await this.#command(options, QueueOp.schedule, name, rule, value ?? null));
+    return nextTimeOf(
+      rule,
+      await this.#call(Queues.schedule, { schedule: name, rule, value: value ?? null }, options),
+    );
   }
 
   /** Ends a schedule. Resolves to false if there is none with this name. */
   unschedule(name: string, options?: CommandOptions): Promise<boolean> {
-    return this.#calls.write(options, decodeFound, (out) => {
-      writeQueueOp(out, QueueOp.unschedule, this.name, name);
-    });
+    return this.#call(Queues.unschedule, { schedule: name }, options);
   }
 
   /** Resolves to the schedules of the queue. */
-  schedules(options?: QueryOptions): Promise<Schedule<Value>[]> {
-    return this.#query(options, decodeSchedules, QueueOp.schedules) as Promise<Schedule<Value>[]>;
+  async schedules(options?: QueryOptions): Promise<Schedule<Value>[]> {
+    const schedules = await this.#call<Row[]>(Queues.schedules, {}, options).catch(unlessNotFound);
+    return (schedules ?? []).map(
+      ({ name, rule, value, nextMs }) => ({ name, ...recurrenceOf(rule), value, nextMs }) as Schedule<Value>,
+    );
   }
 
   /** Removes the queue with all jobs, schedules and settings. Resolves to false if there is none. */
   drop(options?: CommandOptions): Promise<boolean> {
-    return this.#calls.write(options, decodeFound, (out) => {
-      writeQueueOp(out, QueueOp.drop, this.name);
-    });
+    return this.#call(Queues.drop, {}, options);
   }
 
-  async #move(options: CommandOptions | undefined, op: QueueOp, id: number | undefined): Promise<number> {
-    let sum = 0;
-    for (;;) {
-      const moved = await this.#command(options, op, id);
-      sum += moved!;
-      if (id !== undefined || moved === 0) return sum;
-    }
+  #push(operation: Operation, jobs: Fields, options: PushOptions | undefined): Promise<number> {
+    // The call refuses what cannot be options.
+    if (typeof options !== 'object') return this.#call(operation, jobs, options);
+    const { delayMs, key, group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs, ...others } = {
+      ...options,
+    };
+    const fields = { ...jobs, delayMs, key, group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs };
+    return this.#call(operation, fields, others);
   }
 
-  #command(options: CommandOptions | undefined, op: QueueOp, ...fields: unknown[]): Promise<number | null> {
-    return this.#calls.write(options, decodeNumber, (out) => {
-      writeQueueOp(out, op, this.name, ...fields);
-    });
+  async #move(
+    operation: Operation,
+    sum: string,
+    id: number | undefined,
+    options: CommandOptions = {},
+  ): Promise<number> {
+    const moved = await runSteps(operation, { name: this.name, id }, options, async (...step) => ({
+      [sum]: await call<number>(this.#calls, ...step),
+    }));
+    return moved![sum] as number;
   }
 
-  #query<T>(
-    options: QueryOptions | undefined,
-    decode: (status: number, bytes: Uint8Array, start: number, end: number) => T,
-    op: QueueOp,
-    ...fields: unknown[]
+  #call<T>(
+    operation: Operation,
+    fields: Fields,
+    options: CommandOptions | QueryOptions | undefined,
   ): Promise<T> {
-    return this.#calls.read(options, decode, (out) => {
-      writeQueueOp(out, op, this.name, ...fields);
-    });
+    return call(this.#calls, operation, { ...fields, name: this.name }, options);
   }
 }
 
 /** Lists the queues, sorted by the bytes of their names. */
-export async function* listQueues(
+export function listQueues(
   calls: PartCalls,
   prefix: string,
   options: QueryOptions | undefined,
 ): AsyncGenerator<QueueInfo, void, undefined> {
-  for (let after: string | null = null; ;) {
-    const query = queuesQuery(prefix, after);
-    const page: QueuePage<QueueInfo> = await calls.read(options, decodeQueues, (out) => {
-      writeValue(out, query);
-    });
-    yield* page.elements;
-    if (!page.more || page.elements.length === 0) return;
-    after = page.elements.at(-1)!.name;
+  // Nodes of earlier versions do not accept an empty prefix.
+  return listPages(calls, Queues.queues, prefix === '' ? {} : { prefix }, options);
+}
+
+/** Yields the items of all pages of a list; none if there is no such queue. */
+async function* listPages<Item>(
+  calls: PartCalls,
+  operation: Operation,
+  fields: Fields,
+  options: QueryOptions | undefined,
+): AsyncGenerator<Item, void, undefined> {
+  for (let after: unknown; ;) {
+    const page = await call<Row | undefined>(calls, operation, { ...fields, after }, options).catch(
+      unlessNotFound,
+    );
+    const items = (page?.[operation.lists!] ?? []) as Row[];
+    yield* items as Item[];
+    if (page?.['more'] !== true || items.length === 0) return;
+    after = items.at(-1)![operation.pagedBy!];
   }
+}
+
+function isNotFound(error: unknown): boolean {
+  return CordwoodError.is(error) && error.code === 'NOT_FOUND';
+}
+
+function unlessNotFound(error: unknown): undefined {
+  if (!isNotFound(error)) throw error;
 }

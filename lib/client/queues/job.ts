@@ -1,19 +1,32 @@
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
+import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { QueueOp } from '../../../protocol/machines/queues.ts';
-import { decodeNumber, type TakenJob, writeQueueOp } from '../../machine/queues/operations.ts';
+import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts';
 import type { CommandOptions } from '../client-core.ts';
 import type { PartCalls } from '../part-calls.ts';
+import { reasonOf } from './failure.ts';
 
 /** The signal aborts this long before the lease ends, as a share of the lease. */
 const SAFETY = 0.1;
-/** Longest reason that is sent, in characters. Each takes up to three bytes. */
-const MAX_REASON_LENGTH = 1300;
+
+/** The answer to a take. */
+export type TakenJob = readonly [
+  id: number,
+  token: number,
+  tries: number,
+  leaseMs: number,
+  value: unknown,
+  group?: string | null,
+  timeLimitMs?: number | null,
+  keepResultMs?: number | null,
+];
 
 /**
- * A job that a worker has taken. The worker has the job until its lease ends. Then another worker gets the job, and
- * `ack`, `extend`, `giveBack` and `fail` are refused with `CONFLICT`.
+ * A job that a worker has taken. The worker has the job until its lease ends. Then its requests about the job are
+ * refused with `CONFLICT`, except that it can still acknowledge the job until another worker takes it.
  *
  * @example
  * const job = await mails.take({ waitMs: 10_000 });
@@ -32,27 +45,36 @@ export class Job<Value = unknown> {
   readonly token: number;
   /** How often the job was taken, this time included. */
   readonly tries: number;
+  /** The group that the job was pushed with. */
+  readonly group: string | undefined;
+  /** @internal Whether somebody has asked for the result. */
+  readonly keepsResult: boolean;
   readonly #calls: PartCalls;
   readonly #queue: string;
   #leaseMs: number;
-  /** When the lease ends, by this process's own clock. */
+  /** When this worker must stop unless it renews the lease, and when in any case, by this process's own clock. */
   #endMs: number;
-  #isOver = false;
-  #isSettled = false;
+  readonly #limitMs: number;
+  #state: JobEnd | null = null;
+  #wasAsked = false;
   #controller: AbortController | null = null;
   #timer: NodeJS.Timeout | undefined;
   #onOver: (() => void) | null = null;
 
   /** @internal Use `JobQueue.take`. `sentMs`: when the job was asked for. */
-  constructor(calls: PartCalls, queue: string, job: TakenJob, sentMs: number) {
+  constructor(calls: PartCalls, queue: string, taken: TakenJob, sentMs: number) {
+    const [id, token, tries, leaseMs, value, group, timeLimitMs, keepResultMs] = taken;
     this.#calls = calls;
     this.#queue = queue;
-    this.value = job.value as Value;
-    this.id = job.id;
-    this.token = job.token;
-    this.tries = job.tries;
-    this.#leaseMs = job.leaseMs;
-    this.#endMs = sentMs + job.leaseMs;
+    this.value = value as Value;
+    this.id = id;
+    this.token = token;
+    this.tries = tries;
+    this.group = group ?? undefined;
+    this.keepsResult = typeof keepResultMs === 'number';
+    this.#leaseMs = leaseMs;
+    this.#limitMs = sentMs + (timeLimitMs ?? Infinity);
+    this.#endMs = leaseMs === timeLimitMs ? Infinity : sentMs + leaseMs * (1 - SAFETY);
   }
 
   /** How long the job was taken for, or extended last. */
@@ -60,8 +82,12 @@ export class Job<Value = unknown> {
     return this.#leaseMs;
   }
 
-  /** Aborts shortly before the lease ends, or when another worker has the job: stop working on it then. */
+  /**
+   * Aborts when the worker should stop: shortly before the lease ends or when another worker has the job (`CONFLICT`),
+   * at the job's time limit (`TIMEOUT`), and when a renewal or a report finds the job cancelled (`NOT_FOUND`).
+   */
   get signal(): AbortSignal {
+    this.#wasAsked = true;
     this.#controller ??= new AbortController();
     this.#watch();
     return this.#controller.signal;
@@ -69,20 +95,32 @@ export class Job<Value = unknown> {
 
   /** Whether the job was acknowledged, given back or failed, or is lost. */
   get isOver(): boolean {
-    return this.#isOver;
+    this.#wasAsked = true;
+    return this.#state !== null;
   }
 
-  /** Keeps the job for `leaseMs` from now on. Default: as long as before. */
+  /** Keeps the job for `leaseMs` from now on, but not past its time limit. Default: as long as before. */
   async extend(leaseMs?: number, options?: CommandOptions): Promise<void> {
     const sentMs = performance.now();
-    const extendedMs = await this.#send(options, QueueOp.extend, leaseMs);
-    this.#leaseMs = extendedMs!;
-    this.#endMs = sentMs + extendedMs!;
+    const extendedMs = (await this.#send(options, QueueOp.extend, leaseMs))!;
+    const reachesLimit = this.#limitMs < Infinity && extendedMs < (leaseMs ?? this.#leaseMs);
+    if (!reachesLimit) this.#leaseMs = extendedMs;
+    this.#endMs = reachesLimit ? Infinity : sentMs + extendedMs * (1 - SAFETY);
+  }
+
+  /** Reports how far the job has got: any value of up to 4 KiB. Rejects with `NOT_FOUND` if it was cancelled. */
+  async progress(progress: unknown, options?: CommandOptions): Promise<void> {
+    await this.#send(options, QueueOp.progress, progress ?? null);
   }
 
   /** Acknowledges that the job is done: no worker gets it again. */
   async ack(options?: CommandOptions): Promise<void> {
     await this.#settle(options, QueueOp.ack);
+  }
+
+  /** Like `ack`, with a result for those who wait for it. It is kept for the job's `keepResultMs`, or else an hour. */
+  async finish(result: unknown, options?: CommandOptions): Promise<void> {
+    await this.#settle(options, QueueOp.ack, result);
   }
 
   /** Returns the job without counting a try. Another worker gets it after `delayMs`. */
@@ -91,89 +129,94 @@ export class Job<Value = unknown> {
   }
 
   /**
-   * Reports that the job has failed. It is retried after a pause; after the last try, it joins the failed jobs with
-   * this reason, a text or an error. Resolves to the pause in milliseconds, or to null.
+   * Reports that the job has failed. It is retried after a pause; after the last try, it joins the failed jobs. Of an
+   * error, the message, the causes and a short stack are kept. Resolves to the pause in milliseconds, or to null.
    */
   fail(reason: unknown = '', options?: CommandOptions): Promise<number | null> {
-    // This replaces half a surrogate pair, which cannot be sent.
-    const text = Buffer.from(textOf(reason).slice(0, MAX_REASON_LENGTH)).toString();
-    return this.#settle(options, QueueOp.fail, text);
+    return this.#settle(options, QueueOp.fail, reasonOf(reason));
   }
 
-  /** @internal Whether the cluster has accepted this worker's report about the job. */
-  get isSettled(): boolean {
-    return this.#isSettled;
+  /** @internal How the job has ended for this worker; null: it has not. */
+  get end(): JobEnd | null {
+    return this.#state;
+  }
+
+  /** @internal Whether the program has looked whether it should stop. */
+  get wasAsked(): boolean {
+    return this.#wasAsked;
   }
 
   /** @internal Resolves when the job is over, also if its lease ends. Cheaper than `signal`. */
   over(): Promise<void> {
     this.#watch();
     return new Promise((resolve) => {
-      if (this.#isOver) resolve();
+      if (this.#state !== null) resolve();
       else this.#onOver = resolve;
     });
   }
 
-  /** @internal Another worker has the job now. */
-  lose(): void {
-    if (this.#isOver) return;
-    this.#end();
+  /** @internal Ends the job for this worker, and aborts its signal. */
+  lose(state: JobEnd = 'lost', reason?: CordwoodError): void {
+    if (this.#state !== null) return;
+    this.#end(state);
     this.#controller ??= new AbortController();
-    this.#controller.abort(new CordwoodError('CONFLICT', `the lease of job ${this.id} has ended`));
+    this.#controller.abort(reason ?? new CordwoodError('CONFLICT', `the lease of job ${this.id} has ended`));
   }
 
-  async #settle(
-    options: CommandOptions | undefined,
-    op: QueueOp,
-    ...fields: unknown[]
-  ): Promise<number | null> {
-    const answer = await this.#send(options, op, ...fields);
-    this.#isSettled = true;
-    this.#end();
+  async #settle(options: CommandOptions | undefined, op: QueueOp, field?: unknown): Promise<number | null> {
+    const answer = await this.#send(options, op, field);
+    this.#end('settled');
     return answer;
   }
 
-  async #send(
-    options: CommandOptions | undefined,
-    op: QueueOp,
-    ...fields: unknown[]
-  ): Promise<number | null> {
+  /** Writes its command by hand, because every job takes this path. */
+  async #send(options: CommandOptions | undefined, op: QueueOp, field: unknown): Promise<number | null> {
     try {
       return await this.#calls.write(options, decodeNumber, (out) => {
-        writeQueueOp(out, op, this.#queue, this.id, this.token, ...fields);
+        out.u8(field === undefined ? 0x94 : 0x95).u8(op);
+        writeValue(out, this.#queue);
+        writeValue(out, this.id);
+        writeValue(out, this.token);
+        if (field !== undefined) writeValue(out, field);
       });
     } catch (error) {
-      if (CordwoodError.is(error) && (error.code === 'CONFLICT' || error.code === 'NOT_FOUND')) this.lose();
+      if (CordwoodError.is(error) && error.code === 'NOT_FOUND') this.lose('stopped', error);
+      if (CordwoodError.is(error) && error.code === 'CONFLICT') this.lose();
       throw error;
     }
   }
 
   /** Waits for the end of the lease, which may be extended in the meantime. */
   #watch(): void {
-    if (this.#timer !== undefined || this.#isOver) return;
-    const leftMs = this.#endMs - this.#leaseMs * SAFETY - performance.now();
-    if (leftMs <= 0) {
-      this.lose();
-      return;
-    }
-    this.#timer = setTimeout(
-      () => {
-        this.#timer = undefined;
-        this.#watch();
-      },
-      Math.min(leftMs + 1, 2 ** 31 - 1),
-    ).unref();
+    if (this.#timer !== undefined || this.#state !== null) return;
+    const leftMs = Math.min(this.#endMs, this.#limitMs) - performance.now();
+    if (leftMs > 0)
+      this.#timer = setTimeout(
+        () => {
+          this.#timer = undefined;
+          this.#watch();
+        },
+        Math.min(leftMs + 1, 2 ** 31 - 1),
+      ).unref();
+    else if (this.#endMs < this.#limitMs) this.lose();
+    else this.lose('stopped', new CordwoodError('TIMEOUT', 'the job took longer than its time limit'));
   }
 
-  #end(): void {
-    this.#isOver = true;
+  #end(state: JobEnd): void {
+    this.#state = state;
     clearTimeout(this.#timer);
     this.#onOver?.();
   }
 }
 
-function textOf(reason: unknown): string {
-  if (typeof reason === 'string') return reason;
-  const message: unknown = (reason as { readonly message?: unknown } | null)?.message;
-  return typeof message === 'string' ? message : String(reason);
+/**
+ * `settled`: the cluster has accepted the worker's report. `lost`: the lease has ended. `stopped`: the job was
+ * cancelled or has reached its time limit.
+ */
+type JobEnd = 'settled' | 'lost' | 'stopped';
+
+/** Decodes an answer that is a number or nil. */
+export function decodeNumber(status: number, bytes: Uint8Array, start: number, end: number): number | null {
+  if (status !== Status.ok) throw machineError(status, bytes, start, end);
+  return decodeOrKeep(bytes, start, end) as number | null;
 }

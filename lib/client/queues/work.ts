@@ -4,6 +4,7 @@ import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { assertOptions } from '../calls/check-call.ts';
 import { leavable, untilLeft } from '../leavable.ts';
 import { isPassing } from '../persist.ts';
+import { describeFailure } from './failure.ts';
 import type { Job } from './job.ts';
 
 export interface JobsOptions {
@@ -16,7 +17,7 @@ export interface JobsOptions {
 }
 
 export interface WorkOptions<Value = unknown> extends JobsOptions {
-  /** Called with errors that handlers throw, and with errors of the queue. */
+  /** Called with errors that handlers throw, and with errors of the queue. Default: a warning of the process. */
   readonly onError?: ((error: unknown, job: Job<Value>) => void) | undefined;
 }
 
@@ -85,7 +86,7 @@ export async function work<Value>(
   options: WorkOptions<Value>,
 ): Promise<void> {
   assertOptions(options);
-  const { concurrency = 1, signal, onError, ...others } = options;
+  const { concurrency = 1, signal, onError = warn, ...others } = options;
   checkConcurrency(concurrency);
   // Each job would fail until the queue gives it up.
   if (typeof handler !== 'function') throw badArgument(new TypeError('the handler must be a function'));
@@ -97,15 +98,21 @@ export async function work<Value>(
       if (job === null) return;
       void keep(job);
       try {
-        await handler(job);
-        // If another worker has the job or will get it soon, this worker has not completed it.
-        if (job.isOver && !job.isSettled) job.signal.throwIfAborted();
-        await settle(job, 'NOT_FOUND', () => job.ack());
+        const result = await handler(job);
+        // A handler that watches the signal may have returned before its work was done. Any other has finished it, even
+        // if its lease has ended meanwhile.
+        if (job.end === 'stopped' || (job.end === 'lost' && job.wasAsked)) job.signal.throwIfAborted();
+        if (job.end !== 'settled')
+          await settle(job, 'NOT_FOUND', () => (job.keepsResult ? job.finish(result) : job.ack()));
       } catch (error) {
-        onError?.(error, job);
-        await settle(job, 'CONFLICT', () => job.fail(error ?? String(error))).catch((cause: unknown) =>
-          onError?.(cause, job),
-        );
+        onError(error, job);
+        const fail = (): Promise<unknown> => job.fail(error ?? String(error));
+        if (job.end === null)
+          await settle(job, 'CONFLICT', fail).catch((cause: unknown) => {
+            onError(cause, job);
+          });
+        // This frees the job's place before its lease ends. The cluster may have done that already.
+        else if (job.end === 'stopped') await fail().catch(() => undefined);
         // The cluster took neither answer, for example because this worker has lost its right. If its lease were renewed
         // all the same, nobody would ever get the job again.
         job.lose();
@@ -121,6 +128,13 @@ export async function work<Value>(
   );
   const ends = await Promise.allSettled(workers);
   for (const end of ends) if (end.status === 'rejected') throw end.reason;
+}
+
+function warn(error: unknown, { id, tries }: Job): void {
+  process.emitWarning(`try ${tries} of job ${id} has failed: ${describeFailure(error)}`, {
+    code: 'CORDWOOD_JOB_FAILED',
+    detail: 'Give work() an onError to handle such errors yourself.',
+  });
 }
 
 /** Takes a job, however long that takes. Resolves to null once the signal aborts. */
@@ -147,7 +161,7 @@ async function nextJob<Value>(
 /** Renews the lease of a job until the job is over. */
 async function keep(job: Job): Promise<void> {
   const renew = (): void => {
-    if (job.isOver) return;
+    if (job.end !== null) return;
     timer = setTimeout(() => {
       // If this fails, the signal of the job aborts in time.
       job.extend().then(renew, renew);
@@ -160,7 +174,7 @@ async function keep(job: Job): Promise<void> {
 }
 
 /**
- * Settles a job that its handler has not settled itself, as long as this worker has it. `settled` is the error for a
+ * Settles a job that its handler has not settled itself. It tries again as long as this worker has the job. `settled` is the error for a
  * job that is already settled. After a try with an unknown outcome, this error shows that the try was carried out.
  */
 async function settle(
@@ -168,12 +182,13 @@ async function settle(
   settled: 'NOT_FOUND' | 'CONFLICT',
   send: () => Promise<unknown>,
 ): Promise<void> {
-  for (let mayBeSettled = false; !job.isOver;) {
+  for (let mayBeSettled = false; ;) {
     try {
       await send();
+      return;
     } catch (error) {
       if (mayBeSettled && CordwoodError.is(error) && error.code === settled) return;
-      if (!isPassing(error)) throw error;
+      if (!isPassing(error) || job.end !== null) throw error;
       mayBeSettled ||= CordwoodError.is(error) && error.outcome === 'unknown';
       await sleep(PAUSE_MS);
     }

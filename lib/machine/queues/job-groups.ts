@@ -3,7 +3,7 @@ import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import type { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import type { DueTimes } from './due-times.ts';
 import { get48, JOB_AT, JobKey, KEY_END, QUEUE_RATE, REVIEW, set48, UNGROUPED } from './job-key.ts';
-import { NameKey } from './name-key.ts';
+import { NameKey, type Text } from './name-key.ts';
 import { type QueueHead, State } from './queue-head.ts';
 
 /** The numbers in the second head of a queue. Settings that are 0 do not apply. */
@@ -144,16 +144,16 @@ export class JobGroups {
   }
 
   /** Opens the group with a name, and creates it if there is none. Returns its number. */
-  openNamed(bytes: Uint8Array, start: number, end: number): number {
+  openNamed(text: Text): number {
     const { numbers } = this;
     const key = this.#key;
     const name = this.#name;
-    name.set(key.queue, false, bytes, start, end);
+    name.set(key.queue, false, text);
     if (numbers.find(name.bytes, 0, name.end)) this.open(get48(numbers.entry.page, numbers.entry.headAt));
     else {
       key.id = ++this.lastGroup;
       numbers.set(name.bytes, 0, name.end, key.bytes, KEY_END - 6, KEY_END);
-      this.group.map.set(key.bytes, JOB_AT, KEY_END, bytes, start, end);
+      this.group.map.set(key.bytes, JOB_AT, KEY_END, text.bytes, text.start, text.end);
     }
     return key.id;
   }
@@ -211,7 +211,7 @@ export class JobGroups {
     const key = this.#key;
     if (isUsed > 0 || key.id === UNGROUPED) return;
     const text = this.find(key.id);
-    this.#name.set(key.queue, false, text, 0, text.length);
+    this.#name.set(key.queue, false, { bytes: text, start: 0, end: text.length });
     this.numbers.delete(this.#name.bytes, 0, this.#name.end);
     group.map.delete(key.bytes, JOB_AT, KEY_END);
   }

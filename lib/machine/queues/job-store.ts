@@ -1,4 +1,5 @@
 import { ByteWriter, getU64, setU64 } from '../../../protocol/byte-writer.ts';
+import { MAX_TRIES } from '../../../protocol/machines/queues.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
@@ -8,7 +9,7 @@ import { DueTimes } from './due-times.ts';
 import { EXTRAS_HEAD_BYTES, JobExtras } from './job-extras.ts';
 import { JobGroups, Rule } from './job-groups.ts';
 import { get48, JOB_AT, JobKey, KEY_END } from './job-key.ts';
-import { NameKey } from './name-key.ts';
+import { NameKey, type Text } from './name-key.ts';
 import { QUEUE_HEAD_BYTES, QueueHead, State, STATES } from './queue-head.ts';
 
 /**
@@ -23,7 +24,6 @@ const TRIES_BYTES = 2;
 const TIME_BYTES = 10;
 const LEASE_BYTES = 22;
 const KEYED = 0x8000;
-export const MAX_TRIES: number = KEYED - 1;
 /** A larger buffer is released after the job. */
 export const KEPT_BYTES: number = 1 << 20;
 /** Number of maps in snapshots before `RELEASE_2`. The others are empty until then. */
@@ -90,7 +90,7 @@ export class JobStore {
   }
 
   /** Opens the queue with a name, to change it. Returns false if there is none. */
-  open(bytes: Uint8Array, start: number, end: number): boolean {
+  open({ bytes, start, end }: Text): boolean {
     if (!this.queues.touch(bytes, start, end)) return false;
     this.key.queue = this.head.open(this.queues.entry).number;
     if (this.head.hasRules) this.groups.openQueue(this.key.queue);
@@ -98,7 +98,7 @@ export class JobStore {
   }
 
   /** Same as `open`, only to read. */
-  find(bytes: Uint8Array, start: number, end: number): boolean {
+  find({ bytes, start, end }: Text): boolean {
     if (!this.queues.find(bytes, start, end)) return false;
     this.key.queue = this.head.open(this.queues.entry).number;
     if (this.head.hasRules) this.groups.findQueue(this.key.queue);
@@ -111,7 +111,7 @@ export class JobStore {
     if (!this.names.find(bytes, JOB_AT, JOB_AT + 4)) return false;
     this.body.clear();
     this.names.entry.copyValue(this.body);
-    return this.open(this.body.buffer, 0, this.body.position);
+    return this.open({ bytes: this.body.buffer, start: 0, end: this.body.position });
   }
 
   /** Returns the groups, after giving the open queue its second head if it has none. */
@@ -274,7 +274,7 @@ export class JobStore {
   freeKey(): void {
     if (!this.isKeyed) return;
     const { buffer } = this.body;
-    this.name.set(this.key.queue, false, buffer, 1, this.valueAt);
+    this.name.set(this.key.queue, false, { bytes: buffer, start: 1, end: this.valueAt });
     this.keys.delete(this.name.bytes, 0, this.name.end);
   }
 

@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../protocol/constants.ts';
-import { DEFAULT_KEEP_RESULT_MS, QueueOp } from '../../../protocol/machines/queues.ts';
+import { DEFAULT_KEEP_RESULT_MS, MOVED_AT_ONCE, QueueOp } from '../../../protocol/machines/queues.ts';
 import {
   msgpackEnd,
   writeArrayHeader,
@@ -16,7 +16,7 @@ import { Group, Rule } from './job-groups.ts';
 import { JOB_AT, QUEUE_RATE, REVIEW, UNGROUPED } from './job-key.ts';
 import { JobMoves } from './job-moves.ts';
 import type { JobStore } from './job-store.ts';
-import { NONE, type QueueCommand } from './queue-command.ts';
+import type { QueueCommand } from './queue-command.ts';
 import { DEFAULTS, State } from './queue-head.ts';
 import { readSettings, RULE_SETTINGS } from './queue-settings.ts';
 import { MAX_SCHEDULES, readRule, Schedules } from './schedules.ts';
@@ -30,7 +30,6 @@ const NIL = Uint8Array.of(0xc0);
 /** How many due events are handled in one step, so that the node can do other work in between. */
 const ENDED_AT_ONCE = 500;
 const CLEANED_AT_ONCE = 2000;
-const MOVED_AT_ONCE = 1000;
 
 /** Changes the jobs of all queues, by commands and over time. */
 export class QueueChanges {
@@ -48,16 +47,14 @@ export class QueueChanges {
     this.schedules = new Schedules(jobs);
   }
 
-  /** Carries out a command, writes its answer and returns the status; null: the op does not belong to a command. */
-  apply(command: QueueCommand, bytes: Uint8Array, out: ByteWriter, meta: ChangeMeta): number | null {
-    const { key, name, op } = command;
-    if (op >= QueueOp.info) return null;
+  /** Carries out a command, writes its answer and returns the status. */
+  apply(op: number, command: QueueCommand, bytes: Uint8Array, out: ByteWriter, meta: ChangeMeta): number {
     const jobs = this.#jobs;
-    const isThere = jobs.open(bytes, name.start, name.end);
+    const isThere = jobs.open(command.name);
     switch (op) {
       case QueueOp.push:
       case QueueOp.pushMany:
-        return this.#push(command, bytes, isThere, out, meta.timeMs);
+        return this.#push(op, command, bytes, isThere, out, meta.timeMs);
       case QueueOp.take:
         if (isThere && this.#take(command, out, meta)) return Status.ok;
         writeNil(out);
@@ -65,7 +62,7 @@ export class QueueChanges {
       case QueueOp.set:
         return this.#set(command, bytes, isThere, out);
       case QueueOp.setGroup:
-        return this.#setGroup(command, bytes, isThere, out);
+        return this.#setGroup(command, isThere, out);
       case QueueOp.schedule:
         return this.#schedule(command, bytes, isThere, out, meta.timeMs);
     }
@@ -73,22 +70,22 @@ export class QueueChanges {
     switch (op) {
       case QueueOp.retry:
       case QueueOp.discard:
-        return this.#move(command, out);
+        return this.#move(op, command, out);
       case QueueOp.cancel:
-        return this.#cancel(command, bytes, out);
+        return this.#cancel(command, out);
       case QueueOp.unschedule:
-        jobs.name.set(jobs.key.queue, true, bytes, key.start, key.end);
+        jobs.name.set(jobs.key.queue, true, command.schedule);
         if (!this.schedules.remove()) return refuse(out, Status.notFound, 'there is no such schedule');
         break;
       case QueueOp.advance:
-        jobs.name.set(jobs.key.queue, true, bytes, key.start, key.end);
+        jobs.name.set(jobs.key.queue, true, command.schedule);
         if (this.schedules.advance(command, bytes)) this.#addScheduled(meta.timeMs);
         break;
       case QueueOp.drop:
-        this.#drop(command, bytes);
+        this.#drop(command);
         break;
       default:
-        return this.#settle(command, bytes, out, meta.timeMs);
+        return this.#settle(op, command, bytes, out, meta.timeMs);
     }
     writeNil(out);
     return Status.ok;
@@ -114,13 +111,23 @@ export class QueueChanges {
     if (jobs.dropped.count > 0) removeDropped(jobs, CLEANED_AT_ONCE);
   }
 
-  #push(command: QueueCommand, bytes: Uint8Array, isThere: boolean, out: ByteWriter, nowMs: number): number {
-    const { key, value, count, delayMs } = command;
+  #push(
+    op: number,
+    command: QueueCommand,
+    bytes: Uint8Array,
+    isThere: boolean,
+    out: ByteWriter,
+    nowMs: number,
+  ): number {
+    const { key } = command;
+    const value = op === QueueOp.push ? command.value : command.values;
+    const count = op === QueueOp.push ? 1 : value.number;
+    const delayMs = command.delayMs.number;
     const jobs = this.#jobs;
     const { moves } = this;
-    const isKeyed = key.end > key.start;
+    const isKeyed = op === QueueOp.push && key.isGiven;
     if (isKeyed && isThere) {
-      jobs.name.set(jobs.key.queue, false, bytes, key.start, key.end);
+      jobs.name.set(jobs.key.queue, false, key);
       const id = jobs.idOfName();
       if (id > 0) {
         writeUint(out, id);
@@ -129,17 +136,17 @@ export class QueueChanges {
     }
     if (jobs.bytes + value.end - value.start + count * JOB_BYTES > MAX_BYTES)
       return refuse(out, Status.limit, FULL);
-    if (!isThere) this.#create(command, bytes);
+    if (!isThere) this.#create(command);
     const { maxJobs } = jobs.head;
     if (maxJobs > 0 && jobs.head.jobs + count > maxJobs)
       return refuse(out, Status.limit, `the queue has reached its limit of ${maxJobs} jobs`);
     writeUint(out, moves.lastId + 1);
     moves.beginAdding(nowMs);
-    this.#takeOptions(command, bytes);
+    this.#takeOptions(command, count);
     const state = delayMs > 0 ? State.delayed : State.waiting;
     jobs.timeMs = nowMs + delayMs;
     if (isKeyed) {
-      jobs.name.set(jobs.key.queue, false, bytes, key.start, key.end);
+      jobs.name.set(jobs.key.queue, false, key);
       moves.addKeyed(state, bytes, value.start, value.end);
       return Status.ok;
     }
@@ -152,30 +159,30 @@ export class QueueChanges {
   }
 
   /** Makes the options of a push those of the jobs that are added next. */
-  #takeOptions(command: QueueCommand, bytes: Uint8Array): void {
+  #takeOptions(command: QueueCommand, count: number): void {
     const { group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs } = command;
-    const isGrouped = group.end > group.start;
-    if (!isGrouped && priority === 0 && Math.max(maxTries, backoffMs, timeLimitMs, keepResultMs) === NONE)
+    const isRanked = group.isGiven || priority.number !== 0;
+    if (!(isRanked || maxTries.isGiven || backoffMs.isGiven || timeLimitMs.isGiven || keepResultMs.isGiven))
       return;
     const jobs = this.#jobs;
     const { extras } = jobs;
     extras.isStored = true;
-    extras.priority = priority;
-    extras.backoffMs = backoffMs;
-    extras.maxTries = Math.max(0, maxTries);
-    extras.timeLimitMs = Math.max(0, timeLimitMs);
-    extras.keepResultMs = Math.max(0, keepResultMs);
-    if (isGrouped || priority !== 0) jobs.withRules();
-    if (!isGrouped) return;
-    extras.group = jobs.groups.openNamed(bytes, group.start, group.end);
-    jobs.groups.countJobs(command.count);
+    extras.priority = priority.number;
+    extras.backoffMs = backoffMs.isGiven ? backoffMs.number : -1;
+    extras.maxTries = maxTries.number;
+    extras.timeLimitMs = timeLimitMs.number;
+    extras.keepResultMs = keepResultMs.number;
+    if (isRanked) jobs.withRules();
+    if (!group.isGiven) return;
+    extras.group = jobs.groups.openNamed(group);
+    jobs.groups.countJobs(count);
   }
 
   /** Takes the next job, and writes it. Returns false if none can be taken. */
   #take({ leaseMs }: QueueCommand, out: ByteWriter, { revision, timeMs }: ChangeMeta): boolean {
     const jobs = this.#jobs;
     const { body, extras, head, key } = jobs;
-    if (!this.moves.takeNext(timeMs, revision, leaseMs === NONE ? head.leaseMs : leaseMs)) return false;
+    if (!this.moves.takeNext(timeMs, revision, leaseMs.number || head.leaseMs)) return false;
     const { keepResultMs, timeLimitMs } = jobs;
     const isPlain = extras.group === UNGROUPED && timeLimitMs === 0 && keepResultMs === 0;
     writeArrayHeader(out, isPlain ? 5 : 8);
@@ -198,11 +205,13 @@ export class QueueChanges {
   }
 
   /** Carries out a worker's request about a job, if the worker still has the job. */
-  #settle(command: QueueCommand, bytes: Uint8Array, out: ByteWriter, nowMs: number): number {
+  #settle(op: number, command: QueueCommand, bytes: Uint8Array, out: ByteWriter, nowMs: number): number {
     const jobs = this.#jobs;
     const { moves } = this;
     const { extras } = jobs;
-    const { id, token, op, reason, value } = command;
+    const { reason, value } = command;
+    const id = command.id.number;
+    const token = command.token.number;
     jobs.key.id = id;
     if (!jobs.read(State.taken) || jobs.token !== token) {
       const state = jobs.readAny();
@@ -219,7 +228,7 @@ export class QueueChanges {
     if (op === QueueOp.extend || op === QueueOp.progress) {
       if (extras.isCancelled) return refuseWith(out, Status.notFound, 'jobCancelled', id);
       if (op === QueueOp.extend) {
-        nextMs = moves.withinLimit(nowMs, command.leaseMs === NONE ? jobs.leaseMs : command.leaseMs);
+        nextMs = moves.withinLimit(nowMs, command.leaseMs.number || jobs.leaseMs);
         jobs.extend(nowMs + nextMs);
       } else {
         extras.reports++;
@@ -228,11 +237,11 @@ export class QueueChanges {
     } else {
       jobs.take(State.taken);
       if (extras.isCancelled) jobs.end();
-      else if (op === QueueOp.fail) nextMs = moves.fail(nowMs, bytes.subarray(reason.start, reason.end));
+      else if (op === QueueOp.fail) nextMs = moves.fail(nowMs, reason.text);
       else {
         // A job that is returned does not count as tried.
         jobs.tries--;
-        moves.putBack(nowMs, command.delayMs);
+        moves.putBack(nowMs, command.delayMs.number);
       }
     }
     if (nextMs === null) writeNil(out);
@@ -243,7 +252,7 @@ export class QueueChanges {
   /** Removes the job that was read. Keeps its result if it has one, or if one was asked for. */
   #ack(state: State, { value }: QueueCommand, bytes: Uint8Array, out: ByteWriter, nowMs: number): number {
     const jobs = this.#jobs;
-    const hasResult = value.end > value.start;
+    const hasResult = value.isGiven;
     if (hasResult && jobs.bytes + value.end - value.start > MAX_BYTES) return refuse(out, Status.limit, FULL);
     const { keepResultMs } = jobs;
     jobs.take(state);
@@ -257,12 +266,12 @@ export class QueueChanges {
   }
 
   /** Cancels the job with a key or a number, and writes its number. */
-  #cancel({ id, key }: QueueCommand, bytes: Uint8Array, out: ByteWriter): number {
+  #cancel({ id: { number: id }, key }: QueueCommand, out: ByteWriter): number {
     const jobs = this.#jobs;
-    const isKeyed = key.end > key.start;
-    if (isKeyed === (id !== NONE))
+    const isKeyed = key.isGiven;
+    if (isKeyed === id > 0)
       return refuse(out, Status.badCommand, 'Give either the key or the number of the job.');
-    if (isKeyed) jobs.name.set(jobs.key.queue, false, bytes, key.start, key.end);
+    if (isKeyed) jobs.name.set(jobs.key.queue, false, key);
     jobs.key.id = isKeyed ? jobs.idOfName() : id;
     const state = jobs.readAny();
     if (state === null)
@@ -276,7 +285,7 @@ export class QueueChanges {
   }
 
   /** Retries or discards one job, or several failed ones. Writes how many. */
-  #move({ id, limit, op }: QueueCommand, out: ByteWriter): number {
+  #move(op: number, { id: { number: id }, limit }: QueueCommand, out: ByteWriter): number {
     const jobs = this.#jobs;
     const isRetry = op === QueueOp.retry;
     const moveFrom = (state: State): void => {
@@ -284,9 +293,9 @@ export class QueueChanges {
       else this.moves.discard(state);
     };
     let moved = 0;
-    jobs.key.id = id === NONE ? 0 : id;
-    if (id === NONE) {
-      const most = limit === NONE ? MOVED_AT_ONCE : limit;
+    jobs.key.id = id;
+    if (id === 0) {
+      const most = limit.number || MOVED_AT_ONCE;
       for (; moved < most && jobs.findFrom(jobs.mapOf(State.failed)); moved++) {
         jobs.read(State.failed);
         moveFrom(State.failed);
@@ -308,12 +317,12 @@ export class QueueChanges {
   #set(command: QueueCommand, bytes: Uint8Array, isThere: boolean, out: ByteWriter): number {
     const settings = readSettings(
       bytes,
-      command.rule.start,
-      command.rule.end,
+      command.settings.start,
+      command.settings.end,
       this.knowsMaxTaken || this.#jobs.isRelease2,
     );
     if (typeof settings === 'string') return refuse(out, Status.badCommand, settings);
-    if (!isThere) this.#create(command, bytes);
+    if (!isThere) this.#create(command);
     const jobs = this.#jobs;
     const { perMinute, groupMaxTaken, groupPerMinute, timeLimitMs, keepResultMs, ...first } = settings;
     Object.assign(jobs.head, first);
@@ -331,14 +340,14 @@ export class QueueChanges {
   }
 
   /** Replaces the limits of one group. For a limit that is left out, the queue's holds again. */
-  #setGroup(command: QueueCommand, bytes: Uint8Array, isThere: boolean, out: ByteWriter): number {
+  #setGroup(command: QueueCommand, isThere: boolean, out: ByteWriter): number {
     const { group, maxTaken, perMinute } = command;
     if (this.#jobs.bytes + JOB_BYTES > MAX_BYTES) return refuse(out, Status.limit, FULL);
-    if (!isThere) this.#create(command, bytes);
+    if (!isThere) this.#create(command);
     const groups = this.#jobs.withRules();
-    groups.openNamed(bytes, group.start, group.end);
-    groups.group.set(Group.maxTaken, maxTaken === NONE ? 0 : maxTaken + 1);
-    groups.group.set(Group.perMinute, perMinute === NONE ? 0 : perMinute + 1);
+    groups.openNamed(group);
+    groups.group.set(Group.maxTaken, maxTaken.isGiven ? maxTaken.number + 1 : 0);
+    groups.group.set(Group.perMinute, perMinute.isGiven ? perMinute.number + 1 : 0);
     groups.refresh();
     writeNil(out);
     return Status.ok;
@@ -351,12 +360,12 @@ export class QueueChanges {
     out: ByteWriter,
     nowMs: number,
   ): number {
-    const { key, rule: place } = command;
+    const { rule: place } = command;
     const jobs = this.#jobs;
     const rule = readRule(bytes, place.start, place.end);
     if (typeof rule === 'string') return refuse(out, Status.badCommand, rule);
-    if (!isThere) this.#create(command, bytes);
-    jobs.name.set(jobs.key.queue, true, bytes, key.start, key.end);
+    if (!isThere) this.#create(command);
+    jobs.name.set(jobs.key.queue, true, command.schedule);
     const isNew = jobs.idOfName() === 0;
     if (isNew && jobs.head.schedules >= MAX_SCHEDULES)
       return refuse(out, Status.limit, `a queue has at most ${MAX_SCHEDULES} schedules`);
@@ -378,7 +387,8 @@ export class QueueChanges {
     this.moves.addKeyed(State.waiting, body.buffer, valueAt, body.position);
   }
 
-  #create({ name }: QueueCommand, bytes: Uint8Array): void {
+  #create({ name }: QueueCommand): void {
+    const { bytes } = name;
     const { head, key, names, queues } = this.#jobs;
     key.queue = ++this.lastQueue;
     queues.set(bytes, name.start, name.end, bytes, 0, 0);
@@ -388,7 +398,8 @@ export class QueueChanges {
   }
 
   /** Removes the queue at once. Its jobs are removed in steps. */
-  #drop({ name }: QueueCommand, bytes: Uint8Array): void {
+  #drop({ name }: QueueCommand): void {
+    const { bytes } = name;
     const { dropped, key, names, queues } = this.#jobs;
     queues.delete(bytes, name.start, name.end);
     names.delete(key.bytes, JOB_AT, JOB_AT + 4);

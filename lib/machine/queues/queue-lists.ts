@@ -1,5 +1,5 @@
 import { type ByteWriter, getU64 } from '../../../protocol/byte-writer.ts';
-import { JOB_STATES } from '../../../protocol/machines/queues.ts';
+import { JOB_STATES, QUEUE_SETTINGS } from '../../../protocol/machines/queues.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { prefixRange } from '../../bytes/keyed/prefix-range.ts';
 import {
@@ -10,13 +10,15 @@ import {
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
 import { writePage } from '../../bytes/write-list.ts';
+import type { Slot } from '../shared/command-reader.ts';
 import { Group, Rule } from './job-groups.ts';
-import { get48, JOB_AT, KEY_END, UNGROUPED } from './job-key.ts';
+import { get48, JOB_AT, KEY_END, QUEUE_RATE, UNGROUPED } from './job-key.ts';
 import type { JobStore } from './job-store.ts';
+import type { Text } from './name-key.ts';
 import type { PushTimes } from './push-times.ts';
-import { NONE, type QueueCommand } from './queue-command.ts';
+import type { QueueCommand } from './queue-command.ts';
 import { QueueHead, type QueueNumbers, State, STATES } from './queue-head.ts';
-import { RULE_SETTINGS, SETTINGS } from './queue-settings.ts';
+import { RULE_SETTINGS } from './queue-settings.ts';
 
 const DEFAULT_PAGE_LENGTH = 100;
 const NOTHING = new Uint8Array(0);
@@ -27,17 +29,18 @@ export function writeInfo({ groups, head }: JobStore, out: ByteWriter): void {
   writeArrayHeader(out, 2);
   writeArrayHeader(out, STATES.length);
   for (const state of STATES) writeUint(out, head.count(state));
-  const first = SETTINGS.slice(0, -RULE_SETTINGS.length).map(([name]) => head[name as keyof QueueNumbers]);
+  const first = QUEUE_SETTINGS.slice(0, -RULE_SETTINGS.length).map(
+    ({ name }) => head[name as keyof QueueNumbers],
+  );
   const rules = head.hasRules ? RULE_SETTINGS.map((name) => groups.rules.get(Rule[name])) : [];
   writeArrayHeader(out, first.length + rules.length);
   for (const setting of [...first, ...rules]) writeUint(out, setting);
 }
 
 /** Writes `[[name, waiting, delayed, taken, failed], …]` for names that begin with `prefix` and follow `after`. */
-export function listQueues(jobs: JobStore, command: QueueCommand, bytes: Uint8Array, out: ByteWriter): void {
+export function listQueues(jobs: JobStore, command: QueueCommand, out: ByteWriter): void {
   const { after, limit, prefix } = command;
-  const behind = after.end === 0 ? null : bytes.subarray(after.start, after.end);
-  const cursor = jobs.queues.cursor(prefixRange(bytes.subarray(prefix.start, prefix.end), behind));
+  const cursor = jobs.queues.cursor(prefixRange(prefix.text, after.isGiven ? after.text : null));
   const head = new QueueHead();
   writeQueuePage(
     out,
@@ -53,10 +56,10 @@ export function listQueues(jobs: JobStore, command: QueueCommand, bytes: Uint8Ar
 }
 
 /** Writes `[[id, tries, failedMs, reason, value], …]` for the jobs after `id`. */
-export function listFailed(jobs: JobStore, { id, limit }: QueueCommand, out: ByteWriter): void {
+export function listFailed(jobs: JobStore, { after, limit }: QueueCommand, out: ByteWriter): void {
   const { key } = jobs;
   const { queue } = key;
-  key.id = id === NONE ? 0 : id + 1;
+  key.id = Math.min(after.number + 1, QUEUE_RATE);
   const from = Buffer.from(key.bytes.subarray(JOB_AT, KEY_END));
   const cursor = jobs.mapOf(State.failed).cursor({ from });
   const { body } = jobs;
@@ -76,14 +79,14 @@ export function listFailed(jobs: JobStore, { id, limit }: QueueCommand, out: Byt
 }
 
 /** Writes the groups of the open queue, by name: `[[name, waiting, taken, jobs, started, maxTaken, perMinute], …]`. */
-export function listGroups(jobs: JobStore, command: QueueCommand, bytes: Uint8Array, out: ByteWriter): void {
+export function listGroups(jobs: JobStore, command: QueueCommand, out: ByteWriter): void {
   const { groups, key, name } = jobs;
-  const keyOf = ({ start, end }: QueueCommand['after']): Uint8Array => {
-    name.set(key.queue, false, bytes, start, end);
+  const keyOf = (text: Text): Uint8Array => {
+    name.set(key.queue, false, text);
     return Buffer.from(name.bytes.subarray(0, name.end));
   };
   const { after, limit, prefix } = command;
-  const cursor = groups.numbers.cursor(prefixRange(keyOf(prefix), after.end === 0 ? null : keyOf(after)));
+  const cursor = groups.numbers.cursor(prefixRange(keyOf(prefix), after.isGiven ? keyOf(after) : null));
   writeQueuePage(
     out,
     limit,
@@ -117,7 +120,7 @@ export function listJobs(
   jobs: JobStore,
   pushTimes: PushTimes,
   stateName: (typeof JOB_STATES)[number],
-  { id, limit }: QueueCommand,
+  { after, limit }: QueueCommand,
   out: ByteWriter,
 ): void {
   const { key } = jobs;
@@ -125,7 +128,7 @@ export function listJobs(
     stateName === DONE
       ? [jobs.results]
       : [jobs.mapOf(State[stateName]), ...(stateName === 'waiting' ? [jobs.ranked] : [])];
-  let last = id === NONE ? 0 : id;
+  let last = Math.min(after.number, QUEUE_RATE);
   const next = (): boolean => {
     const ids = maps.map((map) => {
       key.id = last + 1;
@@ -195,7 +198,7 @@ function writeOptionalText(out: ByteWriter, text: Uint8Array): void {
 }
 
 /** Writes `[more, [element, …]]`. */
-function writeQueuePage(out: ByteWriter, limit: number, next: () => boolean, write: () => void): void {
+function writeQueuePage(out: ByteWriter, limit: Slot, next: () => boolean, write: () => void): void {
   writeArrayHeader(out, 2);
-  writePage(out, limit === NONE ? DEFAULT_PAGE_LENGTH : limit, next, write);
+  writePage(out, limit.isGiven ? limit.number : DEFAULT_PAGE_LENGTH, next, write);
 }

@@ -10,7 +10,7 @@ import type { Calendar, ChangeMeta, SnapshotView, Stock, TickMeta } from '../sta
 import { CronCalendar } from './cron-calendar.ts';
 import { JobStore } from './job-store.ts';
 import { QueueChanges } from './queue-changes.ts';
-import { NONE, QueueCommand } from './queue-command.ts';
+import { QueueCommand } from './queue-command.ts';
 import { State } from './queue-head.ts';
 import {
   listFailed,
@@ -23,7 +23,7 @@ import {
   writeJob,
 } from './queue-lists.ts';
 import { featureOfSettings, MAX_TAKEN } from './queue-settings.ts';
-import { listSchedules, needsRelease2 } from './schedules.ts';
+import { listSchedules } from './schedules.ts';
 
 /**
  * A snapshot:
@@ -35,34 +35,12 @@ import { listSchedules, needsRelease2 } from './schedules.ts';
  */
 const FIRST_FORMAT = 1;
 const FORMAT = 2;
-/** How many elements the commands had before `RELEASE_2`; 0: the command did not exist. */
-const FIRST_ELEMENTS = new Map<number, number>([
-  [QueueOp.push, 5],
-  [QueueOp.pushMany, 4],
-  [QueueOp.ack, 4],
-  [QueueOp.progress, 0],
-  [QueueOp.cancel, 0],
-  [QueueOp.setGroup, 0],
-]);
-/** Commands that a full disk does not prevent: those of workers, and those that remove jobs. */
-const MAKE_ROOM: readonly number[] = [
-  QueueOp.take,
-  QueueOp.ack,
-  QueueOp.extend,
-  QueueOp.giveBack,
-  QueueOp.fail,
-  QueueOp.progress,
-  QueueOp.cancel,
-  QueueOp.discard,
-  QueueOp.unschedule,
-  QueueOp.drop,
-];
 const NO_STOCK: Stock = { ready: 0, taken: 0 };
 
 /**
  * Queues of jobs, for `combine`. A worker takes a job for a limited time, its lease, and acknowledges the job when it
  * is done. If the lease ends before that, another worker gets the job. Values are any msgpack, stored as the bytes that
- * were received. `QueueCommand` lists the commands, and PROTOCOL.md their answers.
+ * were received. The table `Queues` declares the commands.
  *
  * @example
  * const machine = combine({ name: 'shop', parts: [new QueuePart()] });
@@ -79,15 +57,18 @@ export class QueuePart implements MachinePart {
   #changes = new QueueChanges(this.#jobs);
 
   featureOf(bytes: Uint8Array, start: number, end: number): string | null {
-    if (needsRelease2(this.#command, bytes, start, end)) return RELEASE_2;
+    const command = this.#command;
     const op = readUint(bytes, start + headerBytes(bytes[start]!), end);
-    if (op === QueueOp.set) return featureOfSettings(bytes, start, end);
-    return arrayLength(bytes, start, end) > (FIRST_ELEMENTS.get(op) ?? Infinity) ? RELEASE_2 : null;
+    // These two need a feature for what is inside one of their fields.
+    if ((op !== QueueOp.set && op !== QueueOp.schedule) || command.command(bytes, start, end) < 0)
+      return command.featureOf(bytes, start, end);
+    if (op === QueueOp.set) return featureOfSettings(arrayLength(bytes, command.settings.start, end));
+    const hasZone = arrayLength(bytes, command.rule.start, end) >= 0;
+    return hasZone ? RELEASE_2 : null;
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    const command = this.#command;
-    return command.parse(bytes, start, end) && MAKE_ROOM.includes(command.op);
+    return this.#command.makesRoom(bytes, start, end);
   }
 
   activate(feature: string): void {
@@ -113,22 +94,22 @@ export class QueuePart implements MachinePart {
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
     const command = this.#command;
-    if (!command.parse(bytes, start, end)) return refuse(out, command.problem);
-    return this.#changes.apply(command, bytes, out, meta) ?? refuse(out, 'A query, not a command.');
+    const op = command.command(bytes, start, end);
+    return op < 0 ? command.refuse(out) : this.#changes.apply(op, command, bytes, out, meta);
   }
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta?: ChangeMeta): number {
     const command = this.#command;
-    if (!command.parse(bytes, start, end)) return refuse(out, command.problem);
+    const op = command.query(bytes, start, end);
+    if (op < 0) return command.refuse(out);
     const jobs = this.#jobs;
-    if (command.op === QueueOp.queues) {
-      listQueues(jobs, command, bytes, out);
+    if (op === QueueOp.queues) {
+      listQueues(jobs, command, out);
       return Status.ok;
     }
-    const { name } = command;
-    const isThere = jobs.find(bytes, name.start, name.end);
+    const isThere = jobs.find(command.name);
     const { pushTimes } = this.#changes.moves;
-    switch (command.op) {
+    switch (op) {
       case QueueOp.info:
         if (isThere) writeInfo(jobs, out);
         break;
@@ -139,24 +120,22 @@ export class QueuePart implements MachinePart {
         if (isThere) listSchedules(jobs, out, meta?.timeMs ?? 0);
         break;
       case QueueOp.groups:
-        if (isThere) listGroups(jobs, command, bytes, out);
+        if (isThere) listGroups(jobs, command, out);
         break;
       case QueueOp.jobs: {
-        const given = Buffer.from(bytes.subarray(command.state.start, command.state.end)).toString();
+        const given = command.state.isGiven ? command.state.text.toString() : 'waiting';
         const state = JOB_STATES.find((one) => one === given);
-        if (state === undefined) return refuse(out, `The state is one of ${JOB_STATES.join(', ')}.`);
+        if (state === undefined) return command.refuse(out, `The state is one of ${JOB_STATES.join(', ')}.`);
         if (isThere) listJobs(jobs, pushTimes, state, command, out);
         break;
       }
       case QueueOp.job: {
-        jobs.key.id = command.id;
+        jobs.key.id = command.id.number;
         const state = isThere ? readJob(jobs) : null;
-        if (state === null) return refuseWith(out, Status.notFound, 'noJob', command.id);
+        if (state === null) return refuseWith(out, Status.notFound, 'noJob', command.id.number);
         writeJob(jobs, pushTimes, state, out);
         break;
       }
-      default:
-        return refuse(out, 'A command, not a query.');
     }
     if (isThere) return Status.ok;
     writeText(out, 'there is no such queue');
@@ -166,24 +145,26 @@ export class QueuePart implements MachinePart {
   /** The answer about a job can wait until it is done or has failed for good, or until its version is no longer `seen`. */
   waitMs(bytes: Uint8Array, start: number, end: number): number {
     const command = this.#command;
-    if (!command.parse(bytes, start, end) || command.op !== QueueOp.job || command.waitMs === NONE) return 0;
-    const { id, name, seen, waitMs } = command;
+    if (command.query(bytes, start, end) !== QueueOp.job) return 0;
+    const { name, seen } = command;
+    const id = command.id.number;
+    const waitMs = command.waitMs.number;
     // This node may not have applied the push yet.
     if (id > this.#changes.moves.lastId) return waitMs;
     const jobs = this.#jobs;
-    if (!jobs.find(bytes, name.start, name.end)) return 0;
+    if (!jobs.find(name)) return 0;
     jobs.key.id = id;
     const state = jobs.readAny();
     if (state === null || state === State.failed) return 0;
-    return seen === NONE || seen === versionOf(jobs, state) ? waitMs : 0;
+    return !seen.isGiven || seen.number === versionOf(jobs, state) ? waitMs : 0;
   }
 
   /** A worker can wait for the next job, whether or not the queue exists. */
   stock(bytes: Uint8Array, start: number, end: number): Stock | null {
     const command = this.#command;
-    if (!command.parse(bytes, start, end) || command.op !== QueueOp.take) return null;
+    if (command.command(bytes, start, end) !== QueueOp.take) return null;
     const jobs = this.#jobs;
-    if (!jobs.find(bytes, command.name.start, command.name.end)) return NO_STOCK;
+    if (!jobs.find(command.name)) return NO_STOCK;
     return { ready: jobs.ready, taken: jobs.head.takes };
   }
 
@@ -244,9 +225,4 @@ export class QueuePart implements MachinePart {
       await reader.close();
     }
   }
-}
-
-function refuse(out: ByteWriter, problem: string): number {
-  writeText(out, problem);
-  return Status.badCommand;
 }

@@ -1,13 +1,10 @@
 import { type ByteWriter, getU64, setU64 } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
-import { MAX_DELAY_MS, QueueOp } from '../../../protocol/machines/queues.ts';
+import { MAX_DELAY_MS } from '../../../protocol/machines/queues.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import {
-  arrayLength,
-  headerBytes,
   msgpackEnd,
   patchWideArrayHeader,
-  readUint,
   writeArrayHeader,
   writeStrBytes,
   writeUint,
@@ -65,13 +62,6 @@ export function plan(rule: CronRule, wallMs: number): number {
   } catch {
     return UNPLANNED;
   }
-}
-
-/** Whether a command is `advance`, or sets a schedule with a zone. Other commands are not parsed for this. */
-export function needsRelease2(command: QueueCommand, bytes: Uint8Array, start: number, end: number): boolean {
-  const op = readUint(bytes, start + headerBytes(bytes[start]!), end);
-  if (op !== QueueOp.schedule) return op === QueueOp.advance;
-  return command.parse(bytes, start, end) && arrayLength(bytes, command.rule.start, end) >= 0;
 }
 
 /** Returns where the rule begins and ends in a stored schedule. */
@@ -163,7 +153,9 @@ export class Schedules {
    */
   advance(command: QueueCommand, bytes: Uint8Array): boolean {
     const jobs = this.jobs;
-    const { lastMs, nextMs, rule } = command;
+    const { rule } = command;
+    const lastMs = command.lastMs.number;
+    const nextMs = command.nextMs.number;
     const id = jobs.idOfName();
     if (id === 0) return false;
     jobs.key.id = id;
@@ -178,7 +170,7 @@ export class Schedules {
   dueJob(): number {
     const { body, key, name } = this.jobs;
     const [ruleAt, valueAt] = ruleRange(body);
-    name.set(key.queue, false, body.buffer, 1, ruleAt);
+    name.set(key.queue, false, { bytes: body.buffer, start: 1, end: ruleAt });
     return valueAt;
   }
 

@@ -96,6 +96,7 @@ const STATUS_OF_CODE: Partial<Record<ErrorCode, number>> = {
   UNREACHABLE: 502,
   TOO_LARGE: 413,
   KEY_REUSED: 422,
+  JOB_FAILED: 424,
   BUSY: 429,
   SESSION_FULL: 429,
   OUTCOME_UNKNOWN: 504,

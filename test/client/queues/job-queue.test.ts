@@ -70,7 +70,9 @@ t.test('with maxTaken 1, waiting workers get one job after the other', async (t)
     if (got.length === 7) stopping.abort();
     if (job.value % 2 === 1) throw new Error('odd');
   };
-  const workers = [1, 2, 3].map(() => queue.work(work, { signal: stopping.signal }));
+  const workers = [1, 2, 3].map(() =>
+    queue.work(work, { signal: stopping.signal, onError: () => undefined }),
+  );
   await Promise.all(workers);
   t.same(got, [0, 1, 1, 2, 3, 3, 4]);
 });

@@ -1,3 +1,5 @@
+import { syncBuiltinESMExports } from 'node:module';
+import nodeTimers from 'node:timers';
 import t from 'tap';
 import type { PartCalls } from '../../../lib/client/part-calls.ts';
 import { Job } from '../../../lib/client/queues/job.ts';
@@ -11,14 +13,22 @@ t.test('a lease that is renewed while its job is acknowledged is not renewed aga
     timers.push(run);
     return timer;
   };
-  t.intercept(globalThis, 'setTimeout', { value: setTimer });
+  const { setTimeout } = nodeTimers;
+  const install = (timer: unknown): void => {
+    Object.assign(nodeTimers, { setTimeout: timer });
+    syncBuiltinESMExports();
+  };
+  install(setTimer);
+  t.teardown(() => {
+    install(setTimeout);
+  });
   const sent: { readonly resolve: (value: unknown) => void; readonly reject: (error: Error) => void }[] = [];
   const write = (): Promise<unknown> =>
     new Promise((resolve, reject) => {
       sent.push({ resolve, reject });
     });
   const calls = { write } as unknown as PartCalls;
-  const taken = { id: 1, token: 2, tries: 1, leaseMs: 30_000, value: 'a' };
+  const taken = [1, 2, 1, 30_000, 'a'] as const;
   const queue = { take: async () => new Job(calls, 'mail', taken, performance.now()) };
   const stop = new AbortController();
   for await (const job of takeJobs(queue, stop)) {
@@ -38,7 +48,7 @@ t.test('a lease that is renewed while its job is acknowledged is not renewed aga
 t.test('a job whose worker has lost its right is not kept', async (t) => {
   const write = (): Promise<never> => Promise.reject(new CordwoodError('UNAUTHORIZED', 'no right to write'));
   const calls = { write } as unknown as PartCalls;
-  const taken = { id: 1, token: 2, tries: 1, leaseMs: 30_000, value: 'a' };
+  const taken = [1, 2, 1, 30_000, 'a'] as const;
   const job = new Job(calls, 'mail', taken, performance.now());
   const stop = new AbortController();
   const errors: unknown[] = [];

@@ -1,10 +1,9 @@
 import { decode, encode } from '@msgpack/msgpack';
 import { RELEASE_2 } from '../../../lib/machine/features.ts';
-import { SETTINGS } from '../../../lib/machine/queues/queue-settings.ts';
 import { QueuePart } from '../../../lib/machine/queues/queue-part.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { QueueOp } from '../../../protocol/machines/queues.ts';
+import { QUEUE_SETTINGS, QueueOp } from '../../../protocol/machines/queues.ts';
 
 /** A part whose every change has the next revision, at a time that the test sets. */
 export class Queues {
@@ -75,7 +74,7 @@ export class Jobs extends Queues {
     const answer = this.run(
       QueueOp.set,
       'q',
-      SETTINGS.map(([name]) => settings[name] ?? null),
+      QUEUE_SETTINGS.map(({ name }) => settings[name] ?? null),
     );
     if (answer[0] !== Status.ok) throw new Error(String(answer[1]));
   }

@@ -117,6 +117,43 @@ t.test('schedules are resources', async (t) => {
   t.equal((await call('PUT', '/s/schedules/b', { cron: 'x', value: 1 })).status, 400);
 });
 
+t.test('jobs have options, progress and results, and can be listed and cancelled', async (t) => {
+  await call('PUT', '/o/groups/a%20b', { maxTaken: 1 });
+  const { id } = (await call('POST', '/o/push?group=a%20b', { value: 1, keepResultMs: 60_000, priority: -1 }))
+    .json;
+  const job = `/o/jobs/${String(id)}`;
+  t.equal((await call('GET', `${job}/result`)).status, 204);
+  const waiting = call('GET', `${job}/result?waitMs=60000`, undefined, { 'x-timeout-ms': '60000' });
+  const { token, group } = (await call('POST', '/o/take')).json;
+  t.equal(group, 'a b');
+  t.same((await call('POST', `${job}/progress`, { token, progress: { done: 1 } })).json, { id });
+  t.match((await call('GET', '/o/jobs?state=taken')).json, {
+    jobs: [{ id, state: 'taken', priority: -1, progress: { done: 1 }, pushedMs: Number }],
+    next: null,
+  });
+  t.match((await call('GET', '/o/groups')).json, { groups: [{ name: 'a b', taken: 1, maxTaken: 1 }] });
+  await call('POST', `${job}/ack`, { token, result: [42] });
+  t.same((await waiting).json, { value: [42] });
+
+  const failing = (await call('POST', '/o/push', { value: 2, maxTries: 1 })).json['id'] as number;
+  const reason = 'no\n    at send (mail.js:1:1)';
+  await call('POST', `/o/jobs/${failing}/fail`, {
+    token: (await call('POST', '/o/take')).json['token'],
+    reason,
+  });
+  t.match((await call('GET', `/o/jobs/${failing}`)).json, {
+    reason: /^no$/,
+    stack: '    at send (mail.js:1:1)',
+  });
+  t.match(await call('GET', `/o/jobs/${failing}/result`), {
+    status: 424,
+    json: { error: { code: 'JOB_FAILED' } },
+  });
+  t.same((await call('POST', '/o/cancel', { id: failing })).json, { id: failing });
+  t.equal((await call('GET', `/o/jobs/${failing}`)).status, 404);
+  t.equal((await call('GET', '/o/jobs?state=asleep')).status, 400);
+});
+
 t.test('invalid requests are refused', async (t) => {
   for (const [method, path, body] of [
     ['POST', '/q/push', {}],

@@ -16,4 +16,18 @@ export const queueBugs: readonly Bug[] = [
     change: [[' || jobs.token !== token', '']],
     within: 100,
   },
+  {
+    name: 'a group keeps its turn as long as it has jobs',
+    seenIn: 'a plausible mistake',
+    file: 'machine/queues/job-groups',
+    change: [['this.#leaveLine();\n            const freeMs', 'const freeMs']],
+    within: 10,
+  },
+  {
+    name: 'jobs with a low priority overtake those without one',
+    seenIn: 'a plausible mistake',
+    file: 'machine/queues/job-groups',
+    change: [['isBehindPlain ? 0 :', 'false ? 0 :']],
+    within: 30,
+  },
 ];

@@ -1,4 +1,6 @@
+import type { JobOptions } from '../../../lib/client/index.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
+import { RELEASE_2 } from '../../../lib/machine/features.ts';
 import { QueuePart } from '../../../lib/machine/queues/queue-part.ts';
 import type { SequentialModel } from '../../../lib/testing/checks/linearizability.ts';
 import type { Actor } from '../../../lib/testing/cluster/cluster-story.ts';
@@ -10,6 +12,7 @@ import { QueueRules } from './queue-rules.ts';
 /** Every command on the queue `rules` is checked by `QueueRules`; those on `history` must be linearizable. */
 const RULES = 'rules';
 const HISTORY = 'history';
+const GROUPS = [undefined, 'a', 'a', 'b', 'c'];
 const DAY_MS = 86_400_000;
 
 type Input = { readonly kind: 'push'; readonly value: number } | { readonly kind: 'take' };
@@ -36,17 +39,25 @@ const model = (): SequentialModel<string, Input, Output> => ({
   describe: ({ input, output }) => `${JSON.stringify(input)} → ${output ?? 'unknown'}`,
 });
 
-/** Runs workers and those who push on a simulated cluster, under every fault that the simulator knows. */
+/**
+ * Runs workers and those who push on a simulated cluster, under every fault that the simulator knows. With even
+ * seeds, jobs have groups and priorities.
+ */
 export async function queueStory(
   seed: number,
   trace?: (line: string) => void,
-): Promise<SimulateResult & { readonly checked: number }> {
+): Promise<SimulateResult & Pick<QueueRules, 'checked' | 'seen'>> {
   const rules = new QueueRules(RULES);
   /** What this client has taken, by client. */
   const held = new WeakMap<object, { value: unknown; settle(roll: number): Promise<unknown> }[]>();
   let values = 0;
 
   class CheckedQueues extends QueuePart {
+    override activate(feature: string): void {
+      super.activate(feature);
+      rules.isRelease2 ||= feature === RELEASE_2;
+    }
+
     override apply(
       bytes: Uint8Array,
       start: number,
@@ -61,10 +72,9 @@ export async function queueStory(
     }
   }
 
-  async function step({ client, dice, record }: Actor<Input, Output>): Promise<unknown> {
+  async function step(actor: Actor<Input, Output>): Promise<unknown> {
+    const { client, dice, record } = actor;
     const roll = dice.next();
-    const jobs = held.get(client) ?? [];
-    held.set(client, jobs);
     if (roll < 0.2) {
       const value = ++values;
       return record({ kind: 'push', value }, async () => {
@@ -77,11 +87,30 @@ export async function queueStory(
         const job = await client.queue<number>(HISTORY).take({ leaseMs: DAY_MS });
         return job?.value ?? 0;
       });
+    if (seed % 2 === 1) return act(actor, roll, {});
+    // Turns show only among many jobs, so each step makes several calls at once.
+    const calls = Array.from({ length: 8 }, () => {
+      const group = GROUPS[Math.floor(dice.next() * GROUPS.length)];
+      return act(actor, 0.35 + 0.65 * dice.next(), { group, priority: Math.floor(dice.next() * 3) - 1 });
+    });
+    if (roll > 0.8) calls.push(client.queue(RULES).set({ groupMaxTaken: 2, groupPerMinute: 8 }));
+    await Promise.allSettled(calls);
+    return Promise.all(calls);
+  }
+
+  /** Pushes, takes or settles a job. */
+  async function act(
+    { client, dice }: Actor<Input, Output>,
+    roll: number,
+    options: JobOptions,
+  ): Promise<unknown> {
+    const jobs = held.get(client) ?? [];
+    held.set(client, jobs);
     const queue = client.queue(RULES);
     if (roll < 0.6) {
       const key = dice.next() < 0.4 ? `k${Math.floor(dice.next() * 3)}` : undefined;
       const delayMs = dice.next() < 0.3 ? Math.floor(dice.next() * 800) : undefined;
-      return queue.push(++values, { key, delayMs });
+      return queue.push(++values, { ...options, key, delayMs });
     }
     if (roll < 0.8 || jobs.length === 0) {
       const job = await queue.take({ leaseMs: 1 + Math.floor(dice.next() * 3000) });
@@ -93,7 +122,7 @@ export async function queueStory(
       });
       return;
     }
-    // Also long after the lease has ended: then it must be refused.
+    // Also long after the lease has ended: then only an ack counts, until the job is taken again.
     const [job] = jobs.splice(Math.floor(dice.next() * jobs.length), 1);
     return job!.settle(dice.next());
   }
@@ -120,5 +149,5 @@ export async function queueStory(
       }
     },
   });
-  return { ...result, checked: rules.checked };
+  return { ...result, checked: rules.checked, seen: rules.seen };
 }

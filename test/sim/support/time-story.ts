@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { Random } from '../../../lib/core/random.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { MapPart } from '../../../lib/machine/maps/map-part.ts';
-import { decodeSchedules } from '../../../lib/machine/queues/operations.ts';
 import { QueuePart } from '../../../lib/machine/queues/queue-part.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
@@ -11,7 +10,7 @@ import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { pick } from '../../../lib/testing/faults/story.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { QueueOp } from '../../../protocol/machines/queues.ts';
-import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
 const HOUR_MS = 3_600_000;
 const ROUNDS = 5;
@@ -175,8 +174,8 @@ class TimeStory {
     if (!this.#isCurrent()) return;
     const query = encodeValue([QueueOp.schedules, 'cron']);
     const out = new ByteWriter(256);
-    const status = this.#machines.get(this.simulation.leader!.id)!.query(query, 0, query.length, out);
-    const { nextMs } = decodeSchedules(status, out.buffer, 0, out.position)[0]!;
+    this.#machines.get(this.simulation.leader!.id)!.query(query, 0, query.length, out);
+    const [[, nextMs]] = decodeValue(out.take()) as [[string, number]];
     const wallMs = this.#wallMs;
     if (nextMs > this.#cronMs) {
       const latestMs = Math.max(wallMs, this.#latestMs) + EARLY_MS;

@@ -121,6 +121,54 @@ t.test('a queue shows jobs by state, and failed ones can be retried', { skip }, 
   t.same(browser!.faults, []);
 });
 
+t.test(
+  'a queue shows what waits and since when, its groups, and jobs can be removed',
+  { skip },
+  async (t) => {
+    const queue = client.queue('imports');
+    await queue.set({ groupMaxTaken: 1, leaseMs: 3_600_000 });
+    await queue.push('broken', { maxTries: 1 });
+    await (await queue.take())!.fail(new Error('no such file'));
+    const [running, waiting] = await queue.pushMany(['first', 'second'], { group: STRANGE });
+    await (await queue.take())!.progress({ value: 5 });
+
+    const page = await open('writer');
+    const dialog = await look(page, 'Queues', 'imports');
+    const click = (name: string): Promise<void> => dialog.getByRole('button', { name, exact: true }).click();
+    await dialog.getByRole('button', { name: /^Show job/ }).click();
+    t.match(await dialog.getByLabel('Stack').textContent(), /^at .*names/);
+    t.match(
+      await dialog.getByRole('list', { name: 'Jobs', exact: true }).textContent(),
+      /oldest (just now|.* ago)/,
+    );
+    t.match(
+      await dialog.getByRole('list', { name: 'Groups' }).textContent(),
+      /<img.*at its limit of 1 at a time/,
+    );
+
+    await click('Being worked on');
+    t.match(
+      await dialog.getByRole('list', { name: 'Taken jobs' }).textContent(),
+      /try 1.*progress \{"value":5\}/,
+    );
+    await click(`Show job ${running}`);
+    t.equal(await dialog.getByLabel('Value').textContent(), '"first"');
+    t.equal(await page.evaluate(sticksOut), 0);
+
+    await click('Waiting for a worker');
+    await click(`Discard job ${waiting}`);
+    t.match(await queue.status(), { waiting: 1 }, 'one click removes nothing');
+    await click(`Discard job ${waiting} for good`);
+    await dialog.getByRole('list', { name: 'Waiting jobs' }).waitFor({ state: 'detached' });
+    await click('Failed for good');
+    await click('Discard all that failed …');
+    await confirm(dialog, 'imports', 'Discard them');
+    await dialog.getByText('The failed jobs are gone.').waitFor();
+    t.match(await queue.status(), { waiting: 0, taken: 1, failed: 0 });
+    t.same(browser!.faults, []);
+  },
+);
+
 t.test('a counter can be reset', { skip }, async (t) => {
   await client.counter('orders').add(12_345);
   const page = await open('writer');

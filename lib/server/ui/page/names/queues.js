@@ -9,19 +9,36 @@ import { removeButton } from './remove.js';
 
 /** @typedef {'waiting' | 'delayed' | 'taken' | 'failed'} State */
 /** @typedef {Named & { readonly [state in State]: number }} Queue */
-/** @typedef {{ readonly id: number, readonly tries: number, readonly failedMs: number, readonly reason: string }} Failed */
+/** @typedef {Readonly<Record<string, number | undefined>>} Settings */
+/** @typedef {Named & Readonly<Record<'waiting' | 'taken' | 'started' | 'maxTaken' | 'perMinute', number>>} Group */
+/**
+ * @typedef {object} Job
+ * @property {number} id
+ * @property {State} state
+ * @property {number} tries
+ * @property {number} priority
+ * @property {unknown} progress
+ * @property {number} [pushedMs]
+ * @property {number} [untilMs]
+ * @property {number} [failedMs]
+ * @property {string} [key]
+ * @property {string} [group]
+ * @property {string} [reason]
+ * @property {string} [stack]
+ */
 
 /** @type {Kind<Queue>} */
 export const queues = { title: 'Queues', path: 'queues', facts, open: openQueue };
 
-/** @type {readonly (readonly [state: State, text: string])[]} */
+/** @type {readonly (readonly [state: State, text: string, title: string])[]} */
 const STATES = [
-  ['waiting', 'Wait for a worker'],
-  ['delayed', 'Wait for their time'],
-  ['taken', 'Are being worked on'],
-  ['failed', 'Have failed for good'],
+  ['waiting', 'Waiting for a worker', 'Waiting jobs'],
+  ['delayed', 'Waiting for their time', 'Delayed jobs'],
+  ['taken', 'Being worked on', 'Taken jobs'],
+  ['failed', 'Failed for good', 'Failed jobs'],
 ];
 const PAGE = 20;
+const MAX_PROGRESS_SHOWN = 80;
 
 /** @param {Queue} queue */
 function facts(queue) {
@@ -30,22 +47,29 @@ function facts(queue) {
 }
 
 /**
- * Shows the number of jobs in each state, and the failed ones.
+ * Shows the number of jobs in each state, the jobs of one state, and the groups.
  *
  * @param {Queue} queue
  * @param {readonly string[]} rights
  * @param {(queue: Queue | null) => void} onNews
  */
-function openQueue({ name }, rights, onNews) {
+function openQueue({ name, failed }, rights, onNews) {
   const path = `v1/queues/${encodeURIComponent(name)}`;
-  /** @type {(Queue & { readonly settings: { readonly leaseMs: number, readonly maxTries: number } }) | null} */
+  const mayWrite = rights.includes('write');
+  /** @type {(Queue & { readonly settings: Settings }) | null} */
   let queue = null;
-  /** @type {readonly Failed[]} */
-  let jobs = [];
-  /** @type {number | null} */
-  let next = null;
+  /** @type {State} */
+  let shown = failed > 0 ? 'failed' : 'waiting';
+  /** @type {{ readonly jobs: readonly Job[], readonly next: number | null }} */
+  let page = { jobs: [], next: null };
+  /** @type {{ readonly groups: readonly Group[], readonly next: string | null }} */
+  let groups = { groups: [], next: null };
+  /** @type {number | undefined} when the oldest waiting job was pushed */
+  let oldestMs;
   /** @type {{ readonly id: number, readonly value: string } | null} */
   let chosen = null;
+  /** The job that the next click removes. */
+  let doomed = 0;
   /** @type {string | null} */
   let fault = null;
 
@@ -56,89 +80,130 @@ function openQueue({ name }, rights, onNews) {
    */
   const attempt = async (action) => {
     fault = null;
+    doomed = 0;
     await action().catch((error) => {
       fault = messageOf(error);
     });
     updateDialog();
   };
-  const list = async (/** @type {number | null} */ after) => {
-    const from = after === null ? '' : `&after=${after}`;
-    const page = await ask(`${path}/failed?limit=${PAGE}${from}`);
-    jobs = after === null ? page.jobs : [...jobs, ...page.jobs];
-    next = page.next;
+  const moreJobs = async () => {
+    const { jobs, next } = await ask(`${path}/jobs?state=${shown}&limit=${PAGE}&after=${page.next}`);
+    page = { jobs: [...page.jobs, ...jobs], next };
   };
-  const load = async () => {
-    const found = await ask(path);
-    await list(null);
-    queue = found;
-    onNews(found);
+  const moreGroups = async () => {
+    const more = await ask(`${path}/groups?limit=${PAGE}&after=${encodeURIComponent(groups.next ?? '')}`);
+    groups = { groups: [...groups.groups, ...more.groups], next: more.next };
+  };
+  const load = async (state = shown) => {
+    const parts = ['', `/jobs?state=${state}&limit=${PAGE}`, `/groups?limit=${PAGE}`, '/jobs?limit=1'];
+    const answers = await Promise.all(parts.map((part) => ask(path + part)));
+    [queue, page, groups] = answers;
+    oldestMs = answers[3].jobs[0]?.pushedMs;
+    shown = state;
+    onNews(queue);
   };
   const show = async (/** @type {number} */ id) => {
-    const query = `limit=1${id === 1 ? '' : `&after=${id - 1}`}`;
-    const answer = await ask(`${path}/failed?${query}`, { read: asText });
-    chosen = { id, value: valueOf(answer, '}],"next":') };
+    chosen = { id, value: valueIn(await ask(`${path}/jobs/${id}`, { read: asText })) };
   };
-  const retry = async (/** @type {{ id?: number }} */ body) => {
-    await ask(`${path}/failed/retry`, { method: 'POST', body });
+  const change = async (/** @type {string} */ part, /** @type {string} */ method, body = {}) => {
+    await ask(path + part, method === 'POST' ? { method, body } : { method });
     await load();
   };
-  const button = (/** @type {string} */ text, /** @type {() => Promise<void>} */ action) =>
-    h('button', { type: 'button', onclick: () => void attempt(action) }, text);
-  const mayWrite = rights.includes('write');
+  const button = (/** @type {string} */ text, /** @type {() => Promise<void>} */ action, props = {}) =>
+    h('button', { type: 'button', onclick: () => void attempt(action), ...props }, text);
 
-  const jobView = (/** @type {Failed} */ { id, tries, failedMs, reason }) =>
-    h(
+  /** A job cannot be brought back, so this takes two clicks. */
+  const removal = (/** @type {Job} */ { id, state }) => {
+    const verb = state === 'taken' ? 'Cancel' : 'Discard';
+    if (doomed !== id)
+      return button(verb, async () => void (doomed = id), { 'aria-label': `${verb} job ${id}` });
+    const remove = () =>
+      state === 'taken' ? change('/cancel', 'POST', { id }) : change(`/jobs/${id}`, 'DELETE');
+    return button(`${verb} job ${id} for good`, remove, { class: 'danger' });
+  };
+
+  const jobView = (/** @type {Job} */ job) => {
+    const { id, reason, stack } = job;
+    return h(
       'li',
       { key: id },
       h(
         'div',
         null,
-        h('p', null, h('strong', null, `Job ${id}: `), h('bdi', null, reason)),
+        h('p', null, h('strong', null, `Job ${id}`), reason !== undefined && [': ', h('bdi', null, reason)]),
         h(
           'small',
           null,
-          `${moment(failedMs, Date.now())}, after ${tries === 1 ? '1 try' : `${tries} tries`}`,
+          factsOf(job, Date.now()).map((fact, i) => [i > 0 && ' · ', h('bdi', null, fact)]),
         ),
-        chosen?.id === id && valueView(chosen.value),
       ),
       h(
         'div',
         { class: 'buttons' },
-        chosen?.id !== id && button(`Show job ${id}`, () => show(id)),
-        mayWrite && button(`Retry job ${id}`, () => retry({ id })),
+        chosen?.id !== id && button('Show', () => show(id), { 'aria-label': `Show job ${id}` }),
+        mayWrite &&
+          job.state === 'failed' &&
+          button('Retry', () => change('/failed/retry', 'POST', { id }), { 'aria-label': `Retry job ${id}` }),
+        mayWrite && removal(job),
       ),
+      chosen?.id === id && [
+        valueView(chosen.value),
+        stack !== undefined && h('pre', { tabindex: '0', 'aria-label': 'Stack' }, stack.replace(/^ +/gm, '')),
+      ],
+    );
+  };
+
+  const stateView = (/** @type {(typeof STATES)[number]} */ [state, text]) =>
+    h(
+      'li',
+      { key: state },
+      button(text, () => load(state), { class: 'plain', 'aria-pressed': String(state === shown) }),
+      state === 'waiting' &&
+        oldestMs !== undefined &&
+        h('small', null, `oldest ${ago(oldestMs, Date.now())}`),
+      h('span', null, count(queue?.[state] ?? 0)),
     );
 
+  const confirmation = { expected: name, label: 'Type the name of the queue to continue' };
   openDialog(name, () => [
     fault !== null && h('p', { class: 'fault', role: 'alert' }, fault),
     queue !== null && [
+      h('ul', { class: 'names states', 'aria-label': 'Jobs' }, STATES.map(stateView)),
+      h('p', { class: 'small' }, settingsText(queue.settings)),
+    ],
+    page.jobs.length > 0 && [
+      h('h3', { id: 'jobs' }, STATES.find(([state]) => state === shown)?.[2]),
+      h('ul', { class: 'names jobs', 'aria-labelledby': 'jobs' }, page.jobs.map(jobView)),
       h(
-        'ul',
-        { class: 'names', 'aria-label': 'Jobs' },
-        STATES.map(([state, text]) =>
-          h('li', { key: state }, text, h('span', null, count(queue?.[state] ?? 0))),
-        ),
-      ),
-      h(
-        'p',
-        { class: 'small' },
-        `A worker has a job for ${duration(queue.settings.leaseMs)}. `,
-        `A job is tried ${counted(queue.settings.maxTries, 'time')}.`,
+        'div',
+        { class: 'buttons' },
+        page.next !== null && button(`Next ${PAGE}`, moreJobs),
+        mayWrite &&
+          shown === 'failed' && [
+            button('Retry all that failed', () => change('/failed/retry', 'POST')),
+            removeButton('Discard all that failed …', {
+              ...confirmation,
+              title: `Discard the failed jobs of ${name}`,
+              warning: 'Nothing brings them back.',
+              action: 'Discard them',
+              path: `${path}/failed`,
+              done: 'The failed jobs are gone.',
+              onDone: () => onNews(queue && { ...queue, failed: 0 }),
+            }),
+          ],
       ),
     ],
-    jobs.length > 0 && [
-      h('h3', { id: 'failed' }, 'Failed jobs'),
-      h('ul', { class: 'names failed', 'aria-labelledby': 'failed' }, jobs.map(jobView)),
-      next !== null && button(`Next ${PAGE}`, () => list(next)),
-      mayWrite && button('Retry all that failed', () => retry({})),
+    groups.groups.length > 0 && [
+      h('h3', { id: 'groups' }, 'Groups'),
+      h('ul', { class: 'names', 'aria-labelledby': 'groups' }, groups.groups.map(groupView)),
+      groups.next !== null && button(`Next ${PAGE} groups`, moreGroups),
     ],
     closeView(
       mayWrite &&
         removeButton('Drop this queue …', {
+          ...confirmation,
           title: `Drop ${name}`,
           warning: 'All its jobs and schedules are lost, and nothing brings them back.',
-          expected: name,
-          label: 'Type the name of the queue to continue',
           action: 'Drop it with all jobs',
           path,
           done: 'The queue is gone.',
@@ -148,4 +213,89 @@ function openQueue({ name }, rights, onNews) {
     ),
   ]);
   void attempt(load);
+}
+
+/**
+ * @param {number} ms since 1970
+ * @param {number} now
+ */
+function ago(ms, now) {
+  return now - ms < 1000 ? 'just now' : `${duration(Math.round((now - ms) / 1000) * 1000)} ago`;
+}
+
+/**
+ * @param {Job} job
+ * @param {number} now
+ */
+function factsOf({ state, tries, pushedMs, untilMs, failedMs, group, priority, key, progress }, now) {
+  const triesText = tries === 1 ? '1 try' : `${tries} tries`;
+  return [
+    failedMs !== undefined && `failed ${ago(failedMs, now)} after ${triesText}`,
+    state === 'delayed' && untilMs !== undefined && `due ${moment(untilMs, now)}`,
+    state === 'taken' ? `try ${tries}` : failedMs === undefined && tries > 0 && `${triesText} so far`,
+    pushedMs !== undefined && `pushed ${ago(pushedMs, now)}`,
+    group !== undefined && `group ${group}`,
+    priority !== 0 && `priority ${priority}`,
+    key !== undefined && `key ${key}`,
+    progress !== null && `progress ${JSON.stringify(progress).slice(0, MAX_PROGRESS_SHOWN)}`,
+  ].filter((fact) => fact !== false);
+}
+
+/** @param {Settings} settings */
+function settingsText({
+  leaseMs = 0,
+  maxTries = 0,
+  timeLimitMs,
+  maxTaken,
+  perMinute,
+  groupMaxTaken,
+  groupPerMinute,
+}) {
+  const limits = (/** @type {number | undefined} */ atATime, /** @type {number | undefined} */ rate) =>
+    [atATime && `${count(atATime)} at a time`, rate && `${count(rate)} a minute`]
+      .filter(Boolean)
+      .join(' and ');
+  const forAll = limits(maxTaken, perMinute);
+  const forGroups = limits(groupMaxTaken, groupPerMinute);
+  return [
+    `A lease lasts ${duration(leaseMs)}.`,
+    `A job is tried ${counted(maxTries, 'time')}${timeLimitMs ? `, for at most ${duration(timeLimitMs)} each` : ''}.`,
+    forAll && `At most ${forAll}.`,
+    forGroups && `Each group: at most ${forGroups}.`,
+  ].join(' ');
+}
+
+/**
+ * Says which limit holds a group's jobs back, if one does.
+ *
+ * @param {Group} group
+ */
+function groupView({ name, waiting, taken, started, maxTaken, perMinute }) {
+  const limit =
+    (maxTaken > 0 && taken >= maxTaken && `${count(maxTaken)} at a time`) ||
+    (perMinute > 0 && started >= perMinute && `${count(perMinute)} a minute`);
+  const held = waiting > 0 && limit ? `, at its limit of ${limit}` : '';
+  return h(
+    'li',
+    { key: name },
+    h('bdi', null, name),
+    h('span', null, `${count(waiting)} waiting, ${count(taken)} taken${held}`),
+  );
+}
+
+/**
+ * Returns the value of a job as JSON text. Its progress comes before it, and may have a field of the same name.
+ *
+ * @param {string} answer
+ */
+function valueIn(answer) {
+  let depth = 0;
+  let start = 0;
+  for (const { 0: token, index } of answer.matchAll(/"[^"\\]*(?:\\.[^"\\]*)*":?|[[\]{}]/g)) {
+    if (token === '{' || token === '[') depth++;
+    else if (token === '}' || token === ']') depth--;
+    else if (depth === 1 && token === '"value":') start = index;
+    else if (depth === 1 && token === '"result":') return valueOf(answer.slice(start, index), ',');
+  }
+  return '';
 }

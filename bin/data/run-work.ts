@@ -1,4 +1,5 @@
 import { valueBytes } from '../../lib/operations/encoded-value.ts';
+import { isUtf8 } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import type { Client, Job } from '../../lib/client/index.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
@@ -10,6 +11,8 @@ import { whileConnected } from '../support/cluster/with-client.ts';
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 /** How much of a program's stderr is kept, to find its last line. */
 const MAX_LINE_LENGTH = 1000;
+/** How much a program may print as the result of a job. */
+const MAX_RESULT_BYTES = 1 << 20;
 const LOOK_MS = 500;
 
 /** Runs a program for each job. After a signal, it takes no more jobs and waits for the running programs. */
@@ -29,17 +32,18 @@ export async function work(
   };
   /** Why no job can be processed. */
   let fault: UsageError | null = null as UsageError | null;
-  const handle = async (job: Job): Promise<void> => {
+  const handle = async (job: Job): Promise<unknown> => {
     try {
-      const killedBy = await run(program, args, job);
+      const { killedBy, printed } = await run(program, args, job);
       // Ctrl-C also reaches the programs. They were stopped, and did not fail.
       if (killedBy !== null && ending.signal.aborted) await job.giveBack();
-      else if (killedBy !== null) throw new Error(`ended by ${killedBy}`);
+      else if (killedBy !== null) throw failure(`ended by ${killedBy}`);
+      return isUtf8(printed) ? printed.toString().replace(/\r?\n$/, '') : printed;
     } catch (error) {
       if (!(error instanceof UsageError)) throw error;
       fault = error;
       stop();
-      await job.giveBack();
+      return job.giveBack();
     }
   };
   for (const signal of SIGNALS) process.once(signal, stop);
@@ -78,16 +82,29 @@ async function look(client: Client, queue: string, stop: () => void): Promise<vo
   if (waiting + delayed + taken === 0) stop();
 }
 
-/** Runs the program with the value as its stdin. Resolves to the signal that ended it, and rejects if it fails. */
-function run(program: string, args: readonly string[], job: Job): Promise<NodeJS.Signals | null> {
+/** The stack of this command would say nothing about the program. */
+function failure(message: string): Error {
+  return Object.assign(new Error(message), { stack: message });
+}
+
+interface Ended {
+  readonly killedBy: NodeJS.Signals | null;
+  /** Its stdout, if the job's result is kept. */
+  readonly printed: Buffer;
+}
+
+/** Runs the program with the value as its stdin. Rejects if it fails. */
+function run(program: string, args: readonly string[], job: Job): Promise<Ended> {
   return new Promise((resolve, reject) => {
     const child = spawn(program, args, {
-      stdio: ['pipe', 'inherit', 'pipe'],
+      stdio: ['pipe', job.keepsResult ? 'pipe' : 'inherit', 'pipe'],
       env: {
         ...process.env,
         CORDWOOD_JOB_ID: String(job.id),
         CORDWOOD_JOB_TOKEN: String(job.token),
         CORDWOOD_JOB_TRIES: String(job.tries),
+        // A variable cannot hold a NUL.
+        CORDWOOD_JOB_GROUP: job.group?.replaceAll('\0', '') ?? '',
       },
     });
     let said = '';
@@ -97,21 +114,28 @@ function run(program: string, args: readonly string[], job: Job): Promise<NodeJS
       child.kill();
     };
     signal.addEventListener('abort', onLost, { once: true });
-    child.stderr.setEncoding('utf8').on('data', (text: string) => {
+    const printed: Buffer[] = [];
+    let printedBytes = 0;
+    child.stdout?.on('data', (chunk: Buffer) => {
+      printedBytes += chunk.length;
+      if (printedBytes <= MAX_RESULT_BYTES) printed.push(chunk);
+    });
+    child.stderr!.setEncoding('utf8').on('data', (text: string) => {
       process.stderr.write(text);
       said = (said + text).slice(-MAX_LINE_LENGTH);
     });
     // A program need not read its input.
-    child.stdin.on('error', () => undefined);
-    child.stdin.end(valueBytes(encodeValue(job.value)));
+    child.stdin!.on('error', () => undefined);
+    child.stdin!.end(valueBytes(encodeValue(job.value)));
     child.on('error', (error: NodeJS.ErrnoException) => {
       const why = error.code === 'ENOENT' ? 'there is no such program' : error.message;
       reject(new UsageError(`${program}: ${why}`));
     });
     child.on('close', (code, killedBy) => {
       signal.removeEventListener('abort', onLost);
-      if (code === 0 || killedBy !== null) resolve(killedBy);
-      else reject(new Error(said.trimEnd().split('\n').at(-1) || `exit status ${code}`));
+      if (code === 0 && printedBytes > MAX_RESULT_BYTES) reject(failure('the result has more than 1 MiB'));
+      else if (code === 0 || killedBy !== null) resolve({ killedBy, printed: Buffer.concat(printed) });
+      else reject(failure(said.trimEnd().split('\n').at(-1) || `exit status ${code}`));
     });
   });
 }
