@@ -40,7 +40,7 @@ export interface ServerOptions {
   readonly limits?: GivenLimits | undefined;
   /** Host names (without port) that HTTP requests may use in addition to the loopback names; see `http-defence.ts`. */
   readonly allowedHosts?: readonly string[] | undefined;
-  /** The file that defines who may do what (docs/operations.md). Without it, everybody may do everything. */
+  /** The file that defines who may do what (docs/security.md). Without it, everybody may do everything. */
   readonly auth?: string | undefined;
   /** A file for the audit log: who did what, when and from where. */
   readonly audit?: string | AuditSettings | undefined;

@@ -305,6 +305,7 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
           'this file system cannot make file names durable: after a power cut, files created shortly before it may ' +
           'be missing. Keep the data on a local disk';
         options.logger.warn({ ...where }, text);
+        view.addFindings(() => [{ topic: 'disk', code: 'SETUP', severity: 'warning', message: text }]);
       },
     },
   };

@@ -25,6 +25,8 @@ export interface CompactionParts {
 
 /** Keeps the journal of merged data short: a snapshot of the current data replaces it. */
 export class JournalCompaction {
+  /** Why the last snapshot could not be taken; null if it was. */
+  failure: Error | null = null;
   readonly #parts: CompactionParts;
   /** Bytes that the journal had before it was opened. */
   #earlierBytes: number;
@@ -80,8 +82,9 @@ export class JournalCompaction {
     this.#coveredBytes = journal.writtenBytes;
     try {
       if (await this.#write(index)) store.compact(index);
+      this.failure = null;
     } catch (error) {
-      if (!this.#isClosed) this.#parts.failed(error as Error);
+      if (!this.#isClosed) this.#parts.failed((this.failure = error as Error));
     }
   }
 

@@ -41,7 +41,7 @@ export interface NodeOptions {
   readonly clientAddress?: string | undefined;
   /** Address to listen on for peers, if it differs from the one in `cluster`. */
   readonly peerListen?: string | undefined;
-  /** Certificates for connections between nodes: docs/operations.md, "TLS between nodes". Default: they are plain. */
+  /** Certificates for connections between nodes: docs/security.md, "TLS between nodes". Default: they are plain. */
   readonly tls?: NodeTlsOptions | undefined;
   /** Separates clusters that happen to use the same addresses. */
   readonly clusterName?: string | undefined;

@@ -38,10 +38,14 @@ export async function openAccess({ node, logger, auth, audit }: AccessSettings):
     // 0 means that a node checks no identities.
     if (!isOpen) node.tellIdentities?.(parseInt(digest.slice(0, 8), 16) || 1);
   };
+  let setup: Finding[] = [];
   const access: Access = await Access.open(auth, {
     audit: log,
-    onPublic: () =>
-      tell({}, 'every user of this machine can read the names and rights of the clients: chmod o-r', true),
+    onPublic: () => {
+      const message = 'every user of this machine can read the names and rights of the clients: chmod o-r';
+      tell({}, message, true);
+      setup = [{ topic: 'clients', code: 'SETUP', severity: 'info', message: `${message} ${auth}` }];
+    },
     onChange: () => {
       tellPeers();
       tell({}, 'the --auth file has changed and is in force');
@@ -58,7 +62,7 @@ export async function openAccess({ node, logger, auth, audit }: AccessSettings):
   access.failures.onFailure = (address) =>
     node.overview?.events.add('login', `node ${node.id} refused a login from ${address}`);
   tellPeers();
-  node.addFindings?.(() => findingsOf(access));
+  node.addFindings?.(() => [...setup, ...findingsOf(access)]);
   return access;
 }
 

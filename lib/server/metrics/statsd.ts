@@ -26,6 +26,7 @@ export class Statsd {
   readonly #format: LineFormat;
   readonly #totals = new StatsdTotals();
   readonly #timer: NodeJS.Timeout;
+  readonly #stopFindings: (() => void) | undefined;
   #socket: Socket | null = null;
   #ip = '';
   #resolvedMs = -Infinity;
@@ -43,6 +44,18 @@ export class Statsd {
     const { prefix = 'cordwood', tags = false, intervalMs = INTERVAL_MS } = settings;
     this.#format = { prefix, tags: tags ? { node: source.node.id } : null };
     this.#timer = setInterval(() => void this.flush(), intervalMs).unref();
+    this.#stopFindings = source.node.addFindings?.(() =>
+      this.#fault === null
+        ? []
+        : [
+            {
+              topic: 'node',
+              code: 'SETUP',
+              severity: 'info',
+              message: `metrics do not reach StatsD: ${this.#fault}`,
+            },
+          ],
+    );
   }
 
   /**
@@ -59,6 +72,7 @@ export class Statsd {
   /** Sends the last numbers, and closes the socket. */
   async close(): Promise<void> {
     clearInterval(this.#timer);
+    this.#stopFindings?.();
     // A name server that does not answer must not prevent the node from stopping.
     let timer: NodeJS.Timeout | undefined;
     const late = new Promise((resolve) => (timer = setTimeout(resolve, CLOSE_MS)));

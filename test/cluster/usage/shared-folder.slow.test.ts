@@ -33,6 +33,8 @@ t.test('a node on a shared folder', { skip: noFuse }, async (t) => {
     node.logTail(),
     /^.* WARN {2}this file system cannot make file names durable.* directory=.*EINVAL: invalid argument, fsync '.*$/m,
   );
+  const explained = await http(`${node.url}/v1/explain`, '', { method: 'GET' });
+  t.match(explained.body.toString(), /"SETUP".*cannot make file names durable/);
   for (const value of ['a', 'b', 'c']) {
     t.equal((await http(`${node.url}/sPush`, `jobs,${value}`)).status, 200);
   }

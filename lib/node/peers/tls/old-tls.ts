@@ -1,3 +1,4 @@
+import type { Finding } from '../../../util/finding.ts';
 import type { Logger } from '../../../util/logger.ts';
 
 /** The first release of each line of Node.js that checks the host names of certificates correctly. */
@@ -11,6 +12,12 @@ export function oldTlsText(version: string): string | null {
   const [major = 0, minor = 0] = version.replace(/^v/, '').split('.').map(Number);
   if (major > NEWEST_REPAIRED || minor >= (REPAIRED[major] ?? Infinity)) return null;
   return `Node.js ${version} lacks security updates for TLS: run this node with 22.23, 24.17 or later`;
+}
+
+/** That text as a finding. It is only information, because such a node is no less available. */
+export function aboutOldTls(): Finding[] {
+  const message = oldTlsText(process.version);
+  return message === null ? [] : [{ topic: 'node', code: 'SETUP', severity: 'info', message }];
 }
 
 /** Logs that text, once in a process: all its nodes and servers have the same Node.js. */

@@ -4,7 +4,7 @@ import { aboutNodeName } from './explain-certificate-name.ts';
 import { aboutCertificates, logDaily } from './explain-certificates.ts';
 import type { Finding } from '../../../util/finding.ts';
 import type { NodeTlsOptions } from '../../options/node-options.ts';
-import { warnOfOldTls } from './old-tls.ts';
+import { aboutOldTls, warnOfOldTls } from './old-tls.ts';
 import type { ResolvedOptions } from '../../options/options.ts';
 
 export interface OpenPeerTls {
@@ -47,7 +47,7 @@ export async function openPeerTls(
   return {
     certificates,
     tls: new PeerTls({ certificates, mode, loopback }, id, peerAddress),
-    findings,
+    findings: () => [...findings(), ...aboutOldTls()],
     close: () => {
       stopLog();
       certificates.close();
