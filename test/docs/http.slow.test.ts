@@ -1,9 +1,8 @@
 // docs/http.md names every request that a node answers.
 import t from 'tap';
 import { Client } from '../../lib/client/index.ts';
-import { adminRoutes } from '../../lib/server/gateway/admin-routes.ts';
+import { adminRoutes, backupRoute } from '../../lib/server/gateway/admin-routes.ts';
 import { nodeRoutes } from '../../lib/server/gateway/node-routes.ts';
-import { backupRoute } from '../../lib/server/gateway/backup-route.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { machines } from '../../lib/server/machines.ts';
 import { shownPath } from '../../lib/server/http/http-routes.ts';

@@ -1,7 +1,7 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { lastScan, Scan } from '../../../protocol/msgpack/msgpack-scan.ts';
-import { ownBytes } from '../../../protocol/msgpack/own-bytes.ts';
+import { ownBytes } from '../../../protocol/msgpack/msgpack-decode.ts';
 import { msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 import { CommandError } from './command-error.ts';
 import { decodeInput, InexactError } from './saved-state.ts';

@@ -2,9 +2,8 @@ import { isDeepStrictEqual } from 'node:util';
 import { ExtData } from '@msgpack/msgpack';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { faultOfInstance, isBytes, isDate, isPlainPrototype } from '../../../protocol/msgpack/encodable.ts';
-import { Misfit } from '../../../protocol/msgpack/misfit.ts';
+import { Misfit, ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
 import { writeNumber, writeText } from '../../../protocol/msgpack/msgpack-scalars.ts';
-import { ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
 import { escapeText, MINUS_ZERO, UNDEFINED } from './escaped-state.ts';
 
 /**

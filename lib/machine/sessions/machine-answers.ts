@@ -1,8 +1,7 @@
 import { Encoder, type ExtData, ExtensionCodec } from '@msgpack/msgpack';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { Misfit } from '../../../protocol/msgpack/misfit.ts';
+import { Misfit, ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
 import { writeText } from '../../../protocol/msgpack/msgpack-scalars.ts';
-import { ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
 
 /*
  * Encodes answers of defined machines as msgpack.

@@ -5,17 +5,22 @@ import {
   encodeResponse,
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
-import { FRAME_HEADER_BYTES, Limits, MAX_ADDRESS_LENGTH, Status } from '../../../protocol/constants.ts';
+import {
+  FRAME_HEADER_BYTES,
+  Limits,
+  MAX_ADDRESS_LENGTH,
+  MAX_MEMBERS,
+  Status,
+} from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { MAX_MERGED_NAME_BYTES, MergedKind } from '../../../protocol/machines/merged.ts';
 import { encodeDrop } from '../../merge/index.ts';
 import { decodeFields, encodeValue, type Fields } from '../../../protocol/msgpack/msgpack.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
-import type { NodeId } from '../../core/types.ts';
+import type { Config, Member, NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import { adminOpOf, adminOps } from './admin-ops.ts';
 import { AdminRelay } from './admin-relay.ts';
-import { bad, targetOf } from './change-target.ts';
 import type { Explanation } from '../status/explain.ts';
 import type { Hibernation } from '../guards/hibernation.ts';
 import type { ChangeOptions, ChangeResult } from '../members/membership-change.ts';
@@ -242,4 +247,79 @@ function statusOfError(error: CordwoodError): Status {
 function internal(cause: unknown): CordwoodError {
   const message = cause instanceof Error ? cause.message : String(cause);
   return new CordwoodError('OUTCOME_UNKNOWN', `admin: ${message}`, { cause });
+}
+
+/** Returns the members after the change that a request asks for. `config` is the configuration in force. */
+function targetOf(op: string, request: Fields, config: Config): MembershipTarget {
+  const { voters, learners } = config;
+  switch (op) {
+    case 'set':
+      return {
+        // Without `voters`, the members stay the same, and only their settings change.
+        ...(request.has('voters')
+          ? {
+              voters: idsOf(request.get('voters'), 'voters'),
+              learners: request.has('learners') ? idsOf(request.get('learners'), 'learners') : [],
+            }
+          : { voters, learners }),
+        members: request.has('members') ? membersOf(request.get('members'), config) : [],
+        ...(request.has('copies') ? { copies: request.get('copies') as number } : {}),
+        ...(request.has('zones') ? { zones: request.get('zones') as number } : {}),
+      };
+    case 'add': {
+      const id = request.integer('id');
+      const zone = request.has('zone') ? { zone: request.string('zone') } : {};
+      const members = [{ id, peerAddress: request.string('address', MAX_ADDRESS_LENGTH), ...zone }];
+      const asLearner = request.flag('learner');
+      if (asLearner)
+        return { voters, learners: voters.includes(id) ? learners : withId(learners, id), members };
+      return { voters: withId(voters, id), learners: without(learners, id), members };
+    }
+    case 'promote': {
+      const id = request.integer('id');
+      if (!learners.includes(id) && !voters.includes(id)) throw bad(`node ${id} is not a learner`);
+      return { voters: withId(voters, id), learners: without(learners, id) };
+    }
+    case 'remove': {
+      const id = request.integer('id');
+      return { voters: without(voters, id), learners: without(learners, id) };
+    }
+    default:
+      throw new CordwoodError('UNSUPPORTED', `admin: this node does not know ${JSON.stringify(op)}`);
+  }
+}
+
+function idsOf(value: unknown, what: string): NodeId[] {
+  if (!Array.isArray(value) || value.length > MAX_MEMBERS || !value.every((id) => Number.isSafeInteger(id)))
+    throw bad(`${what} must be a list of node ids`);
+  return value as NodeId[];
+}
+
+function membersOf(value: unknown, config: Config): Member[] {
+  if (!Array.isArray(value) || value.length > MAX_MEMBERS) throw bad('members must be a list');
+  return value.map((member: unknown) => {
+    const { id, peerAddress, zone } = (member ?? {}) as Record<string, unknown>;
+    // For a member that stays at its address, the request may name only a zone.
+    const address = peerAddress ?? config.members.find((known) => known.id === id)?.peerAddress;
+    if (!Number.isSafeInteger(id) || typeof address !== 'string')
+      throw bad('members must be a list of {id, peerAddress}');
+    return {
+      id: id as NodeId,
+      peerAddress: address,
+      ...(zone === undefined ? {} : { zone: zone as string }),
+    };
+  });
+}
+
+function withId(ids: readonly NodeId[], id: NodeId): NodeId[] {
+  return ids.includes(id) ? [...ids] : [...ids, id];
+}
+
+function without(ids: readonly NodeId[], id: NodeId): NodeId[] {
+  return ids.filter((other) => other !== id);
+}
+
+/** The error for a request with a wrong value. */
+function bad(message: string): CordwoodError {
+  return new CordwoodError('BAD_OPTION', message);
 }

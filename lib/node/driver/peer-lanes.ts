@@ -8,7 +8,7 @@ import type { Admin } from '../api/admin.ts';
 import type { Forwarder } from '../requests/forwarder.ts';
 import type { LeaderWatch } from '../members/leader-watch.ts';
 import type { NodeOverview } from '../overview/node-overview.ts';
-import type { PeerSender } from '../loop/peer-sender.ts';
+import type { PeerSender } from '../loop/append-outbox.ts';
 import type { PeerInbox } from './peer-inbox.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 import type { ReportSender } from '../guards/report-sender.ts';

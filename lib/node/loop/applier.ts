@@ -5,9 +5,9 @@ import { EntryKind, type Index } from '../../core/types.ts';
 import type { LogSlice, LogStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import type { BatchSize } from './batch-size.ts';
+import type { BatchSize } from './batcher.ts';
 import type { EntryCache } from './entry-cache.ts';
-import type { Proposals } from './proposals.ts';
+import type { Proposals } from './pipeline.ts';
 import type { Replies } from './replies.ts';
 
 /**

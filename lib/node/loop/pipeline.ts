@@ -2,14 +2,13 @@ import { RECORD_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import { recordBytes } from '../../../protocol/record.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index } from '../../core/types.ts';
-import type { BatchSize } from './batch-size.ts';
-import { Batcher, type Batch, type Run } from './batcher.ts';
-import { Proposals } from './proposals.ts';
-import type { LoopLoad } from './loop-load.ts';
+import { type Batch, Batcher, type BatchSize, type Run } from './batcher.ts';
 import type { RecordBuffer } from './record-buffer.ts';
 import { ReturningClients } from './returning-clients.ts';
 import type { Replies } from './replies.ts';
 import type { Sink } from './sink.ts';
+import type { Runtime } from '../../util/runtime.ts';
+import { Latency } from './latency.ts';
 
 /** Most batches in flight. A second one starts only when the first is late, see `hasRoom`. */
 const MAX_PIPELINE = 8;
@@ -176,5 +175,113 @@ function eachRun(
     const end = offset + RECORD_HEADER_BYTES + run.end;
     if (sink !== null) action(start, end, sink);
     start = end;
+  }
+}
+
+/** Long enough for a meaningful share, and short compared with anything that an operator would notice. */
+const SAMPLE_MS = 20;
+/**
+ * Share of busy time from which a thread counts as full. A leader with hundreds of connections and one call on each
+ * reaches 0.8 and more; with as many calls on few connections, it stays below half.
+ */
+const FULL_SHARE = 0.7;
+
+/**
+ * Measures whether this thread has more work than it can do. If so, anything that saves it work makes everything
+ * faster.
+ */
+export class LoopLoad {
+  readonly #runtime: Runtime;
+  #sinceMs: number;
+  #busyMs: number;
+  #isFull = false;
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+    this.#sinceMs = runtime.now();
+    this.#busyMs = runtime.busyMs();
+  }
+
+  isFull(now: number): boolean {
+    const passedMs = now - this.#sinceMs;
+    if (passedMs < SAMPLE_MS) return this.#isFull;
+    const busyMs = this.#runtime.busyMs();
+    this.#isFull = busyMs - this.#busyMs >= FULL_SHARE * passedMs;
+    this.#sinceMs = now;
+    this.#busyMs = busyMs;
+    return this.#isFull;
+  }
+}
+
+const nobody: readonly Run[] = [];
+
+interface Proposal {
+  readonly index: Index;
+  readonly bytes: number;
+  readonly commands: number;
+  readonly sinceMs: number;
+}
+
+/** Batches in the log whose clients wait for an answer, by index, on the leader that proposed them. */
+export class Proposals {
+  /** How long batches took from their proposal until they were committed. */
+  readonly latency: Latency = new Latency();
+  /** Batches that are not applied yet, oldest first. */
+  #waiting: { readonly index: Index; readonly runs: readonly Run[] }[] = [];
+  /** Batches that are not committed yet, oldest first. */
+  #inFlight: Proposal[] = [];
+  #bytes = 0;
+
+  /** Number of batches that are proposed and not committed. */
+  get inFlight(): number {
+    return this.#inFlight.length;
+  }
+
+  get inFlightBytes(): number {
+    return this.#bytes;
+  }
+
+  /** When the oldest uncommitted batch was proposed. */
+  get oldestMs(): number {
+    return this.#inFlight[0]?.sinceMs ?? Infinity;
+  }
+
+  add(index: Index, { runs, bodyBytes: bytes, commands }: Batch, nowMs: number): void {
+    this.#waiting.push({ index, runs });
+    this.#inFlight.push({ index, bytes, commands, sinceMs: nowMs });
+    this.#bytes += bytes;
+  }
+
+  /** Called when everything up to `index` is committed, which makes room in the pipeline. Returns the number of commands. */
+  committed(index: Index, nowMs: number): number {
+    let count = 0;
+    while (this.#inFlight.length > 0 && this.#inFlight[0]!.index <= index) {
+      const { bytes, commands, sinceMs } = this.#inFlight.shift()!;
+      this.#bytes -= bytes;
+      count += commands;
+      this.latency.add(nowMs - sinceMs);
+    }
+    return count;
+  }
+
+  /** Returns the runs of the entry at `index`, which is being applied, and forgets them. */
+  take(index: Index): readonly Run[] {
+    while (this.#waiting.length > 0 && this.#waiting[0]!.index <= index) {
+      const oldest = this.#waiting.shift()!;
+      if (oldest.index === index) return oldest.runs;
+    }
+    return nobody;
+  }
+
+  /**
+   * Returns the remaining batches and forgets them, because leadership is lost. This node cannot know whether those
+   * entries will be committed.
+   */
+  takeAll(): readonly { readonly index: Index; readonly runs: readonly Run[] }[] {
+    const all = this.#waiting;
+    this.#waiting = [];
+    this.#inFlight = [];
+    this.#bytes = 0;
+    return all;
   }
 }

@@ -1,5 +1,5 @@
 import type { Runtime } from '../../util/runtime.ts';
-import type { LatencySummary } from '../loop/recent-latency.ts';
+import type { LatencySummary } from '../loop/latency.ts';
 
 /** The figures that a node records each second, in the order in which they are stored. */
 export const FIGURES = [

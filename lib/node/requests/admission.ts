@@ -1,22 +1,22 @@
-import { Kind, Status } from '../../../protocol/constants.ts';
+import { Kind, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { canElect } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Activation } from '../members/activation.ts';
 import type { Forwarder } from './forwarder.ts';
-import { HeldWrites } from './held-writes.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import type { Hibernation } from '../guards/hibernation.ts';
 import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { PendingReads } from './pending-reads.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import type { Replies } from '../loop/replies.ts';
-import type { Sink } from '../loop/sink.ts';
+import { type Recipient, recipientOf, type Sink } from '../loop/sink.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
-import { commandStart, splitRun, type WriteObjection } from './split-run.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
+import { copyOf, readU16, readU32 } from '../../../protocol/byte-writer.ts';
+import type { ErrorCode } from '../../../protocol/errors.ts';
 
 /** The answer to clients while the node must not serve, for a while or permanently. They then ask another node. */
 export const IN_QUARANTINE = 'this node is in quarantine and does not serve';
@@ -202,5 +202,88 @@ function makesRoom(bytes: Uint8Array, at: number, next: number, machine: StateMa
     return command >= 0 && machine.makesRoom?.(bytes, command, next) === true;
   } catch {
     return false;
+  }
+}
+
+/** Why a write may not enter the log now. It is certainly not applied. */
+export interface WriteObjection {
+  readonly status: Status;
+  readonly message: string;
+  /** Default: that of the status. */
+  readonly code?: ErrorCode;
+}
+
+/** Gets the pieces of a run: `objection` is null for those that may enter the log. */
+export type TakePiece = (start: number, end: number, objection: WriteObjection | null) => void;
+
+/** Splits a run of write frames into those that may enter the log and those to which `objectionTo` objects. */
+function splitRun(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  objectionTo: (at: number, next: number) => WriteObjection | null,
+  take: TakePiece,
+): void {
+  let from = start;
+  for (let at = start; at < end;) {
+    const next = at + 4 + readU32(bytes, at);
+    const objection = objectionTo(at, next);
+    if (objection !== null) {
+      if (at > from) take(from, at, null);
+      take(at, next, objection);
+      from = next;
+    }
+    at = next;
+  }
+  if (end > from) take(from, end, null);
+}
+
+/** Returns where the machine's command begins in the write frame at `at`; −1 if the frame has none. */
+function commandStart(bytes: Uint8Array, at: number, next: number): number {
+  const kind = bytes[at + 4]!;
+  let command = at + WRITE_HEADER_BYTES;
+  if (kind === Kind.keyedCommand) command += 2 + readU16(bytes, command);
+  else if (kind !== Kind.command) return -1;
+  return command < next ? command : -1;
+}
+
+interface HeldRun {
+  readonly bytes: Uint8Array;
+  readonly recipient: Recipient;
+  readonly sinceMs: number;
+}
+
+/**
+ * Holds writes that arrive while there is no leader. An election usually takes no longer than a client would wait
+ * before its next try. If the writes were refused, a thousand clients would send them again a hundred times a second,
+ * just when the nodes have the least time.
+ */
+class HeldWrites {
+  /** The held runs, oldest first. */
+  #runs: HeldRun[] = [];
+  #bytes = 0;
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  add(bytes: Uint8Array, start: number, end: number, sink: Sink, nowMs: number): void {
+    this.#runs.push({
+      bytes: copyOf(bytes.subarray(start, end)),
+      recipient: recipientOf(sink),
+      sinceMs: nowMs,
+    });
+    this.#bytes += end - start;
+  }
+
+  /**
+   * Passes on, in order, the writes that have been held since before `beforeMs`, unless their client no longer waits
+   * for the answers.
+   */
+  take(beforeMs: number, action: (bytes: Uint8Array, sink: Sink) => void): void {
+    const firstLeft = this.#runs.findIndex(({ sinceMs }) => sinceMs >= beforeMs);
+    const taken = this.#runs.splice(0, firstLeft === -1 ? this.#runs.length : firstLeft);
+    for (const { bytes } of taken) this.#bytes -= bytes.length;
+    for (const { bytes, recipient } of taken) if (recipient.sink !== null) action(bytes, recipient.sink);
   }
 }

@@ -4,19 +4,11 @@ import { ShortCopy } from '../../bytes/short-copy.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import { closeLargest } from './close-largest.ts';
 import type { Clock } from '../clock/clock.ts';
-import {
-  firstBytesAfter,
-  isOpen,
-  MIN_GROUP_BYTES,
-  newGroup,
-  type ReadGroup,
-  startOf,
-  type Tally,
-} from './read-group.ts';
 import type { Replies } from '../loop/replies.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { recipientOf, type Sink } from '../loop/sink.ts';
+import { type Recipient, recipientOf, type Sink } from '../loop/sink.ts';
 import { RequestIds } from './request-ids.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
 
 /** Most bytes of answers in one turn, so that heartbeats and requests never wait long. */
 const MAX_TURN_BYTES = 8 << 20;
@@ -311,4 +303,62 @@ export class PendingReads {
 function isFull(sink: Sink): boolean {
   if (sink.out.position >= SPILL_BYTES) sink.flush();
   return sink.full === true || sink.out.position >= SPILL_BYTES;
+}
+
+/** Initial size of a group's memory. */
+const MIN_GROUP_BYTES = 256;
+const MAX_FIRST_BYTES = 64 << 10;
+
+/** The total bytes of several groups of queries. */
+export interface Tally {
+  bytes: number;
+}
+
+export interface ReadGroup {
+  readonly token: number;
+  readonly tally: Tally;
+  readonly frames: ByteWriter;
+  /** The counted bytes of `frames`, without the queries of sinks that are gone. */
+  bytes: number;
+  /**
+   * The end of each query in `frames`, and the recipient of its answer; null if the client is gone and the query no
+   * longer counts.
+   */
+  readonly ends: number[];
+  readonly recipients: (Recipient | null)[];
+  readonly sinceMs: number;
+  index: Index;
+  /** The first query that has no answer yet. */
+  next: number;
+}
+
+/**
+ * Returns the initial memory for the group of the next turn: as much as this one used, so that it seldom has to grow.
+ */
+function firstBytesAfter({ frames }: ReadGroup): number {
+  return Math.min(Math.max(frames.position, MIN_GROUP_BYTES), MAX_FIRST_BYTES);
+}
+
+function newGroup(token: number, sinceMs: number, tally: Tally, firstBytes: number): ReadGroup {
+  return {
+    token,
+    tally,
+    frames: new ByteWriter(firstBytes),
+    bytes: 0,
+    ends: [],
+    recipients: [],
+    sinceMs,
+    index: 0,
+    next: 0,
+  };
+}
+
+/** Whether the group has queries without an answer. */
+function isOpen({ next, ends }: ReadGroup): boolean {
+  return next < ends.length;
+}
+
+/** Returns where query `i` begins in `group.frames`. */
+function startOf({ ends }: ReadGroup, i: number): number {
+  return i === 0 ? 0 : ends[i - 1]!;
 }

@@ -3,7 +3,7 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId, Role, Term } from '../../core/types.ts';
 import type { Admission } from './admission.ts';
 import type { Forwarder } from './forwarder.ts';
-import type { PeerSender } from '../loop/peer-sender.ts';
+import type { PeerSender } from '../loop/append-outbox.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import type { Replies } from '../loop/replies.ts';
 import type { Snapshots } from '../snapshots/snapshots.ts';

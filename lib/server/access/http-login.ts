@@ -5,7 +5,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { errorReply, failureReply, type Reply } from '../http/http-reply.ts';
 import type { Pass } from './pass.ts';
 import { recordFailedLogin, refusalOf, UNKNOWN_TOKEN } from './refusal.ts';
-import { sessionSecret } from './session-cookie.ts';
+import { sessionSecret } from './browser-sessions.ts';
 
 /**
  * Identifies the caller of one HTTP request and decides whether it may make the request. Returns the reply that refuses

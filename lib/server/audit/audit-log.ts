@@ -1,7 +1,5 @@
 import { oneLine } from '../../util/one-line.ts';
-import type { AuditEvent } from './audit-event.ts';
-import { AuditFile } from './audit-file.ts';
-import { CountedEvents } from './counted-events.ts';
+import { type FileHandle, open, rename, stat } from 'node:fs/promises';
 
 export interface AuditOptions {
   readonly path: string;
@@ -167,4 +165,142 @@ function shortened(target: unknown): unknown {
   return text === undefined || text.length <= MAX_TARGET_CHARS
     ? target
     : `${text.slice(0, MAX_TARGET_CHARS)}…`;
+}
+
+const EVERY_MS = 1_000;
+/** Maximum number of kinds. All further kinds within a second are counted together. */
+const MAX_KINDS = 10_000;
+
+/** Adds up equal events, and reports each kind once a second. */
+class CountedEvents {
+  readonly #report: (event: AuditEvent) => void;
+  readonly #counts = new Map<string, { event: AuditEvent; count: number }>();
+  #timer: NodeJS.Timeout | null = null;
+
+  constructor(report: (event: AuditEvent) => void) {
+    this.#report = report;
+  }
+
+  add(event: AuditEvent, count: number): void {
+    const { actor, action, target, outcome, code } = event;
+    const key = JSON.stringify([actor?.name, actor?.address, action, target, outcome, code]);
+    const known = this.#counts.get(key);
+    if (known !== undefined) known.count += count;
+    else if (this.#counts.size < MAX_KINDS) this.#counts.set(key, { event, count });
+    else this.#addOther(event, count);
+    this.#timer ??= setTimeout(() => this.#flush(), EVERY_MS).unref();
+  }
+
+  #addOther({ action, outcome, code }: AuditEvent, count: number): void {
+    const key = JSON.stringify([action, outcome, code]);
+    const known = this.#counts.get(key);
+    const event: AuditEvent = { actor: null, action, target: 'others', outcome, code };
+    this.#counts.set(key, { event, count: count + (known?.count ?? 0) });
+  }
+
+  close(): void {
+    this.#flush();
+  }
+
+  #flush(): void {
+    if (this.#timer !== null) clearTimeout(this.#timer);
+    this.#timer = null;
+    const counts = [...this.#counts.values()];
+    this.#counts.clear();
+    for (const { event, count } of counts) this.#report({ ...event, count });
+  }
+}
+
+/**
+ * A file of lines. When it reaches a certain size, it is renamed to `FILE.1`, `FILE.2` … Others may also rename or
+ * remove it at any time: the next lines then begin a new one.
+ */
+class AuditFile {
+  readonly #path: string;
+  readonly #maxBytes: number;
+  readonly #kept: number;
+  #file: FileHandle | null = null;
+  #bytes = 0;
+
+  constructor(path: string, maxBytes: number, kept: number) {
+    this.#path = path;
+    this.#maxBytes = maxBytes;
+    this.#kept = kept;
+  }
+
+  /**
+   * Appends whole lines. If it fails, none of them is in the file, unless the disk does not even allow the file to be
+   * truncated.
+   */
+  async append(lines: Buffer): Promise<void> {
+    const file = await this.#current();
+    const before = (await file.stat()).size;
+    try {
+      for (let at = 0; at < lines.length;) at += (await file.write(lines, at)).bytesWritten;
+    } catch (error) {
+      // A part of the lines may have been written.
+      await file.truncate(before).catch(() => undefined);
+      throw error;
+    }
+    this.#bytes = before + lines.length;
+  }
+
+  async close(): Promise<void> {
+    const file = this.#file;
+    this.#file = null;
+    await file?.close();
+  }
+
+  async #current(): Promise<FileHandle> {
+    if (this.#file !== null && !(await this.#isInPlace(this.#file))) await this.close();
+    if (this.#file !== null && this.#bytes >= this.#maxBytes) {
+      await this.close();
+      await this.#setAside();
+    }
+    if (this.#file === null) {
+      this.#file = await open(this.#path, 'a', 0o600);
+      this.#bytes = (await this.#file.stat()).size;
+    }
+    return this.#file;
+  }
+
+  async #isInPlace(file: FileHandle): Promise<boolean> {
+    const [own, there] = await Promise.all([file.stat(), stat(this.#path).catch(() => null)]);
+    return there !== null && there.ino === own.ino && there.dev === own.dev;
+  }
+
+  async #setAside(): Promise<void> {
+    for (let number = this.#kept - 1; number >= 0; number--) {
+      const from = number === 0 ? this.#path : `${this.#path}.${number}`;
+      await rename(from, `${this.#path}.${number + 1}`).catch((error: unknown) => {
+        if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;
+      });
+    }
+  }
+}
+
+/** Who did something, and from where. */
+export interface Actor {
+  readonly name: string;
+  readonly address: string;
+  /** How the client has proved its name. */
+  readonly via: 'token' | 'certificate' | 'none';
+  readonly tls: boolean;
+}
+
+export interface AuditEvent {
+  /** Null if the node itself did it. */
+  readonly actor: Actor | null;
+  /** The action: `admin.remove`, `backup`, `login`, … */
+  readonly action: string;
+  /** The object of the action. It is never a value of a stack or a token. */
+  readonly target?: unknown;
+  readonly outcome: 'ok' | 'refused' | 'failed' | 'unknown';
+  readonly code?: string | undefined;
+  /** Index of the configuration after a change of members, for comparison with the leader's log. */
+  readonly configIndex?: number | undefined;
+  /** The steps of a change of members. */
+  readonly plan?: readonly string[] | undefined;
+  /** How often it happened within a second. */
+  readonly count?: number;
 }

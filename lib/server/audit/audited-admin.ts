@@ -4,8 +4,7 @@ import { FRAME_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Sink } from '../../node/loop/sink.ts';
 import type { Reply } from '../http/http-reply.ts';
-import type { Actor, AuditEvent } from './audit-event.ts';
-import type { AuditLog } from './audit-log.ts';
+import type { Actor, AuditEvent, AuditLog } from './audit-log.ts';
 
 /** The answer to an admin request. */
 interface AdminResult {

@@ -1,12 +1,13 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Pass } from '../access/pass.ts';
-import { failureReply, type Reply } from '../http/http-reply.ts';
+import { errorReply, failureReply, RefusedRequest, type Reply } from '../http/http-reply.ts';
 import type { Request } from '../http/http-request.ts';
-import type { Route } from '../http/http-routes.ts';
+import { type Route, titleOf } from '../http/http-routes.ts';
 import { recordAdminReply } from '../audit/audited-admin.ts';
 import { NOT_RECORDED } from '../audit/audit-log.ts';
 import { commandOf } from '../audit/named-command.ts';
-import { handleWhileAllowed } from './handle-while-allowed.ts';
+import { refuseWithout } from '../access/http-login.ts';
+import { REVOKED } from '../access/refusal.ts';
 
 /** Carries out an HTTP request, and records it if it belongs in the audit log. */
 export async function handleRecorded(route: Route, request: Request, pass: Pass | null): Promise<Reply> {
@@ -32,4 +33,37 @@ export async function handleRecorded(route: Route, request: Request, pass: Pass 
   }
   recordAdminReply(audit, actor, action, request.body, reply);
   return reply;
+}
+
+/**
+ * Carries out an HTTP request for as long as its caller has the right to it. If the caller loses the right in the
+ * meantime, it still gets the answer to a change that has begun, because a value that it has popped exists nowhere else.
+ * A request that waits is given up, and data that was read is not sent. Either answer is the last one of the connection.
+ */
+async function handleWhileAllowed(route: Route, request: Request, pass: Pass): Promise<Reply> {
+  const { right } = route;
+  if (right === null || pass.isOpen) return route.handle(request);
+  const { now, late } = pass.lossOf(right);
+  request.loss = now;
+  request.call.signal = late;
+  const refusal = (): Reply =>
+    refuseWithout(pass, right, titleOf(route)) ?? errorReply(401, REVOKED.code, REVOKED.message);
+  let reply: Reply;
+  try {
+    reply = await route.handle(request);
+  } catch (error) {
+    if (!now.aborted || !CordwoodError.is(error) || error.code !== 'ABORTED') throw error;
+    if (error.outcome === 'not_applied') throw new RefusedRequest(asLast(refusal()));
+    const message = `the right "${right}" was taken away before the answer came`;
+    throw new CordwoodError('OUTCOME_UNKNOWN', message);
+  }
+  if (!now.aborted) return reply;
+  const isChange = right !== 'read' && route.method !== 'GET';
+  if (isChange) return asLast(reply);
+  reply.stream?.close();
+  return asLast(refusal());
+}
+
+function asLast(reply: Reply): Reply {
+  return { ...reply, headers: { ...reply.headers, connection: 'close' } };
 }

@@ -6,22 +6,28 @@ import { Client } from '../../client/index.ts';
 import { refuseRequest } from '../access/http-login.ts';
 import type { Pass } from '../access/pass.ts';
 import type { ReservedPlaces } from '../connections/reserved-places.ts';
-import { failureReply, type Reply } from '../http/http-reply.ts';
+import { errorReply, failureReply, type Reply } from '../http/http-reply.ts';
 import { rawReply } from '../http/send-reply.ts';
 import { toOriginForm } from '../http/http-request.ts';
-import { feedsOfMachines } from '../http/machine-routes.ts';
+import { feedsOfMachines, routesOfMachines } from '../http/machine-routes.ts';
 import { OverviewFeed } from '../overview/overview-feed.ts';
-import { allRoutes } from './all-routes.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
-import { headRefusal } from './head-refusal.ts';
+import { headRefusal } from './http-defence.ts';
 import { HttpConnections } from './http-connections.ts';
 import { Pipelines } from './http-pipeline.ts';
 import { createRouter } from './http-router.ts';
 import { createHttpServer } from './http-server.ts';
 import { LIVE_PATH, LiveStream, loadWebSockets } from './live-stream.ts';
-import { loadPrometheus } from './metrics-route.ts';
-import { ReplySender } from './reply-sender.ts';
-import { noPlace, RequestAnswerer } from './request-answerer.ts';
+import { loadPrometheus, metricsRoute } from './metrics-route.ts';
+import { noPlace, ReplySender, RequestAnswerer } from './request-answerer.ts';
+import { Merged } from '../../../protocol/machines/merged.ts';
+import type { Route } from '../http/http-routes.ts';
+import { operationRoutes } from '../http/operation-routes.ts';
+import { overviewRoutes } from '../overview/overview-routes.ts';
+import { pageFileRoutes } from '../ui/page-routes.ts';
+import { sessionRoutes } from '../ui/session-routes.ts';
+import { adminRoutes, backupRoute, reloadRoute } from './admin-routes.ts';
+import { nodeRoutes } from './node-routes.ts';
 
 /**
  * Loads the modules that only some requests need. Each of them blocks the node for some 40 ms, so other work gets its
@@ -122,3 +128,39 @@ function serveUpgrades(server: Server, { connections, pipelines, places, live }:
     });
   });
 }
+
+type RoutesOptions = Pick<HttpGatewayOptions, 'node' | 'machines' | 'page' | 'door' | 'reload' | 'onFault'>;
+
+/**
+ * Returns all routes of a node.
+ *
+ * @param client one of the node's own clients
+ * @param feed creates the overview; null if this node has none
+ */
+function allRoutes(
+  { node, machines, page = null, door, reload, onFault }: RoutesOptions,
+  client: Client,
+  feed: OverviewFeed | null,
+  connections: HttpConnections,
+): Route[] {
+  const dashboard =
+    page === null
+      ? []
+      : [...sessionRoutes(({ socket }) => connections.of(socket).pass ?? undefined), ...pageFileRoutes(page)];
+  const data = [...routesOfMachines(machines, node, client), ...operationRoutes(client, Merged)];
+  return [
+    ...nodeRoutes(node, machines, data, page !== null),
+    ...dashboard,
+    ...data,
+    ...adminRoutes(client.admin),
+    ...overviewRoutes(feed),
+    reloadRoute(() => reload()),
+    backupRoute(node),
+    metricsRoute(node, door, (why) => onFault('BAD_COUNT', why)),
+    { method: 'GET', path: LIVE_PATH, right: 'read', handle: () => NO_UPGRADE },
+  ];
+}
+
+const NO_UPGRADE = errorReply(426, 'UNSUPPORTED', 'this is a WebSocket', 'not_applied', {
+  upgrade: 'websocket',
+});

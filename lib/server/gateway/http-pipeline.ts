@@ -17,7 +17,7 @@ export class Pipelines {
   readonly carryOut: CarryOut;
   readonly limits: ServerLimits;
   /**
-   * Number of requests that wait behind the first one on their connection. Each has 25 bytes on the wire, but takes a
+   * Number of requests that wait after the first one on their connection. Each has 25 bytes on the wire, but takes a
    * few KiB here.
    */
   waiting = 0;
@@ -63,7 +63,7 @@ class Pipeline {
    */
   #seen = 0;
   #latest: IncomingMessage | null = null;
-  #lastWords: string | null = null;
+  #finalReply: string | null = null;
   /** Takes over the connection after the last answer. */
   #successor: (() => void) | null = null;
   #timer: NodeJS.Timeout | undefined;
@@ -97,7 +97,7 @@ class Pipeline {
   add(incoming: IncomingMessage, outgoing: ServerResponse): void {
     this.#seen++;
     this.#latest = incoming;
-    if (this.#lastWords !== null) return;
+    if (this.#finalReply !== null) return;
     // Node drops the bytes after such a request, even if the connection stays with HTTP: their client would wait
     // forever.
     if (incoming.headers.upgrade !== undefined) outgoing.shouldKeepAlive = false;
@@ -112,25 +112,25 @@ class Pipeline {
    * reason were sent at once, the client would take it for the answer to a request in progress: "not_applied" for a
    * push that is being carried out.
    */
-  fail(lastWords: string): void {
-    if (this.#lastWords !== null) return;
-    this.#lastWords = lastWords;
+  fail(finalReply: string): void {
+    if (this.#finalReply !== null) return;
+    this.#finalReply = finalReply;
     if (this.#latest?.complete === false) {
       // The latest request cannot arrive completely. If it is still waiting for its turn or its body, it is not carried
       // out; if it did not need its body, it has already been answered.
       const last = this.#unanswered.at(-1);
       if (last?.incoming === this.#latest && !last.outgoing.headersSent) this.#unanswered.pop();
-      else this.#lastWords = '';
+      else this.#finalReply = '';
       this.#count();
     }
     if (this.#isIdle) this.#end();
   }
 
   /** Like `fail`, unless the client is not to blame: Node's timeout also runs while the connection is not read. */
-  late(lastWords: string): void {
+  late(finalReply: string): void {
     const { headersTimeoutMs, requestTimeoutMs } = this.#all.limits;
     if (!this.#held && performance.now() - this.#readingSinceMs >= headersTimeoutMs) {
-      this.fail(lastWords);
+      this.fail(finalReply);
       return;
     }
     // Node reports this only once for each request.
@@ -138,7 +138,7 @@ class Pipeline {
     clearTimeout(this.#timer);
     this.#timer = setTimeout(() => {
       const arrived = this.#seen > number || (this.#seen === number && this.#latest!.complete);
-      if (!arrived) this.late(lastWords);
+      if (!arrived) this.late(finalReply);
     }, requestTimeoutMs);
   }
 
@@ -155,7 +155,7 @@ class Pipeline {
     if (!this.#socket.writable) this.#forget();
     else if (!this.#isIdle) this.#start();
     else if (this.#successor !== null) this.#successor();
-    else if (this.#lastWords !== null) this.#end();
+    else if (this.#finalReply !== null) this.#end();
   }
 
   #count(): void {
@@ -178,7 +178,7 @@ class Pipeline {
 
   #end(): void {
     clearTimeout(this.#timer);
-    this.#socket.end(this.#lastWords!);
+    this.#socket.end(this.#finalReply!);
     // Closing with unread bytes would send a reset, which can overtake the last reply. So the socket keeps reading and
     // ignores the data.
     this.#socket.resume();

@@ -58,7 +58,7 @@ export function createRouter(routes: readonly Route[], answer: Answer): CarryOut
     if (!path.startsWith('/') || path.includes('\\')) return errorReply(400, 'MALFORMED', 'invalid URL');
     const asked = method === 'HEAD' ? 'GET' : method;
     const found = plain.get(`${asked} ${path}`) ?? search(asked, path);
-    return found ?? errorReply(404, 'NOT_FOUND', 'nothing is here; GET / lists what is');
+    return found ?? errorReply(404, 'NOT_FOUND', 'no such path; GET / lists all paths');
   };
   return (incoming, outgoing) => {
     toOriginForm(incoming);

@@ -3,14 +3,12 @@ import type { Duplex } from 'node:stream';
 import type { WebSocket, WebSocketServer } from 'ws';
 import type { Pass } from '../access/pass.ts';
 import type { Requests } from '../../node/api/requests.ts';
-import { errorReply, failureReply } from '../http/http-reply.ts';
+import { errorReply, failureReply, type Reply } from '../http/http-reply.ts';
 import { rawReply } from '../http/send-reply.ts';
-import type { Reply } from '../http/http-reply.ts';
 import { type LiveFeed, type Messages, sendMessages } from '../http/live/live-feed.ts';
 import { requestTarget } from '../http/http-request.ts';
 import type { HttpTotals } from '../metrics/http-totals.ts';
 import type { OverviewFeed } from '../overview/overview-feed.ts';
-import { StatusFeed } from './status-feed.ts';
 import { loadOnce } from '../load-once.ts';
 
 export const loadWebSockets: () => Promise<typeof import('ws')> = loadOnce(() => import('ws'));
@@ -197,5 +195,47 @@ export class LiveStream {
     return show === 'overview'
       ? this.#parts.overview!.watch(send)
       : this.#status.watch(send, Number(interval));
+  }
+}
+
+/** The status is encoded once for all watchers whose messages are due within this time. */
+const SAME_STATUS_MS = 50;
+
+/** Sends the status of a node to those who watch it. */
+class StatusFeed {
+  readonly #node: Requests;
+  readonly #stopNews: () => void;
+  #latest = { text: '', atMs: -Infinity };
+
+  constructor(node: Requests) {
+    this.#node = node;
+    // A status from before the change must not be sent after it.
+    this.#stopNews = node.onLeader(() => (this.#latest.atMs = -Infinity));
+  }
+
+  /**
+   * Calls `send` with the status as JSON now, at each interval, and when the leader changes. The returned function stops
+   * this.
+   */
+  watch(send: (message: string) => void, intervalMs: number): () => void {
+    const tell = (): void => send(this.#text());
+    const ticks = setInterval(tell, intervalMs);
+    const stopNews = this.#node.onLeader(tell);
+    tell();
+    return () => {
+      clearInterval(ticks);
+      stopNews();
+    };
+  }
+
+  close(): void {
+    this.#stopNews();
+  }
+
+  #text(): string {
+    const now = performance.now();
+    if (now - this.#latest.atMs >= SAME_STATUS_MS)
+      this.#latest = { text: JSON.stringify({ type: 'status', status: this.#node.status() }), atMs: now };
+    return this.#latest.text;
   }
 }

@@ -4,18 +4,25 @@ import { refuseRequest, refuseWithout } from '../access/http-login.ts';
 import type { Pass } from '../access/pass.ts';
 import { FULL } from '../connections/reserved-places.ts';
 import { BodyBudget } from '../http/bodies/body-budget.ts';
-import { errorReply, failureReply, RefusedRequest, type Reply } from '../http/http-reply.ts';
+import {
+  errorReply,
+  failureReply,
+  RefusedRequest,
+  type Reply,
+  type ReplyStream,
+} from '../http/http-reply.ts';
 import { readRequest, type Request, timeoutOf } from '../http/http-request.ts';
 import { METHODS, type Route, titleOf } from '../http/http-routes.ts';
 import { waitingJsonBytes } from '../json/json-thread.ts';
-import { clientOf } from '../proxies/forwarded.ts';
+import { clientOf } from '../proxies/networks.ts';
 import { refuseFast } from '../rates/http-rate.ts';
 import { handleRecorded } from './handle-recorded.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
-import type { RefuseHead } from './head-refusal.ts';
+import type { RefuseHead } from './http-defence.ts';
 import type { HttpConnection, HttpConnections } from './http-connections.ts';
 import type { Answer, Bindings } from './http-router.ts';
-import type { ReplySender } from './reply-sender.ts';
+import type { Duplex } from 'node:stream';
+import { sendReply } from '../http/send-reply.ts';
 
 /** Limits the values that wait to be converted to JSON: they are not replies yet, but use as much memory. */
 const MAX_WAITING_JSON_BYTES = 256 << 20;
@@ -172,4 +179,56 @@ function tooManyReplies(): Reply {
  */
 function methodOf({ method = '' }: IncomingMessage): string {
   return METHODS.includes(method) ? method : 'other';
+}
+
+/** Sends replies, and ends those that do not end by themselves. */
+export class ReplySender {
+  readonly #connections: HttpConnections;
+  readonly #sendLast: (socket: Duplex, reply: Reply) => void;
+  readonly #endless = new Set<ReplyStream>();
+  readonly #closing = new AbortController();
+
+  /** @param sendLast sends the last reply of a connection, and closes the connection once the client has read it */
+  constructor(connections: HttpConnections, sendLast: (socket: Duplex, reply: Reply) => void) {
+    this.#connections = connections;
+    this.#sendLast = sendLast;
+  }
+
+  /** Aborts when the server closes; the reason is the answer to requests that only wait. */
+  get closing(): AbortSignal {
+    return this.#closing.signal;
+  }
+
+  send({ incoming, outgoing }: Bindings, reply: Reply): void {
+    if (this.closing.aborted) outgoing.shouldKeepAlive = false;
+    if (!outgoing.shouldKeepAlive && isStillComing(incoming)) {
+      // Node would close the connection at once, and the reset caused by unread data would overtake the reply.
+      incoming.resume();
+      this.#sendLast(incoming.socket, reply);
+      return;
+    }
+    const { stream } = reply;
+    if (stream?.endless === true) {
+      this.#endless.add(stream);
+      outgoing.once('close', () => {
+        this.#endless.delete(stream);
+        stream.close();
+      });
+      if (this.closing.aborted) stream.close();
+    }
+    const { unsent } = this.#connections.of(incoming.socket);
+    sendReply(outgoing, reply);
+    unsent.weigh();
+    outgoing.once('close', () => unsent.weigh());
+  }
+
+  /** From now on, each reply is the last of its connection. */
+  close(): void {
+    this.#closing.abort(new CordwoodError('SHUTTING_DOWN', 'this node is stopping'));
+    for (const stream of this.#endless) stream.close();
+  }
+}
+
+function isStillComing({ complete, destroyed }: IncomingMessage): boolean {
+  return !complete && !destroyed;
 }

@@ -1,8 +1,8 @@
 import type { Access } from '../access/access.ts';
 import { ANONYMOUS, type Caller } from '../access/caller.ts';
 import { networkOf } from '../../../protocol/network-of.ts';
-import { RateBucket } from './rate-bucket.ts';
 import type { Rate } from '../access/rate.ts';
+import { performance } from 'node:perf_hooks';
 
 /** Above this number, full buckets are deleted, because a new one would be the same. */
 const KEPT_BUCKETS = 10_000;
@@ -74,4 +74,126 @@ export class RateLimits {
     // If few buckets were full, do not check all of them again at the next new address.
     this.#forgetAt = Math.max(KEPT_BUCKETS, 2 * this.#buckets.size);
   }
+}
+
+/** A small request has about this many bytes. */
+const REQUEST_BYTES = 30;
+const MIN_PART_BYTES = 64;
+/** A bucket checks at least this often whether its rate has changed. */
+const MAX_SLEEP_MS = 1_000;
+
+/**
+ * A token bucket for the clients with one name, or from one address. It fills at the given rate, up to the amount of
+ * one second. Clients may take more than it contains, and then wait until it has filled up again.
+ *
+ * Binary connections wait in a queue, so that each gets its share. HTTP requests cannot wait, so they may take a little
+ * more while connections wait; otherwise the connections would get everything.
+ */
+export class RateBucket {
+  readonly #rateNow: () => Rate | null;
+  readonly #waiting = new Set<() => void>();
+  #rate: Rate;
+  #requests: number;
+  #bytes: number;
+  #atMs: number;
+  #timer: NodeJS.Timeout | null = null;
+
+  /** @param rateNow returns the current rate; null if there is none any more */
+  constructor(rateNow: () => Rate | null) {
+    this.#rateNow = rateNow;
+    this.#rate = rateNow() ?? UNLIMITED;
+    this.#requests = this.#rate.requestsPerSecond;
+    this.#bytes = this.#rate.bytesPerSecond;
+    this.#atMs = performance.now();
+  }
+
+  /** Whether this bucket is in the same state as a new one. */
+  get isFull(): boolean {
+    this.#fill();
+    const { requestsPerSecond, bytesPerSecond } = this.#rate;
+    const isFull = this.#requests >= requestsPerSecond && this.#bytes >= bytesPerSecond;
+    return isFull && this.#waiting.size === 0;
+  }
+
+  /** How much of a connection's input should be served at once: about the amount of a tenth of a second. */
+  get partBytes(): number {
+    const { requestsPerSecond, bytesPerSecond } = this.#rate;
+    const bytes = Math.min(requestsPerSecond * REQUEST_BYTES, bytesPerSecond) / 10;
+    return Math.max(MIN_PART_BYTES, Math.floor(bytes));
+  }
+
+  /** Charges the bucket with a client's input. */
+  pay(requests: number, bytes: number): void {
+    this.#fill();
+    this.#requests -= requests;
+    this.#bytes -= bytes;
+  }
+
+  /** How long it takes until the bucket is no longer empty; 0 if it is not empty. */
+  get emptyMs(): number {
+    return this.#emptyMs(0);
+  }
+
+  /** Like `emptyMs`, for an HTTP request. */
+  get refusalMs(): number {
+    return this.#emptyMs(this.#waiting.size > 0 ? 0.25 : 0);
+  }
+
+  /** Calls `resume` when the bucket has something for this connection. Returns a function that ends the wait. */
+  wait(resume: () => void): () => void {
+    this.#waiting.add(resume);
+    this.#plan();
+    return () => this.#waiting.delete(resume);
+  }
+
+  #emptyMs(debtSeconds: number): number {
+    this.#fill();
+    const { requestsPerSecond, bytesPerSecond } = this.#rate;
+    return Math.max(
+      0,
+      missingMs(this.#requests, requestsPerSecond, debtSeconds),
+      missingMs(this.#bytes, bytesPerSecond, debtSeconds),
+    );
+  }
+
+  #fill(): void {
+    const rate = this.#rateNow() ?? UNLIMITED;
+    const now = performance.now();
+    const seconds = (now - this.#atMs) / 1_000;
+    this.#atMs = now;
+    this.#requests = filled(this.#requests, this.#rate.requestsPerSecond, rate.requestsPerSecond, seconds);
+    this.#bytes = filled(this.#bytes, this.#rate.bytesPerSecond, rate.bytesPerSecond, seconds);
+    this.#rate = rate;
+  }
+
+  #plan(): void {
+    if (this.#timer !== null || this.#waiting.size === 0) return;
+    const sleepMs = Math.min(MAX_SLEEP_MS, Math.max(1, Math.ceil(this.emptyMs)));
+    this.#timer = setTimeout(() => {
+      this.#timer = null;
+      this.#resumeOne();
+      this.#plan();
+    }, sleepMs).unref();
+  }
+
+  /** Only one connection continues, because the size of its input is not known before it has been read. */
+  #resumeOne(): void {
+    if (this.emptyMs > 0) return;
+    const [resume] = this.#waiting;
+    if (resume === undefined) return;
+    this.#waiting.delete(resume);
+    resume();
+  }
+}
+
+const UNLIMITED: Rate = { requestsPerSecond: Infinity, bytesPerSecond: Infinity };
+
+function filled(level: number, oldRate: number, rate: number, seconds: number): number {
+  if (rate === Infinity) return Infinity;
+  // A new limit starts with a full bucket.
+  return oldRate === Infinity ? rate : Math.min(rate, level + seconds * rate);
+}
+
+function missingMs(level: number, rate: number, debtSeconds: number): number {
+  return rate === Infinity ? 0 : ((1 - level) / rate - debtSeconds) * 1_000;
 }

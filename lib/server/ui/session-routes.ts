@@ -4,7 +4,7 @@ import { isLoopback } from '../../../protocol/loopback.ts';
 import { rightsOf } from '../access/caller.ts';
 import { refuseLogin } from '../access/http-login.ts';
 import type { Pass } from '../access/pass.ts';
-import { sessionCookie, sessionSecret } from '../access/session-cookie.ts';
+import { sessionCookie, sessionSecret } from '../access/browser-sessions.ts';
 import { JsonFields } from '../http/bodies/http-json.ts';
 import { errorReply, jsonReply, type Reply } from '../http/http-reply.ts';
 import type { Request } from '../http/http-request.ts';

@@ -4,9 +4,9 @@ import type { LogSlice, LogStore } from '../../../lib/log/log-store.ts';
 import { EntryKind } from '../../../lib/core/types.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { Applier } from '../../../lib/node/loop/applier.ts';
-import { BatchSize } from '../../../lib/node/loop/batch-size.ts';
+import { BatchSize } from '../../../lib/node/loop/batcher.ts';
 import type { EntryCache } from '../../../lib/node/loop/entry-cache.ts';
-import { Proposals } from '../../../lib/node/loop/proposals.ts';
+import { Proposals } from '../../../lib/node/loop/pipeline.ts';
 import type { Replies } from '../../../lib/node/loop/replies.ts';
 
 const MIB = 1 << 20;

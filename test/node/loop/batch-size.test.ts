@@ -1,5 +1,5 @@
 import t from 'tap';
-import { BatchSize } from '../../../lib/node/loop/batch-size.ts';
+import { BatchSize } from '../../../lib/node/loop/batcher.ts';
 
 const KIB = 1 << 10;
 const MIB = 1 << 20;

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { RecentLatency } from '../../../lib/node/loop/recent-latency.ts';
+import { RecentLatency } from '../../../lib/node/loop/latency.ts';
 import { KEPT_SECONDS, type Measured, Recorder } from '../../../lib/node/overview/recorder.ts';
 import { ManualRuntime } from '../support/snapshot-rig.ts';
 
