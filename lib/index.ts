@@ -6,6 +6,7 @@
  */
 export { RaftNode, type CloseOptions, type NodeEvents, type TransferOptions } from './node/node.ts';
 export type { NodeOptions, NodeTlsOptions } from './node/options/node-options.ts';
+export type { ReplicaOptions } from './node/replicas/replica-options.ts';
 export type { CertificateOptions } from './transport/certificates/certificate-store.ts';
 export { systemRuntime } from './util/runtime.ts';
 export { builtInMachine } from './machine/built-in.ts';

@@ -46,6 +46,11 @@ export function register(program: Command): void {
     )
     .option('--data <dir>', 'data directory (default: cordwood-data/<id>)')
     .option(
+      '--takeover-ms <ms>',
+      'how long to wait for the data directory and the ports if the previous process still has them (default: 0)',
+      integer('--takeover-ms', 0, 86_400_000),
+    )
+    .option(
       '--client-address <host:port>',
       'address where clients reach this node, if it differs from --host and --port',
     )

@@ -34,6 +34,7 @@ export function nodeSettings(options: NumberedOptions): Omit<NodeOptions, 'machi
     id: options.id,
     cluster,
     dataDir: dataDirOf(options),
+    takeoverMs: options.takeoverMs,
     clientAddress: clientAddress(options, ownAddress),
     join: options.join,
     peerAddress: options.peerAddress === undefined ? undefined : ownAddress,

@@ -1,5 +1,6 @@
 import type { StateMachine } from '../../lib/machine/state-machine.ts';
 import { chooseNumber, type NumberOptions } from '../../lib/node/auto-id/choose-number.ts';
+import { takeOver } from '../../lib/node/start/take-over.ts';
 import { nodeSettings } from './node-settings.ts';
 import type { NumberedOptions, StartOptions } from './start-options.ts';
 
@@ -23,7 +24,7 @@ export async function withOwnNumber(
     port: 1,
   });
   const { join } = options;
-  const own = await chooseNumber({
+  const search = {
     cluster,
     clusterName,
     dataDir,
@@ -34,6 +35,9 @@ export async function withOwnNumber(
     machine: machine.name,
     logger,
     signal,
-  });
+  };
+  // A directory without a number has no node that could lead.
+  const takeover = { takeoverMs: options.takeoverMs ?? 0, logger, signal, tellPredecessor: () => Promise.resolve() };
+  const own = await takeOver(takeover, () => chooseNumber(search));
   return { ...options, join: undefined, peerAddress: undefined, ...own };
 }

@@ -11,6 +11,7 @@ export interface StartOptions extends PeerTlsArguments, ClientTlsArguments {
   readonly port: number;
   readonly host: string;
   readonly data?: string;
+  readonly takeoverMs?: number;
   readonly clientAddress?: string;
   readonly peerAddress?: string | undefined;
   readonly peerListen?: string;

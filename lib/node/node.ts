@@ -28,6 +28,8 @@ import { EarlyPeerEvents } from './driver/early-peer-events.ts';
 import { logOutages } from './status/log-outages.ts';
 import { openSystemEnvironment } from './start/environment.ts';
 import type { NodeOptions } from './options/node-options.ts';
+import type { ReplicaOptions } from './replicas/replica-options.ts';
+import { startReplica } from './replicas/start-replica.ts';
 import { resolveOptions, type ResolvedOptions } from './options/options.ts';
 
 export interface NodeEvents {
@@ -103,9 +105,19 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    *   `LOG_FAILED`, `ADDRESS_IN_USE` …
    */
   static start(options: NodeOptions): Promise<RaftNode>;
+  /**
+   * Starts one of several replicas that have the same settings. In a new cluster, it resolves when all voters have met.
+   *
+   * @example
+   * const node = await RaftNode.start({ id: 'auto', voters: 3, dataDir: 'data' });
+   */
+  static start(options: ReplicaOptions | NodeOptions): Promise<RaftNode>;
   /** @internal For the simulator and tests: runs the node on other files and another network. */
   static start(options: NodeOptions, open: OpenEnvironment): Promise<RaftNode>;
-  static async start(options: NodeOptions, open: OpenEnvironment = openSystemEnvironment): Promise<RaftNode> {
+  static async start(given: NodeOptions | ReplicaOptions, open: OpenEnvironment = openSystemEnvironment): Promise<RaftNode> {
+    if ((given as typeof given | undefined)?.id === 'auto')
+      return startReplica(given as ReplicaOptions, (own) => RaftNode.start(own));
+    const options = given as NodeOptions;
     const resolved = resolveOptions(options);
     const logEvents = new EarlyLogEvents();
     const peerEvents = new EarlyPeerEvents(resolved.logger);

@@ -33,6 +33,8 @@ export interface ServerOptions {
     readonly port: number;
     /** Wait until this machine has the address `host`, instead of failing with `BAD_OPTION`. */
     readonly waitForAddress?: boolean | undefined;
+    /** How long to wait for the port if another process still listens there. Default 0. */
+    readonly takeoverMs?: number | undefined;
     /** Ends the wait for the address or the port with `ABORTED`. */
     readonly signal?: AbortSignal | undefined;
   };
@@ -75,6 +77,7 @@ const LISTEN_RULES: Rules<ServerOptions['listen']> = {
   host: filledText,
   port: required(wholeNumber(0, 65_535)),
   waitForAddress: flag,
+  takeoverMs: wholeNumber(0),
   signal,
 };
 

@@ -19,6 +19,7 @@ import { dialFault, faultText, noAnswer } from './dial-fault.ts';
 import { foreignAnswer } from './foreign-answer.ts';
 import type { PeerTls } from './tls/peer-tls.ts';
 import { dial } from './sockets.ts';
+import type { PeerNames } from './transport.ts';
 import { systemTimer } from './transport-options.ts';
 
 /** Error codes of refusals that may be resolved by another kind of connection, or another certificate. */
@@ -34,6 +35,19 @@ export interface AskOptions {
   readonly tls?: PeerTls | undefined;
   /** The request to send to the other node. */
   readonly request?: IntroduceRequest | undefined;
+}
+
+/** Like `askIntroduction`, for an address that is a name if there are `names`. */
+export async function askByName(
+  names: PeerNames | undefined,
+  name: string,
+  options: AskOptions,
+): Promise<Introduction> {
+  if (names === undefined) return askIntroduction(name, options);
+  const address = await names.find(name);
+  const answer = await askIntroduction(address, options);
+  if (answer.peerAddress === name) return answer;
+  throw new CordwoodError('UNREACHABLE', `${name} has ended, and ${answer.peerAddress} listens at ${address} now`);
 }
 
 /**

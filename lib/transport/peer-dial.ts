@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import type { TLSSocket } from 'node:tls';
 
-import type { Address } from '../../protocol/address.ts';
+import { type Address, formatAddress } from '../../protocol/address.ts';
 import { type Lane, PeerKind } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { peerFrameKind } from '../../protocol/peer/peer-frame.ts';
@@ -66,7 +66,8 @@ export class PeerDial {
     this.target = target;
     this.#answerMs = answerMs;
     this.#host = host;
-    const raw = dial('peer', target.address);
+    const { address } = target;
+    const raw = dial('peer', context.names?.locate(formatAddress(address.host, address.port)) ?? address);
     this.#raw = raw;
     this.socket = raw;
     if (target.encrypted) this.#encrypt(raw);

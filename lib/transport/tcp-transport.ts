@@ -76,6 +76,7 @@ class NetTransport implements TcpTransport, LinkHost, InboundHost {
     const { address, port } = server.address() as AddressInfo;
     this.host = address;
     this.port = port;
+    options.names?.onListening({ host: address, port });
     this.sharesReadBuffer = sharesReadBuffer(server);
     this.#options = options;
     this.#context = transportContext(options);

@@ -2,7 +2,7 @@ import type { ListenWait } from './listen-patiently.ts';
 import { Lane, MAX_PEER_BODY_BYTES, spokenVersions, type VersionRange } from '../../protocol/constants.ts';
 import { PeerFeature, type PeerIntroduction, type Refusal } from '../../protocol/peer/peer-handshake.ts';
 import type { PeerTls } from './tls/peer-tls.ts';
-import type { PeerIdentity, PeerPolicy, TransportEvents } from './transport.ts';
+import type { PeerIdentity, PeerNames, PeerPolicy, TransportEvents } from './transport.ts';
 
 export interface TcpTransportOptions {
   readonly identity: PeerIdentity;
@@ -10,6 +10,8 @@ export interface TcpTransportOptions {
   readonly listen: { readonly host: string; readonly port: number };
   /** What to wait for if that port cannot be opened yet. */
   readonly listenWait?: ListenWait | undefined;
+  /** Absent: peers are dialled at their addresses. */
+  readonly names?: PeerNames | undefined;
   readonly events: TransportEvents;
   /** Replaces the handshake's refusal with a more helpful one. */
   readonly explain?: (peer: number, refusal: Refusal) => Refusal;
@@ -80,6 +82,7 @@ const defaults: TransportLimits = {
 export interface TransportContext {
   readonly identity: PeerIdentity;
   readonly policy: PeerPolicy | null;
+  readonly names: PeerNames | null;
   readonly limits: TransportLimits;
   readonly directAcks: boolean;
   readonly tls: PeerTls | null;
@@ -92,6 +95,7 @@ export function transportContext(options: TcpTransportOptions): TransportContext
   return {
     identity: options.identity,
     policy: options.policy ?? null,
+    names: options.names ?? null,
     limits: { ...defaults, ...options.limits },
     tls: options.tls ?? null,
     directAcks: options.directAcks ?? true,

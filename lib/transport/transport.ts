@@ -1,3 +1,4 @@
+import type { Address } from '../../protocol/address.ts';
 import type { Lane } from '../../protocol/constants.ts';
 import type { IntroduceRequest, Introduction } from '../../protocol/peer/introduction.ts';
 import type { PeerIntroduction, Refusal } from '../../protocol/peer/peer-handshake.ts';
@@ -98,4 +99,14 @@ export interface PeerIdentity {
   readonly priority?: number;
   /** Features of the node itself; the transport adds its own. */
   readonly features?: readonly string[];
+}
+
+/** Finds peers whose addresses in the configuration are only names, because their real addresses change. */
+export interface PeerNames {
+  /** Returns where a peer listened lately. */
+  readonly locate: (name: string) => Address;
+  /** Resolves to where a peer listens now. Rejects with `UNREACHABLE` if it does not. */
+  readonly find: (name: string) => Promise<string>;
+  /** Is told where this node listens. */
+  readonly onListening: (address: Address) => void;
 }

@@ -57,6 +57,7 @@ export const FindingCodes = [
   'OLDER_MEMBER',
   'FEATURES_INACTIVE',
   'WAITS_TO_JOIN',
+  'REPLICAS',
   // encryption
   'CERT_EXPIRES',
   'CERT_FILES',

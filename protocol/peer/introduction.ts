@@ -42,6 +42,8 @@ export interface Introduction {
   readonly hasMet?: boolean;
   /** Whether the node in `claim` gets the number that it asks for. Absent: no answer. */
   readonly isGiven?: boolean;
+  /** Whether the node in `leaves` need not wait any longer. Absent: no answer. */
+  readonly mayLeave?: boolean;
 }
 
 /** A node that is not a member yet. */
@@ -58,8 +60,12 @@ export interface IntroduceRequest {
   readonly about?: number;
   /** The sender wants to use this number for its new data directory. */
   readonly claim?: Newcomer;
-  /** The sender is waiting to be added. */
+  /** The sender is waiting to be added, or for the members to learn its new address. */
   readonly waits?: Newcomer;
+  /** The member with this number is being closed, and asks the leader to give its vote to a learner. */
+  readonly leaves?: number;
+  /** The sender waits for the data directory of this incarnation, whose node should not lead meanwhile. */
+  readonly succeeds?: string;
 }
 
 /** Returns the preamble and the request for an introduction, which are sent first on a new connection. */
@@ -86,6 +92,8 @@ export function decodeIntroduce(bytes: Uint8Array): IntroduceRequest {
     ...(fields.has('about') ? { about: fields.integer('about') } : {}),
     ...(claim === null ? {} : { claim }),
     ...(waits === null ? {} : { waits }),
+    ...(fields.has('leaves') ? { leaves: fields.integer('leaves') } : {}),
+    ...(fields.has('succeeds') ? { succeeds: fields.string('succeeds', 128) } : {}),
   };
 }
 
@@ -138,5 +146,6 @@ export function decodeIntroduction(bytes: Uint8Array, start: number, end: number
     ...(fields.has('highestId') ? { highestId: fields.integer('highestId') } : {}),
     ...(fields.has('hasMet') ? { hasMet: fields.flag('hasMet') } : {}),
     ...(fields.has('isGiven') ? { isGiven: fields.flag('isGiven') } : {}),
+    ...(fields.has('mayLeave') ? { mayLeave: fields.flag('mayLeave') } : {}),
   };
 }

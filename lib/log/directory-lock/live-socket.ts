@@ -42,6 +42,8 @@ export function isListening(address: string): Promise<boolean> {
       const code = error.code ?? '';
       if (DEAD.includes(code)) resolve(false);
       else if (ALIVE.includes(code)) resolve(true);
+      // The listener was closed while this connection waited, as when a rival withdraws its claim.
+      else if (code === 'ECONNRESET') resolve(isListening(address));
       else reject(error);
     });
   });

@@ -4,10 +4,10 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
 import type { NodeId } from '../../core/types.ts';
 import { fillDirectory, identityIn, type Newcomer } from '../../log/directory/fill-directory.ts';
-import { askIntroduction } from '../../transport/ask-introduction.ts';
+import { askByName } from '../../transport/ask-introduction.ts';
 import { createTcpTransport } from '../../transport/tcp-transport.ts';
 import type { PeerTls } from '../../transport/tls/peer-tls.ts';
-import type { Transport } from '../../transport/transport.ts';
+import type { PeerNames, Transport } from '../../transport/transport.ts';
 import { systemRuntime } from '../../util/runtime.ts';
 import { clusterIdOf } from '../peers/cluster-list.ts';
 import { listenEverywhere } from '../options/listen-place.ts';
@@ -25,6 +25,8 @@ export interface NumberOptions extends Pick<
 > {
   /** Name of the state machine. */
   readonly machine: string;
+  /** Absent: the addresses are real ones. */
+  readonly names?: PeerNames | undefined;
   readonly logger: Logger;
   readonly signal: AbortSignal;
 }
@@ -68,13 +70,26 @@ export async function chooseNumber(options: NumberOptions): Promise<OwnNumber> {
 }
 
 async function waitForAddress(cluster: readonly string[], options: NumberOptions): Promise<string> {
-  const say = sayOnce(options.logger, 'warn');
-  for (;;) {
+  const [address] = await waitForOwn(async () => {
     const own = await findOwnAddress(cluster, ownMachine);
-    if (own.address !== null) return own.address;
+    if (own.address !== null) return [own.address];
     if (!own.isOpen) throw new CordwoodError('BAD_OPTION', own.why);
-    say(`waiting for the address of this machine: ${own.why}`);
-    await pause(options.signal);
+    return own.why;
+  }, options);
+  return address!;
+}
+
+/** Calls `find` until it resolves to addresses of this machine, instead of to the reason why it knows none. */
+export async function waitForOwn(
+  find: () => Promise<readonly string[] | string>,
+  { logger, signal }: Pick<NumberOptions, 'logger' | 'signal'>,
+): Promise<readonly string[]> {
+  const say = sayOnce(logger, 'warn');
+  for (;;) {
+    const own = await find();
+    if (typeof own !== 'string') return own;
+    say(`waiting for the address of this machine: ${own}`);
+    await pause(signal);
   }
 }
 
@@ -183,15 +198,15 @@ class Search {
   }
 
   #ask(address: string, request: IntroduceRequest): Promise<Introduction> {
-    const { signal } = this.#options;
-    return askIntroduction(address, { timeoutMs: ASK_TIMEOUT_MS, signal, tls: this.#tls, request });
+    const { names, signal } = this.#options;
+    return askByName(names, address, { timeoutMs: ASK_TIMEOUT_MS, signal, tls: this.#tls, request });
   }
 }
 
 /** Listens on the peer port, and answers that this node has no data. */
 async function answerOthers(
   own: Introduction,
-  { logger, peerListen, signal }: NumberOptions,
+  { logger, names, peerListen, signal }: NumberOptions,
   cluster: readonly string[],
   tls: PeerTls | undefined,
 ): Promise<Transport> {
@@ -203,6 +218,7 @@ async function answerOthers(
   return createTcpTransport({
     identity: { clusterId, nodeId: 0, incarnation, clientAddress: '', peerAddress },
     listen,
+    names,
     listenWait: { forAddress: true, logger, signal },
     events: { onFrame: ignore, onUp: ignore, onDown: ignore, onRefused: ignore, onRejected: ignore },
     policy: { judge: () => null, configIndex: 0, timeMs: 0, introduction: () => own },

@@ -1,3 +1,4 @@
+import { isSameAddress } from '../../../protocol/address.ts';
 import type { IntroduceRequest, Introduction, Newcomer } from '../../../protocol/peer/introduction.ts';
 import { isMember, isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
@@ -23,6 +24,9 @@ export interface NewcomersParts {
   readonly logger: Logger;
 }
 
+/** Is told of a request for an introduction, and may add to the answer. */
+type RequestListener = (request: IntroduceRequest) => Pick<Introduction, 'mayLeave'>;
+
 /** Time between two announcements of a node that waits to be added. */
 export const ANNOUNCE_MS = 1_000;
 /**
@@ -46,6 +50,7 @@ const MAX_NUMBER = 1_000_000;
 export class Newcomers {
   readonly #parts: NewcomersParts;
   readonly #waiting = new Map<string, { readonly node: Newcomer; readonly heardMs: number }>();
+  readonly #listeners: RequestListener[] = [];
   readonly #startedMs: number;
 
   constructor(parts: NewcomersParts) {
@@ -59,6 +64,18 @@ export class Newcomers {
     return this.#heardWithin(SILENT_MS).filter(
       ({ id }) => !isMember(config, id) && config.retired?.includes(id) !== true,
     );
+  }
+
+  /** Members that announce another address than the one in the configuration. */
+  get moved(): readonly Newcomer[] {
+    const { members } = this.#parts.core.config;
+    return this.#heardWithin(SILENT_MS).filter(({ id, peerAddress }) =>
+      members.some((member) => member.id === id && !isSameAddress(member.peerAddress, peerAddress)),
+    );
+  }
+
+  listen(listener: RequestListener): void {
+    this.#listeners.push(listener);
   }
 
   /** Learners that waited to be added until recently. */
@@ -79,10 +96,12 @@ export class Newcomers {
   }
 
   /** Returns the part of an introduction that concerns the number of the asking node. */
-  answer({ about, claim, waits }: IntroduceRequest): Pick<Introduction, 'highestId' | 'hasMet' | 'isGiven'> {
+  answer(request: IntroduceRequest): Pick<Introduction, 'highestId' | 'hasMet' | 'isGiven' | 'mayLeave'> {
+    const { about, claim, waits } = request;
     if (waits !== undefined) this.#note(waits);
     const isGiven = claim === undefined ? undefined : this.#give(claim);
     return {
+      ...this.#listeners.reduce((more, listener) => ({ ...more, ...listener(request) }), {}),
       highestId: this.#highestId(),
       ...(about === undefined ? {} : { hasMet: this.#hasMet(about) }),
       ...(isGiven === undefined ? {} : { isGiven }),

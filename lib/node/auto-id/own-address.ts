@@ -1,19 +1,24 @@
 import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
-import { networkInterfaces } from 'node:os';
-import { parseAddress } from '../../../protocol/address.ts';
+import { hostname, networkInterfaces } from 'node:os';
+import { formatAddress, parseAddress } from '../../../protocol/address.ts';
 import { isLoopback } from '../../../protocol/loopback.ts';
 
 /** The properties of this machine that help to find its own address. */
 export interface OwnMachine {
   /** Returns the IP addresses of a name; rejects if the name is not known. */
   lookUp(name: string): Promise<readonly string[]>;
+  /** Its host name. */
+  readonly name?: string;
   /** IP addresses of its network interfaces. */
   readonly addresses: readonly string[];
 }
 
 export const ownMachine: OwnMachine = {
   lookUp: async (name) => (await lookup(name, { all: true })).map(({ address }) => address),
+  get name() {
+    return hostname();
+  },
   get addresses() {
     try {
       return Object.values(networkInterfaces()).flatMap((all) => (all ?? []).map(({ address }) => address));
@@ -37,6 +42,55 @@ const REMEDY = 'say which is this node’s with --peer-address';
 
 /** Finds the one peer address in `list` at which this machine can be reached. */
 export async function findOwnAddress(list: readonly string[], machine: OwnMachine): Promise<OwnAddress> {
+  const { found, unknown } = await lookFor(list, machine);
+  if (found.length > 1)
+    return {
+      address: null,
+      isOpen: false,
+      why: `${found.join(' and ')} are both on this machine: ${REMEDY}`,
+    };
+  // Names that cannot be resolved yet are those of other machines, because a machine always knows its own.
+  if (found.length === 1) return { address: found[0]! };
+  if (unknown.length > 0)
+    return { address: null, isOpen: true, why: unknown.join('; ') };
+  // The address may still come, by DHCP or as a floating one.
+  return {
+    address: null,
+    isOpen: true,
+    why: `none of ${list.join(', ')} is this machine: if that is final, ${REMEDY}`,
+  };
+}
+
+/**
+ * Returns the addresses that replicas on this machine may have: all in `list` that are its own, or else the one that
+ * continues the list, as `app-5.app` continues `app-0.app` and `app-1.app` in a StatefulSet. Returns a text that says
+ * why if none is known yet.
+ */
+export async function findReplicaAddresses(
+  list: readonly string[],
+  machine: OwnMachine,
+): Promise<readonly string[] | string> {
+  const labelOf = (host: string): string => (isIP(host) === 0 ? host.toLowerCase().split('.', 1)[0]! : host);
+  const name = labelOf(machine.name ?? '');
+  // The name servers learn of a new pod later than the pod itself.
+  const named = list.filter((address) => labelOf(parseAddress(address).host) === name);
+  if (named.length > 0) return named;
+  const { found, unknown } = await lookFor(list, machine);
+  if (found.length > 0) return found;
+  const { host, port } = parseAddress(list[0]!);
+  const stemOf = (label: string): string | undefined => /^(.+)-\d+$/.exec(label)?.[1];
+  const stem = stemOf(name);
+  if (stem !== undefined && stem === stemOf(labelOf(host)))
+    return [formatAddress(name + host.slice(labelOf(host).length), port)];
+  const none = `none of ${list.join(', ')} is this machine: if that is final, set peerAddress`;
+  return [none, ...unknown].join('; ');
+}
+
+/** Returns the addresses in `list` that are on this machine, and why some names could not be resolved. */
+async function lookFor(
+  list: readonly string[],
+  machine: OwnMachine,
+): Promise<{ found: string[]; unknown: string[] }> {
   const own = new Set(machine.addresses);
   const places = await Promise.all(
     list.map(async (address) => {
@@ -50,21 +104,5 @@ export async function findOwnAddress(list: readonly string[], machine: OwnMachin
     }),
   );
   const found = places.filter(({ isOwn }) => isOwn === true).map(({ address }) => address);
-  const unknown = places.filter(({ isOwn }) => isOwn === null);
-  if (found.length > 1)
-    return {
-      address: null,
-      isOpen: false,
-      why: `${found.join(' and ')} are both on this machine: ${REMEDY}`,
-    };
-  // Names that cannot be resolved yet are those of other machines, because a machine always knows its own.
-  if (found.length === 1) return { address: found[0]! };
-  if (unknown.length > 0)
-    return { address: null, isOpen: true, why: unknown.map(({ why }) => why).join('; ') };
-  // The address may still come, by DHCP or as a floating one.
-  return {
-    address: null,
-    isOpen: true,
-    why: `none of ${list.join(', ')} is this machine: if that is final, ${REMEDY}`,
-  };
+  return { found, unknown: places.flatMap(({ why }) => why ?? []) };
 }

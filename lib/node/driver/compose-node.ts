@@ -21,6 +21,7 @@ import { Merged } from '../merged/merged.ts';
 import { PeerInbox } from './peer-inbox.ts';
 import { PeerLanes } from './peer-lanes.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
+import { Autopilot } from '../replicas/autopilot.ts';
 import { Admin } from '../api/admin.ts';
 import type { Admission } from '../requests/admission.ts';
 import { ClientRequests } from '../api/client-requests.ts';
@@ -137,7 +138,26 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
   });
   if (environment.findings !== undefined) view.addFindings(() => environment.findings!());
   view.addFindings(() => driver.answers.findings());
-  view.addFindings(() => aboutNewcomers(core.config, newcomers.waiting));
+  const { place } = options;
+  const autopilot =
+    place &&
+    new Autopilot({
+      place,
+      options,
+      incarnation: environment.incarnation,
+      core,
+      liveness: driver.liveness,
+      membership,
+      newcomers,
+      registry,
+      introduce: environment.introduce,
+      fail: failed,
+    });
+  view.addFindings(() => autopilot?.findings() ?? aboutNewcomers(core.config, newcomers.waiting));
+  newcomers.listen(({ succeeds }) => {
+    if (succeeds === environment.incarnation) leadership.resign().catch(failed);
+    return {};
+  });
   view.addFindings(() => driver.wallClocks.findings());
   replies.whyNoLeader = () => view.whyNoLeader();
 
@@ -254,10 +274,14 @@ export function composeNode(options: ResolvedOptions, parts: NodeParts): Compose
     leaderWatch,
     logger: options.logger,
     stop: (message) => {
+      autopilot?.close();
       driver.stop(message);
     },
-    resign: () => leadership.resign(),
-    release: () => everyStep([() => merged.close(), () => parts.close()]),
+    resign: async () => {
+      if (autopilot !== null) await autopilot.leave();
+      await leadership.resign();
+    },
+    release: () => everyStep([() => merged.close(), () => parts.close(), () => place?.release()]),
   });
   return {
     certificates: environment.certificates,

@@ -1,5 +1,6 @@
-import type { NodeId } from '../../core/types.ts';
+import type { Config, Index, NodeId } from '../../core/types.ts';
 import type { CertificateOptions } from '../../transport/certificates/certificate-store.ts';
+import type { PeerNames } from '../../transport/transport.ts';
 import type { RecoveryProgress } from '../../log/thread/recovery-progress.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Logger } from '../../util/logger.ts';
@@ -20,6 +21,27 @@ export interface NodeTlsOptions extends CertificateOptions {
   readonly loopback?: boolean | undefined;
 }
 
+/** @internal What the node of a replica knows about its place, see lib/node/replicas. */
+export interface ReplicaPlace {
+  /** The addresses with which the cluster began. */
+  readonly list: readonly string[];
+  /** The addresses at which other replicas may be found. */
+  readonly others: readonly string[];
+  /** Absent: the addresses are real ones. */
+  readonly names?: PeerNames | undefined;
+  /** How many voters the settings ask for. */
+  readonly voters: number;
+  readonly replaceAfterMs: number;
+  /** Whether the next process of this replica takes this very place, as one of the list. */
+  readonly hasSuccessor: boolean;
+  /** Whether all replicas share one volume, and the one at this address has its data there. */
+  sharesVolume(peerAddress: string): boolean;
+  /** Leaves word of the voters for replicas that start later. Called often, and cheap if nothing has changed. */
+  noteVoters(config: Config, configIndex: Index): void;
+  /** Gives up the place. Idempotent. */
+  release(): Promise<void>;
+}
+
 /** Options of `RaftNode.start`. */
 export interface NodeOptions {
   /** This node's number: its place in `cluster`, counted from 1. */
@@ -32,6 +54,14 @@ export interface NodeOptions {
   readonly cluster: readonly string[];
   /** Data directory, created if it does not exist. Only one process at a time can use it. */
   readonly dataDir: string;
+  /**
+   * How long to wait for the directory and the peer port if another process still has them, as in `pm2 reload` or an
+   * overlapping deployment. That process is asked to pass its leadership on meanwhile. Default 0: the start fails at
+   * once, with `DIRECTORY_LOCKED` or `ADDRESS_IN_USE`.
+   */
+  readonly takeoverMs?: number | undefined;
+  /** @internal Set for a replica that was started with `id: 'auto'`. */
+  readonly place?: ReplicaPlace | undefined;
   /** The state machine to replicate. It holds the state, so each start needs a new one. */
   readonly machine: StateMachine;
   /**

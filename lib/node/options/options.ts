@@ -12,6 +12,7 @@ import {
   flag,
   having,
   logger,
+  MAX_TIMER_MS,
   notNegative,
   object,
   positive,
@@ -29,7 +30,7 @@ import { JoinAdvice } from './join-advice.ts';
 import { systemRuntime, type Runtime } from '../../util/runtime.ts';
 import { type Logger, loggerOf } from '../../util/logger.ts';
 import type { ListenWait } from '../../transport/listen-patiently.ts';
-import type { NodeOptions, NodeTlsOptions } from './node-options.ts';
+import type { NodeOptions, NodeTlsOptions, ReplicaPlace } from './node-options.ts';
 
 /** `NodeOptions`, checked and with every default in place. */
 export interface ResolvedOptions {
@@ -49,6 +50,8 @@ export interface ResolvedOptions {
     /** Tells the operator how to add the node. */
     readonly advice: JoinAdvice;
   } | null;
+  /** Null unless the node belongs to a replica. */
+  readonly place: ReplicaPlace | null;
   readonly priority: number;
   readonly leaseReads: boolean;
   readonly bootstrap: Config;
@@ -79,10 +82,12 @@ export interface ResolvedOptions {
 const MAX_BATCH_BYTES: number = MAX_PEER_BODY_BYTES / 2;
 
 const RULES: Rules<NodeOptions> = {
-  id: required(wholeNumber(1)),
+  id: required({ ...wholeNumber(1), form: "a whole number from 1 up, or 'auto'" }),
   cluster: required(texts(`a list of 1 to ${MAX_MEMBERS} peer addresses`, 1, MAX_MEMBERS)),
   // An empty path would be the current directory of the process.
   dataDir: required(filledText),
+  takeoverMs: wholeNumber(0, MAX_TIMER_MS),
+  place: having('left out: it is internal', 'noteVoters'),
   // Without its machine, a node would start and then answer nothing.
   machine: required(having('a state machine', 'apply', 'query', 'snapshot', 'restore')),
   clientAddress: text,
@@ -171,7 +176,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     members,
     peerAddress,
     listenAddress,
-    listenWait: { forAddress: options.waitForAddress, signal: options.joinSignal, logger: log },
+    listenWait: { forAddress: options.waitForAddress, inUseMs: options.takeoverMs, signal: options.joinSignal, logger: log },
     join: joins
       ? {
           addresses: others,
@@ -180,6 +185,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
           advice: new JoinAdvice(id, peerAddress),
         }
       : null,
+    place: options.place ?? null,
     priority: options.priority ?? 0,
     leaseReads: options.leaseReads ?? false,
     bootstrap: joins ? nobody : bootstrapOf(members),

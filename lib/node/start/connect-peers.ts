@@ -76,6 +76,7 @@ export async function connectPeers(
     },
     explain: (peer, refusal) => foreign.explain(peer, refusal),
     listenWait: resolved.listenWait,
+    names: resolved.place?.names,
     policy,
     tls,
   };
@@ -89,7 +90,8 @@ export async function connectPeers(
       { runtime: process.version },
       'connections are read in a slower way, because Cordwood does not know the internals of this version of Node.js',
     );
-  if (policy.introduction().config.voters.length === 0) void waitToBeAdded(opened, policy);
+  // The autopilot of a replica does this, and nobody has to run a command for it.
+  if (resolved.place === null && policy.introduction().config.voters.length === 0) void waitToBeAdded(opened, policy);
   return transport;
 }
 

@@ -3,7 +3,8 @@ import type { Recovery } from '../../log/log-store.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import { DataDirectory, hasMergedStore, NodeDisk, openLogStore, openMergedStore } from '../../log/index.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
-import { askIntroduction } from '../../transport/ask-introduction.ts';
+import { identityIn } from '../../log/directory/fill-directory.ts';
+import { askByName } from '../../transport/ask-introduction.ts';
 import type { Finding } from '../../util/finding.ts';
 import { aboutOpenPeerPort } from '../status/explain-open-ports.ts';
 import type { Environment } from './bootstrap.ts';
@@ -11,9 +12,12 @@ import type { Introduce } from '../peers/introduce.ts';
 import { checkList, clusterIdOf, isSameList, wouldSplit } from '../peers/cluster-list.ts';
 import { connectPeers } from './connect-peers.ts';
 import { type OpenPeerTls, openPeerTls } from '../peers/tls/open-peer-tls.ts';
+import { takeOver } from './take-over.ts';
 import { joinCluster } from './join-cluster.ts';
 import { bootstrapOf, nobody, type ResolvedOptions } from '../options/options.ts';
 import type { NodeOptions } from '../options/node-options.ts';
+
+const TELL_MS = 2_000;
 
 /** Opens the environment of a real node: files in `options.dataDir`, and peers over TCP. */
 export async function openSystemEnvironment(
@@ -40,11 +44,20 @@ async function openFiles(
   const tls = secure?.tls;
   let open: readonly Finding[] = [];
   const introduce: Introduce = (address, timeoutMs, signal, request) =>
-    askIntroduction(address, { timeoutMs, signal, tls, request });
+    askByName(resolved.place?.names, address, { timeoutMs, signal, tls, request });
   const closing = new AbortController();
   const ram = processMemory();
   const sizes = { lowSpaceBytes: resolved.minFreeBytes, aheadBytes: resolved.logAheadBytes };
-  const directory = await DataDirectory.open({
+  const takeover = {
+    takeoverMs: options.takeoverMs ?? 0,
+    logger: resolved.logger,
+    signal: options.joinSignal,
+    tellPredecessor: async () => {
+      const succeeds = identityIn(options.dataDir)?.incarnation;
+      if (succeeds !== undefined) await introduce(resolved.peerAddress, TELL_MS, closing.signal, { succeeds });
+    },
+  };
+  const wanted = {
     path: options.dataDir,
     sizes,
     clusterId: clusterIdOf(resolved),
@@ -52,7 +65,8 @@ async function openFiles(
     members: resolved.members,
     machine: options.machine.name,
     ...(resolved.join === null ? {} : { join: () => joinCluster(resolved, introduce) }),
-  });
+  };
+  const directory = await takeOver(takeover, () => DataDirectory.open(wanted));
   const { identity, lockRemark } = directory;
   if (lockRemark !== null) resolved.logger[lockRemark.level]({ data: directory.path }, lockRemark.text);
   const setup: Finding[] =

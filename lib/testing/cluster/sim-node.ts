@@ -233,7 +233,8 @@ export class SimNode {
     const told = storage.tainted && (code === 'LOG_DAMAGED' || decayed);
     // Damage that is found while running is left for the next start to repair. If a start cannot repair it, nothing
     // can.
-    if (told && !decayed && this.#raft === null) this.refused = error;
+    // Only replicas stop when they are removed; their next start empties the directory.
+    if ((told && !decayed && this.#raft === null) || code === 'NODE_REMOVED') this.refused = error;
     else if (!told && !storage.faulty) {
       simulation.fail(error instanceof Error ? error : new Error(String(error)));
     }

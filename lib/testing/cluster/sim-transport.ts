@@ -1,7 +1,7 @@
 import { encodePreamble, negotiateVersion } from '../../../protocol/client/client-codec.ts';
 import { Lane, PEER_MAGIC, type VersionRange } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Introduction } from '../../../protocol/peer/introduction.ts';
+import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
 import type { Hello, PeerIntroduction, Refusal } from '../../../protocol/peer/peer-handshake.ts';
 import type { Member, NodeId } from '../../core/types.ts';
 import type { AckChannel } from '../../log/log-store.ts';
@@ -61,9 +61,9 @@ export class SimTransport implements Transport {
   }
 
   /** @throws CordwoodError `INCOMPATIBLE_VERSION` */
-  introduction(versions: VersionRange): Introduction {
+  introduction(versions: VersionRange, request?: IntroduceRequest): Introduction {
     this.#versionWith(versions);
-    return this.#parts.policy.introduction();
+    return this.#parts.policy.introduction(request);
   }
 
   send(peer: NodeId, lane: Lane, parts: readonly Uint8Array[]): boolean {

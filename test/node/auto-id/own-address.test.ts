@@ -1,5 +1,5 @@
 import t from 'tap';
-import { findOwnAddress } from '../../../lib/node/auto-id/own-address.ts';
+import { findOwnAddress, findReplicaAddresses, type OwnMachine } from '../../../lib/node/auto-id/own-address.ts';
 
 const list = ['node1:1', 'node2:1', '10.0.0.3:1'];
 
@@ -36,4 +36,18 @@ t.test('if the own address is ambiguous, the error explains how to set it', asyn
     isOpen: true,
     why: /--peer-address/,
   });
+});
+
+t.test('the addresses of replicas', async (t) => {
+  const pods = [0, 1, 2].map((n) => `app-${n}.app:7301`);
+  const pod = (name: string): OwnMachine => ({
+    name,
+    addresses: ['10.0.0.9'],
+    lookUp: () => Promise.reject(new Error('not known yet')),
+  });
+  t.same(await findReplicaAddresses(pods, pod('app-1')), ['app-1.app:7301'], 'without a name server');
+  t.same(await findReplicaAddresses(pods, pod('app-12')), ['app-12.app:7301'], 'a pod beyond the list');
+  t.match(await findReplicaAddresses(pods, pod('web-1')), /set peerAddress; not known yet/);
+  const here = ['127.0.0.1:7301', '10.0.0.9:7302'];
+  t.same(await findReplicaAddresses([...here, '10.0.0.8:7301'], pod('127')), here);
 });

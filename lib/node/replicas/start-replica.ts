@@ -1,0 +1,265 @@
+import { createHash } from 'node:crypto';
+import { setMaxListeners } from 'node:events';
+import { formatAddress, normalAddress, parseAddress } from '../../../protocol/address.ts';
+import { MAX_MEMBERS } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
+import type { DirectoryLock } from '../../log/directory-lock/directory-lock.ts';
+import { unusable } from '../../log/directory/data-directory.ts';
+import { identityIn } from '../../log/directory/fill-directory.ts';
+import type { Identity } from '../../log/directory/identity.ts';
+import { makeDirectory } from '../../log/disk/make-directory.ts';
+import { builtInMachine } from '../../machine/built-in.ts';
+import { askByName } from '../../transport/ask-introduction.ts';
+import { listen } from '../../transport/sockets.ts';
+import type { PeerNames } from '../../transport/transport.ts';
+import { badOption } from '../../util/check-options.ts';
+import { type Logger, loggerOf } from '../../util/logger.ts';
+import { chooseNumber, waitForOwn } from '../auto-id/choose-number.ts';
+import { placeOf } from '../auto-id/find-place.ts';
+import { findReplicaAddresses, ownMachine } from '../auto-id/own-address.ts';
+import type { NodeOptions, ReplicaPlace } from '../options/node-options.ts';
+import { openPeerTls } from '../peers/tls/open-peer-tls.ts';
+import { takeOver } from '../start/take-over.ts';
+import { checkReplicaOptions, type ReplicaOptions } from './replica-options.ts';
+import { listeningAt, MAX_PLACE, type Note, Volume, votersOf } from './volume.ts';
+
+const TAKEOVER_MS = 60_000;
+const REPLACE_AFTER_MS = 10_000;
+const ASK_TIMEOUT_MS = 2_000;
+/** A process that is killed lets go of its place, its directory and its port one after the other. */
+const DYING_MS = 2_000;
+
+/**
+ * Starts one of several replicas that have the same settings: takes a place in `dataDir`, finds the number of its node,
+ * and passes the options of that node to `start`.
+ */
+export async function startReplica<Node>(
+  options: ReplicaOptions,
+  start: (options: NodeOptions) => Promise<Node>,
+): Promise<Node> {
+  const common = checkReplicaOptions(options, options.machine ?? builtInMachine());
+  const volume = new Volume(options.dataDir);
+  try {
+    makeDirectory(volume.path);
+    const single = identityIn(volume.path);
+    if (single !== null)
+      throw badOption('dataDir', `is the directory of one node: move its files to ${volume.directoryOf(single.nodeId)}`);
+    const list = options.cluster?.map((one) => normalAddress(one)) ?? (await volume.names(options.voters!));
+    const logger = loggerOf(options.logger, 0);
+    const signal = options.joinSignal ?? new AbortController().signal;
+    const own = await ownAddresses(options, list, logger, signal);
+    return await new PlaceSearch({ options, common, volume, list, own, logger, signal }).run(start);
+  } catch (error) {
+    throw unusable(error, volume.path);
+  }
+}
+
+/** Returns the addresses that a replica on this machine may have: those in the list, or one beyond it. */
+async function ownAddresses(
+  { cluster, peerAddress }: ReplicaOptions,
+  list: readonly string[],
+  logger: Logger,
+  signal: AbortSignal,
+): Promise<readonly string[]> {
+  if (cluster === undefined) return list;
+  if (peerAddress !== undefined) return [normalAddress(peerAddress)];
+  return waitForOwn(() => findReplicaAddresses(list, ownMachine), { logger, signal });
+}
+
+interface Surroundings {
+  readonly options: ReplicaOptions;
+  /** The options that go to the node as they are. */
+  readonly common: Omit<NodeOptions, 'id' | 'cluster'>;
+  readonly volume: Volume;
+  readonly list: readonly string[];
+  /** See `ownAddresses`. */
+  readonly own: readonly string[];
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+/** The places are numbered like the list, and go on beyond it for further replicas. */
+class PlaceSearch {
+  readonly #around: Surroundings;
+  /** The place of each own address. */
+  readonly #places: readonly number[];
+  /** The one place that this replica can have; null if it takes any. */
+  readonly #fixed: number | null;
+  /** Whether all replicas share the volume, as far as the settings tell. */
+  readonly #isOneVolume: boolean;
+  /** The note of the place that this replica has taken. */
+  #note: Note = {};
+
+  constructor(around: Surroundings) {
+    const { list, options, own } = around;
+    this.#around = around;
+    this.#places = own.map((address) => placeOf(address, list) || list.length + 1);
+    this.#isOneVolume = options.peerAddress === undefined && list.every((address) => own.includes(address));
+    const instance = options.instance ?? instanceOfPm2() ?? (own.length === 1 && !this.#isOneVolume ? 0 : null);
+    const last = Math.max(list.length, ...this.#places);
+    this.#fixed = instance === null ? null : (this.#places[instance] ?? last + 1 + instance - own.length);
+  }
+
+  async run<Node>(start: (options: NodeOptions) => Promise<Node>): Promise<Node> {
+    const { list, logger, options, signal, volume } = this.#around;
+    const fixed = this.#fixed;
+    const takeoverMs = options.takeoverMs ?? (fixed === null ? 0 : TAKEOVER_MS);
+    const takeover = { takeoverMs, logger, signal, tellPredecessor: () => this.#tellPredecessor() };
+    if (fixed !== null) return this.#startIn(fixed, await takeOver(takeover, () => volume.lock(fixed)), start);
+    const beyond = Array.from({ length: MAX_PLACE - list.length }, (_, i) => list.length + 1 + i);
+    const startInFirstFree = async (places: readonly number[]): Promise<Node> => {
+      const used = [...(await volume.used()).keys()].filter((place) => places.includes(place));
+      for (const place of new Set([...used, ...places])) {
+        const lock = await volume.lock(place).catch(unless('DIRECTORY_LOCKED'));
+        if (lock === null) continue;
+        const isEmpty = !used.includes(place);
+        try {
+          return await this.#startIn(place, lock, start);
+        } catch (error) {
+          // A replica with another dataDir has the address.
+          const isTaken = isEmpty && place <= list.length && identityIn(volume.directoryOf(place)) === null;
+          if (!isTaken || !CordwoodError.is(error) || error.code !== 'ADDRESS_IN_USE') throw error;
+        }
+      }
+      throw new CordwoodError('DIRECTORY_LOCKED', `other replicas have all ${places.length} places in ${volume.path}`);
+    };
+    const awaited =
+      takeoverMs === 0
+        ? null
+        : await takeOver(takeover, () => startInFirstFree(this.#places)).catch(unless('DIRECTORY_LOCKED'));
+    return awaited ?? startInFirstFree([...this.#places, ...beyond]);
+  }
+
+  async #startIn<Node>(
+    place: number,
+    lock: DirectoryLock,
+    start: (options: NodeOptions) => Promise<Node>,
+  ): Promise<Node> {
+    const { common, list, logger, options, signal, volume } = this.#around;
+    const write = (fields: Note): Promise<void> => volume.write(place, (this.#note = { ...this.#note, ...fields }));
+    const tell = (fields: Note): Promise<void> =>
+      write(fields).catch((err: unknown) => logger.warn({ err }, 'cannot leave a note for the other replicas'));
+    let released: Promise<void> | null = null;
+    const release = (): Promise<void> => (released ??= tell({ listens: undefined }).then(() => lock.release()));
+    try {
+      const used = await volume.used();
+      this.#note = volume.noteOf(place);
+      const peerAddress = await this.#addressOf(place);
+      await write({ peerAddress, listens: undefined });
+      const names = this.#names((address) => void tell(listeningAt(address)));
+      // These were not among the first nodes. If all first ones come back empty, they must not begin a second cluster.
+      const later = [...used.keys()].flatMap((other) =>
+        other > list.length ? (volume.noteOf(other).peerAddress ?? []) : [],
+      );
+      const others = [...new Set([...list, ...later])].filter((address) => address !== peerAddress);
+      const dataDir = volume.directoryOf(place);
+      await this.#emptyIfRemoved(place, used.get(place), others);
+      const { clusterName, tls } = options;
+      const peerListen = options.peerListen ?? (names === undefined ? undefined : '127.0.0.1:0');
+      const known = others.slice(0, MAX_MEMBERS);
+      const join = later.length > 0 || place > list.length;
+      const search = { cluster: join ? known : list, join, clusterName, dataDir, peerAddress, peerListen, tls };
+      const number = await chooseNumber({ ...search, names, machine: common.machine.name, logger, signal });
+      const replica: ReplicaPlace = {
+        list,
+        others,
+        names,
+        voters: options.voters ?? list.length,
+        replaceAfterMs: options.replaceAfterMs ?? REPLACE_AFTER_MS,
+        hasSuccessor: this.#fixed !== null && place <= list.length,
+        sharesVolume: (address) => this.#isOneVolume && volume.has(address),
+        noteVoters: (config, configIndex) => {
+          if (configIndex === this.#note.configIndex) return;
+          void tell(votersOf(config, configIndex)).then(() => volume.refresh());
+        },
+        release,
+      };
+      const cluster = number.join === true ? known : list;
+      const takeoverMs = Math.max(DYING_MS, options.takeoverMs ?? (this.#fixed === null ? 0 : TAKEOVER_MS));
+      const own = { cluster, dataDir, peerListen, takeoverMs, waitForAddress: true, place: replica };
+      return await start({ ...common, ...number, ...own });
+    } catch (error) {
+      await release();
+      throw error;
+    }
+  }
+
+  async #addressOf(place: number): Promise<string> {
+    const { list, options, own } = this.#around;
+    const given = options.cluster === undefined ? list[place - 1] : own[this.#places.indexOf(place)];
+    if (given !== undefined) return given;
+    if (options.cluster === undefined)
+      return `replica-${place}.${createHash('sha256').update(list.join()).digest('hex').slice(0, 8)}.invalid:1`;
+    // Keep the port if it is free: a new address needs a change of the members, and so a leader.
+    const { host } = parseAddress(own[0]!);
+    const { port } = parseAddress(this.#note.peerAddress ?? formatAddress(host, 0));
+    const server = await listen('peer', { host, port }).catch(() => listen('peer', { host, port: 0 }));
+    const address = formatAddress(host, (server.address() as { port: number }).port);
+    await new Promise((resolve) => server.close(resolve));
+    return address;
+  }
+
+  /** Returns how replicas without a list are found by their names; undefined with a list. */
+  #names(onListening: PeerNames['onListening'] = () => undefined): PeerNames | undefined {
+    const { options, volume } = this.#around;
+    if (options.cluster !== undefined) return undefined;
+    return { locate: (name) => volume.locate(name), find: (name) => volume.find(name), onListening };
+  }
+
+  /** A node that the cluster has removed can never take part again, so its replica begins as a new one. */
+  async #emptyIfRemoved(place: number, identity: Identity | undefined, others: readonly string[]): Promise<void> {
+    if (identity === undefined) return;
+    const { logger, volume } = this.#around;
+    const { clusterId, nodeId } = identity;
+    const answer = await this.#askAll(others, {});
+    // A configuration names a node as retired only when its removal is final.
+    if (answer?.clusterId !== clusterId || answer.config.retired?.includes(nodeId) !== true) return;
+    const aside = await volume.setAside(place);
+    logger.warn({ aside }, `the cluster has removed node ${nodeId}: this replica joins as a new node`);
+  }
+
+  async #tellPredecessor(): Promise<void> {
+    const { volume } = this.#around;
+    if (this.#fixed === null) return;
+    await volume.refresh();
+    const { peerAddress } = volume.noteOf(this.#fixed);
+    const succeeds = identityIn(volume.directoryOf(this.#fixed))?.incarnation;
+    if (peerAddress !== undefined && succeeds !== undefined) await this.#askAll([peerAddress], { succeeds });
+  }
+
+  /** Resolves to the first answer of a member; to null if there is none. */
+  async #askAll(addresses: readonly string[], request: IntroduceRequest): Promise<Introduction | null> {
+    const { logger, options, own } = this.#around;
+    const secure = options.tls && (await openPeerTls(options.tls, { id: 0, logger, peerAddress: own[0]! }));
+    const done = new AbortController();
+    setMaxListeners(0, done.signal);
+    const asking = { timeoutMs: ASK_TIMEOUT_MS, signal: done.signal, tls: secure?.tls, request };
+    const ask = async (address: string): Promise<Introduction> => {
+      const answer = await askByName(this.#names(), address, asking);
+      if (answer.config.voters.length === 0) throw new CordwoodError('UNREACHABLE', `${address} is not a member`);
+      return answer;
+    };
+    try {
+      return await Promise.any(addresses.map(ask)).catch(() => null);
+    } finally {
+      done.abort();
+      secure?.close();
+    }
+  }
+}
+
+/** Only under PM2: the package `config` uses the same variable, and may give all replicas the same value. */
+function instanceOfPm2(): number | null {
+  const { pm_id: id, instance_var: name = 'NODE_APP_INSTANCE' } = process.env;
+  const instance = process.env[name] ?? '';
+  return id !== undefined && /^\d+$/.test(instance) ? Number(instance) : null;
+}
+
+/** Returns a handler that turns an error with this code into null. */
+function unless(code: string): (error: unknown) => null {
+  return (error) => {
+    if (CordwoodError.is(error) && error.code === code) return null;
+    throw error;
+  };
+}

@@ -1,0 +1,42 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Logger } from '../../util/logger.ts';
+import { pause, systemRuntime } from '../../util/runtime.ts';
+
+export interface Takeover {
+  /** How long to wait; 0: not at all. */
+  readonly takeoverMs: number;
+  readonly logger: Logger;
+  readonly signal: AbortSignal | undefined;
+  /** Tells the process that has the directory that a successor waits, so that it passes its leadership on meanwhile. */
+  readonly tellPredecessor: () => Promise<unknown>;
+}
+
+const RETRY_MS = 50;
+
+/**
+ * Calls `open` until no other process has the directory any more. `pm2 reload`, hot reloading and overlapping
+ * deployments start the new process before they end the old one.
+ *
+ * @throws CordwoodError `DIRECTORY_LOCKED` after `takeoverMs`, `ABORTED`
+ */
+export async function takeOver<T>(takeover: Takeover, open: () => Promise<T>): Promise<T> {
+  const { takeoverMs, logger, signal, tellPredecessor } = takeover;
+  const deadlineMs = systemRuntime.now() + takeoverMs;
+  for (let isFirst = true; ; isFirst = false) {
+    try {
+      return await open();
+    } catch (error) {
+      if (!CordwoodError.is(error) || error.code !== 'DIRECTORY_LOCKED' || takeoverMs === 0) throw error;
+      if (systemRuntime.now() >= deadlineMs)
+        throw new CordwoodError(error.code, `${error.message} (waited ${takeoverMs} ms)`, { cause: error });
+      if (isFirst) {
+        logger.info({ takeoverMs }, `waiting for the previous process to end: ${error.message}`);
+        // Only once: two nodes whose successors both kept asking would pass the leadership back and forth.
+        tellPredecessor().catch(() => undefined);
+      }
+    }
+    await pause(systemRuntime, RETRY_MS);
+    if (signal?.aborted === true)
+      throw new CordwoodError('ABORTED', 'the start was given up', { cause: signal.reason });
+  }
+}

@@ -1,0 +1,66 @@
+import fc from 'fast-check';
+import t from 'tap';
+import { nextChanges, type Replica, type Situation } from '../../../lib/node/replicas/next-changes.ts';
+
+const up = { silentMs: null, isReady: true, leaves: false, isListed: true, isNoticed: true };
+const gone = { silentMs: 10, isReady: false };
+const away = { isListed: false, isNoticed: false };
+const voter = (id: number, more: Partial<Replica> = {}): Replica => ({ id, peerAddress: `n${id}:1`, votes: true, ...up, ...more });
+const learner = (id: number, more: Partial<Replica> = {}): Replica => voter(id, { votes: false, ...more });
+
+function next(members: readonly Replica[], more: Partial<Situation> = {}): string {
+  const [change] = nextChanges({ members, announced: [], voters: 3, replaceAfterMs: 10, ...more });
+  return change === undefined ? 'nothing' : `${change.target.voters.join()} / ${change.target.learners!.join()}`;
+}
+
+t.test('the rules, one by one', async (t) => {
+  const [one, two, three] = [voter(1), voter(2), voter(3)];
+  t.equal(next([one, two, three, learner(4)]), 'nothing');
+  t.equal(next([one, two, three], { announced: [{ id: 4, peerAddress: 'n4:1' }] }), '1,2,3 / 4');
+  t.equal(next([one, two, voter(3, gone)]), 'nothing', 'a voter keeps its vote if nobody can take it');
+  t.equal(next([one, two, voter(3, { ...gone, silentMs: 9 }), learner(4)]), 'nothing', 'not yet');
+  t.equal(next([one, two, voter(3, gone), learner(4, { isReady: false })]), 'nothing', 'the learner lags');
+  t.equal(next([one, two, voter(3, gone), learner(4, { leaves: true })]), 'nothing', 'the learner stops');
+  t.equal(next([one, two, voter(3, gone), learner(4, away)]), '1,2,4 / 3');
+  t.equal(next([one, two, voter(3, { leaves: true }), learner(4)]), '1,2,4 / 3');
+  t.equal(next([one, voter(2, gone), voter(4, away), learner(5, away)]), 'nothing', 'the list keeps a say');
+  t.equal(next([one, two, learner(3), voter(4, away)]), '1,2,3 / 4', 'the vote goes back into the list');
+  t.equal(next([one, two, three, voter(4), voter(5, gone)], { voters: 5 }), '1,2,3,4 / 5');
+  t.equal(next([one, two, three, voter(4)]), '1,2,3 / 4', 'fewer voters are wanted');
+  t.equal(next([one, two, learner(4)]), '1,2,4 / ');
+  t.equal(next([one, two, three, learner(4, { ...gone, silentMs: 299 })]), 'nothing');
+  t.equal(next([one, two, three, learner(4, { ...gone, silentMs: 300 })]), '1,2,3 / ');
+  const announced = [{ id: 4, peerAddress: 'n3:1' }];
+  t.equal(next([one, two, voter(3, { ...gone, silentMs: 0 })], { announced }), '1,2 / ', 'back empty');
+  t.equal(next([one, two, three], { announced }), 'nothing', 'a member that answers keeps its address');
+});
+
+t.test('no change costs a majority, removes a node that answers, or lets the list be outvoted', async (t) => {
+  const member = fc.record({
+    peerAddress: fc.integer({ min: 1, max: 12 }).map((n) => `n${n}:1`),
+    votes: fc.boolean(),
+    silentMs: fc.constantFrom(null, null, null, 0, 10, 300),
+    leaves: fc.constantFrom(false, false, false, true),
+    isListed: fc.boolean(),
+  });
+  const isMost = (voters: readonly Replica[], fits: (one: Replica) => boolean): boolean =>
+    2 * voters.filter(fits).length > voters.length;
+  let changes = 0;
+  const property = fc.property(fc.array(member, { maxLength: 8 }), fc.integer({ min: 1, max: 5 }), (drawn, wanted) => {
+    const members = drawn.map((one, i) => ({ ...one, id: i + 1, isReady: one.silentMs === null, isNoticed: one.isListed }));
+    const before = members.filter(({ votes }) => votes);
+    if (!isMost(before, (one) => one.isReady) || isMost(before, (one) => !one.isNoticed)) return true;
+    return nextChanges({ members, announced: [], voters: wanted, replaceAfterMs: 10 }).every(({ target }) => {
+      changes++;
+      const after = members.filter(({ id }) => target.voters.includes(id));
+      const removed = members.filter((one) => !after.includes(one) && !target.learners!.includes(one.id));
+      return (
+        isMost(after, (one) => one.isReady) &&
+        !isMost(after, (one) => !one.isNoticed) &&
+        removed.every((one) => !one.isReady)
+      );
+    });
+  });
+  fc.assert(property, { seed: 1, numRuns: 5000 });
+  t.ok(changes > 500, `${changes} changes were checked`);
+});

@@ -1,0 +1,192 @@
+// Real nodes with real files and sockets, all started with the same options.
+import { existsSync, readdirSync, rmSync } from 'node:fs';
+import path from 'node:path';
+import t, { type Test } from 'tap';
+import { Client, RaftNode, type ReplicaOptions } from '../../../lib/index.ts';
+import { freePorts } from '../../support/free-ports.ts';
+import { until } from '../../support/until.ts';
+
+type Settings = Partial<ReplicaOptions>;
+
+class Replicas {
+  readonly dataDir: string;
+  readonly nodes = new Set<RaftNode>();
+  readonly #settings: Settings;
+  readonly #ending = new AbortController();
+
+  constructor(t: Test, settings: Settings) {
+    this.dataDir = t.testdir();
+    this.#settings = settings;
+    t.teardown(async () => {
+      this.#ending.abort();
+      await this.stopAll();
+    });
+  }
+
+  async start(more: Settings = {}): Promise<RaftNode> {
+    const common = { dataDir: this.dataDir, joinSignal: this.#ending.signal };
+    const node = await RaftNode.start({ id: 'auto', ...common, ...this.#settings, ...more });
+    this.nodes.add(node);
+    return node;
+  }
+
+  async startMany(count: number, more: (i: number) => Settings = () => ({})): Promise<RaftNode[]> {
+    const nodes = await Promise.all(Array.from({ length: count }, (_, i) => this.start(more(i))));
+    return nodes.sort((a, b) => a.id - b.id);
+  }
+
+  /** Without `transfer`, the others learn no more than from a crash. */
+  stop(node: RaftNode, transfer = false): Promise<void> {
+    this.nodes.delete(node);
+    return node.close({ transfer });
+  }
+
+  async stopAll(): Promise<void> {
+    await Promise.all([...this.nodes].map((node) => this.stop(node)));
+  }
+
+  /** Waits until the leader has these voters and learners. */
+  async become(voters: readonly number[], learners?: readonly number[]): Promise<void> {
+    let seen = '';
+    const wanted = `${voters.join()} / ${learners?.join() ?? ''}`;
+    await until(
+      () => `${wanted}, not ${seen}`,
+      () => {
+        const view = [...this.nodes].find((node) => node.status().role === 'leader')?.members();
+        if (view === undefined || view.changing) return false;
+        const ids = (kind: string): number[] =>
+          view.members.flatMap((one) => (one.kind === kind ? [one.id] : [])).sort((a, b) => a - b);
+        seen = `${ids('voter').join()} / ${learners === undefined ? '' : ids('learner').join()}`;
+        return seen === wanted;
+      },
+    );
+  }
+}
+
+async function count(node: RaftNode): Promise<number> {
+  const client = Client.local(node, { timeoutMs: 60_000 });
+  const value = await client.counter('visits').add();
+  await client.close();
+  return value;
+}
+
+const list = async (): Promise<string[]> => (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
+const quick = { heartbeatMs: 50, electionTimeoutMs: 500 };
+
+t.jobs = 3;
+
+t.test('with a list: free places, a learner, a voter that goes, and one that comes back empty', async (t) => {
+  const replicas = new Replicas(t, { cluster: await list(), replaceAfterMs: 1500, ...quick });
+  const [one, two, three] = await replicas.startMany(3);
+  t.same([one!.id, two!.id, three!.id], [1, 2, 3]);
+  t.equal(await count(two!), 1);
+
+  const fourth = await replicas.start();
+  t.equal(await count(fourth), 2, 'a further replica serves');
+  await replicas.become([1, 2, 3], [4]);
+  await replicas.stop(one!);
+  await replicas.become([2, 3, 4], [1]);
+  await replicas.stop(two!);
+  t.equal(await count(fourth), 3, 'two of the first three are gone');
+
+  rmSync(path.join(replicas.dataDir, '2'), { recursive: true });
+  t.equal((await replicas.start()).id, 1, 'a place with data is taken before an empty one');
+  await replicas.become([1, 3, 4]);
+  const empty = await replicas.start();
+  t.equal(empty.id, 5);
+  await replicas.become([1, 3, 5], [4]);
+  t.equal(await count(empty), 4);
+});
+
+t.test('on a shared volume: a rolling deployment, and a start at new addresses', async (t) => {
+  // Silence would take too long to notice, and the old replica has a whole election timeout to pass its vote on.
+  const replicas = new Replicas(t, { voters: 3, replaceAfterMs: 600_000, electionTimeoutMs: 3000 });
+  const old = await replicas.startMany(3);
+  t.equal(await count(old[0]!), 1);
+  const fresh = await replicas.startMany(3);
+  await replicas.become([1, 2, 3], fresh.map(({ id }) => id));
+  for (const node of fresh) await node.ready();
+  for (const node of old) await replicas.stop(node, true);
+  await replicas.become(fresh.map(({ id }) => id), [1, 2, 3]);
+  t.equal(await count(fresh[0]!), 2, 'none of the first three is left');
+
+  await replicas.stopAll();
+  rmSync(path.join(replicas.dataDir, '1'), { recursive: true });
+  const again = await replicas.startMany(2);
+  t.ok(again.every(({ id }) => id > 3), 'the voters are started first');
+  t.equal(await count(again[0]!), 3);
+});
+
+t.test('the first node comes back empty, and begins no second cluster', async (t) => {
+  const replicas = new Replicas(t, { voters: 1, replaceAfterMs: 600_000, electionTimeoutMs: 3000 });
+  const first = await replicas.start();
+  t.equal(await count(first), 1);
+  const second = await replicas.start();
+  await second.ready();
+  await replicas.stop(first, true);
+  await replicas.become([2], [1]);
+  rmSync(path.join(replicas.dataDir, '1'), { recursive: true });
+  t.equal(await count(await replicas.start()), 2);
+});
+
+t.test('an instance waits for its predecessor, which passes its leadership on', async (t) => {
+  const replicas = new Replicas(t, { voters: 3, ...quick });
+  const nodes = await replicas.startMany(3, (instance) => ({ instance }));
+  const old = await until('a leader', () => nodes.find((node) => node.status().role === 'leader'));
+  const instance = old.id - 1;
+  await t.rejects(replicas.start({ instance, takeoverMs: 0 }), { code: 'DIRECTORY_LOCKED' });
+  const successor = replicas.start({ instance });
+  await until('another leader', () => old.leader !== null && old.leader.id !== old.id);
+  await replicas.stop(old, true);
+  t.equal((await successor).id, old.id);
+  t.equal(await count(await successor), 1);
+});
+
+t.test('a replica that was removed meanwhile joins as a new node', async (t) => {
+  const replicas = new Replicas(t, { cluster: (await list()).slice(0, 1), ...quick });
+  const voter = await replicas.start();
+  const learner = await replicas.start();
+  t.equal(await count(learner), 1);
+  await replicas.stop(learner);
+  await replicas.become([1], [2]);
+  await voter.reconfigure({ voters: [1] });
+  const again = await replicas.start();
+  t.equal(again.id, 3);
+  t.equal(await count(again), 2);
+  t.ok(existsSync(path.join(replicas.dataDir, '2.removed', 'identity')), 'its old data is kept');
+});
+
+t.test('replicas with directories of their own share a list; a learner moves', async (t) => {
+  const replicas = new Replicas(t, { cluster: await list(), ...quick });
+  const own = (i: number): Settings => ({ dataDir: path.join(replicas.dataDir, `own-${i}`) });
+  t.same((await replicas.startMany(3, own)).map(({ id }) => id), [1, 2, 3]);
+  const [here, there] = await list();
+  const learner = await replicas.start({ ...own(3), peerAddress: here });
+  t.equal(await count(learner), 1);
+  await replicas.stop(learner);
+  const moved = await replicas.start({ ...own(3), peerAddress: there });
+  t.equal(moved.id, learner.id);
+  t.equal(await count(moved), 2);
+});
+
+t.test('too few replicas begin no cluster, and wrong options are refused at once', async (t) => {
+  const replicas = new Replicas(t, {});
+  const giveUp = new AbortController();
+  const info = (_: object, line: string): void => {
+    if (/replica-3\S+ is not running/.test(line)) giveUp.abort();
+  };
+  const logger = { debug: info, info, warn: info, error: info };
+  const settings = { voters: 3, logger, joinSignal: giveUp.signal };
+  await Promise.all([1, 2].map(() => t.rejects(replicas.start(settings), { code: 'ABORTED' })));
+  t.same(readdirSync(path.join(replicas.dataDir, '1')), []);
+  for (const [wrong, message] of [
+    [{}, /needs either voters/],
+    [{ voters: 3, cluster: ['a:1'] }, /needs either voters/],
+    [{ voters: 0 }, /^voters must be/],
+    [{ voters: 3, join: true }, /^join has no meaning/],
+    [{ voters: 3, tls: {} }, /^tls needs cluster/],
+    [{ voters: 3, heartbeat: 1 }, /unknown option: heartbeat/],
+    [{ cluster: ['a:1'], peerAddress: 'a' }, /^peerAddress must be/],
+  ] as const)
+    await t.rejects(replicas.start(wrong as Settings), { code: 'BAD_OPTION', message });
+});

@@ -1,0 +1,28 @@
+import path from 'node:path';
+import t from 'tap';
+import { RaftNode, StackMachine, type NodeOptions } from '../../../lib/index.ts';
+import { freePorts } from '../../support/free-ports.ts';
+import { until } from '../../support/until.ts';
+
+t.test('a node waits for its predecessor, which passes its leadership on meanwhile', async (t) => {
+  const cluster = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+  const root = t.testdir();
+  const start = async (id: number, more: Partial<NodeOptions> = {}): Promise<RaftNode> => {
+    const dataDir = path.join(root, String(id));
+    const node = await RaftNode.start({ id, cluster, dataDir, machine: new StackMachine(), ...more });
+    t.teardown(() => node.close({ transfer: false }));
+    return node;
+  };
+  const nodes = await Promise.all([start(1), start(2)]);
+  await Promise.all(nodes.map((node) => node.ready({ timeoutMs: 60_000 })));
+  const old = await until('a leader', () => nodes.find((node) => node.status().role === 'leader'));
+  const other = 3 - old.id;
+  await t.rejects(start(other), { code: 'DIRECTORY_LOCKED' });
+  await t.rejects(start(other, { takeoverMs: 20 }), { code: 'DIRECTORY_LOCKED', message: /waited 20 ms/ });
+  await t.rejects(start(other, { takeoverMs: 60_000, joinSignal: AbortSignal.abort() }), { code: 'ABORTED' });
+
+  const successor = start(old.id, { takeoverMs: 120_000 });
+  await until('the other node to lead', () => old.leader?.id === other);
+  await old.close();
+  await (await successor).ready({ timeoutMs: 60_000 });
+});
