@@ -37,7 +37,12 @@ export async function withOwnNumber(
     signal,
   };
   // A directory without a number has no node that could lead.
-  const takeover = { takeoverMs: options.takeoverMs ?? 0, logger, signal, tellPredecessor: () => Promise.resolve() };
+  const takeover = {
+    takeoverMs: options.takeoverMs ?? 0,
+    logger,
+    signal,
+    tellPredecessor: () => Promise.resolve(),
+  };
   const own = await takeOver(takeover, () => chooseNumber(search));
   return { ...options, join: undefined, peerAddress: undefined, ...own };
 }

@@ -82,7 +82,13 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     const failure = new Promise<Error>((resolve) => opened.onFailure((error) => resolve(error)));
     server = await startServer({
       node,
-      listen: { host, port: options.port, takeoverMs: options.takeoverMs, waitForAddress: true, signal: joining.signal },
+      listen: {
+        host,
+        port: options.port,
+        takeoverMs: options.takeoverMs,
+        waitForAddress: true,
+        signal: joining.signal,
+      },
       logger,
       allowedHosts: options.allowHost,
       auth: options.auth,

@@ -8,6 +8,7 @@ import type { MapInfo } from '../machine/maps/operations.ts';
 import type { LockInfo } from '../machine/locks/operations.ts';
 import type { QueueInfo } from './queues/job-types.ts';
 import { Cache, type CacheOptions } from './apps/cache.ts';
+import { type RateLimit, RateLimiter } from './apps/rate-limiter.ts';
 import { Topic } from './apps/topic.ts';
 import type { QueryOptions } from './client-core.ts';
 import { Counter, type CounterInfo } from './counters/counter.ts';
@@ -112,6 +113,11 @@ export class Client extends StackClient {
   /** Returns a handle for a cache that all replicas share, without sending a request. */
   cache<Value = unknown>(name: string, options: CacheOptions): Cache<Value> {
     return new Cache<Value>(this.#calls, name, options);
+  }
+
+  /** Returns a handle for a rate limit over all replicas, without sending a request. */
+  rateLimiter(name: string, rule: RateLimit): RateLimiter {
+    return new RateLimiter(this.#calls, name, rule);
   }
 
   /** Returns a handle for publishing and subscribing, without sending a request. */

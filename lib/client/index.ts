@@ -29,6 +29,7 @@ export {
   type ReplacementNode,
 } from './cluster-admin.ts';
 export { Cache, type CacheOptions } from './apps/cache.ts';
+export { type Allowance, RateLimiter, type RateLimit } from './apps/rate-limiter.ts';
 export { type SubscribeOptions, type Subscription, Topic } from './apps/topic.ts';
 export type { MachineClient } from './machine-client.ts';
 export type {

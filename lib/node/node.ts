@@ -114,7 +114,10 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   static start(options: ReplicaOptions | NodeOptions): Promise<RaftNode>;
   /** @internal For the simulator and tests: runs the node on other files and another network. */
   static start(options: NodeOptions, open: OpenEnvironment): Promise<RaftNode>;
-  static async start(given: NodeOptions | ReplicaOptions, open: OpenEnvironment = openSystemEnvironment): Promise<RaftNode> {
+  static async start(
+    given: NodeOptions | ReplicaOptions,
+    open: OpenEnvironment = openSystemEnvironment,
+  ): Promise<RaftNode> {
     if ((given as typeof given | undefined)?.id === 'auto')
       return startReplica(given as ReplicaOptions, (own) => RaftNode.start(own));
     const options = given as NodeOptions;

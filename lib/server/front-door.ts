@@ -182,7 +182,13 @@ class FrontDoor implements Server, Door {
     this.access = await openAccess(this.#options);
     const { statsd, logger } = this.#options;
     const Sender = statsd === undefined ? null : (await import('./metrics/statsd.ts')).Statsd;
-    const { host = '127.0.0.1', port, signal, takeoverMs: inUseMs, waitForAddress: forAddress } = this.#options.listen;
+    const {
+      host = '127.0.0.1',
+      port,
+      signal,
+      takeoverMs: inUseMs,
+      waitForAddress: forAddress,
+    } = this.#options.listen;
     const listener = await listenPatiently('client', { host, port }, { forAddress, inUseMs, logger, signal });
     this.#listener = listener;
     listener.on('connection', (socket) => this.#arrivals.accept(socket));

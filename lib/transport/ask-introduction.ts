@@ -47,7 +47,10 @@ export async function askByName(
   const address = await names.find(name);
   const answer = await askIntroduction(address, options);
   if (answer.peerAddress === name) return answer;
-  throw new CordwoodError('UNREACHABLE', `${name} has ended, and ${answer.peerAddress} listens at ${address} now`);
+  throw new CordwoodError(
+    'UNREACHABLE',
+    `${name} has ended, and ${answer.peerAddress} listens at ${address} now`,
+  );
 }
 
 /**

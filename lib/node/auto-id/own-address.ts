@@ -51,8 +51,7 @@ export async function findOwnAddress(list: readonly string[], machine: OwnMachin
     };
   // Names that cannot be resolved yet are those of other machines, because a machine always knows its own.
   if (found.length === 1) return { address: found[0]! };
-  if (unknown.length > 0)
-    return { address: null, isOpen: true, why: unknown.join('; ') };
+  if (unknown.length > 0) return { address: null, isOpen: true, why: unknown.join('; ') };
   // The address may still come, by DHCP or as a floating one.
   return {
     address: null,

@@ -82,7 +82,7 @@ export interface ResolvedOptions {
 const MAX_BATCH_BYTES: number = MAX_PEER_BODY_BYTES / 2;
 
 const RULES: Rules<NodeOptions> = {
-  id: required({ ...wholeNumber(1), form: "a whole number from 1 up, or 'auto'" }),
+  id: required(wholeNumber(1)),
   cluster: required(texts(`a list of 1 to ${MAX_MEMBERS} peer addresses`, 1, MAX_MEMBERS)),
   // An empty path would be the current directory of the process.
   dataDir: required(filledText),
@@ -176,7 +176,12 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     members,
     peerAddress,
     listenAddress,
-    listenWait: { forAddress: options.waitForAddress, inUseMs: options.takeoverMs, signal: options.joinSignal, logger: log },
+    listenWait: {
+      forAddress: options.waitForAddress,
+      inUseMs: options.takeoverMs,
+      signal: options.joinSignal,
+      logger: log,
+    },
     join: joins
       ? {
           addresses: others,

@@ -95,7 +95,7 @@ export class Autopilot {
     if (isAwaited || core.config.learners.length === 0) return;
     const deadlineMs = runtime.now() + electionTimeoutMs;
     const request = { leaves: id };
-    for (let leader = this.#member(core.leader); leader !== undefined; ) {
+    for (let leader = this.#member(core.leader); leader !== undefined;) {
       const leftMs = deadlineMs - runtime.now();
       if (leftMs <= 0) return;
       const answer =
@@ -142,7 +142,9 @@ export class Autopilot {
     // A learner that answers is worth waiting for, even if it is a few entries behind at this moment.
     const situation = this.#situation();
     const members = situation.members.map((one) => ({ ...one, isReady: one.silentMs === null }));
-    const hasRelief = nextChanges({ ...situation, members }).some(({ target }) => !target.voters.includes(leaves));
+    const hasRelief = nextChanges({ ...situation, members }).some(
+      ({ target }) => !target.voters.includes(leaves),
+    );
     return { mayLeave: !hasRelief && !membership.pending };
   }
 
@@ -231,7 +233,8 @@ export class Autopilot {
       if (!CordwoodError.is(error)) throw error;
       const isOvertaken = ['CHANGE_PENDING', 'CONFIG_MISMATCH', 'NOT_LEADER'].includes(error.code);
       if (isOvertaken || this.#closed.signal.aborted) return;
-      const command = removes === undefined ? '' : `: ${shellCommand('cordwood', 'member', 'remove', removes, '--force')}`;
+      const command =
+        removes === undefined ? '' : `: ${shellCommand('cordwood', 'member', 'remove', removes, '--force')}`;
       const message = `this change of the members has to wait: ${text}. ${error.message}${command}`;
       if (this.#refused.get(text)?.message !== message) logger.warn({ code: error.code }, message);
       this.#refused.set(text, { untilMs: runtime.now() + REFUSED_FOR * electionTimeoutMs, message });

@@ -62,7 +62,9 @@ function* voterChanges({ members, voters: wanted, replaceAfterMs }: Situation): 
   const whyGone = ({ id, leaves }: Replica): string => `node ${id} ${leaves ? 'stops' : 'does not answer'}`;
   function* change(text: string, out: Replica | null, into: Replica | null, mayWeaken = false) {
     const next = [...voters.filter((one) => one !== out), ...(into === null ? [] : [into])];
-    const isSafe = spareOf(next) >= (mayWeaken ? 0 : spareOf(voters)) && isAnchored(next);
+    const answering = next.filter(({ silentMs }) => silentMs === null);
+    const isNoWeaker = spareOf(next) >= (mayWeaken ? 0 : spareOf(voters));
+    const isSafe = isNoWeaker && answering.length >= majority(next.length) && isAnchored(next);
     if (isSafe) yield { text, target: targetOf(next, members) };
   }
 
@@ -96,7 +98,8 @@ function* removals({ members, announced, replaceAfterMs }: Situation): Generator
     const rest = members.filter((one) => one !== old);
     const voters = rest.filter(({ votes }) => votes);
     if (!isAnchored(voters)) continue;
-    const why = heir === undefined ? 'has not answered for a long time' : `has left its address to node ${heir.id}`;
+    const why =
+      heir === undefined ? 'has not answered for a long time' : `has left its address to node ${heir.id}`;
     yield { text: `node ${old.id} ${why}, and is removed`, target: targetOf(voters, rest), removes: old.id };
   }
 }
@@ -112,7 +115,10 @@ function* arrivals({ members, announced }: Situation): Generator<Change> {
     const own = [{ id, peerAddress }];
     yield members.some((one) => one.id === id)
       ? { text: `node ${id} has moved to ${peerAddress}`, target: { voters, learners, members: own } }
-      : { text: `node ${id} joins as a learner`, target: { voters, learners: [...learners, id], members: own } };
+      : {
+          text: `node ${id} joins as a learner`,
+          target: { voters, learners: [...learners, id], members: own },
+        };
   }
 }
 

@@ -71,9 +71,15 @@ export function checkReplicaOptions(
   for (const name of ['join', 'joinTimeoutMs', 'waitForAddress'])
     if (Reflect.get(options, name) !== undefined) throw badOption(name, "has no meaning with id 'auto'");
   if ((cluster === undefined) === (voters === undefined))
-    throw badOption('id', "'auto' needs either voters, for replicas that share dataDir, or a list in cluster");
+    throw badOption(
+      'id',
+      "'auto' needs either voters, for replicas that share dataDir, or a list in cluster",
+    );
   if (cluster === undefined && peerAddress !== undefined)
-    throw badOption('peerAddress', 'needs cluster: replicas that share dataDir are found at their peerListen');
+    throw badOption(
+      'peerAddress',
+      'needs cluster: replicas that share dataDir are found at their peerListen',
+    );
   if (cluster === undefined && options.tls !== undefined)
     throw badOption('tls', 'needs cluster, because certificates are checked against its addresses');
   const common = { ...rest, machine };

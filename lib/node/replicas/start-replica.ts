@@ -44,7 +44,10 @@ export async function startReplica<Node>(
     makeDirectory(volume.path);
     const single = identityIn(volume.path);
     if (single !== null)
-      throw badOption('dataDir', `is the directory of one node: move its files to ${volume.directoryOf(single.nodeId)}`);
+      throw badOption(
+        'dataDir',
+        `is the directory of one node: move its files to ${volume.directoryOf(single.nodeId)}`,
+      );
     const list = options.cluster?.map((one) => normalAddress(one)) ?? (await volume.names(options.voters!));
     const logger = loggerOf(options.logger, 0);
     const signal = options.joinSignal ?? new AbortController().signal;
@@ -96,7 +99,8 @@ class PlaceSearch {
     this.#around = around;
     this.#places = own.map((address) => placeOf(address, list) || list.length + 1);
     this.#isOneVolume = options.peerAddress === undefined && list.every((address) => own.includes(address));
-    const instance = options.instance ?? instanceOfPm2() ?? (own.length === 1 && !this.#isOneVolume ? 0 : null);
+    const instance =
+      options.instance ?? instanceOfPm2() ?? (own.length === 1 && !this.#isOneVolume ? 0 : null);
     const last = Math.max(list.length, ...this.#places);
     this.#fixed = instance === null ? null : (this.#places[instance] ?? last + 1 + instance - own.length);
   }
@@ -106,7 +110,8 @@ class PlaceSearch {
     const fixed = this.#fixed;
     const takeoverMs = options.takeoverMs ?? (fixed === null ? 0 : TAKEOVER_MS);
     const takeover = { takeoverMs, logger, signal, tellPredecessor: () => this.#tellPredecessor() };
-    if (fixed !== null) return this.#startIn(fixed, await takeOver(takeover, () => volume.lock(fixed)), start);
+    if (fixed !== null)
+      return this.#startIn(fixed, await takeOver(takeover, () => volume.lock(fixed)), start);
     const beyond = Array.from({ length: MAX_PLACE - list.length }, (_, i) => list.length + 1 + i);
     const startInFirstFree = async (places: readonly number[]): Promise<Node> => {
       const used = [...(await volume.used()).keys()].filter((place) => places.includes(place));
@@ -122,7 +127,10 @@ class PlaceSearch {
           if (!isTaken || !CordwoodError.is(error) || error.code !== 'ADDRESS_IN_USE') throw error;
         }
       }
-      throw new CordwoodError('DIRECTORY_LOCKED', `other replicas have all ${places.length} places in ${volume.path}`);
+      throw new CordwoodError(
+        'DIRECTORY_LOCKED',
+        `other replicas have all ${places.length} places in ${volume.path}`,
+      );
     };
     const awaited =
       takeoverMs === 0
@@ -137,11 +145,15 @@ class PlaceSearch {
     start: (options: NodeOptions) => Promise<Node>,
   ): Promise<Node> {
     const { common, list, logger, options, signal, volume } = this.#around;
-    const write = (fields: Note): Promise<void> => volume.write(place, (this.#note = { ...this.#note, ...fields }));
+    const write = (fields: Note): Promise<void> =>
+      volume.write(place, (this.#note = { ...this.#note, ...fields }));
     const tell = (fields: Note): Promise<void> =>
-      write(fields).catch((err: unknown) => logger.warn({ err }, 'cannot leave a note for the other replicas'));
+      write(fields).catch((err: unknown) =>
+        logger.warn({ err }, 'cannot leave a note for the other replicas'),
+      );
     let released: Promise<void> | null = null;
-    const release = (): Promise<void> => (released ??= tell({ listens: undefined }).then(() => lock.release()));
+    const release = (): Promise<void> =>
+      (released ??= tell({ listens: undefined }).then(() => lock.release()));
     try {
       const used = await volume.used();
       this.#note = volume.noteOf(place);
@@ -159,7 +171,15 @@ class PlaceSearch {
       const peerListen = options.peerListen ?? (names === undefined ? undefined : '127.0.0.1:0');
       const known = others.slice(0, MAX_MEMBERS);
       const join = later.length > 0 || place > list.length;
-      const search = { cluster: join ? known : list, join, clusterName, dataDir, peerAddress, peerListen, tls };
+      const search = {
+        cluster: join ? known : list,
+        join,
+        clusterName,
+        dataDir,
+        peerAddress,
+        peerListen,
+        tls,
+      };
       const number = await chooseNumber({ ...search, names, machine: common.machine.name, logger, signal });
       const replica: ReplicaPlace = {
         list,
@@ -208,7 +228,11 @@ class PlaceSearch {
   }
 
   /** A node that the cluster has removed can never take part again, so its replica begins as a new one. */
-  async #emptyIfRemoved(place: number, identity: Identity | undefined, others: readonly string[]): Promise<void> {
+  async #emptyIfRemoved(
+    place: number,
+    identity: Identity | undefined,
+    others: readonly string[],
+  ): Promise<void> {
     if (identity === undefined) return;
     const { logger, volume } = this.#around;
     const { clusterId, nodeId } = identity;
@@ -237,7 +261,8 @@ class PlaceSearch {
     const asking = { timeoutMs: ASK_TIMEOUT_MS, signal: done.signal, tls: secure?.tls, request };
     const ask = async (address: string): Promise<Introduction> => {
       const answer = await askByName(this.#names(), address, asking);
-      if (answer.config.voters.length === 0) throw new CordwoodError('UNREACHABLE', `${address} is not a member`);
+      if (answer.config.voters.length === 0)
+        throw new CordwoodError('UNREACHABLE', `${address} is not a member`);
       return answer;
     };
     try {

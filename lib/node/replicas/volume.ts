@@ -75,7 +75,8 @@ export class Volume {
   async used(): Promise<Map<number, Identity>> {
     await this.refresh();
     const [newest] = [...this.#notes.values()].sort((a, b) => (b.configIndex ?? -1) - (a.configIndex ?? -1));
-    const votesOf = ({ nodeId }: Identity): number => newest?.voters?.filter((id) => id === nodeId).length ?? 0;
+    const votesOf = ({ nodeId }: Identity): number =>
+      newest?.voters?.filter((id) => id === nodeId).length ?? 0;
     const found = (await numbersIn(this.path)).flatMap((place) => {
       const identity = identityIn(this.directoryOf(place));
       return identity === null ? [] : [[place, identity] as const];
@@ -162,7 +163,8 @@ export class Volume {
   async find(name: string): Promise<string> {
     await this.refresh();
     const { listens, machine } = this.#noteFor(name) ?? {};
-    if (listens === undefined) throw new CordwoodError('UNREACHABLE', `${name} is not running on ${this.path}`);
+    if (listens === undefined)
+      throw new CordwoodError('UNREACHABLE', `${name} is not running on ${this.path}`);
     if (machine === hostname() || !isLoopbackHost(parseAddress(listens).host)) return listens;
     throw new CordwoodError(
       'UNREACHABLE',

@@ -91,7 +91,8 @@ export async function connectPeers(
       'connections are read in a slower way, because Cordwood does not know the internals of this version of Node.js',
     );
   // The autopilot of a replica does this, and nobody has to run a command for it.
-  if (resolved.place === null && policy.introduction().config.voters.length === 0) void waitToBeAdded(opened, policy);
+  if (resolved.place === null && policy.introduction().config.voters.length === 0)
+    void waitToBeAdded(opened, policy);
   return transport;
 }
 

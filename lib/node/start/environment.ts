@@ -54,7 +54,8 @@ async function openFiles(
     signal: options.joinSignal,
     tellPredecessor: async () => {
       const succeeds = identityIn(options.dataDir)?.incarnation;
-      if (succeeds !== undefined) await introduce(resolved.peerAddress, TELL_MS, closing.signal, { succeeds });
+      if (succeeds !== undefined)
+        await introduce(resolved.peerAddress, TELL_MS, closing.signal, { succeeds });
     },
   };
   const wanted = {

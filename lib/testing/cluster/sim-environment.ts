@@ -93,7 +93,8 @@ export function simEnvironment(
     ...(options.join === true ? { bootstrap: nobody } : {}),
     memory: new PeerFile(disk, DATA_PATH),
     log,
-    introduce: (address, _timeoutMs, _signal, request) => simIntroduce(network, node.id, peerOf(address), versions, listener, request),
+    introduce: (address, _timeoutMs, _signal, request) =>
+      simIntroduce(network, node.id, peerOf(address), versions, listener, request),
     connect: (events, policy) => {
       const transport = new SimTransport({
         network,

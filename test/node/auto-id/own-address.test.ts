@@ -1,5 +1,9 @@
 import t from 'tap';
-import { findOwnAddress, findReplicaAddresses, type OwnMachine } from '../../../lib/node/auto-id/own-address.ts';
+import {
+  findOwnAddress,
+  findReplicaAddresses,
+  type OwnMachine,
+} from '../../../lib/node/auto-id/own-address.ts';
 
 const list = ['node1:1', 'node2:1', '10.0.0.3:1'];
 

@@ -5,12 +5,20 @@ import { nextChanges, type Replica, type Situation } from '../../../lib/node/rep
 const up = { silentMs: null, isReady: true, leaves: false, isListed: true, isNoticed: true };
 const gone = { silentMs: 10, isReady: false };
 const away = { isListed: false, isNoticed: false };
-const voter = (id: number, more: Partial<Replica> = {}): Replica => ({ id, peerAddress: `n${id}:1`, votes: true, ...up, ...more });
+const voter = (id: number, more: Partial<Replica> = {}): Replica => ({
+  id,
+  peerAddress: `n${id}:1`,
+  votes: true,
+  ...up,
+  ...more,
+});
 const learner = (id: number, more: Partial<Replica> = {}): Replica => voter(id, { votes: false, ...more });
 
 function next(members: readonly Replica[], more: Partial<Situation> = {}): string {
   const [change] = nextChanges({ members, announced: [], voters: 3, replaceAfterMs: 10, ...more });
-  return change === undefined ? 'nothing' : `${change.target.voters.join()} / ${change.target.learners!.join()}`;
+  return change === undefined
+    ? 'nothing'
+    : `${change.target.voters.join()} / ${change.target.learners!.join()}`;
 }
 
 t.test('the rules, one by one', async (t) => {
@@ -46,21 +54,32 @@ t.test('no change costs a majority, removes a node that answers, or lets the lis
   const isMost = (voters: readonly Replica[], fits: (one: Replica) => boolean): boolean =>
     2 * voters.filter(fits).length > voters.length;
   let changes = 0;
-  const property = fc.property(fc.array(member, { maxLength: 8 }), fc.integer({ min: 1, max: 5 }), (drawn, wanted) => {
-    const members = drawn.map((one, i) => ({ ...one, id: i + 1, isReady: one.silentMs === null, isNoticed: one.isListed }));
-    const before = members.filter(({ votes }) => votes);
-    if (!isMost(before, (one) => one.isReady) || isMost(before, (one) => !one.isNoticed)) return true;
-    return nextChanges({ members, announced: [], voters: wanted, replaceAfterMs: 10 }).every(({ target }) => {
-      changes++;
-      const after = members.filter(({ id }) => target.voters.includes(id));
-      const removed = members.filter((one) => !after.includes(one) && !target.learners!.includes(one.id));
-      return (
-        isMost(after, (one) => one.isReady) &&
-        !isMost(after, (one) => !one.isNoticed) &&
-        removed.every((one) => !one.isReady)
+  const property = fc.property(
+    fc.array(member, { maxLength: 8 }),
+    fc.integer({ min: 1, max: 5 }),
+    (drawn, wanted) => {
+      const members = drawn.map((one, i) => ({
+        ...one,
+        id: i + 1,
+        isReady: one.silentMs === null,
+        isNoticed: one.isListed,
+      }));
+      const before = members.filter(({ votes }) => votes);
+      if (!isMost(before, (one) => one.isReady) || isMost(before, (one) => !one.isNoticed)) return true;
+      return nextChanges({ members, announced: [], voters: wanted, replaceAfterMs: 10 }).every(
+        ({ target }) => {
+          changes++;
+          const after = members.filter(({ id }) => target.voters.includes(id));
+          const removed = members.filter((one) => !after.includes(one) && !target.learners!.includes(one.id));
+          return (
+            isMost(after, (one) => one.isReady) &&
+            !isMost(after, (one) => !one.isNoticed) &&
+            removed.every((one) => !one.isReady)
+          );
+        },
       );
-    });
-  });
+    },
+  );
   fc.assert(property, { seed: 1, numRuns: 5000 });
   t.ok(changes > 500, `${changes} changes were checked`);
 });

@@ -104,16 +104,25 @@ t.test('on a shared volume: a rolling deployment, and a start at new addresses',
   const old = await replicas.startMany(3);
   t.equal(await count(old[0]!), 1);
   const fresh = await replicas.startMany(3);
-  await replicas.become([1, 2, 3], fresh.map(({ id }) => id));
+  await replicas.become(
+    [1, 2, 3],
+    fresh.map(({ id }) => id),
+  );
   for (const node of fresh) await node.ready();
   for (const node of old) await replicas.stop(node, true);
-  await replicas.become(fresh.map(({ id }) => id), [1, 2, 3]);
+  await replicas.become(
+    fresh.map(({ id }) => id),
+    [1, 2, 3],
+  );
   t.equal(await count(fresh[0]!), 2, 'none of the first three is left');
 
   await replicas.stopAll();
   rmSync(path.join(replicas.dataDir, '1'), { recursive: true });
   const again = await replicas.startMany(2);
-  t.ok(again.every(({ id }) => id > 3), 'the voters are started first');
+  t.ok(
+    again.every(({ id }) => id > 3),
+    'the voters are started first',
+  );
   t.equal(await count(again[0]!), 3);
 });
 
@@ -159,7 +168,10 @@ t.test('a replica that was removed meanwhile joins as a new node', async (t) => 
 t.test('replicas with directories of their own share a list; a learner moves', async (t) => {
   const replicas = new Replicas(t, { cluster: await list(), ...quick });
   const own = (i: number): Settings => ({ dataDir: path.join(replicas.dataDir, `own-${i}`) });
-  t.same((await replicas.startMany(3, own)).map(({ id }) => id), [1, 2, 3]);
+  t.same(
+    (await replicas.startMany(3, own)).map(({ id }) => id),
+    [1, 2, 3],
+  );
   const [here, there] = await list();
   const learner = await replicas.start({ ...own(3), peerAddress: here });
   t.equal(await count(learner), 1);

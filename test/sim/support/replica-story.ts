@@ -153,7 +153,9 @@ export class ReplicaStory {
 
   #hasMajority({ voters, outgoing }: Config, without: NodeId = 0): boolean {
     const isThere = (id: NodeId): boolean => id !== without && !this.#lost.has(id);
-    return [voters, outgoing].every((ids) => ids.length === 0 || ids.filter(isThere).length >= majority(ids.length));
+    return [voters, outgoing].every(
+      (ids) => ids.length === 0 || ids.filter(isThere).length >= majority(ids.length),
+    );
   }
 
   async #pass(ms: number): Promise<void> {
@@ -212,7 +214,8 @@ export class ReplicaStory {
     const { peerAddress: address } = memberOf(last);
     const silent = { address, said: 'no answer' };
     if (isGone || !this.#simulation.network.connects(asker.last, last)) return silent;
-    if (node !== null) return { address, said: node.listening?.introduction(spokenVersions, { about }) ?? silent.said };
+    if (node !== null)
+      return { address, said: node.listening?.introduction(spokenVersions, { about }) ?? silent.said };
     const none = { incarnation: '', clientAddress: '', empty: true, config: nobody, configIndex: 0 };
     return { address, said: { ...none, clusterId: 'simulation', nodeId: 0, peerAddress: address } };
   }
@@ -223,7 +226,8 @@ export class ReplicaStory {
     if (leader?.raft?.members().changing !== false) return false;
     const { voters, learners } = leader.core.config;
     const running = this.#slots.filter(({ isGone }) => !isGone);
-    const isMember = ({ node }: Slot): boolean => node?.up === true && [...voters, ...learners].includes(node.id);
+    const isMember = ({ node }: Slot): boolean =>
+      node?.up === true && [...voters, ...learners].includes(node.id);
     const voting = running.filter(({ node }) => voters.includes(node?.id ?? 0));
     const listed = this.#slots.slice(0, this.#voters).filter(({ isGone }) => !isGone);
     const wanted = Math.min(this.#voters, this.#isShared ? running.length : listed.length);

@@ -1,0 +1,29 @@
+import t from 'tap';
+import { Client } from '../../../lib/index.ts';
+import { startOneNode } from '../../node/support/one-node.ts';
+import { until } from '../../support/until.ts';
+
+const node = await startOneNode(t);
+const client = Client.local(node);
+
+t.test('the limit holds over all clients, for each key', async (t) => {
+  const rule = { limit: 3, perMs: 600_000 };
+  const [one, other] = [client, Client.local(node)].map((each) => each.rateLimiter('logins', rule));
+  const answers = await Promise.all([one, other, one, other, one].map((limiter) => limiter!.take('ann')));
+  t.equal(answers.filter(({ allowed }) => allowed).length, 3);
+  t.same(answers.map(({ remaining }) => remaining).sort(), [0, 0, 0, 1, 2]);
+  t.ok(answers.every(({ resetMs }) => resetMs > 0 && resetMs <= rule.perMs));
+  for (const key of ['bob', 'x'.repeat(1000), `${'x'.repeat(1000)}y`])
+    t.match(await one!.take(key), { allowed: true, remaining: 2 });
+  await other!.reset('ann');
+  t.match(await one!.take('ann'), { allowed: true, remaining: 2 });
+});
+
+t.test('refused calls do not prolong a window', async (t) => {
+  const limiter = client.rateLimiter('short', { limit: 1, perMs: 50 });
+  await limiter.take('ann');
+  await until('the next window', async () => (await limiter.take('ann')).allowed);
+  t.throws(() => client.rateLimiter('a/b', { limit: 1, perMs: 1 }), { code: 'BAD_OPTION' });
+  t.throws(() => client.rateLimiter('a', { limit: 1 } as never), { message: /^perMs must be/ });
+  await t.rejects(limiter.take(undefined as never), TypeError);
+});
