@@ -42,16 +42,25 @@ export class CommandFields {
 
   /** Returns the operation; −1: there is none. */
   begin(bytes: Uint8Array, start: number, end: number): number {
-    this.problem = '';
-    this.#left = arrayLength(bytes, start, end);
-    if (this.#left < 1) return this.#fail('A command is an array [op, …].');
-    this.#bytes = bytes;
-    this.#at = start + headerBytes(bytes[start]!);
-    this.#end = end;
+    if (this.open(bytes, start, end) < 1) return this.#fail('A command is an array [op, …].');
     const op = readUint(bytes, this.#at, end);
     if (op < 0) return this.#fail('The operation is not a number.');
     this.#skipScalar();
     return op;
+  }
+
+  /** Begins to read an array within a command. Returns the number of its elements; negative if it is no array. */
+  open(bytes: Uint8Array, start: number, end: number): number {
+    this.problem = '';
+    this.#bytes = bytes;
+    this.#at = start + headerBytes(bytes[start]!);
+    this.#end = end;
+    return (this.#left = arrayLength(bytes, start, end));
+  }
+
+  /** Where the next field begins. */
+  get position(): number {
+    return this.#at;
   }
 
   /** Whether the next field is there and not nil. Skips a nil. */
@@ -119,9 +128,9 @@ export class CommandFields {
   }
 
   /** Reads a value of any type without decoding it. */
-  value(what: string, maxBytes: number, maxDepth: number = Limits.maxValueDepth): void {
+  value(what: string, maxBytes: number): void {
     if (!this.#isThere(what)) return;
-    const next = msgpackEnd(this.#bytes, this.#at, this.#end, maxDepth);
+    const next = msgpackEnd(this.#bytes, this.#at, this.#end, Limits.maxValueDepth);
     if (next < 0) this.#fail(`The ${what} is cut off, not msgpack, or nested too deeply.`);
     else if (next - this.#at > maxBytes) this.#fail(`The ${what} has more than ${maxBytes} bytes.`);
     else {
@@ -129,24 +138,6 @@ export class CommandFields {
       this.valueEnd = this.#at = next;
       this.#left--;
     }
-  }
-
-  /** Reads an array of values, which then lie back to back from `valueStart` to `valueEnd`. Returns their number. */
-  values(what: string, least: number, most: number): number {
-    if (!this.#isThere(what)) return 0;
-    const bytes = this.#bytes;
-    const end = this.#end;
-    const count = arrayLength(bytes, this.#at, end);
-    if (count < least || count > most)
-      return this.#fail(`The ${what} must be an array of ${least} to ${most}.`, 0);
-    let at = (this.valueStart = this.#at + headerBytes(bytes[this.#at]!));
-    // There may be millions of one-byte values, and a function call for each would dominate the time.
-    for (let i = 0; i < count && at >= 0; i++)
-      at = at < end && isOneByte(bytes[at]!) ? at + 1 : msgpackEnd(bytes, at, end, Limits.maxValueDepth);
-    if (at < 0) return this.#fail(`One of the ${what} is cut off, not msgpack, or nested too deeply.`, 0);
-    this.valueEnd = this.#at = at;
-    this.#left--;
-    return count;
   }
 
   /** Returns whether the command is valid and has no more fields. */

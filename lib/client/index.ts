@@ -52,7 +52,7 @@ export type {
   Stock,
   TickMeta,
 } from '../machine/state-machine.ts';
-export type { StackInfo } from '../machine/stacks/operations.ts';
+export type { StackInfo } from './stacks/stack-codec.ts';
 export { Stack, type StackCalls } from './stacks/stack.ts';
 export type { ListOptions, StackClient } from './stacks/stack-client.ts';
 export type {
@@ -64,7 +64,7 @@ export type {
   MapInfo,
   MapPage,
   MapTransaction,
-} from '../machine/maps/operations.ts';
+} from './maps/map-codec.ts';
 export {
   type DeleteOptions,
   type MapListOptions,
@@ -79,7 +79,7 @@ export { MergedSet } from './merged/merged-set.ts';
 export type { WatchOptions } from './maps/watch-map.ts';
 export type { AddOptions, CounterInfo, ExpiringCount } from './counters/counter.ts';
 export { Counter } from './counters/counter.ts';
-export type { LockHolder, LockInfo, LockState, LockWaiter } from '../machine/locks/operations.ts';
+export type { LockHolder, LockInfo, LockState, LockWaiter } from './locks/lock-codec.ts';
 export { Election } from './locks/election.ts';
 export { HeldLock } from './locks/held-lock.ts';
 export { type AcquireOptions, Lock } from './locks/lock.ts';

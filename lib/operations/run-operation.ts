@@ -15,7 +15,7 @@ import type { Answer, Client, ReadLevelName } from '../client/index.ts';
 import { claimForOwner, type OwnerRequest } from '../client/locks/claim-for-owner.ts';
 import { type PartCalls, runSteps } from '../client/part-calls.ts';
 import { isPassing } from '../client/persist.ts';
-import { type MapTransaction, writeTransaction } from '../machine/maps/operations.ts';
+import { type MapTransaction, writeTransaction } from '../client/maps/map-codec.ts';
 import { nextTimeOf, ruleOf, type SentRule } from '../machine/queues/recurrence.ts';
 import { machineError } from '../machine/shared/answer-value.ts';
 import { AS_BYTES, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';

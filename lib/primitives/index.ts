@@ -12,13 +12,13 @@ export type {
   MapInfo,
   MapPage,
   MapTransaction,
-} from '../machine/maps/operations.ts';
+} from '../client/maps/map-codec.ts';
 export { BullPart } from '../machine/bullmq/bull-part.ts';
 export { CounterPart } from '../machine/counters/counter-part.ts';
 export type { AddOptions, CounterInfo, ExpiringCount } from '../client/counters/counter.ts';
 export { Counter } from '../client/counters/counter.ts';
 export { type LockHolders, LockPart } from '../machine/locks/lock-part.ts';
-export type { LockHolder, LockInfo, LockState, LockWaiter } from '../machine/locks/operations.ts';
+export type { LockHolder, LockInfo, LockState, LockWaiter } from '../client/locks/lock-codec.ts';
 export { Election } from '../client/locks/election.ts';
 export { HeldLock } from '../client/locks/held-lock.ts';
 export { type AcquireOptions, Lock } from '../client/locks/lock.ts';

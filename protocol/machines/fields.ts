@@ -118,7 +118,7 @@ export function pageFields(what: string, maxBytes: number): readonly [Field, Fie
   return [
     optional(text('prefix', { min: 0, max: maxBytes, help: `list only ${what}s that begin with this` })),
     optional(text('after', { min: 0, max: maxBytes, help: `list only ${what}s after this one` })),
-    optional(integer('limit', { max: 2 ** 32, help: `list at most this many ${what}s` })),
+    optional(integer('limit', { help: `list at most this many ${what}s` })),
   ];
 }
 

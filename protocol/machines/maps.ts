@@ -15,6 +15,7 @@ export const MapOp = {
   put: 20,
   delete: 21,
   transact: 22,
+  clear: 23,
   get: 30,
   list: 31,
   count: 32,
@@ -48,6 +49,8 @@ const ifLock = optional(
   lock('ifLock', { help: 'only if NAME:TOKEN, such as $CORDWOOD_LOCK, still holds the lock' }),
 );
 const [prefix, after, limit] = pageFields('key', MAX_MAP_KEY_BYTES);
+/** Never empty: that may come from a variable that is not set, and would delete everything. */
+const cleared = { ...prefix, min: 1, help: 'delete only keys that begin with this' };
 const withValues = optional(
   flag('withValues', { word: 'values', json: 'values', help: 'also list the values, after another tab' }),
 );
@@ -135,6 +138,20 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       shows: 'count',
       http: 'GET /v1/maps/:name?count',
       command: 'map count <name> [prefix]',
+    }),
+    clear: write([name, cleared, after, ifLock], {
+      summary: 'delete all keys of a map, or those with a prefix',
+      help:
+        'Deletes all keys of a map, or those with a prefix, and prints their number. This is done in pieces, so others ' +
+        'may see a part of it; after an error, repeat it.',
+      since: 2,
+      makesRoom: true,
+      takes: [name, cleared, ifLock],
+      answers: [integer('deleted'), optional(text('after'))],
+      run: (fields, send) => inPieces(Maps.clear, 'deleted', fields, send),
+      shows: 'deleted',
+      http: 'DELETE /v1/maps/:name',
+      command: 'map clear <name> [prefix]',
     }),
     transact: write([data('conditions'), data('changes'), ifLock], {
       summary: 'make several changes, all or none',

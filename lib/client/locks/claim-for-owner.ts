@@ -1,10 +1,5 @@
 import { Locks, MAX_WAITING_LEASE_MS } from '../../../protocol/machines/locks.ts';
-import {
-  type ClaimState,
-  decodeClaim,
-  type LockRequest,
-  writeAcquire,
-} from '../../machine/locks/operations.ts';
+import { type ClaimState, decodeClaim, type LockRequest, writeAcquire } from './lock-codec.ts';
 import { pause } from '../../util/runtime.ts';
 import { ENDED, endOf, keyOfStep, type SendStep, takeStep } from '../calls/keyed-steps.ts';
 import { encodeBody } from '../calls/request-body.ts';

@@ -7,7 +7,7 @@ import {
   type LockRequest,
   writeAcquire,
   writeRelease,
-} from '../../machine/locks/operations.ts';
+} from './lock-codec.ts';
 import { pause } from '../../util/runtime.ts';
 import { MAX_TIMER_MS } from '../../util/check-options.ts';
 import type { CallOptions } from '../options.ts';

@@ -1,5 +1,5 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
-import type { WrittenText } from '../../machine/locks/operations.ts';
+import type { WrittenText } from './lock-codec.ts';
 import type { Runtime } from '../../util/runtime.ts';
 
 /**

@@ -1,9 +1,8 @@
-import { LockOp } from '../../../protocol/machines/locks.ts';
-import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { decodeLockState, type LockHolder, type LockState } from '../../machine/locks/operations.ts';
+import { Locks } from '../../../protocol/machines/locks.ts';
+import type { LockHolder, LockState } from './lock-codec.ts';
 import { MAX_TIMER_MS } from '../../util/check-options.ts';
 import type { QueryOptions } from '../client-core.ts';
-import type { PartCalls } from '../part-calls.ts';
+import { call, type PartCalls } from '../part-calls.ts';
 import { leavable, untilLeft } from '../leavable.ts';
 import { persist } from '../persist.ts';
 import type { HeldLock } from './held-lock.ts';
@@ -43,9 +42,7 @@ export class Election<Value = unknown> {
 
   /** Resolves to the leader, or to null if there is none. */
   async leader(options?: QueryOptions): Promise<LockHolder<Value> | null> {
-    const state = await this.#calls.read(options, decodeLockState, (out) => {
-      writeValue(out, [LockOp.holders, this.name]);
-    });
+    const state = await call<LockState>(this.#calls, Locks.holders, { name: this.name }, options);
     return leaderOf<Value>(state);
   }
 
@@ -87,11 +84,11 @@ export class Election<Value = unknown> {
   }
 
   /** Waits until the leader has another token than `known`. */
-  #ask(known: number | null, signal: AbortSignal): Promise<LockState> {
-    const waits = { level: 'local', timeoutMs: WAIT_MS + PATIENCE_MS } as const;
-    return this.#calls.read({ ...(known === null ? {} : waits), signal }, decodeLockState, (out) => {
-      writeValue(out, [LockOp.holders, this.name, ...(known === null ? [] : [known, WAIT_MS])]);
-    });
+  #ask(token: number | null, signal: AbortSignal): Promise<LockState> {
+    const { name } = this;
+    if (token === null) return call(this.#calls, Locks.holders, { name }, { signal });
+    const patiently = { signal, level: 'local', timeoutMs: WAIT_MS + PATIENCE_MS } as const;
+    return call(this.#calls, Locks.holders, { name, token, waitMs: WAIT_MS }, patiently);
   }
 }
 

@@ -1,7 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { LockOp } from '../../../protocol/machines/locks.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { decodeClaim, type LockRequest } from '../../machine/locks/operations.ts';
+import { decodeClaim, type LockRequest } from './lock-codec.ts';
 import type { PartCalls } from '../part-calls.ts';
 
 import { type GrantedClaim, releaseLock, renewAtMs, safeUntilMs } from './claim-lock.ts';

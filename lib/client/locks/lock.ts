@@ -1,21 +1,15 @@
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import {
   DEFAULT_LEASE_MS,
-  LockOp,
+  Locks,
   MAX_LEASE_MS,
   MAX_LOCK_DELAY_MS,
 } from '../../../protocol/machines/locks.ts';
-import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import {
-  decodeLockState,
-  decodeWaiting,
-  type LockState,
-  type LockWaiter,
-} from '../../machine/locks/operations.ts';
+import type { LockState, LockWaiter } from './lock-codec.ts';
 import { checkOptions, MAX_TIMER_MS, type Rules, signal, wholeNumber } from '../../util/check-options.ts';
 import { rejectWithCallerStack } from '../calls/reject-with-caller-stack.ts';
 import type { QueryOptions } from '../client-core.ts';
-import type { PartCalls } from '../part-calls.ts';
+import { call, type PartCalls } from '../part-calls.ts';
 import { claimLock, type ResultOf } from './claim-lock.ts';
 import { ClaimOwner } from './claim-owner.ts';
 import { HeldLock } from './held-lock.ts';
@@ -98,16 +92,12 @@ export class Lock {
 
   /** Resolves to the clients that hold the lock, and the number of waiting ones. */
   state(options?: QueryOptions): Promise<LockState> {
-    return this.#calls.read(options, decodeLockState, (out) => {
-      writeValue(out, [LockOp.holders, this.name]);
-    });
+    return call(this.#calls, Locks.holders, { name: this.name }, options);
   }
 
   /** Resolves to the clients that wait, up to 1000 of them, in the order in which they will get the lock. */
   waiting(options?: QueryOptions): Promise<LockWaiter[]> {
-    return this.#calls.read(options, decodeWaiting, (out) => {
-      writeValue(out, [LockOp.waiting, this.name]);
-    });
+    return call(this.#calls, Locks.waiting, { name: this.name }, options);
   }
 }
 

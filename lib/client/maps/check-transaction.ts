@@ -1,6 +1,6 @@
 import { badArgument } from '../../../protocol/errors.ts';
 import { assertKnown } from '../../util/check-options.ts';
-import type { MapTransaction } from '../../machine/maps/operations.ts';
+import type { MapTransaction } from './map-codec.ts';
 
 const TRANSACTION = ['conditions', 'changes', 'ifLock'];
 /** Fields of entries and events have no effect in a change or a condition, but programs make these from such objects. */

@@ -1,12 +1,9 @@
 import { badArgument } from '../../../protocol/errors.ts';
-import { MapOp } from '../../../protocol/machines/maps.ts';
+import { MapOp, Maps } from '../../../protocol/machines/maps.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import {
-  decodeCount,
   decodeDeleted,
-  decodeEntry,
   decodeEntryValue,
-  decodePage,
   decodeRevision,
   type LockCondition,
   type MapEntry,
@@ -17,11 +14,11 @@ import {
   writeKeyOp,
   writePut,
   writeTransaction,
-} from '../../machine/maps/operations.ts';
+} from './map-codec.ts';
 import type { Decode } from '../calls/call.ts';
 import { assertLastOptions } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../client-core.ts';
-import type { PartCalls } from '../part-calls.ts';
+import { call, callInSteps, type PartCalls } from '../part-calls.ts';
 import { checkTransaction } from './check-transaction.ts';
 import { type KeepOptions, KeptEntry } from './kept-entry.ts';
 import { watchMap, type WatchOptions } from './watch-map.ts';
@@ -78,9 +75,7 @@ export class ReplicatedMap<Value = unknown> {
 
   /** Resolves to a value with its revision, for `ifRevision`; to undefined if there is no such key. */
   async entry(key: string, options?: QueryOptions): Promise<MapEntry<Value> | undefined> {
-    const found = await this.#calls.read(options, decodeEntry, (out) => {
-      writeKeyOp(out, MapOp.get, this.name, key);
-    });
+    const found = await call<object | undefined>(this.#calls, Maps.get, { name: this.name, key }, options);
     return found === undefined ? undefined : ({ key, ...found } as MapEntry<Value>);
   }
 
@@ -160,8 +155,8 @@ export class ReplicatedMap<Value = unknown> {
     if (!Number.isSafeInteger(pageSize) || pageSize < 1)
       throw badArgument(new RangeError(`pageSize must be a whole number from 1 up, not ${String(pageSize)}`));
     for (let after: string | null = options.after ?? null; ;) {
-      const query: unknown[] = [MapOp.list, this.name, prefix, after, pageSize];
-      const page: MapPage<Value> = await this.#ask(options, decodePage as Decode<MapPage<Value>>, query);
+      const fields = { name: this.name, prefix, after, limit: pageSize };
+      const page: MapPage<Value> = await call(this.#calls, Maps.list, fields, options);
       yield page;
       if (!page.more) return;
       after = page.entries.at(-1)!.key;
@@ -170,14 +165,18 @@ export class ReplicatedMap<Value = unknown> {
 
   /** Resolves to the number of keys, or of those that begin with `prefix`. */
   async count(prefix = '', options?: QueryOptions): Promise<number> {
-    let sum = 0;
-    for (let from: string | null = null; ;) {
-      const query: unknown[] = [MapOp.count, this.name, prefix, from];
-      const counted = await this.#ask(options, decodeCount, query);
-      sum += counted.keys;
-      if (counted.after === null) return sum;
-      from = counted.after;
-    }
+    return (
+      await callInSteps<{ count: number }>(this.#calls, Maps.count, { name: this.name, prefix }, options)
+    ).count;
+  }
+
+  /**
+   * Deletes all keys, or those that begin with `prefix`, and resolves to their number. This is done in pieces of 500 keys,
+   * so others may see a part of it. After an error, call it again. An empty prefix is refused.
+   */
+  async clear(prefix?: string, options?: Omit<DeleteOptions, 'ifRevision'>): Promise<number> {
+    const fields = { name: this.name, prefix, ifLock: options?.ifLock };
+    return (await callInSteps<{ deleted: number }>(this.#calls, Maps.clear, fields, options)).deleted;
   }
 
   /**
@@ -192,11 +191,5 @@ export class ReplicatedMap<Value = unknown> {
    */
   watch(prefix = '', options: WatchOptions = {}): AsyncGenerator<MapEvent<Value>, void, undefined> {
     return watchMap<Value>(this, this.#calls, prefix, options);
-  }
-
-  #ask<T>(options: QueryOptions | undefined, decode: Decode<T>, query: unknown): Promise<T> {
-    return this.#calls.read(options, decode, (out) => {
-      writeValue(out, query);
-    });
   }
 }

@@ -1,10 +1,9 @@
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
-import { MapOp } from '../../../protocol/machines/maps.ts';
-import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { Maps } from '../../../protocol/machines/maps.ts';
 import { assertKnown } from '../../util/check-options.ts';
-import { decodeChanges, type MapEvent, type MapPage } from '../../machine/maps/operations.ts';
+import type { MapEvent, MapPage } from './map-codec.ts';
 import type { ReadLevelName } from '../options.ts';
-import type { PartCalls } from '../part-calls.ts';
+import { call, type PartCalls } from '../part-calls.ts';
 import { leavable, untilLeft } from '../leavable.ts';
 import { persist } from '../persist.ts';
 
@@ -30,7 +29,11 @@ const WAIT_MS = 20_000;
 /** Extra time for the node to send that answer. */
 const PATIENCE_MS = 10_000;
 
-type Changes = ReturnType<typeof decodeChanges>;
+interface Changes {
+  readonly position: number;
+  /** A deletion has no value. */
+  readonly changes: readonly { readonly key: string; readonly revision: number }[];
+}
 
 /** See `ReplicatedMap.watch`. */
 export function watchMap<Value>(
@@ -47,14 +50,13 @@ export function watchMap<Value>(
   const signal = untilLeft(options.signal, leaving);
   const ask = (from: number | null, level: ReadLevelName = 'local'): Promise<Changes> =>
     persist(calls.runtime, signal, () =>
-      calls.read(
-        // The level `local` is also used to find the first position. A linearizable read may be answered after a put that
-        // was called later, and the watch would miss that put. A node that is behind only reports a few earlier changes.
+      // The level `local` is also used to find the first position. A linearizable read may be answered after a put that
+      // was called later, and the watch would miss that put. A node that is behind only reports a few earlier changes.
+      call(
+        calls,
+        Maps.changes,
+        { name: map.name, prefix, position: from, waitMs: WAIT_MS },
         { level, signal, timeoutMs: WAIT_MS + PATIENCE_MS },
-        decodeChanges,
-        (out) => {
-          writeValue(out, [MapOp.changes, map.name, prefix, from, WAIT_MS]);
-        },
       ),
     );
   // The position is asked for at once, so that the watch includes changes made before its first event is awaited.
@@ -77,9 +79,10 @@ export function watchMap<Value>(
         if (options.progress === true) yield { type: 'progress', revision: position };
       } else if (now !== null) position = (await now).position;
       for (;;) {
-        const { position: next, events: found } = await ask(position);
-        for (const event of found as (MapEvent<Value> & { key: string })[])
-          if (event.revision > listed.revisionOf(event.key)) yield event;
+        const { position: next, changes } = await ask(position);
+        for (const change of changes)
+          if (change.revision > listed.revisionOf(change.key))
+            yield { type: 'value' in change ? 'put' : 'delete', ...change } as MapEvent<Value>;
         position = next;
         if (position >= listed.last) listed.clear();
         if (options.progress === true) yield { type: 'progress', revision: position };

@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { badArgument, type CordwoodError } from '../../../protocol/errors.ts';
-import { StackOp } from '../../../protocol/machines/stacks.ts';
+import { StackOp, Stacks } from '../../../protocol/machines/stacks.ts';
 import { isBytes } from '../../../protocol/msgpack/encodable.ts';
 import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-header.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
@@ -15,7 +15,8 @@ import {
   type StackInfo,
   writeList,
   writeStackOp,
-} from '../../machine/stacks/operations.ts';
+} from './stack-codec.ts';
+import { AS_OBJECTS, writeRequest } from '../../machine/shared/operation-codec.ts';
 import type { Decode } from '../calls/call.ts';
 import { notBytes } from '../calls/request-body.ts';
 import type { CallOptions } from '../options.ts';
@@ -45,6 +46,17 @@ export class StackClient extends ClientCore {
   /** Deletes a stack and all its values. Resolves to false if the stack did not exist. */
   drop(name: string, options?: CommandOptions): Promise<boolean> {
     return this.#writeStack(StackOp.drop, name, options, decodeFound);
+  }
+
+  /**
+   * Gives a stack another name, in one step. Resolves to its size.
+   *
+   * @throws CordwoodError `NOT_FOUND` if the stack does not exist, `CONFLICT` if one with the new name does
+   */
+  rename(name: string, to: string, options?: CommandOptions): Promise<number> {
+    return this.#write(options, 64, decodeSize, (out) => {
+      writeRequest(out, Stacks.rename, { name, to }, AS_OBJECTS);
+    });
   }
 
   /** Pushes a value onto a stack, and creates the stack if necessary. Resolves to the new size. */

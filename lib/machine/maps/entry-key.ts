@@ -1,13 +1,9 @@
-import { isUtf8 } from 'node:buffer';
 import { viewOf } from '../../../protocol/byte-writer.ts';
 import { MAX_MAP_KEY_BYTES, MAX_MAP_NAME_BYTES } from '../../../protocol/machines/maps.ts';
-import { headerBytes, strLength } from '../../bytes/msgpack-in-place.ts';
-import { LastView } from '../../bytes/short-copy.ts';
-
-const sources = new LastView();
 
 /** Space before a key for the time at which its entry expires. */
 export const TIME_BYTES = 8;
+export const ZERO_IN_NAME = 'The name of a map must not have a zero character.';
 
 /**
  * The key of an entry in the store, which contains the entries of all maps: the name of the map, a zero byte, and the
@@ -21,32 +17,18 @@ export class EntryKey {
   end = 0;
   /** Offset at which the name of the map ends. */
   nameEnd = 0;
-  problem = '';
 
   /**
-   * Reads the name of a map and a key. Returns where they end; −1: they are not valid, and `problem` contains the
-   * reason.
+   * Completes a key whose name was copied to `TIME_BYTES`, and whose key follows one byte after it. If that key is
+   * empty, this one sorts before all keys of the map. Returns false if the name is not valid.
    */
-  read(source: Uint8Array, at: number, end: number): number {
-    const key = this.readName(source, at, end);
-    return key < 0 ? key : this.readKey(source, key, end);
-  }
-
-  /** Reads the name of a map. Until a key is read, this key sorts before all keys of that map. */
-  readName(source: Uint8Array, at: number, end: number): number {
-    const next = this.#read(source, at, end, TIME_BYTES, MAX_MAP_NAME_BYTES, 'name of a map');
-    if (next < 0) return next;
+  complete(nameEnd: number, end: number): boolean {
     const { bytes } = this;
-    for (let i = TIME_BYTES; i < this.end; i++)
-      if (bytes[i] === 0) return this.#fail('The name of a map has no zero character.');
-    this.nameEnd = this.end;
-    bytes[this.end++] = 0;
-    return next;
-  }
-
-  /** Reads a key in the map whose name was read last. `minBytes` is 0 if the key may be empty. */
-  readKey(source: Uint8Array, at: number, end: number, minBytes = 1): number {
-    return this.#read(source, at, end, this.nameEnd + 1, MAX_MAP_KEY_BYTES, 'key', minBytes);
+    for (let i = TIME_BYTES; i < nameEnd; i++) if (bytes[i] === 0) return false;
+    bytes[nameEnd] = 0;
+    this.nameEnd = nameEnd;
+    this.end = end;
+    return true;
   }
 
   /** Copies the key of an entry from a cursor. */
@@ -60,56 +42,6 @@ export class EntryKey {
   setTime(timeMs: number): void {
     this.#view.setUint32(0, Math.floor(timeMs / 4_294_967_296));
     this.#view.setUint32(4, timeMs >>> 0);
-  }
-
-  #read(
-    source: Uint8Array,
-    at: number,
-    end: number,
-    target: number,
-    maxBytes: number,
-    what: string,
-    minBytes = 1,
-  ): number {
-    const tag = at < end ? source[at]! : 0;
-    let length = tag & 0x1f;
-    if ((tag & 0xe0) === 0xa0) at++;
-    else {
-      length = strLength(source, at, end);
-      if (length < 0) return this.#fail(`The ${what} is not a string.`);
-      at += headerBytes(tag);
-    }
-    if (length < minBytes || length > maxBytes)
-      return this.#fail(`The ${what} must have ${minBytes} to ${maxBytes} bytes.`);
-    const next = at + length;
-    if (next > end) return this.#fail(`The ${what} is cut off.`);
-    if (!this.#copy(source, at, next, target) && !isUtf8(source.subarray(at, next)))
-      return this.#fail(`The ${what} is not UTF-8.`);
-    this.end = target + length;
-    return next;
-  }
-
-  /** Copies `source[at, end)` to `target`. Returns whether all of it is ASCII. */
-  #copy(source: Uint8Array, at: number, end: number, target: number): boolean {
-    const from = sources.of(source);
-    const to = this.#view;
-    let all = 0;
-    for (; at + 4 <= end; at += 4, target += 4) {
-      const word = from.getInt32(at);
-      all |= word;
-      to.setInt32(target, word);
-    }
-    for (; at < end; at++, target++) {
-      const byte = from.getUint8(at);
-      all |= byte;
-      to.setUint8(target, byte);
-    }
-    return (all & 0x80808080) === 0;
-  }
-
-  #fail(problem: string): number {
-    this.problem = problem;
-    return -1;
   }
 }
 

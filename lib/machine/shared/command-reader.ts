@@ -1,12 +1,25 @@
-import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { isUtf8 } from 'node:buffer';
+import { type ByteWriter, viewOf } from '../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../protocol/constants.ts';
 import type { Field } from '../../../protocol/machines/fields.ts';
 import type { Operation, Operations } from '../../../protocol/machines/operation.ts';
-import { CommandFields } from '../../bytes/command-fields.ts';
-import { arrayLength, headerBytes, readUint, writeText } from '../../bytes/msgpack-in-place.ts';
+import {
+  arrayLength,
+  headerBytes,
+  isOneByte,
+  msgpackEnd,
+  readInteger,
+  readUint,
+  strLength,
+  writeText,
+} from '../../bytes/msgpack-in-place.ts';
+import { LastView } from '../../bytes/short-copy.ts';
 import { RELEASE_2 } from '../features.ts';
 
 const NOTHING = Buffer.alloc(0);
+const [NIL, FALSE, TRUE] = [0xc0, 0xc2, 0xc3];
+/** The highest bits of four bytes. Those of ASCII characters are 0. */
+const NOT_ASCII = 0x80808080;
 
 /** Holds one field of the command that was read last. Fields with the same name share a slot. */
 export class Slot {
@@ -15,6 +28,7 @@ export class Slot {
   number = 0;
   /** A text is copied to `bytes[start, end)`. Values and structures are ranges of the command itself. */
   bytes: Buffer = NOTHING;
+  view: DataView = viewOf(NOTHING);
   start = 0;
   end = 0;
   /** The text follows that of this slot, and one byte between them. */
@@ -28,26 +42,22 @@ export class Slot {
   /** Lets texts be copied straight into a key, at an offset or after the text of another slot. */
   copyTo(bytes: Buffer, place: number | Slot): this {
     this.bytes = bytes;
+    this.view = viewOf(bytes);
     if (typeof place === 'number') this.start = place;
     else this.follows = place;
     return this;
   }
 }
 
-const TEXT = 0;
-const UINT = 1;
-const INTEGER = 2;
-const FLAG = 3;
-const VALUE = 4;
-const VALUES = 5;
-const STRUCTURE = 6;
+const [TEXT, NUMBER, FLAG, VALUE, VALUES, STRUCTURE] = [0, 1, 2, 3, 4, 5];
 /** A structure may have values a few levels down, whose own depth the part checks. */
 const MAX_STRUCTURE_DEPTH = Limits.maxValueDepth + 2;
 
 /** A field in the form that is quickest to follow: all steps have the same members. */
 interface Step {
   readonly kind: number;
-  readonly what: string;
+  /** What is said if the field is not valid. */
+  readonly problem: string;
   readonly min: number;
   readonly max: number;
   readonly isOptional: boolean;
@@ -77,7 +87,8 @@ interface Plan {
  * }
  */
 export class CommandReader {
-  readonly #fields = new CommandFields();
+  #problem = '';
+  readonly #sources = new LastView();
   readonly #slots = new Map<string, Slot>();
   /** By the number of the operation. */
   readonly #plans: (Plan | undefined)[] = Array.from({ length: 128 });
@@ -105,7 +116,7 @@ export class CommandReader {
   }
 
   /** Answers what is not valid, with the reader's reason or with one that the machine has found. */
-  refuse(out: ByteWriter, problem: string = this.#fields.problem): number {
+  refuse(out: ByteWriter, problem: string = this.#problem): number {
     writeText(out, problem);
     return Status.badCommand;
   }
@@ -132,37 +143,46 @@ export class CommandReader {
   }
 
   #read(bytes: Uint8Array, start: number, end: number, isWrite: boolean): number {
-    const fields = this.#fields;
-    const op = fields.begin(bytes, start, end);
-    if (op < 0) return -1;
+    const first = bytes[start]!;
+    let op = bytes[start + 1]!;
+    let given = (first & 0x0f) - 1;
+    let at = start + 2;
+    if (!(first > 0x90 && first < 0xa0 && op < 0x80 && at <= end)) {
+      given = arrayLength(bytes, start, end) - 1;
+      op = given < 0 ? -1 : readUint(bytes, start + headerBytes(first), end);
+      if (op < 0) return this.#fail('A command is an array [op, …].');
+      at = msgpackEnd(bytes, start + headerBytes(first), end, 0);
+    }
     const plan = this.#plans[op];
-    if (plan === undefined) fields.problem = 'Unknown operation.';
-    else if (plan.isWrite !== isWrite)
-      fields.problem = isWrite ? 'A query, not a command.' : 'A command, not a query.';
-    else for (const step of plan.steps) this.#readField(step);
-    return fields.end() ? op : -1;
+    if (plan === undefined) return this.#fail('Unknown operation.');
+    if (plan.isWrite !== isWrite)
+      return this.#fail(isWrite ? 'A query, not a command.' : 'A command, not a query.');
+    const { steps } = plan;
+    if (given > steps.length) return this.#fail('The command has too many fields.');
+    const source = this.#sources.of(bytes);
+    for (let i = 0; i < steps.length; i++) {
+      const step = steps[i]!;
+      const { slot, kind } = step;
+      if (slot.follows !== null) slot.start = slot.follows.end + 1;
+      if (step.isOptional && (i >= given || (at < end && bytes[at] === NIL))) {
+        if (i < given) at++;
+        slot.isGiven = false;
+        slot.number = step.fallback;
+        slot.end = slot.start;
+        continue;
+      }
+      slot.isGiven = true;
+      if (i >= given || at >= end) at = -1;
+      else if (kind === TEXT) at = copyText(step, bytes, source, at, end);
+      else at = kind === VALUES ? readValues(step, bytes, at, end) : readOther(step, bytes, at, end);
+      if (at < 0) return this.#fail(step.problem);
+    }
+    return at === end ? op : this.#fail('Unexpected bytes after the command.');
   }
 
-  #readField({ kind, what, min, max, isOptional, fallback, slot }: Step): void {
-    const fields = this.#fields;
-    if (slot.follows !== null) slot.start = slot.follows.end + 1;
-    slot.isGiven = !isOptional || fields.has();
-    if (!slot.isGiven) {
-      slot.number = fallback;
-      slot.end = slot.start;
-    } else if (kind === TEXT) slot.end = fields.text(what, max, slot.bytes, slot.start, min);
-    else if (kind === UINT) slot.number = fields.uint(what, min, max);
-    else if (kind === FLAG) slot.number = fields.flag(what) ? 1 : 0;
-    else if (kind === INTEGER) {
-      slot.number = fields.integer(what);
-      if (slot.number < min || slot.number > max)
-        fields.problem ||= `The ${what} must be a whole number from ${min} to ${max}.`;
-    } else {
-      if (kind === VALUES) slot.number = fields.values(what, min, max);
-      else fields.value(what, max, kind === VALUE ? Limits.maxValueDepth : MAX_STRUCTURE_DEPTH);
-      slot.start = fields.valueStart;
-      slot.end = fields.valueEnd;
-    }
+  #fail(problem: string): number {
+    this.#problem = problem;
+    return -1;
   }
 
   #planOf({ right, makesRoom = false, since, sends }: Operation): Plan {
@@ -179,16 +199,91 @@ export class CommandReader {
     const { name, type, min, max, isOptional = false, fallback = 0 } = field;
     const slot = this.#slots.get(name) ?? new Slot();
     this.#slots.set(name, slot);
-    if (type === 'text' && slot.bytes.length < max) slot.bytes = Buffer.alloc(max);
-    const what = `field "${name}"`;
-    return { kind: kindOf(field), what, min, max, isOptional, fallback: Number(fallback) || 0, slot };
+    if (type === 'text' && slot.bytes.length < max) slot.copyTo(Buffer.alloc(max), 0);
+    const problem = `The field "${name}" must be ${expectedOf(field)}.`;
+    return { kind: kindOf(field), problem, min, max, isOptional, fallback: Number(fallback) || 0, slot };
   }
 }
 
-function kindOf({ type, min }: Field): number {
-  if (type === 'integer' || type === 'time') return min < 0 ? INTEGER : UINT;
+/* These read the field at `at` into its slot. They return where it ends; a negative number if it is not valid. */
+
+function copyText(
+  { slot, min, max }: Step,
+  bytes: Uint8Array,
+  source: DataView,
+  at: number,
+  end: number,
+): number {
+  const tag = bytes[at]!;
+  const isShort = (tag & 0xe0) === 0xa0;
+  const length = isShort ? tag & 0x1f : strLength(bytes, at, end);
+  const start = at + (isShort ? 1 : headerBytes(tag));
+  if (length < min || length > max || start + length > end) return -1;
+  const { view, start: to } = slot;
+  let all = 0;
+  let i = 0;
+  for (; i + 4 <= length; i += 4) {
+    const word = source.getInt32(start + i, true);
+    view.setInt32(to + i, word, true);
+    all |= word;
+  }
+  for (; i < length; i++) {
+    const byte = source.getUint8(start + i);
+    view.setUint8(to + i, byte);
+    all |= byte;
+  }
+  slot.end = to + length;
+  return (all & NOT_ASCII) === 0 || isUtf8(slot.text) ? start + length : -1;
+}
+
+function readOther({ kind, slot, min, max }: Step, bytes: Uint8Array, at: number, end: number): number {
+  if (kind === FLAG) {
+    slot.number = bytes[at]! - FALSE;
+    return bytes[at] === FALSE || bytes[at] === TRUE ? at + 1 : -1;
+  }
+  const next = msgpackEnd(bytes, at, end, kind === STRUCTURE ? MAX_STRUCTURE_DEPTH : Limits.maxValueDepth);
+  if (kind === NUMBER) {
+    const number = (slot.number = readInteger(bytes, at, end));
+    return number >= min && number <= max ? next : -1;
+  }
+  slot.start = at;
+  slot.end = next;
+  return next - at > max ? -1 : next;
+}
+
+/** The values then lie back to back from `start` to `end`. */
+function readValues({ slot, min, max }: Step, bytes: Uint8Array, at: number, end: number): number {
+  const count = (slot.number = arrayLength(bytes, at, end));
+  if (count < min || count > max) return -1;
+  slot.start = at += headerBytes(bytes[at]!);
+  // There may be millions of one-byte values, and a function call for each would dominate the time.
+  for (let i = 0; i < count && at >= 0; i++)
+    at = at < end && isOneByte(bytes[at]!) ? at + 1 : msgpackEnd(bytes, at, end, Limits.maxValueDepth);
+  return (slot.end = at);
+}
+
+function kindOf({ type }: Field): number {
+  if (type === 'integer' || type === 'time') return NUMBER;
   if (type === 'text') return TEXT;
   if (type === 'flag') return FLAG;
   if (type === 'value') return VALUE;
   return type === 'values' ? VALUES : STRUCTURE;
+}
+
+function expectedOf(field: Field): string {
+  const { min, max } = field;
+  const isLimited = max < Number.MAX_SAFE_INTEGER;
+  const whole = `whole msgpack, nested at most ${Limits.maxValueDepth} levels deep`;
+  switch (kindOf(field)) {
+    case TEXT:
+      return `a string of ${min} to ${max} bytes of UTF-8`;
+    case NUMBER:
+      return `a whole number from ${min} to ${max}`;
+    case FLAG:
+      return 'true or false';
+    case VALUES:
+      return `an array of ${isLimited ? `${min} to ${max} ` : ''}values that are ${whole}`;
+    default:
+      return isLimited ? `at most ${max} bytes of ${whole}` : whole;
+  }
 }

@@ -11,6 +11,7 @@ import { writeArrayHeader, writeText, writeUint } from '../../bytes/msgpack-in-p
 
 /** What refusals say, by their code; {0} stands for the first detail. Codes never change, their sentences may. */
 const SENTENCES: Readonly<Record<string, string>> = {
+  stackExists: 'a stack with the new name exists already',
   jobCancelled: 'job {0} was cancelled',
   noJob: 'there is no job {0}: it was cancelled or discarded, or it is done and no result of it is kept',
   noJobWithKey: 'no job with this key is waiting, delayed or taken',

@@ -1,5 +1,6 @@
 import { Limits } from '../../../protocol/constants.ts';
 import { isOneByte, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
+import { itemBytes } from './item-trailer.ts';
 import type { SlabStack } from './slab-stack.ts';
 
 /** Shorter runs of one-byte values are copied one by one. */
@@ -46,4 +47,15 @@ function pushRun(stack: SlabStack, bytes: Uint8Array, at: number, end: number): 
     run[to++] = 1;
   }
   stack.appendStream(run, 0, to, end - at);
+}
+
+/** Returns the size in a stack of the valid values that lie back to back in `bytes[at, end)`. */
+export function itemBytesOf(bytes: Uint8Array, at: number, end: number): number {
+  let sum = 0;
+  while (at < end) {
+    const after = isOneByte(bytes[at]!) ? at + 1 : msgpackEnd(bytes, at, end, Limits.maxValueDepth);
+    sum += itemBytes(after - at);
+    at = after;
+  }
+  return sum;
 }

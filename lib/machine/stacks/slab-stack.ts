@@ -47,7 +47,7 @@ export class SlabStack implements Named, Tracked {
   // The fields that a push needs come first, in the order in which they are laid out in memory: with many stacks, each
   // cache line of them must be fetched.
   /** Length of the name, and its position in the table's `NameBytes`. */
-  readonly nameBytes: number;
+  nameBytes: number;
   nameAt: number;
   mark: number;
   /** Number of items. */
@@ -72,7 +72,7 @@ export class SlabStack implements Named, Tracked {
   #beneath: Slab[] | null = null;
   readonly id: number;
   /** Hash of the name, for the table that finds this stack. */
-  readonly hash: number;
+  hash: number;
   /** Number of values that were popped on this node. It is not part of the state. */
   taken = 0;
 

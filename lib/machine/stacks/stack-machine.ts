@@ -1,9 +1,10 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { Status } from '../../../protocol/constants.ts';
-import { StackOp } from '../../../protocol/machines/stacks.ts';
+import { Limits, Status } from '../../../protocol/constants.ts';
+import { StackOp, Stacks } from '../../../protocol/machines/stacks.ts';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { itemBytes } from './item-trailer.ts';
 import {
+  msgpackEnd,
   patchWideArrayHeader,
   writeArrayHeader,
   writeBool,
@@ -13,9 +14,13 @@ import {
   writeUint,
   writeWideArrayHeader,
 } from '../../bytes/msgpack-in-place.ts';
-import { pushValues } from './push-values.ts';
+import { writeList } from '../../bytes/write-list.ts';
+import { RELEASE_2 } from '../features.ts';
+import { CommandReader, type Slot } from '../shared/command-reader.ts';
+import { limitOf } from '../shared/list-names.ts';
+import { refuseWith } from '../shared/refusals.ts';
+import { itemBytesOf, pushValues } from './push-values.ts';
 import type { SlabStack } from './slab-stack.ts';
-import { StackCommand } from './stack-command.ts';
 import { readStacks, StackSnapshot } from './stack-snapshot.ts';
 import { stackBytes, StackTable } from './stack-table.ts';
 import type { SnapshotView, StateMachine, Stock } from '../state-machine.ts';
@@ -40,24 +45,11 @@ export const defaultStackLimits: StackLimits = { maxStacks: 1_000_000, maxBytes:
 /** Maximum size of a result with many values (a single value may be larger). */
 const MAX_RESULT_BYTES = 1 << 20;
 const MAX_OP = Math.max(...Object.values(StackOp));
-/** Number of stacks that `list` returns if no limit is given. */
-const DEFAULT_LIST_LENGTH = 1000;
 const NO_STOCK: Stock = { ready: 0, taken: 0 };
 
 /**
- * The replicated stacks. Commands and queries are msgpack arrays `[op, name, …]` (see `StackOp`). Values can be any
- * msgpack value, and are stored as the bytes that were received.
- *
- * | op | status and body |
- * |---|---|
- * | create | ok, exists: nil |
- * | push, pushMany | ok: the new size. Creates the stack if there is none |
- * | pop, top | ok: the value · empty, notFound: nil |
- * | popMany | ok: array of values, top first · notFound: nil |
- * | drop | ok: the size it had · notFound: nil |
- * | exists | ok: true · notFound: false |
- * | size | ok: the size · notFound: nil |
- * | list | ok: array of [name, size], sorted by the names' bytes |
+ * The replicated stacks. Commands and queries are msgpack arrays `[op, name, …]` (`Stacks` lists them). Values can be
+ * any msgpack value, and are stored as the bytes that were received.
  *
  * Invalid commands get `badCommand` with a text. Commands that would exceed a limit get `limit` with a text. Neither
  * changes anything.
@@ -71,7 +63,10 @@ export class StackMachine implements StateMachine {
   readonly keeps: readonly string[] = ['stacks'];
   readonly limits: StackLimits;
   #table = new StackTable();
-  readonly #command = new StackCommand();
+  readonly features: readonly string[] = [RELEASE_2];
+  readonly #reader = new CommandReader(Stacks);
+  readonly #name = this.#reader.slot('name');
+  readonly #value = this.#reader.slot('value');
   /** Number of commands applied since the start, by op. */
   readonly #applied = new Float64Array(MAX_OP + 1);
 
@@ -103,55 +98,36 @@ export class StackMachine implements StateMachine {
 
   counts(): Readonly<Record<string, number>> {
     const counts: Record<string, number> = { stacks: this.#table.count, stack_bytes: this.#table.bytes };
-    for (const [name, op] of Object.entries(StackOp)) {
-      if (op > StackOp.popMany) continue;
+    for (const { name, op, right } of Object.values(Stacks)) {
+      if (right === 'read') continue;
       const text = name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
-      counts[`${text}_total`] = this.#applied[op]!;
+      counts[`${text}_total`] = this.#applied[op!]!;
     }
     return counts;
   }
 
+  featureOf(bytes: Uint8Array, start: number, end: number): string | null {
+    return this.#reader.featureOf(bytes, start, end);
+  }
+
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
-    const command = this.#command;
-    if (!command.parse(bytes, start, end)) return refuse(out, command.problem);
-    this.#applied[command.op]!++;
-    const stack = this.#table.find(bytes, command.nameStart, command.nameEnd);
-    if (stack === undefined) return this.#applyToNone(bytes, out);
-    switch (command.op) {
-      case StackOp.push: {
-        const need = itemBytes(command.valueEnd - command.valueStart);
-        if (this.#table.bytes + need > this.limits.maxBytes) return overLimit(out);
-        this.#table.touch(stack);
-        this.#table.bytes += need;
-        stack.push(bytes, command.valueStart, command.valueEnd);
-        writeUint(out, stack.size);
-        return Status.ok;
+    // The fast path: a push or pop, in the form that every client writes, for a stack that exists. The name is looked up
+    // where it is, and needs no check if it is found.
+    const header = bytes[start]!;
+    const op = bytes[start + 1]!;
+    const tag = bytes[start + 2]!;
+    const isPush = header === 0x93 && op === StackOp.push;
+    if ((isPush || (header === 0x92 && op === StackOp.pop)) && (tag === 0xd9 || (tag & 0xe0) === 0xa0)) {
+      const nameStart = tag === 0xd9 ? start + 4 : start + 3;
+      const nameEnd = nameStart + (tag === 0xd9 ? bytes[start + 3]! : tag & 0x1f);
+      const isWhole = (isPush ? msgpackEnd(bytes, nameEnd, end, Limits.maxValueDepth) : nameEnd) === end;
+      const stack = isWhole ? this.#table.find(bytes, nameStart, nameEnd) : undefined;
+      if (stack !== undefined) {
+        this.#applied[op]!++;
+        return isPush ? this.#push(stack, bytes, nameEnd, end, out) : this.#pop(stack, out);
       }
-      case StackOp.pop: {
-        if (stack.size === 0) {
-          writeNil(out);
-          return Status.empty;
-        }
-        this.#table.touch(stack);
-        const before = stack.bytes;
-        stack.pop(out);
-        this.#table.bytes += stack.bytes - before;
-        return Status.ok;
-      }
-      case StackOp.create:
-        writeNil(out);
-        return Status.exists;
-      case StackOp.drop:
-        writeUint(out, stack.size);
-        this.#table.drop(stack);
-        return Status.ok;
-      case StackOp.pushMany:
-        return this.#pushMany(stack, bytes, out);
-      case StackOp.popMany:
-        return this.#popMany(stack, out);
-      default:
-        return refuse(out, 'A query, not a command.');
     }
+    return this.#applyAny(bytes, start, end, out);
   }
 
   lookAhead(bytes: Uint8Array, starts: Int32Array, count: number): boolean {
@@ -159,39 +135,27 @@ export class StackMachine implements StateMachine {
   }
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
-    const command = this.#command;
-    if (!command.parse(bytes, start, end)) return refuse(out, command.problem);
-    if (command.op === StackOp.list) return this.#list(bytes, out);
-    if (command.op < StackOp.exists) return refuse(out, 'A command, not a query.');
-    const stack = this.#table.find(bytes, command.nameStart, command.nameEnd);
-    if (stack === undefined) {
-      if (!command.nameIsText(bytes)) return refuse(out, 'The name is not UTF-8.');
-      if (command.op === StackOp.exists) writeBool(out, false);
-      else writeNil(out);
-      return Status.notFound;
-    }
-    if (command.op === StackOp.exists) writeBool(out, true);
-    else if (command.op === StackOp.size) writeUint(out, stack.size);
+    const op = this.#reader.query(bytes, start, end);
+    if (op < 0) return this.#reader.refuse(out);
+    if (op === StackOp.list) return this.#list(out);
+    const stack = this.#find(this.#name);
+    if (op === StackOp.exists) writeBool(out, stack !== undefined);
+    else if (stack === undefined) writeNil(out);
+    else if (op === StackOp.size) writeUint(out, stack.size);
     else if (stack.size > 0) stack.top(out);
-    else {
-      writeNil(out);
-      return Status.empty;
-    }
-    return Status.ok;
+    else return answerNil(out, Status.empty);
+    return stack === undefined ? Status.notFound : Status.ok;
   }
 
   /** A client can wait for the next value of a stack, whether or not the stack exists. */
   stock(bytes: Uint8Array, start: number, end: number): Stock | null {
-    const command = this.#command;
-    if (!command.parse(bytes, start, end) || command.op !== StackOp.pop) return null;
-    const stack = this.#table.find(bytes, command.nameStart, command.nameEnd);
+    if (this.#reader.command(bytes, start, end) !== StackOp.pop) return null;
+    const stack = this.#find(this.#name);
     return stack === undefined ? NO_STOCK : { ready: stack.size, taken: stack.taken };
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    const command = this.#command;
-    if (!command.parse(bytes, start, end)) return false;
-    return command.op === StackOp.pop || command.op === StackOp.popMany || command.op === StackOp.drop;
+    return this.#reader.makesRoom(bytes, start, end);
   }
 
   /** Takes constant time: slabs are shared, and a stack is captured only when it changes while the view is open. */
@@ -204,42 +168,76 @@ export class StackMachine implements StateMachine {
     this.#table = await readStacks(chunks);
   }
 
-  #applyToNone(bytes: Uint8Array, out: ByteWriter): number {
-    const { op, nameStart, nameEnd, valueStart, valueEnd } = this.#command;
-    if (op === StackOp.list || op >= StackOp.exists) return refuse(out, 'A query, not a command.');
-    if (!this.#command.nameIsText(bytes)) return refuse(out, 'The name is not UTF-8.');
-    if (op !== StackOp.create && op !== StackOp.push && op !== StackOp.pushMany) {
-      writeNil(out);
-      return Status.notFound;
-    }
-    let need = stackBytes(nameEnd - nameStart);
-    if (op === StackOp.push) need += itemBytes(valueEnd - valueStart);
-    else if (op === StackOp.pushMany) need += this.#command.itemBytes;
-    const table = this.#table;
-    if (table.count >= this.limits.maxStacks || table.bytes + need > this.limits.maxBytes)
-      return overLimit(out);
-    const stack = table.create(bytes, nameStart, nameEnd);
-    if (op === StackOp.push) {
-      table.bytes += itemBytes(valueEnd - valueStart);
-      stack.push(bytes, valueStart, valueEnd);
-    } else if (op === StackOp.pushMany) return this.#pushMany(stack, bytes, out);
-    if (op === StackOp.create) writeNil(out);
-    else writeUint(out, stack.size);
+  #find({ bytes, start, end }: Slot): SlabStack | undefined {
+    return this.#table.find(bytes, start, end);
+  }
+
+  #applyAny(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
+    const op = this.#reader.command(bytes, start, end);
+    if (op < 0) return this.#reader.refuse(out);
+    this.#applied[op]!++;
+    const stack = this.#find(this.#name);
+    if (op === StackOp.create || op === StackOp.push || op === StackOp.pushMany)
+      return this.#add(op, stack, bytes, out);
+    if (stack === undefined) return answerNil(out, Status.notFound);
+    if (op === StackOp.pop) return this.#pop(stack, out);
+    if (op === StackOp.popMany) return this.#popMany(stack, out);
+    if (op === StackOp.rename) return this.#rename(stack, out);
+    writeUint(out, stack.size);
+    this.#table.drop(stack);
     return Status.ok;
   }
 
-  #pushMany(stack: SlabStack, bytes: Uint8Array, out: ByteWriter): number {
-    const { valueStart, valueEnd, count, itemBytes: need } = this.#command;
+  /** Carries out a command that creates its stack if there is none. */
+  #add(op: number, found: SlabStack | undefined, bytes: Uint8Array, out: ByteWriter): number {
+    if (op === StackOp.create && found !== undefined) return answerNil(out, Status.exists);
+    const table = this.#table;
+    const name = this.#name;
+    const { start, end, number: count } = op === StackOp.pushMany ? this.#reader.slot('values') : this.#value;
+    const need = op === StackOp.create ? 0 : itemBytesOf(bytes, start, end);
+    const needInAll = need + (found === undefined ? stackBytes(name.end - name.start) : 0);
+    if (table.bytes + needInAll > this.limits.maxBytes) return overLimit(out);
+    if (found === undefined && table.count >= this.limits.maxStacks) return overLimit(out);
+    const stack = found ?? table.create(name.bytes, name.start, name.end);
+    if (op === StackOp.create) return answerNil(out, Status.ok);
+    if (op === StackOp.push) return this.#push(stack, bytes, start, end, out);
+    table.touch(stack);
+    table.bytes += need;
+    pushValues(stack, bytes, start, end, count);
+    writeUint(out, stack.size);
+    return Status.ok;
+  }
+
+  #push(stack: SlabStack, bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
+    const need = itemBytes(end - start);
     if (this.#table.bytes + need > this.limits.maxBytes) return overLimit(out);
     this.#table.touch(stack);
     this.#table.bytes += need;
-    pushValues(stack, bytes, valueStart, valueEnd, count);
+    stack.push(bytes, start, end);
+    writeUint(out, stack.size);
+    return Status.ok;
+  }
+
+  #pop(stack: SlabStack, out: ByteWriter): number {
+    if (stack.size === 0) return answerNil(out, Status.empty);
+    this.#table.touch(stack);
+    const before = stack.bytes;
+    stack.pop(out);
+    this.#table.bytes += stack.bytes - before;
+    return Status.ok;
+  }
+
+  #rename(stack: SlabStack, out: ByteWriter): number {
+    const to = this.#reader.slot('to');
+    if (this.#find(to) !== undefined) return refuseWith(out, Status.conflict, 'stackExists');
+    if (this.#table.bytes + to.end - to.start - stack.nameBytes > this.limits.maxBytes) return overLimit(out);
+    this.#table.rename(stack, to.bytes, to.start, to.end);
     writeUint(out, stack.size);
     return Status.ok;
   }
 
   #popMany(stack: SlabStack, out: ByteWriter): number {
-    const wanted = Math.min(this.#command.count, stack.size);
+    const wanted = Math.min(this.#reader.slot('count').number, stack.size);
     this.#table.touch(stack);
     const before = stack.bytes;
     const header = out.position;
@@ -258,41 +256,31 @@ export class StackMachine implements StateMachine {
     return Status.ok;
   }
 
-  #list(bytes: Uint8Array, out: ByteWriter): number {
-    const command = this.#command;
-    const prefix = bytes.subarray(command.nameStart, command.nameEnd);
-    const after = bytes.subarray(command.afterStart, command.afterEnd);
-    const limit = command.count < 0 ? DEFAULT_LIST_LENGTH : command.count;
-    const stacks = this.#table.inOrder((stack) => {
-      const name = this.#table.nameOf(stack);
-      return Buffer.compare(name, prefix) < 0 || (after.length > 0 && Buffer.compare(name, after) <= 0);
+  #list(out: ByteWriter): number {
+    const table = this.#table;
+    const prefix = this.#reader.slot('prefix').text;
+    const after = this.#reader.slot('after').text;
+    const stacks = table.inOrder((stack) => {
+      const name = table.nameOf(stack);
+      return Buffer.compare(name, prefix) < 0 || Buffer.compare(name, after) <= 0;
     });
-    const header = out.position;
-    writeWideArrayHeader(out, 0);
-    let listed = 0;
-    for (const stack of stacks) {
-      if (listed === limit) break;
-      const name = this.#table.nameOf(stack);
-      if (!startsWith(name, prefix) || out.position - header > MAX_RESULT_BYTES) break;
+    let stack: SlabStack | undefined;
+    const next = (): boolean => {
+      stack = stacks.next().value ?? undefined;
+      return stack !== undefined && prefix.equals(table.nameOf(stack).subarray(0, prefix.length));
+    };
+    writeList(out, limitOf(this.#reader), next, () => {
       writeArrayHeader(out, 2);
-      writeStrBytes(out, name, 0, name.length);
-      writeUint(out, stack.size);
-      listed++;
-    }
-    patchWideArrayHeader(out, header, listed);
+      writeStrBytes(out, table.nameOf(stack!), 0, stack!.nameBytes);
+      writeUint(out, stack!.size);
+    });
     return Status.ok;
   }
 }
 
-function startsWith(name: Uint8Array, prefix: Uint8Array): boolean {
-  if (name.length < prefix.length) return false;
-  for (let i = 0; i < prefix.length; i++) if (name[i] !== prefix[i]) return false;
-  return true;
-}
-
-function refuse(out: ByteWriter, problem: string): number {
-  writeText(out, problem);
-  return Status.badCommand;
+function answerNil(out: ByteWriter, status: number): number {
+  writeNil(out);
+  return status;
 }
 
 function overLimit(out: ByteWriter): number {

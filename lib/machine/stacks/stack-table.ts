@@ -83,6 +83,24 @@ export class StackTable {
     stack.free();
   }
 
+  /** Gives a stack another name, which must not be taken. */
+  rename(stack: SlabStack, source: Uint8Array, start: number, end: number): void {
+    this.touch(stack);
+    this.#index.remove(stack);
+    this.#order.drop(stack);
+    const old = { nameAt: stack.nameAt, nameBytes: stack.nameBytes };
+    stack.nameAt = this.#names.add(source, start, end);
+    stack.nameBytes = end - start;
+    stack.hash = this.#index.hashOf(source, start, end);
+    // To clients that wait under the new name, it is a new stack.
+    stack.taken = 0;
+    // Only now, because this may move the names of all stacks, this one's included.
+    this.#names.drop(old, this.#byId);
+    this.bytes += stack.nameBytes - old.nameBytes;
+    this.#index.add(stack);
+    this.#order.add(stack);
+  }
+
   /** Must be called before a stack changes. */
   touch(stack: SlabStack): void {
     if (stack.mark !== this.views.lastId) this.views.beforeChange(stack);
@@ -107,7 +125,7 @@ export class StackTable {
   }
 
   /** Returns the stacks sorted by the bytes of their names, from the first one on for which `isBefore` is false. */
-  inOrder(isBefore: (stack: SlabStack) => boolean): Iterable<SlabStack> {
+  inOrder(isBefore: (stack: SlabStack) => boolean): Generator<SlabStack, void, undefined> {
     return this.#order.from(isBefore);
   }
 

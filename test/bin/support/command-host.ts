@@ -7,8 +7,9 @@ import { main } from '../../../bin/main.ts';
 
 let stdout = '';
 let stderr = '';
-process.stdout.write = (text: string | Uint8Array) => {
+process.stdout.write = (text: string | Uint8Array, onWritten?: unknown) => {
   stdout += Buffer.from(text as string).toString();
+  if (typeof onWritten === 'function') process.nextTick(onWritten);
   return true;
 };
 process.stderr.write = (text: string | Uint8Array) => {

@@ -2,8 +2,9 @@ import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import t from 'tap';
 import { INVALID, msgpackEnd } from '../../../lib/bytes/msgpack-in-place.ts';
-import { StackCommand } from '../../../lib/machine/stacks/stack-command.ts';
-import { Limits } from '../../../protocol/constants.ts';
+import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Limits, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 
@@ -30,12 +31,12 @@ t.test('a stack accepts exactly the values that can be decoded when they are pop
     .tuple(fc.integer({ min: 62, max: 67 }), fc.constantFrom([0], [0x90], [0x80], [0xa1, 0x61], [0xc1]))
     .map(([depth, innermost]) => [...new Array<number>(depth).fill(0x91), ...innermost]);
   const bytesOfValue = fc.oneof(fc.array(any, { minLength: 1, maxLength: 20 }), deep);
-  const command = new StackCommand();
+  const machine = new StackMachine();
   fc.assert(
     fc.property(bytesOfValue, (raw) => {
       const bytes = Uint8Array.from(raw);
       const push = Uint8Array.of(0x93, StackOp.push, 0xa1, 0x73, ...bytes);
-      if (command.parse(push, 0, push.length)) {
+      if (machine.apply(push, 0, push.length, new ByteWriter(64)) === Status.ok) {
         const answer = Uint8Array.of(0x91, ...bytes);
         assert.equal(skipValue(answer, 0, answer.length), answer.length);
       } else if (skipValue(bytes, 0, bytes.length) === bytes.length) {

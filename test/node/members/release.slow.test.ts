@@ -19,9 +19,7 @@ import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
 const GREET = 15;
 
 class NextStacks extends StackMachine {
-  readonly features: readonly string[] = [RELEASE_2];
-
-  featureOf(bytes: Uint8Array, start: number): string | null {
+  override featureOf(bytes: Uint8Array, start: number): string | null {
     return bytes[start + 1] === GREET ? RELEASE_2 : null;
   }
 

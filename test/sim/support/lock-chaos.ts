@@ -1,14 +1,15 @@
 import type { HeldLock } from '../../../lib/client/index.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { LockPart } from '../../../lib/machine/locks/lock-part.ts';
-import { decodeLockState, type LockHolder } from '../../../lib/machine/locks/operations.ts';
+import type { LockHolder, LockState } from '../../../lib/client/locks/lock-codec.ts';
+import { AS_OBJECTS, readAnswer } from '../../../lib/machine/shared/operation-codec.ts';
 import { MapPart } from '../../../lib/machine/maps/map-part.ts';
 import type { ChangeMeta, TickMeta } from '../../../lib/machine/state-machine.ts';
 import type { Actor } from '../../../lib/testing/cluster/cluster-story.ts';
 import { simulate } from '../../../lib/testing/simulate.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { LockOp } from '../../../protocol/machines/locks.ts';
+import { LockOp, Locks } from '../../../protocol/machines/locks.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
 /** Locks by name, and how many clients can hold them. */
@@ -113,8 +114,8 @@ class SeenLocks extends LockPart {
       return [this.query(bytes, 0, bytes.length, out, meta), out.take()];
     };
     for (const name of PERMITS.keys()) {
-      const [status, body] = ask([LockOp.holders, name]);
-      const { holders } = decodeLockState(status, body, 0, body.length);
+      const [, body] = ask([LockOp.holders, name]);
+      const { holders } = readAnswer(Locks.holders.answers!, body, 0, body.length, AS_OBJECTS) as LockState;
       this.#witness.look(name, holders, meta.timeMs, (owner) => ask([LockOp.claim, name, owner])[0] === 0);
     }
   }

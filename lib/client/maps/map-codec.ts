@@ -5,12 +5,10 @@ import { MapOp } from '../../../protocol/machines/maps.ts';
 import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-header.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { decodeOrKeep, machineError } from '../shared/answer-value.ts';
+import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts';
+import { writeLock } from '../../machine/shared/operation-codec.ts';
 
-/*
- * Encodes commands and queries for maps, and decodes the answers for callers. The maps themselves read commands in
- * place (`MapCommand`).
- */
+/* The types of maps, and the requests that are written and read by hand for speed. All others derive from `Maps`. */
 
 /** First byte of an array with three elements. */
 const ARRAY_OF_3 = 0x93;
@@ -104,7 +102,7 @@ export function writePut(
   writeBody(out);
   if (elements > 4) writeValue(out, ifRevision ?? null);
   if (elements > 5) writeValue(out, ttlMs ?? null);
-  if (elements > 6) writeLock(out, ifLock!);
+  if (elements > 6) writeLock(out, ifLock);
 }
 
 export function writeDelete(
@@ -117,7 +115,7 @@ export function writeDelete(
   const elements = ifLock !== undefined ? 5 : ifRevision !== undefined ? 4 : 3;
   writeKeyOp(out, MapOp.delete, map, key, elements);
   if (elements > 3) writeValue(out, ifRevision ?? null);
-  if (elements > 4) writeLock(out, ifLock!);
+  if (elements > 4) writeLock(out, ifLock);
 }
 
 /** Writes a transaction. `name` is the map for conditions and changes that do not name one. */
@@ -145,14 +143,6 @@ export function writeTransaction(
     if (ttlMs !== undefined) writeValue(out, ttlMs);
   }
   if (ifLock !== undefined) writeLock(out, ifLock);
-}
-
-function writeLock(out: ByteWriter, lock: LockCondition): void {
-  // The caller may be plain JavaScript, and null has no fields.
-  const { name, token } = Object(lock) as LockCondition;
-  if (typeof name !== 'string' || typeof token !== 'number')
-    throw new TypeError('ifLock must have the name of a lock and a token');
-  writeValue(out, [name, token]);
 }
 
 function writeKey(out: ByteWriter, map: string, key: string): void {
@@ -184,79 +174,6 @@ export function decodeEntryValue(status: number, bytes: Uint8Array, start: numbe
   const valueStart = afterRevision === -1 ? -1 : skipValue(bytes, afterRevision, end);
   if (valueStart === -1) throw unexpected('an entry of a map');
   return decodeOrKeep(bytes, valueStart, end);
-}
-
-/** Decodes the answer to a get: everything but the key. */
-export function decodeEntry(
-  status: number,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): Omit<MapEntry, 'key'> | undefined {
-  if (status === Status.notFound) return undefined;
-  const [revision, endMs, value] = arrayOf(status, bytes, start, end, 3);
-  return { value, revision: revision as number, ...endOf(endMs) };
-}
-
-export function decodePage(status: number, bytes: Uint8Array, start: number, end: number): MapPage {
-  const [revision, more, entries] = arrayOf(status, bytes, start, end, 3);
-  if (!Array.isArray(entries)) throw unexpected('a page');
-  return {
-    revision: revision as number,
-    more: more === true,
-    entries: (entries as [string, number, number | null, unknown][]).map(([key, last, endMs, value]) => ({
-      key,
-      value,
-      revision: last,
-      ...endOf(endMs),
-    })),
-  };
-}
-
-/** Decodes the answer to `changes`. */
-export function decodeChanges(
-  status: number,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): { readonly position: number; readonly events: MapEvent[] } {
-  const [position, changes] = arrayOf(status, bytes, start, end, 2);
-  if (!Array.isArray(changes)) throw unexpected('a list of changes');
-  return { position: position as number, events: (changes as unknown[][]).map(toEvent) };
-}
-
-function toEvent(change: unknown[]): MapEvent {
-  const [key, revision, endMs, value] = change as [string, number, unknown, unknown];
-  if (change.length === 2) return { type: 'delete', key, revision };
-  return { type: 'put', key, value, revision, ...endOf(endMs) };
-}
-
-export function decodeCount(
-  status: number,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-): { readonly keys: number; readonly after: string | null } {
-  const [keys, after] = arrayOf(status, bytes, start, end, 2);
-  return { keys: keys as number, after: after as string | null };
-}
-
-export function decodeMaps(status: number, bytes: Uint8Array, start: number, end: number): MapInfo[] {
-  return arrayOf(status, bytes, start, end, 0).map((info) => {
-    const [name, size] = info as [string, number];
-    return { name, size };
-  });
-}
-
-function endOf(endMs: unknown): { readonly endMs?: number } {
-  return typeof endMs === 'number' ? { endMs } : {};
-}
-
-function arrayOf(status: number, bytes: Uint8Array, start: number, end: number, least: number): unknown[] {
-  if (status !== Status.ok) throw machineError(status, bytes, start, end);
-  const value = decodeOrKeep(bytes, start, end);
-  if (Array.isArray(value) && value.length >= least) return value;
-  throw unexpected('an answer of a map');
 }
 
 function unexpected(what: string): CordwoodError {

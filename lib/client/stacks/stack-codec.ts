@@ -3,7 +3,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { decodePlain, machineError } from '../shared/answer-value.ts';
+import { decodePlain, machineError } from '../../machine/shared/answer-value.ts';
 
 /*
  * Encodes commands and queries of the stack machine, and decodes its results for callers. All clients of the machine

@@ -5,9 +5,9 @@ import { LockOp } from '../../../protocol/machines/locks.ts';
 import { writeNumber } from '../../../protocol/msgpack/msgpack-scalars.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { msgpackEnd, readUint, writeBool } from '../../bytes/msgpack-in-place.ts';
-import { decodeOrKeep, machineError } from '../shared/answer-value.ts';
+import { machineError } from '../../machine/shared/answer-value.ts';
 
-/* Encodes commands for locks, and decodes the answers for callers. */
+/* The types of locks, and the requests that are written and read by hand for speed. All others derive from `Locks`. */
 
 /** Of an array of three values. */
 const CLAIM_HEADER = 0x93;
@@ -127,41 +127,6 @@ export function decodeReleased(status: number, bytes: Uint8Array, start: number,
   if (status === Status.notFound) return false;
   if (status === Status.ok) return true;
   throw machineError(status, bytes, start, end);
-}
-
-export function decodeLockState(status: number, bytes: Uint8Array, start: number, end: number): LockState {
-  const [revision, waiting, holders] = arrayOf(status, bytes, start, end) as [number, number, unknown[]];
-  return {
-    revision,
-    waiting,
-    holders: (holders as [string, number, number, unknown][]).map(([owner, token, endMs, value]) => ({
-      owner,
-      token,
-      endMs,
-      value,
-    })),
-  };
-}
-
-export function decodeWaiting(status: number, bytes: Uint8Array, start: number, end: number): LockWaiter[] {
-  return arrayOf(status, bytes, start, end).map((claim) => {
-    const [owner, endMs, value] = claim as [string, number, unknown];
-    return { owner, endMs, value };
-  });
-}
-
-export function decodeLocks(status: number, bytes: Uint8Array, start: number, end: number): LockInfo[] {
-  return arrayOf(status, bytes, start, end).map((info) => {
-    const [name, holders, waiting] = info as [string, number, number];
-    return { name, holders, waiting };
-  });
-}
-
-function arrayOf(status: number, bytes: Uint8Array, start: number, end: number): unknown[] {
-  if (status !== Status.ok) throw machineError(status, bytes, start, end);
-  const value = decodeOrKeep(bytes, start, end);
-  if (Array.isArray(value)) return value;
-  throw noAnswer();
 }
 
 function noAnswer(): CordwoodError {
