@@ -4,7 +4,6 @@ import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
 import { clientAddressOf } from '../../lib/testing/cluster/sim-addresses.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
-import { runSeeds } from './support/seeds.ts';
 
 const REST_MS = 20_000;
 
@@ -63,17 +62,4 @@ t.test('a follower that froze during hibernation neither counts as alive nor bec
     await simulation.until('a hand-over', () => next !== 0, 2000);
     t.equal(next, other!.id);
   }
-});
-
-// Stories with lulls, in which leaders fall silent while faults continue (`hasLulls`).
-const FROM = 2_000_000_000;
-
-t.test('random runs of cores keep all rules when leaders hibernate', async (t) => {
-  const happened = await runSeeds(t, 'core', FROM, 600);
-  t.ok(happened.get('rests')! > 600, `${happened.get('rests')} heartbeats before a rest`);
-});
-
-t.test('random runs of clusters keep all rules when leaders hibernate', async (t) => {
-  const happened = await runSeeds(t, 'cluster', FROM, 60);
-  t.ok(happened.get('rests')! > 30, `${happened.get('rests')} rests`);
 });

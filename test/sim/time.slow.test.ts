@@ -1,6 +1,10 @@
 import t from 'tap';
 import type { Client } from '../../lib/client/client.ts';
 import { combine } from '../../lib/machine/combined/combine.ts';
+import { collection } from '../../lib/machine/defined/collection.ts';
+import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
+import { RELEASE_2 } from '../../lib/machine/features.ts';
+import type { StateMachine } from '../../lib/machine/state-machine.ts';
 import { QueuePart } from '../../lib/machine/queues/queue-part.ts';
 import { EPOCH_MS } from '../../lib/testing/cluster/sim-runtime.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
@@ -13,15 +17,18 @@ t.test('clocks jump, drift and sleep: durations, cron and findings stay right', 
   t.same([...seen].sort(), timeFaults.toSorted());
 });
 
+const newMachine = (): StateMachine => combine({ name: 'cron', parts: [new QueuePart()] });
+
 class Cluster {
-  readonly simulation = new Simulation({
-    seed: 1,
-    nodes: 3,
-    options: { heartbeatMs: 200, electionTimeoutMs: 1000 },
-    machine: () => combine({ name: 'cron', parts: [new QueuePart()] }),
-  });
-  readonly client: Client = this.simulation.client({ timeoutMs: 20_000 });
+  readonly simulation: Simulation;
+  readonly client: Client;
   #aheadMs = 0;
+
+  constructor(machine = newMachine) {
+    const options = { heartbeatMs: 200, electionTimeoutMs: 1000 };
+    this.simulation = new Simulation({ seed: 1, nodes: 3, options, machine });
+    this.client = this.simulation.client({ timeoutMs: 20_000 });
+  }
 
   async done<T>(call: Promise<T>): Promise<T> {
     let isAnswered = false;
@@ -81,13 +88,38 @@ t.test('a schedule runs once a day in local time, over changes of daylight savin
 });
 
 t.test('a schedule from before the upgrade runs once, and then follows the wall clock', async (t) => {
-  const cluster = new Cluster();
-  await cluster.done(cluster.client.queue('q').schedule('minutely', { cron: '* * * * *' }, 0));
-  await cluster.done(cluster.client.queue('other').schedule('s', { cron: '@yearly', tz: 'UTC' }, 0));
-  t.equal(await cluster.jobsFrom('2026-01-01T00:00:59Z'), 1);
+  let isUpgraded = false;
+  const cluster = new Cluster(() => {
+    const machine = newMachine();
+    const features = machine.features!.filter((feature) => isUpgraded || feature !== RELEASE_2);
+    return Object.assign(machine, { features });
+  });
+  const { client, simulation } = cluster;
+  await cluster.done(client.queue('q').schedule('minutely', { cron: '* * * * *' }, 0));
+  isUpgraded = true;
+  for (const node of simulation.nodes) node.crash(false);
+  for (const node of simulation.nodes) node.start();
+  await simulation.run(5000);
+  t.equal(await cluster.jobsFrom('2026-01-01T00:00:59Z'), 0, "until then, it goes by the cluster's clock");
+  await cluster.done(client.queue('other').schedule('s', { cron: '@yearly', tz: 'UTC' }, 0));
+  t.equal(await cluster.jobsFrom('2026-01-01T00:01:10Z'), 1);
   cluster.setClocks('2026-01-01T00:00:00Z');
-  await cluster.simulation.run(55_000);
+  await simulation.run(55_000);
   t.equal(await cluster.jobsFrom('2026-01-01T00:01:10Z'), 0, "not again by the cluster's clock");
+});
+
+t.test('queries of a defined machine get the time now, not that of the last entry', async (t) => {
+  const cluster = new Cluster(() =>
+    defineMachine({
+      name: 'clock',
+      collections: { unused: collection() },
+      commands: {},
+      queries: { now: (_state, _input, { timeMs }) => timeMs },
+    }),
+  );
+  await cluster.simulation.run(20_000);
+  const timeMs = await cluster.done(cluster.client.ask<number>(['now']));
+  t.ok(Math.abs(timeMs - (EPOCH_MS + cluster.simulation.nowMs)) < 100);
 });
 
 t.test('an advance that comes twice, or after the rule has changed, does nothing', async (t) => {

@@ -156,6 +156,7 @@ async function assemble(
   );
   const { state } = restoration;
   const clock = new ClusterClock(runtime, Math.max(log.recovery.lastTimeMs, state.timeMs));
+  state.clock = clock;
   const { memory } = environment;
   const newcomers = new Newcomers({ id, core, registry, memory, runtime, logger });
   const transport = await environment.connect(transportEvents, {

@@ -1,9 +1,9 @@
 import t from 'tap';
 import { runSeeds } from '../support/seeds.ts';
 
-// Stories of cores that every run of the tests tells. Other files have more of them: they run in parallel.
+// Stories of cores that every run of the tests tells. The slow tests have more.
 const COUNT = 800;
-const happened = await runSeeds(t, 'core', 1 + 1 * COUNT, COUNT);
+const happened = await runSeeds(t, 'core', 1, COUNT);
 
 t.ok(happened.get('committed')! > COUNT * 20, `${happened.get('committed')} entries committed`);
 t.ok(happened.get('terms')! > COUNT * 3, `in ${happened.get('terms')} terms`);

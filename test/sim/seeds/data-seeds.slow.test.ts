@@ -1,0 +1,67 @@
+// Each kind of data under the faults of the simulator. The stories in support/ say what must be true.
+import t from 'tap';
+import { mapChaos } from '../support/map-chaos.ts';
+import { lockChaos } from '../support/lock-chaos.ts';
+import { queueStory } from '../support/queue-story.ts';
+import { mergedChaos } from '../support/merged-chaos.ts';
+import { waitingStory } from '../support/waiting-story.ts';
+
+t.setTimeout(240_000);
+
+t.test('histories of maps are linearizable, and watches have no gaps', async (t) => {
+  let operations = 0;
+  let seenChanges = 0;
+  for (let seed = 1; seed <= 12; seed++) {
+    const result = await mapChaos(seed);
+    operations += result.operations;
+    seenChanges += result.seenChanges;
+  }
+  t.ok(operations > 200, `${operations} operations`);
+  t.ok(seenChanges > 50, `${seenChanges} changes seen`);
+});
+
+t.test('no two clients hold a lock, and no former holder changes what it protects', async (t) => {
+  const sum = { acquired: 0, writes: 0, refused: 0 };
+  for (let seed = 1; seed <= 12; seed++) {
+    const { acquired, writes, refused } = await lockChaos(seed);
+    sum.acquired += acquired;
+    sum.writes += writes;
+    sum.refused += refused;
+  }
+  t.ok(sum.acquired > 40 && sum.writes > 10, JSON.stringify(sum));
+});
+
+t.test(
+  'no job is lost, has two holders or loses its place, and groups keep their turns and limits',
+  async (t) => {
+    let operations = 0;
+    let checked = 0;
+    const seen = { priorities: 0, turns: 0, limits: 0 };
+    for (let seed = 1; seed <= 12; seed++) {
+      const result = await queueStory(seed);
+      operations += result.operations;
+      checked += result.checked;
+      for (const rule of ['priorities', 'turns', 'limits'] as const) seen[rule] += result.seen[rule];
+    }
+    t.ok(operations > 100, `${operations} operations in histories`);
+    t.ok(checked > 200, `${checked} commands checked`);
+    t.ok(Math.min(...Object.values(seen)) > 20, JSON.stringify(seen));
+  },
+);
+
+t.test('each acknowledged increment counts exactly once, and no other more than once', async (t) => {
+  let answers = 0;
+  // In 98, clients also reach a node that waits to be added, which took what nobody ever got. In 4201398, they reach one
+  // that has lost its directory, and said that there are no likes.
+  for (const seed of [1, 2, 3, 4, 5, 6, 7, 8, 98, 4201398]) answers += (await mergedChaos(seed)).answers;
+  t.ok(answers > 100, `${answers} answers`);
+});
+
+t.test('callers that wait, give up and repeat elsewhere lose no value, no job and no lock', async (t) => {
+  const results = [];
+  for (let seed = 1; seed <= 10; seed++) results.push(await waitingStory(seed));
+  for (const what of ['repeated', 'taken', 'held'] as const) {
+    const count = results.reduce((sum, result) => sum + result[what], 0);
+    t.ok(count > 30, `${count} ${what}`);
+  }
+});

@@ -1,0 +1,50 @@
+// These are in one file because a process needs five seconds until V8 has optimised the simulator.
+import t from 'tap';
+import { faultNames } from '../../../lib/testing/cluster/nemesis.ts';
+import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
+import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/faults/story.ts';
+import { runSeeds } from '../support/seeds.ts';
+
+const COUNT = 60;
+
+for (const first of [61, 121, 181])
+  t.test(`further random runs of clusters, from seed ${first}`, async (t) => {
+    const happened = await runSeeds(t, 'cluster', first, COUNT);
+    t.ok(happened.get('operations')! > COUNT * 40, `${happened.get('operations')} operations`);
+    for (const name of faultNames) t.ok(happened.get(name)! > 0, `fault: ${name}`);
+    for (const name of ['terms led', 'starts', 'quarantines', 'snapshots installed', 'changes of members'])
+      t.ok(happened.get(name)! > 0, `${happened.get(name)} ${name}`);
+  });
+
+t.test('logs acknowledge writes themselves, as in production', async (t) => {
+  const happened = await runSeeds(t, 'cluster', 1_000_000_000, COUNT);
+  t.ok(happened.get('acks of logs')! > COUNT * 20, `${happened.get('acks of logs')} acks of logs`);
+});
+
+t.test('leaders hibernate while faults continue', async (t) => {
+  const happened = await runSeeds(t, 'cluster', 2_000_000_000, COUNT);
+  t.ok(happened.get('rests')! > 30, `${happened.get('rests')} rests`);
+});
+
+for (const [name, first, count] of [
+  ['operators change what a write needs', QUORUMS_FROM, 16],
+  ['impatient operators repeat their changes', IMPATIENCE_FROM, 8],
+] as const)
+  t.test(name, async (t) => {
+    const happened = await runSeeds(t, 'cluster', first, count);
+    t.ok(happened.get('operations')! > count * 40, `${happened.get('operations')} operations`);
+    t.ok(happened.get('changes of quorums')! >= count, `${happened.get('changes of quorums')} changes`);
+  });
+
+t.test('with 2 copies of 5, what clients see under kills is linearizable', async (t) => {
+  let operations = 0;
+  let kills = 0;
+  for (let seed = 1; seed <= 8; seed++) {
+    const kinds = ['kill', 'power loss', 'partition', 'healed network'] as const;
+    const result = await stackChaos(seed, { nodes: 5, copies: 2, kinds });
+    t.ok(result.events.get('changes of quorums')! > 0);
+    operations += result.operations;
+    kills += result.faults.get('kill') ?? 0;
+  }
+  t.ok(operations > 300 && kills > 5, `${operations} operations, ${kills} kills`);
+});

@@ -1,0 +1,31 @@
+import t from 'tap';
+import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/faults/story.ts';
+import { runSeeds } from '../support/seeds.ts';
+
+t.test('further random runs of cores', async (t) => {
+  const happened = await runSeeds(t, 'core', 801, 800);
+  t.ok(happened.get('committed')! > 800 * 20, `${happened.get('committed')} entries committed`);
+  t.ok(happened.get('terms')! > 800 * 3, `in ${happened.get('terms')} terms`);
+  t.ok(happened.get('damages')! > 800 / 50, `${happened.get('damages')} damaged logs`);
+  t.ok(happened.get('leasesHeld')! > 800, `${happened.get('leasesHeld')} looks at a lease that was held`);
+});
+
+t.test('logs acknowledge writes themselves, as in production', async (t) => {
+  const happened = await runSeeds(t, 'core', 1_000_000_000, 600);
+  t.ok(happened.get('logAcks')! > 600 * 20, `${happened.get('logAcks')} acks of logs`);
+});
+
+t.test('leaders hibernate while faults continue', async (t) => {
+  const happened = await runSeeds(t, 'core', 2_000_000_000, 600);
+  t.ok(happened.get('rests')! > 600, `${happened.get('rests')} heartbeats before a rest`);
+});
+
+for (const [name, first, count] of [
+  ['operators change what a write needs', QUORUMS_FROM, 60],
+  ['impatient operators repeat their changes', IMPATIENCE_FROM, 100],
+] as const)
+  t.test(name, async (t) => {
+    const happened = await runSeeds(t, 'core', first, count);
+    t.ok(happened.get('committed')! > count * 20, `${happened.get('committed')} entries committed`);
+    t.ok(happened.get('quorums')! > count / 3, `${happened.get('quorums')} changes of what a write needs`);
+  });
