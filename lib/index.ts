@@ -23,6 +23,7 @@ export {
 } from './machine/index.ts';
 export type {
   ApplyMeta,
+  Calendar,
   ChangeMeta,
   Collection,
   CollectionMachineDefinition,

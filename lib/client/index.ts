@@ -46,6 +46,7 @@ export type { ClientTls, ClientTlsOptions } from './security/client-tls.ts';
 export type { TokenOption } from './security/token-source.ts';
 export type {
   ApplyMeta,
+  Calendar,
   ChangeMeta,
   SnapshotView,
   StateMachine,

@@ -1,4 +1,11 @@
-export type { ApplyMeta, ChangeMeta, SnapshotView, StateMachine, TickMeta } from './state-machine.ts';
+export type {
+  ApplyMeta,
+  Calendar,
+  ChangeMeta,
+  SnapshotView,
+  StateMachine,
+  TickMeta,
+} from './state-machine.ts';
 export { CommandError } from './defined/command-error.ts';
 export { collection, defineMachine } from './defined/define-machine.ts';
 export type { CollectionMachineDefinition } from './defined/define-machine.ts';

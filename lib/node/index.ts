@@ -14,6 +14,7 @@ export type { LatencyCounts } from './loop/latency.ts';
 export type { ActivationOptions, ActivationResult } from './members/activation.ts';
 export type { ChangeOptions, ChangeResult } from './members/membership-change.ts';
 export type { MembershipTarget } from './members/membership-plan.ts';
+export type { ClockOffsets } from './clock/wall-clocks.ts';
 export type { NodeMetrics } from './status/metrics.ts';
 export type { ReadyOptions } from './api/ready.ts';
 export type { Runtime } from '../util/runtime.ts';

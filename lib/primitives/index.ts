@@ -54,6 +54,7 @@ export type { TypedCalls, TypedMachine } from '../machine/defined/machine-types.
 export type { MachinePart } from '../machine/combined/machine-part.ts';
 export type {
   ApplyMeta,
+  Calendar,
   ChangeMeta,
   SnapshotView,
   StateMachine,

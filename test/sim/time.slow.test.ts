@@ -1,7 +1,7 @@
 import t from 'tap';
 import type { Client } from '../../lib/client/client.ts';
 import { combine } from '../../lib/machine/combined/combine.ts';
-import { collection } from '../../lib/machine/defined/collection.ts';
+import { collection } from '../../lib/machine/defined/define-machine.ts';
 import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
 import { RELEASE_2 } from '../../lib/machine/features.ts';
 import type { StateMachine } from '../../lib/machine/state-machine.ts';

@@ -6,7 +6,7 @@ import { partition, partitionKinds } from '../faults/partitions.ts';
 import type { DiskFault, Rot } from './sim-storage.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
-import { diceFor, hasQuorums, pick, pickWeighted, type FaultPlan } from '../faults/story.ts';
+import { diceFor, hasImpatience, hasQuorums, pick, pickWeighted, type FaultPlan } from '../faults/story.ts';
 import { normalConditions, type Conditions } from '../faults/conditions.ts';
 
 /** Names of the faults that a simulation can inject. */
@@ -109,7 +109,7 @@ export class Nemesis {
     const faults = quorums ? catalogue.filter(({ name }) => name !== 'wiped directory') : catalogue;
     this.#faults = faults.filter(({ name }) => options.faults?.includes(name) ?? true);
     const damages = this.#faults.some(({ name }) => damaging.has(name));
-    this.operator = new Operator(simulation, damages ? 3 : 1, options.seed);
+    this.operator = new Operator(simulation, damages ? 3 : 1, quorums);
     simulation.onDown = (node) => {
       this.#restartLater(node);
     };
@@ -118,6 +118,7 @@ export class Nemesis {
   start(): void {
     const { simulation } = this;
     if (this.#faults.length === 0) return;
+    if (hasImpatience(this.#options.seed)) this.operator.repeats = 4;
     simulation.events.after(this.#options.plan.pauseMs(20, 300), () => {
       if (this.#calm) return;
       const dice = this.#options.plan.next();

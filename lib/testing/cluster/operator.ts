@@ -5,7 +5,7 @@ import type { MembershipTarget } from '../../node/members/membership-plan.ts';
 import { memberOf } from './sim-addresses.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
-import { drawQuorum, hasImpatience, hasQuorums, pick, zoneOf } from '../faults/story.ts';
+import { drawQuorum, pick, zoneOf } from '../faults/story.ts';
 
 /** The most machines in one story. */
 const MAX_NODES = 8;
@@ -17,18 +17,17 @@ export class Operator {
   readonly #leastVoters: number;
   /** Whether to change the quorum settings, too. */
   readonly #quorums: boolean;
-  /** How often a change is repeated without waiting for its answer. Set to 0 when the faults end. */
-  repeats: number;
+  /** How often a change is repeated without waiting for its answer. Not before or after the faults. */
+  repeats = 0;
   /** Number of changes that were carried out. */
   changes = 0;
   /** Number of changes of the quorum settings. */
   quorums = 0;
 
-  constructor(simulation: Simulation, leastVoters: number, seed: number) {
+  constructor(simulation: Simulation, leastVoters: number, quorums: boolean) {
     this.#simulation = simulation;
     this.#leastVoters = leastVoters;
-    this.#quorums = hasQuorums(seed);
-    this.repeats = hasImpatience(seed) ? 4 : 0;
+    this.#quorums = quorums;
   }
 
   /**
