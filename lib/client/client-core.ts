@@ -1,37 +1,25 @@
-import type { ByteWriter } from '../../protocol/byte-writer.ts';
-import { type LeaderHint, writeStaleness } from '../../protocol/client/client-codec.ts';
-import { FRAME_HEADER_BYTES, ReadLevel } from '../../protocol/constants.ts';
+import { type ByteWriter, copyOf } from '../../protocol/byte-writer.ts';
+import type { LeaderHint } from '../../protocol/client/client-codec.ts';
 import { badArgument, CordwoodError } from '../../protocol/errors.ts';
 import { isBytes } from '../../protocol/msgpack/encodable.ts';
 import { writeValue } from '../../protocol/msgpack/msgpack.ts';
 import { decodeAnswerValue } from '../machine/shared/answer-value.ts';
-import { type Runtime, systemRuntime } from '../util/runtime.ts';
 import type { NodeStatus } from '../node/status/status.ts';
+import { eventChannel } from '../util/diagnostics.ts';
+import { EventSource } from '../util/emitter.ts';
+import { type Runtime, systemRuntime } from '../util/runtime.ts';
 import type { Decode } from './calls/call.ts';
+import { rejectWithCallerStack } from './calls/call-errors.ts';
+import { notBytes } from './calls/request-body.ts';
+import { ClusterAdmin } from './cluster-admin.ts';
+import { Dispatcher } from './dispatch/dispatcher.ts';
+import { RequestWriter, type WriteBody } from './dispatch/request-writer.ts';
 import type { OpenChannel } from './link/channel.ts';
 import { FirstConnection } from './link/first-connection.ts';
-import { Dispatcher } from './dispatch/dispatcher.ts';
-import type { ClientEvents, ConnectedNode } from './client-events.ts';
-import { EventSource } from '../util/emitter.ts';
-import {
-  type CallOptions,
-  type ClientOptions,
-  clientSettings,
-  type CommandOptions,
-  type QueryOptions,
-  type TakeOptions,
-} from './options.ts';
-import { ClusterAdmin } from './cluster-admin.ts';
 import { Merged } from './merged/merged.ts';
+import { type CallOptions, type ClientOptions, clientSettings, type QueryOptions, type TakeOptions } from './options.ts';
 import { noParts, type PartCalls } from './part-calls.ts';
-import { encodeBody, notBytes, writeKey } from './calls/request-body.ts';
-import { type Answer, decodeAnswer } from './calls/answer.ts';
-import { endOf } from './calls/keyed-steps.ts';
-import { type TakeCalls, takeWhenReady } from './calls/take-when-ready.ts';
-import { rejectWithCallerStack } from './calls/reject-with-caller-stack.ts';
-import { eventChannel } from '../util/diagnostics.ts';
 
-export type { Answer } from './calls/answer.ts';
 export type { CommandOptions, QueryOptions, ReadLevelName, TakeOptions } from './options.ts';
 
 const connectChannel = eventChannel('cordwood:client:connect');
@@ -40,9 +28,37 @@ const disconnectChannel = eventChannel('cordwood:client:disconnect');
 /** How long a new client waits for a node to name its machine. */
 const ASK_MACHINE_MS = 1000;
 
+/** The answer of a state machine. */
+export interface Answer {
+  /** Below 64; `Status.ok` is 0. */
+  readonly status: number;
+  /** A copy that belongs to the caller. */
+  readonly body: Uint8Array;
+}
+
+/** Returns any answer as it is. */
+function decodeAnswer(status: number, bytes: Uint8Array, start: number, end: number): Answer {
+  return { status, body: copyOf(bytes, start, end) };
+}
+
+export interface ConnectedNode {
+  readonly nodeId: number;
+  readonly address: string;
+}
+
+export interface ClientEvents {
+  /** The client has connected to this node and sends its requests there. */
+  connect: ConnectedNode;
+  /** The connection was lost. The client looks for another node. */
+  disconnect: { readonly address: string; readonly error: CordwoodError };
+  /** The leader changed, according to the connected node; null if it knows none. */
+  leader: LeaderHint | null;
+}
+
 /** The part of a client that works with any state machine: connections, commands, queries and events. */
 export class ClientCore extends EventSource<ClientEvents> implements AsyncDisposable {
   readonly #dispatcher: Dispatcher;
+  readonly #requests: RequestWriter;
   readonly #firstConnection = new FirstConnection();
   #merged: Merged | undefined;
 
@@ -69,6 +85,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
         this.#firstConnection.fail(error);
       },
     });
+    this.#requests = new RequestWriter(this.#dispatcher);
   }
 
   /** Id of the cluster; null before the first connection. */
@@ -188,103 +205,35 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
 
   /** Resolves to the status of the connected node. */
   status(options?: CallOptions): Promise<NodeStatus> {
-    const { calls, routes } = this.#dispatcher;
+    const { maker, routes } = this.#dispatcher;
     const decode = decodeAnswerValue as Decode<NodeStatus>;
-    return calls.make(routes.status, 0, writeNothing, decode, options);
+    return maker.make(routes.status, 0, writeNothing, decode, options);
   }
 
   /** Administration: membership, leadership and diagnosis. */
   get admin(): ClusterAdmin {
-    return new ClusterAdmin((request, route, options) => {
-      const { calls, routes } = this.#dispatcher;
-      const writeBody = (out: ByteWriter): void => {
-        writeValue(out, request);
-      };
-      return calls.make(routes[route], 256, writeBody, decodeAnswerValue, options);
-    });
+    return new ClusterAdmin((request, route, options) => this.#requests.admin(request, route, options));
   }
 
   /** Data that needs no quorum. See `Merged`. */
   get merged(): Merged {
-    const { calls, routes } = this.#dispatcher;
-    return (this.#merged ??= new Merged({ calls, routes, admin: this.admin }));
+    const { maker, routes } = this.#dispatcher;
+    return (this.#merged ??= new Merged({ maker, routes, admin: this.admin }));
   }
 
-  /** @internal The body is written by `writeBody`, at once. */
-  protected write<T>(
-    options: TakeOptions | undefined,
-    bodyBytes: number,
-    decode: Decode<T>,
-    writeBody: (out: ByteWriter) => void,
-  ): Promise<T> {
-    const { calls, routes } = this.#dispatcher;
-    if (options?.waitMs !== undefined) return this.#take(options, decode, writeBody);
-    const key = options?.idempotencyKey;
-    if (key === undefined) return calls.make(routes.command, bodyBytes, writeBody, decode, options);
-    const writeKeyed = (out: ByteWriter): void => {
-      writeKey(out, key);
-      writeBody(out);
-    };
-    return calls.make(routes.keyedCommand, bodyBytes, writeKeyed, decode, options);
+  /** @internal See `RequestWriter.write`. */
+  protected write<T>(options: TakeOptions | undefined, bodyBytes: number, decode: Decode<T>, writeBody: WriteBody): Promise<T> {
+    return this.#requests.write(options, bodyBytes, decode, writeBody);
   }
 
-  /** @internal A command for each item; see `sendMany`. */
-  protected writeMany<Item, T>(
-    items: readonly Item[],
-    options: CallOptions | undefined,
-    decode: Decode<T>,
-    writeBody: (out: ByteWriter, item: Item) => void,
-  ): Promise<T[]> {
-    if (!Array.isArray(items))
-      return Promise.reject(badArgument(new TypeError('the commands must be an array')));
-    if ((options as CommandOptions | undefined)?.idempotencyKey !== undefined)
-      return Promise.reject(badArgument(new TypeError('one idempotencyKey cannot stand for many commands')));
-    const { bursts, routes } = this.#dispatcher;
-    return bursts.make(routes.command, items, writeBody, decode, options);
+  /** @internal See `RequestWriter.writeMany`. */
+  protected writeMany<Item, T>(items: readonly Item[], options: CallOptions | undefined, decode: Decode<T>, writeBody: (out: ByteWriter, item: Item) => void): Promise<T[]> {
+    return this.#requests.writeMany(items, options, decode, writeBody);
   }
 
-  async #take<T>(options: TakeOptions, decode: Decode<T>, writeBody: (out: ByteWriter) => void): Promise<T> {
-    const { calls, routes, runtime, settings, keepsNothing } = this.#dispatcher;
-    const command = encodeBody(writeBody);
-    const take: TakeCalls = {
-      runtime,
-      timeoutMs: settings.timeoutMs,
-      // A machine of somebody else's need not refuse what the parts refuse. It gets the command itself, as a last try.
-      end: keepsNothing ? command : endOf(command),
-      ask: (request, how) => {
-        const writeRequest = (out: ByteWriter): void => {
-          writeValue(out, request);
-        };
-        return calls.make(routes.adminWait, 256, writeRequest, decodeAnswerValue, how);
-      },
-      send: (body, how, read) => this.write(how, body.length, read, (out) => out.bytes(body)),
-    };
-    return takeWhenReady(take, command, decode, options);
-  }
-
-  /** @internal As `write`. */
-  protected read<T>(
-    options: QueryOptions | undefined,
-    bodyBytes: number,
-    decode: Decode<T>,
-    writeBody: (out: ByteWriter) => void,
-  ): Promise<T> {
-    const { calls, routes } = this.#dispatcher;
-    const level = ReadLevel[options?.level ?? 'linearizable'] as ReadLevel | undefined;
-    if (level === undefined)
-      return Promise.reject(badArgument(new RangeError(`unknown read level: ${String(options?.level)}`)));
-    const maxStalenessMs = level === ReadLevel.bounded ? options?.maxStalenessMs : undefined;
-    // In a frame, 0 stands for the default.
-    if (maxStalenessMs === 0)
-      return Promise.reject(badArgument(new RangeError('maxStalenessMs must be at least 1')));
-    const write =
-      maxStalenessMs === undefined
-        ? writeBody
-        : (out: ByteWriter): void => {
-            writeStaleness(out, out.position - FRAME_HEADER_BYTES, maxStalenessMs);
-            writeBody(out);
-          };
-    return calls.make(routes.query(level), bodyBytes, write, decode, options);
+  /** @internal See `RequestWriter.read`. */
+  protected read<T>(options: QueryOptions | undefined, bodyBytes: number, decode: Decode<T>, writeBody: WriteBody): Promise<T> {
+    return this.#requests.read(options, bodyBytes, decode, writeBody);
   }
 
   /** @internal How the handles of maps, locks and counters send their requests. */

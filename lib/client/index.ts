@@ -11,7 +11,7 @@ export type { LeaderHint } from '../../protocol/client/client-codec.ts';
 export type * from '../node/index.ts';
 export { type Channel, type ChannelEvents, type OpenChannel } from './link/channel.ts';
 export { Client } from './client.ts';
-export type { ClientEvents, ConnectedNode } from './client-events.ts';
+export type { ClientEvents, ConnectedNode } from './client-core.ts';
 export type {
   Answer,
   ClientCore,

@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import t from 'tap';
 import { AddressBook } from '../../lib/client/link/address-book.ts';
 import { Call, Retry } from '../../lib/client/calls/call.ts';
-import { Deadlines } from '../../lib/client/calls/deadlines/deadlines.ts';
+import { Deadlines } from '../../lib/client/calls/deadlines.ts';
 import { Chunk, FrameStore } from '../../lib/client/calls/frame-store.ts';
 import { CallQueue } from '../../lib/client/calls/call-queue.ts';
 import { normalAddress } from '../../lib/client/options.ts';

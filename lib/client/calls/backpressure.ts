@@ -1,4 +1,4 @@
-import { type AbortListener, forgetAbort, listenForAbort } from './deadlines/abort-listeners.ts';
+import { type AbortListener, forgetAbort, listenForAbort } from './abort-signals.ts';
 import { soon } from '../../util/runtime.ts';
 
 interface Waiter extends AbortListener {

@@ -1,21 +1,14 @@
-import type { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { beginFrame, beginWrite, endFrame, isWriteKind } from '../../../protocol/client/client-codec.ts';
-import { Limits } from '../../../protocol/constants.ts';
+import { readU32 } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { Gathering } from './bursts/gathering.ts';
-import { AbortSignals } from './deadlines/abort-signals.ts';
-import { Call, type Decode } from './call.ts';
-import { truthful, unwritable } from './call-errors.ts';
-import { faultOfCall } from './check-call.ts';
-import { Deadlines, TICK_MS } from './deadlines/deadlines.ts';
-import type { Chunk } from './frame-store.ts';
-import type { CallQueue } from './call-queue.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
-import { rejectWithCallerStack } from './reject-with-caller-stack.ts';
 import { Backpressure } from './backpressure.ts';
-import type { Route } from './routes.ts';
-import { Waiters } from './waiters.ts';
+import type { Burst } from './burst.ts';
+import { rejectWithCallerStack, truthful } from './call-errors.ts';
+import type { CallQueue } from './call-queue.ts';
+import { Call } from './call.ts';
+import { AbortSignals } from './abort-signals.ts';
+import { Deadlines, TICK_MS } from './deadlines.ts';
 
 /**
  * Memory of a call beside its frame: the call object, its promise, and what the caller attaches to the promise
@@ -42,9 +35,7 @@ export interface CallHost {
   readonly idle: boolean;
 }
 
-/**
- * All calls from being made to being settled, and everything they hold: memory, deadlines, abort signals.
- */
+/** The calls that have been made and have not settled, and what they hold: memory, deadlines, abort signals. */
 export class CallRegistry {
   /**
    * Number of callers' calls that have not settled. Keep-alives do not count: one may wait for minutes, and no caller
@@ -53,7 +44,6 @@ export class CallRegistry {
   outstanding = 0;
   /** Size of the frames of all calls that have not settled. */
   queuedBytes = 0;
-  maxFrameBytes: number = Limits.maxFrameBytes;
   /** `Call.order` of the next call. */
   nextOrder = 0;
 
@@ -64,23 +54,16 @@ export class CallRegistry {
   readonly #backpressure = new Backpressure(() => this.closed || !this.saturated);
   readonly #deadlines: Deadlines;
   readonly #signals: AbortSignals<Call>;
-  readonly #gathering: Gathering;
   #cancelTick: (() => void) | null = null;
   #ticking = false;
   closed = false;
   /** Why new calls are refused; null while the client is open. */
-  #refusing: CordwoodError | null = null;
-
-  /** Whether a call is being made, whose body is still being written. */
-  #making = false;
-  #chunk: Chunk | null = null;
-  #start = 0;
+  refusing: CordwoodError | null = null;
 
   constructor(settings: ClientSettings, runtime: Runtime, host: CallHost) {
     this.#settings = settings;
     this.#runtime = runtime;
     this.#host = host;
-    this.#gathering = new Gathering(settings);
     this.#deadlines = new Deadlines(runtime.now(), (call) => {
       host.onExpired(call);
     });
@@ -98,75 +81,7 @@ export class CallRegistry {
     if (outstanding === 0) return false;
     if (outstanding >= maxOutstanding || queuedBytes >= maxOutstandingBytes) return true;
     // A further call of average size would be refused.
-    return this.#heldBytes * (outstanding + 1) > maxQueuedBytes * outstanding;
-  }
-
-  /**
-   * Makes a call and queues it. `writeBody` is called at once and writes the body directly to the memory from which it
-   * is sent. If it throws, no call is made, and the promise rejects with its error.
-   */
-  make<T>(
-    route: Route,
-    bodyBytes: number,
-    writeBody: (out: ByteWriter) => void,
-    decode: Decode<T>,
-    options: CallOptions | undefined,
-  ): Promise<T> {
-    const out = this.#begin(route, bodyBytes);
-    try {
-      writeBody(out);
-    } catch (error) {
-      this.#cancel(route);
-      return Promise.reject(unwritable(error));
-    }
-    return this.#commit(route, decode, options);
-  }
-
-  #begin({ queue, kind, flags }: Route, bodyBytes: number): ByteWriter {
-    if (this.#making) throw new Error('a call was made while the body of another was being written');
-    this.#making = true;
-    const chunk = queue.frames.chunkFor(bodyBytes + 64);
-    const out = chunk.writer;
-    this.#chunk = chunk;
-    this.#start = isWriteKind(kind) ? beginWrite(out, kind, 0) : beginFrame(out, kind, flags, 0);
-    return out;
-  }
-
-  /** Discards a frame that was begun, because its body cannot be written or its call is refused. */
-  #cancel({ queue }: Route): void {
-    this.#making = false;
-    this.#chunk!.writer.position = this.#start;
-    queue.frames.shed();
-  }
-
-  /** Completes the frame and queues the call. */
-  #commit<T>(route: Route, decode: Decode<T>, options: CallOptions | undefined): Promise<T> {
-    this.#making = false;
-    const chunk = this.#chunk!;
-    const start = this.#start;
-    const bytes = chunk.writer.position - start;
-    const refusal = this.refusal(route.queue, options, bytes, bytes);
-    if (refusal !== null) {
-      this.#cancel(route);
-      return Promise.reject(refusal);
-    }
-    endFrame(chunk.writer, start);
-    const promise = new Promise<T>(takeResolve);
-    // A call with options has its own signal or deadline, so it cannot join a burst.
-    if (options === undefined && (this.nextOrder & LOOK_MASK) !== 0) {
-      const deadline = this.#host.turnNow(false) + this.#settings.timeoutMs;
-      const joined = this.#gathering.join(route, deadline, decode, lastResolve, chunk, start, bytes);
-      if (joined !== null) {
-        this.#count(route.queue, 1, bytes);
-        return promise;
-      }
-    }
-    const call =
-      options === undefined
-        ? this.#gathering.begin(route, this.nextOrder, decode, lastResolve, chunk, start, bytes)
-        : new Call(route, this.nextOrder, decode, lastResolve, chunk, start, bytes);
-    this.add(call, options);
-    return promise;
+    return this.heldBytes * (outstanding + 1) > maxQueuedBytes * outstanding;
   }
 
   /** Queues a new call whose frame is complete. */
@@ -175,13 +90,22 @@ export class CallRegistry {
     const timeoutMs = options?.timeoutMs ?? this.#settings.timeoutMs;
     // A turn may take long. Without an exact time, a call with a short time limit would get less than that, or nothing.
     const exact = options?.timeoutMs !== undefined || (order & LOOK_MASK) === 0;
-    this.hold(call, this.#host.turnNow(exact) + timeoutMs, options?.signal);
+    this.#hold(call, this.#host.turnNow(exact) + timeoutMs, options?.signal);
     queue.append(call);
     if (!this.#ticking) this.#tick();
-    this.#count(queue, count, bytes);
+    this.count(queue, count, bytes);
   }
 
-  #count(queue: CallQueue<Call>, count: number, bytes: number): void {
+  /**
+   * Returns the deadline of a call without options that is made now, if it may share that with the call before it; null
+   * if it is its turn to read the clock.
+   */
+  sharedDeadline(): number | null {
+    return (this.nextOrder & LOOK_MASK) === 0 ? null : this.#host.turnNow(false) + this.#settings.timeoutMs;
+  }
+
+  /** Counts commands that have been queued, as a call of their own or as a part of the last one. */
+  count(queue: CallQueue<Call>, count: number, bytes: number): void {
     this.nextOrder += count;
     this.outstanding += queue.weight * count;
     this.queuedBytes += bytes;
@@ -189,7 +113,7 @@ export class CallRegistry {
   }
 
   /** Starts the deadline and the abort signal of a call, and keeps its frame until the call ends. */
-  hold(call: Call, deadline: number, signal: AbortSignal | undefined): void {
+  #hold(call: Call, deadline: number, signal: AbortSignal | undefined): void {
     call.chunk.frames++;
     this.#deadlines.add(call, deadline);
     if (signal !== undefined) this.#signals.add(call, signal);
@@ -218,31 +142,62 @@ export class CallRegistry {
     if (burst === null) resolve(rejectWithCallerStack(error));
   }
 
-  /** One of the commands of a call has ended. */
-  ended(call: Call, place: number): void {
+  /** Settles one command of a burst with what its answer decodes to. */
+  finishCommand(
+    call: Call,
+    burst: Burst,
+    place: number,
+    status: number,
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+  ): void {
+    const { results, first } = burst;
+    burst.take(place);
+    call.session?.release(call.seq + place);
     call.count--;
     this.outstanding -= call.queue.weight;
     if (this.#waiters.size > 0) this.#waiters.ended(call.order + place, 1);
     if (this.#backpressure.size > 0) this.#backpressure.look();
+    let result: unknown;
+    try {
+      result = results.decodeOf(first + place)(status, bytes, start, end);
+    } catch (error) {
+      results.failed(first + place, call.isWrite ? truthful(error) : error);
+      return;
+    }
+    results.succeeded(first + place, result);
+  }
+
+  /** Turns a command that is neither queued nor on the wire into a separate call. */
+  separate(call: Call, burst: Burst, place: number): Call {
+    const { nature, order, chunk, session } = call;
+    const { results, first } = burst;
+    const offset = burst.take(place);
+    const bytes = readU32(chunk.writer.buffer, offset) + 4;
+    const settle = (value: unknown): void => {
+      results.settled(first + place, value);
+    };
+    const single = new Call(
+      nature,
+      order + place,
+      results.decodeOf(first + place),
+      settle,
+      chunk,
+      offset,
+      bytes,
+    );
+    single.session = session;
+    single.seq = session === null ? 0 : call.seq + place;
+    call.count--;
+    call.bytes -= bytes;
+    this.#hold(single, call.deadline, call.watch?.signal);
+    return single;
   }
 
   /** Ends a burst that has no commands left. */
   dismiss(call: Call): void {
     this.#release(call);
-  }
-
-  /**
-   * Calls `write`, which writes the frames of calls that are not made yet. It may run code of the caller, and that code
-   * must not make calls: their frames would lie between these.
-   */
-  whileWriting(write: () => void): void {
-    if (this.#making) throw new Error('a call was made while the body of another was being written');
-    this.#making = true;
-    try {
-      write();
-    } finally {
-      this.#making = false;
-    }
   }
 
   /**
@@ -266,7 +221,7 @@ export class CallRegistry {
 
   /** Refuses calls from now on, for this reason. The existing ones continue. */
   refuse(reason: CordwoodError): void {
-    this.#refusing ??= reason;
+    this.refusing ??= reason;
   }
 
   /** Refuses calls from now on, too. The host must still settle the existing ones. */
@@ -290,39 +245,8 @@ export class CallRegistry {
     call.settled = true;
   }
 
-  /**
-   * Returns why one or several calls must not be made; null if they may be. `bytes` is the size of the largest frame,
-   * `allBytes` that of all frames.
-   */
-  refusal(
-    queue: CallQueue<Call>,
-    options: CallOptions | undefined,
-    bytes: number,
-    allBytes: number,
-  ): Error | null {
-    if (this.#refusing !== null) {
-      const { message, cause } = this.#refusing;
-      return new CordwoodError('CLOSED', message, cause === undefined ? {} : { cause });
-    }
-    const fault = faultOfCall(options, options?.timeoutMs ?? this.#settings.timeoutMs);
-    if (fault !== null) return fault;
-    if (bytes > this.maxFrameBytes) {
-      return new CordwoodError(
-        'TOO_LARGE',
-        `the request has ${bytes} bytes; the cluster accepts at most ${this.maxFrameBytes}`,
-      );
-    }
-    const held = this.#heldBytes;
-    if (held + allBytes > this.#settings.maxQueuedBytes && !queue.urgent) {
-      return new CordwoodError(
-        'BUSY',
-        `the client already holds ${held} bytes of requests: await earlier calls or client.ready() first`,
-      );
-    }
-    return null;
-  }
-
-  get #heldBytes(): number {
+  /** The memory of all calls that have not settled. */
+  get heldBytes(): number {
     return this.queuedBytes + this.outstanding * CALL_BYTES;
   }
 
@@ -342,9 +266,32 @@ export class CallRegistry {
   }
 }
 
-let lastResolve: (value: unknown) => void;
+interface EndWaiter {
+  readonly beforeOrder: number;
+  left: number;
+  readonly resolve: () => void;
+}
 
-/** The executor of every call's promise. One shared function avoids a closure for each call. */
-function takeResolve(resolve: (value: never) => void): void {
-  lastResolve = resolve as (value: unknown) => void;
+/** Callers that wait until the calls made so far have ended. */
+class Waiters {
+  #waiting: EndWaiter[] = [];
+
+  get size(): number {
+    return this.#waiting.length;
+  }
+
+  /** Waits until the `count` calls with an order below `beforeOrder` have ended. */
+  forEnd(beforeOrder: number, count: number): Promise<void> {
+    return new Promise((resolve) => this.#waiting.push({ beforeOrder, left: count, resolve }));
+  }
+
+  /** A call has ended, or several that were made together have. */
+  ended(order: number, count: number): void {
+    for (const waiter of this.#waiting) {
+      if (order >= waiter.beforeOrder) continue;
+      waiter.left -= count;
+      if (waiter.left === 0) waiter.resolve();
+    }
+    this.#waiting = this.#waiting.filter((waiter) => waiter.left > 0);
+  }
 }

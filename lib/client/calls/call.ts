@@ -1,7 +1,7 @@
 import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
 import { Kind } from '../../../protocol/constants.ts';
-import type { Burst } from './bursts/burst.ts';
-import type { SignalWatch, Watched } from './deadlines/abort-signals.ts';
+import type { Burst } from './burst.ts';
+import type { SignalWatch, Watched } from './abort-signals.ts';
 import type { Chunk } from './frame-store.ts';
 import type { CallQueue, Queued } from './call-queue.ts';
 import type { Session } from './session.ts';

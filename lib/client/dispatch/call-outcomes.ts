@@ -10,7 +10,7 @@ import {
 import type { Runtime } from '../../util/runtime.ts';
 import type { ClusterLink } from '../link/cluster-link.ts';
 import type { AnswerListener } from '../link/connection.ts';
-import { UNSENT } from '../link/login.ts';
+import { UNSENT } from '../link/greeting.ts';
 import { mayTellMore, Verdict, verdictOf } from '../calls/answer-policy.ts';
 import { type Call, Retry } from '../calls/call.ts';
 import type { CallRegistry } from '../calls/call-registry.ts';

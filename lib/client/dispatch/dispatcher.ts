@@ -1,22 +1,20 @@
 import type { LeaderHint } from '../../../protocol/client/client-codec.ts';
 import { Limits } from '../../../protocol/constants.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { Verdict, verdictOf } from '../calls/answer-policy.ts';
-import { type Call, Retry } from '../calls/call.ts';
-import { Bursts } from '../calls/bursts/bursts.ts';
-import { type CallCarriers, CallOutcomes } from './call-outcomes.ts';
+import { CallMaker } from '../calls/call-maker.ts';
 import { type CallHost, CallRegistry } from '../calls/call-registry.ts';
-import type { OpenChannel } from '../link/channel.ts';
-import { ClusterLink } from '../link/cluster-link.ts';
-import type { AnswerListener, Connection } from '../link/connection.ts';
-import { timeoutError } from './timeout-error.ts';
-import type { LinkEvents } from '../link/link-events.ts';
-import type { ClientSettings } from '../options.ts';
+import { type Call, Retry } from '../calls/call.ts';
 import { Routes } from '../calls/routes.ts';
-import { type SendHost, Sender } from './sender.ts';
-import { type CommandQueue, SessionKeeper } from './session-keeper.ts';
 import type { Session } from '../calls/session.ts';
+import type { OpenChannel } from '../link/channel.ts';
+import { ClusterLink, type LinkEvents } from '../link/cluster-link.ts';
+import type { AnswerListener, Connection } from '../link/connection.ts';
+import type { ClientSettings } from '../options.ts';
+import { type CallCarriers, CallOutcomes } from './call-outcomes.ts';
+import { Sender, type SendHost } from './sender.ts';
+import { type CommandQueue, SessionKeeper } from './session-keeper.ts';
 
 export interface DispatcherEvents {
   onConnect(connection: Connection): void;
@@ -35,7 +33,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   readonly runtime: Runtime;
   readonly link: ClusterLink;
   readonly calls: CallRegistry;
-  readonly bursts: Bursts;
+  readonly maker: CallMaker;
   readonly sender: Sender;
   readonly routes: Routes;
   /** Name of the machine that the cluster runs; undefined: not known. */
@@ -61,7 +59,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.sender = new Sender(settings, runtime, this);
     this.routes = new Routes(this.sender, settings.session);
     this.calls = new CallRegistry(settings, runtime, this);
-    this.bursts = new Bursts(this.calls, settings);
+    this.maker = new CallMaker(settings, this.calls);
     this.#sessions = new SessionKeeper(this);
     this.#outcomes = new CallOutcomes(this);
   }
@@ -153,7 +151,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     const { maxFrameBytes, maxWindow, machine, keepsNothing = false } = connection.welcome!;
     this.machine = machine ?? this.machine;
     this.keepsNothing = keepsNothing;
-    this.calls.maxFrameBytes = maxFrameBytes;
+    this.maker.maxFrameBytes = maxFrameBytes;
     this.sender.maxWindow = Math.min(maxWindow, Limits.maxSessionWindow);
     this.sender.clearHolds();
     this.#events.onConnect(connection);
@@ -191,7 +189,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
       this.#outcomes.lost(call, error);
       return;
     }
-    for (const place of burst.places()) this.#outcomes.lost(this.bursts.separate(call, burst, place), error);
+    for (const place of burst.places()) this.#outcomes.lost(this.calls.separate(call, burst, place), error);
     this.calls.dismiss(call);
   }
 
@@ -224,7 +222,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     } else {
       queue.accepted();
       this.sender.inFlight--;
-      this.bursts.finish(call, burst, place, status, bytes, start, end);
+      this.calls.finishCommand(call, burst, place, status, bytes, start, end);
       if (burst.left === 0) this.#dismiss(call);
     }
     // There may be room now. Scheduling the flush lets all answers of this chunk make room first.
@@ -237,7 +235,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
    */
   #offWire(call: Call, place: number): Call {
     const { burst } = call;
-    const answered = burst === null ? call : this.bursts.separate(call, burst, place);
+    const answered = burst === null ? call : this.calls.separate(call, burst, place);
     this.sender.offWire(answered);
     if (burst?.left === 0) this.#dismiss(call);
     return answered;
@@ -292,4 +290,51 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     }
     this.sender.flushSoon();
   }
+}
+
+/** A node that does not know a leader says so at once. One that is silent for longer has accepted the call. */
+const ACCEPTED_MS = 2000;
+
+/** Returns the error for a call whose time is over. It says whether the call may have run, and what it waited for. */
+function timeoutError(call: Call, sender: Sender, link: ClusterLink): CordwoodError {
+  const kept = link.active === null ? link.book.refusal : null;
+  const latest = call.refusal ?? whyHeld(call, sender);
+  const refusal = kept ?? (latest === 'NO_LEADER' && hasLeaderNow(call) ? null : latest);
+  // "There is no leader" says more than "it took too long", but only if the call certainly did not run.
+  const code = refusal !== null && !call.mayHaveRun ? refusal : 'TIMEOUT';
+  return call.failure(code, whyExpired(call, refusal, link));
+}
+
+/**
+ * Whether there has been a leader since the call was refused for want of one, and a node has the call. For example, a
+ * node that has just started finds no leader at first. Then it leads, and answers reads when it has applied its log.
+ *
+ * The queue's hold is 0 from when a leader is known again, and otherwise in the past.
+ */
+function hasLeaderNow({ connection, queue, deadline }: Call): boolean {
+  return connection !== null && deadline - queue.holdUntil >= ACCEPTED_MS;
+}
+
+/**
+ * Returns why a call was not sent that was not refused itself: the refusal that its session or its queue waited for.
+ */
+function whyHeld({ queue, wantsSession, session }: Call, sender: Sender): ErrorCode | null {
+  if (wantsSession && session === null && sender.control.lastRefusal !== null)
+    return sender.control.lastRefusal;
+  // Any other refusal concerns only the call that was refused: a full session, for example, does not affect a command
+  // with a key.
+  return queue.needsLeader && queue.lastRefusal === 'NO_LEADER' ? 'NO_LEADER' : null;
+}
+
+function whyExpired(call: Call, refusal: ErrorCode | null, link: ClusterLink): string {
+  const end = call.mayHaveRun ? 'it may still run' : 'it did not run';
+  if (link.active === null) return `no answer in time; ${end}; not connected to ${link.book.describe()}`;
+  if (refusal === 'NO_LEADER')
+    return `no leader was found in time; ${end}${link.whyNoLeader === '' ? '' : `; ${link.whyNoLeader}`}`;
+  if (refusal !== null) return `refused until the time limit (${refusal}); ${end}`;
+  if (call.connection !== null) return `no answer in time; ${end}`;
+  // The first command waits for a session, for which a majority must answer.
+  return call.wantsSession && call.session === null
+    ? `the cluster did not answer in time, so the command was not sent; ${end}`
+    : `not sent in time; ${end}`;
 }

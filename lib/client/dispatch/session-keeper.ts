@@ -4,11 +4,12 @@ import { Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import type { CallMaker } from '../calls/call-maker.ts';
 import type { CallRegistry } from '../calls/call-registry.ts';
-import type { ClusterLink } from '../link/cluster-link.ts';
-import type { ClientSettings } from '../options.ts';
 import type { Routes } from '../calls/routes.ts';
 import { Session } from '../calls/session.ts';
+import type { ClusterLink } from '../link/cluster-link.ts';
+import type { ClientSettings } from '../options.ts';
 import { isPassing } from '../persist.ts';
 
 /** Long enough for a suspended laptop to come back; an idle client sends a keep-alive every third of it. */
@@ -38,6 +39,7 @@ export interface CommandQueue {
   readonly settings: ClientSettings;
   readonly runtime: Runtime;
   readonly calls: CallRegistry;
+  readonly maker: CallMaker;
   readonly link: ClusterLink;
   readonly routes: Routes;
   /** A session is open, or another try to open one is due: the sender checks the waiting commands again. */
@@ -96,7 +98,7 @@ export class SessionKeeper {
     if (this.#opening) return;
     this.#opening = true;
     const queue = this.#queue;
-    const { runtime, routes, calls, settings } = queue;
+    const { runtime, routes, calls, maker, settings } = queue;
     // The times are included for programs that seed or replace `Math.random`. Two clients with the same nonce would
     // share a session, and each would get answers to the other's commands.
     if (this.#nonce === '')
@@ -106,7 +108,7 @@ export class SessionKeeper {
       writeValue(out, request);
     };
     const options = { timeoutMs: Math.max(settings.timeoutMs, MIN_OPEN_MS) };
-    const id = calls.make(routes.openSession, 64, writeBody, decodeSessionNumber, options);
+    const id = maker.make(routes.openSession, 64, writeBody, decodeSessionNumber, options);
     id.then(
       (number) => {
         if (calls.closed) return;
@@ -141,7 +143,7 @@ export class SessionKeeper {
   #keepAlive(session: Session, timeoutMs: number): void {
     const queue = this.#queue;
     this.#lastUsedMs = queue.runtime.now();
-    const { calls, routes } = queue;
+    const { maker, routes } = queue;
     const writeIds = (out: ByteWriter): void => {
       // The keep-alive also acknowledges the answers that have arrived. The last one may be large, and no command may
       // follow it.
@@ -149,7 +151,7 @@ export class SessionKeeper {
       setSession(out.view, out.position - WRITE_HEADER_BYTES, id, nextSeq, nextSeq - lowest);
     };
     const options = { timeoutMs: Math.ceil(timeoutMs) };
-    calls.make(routes.keepAlive, 0, writeIds, decodeNothing, options).then(
+    maker.make(routes.keepAlive, 0, writeIds, decodeNothing, options).then(
       () => {},
       (error: unknown) => {
         if ((error as CordwoodError).code === 'SESSION_EXPIRED') queue.sessionEnded(session);

@@ -1,16 +1,15 @@
-import { Kind, Status } from '../../../protocol/constants.ts';
 import type { LeaderHint, Welcome } from '../../../protocol/client/client-codec.ts';
+import { Kind, Status } from '../../../protocol/constants.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { AddressBook } from './address-book.ts';
 import { Verdict, verdictOf } from '../calls/answer-policy.ts';
 import type { Call } from '../calls/call.ts';
+import type { ClientSettings } from '../options.ts';
+import { AddressBook } from './address-book.ts';
 import type { OpenChannel } from './channel.ts';
 import type { AnswerListener, Connection, ConnectionEvents } from './connection.ts';
-import { type DialState, Dialler } from './dialler.ts';
+import { Dialler, type DialState } from './dialler.ts';
 import { lasting, whyEnded } from './end-of-connection.ts';
-import type { LinkEvents } from './link-events.ts';
-import type { ClientSettings } from '../options.ts';
 
 /** How long a node may know no leader, or be unable to reach it, before the client asks another node. */
 const LEADERLESS_MS = 200;
@@ -21,6 +20,23 @@ const LEADERLESS_MS = 200;
  * second to a node that accepts connections and drops them.
  */
 const PROVEN_MS = 100;
+
+/** The events of a link, for the object that sends calls over it. */
+export interface LinkEvents extends Pick<ConnectionEvents, 'onAnswer'> {
+  /** Requests go to `link.active` from now on. */
+  onReady(connection: Connection): void;
+  /** The connection has ended; its calls are still in `requests`. */
+  onLost(connection: Connection, error: CordwoodError): void;
+  /** `connection` does not answer, and another one is active: calls that may be sent again should move there. */
+  onAbandoned(connection: Connection): void;
+  onTooLarge(call: Call, bytes: number, place: number): void;
+  onLeader(leader: LeaderHint | null): void;
+  onDrain(): void;
+  /**
+   * No node is connected, and every address has failed with an error that would come again. `error` is the last one.
+   */
+  onUnreachable(error: CordwoodError): void;
+}
 
 /**
  * Keeps a client connected to its cluster, if possible to the leader. One connection is active: requests go there. The

@@ -1,10 +1,10 @@
 import type { LeaderHint } from '../../../protocol/client/client-codec.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { ClientSettings } from '../options.ts';
 import type { AddressBook } from './address-book.ts';
 import type { OpenChannel } from './channel.ts';
 import { Connection, type ConnectionEvents } from './connection.ts';
-import { Dial } from './dial.ts';
 
 /** If a node has not answered by then, the client also tries the next address. */
 const STAGGER_MS = 25;
@@ -197,5 +197,43 @@ export class Dialler {
         : TLS_HANDSHAKE_MS * 2 ** Math.min(this.#book.failuresAt(address), MAX_DOUBLINGS);
     this.#dials.set(address, new Dial(connection, this.#runtime, timeoutMs));
     connection.open();
+  }
+}
+
+/** A connection that waits for its welcome, with a timeout. */
+class Dial {
+  readonly connection: Connection;
+  readonly #runtime: Runtime;
+  readonly #timeoutMs: number;
+  #cancelTimer: () => void = () => undefined;
+
+  constructor(connection: Connection, runtime: Runtime, timeoutMs: number) {
+    this.connection = connection;
+    this.#runtime = runtime;
+    this.#timeoutMs = timeoutMs;
+    this.#giveTime();
+  }
+
+  /** The connection has been welcomed or has ended. */
+  end(): void {
+    this.#cancelTimer();
+  }
+
+  giveUp(): void {
+    this.end();
+    this.connection.close();
+  }
+
+  #giveTime(): void {
+    // If the first name server is down, every look-up takes seconds. If each timeout started a new look-up, none would
+    // ever finish.
+    const { address, lookingUp } = this.connection;
+    this.#cancelTimer = this.#runtime.timer(this.#timeoutMs, () => {
+      if (lookingUp) this.#giveTime();
+      else {
+        const message = `${address} did not answer within ${this.#timeoutMs} ms`;
+        this.connection.fail(new CordwoodError('CONNECTION_LOST', message));
+      }
+    });
   }
 }

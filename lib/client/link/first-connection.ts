@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { type AbortListener, forgetAbort, listenForAbort } from '../calls/deadlines/abort-listeners.ts';
+import { type AbortListener, forgetAbort, listenForAbort } from '../calls/abort-signals.ts';
 import type { ClusterLink } from './cluster-link.ts';
 
 /** Waits until a new client has a connection, up to the timeout in its options. */

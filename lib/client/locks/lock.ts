@@ -7,7 +7,7 @@ import {
 } from '../../../protocol/machines/locks.ts';
 import type { LockState, LockWaiter } from './lock-codec.ts';
 import { checkOptions, MAX_TIMER_MS, type Rules, signal, wholeNumber } from '../../util/check-options.ts';
-import { rejectWithCallerStack } from '../calls/reject-with-caller-stack.ts';
+import { rejectWithCallerStack } from '../calls/call-errors.ts';
 import type { QueryOptions } from '../client-core.ts';
 import { call, type PartCalls } from '../part-calls.ts';
 import { claimLock, type ResultOf } from './claim-lock.ts';

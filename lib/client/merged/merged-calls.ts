@@ -2,10 +2,10 @@ import { type ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { MergedKindName } from '../../../protocol/machines/merged.ts';
-import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
+import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts';
-import type { CallRegistry } from '../calls/call-registry.ts';
+import type { CallMaker } from '../calls/call-maker.ts';
 import type { Decode } from '../calls/call.ts';
 import { writeKey } from '../calls/request-body.ts';
 import type { Route, Routes } from '../calls/routes.ts';
@@ -14,7 +14,7 @@ import type { CallOptions, CommandOptions } from '../options.ts';
 
 /** The parts of a client that send calls for merged data. */
 export interface MergedCarriers {
-  readonly calls: Pick<CallRegistry, 'make'>;
+  readonly maker: CallMaker;
   readonly routes: Pick<Routes, 'mergedRead' | 'mergedWrite' | 'mergedPut' | 'keyedMergedWrite'>;
   readonly admin: Pick<ClusterAdmin, 'dropMerged'>;
 }
@@ -73,7 +73,7 @@ export class MergedCalls {
     request: Uint8Array,
     options: CommandOptions = {},
   ): Promise<EncodedAnswer> {
-    const { calls, routes } = this.#carriers;
+    const { maker, routes } = this.#carriers;
     const { idempotencyKey, ...call } = options;
     const isKeyed = how === 'add' && idempotencyKey !== undefined;
     const route = isKeyed
@@ -83,7 +83,7 @@ export class MergedCalls {
       if (isKeyed) writeKey(out, idempotencyKey);
       out.bytes(request);
     };
-    return calls.make(route, request.length, writeBody, decodeEncoded, call);
+    return maker.make(route, request.length, writeBody, decodeEncoded, call);
   }
 
   /**
@@ -117,7 +117,7 @@ export class MergedCalls {
       writeHead?.(out);
       writeValue(out, request);
     };
-    return this.#carriers.calls.make(route, 64, writeBody, this.#decode as Decode<T>, options);
+    return this.#carriers.maker.make(route, 64, writeBody, this.#decode as Decode<T>, options);
   }
 }
 

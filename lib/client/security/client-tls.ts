@@ -1,16 +1,17 @@
 import type { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
-import path from 'node:path';
-import type { TLSSocket } from 'node:tls';
-import { formatAddress, type Address } from '../../../protocol/address.ts';
+import { createSecureContext, type SecureContext, type TLSSocket } from 'node:tls';
+import { type Address, formatAddress } from '../../../protocol/address.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { textOf } from '../../bytes/marked-text.ts';
 import { certificateNames } from '../../transport/certificates/certificate-names.ts';
+import { certificatesIn, dateFault, type PemSource, readCertificates } from '../../transport/certificates/read-certificates.ts';
 import { unlessMissing } from '../../transport/certificates/read-file.ts';
-import { dateFault, type PemSource } from '../../transport/certificates/read-certificates.ts';
+import { secureOptions } from '../../transport/certificates/secure-options.ts';
 import { dialSecurely } from '../../transport/sockets.ts';
-import { type ClientContext, clientContext } from './client-context.ts';
 import { sharedFiles } from './shared-files.ts';
+
+import path from 'node:path';
 
 /** How a client encrypts its connections. `ca`, `cert` and `key` are paths, or contents in PEM. */
 export interface ClientTlsOptions {
@@ -129,4 +130,58 @@ function isFor(leaf: X509Certificate, host: string): boolean {
   const found =
     isIP(host) === 0 ? leaf.checkHost(host, { partialWildcards: false }) : leaf.checkIP(host.split('%')[0]!);
   return found !== undefined;
+}
+
+/** The files or texts that a client was given. */
+interface ClientPems {
+  readonly ca?: PemSource | undefined;
+  readonly cert?: PemSource | undefined;
+  readonly key?: PemSource | undefined;
+}
+
+interface ClientContext {
+  readonly context: SecureContext;
+  /** The cluster named in the client's own certificate, if there is one. */
+  readonly cluster: string | null;
+  /** Whether the client names the authorities that it trusts. */
+  readonly hasAuthority: boolean;
+}
+
+/** How many are remembered; the most recently used stay. */
+const MAX_CONTEXTS = 16;
+const contexts = new Map<string, ClientContext>();
+
+/**
+ * Returns the context for encrypted connections. Making one takes a millisecond, so clients with the same files share it.
+ *
+ * @throws CordwoodError `BAD_OPTION` if the texts cannot be used
+ */
+function clientContext(pems: ClientPems): ClientContext {
+  const key = JSON.stringify([pems.ca, pems.cert, pems.key]);
+  const made = contexts.get(key) ?? makeContext(pems);
+  // A map keeps the order of insertion.
+  contexts.delete(key);
+  contexts.set(key, made);
+  if (contexts.size > MAX_CONTEXTS) contexts.delete(contexts.keys().next().value!);
+  return made;
+}
+
+function makeContext({ ca, cert, key }: ClientPems): ClientContext {
+  const own = cert === undefined || key === undefined ? null : readCertificates({ cert, key, ca });
+  const authorities = ca === undefined ? undefined : certificatesIn(ca).map(String);
+  try {
+    const context = createSecureContext({
+      ...secureOptions('client', { cert: '', key: '', ca: [] }),
+      cert: own?.cert,
+      key: own?.key,
+      // Undefined selects the public authorities.
+      ca: authorities,
+    });
+    return { context, cluster: own?.names.cluster ?? null, hasAuthority: ca !== undefined };
+  } catch (cause) {
+    const name = ca?.name ?? cert?.name ?? 'tls';
+    throw new CordwoodError('BAD_OPTION', `${name} cannot be used for TLS: ${(cause as Error).message}`, {
+      cause,
+    });
+  }
 }

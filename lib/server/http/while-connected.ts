@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { forgetAbort, listenForAbort } from '../../client/calls/deadlines/abort-listeners.ts';
+import { forgetAbort, listenForAbort } from '../../client/calls/abort-signals.ts';
 import type { Request } from './http-request.ts';
 
 /**

@@ -1,6 +1,7 @@
 import t, { type Test } from 'tap';
 import { type Call, Retry } from '../../../lib/client/calls/call.ts';
 import { CallRegistry, type CallHost } from '../../../lib/client/calls/call-registry.ts';
+import { CallMaker } from '../../../lib/client/calls/call-maker.ts';
 import { CallQueue } from '../../../lib/client/calls/call-queue.ts';
 import type { Route } from '../../../lib/client/calls/routes.ts';
 import { clientSettings, type ClientOptions, type CallOptions } from '../../../lib/client/options.ts';
@@ -14,6 +15,7 @@ class Setup {
   readonly expired: Call[] = [];
   readonly aborted: unknown[] = [];
   readonly calls: CallRegistry;
+  readonly maker: CallMaker;
 
   constructor(t: Test, options: Partial<ClientOptions> = {}) {
     const host: CallHost = {
@@ -30,7 +32,9 @@ class Setup {
       onTick: () => undefined,
       idle: true,
     };
-    this.calls = new CallRegistry(clientSettings({ addresses: ['a:1'], ...options }), this.runtime, host);
+    const settings = clientSettings({ addresses: ['a:1'], ...options });
+    this.calls = new CallRegistry(settings, this.runtime, host);
+    this.maker = new CallMaker(settings, this.calls);
     t.teardown(() => {
       this.calls.close(new CordwoodError('CLOSED', 'the test is over'));
     });
@@ -47,7 +51,7 @@ class Setup {
     const write = (out: { bytes(body: Uint8Array): void }): void => {
       out.bytes(new Uint8Array(bodyBytes));
     };
-    return this.calls.make(route, bodyBytes, write, (status) => status, options);
+    return this.maker.make(route, bodyBytes, write, (status) => status, options);
   }
 
   /** Settles the call that has waited longest. */

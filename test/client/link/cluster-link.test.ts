@@ -1,13 +1,12 @@
 import t, { type Test } from 'tap';
-import { Client } from '../../../lib/client/index.ts';
-import type { Channel, ChannelEvents } from '../../../lib/client/link/channel.ts';
-import { ClusterLink } from '../../../lib/client/link/cluster-link.ts';
-import type { LinkEvents } from '../../../lib/client/link/link-events.ts';
-import { clientSettings } from '../../../lib/client/options.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeLeader, encodeWelcome, type LeaderHint } from '../../../protocol/client/client-codec.ts';
-import { FakeCluster } from '../support/fake-cluster.ts';
+import { Client } from '../../../lib/client/index.ts';
+import type { Channel, ChannelEvents } from '../../../lib/client/link/channel.ts';
+import { ClusterLink, type LinkEvents } from '../../../lib/client/link/cluster-link.ts';
+import { clientSettings } from '../../../lib/client/options.ts';
 import { ManualRuntime, settle } from '../../node/support/snapshot-rig.ts';
+import { FakeCluster } from '../support/fake-cluster.ts';
 
 /** A connection of which the test is the other end. */
 class FakeChannel implements Channel {

@@ -1,9 +1,8 @@
-import { Call, type Decode } from '../call.ts';
-import type { Chunk } from '../frame-store.ts';
-import type { ClientSettings } from '../../options.ts';
-import type { Route } from '../routes.ts';
-import { Burst } from './burst.ts';
-import { OwnResults } from './own-results.ts';
+import type { ClientSettings } from '../options.ts';
+import { Call, type Decode } from './call.ts';
+import type { Chunk } from './frame-store.ts';
+import type { Route } from './routes.ts';
+import { Burst, OwnResults } from './burst.ts';
 
 /** At most this many calls share one look at the clock. */
 const MAX_GATHERED = 64;

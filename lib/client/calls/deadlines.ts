@@ -1,4 +1,4 @@
-import type { Call } from '../call.ts';
+import type { Call } from './call.ts';
 
 const SLOTS = 256;
 export const TICK_MS = 20;

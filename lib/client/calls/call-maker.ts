@@ -1,0 +1,266 @@
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { beginFrame, beginWrite, endFrame, isWriteKind } from '../../../protocol/client/client-codec.ts';
+import { type Kind, Limits } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { CallOptions, ClientSettings } from '../options.ts';
+import { Burst, ManyResults, MAX_BURST } from './burst.ts';
+import { Gathering } from './gathering.ts';
+import { unwritable } from './call-errors.ts';
+import type { CallQueue } from './call-queue.ts';
+import type { CallRegistry } from './call-registry.ts';
+import { Call, type Decode } from './call.ts';
+import { faultOfCall } from './check-call.ts';
+import type { Chunk, FrameStore } from './frame-store.ts';
+import type { Route } from './routes.ts';
+
+/** Writing a body may run code of the caller, such as a getter. The frame of a call made there would lie inside this one. */
+const NESTED = 'a call was made while the body of another was being written';
+
+/** Makes calls: writes their frames to the memory from which they are sent, and refuses those that cannot be made. */
+export class CallMaker {
+  maxFrameBytes: number = Limits.maxFrameBytes;
+  readonly #settings: ClientSettings;
+  readonly #calls: CallRegistry;
+  readonly #gathering: Gathering;
+  readonly #limits: RunLimits;
+  /** Whether a call is being made, whose body is still being written; and where its frame begins. */
+  #making = false;
+  #chunk: Chunk | null = null;
+  #start = 0;
+  /** Settles the promise that was made last. All promises share one executor, which saves a closure for each call. */
+  #resolve: (value: unknown) => void = settleNothing;
+  readonly #takeResolve = (resolve: (value: never) => void): void => {
+    this.#resolve = resolve as (value: unknown) => void;
+  };
+
+  constructor(settings: ClientSettings, calls: CallRegistry) {
+    this.#settings = settings;
+    this.#calls = calls;
+    this.#gathering = new Gathering(settings);
+    this.#limits = { frames: Math.min(MAX_BURST, settings.maxOutstanding), bytes: settings.maxOutstandingBytes };
+  }
+
+  /**
+   * Makes a call and queues it. `writeBody` is called at once and writes the body directly to the memory from which it
+   * is sent. If it throws, no call is made, and the promise rejects with its error.
+   */
+  make<T>(
+    route: Route,
+    bodyBytes: number,
+    writeBody: (out: ByteWriter) => void,
+    decode: Decode<T>,
+    options: CallOptions | undefined,
+  ): Promise<T> {
+    const out = this.#begin(route, bodyBytes);
+    try {
+      writeBody(out);
+    } catch (error) {
+      this.#cancel(route);
+      return Promise.reject(unwritable(error));
+    }
+    return this.#commit(route, decode, options);
+  }
+
+  /**
+   * Makes a command of each item, as `make` does. Returns one promise for all: for their results, or for
+   * an error that tells the outcome of each. If one of them cannot be sent, none is.
+   */
+  makeMany<Item, T>(
+    route: Route,
+    items: readonly Item[],
+    writeBody: (out: ByteWriter, item: Item) => void,
+    decode: Decode<T>,
+    options: CallOptions | undefined,
+  ): Promise<T[]> {
+    const { frames } = route.queue;
+    const runs: FrameRun[] = [];
+    if (this.#making) return Promise.reject(new Error(NESTED));
+    this.#making = true;
+    try {
+      writeFrames(frames, route.kind, items, this.#limits, writeBody, runs);
+    } catch (error) {
+      discardFrames(frames, runs);
+      return Promise.reject(unwritable(error));
+    } finally {
+      this.#making = false;
+    }
+    const bytes = runs.reduce((sum, { start, end }) => sum + end - start, 0);
+    const refusal = this.#refusal(route.queue, options, this.#largest(runs), bytes);
+    if (refusal !== null) {
+      discardFrames(frames, runs);
+      return Promise.reject(refusal);
+    }
+    return new Promise((resolve) => {
+      if (items.length === 0) resolve([]);
+      const results = new ManyResults(items.length, decode, resolve as (value: unknown) => void);
+      let first = 0;
+      for (const { chunk, start, offsets, end } of runs) {
+        const burst = new Burst(results, first, offsets);
+        const order = this.#calls.nextOrder;
+        this.#calls.add(
+          new Call(route, order, decode, settleNothing, chunk, start, end - start, burst),
+          options,
+        );
+        first += offsets.length;
+      }
+    });
+  }
+
+  #begin({ queue, kind, flags }: Route, bodyBytes: number): ByteWriter {
+    if (this.#making) throw new Error(NESTED);
+    this.#making = true;
+    const chunk = queue.frames.chunkFor(bodyBytes + 64);
+    const out = chunk.writer;
+    this.#chunk = chunk;
+    this.#start = isWriteKind(kind) ? beginWrite(out, kind, 0) : beginFrame(out, kind, flags, 0);
+    return out;
+  }
+
+  /** Discards a frame that was begun, because its body cannot be written or its call is refused. */
+  #cancel({ queue }: Route): void {
+    this.#making = false;
+    this.#chunk!.writer.position = this.#start;
+    queue.frames.shed();
+  }
+
+  /** Completes the frame and queues the call. */
+  #commit<T>(route: Route, decode: Decode<T>, options: CallOptions | undefined): Promise<T> {
+    this.#making = false;
+    const calls = this.#calls;
+    const chunk = this.#chunk!;
+    const start = this.#start;
+    const bytes = chunk.writer.position - start;
+    const refusal = this.#refusal(route.queue, options, bytes, bytes);
+    if (refusal !== null) {
+      this.#cancel(route);
+      return Promise.reject(refusal);
+    }
+    endFrame(chunk.writer, start);
+    const promise = new Promise<T>(this.#takeResolve);
+    // A call with options has its own signal or deadline, so it cannot join a burst.
+    const deadline = options === undefined ? calls.sharedDeadline() : null;
+    if (deadline !== null) {
+      const joined = this.#gathering.join(route, deadline, decode, this.#resolve, chunk, start, bytes);
+      if (joined !== null) {
+        calls.count(route.queue, 1, bytes);
+        return promise;
+      }
+    }
+    const call =
+      options === undefined
+        ? this.#gathering.begin(route, calls.nextOrder, decode, this.#resolve, chunk, start, bytes)
+        : new Call(route, calls.nextOrder, decode, this.#resolve, chunk, start, bytes);
+    calls.add(call, options);
+    return promise;
+  }
+
+  /**
+   * Returns why one or several calls must not be made; null if they may be. `bytes` is the size of the largest frame,
+   * `allBytes` that of all frames.
+   */
+  #refusal(
+    queue: CallQueue<Call>,
+    options: CallOptions | undefined,
+    bytes: number,
+    allBytes: number,
+  ): Error | null {
+    const { refusing, heldBytes: held } = this.#calls;
+    if (refusing !== null) {
+      const { message, cause } = refusing;
+      return new CordwoodError('CLOSED', message, cause === undefined ? {} : { cause });
+    }
+    const fault = faultOfCall(options, options?.timeoutMs ?? this.#settings.timeoutMs);
+    if (fault !== null) return fault;
+    if (bytes > this.maxFrameBytes) {
+      return new CordwoodError(
+        'TOO_LARGE',
+        `the request has ${bytes} bytes; the cluster accepts at most ${this.maxFrameBytes}`,
+      );
+    }
+    if (held + allBytes > this.#settings.maxQueuedBytes && !queue.urgent) {
+      return new CordwoodError(
+        'BUSY',
+        `the client already holds ${held} bytes of requests: await earlier calls or client.ready() first`,
+      );
+    }
+    return null;
+  }
+
+  /** Returns the size of the largest frame, or of all frames in a run if together they are not too large. */
+  #largest(runs: readonly FrameRun[]): number {
+    const max = this.maxFrameBytes;
+    let largest = 0;
+    for (const { offsets, start, end } of runs) {
+      if (end - start <= max) continue;
+      for (const [i, offset] of offsets.entries())
+        largest = Math.max(largest, (offsets[i + 1] ?? end) - offset);
+    }
+    return largest;
+  }
+}
+
+/** The commands of a burst are settled individually. */
+function settleNothing(): void {}
+
+/** Frames that are one after the other in one chunk. */
+interface FrameRun {
+  readonly chunk: Chunk;
+  readonly start: number;
+  /** Where each frame begins. */
+  readonly offsets: number[];
+  end: number;
+}
+
+/** The limits of a run. A frame that exceeds them by itself becomes a run of its own. */
+interface RunLimits {
+  readonly frames: number;
+  readonly bytes: number;
+}
+
+/**
+ * Writes a frame for each item, in runs within the limits.
+ *
+ * @throws what `writeBody` throws; the runs then hold what was written before
+ */
+function writeFrames<Item>(
+  frames: FrameStore,
+  kind: Kind,
+  items: readonly Item[],
+  limits: RunLimits,
+  writeBody: (out: ByteWriter, item: Item) => void,
+  runs: FrameRun[],
+): void {
+  let run: FrameRun | null = null;
+  // The next frame is likely to be as large as the last one.
+  let bytes = 0;
+  for (const item of items) {
+    const chunk = frames.chunkFor(bytes);
+    const out = chunk.writer;
+    const start = beginWrite(out, kind, 0);
+    try {
+      writeBody(out, item);
+    } catch (error) {
+      out.position = start;
+      throw error;
+    }
+    endFrame(out, start);
+    if (
+      run === null ||
+      run.chunk !== chunk ||
+      run.offsets.length === limits.frames ||
+      out.position - run.start > limits.bytes
+    ) {
+      run = { chunk, start, offsets: [], end: start };
+      runs.push(run);
+    }
+    run.offsets.push(start);
+    run.end = out.position;
+    bytes = run.end - start;
+  }
+}
+
+/** Frees the space of frames that will not be sent. */
+function discardFrames(frames: FrameStore, runs: readonly FrameRun[]): void {
+  for (const { chunk, start } of runs.toReversed()) chunk.writer.position = start;
+  frames.shed();
+}

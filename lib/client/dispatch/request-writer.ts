@@ -1,0 +1,104 @@
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { writeStaleness } from '../../../protocol/client/client-codec.ts';
+import { FRAME_HEADER_BYTES, ReadLevel } from '../../../protocol/constants.ts';
+import { badArgument } from '../../../protocol/errors.ts';
+import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { decodeAnswerValue } from '../../machine/shared/answer-value.ts';
+import type { Decode } from '../calls/call.ts';
+import { endOf } from '../calls/keyed-steps.ts';
+import { encodeBody, writeKey } from '../calls/request-body.ts';
+import type { Routes } from '../calls/routes.ts';
+import { type TakeCalls, takeWhenReady } from '../calls/take-when-ready.ts';
+import type { CallOptions, CommandOptions, QueryOptions, TakeOptions } from '../options.ts';
+import { Dispatcher } from './dispatcher.ts';
+
+export type WriteBody = (out: ByteWriter) => void;
+
+/** Turns what a caller asks for into calls: chooses the route by the options, and writes what they add to the frame. */
+export class RequestWriter {
+  readonly #dispatcher: Dispatcher;
+
+  constructor(dispatcher: Dispatcher) {
+    this.#dispatcher = dispatcher;
+  }
+
+  /** Makes a command. `writeBody` is called at once; `bodyBytes` is a guess of what it writes. */
+  write<T>(
+    options: TakeOptions | undefined,
+    bodyBytes: number,
+    decode: Decode<T>,
+    writeBody: WriteBody,
+  ): Promise<T> {
+    const { maker, routes } = this.#dispatcher;
+    if (options?.waitMs !== undefined) return this.#take(options, decode, writeBody);
+    const key = options?.idempotencyKey;
+    if (key === undefined) return maker.make(routes.command, bodyBytes, writeBody, decode, options);
+    const writeKeyed = (out: ByteWriter): void => {
+      writeKey(out, key);
+      writeBody(out);
+    };
+    return maker.make(routes.keyedCommand, bodyBytes, writeKeyed, decode, options);
+  }
+
+  /** Makes a command of each item; see `Client.sendMany`. */
+  writeMany<Item, T>(
+    items: readonly Item[],
+    options: CallOptions | undefined,
+    decode: Decode<T>,
+    writeBody: (out: ByteWriter, item: Item) => void,
+  ): Promise<T[]> {
+    if (!Array.isArray(items))
+      return Promise.reject(badArgument(new TypeError('the commands must be an array')));
+    if ((options as CommandOptions | undefined)?.idempotencyKey !== undefined)
+      return Promise.reject(badArgument(new TypeError('one idempotencyKey cannot stand for many commands')));
+    const { maker, routes } = this.#dispatcher;
+    return maker.makeMany(routes.command, items, writeBody, decode, options);
+  }
+
+  async #take<T>(options: TakeOptions, decode: Decode<T>, writeBody: WriteBody): Promise<T> {
+    const { runtime, settings, keepsNothing } = this.#dispatcher;
+    const command = encodeBody(writeBody);
+    const take: TakeCalls = {
+      runtime,
+      timeoutMs: settings.timeoutMs,
+      // A machine of somebody else's need not refuse what the parts refuse. It gets the command itself, as a last try.
+      end: keepsNothing ? command : endOf(command),
+      ask: (request, how) => this.admin(request, 'adminWait', how),
+      send: (body, how, read) => this.write(how, body.length, read, (out) => out.bytes(body)),
+    };
+    return takeWhenReady(take, command, decode, options);
+  }
+
+  /** Makes a query, as `write` makes a command. */
+  read<T>(
+    options: QueryOptions | undefined,
+    bodyBytes: number,
+    decode: Decode<T>,
+    writeBody: WriteBody,
+  ): Promise<T> {
+    const { maker, routes } = this.#dispatcher;
+    const level = ReadLevel[options?.level ?? 'linearizable'] as ReadLevel | undefined;
+    if (level === undefined)
+      return Promise.reject(badArgument(new RangeError(`unknown read level: ${String(options?.level)}`)));
+    const maxStalenessMs = level === ReadLevel.bounded ? options?.maxStalenessMs : undefined;
+    // In a frame, 0 stands for the default.
+    if (maxStalenessMs === 0)
+      return Promise.reject(badArgument(new RangeError('maxStalenessMs must be at least 1')));
+    const write =
+      maxStalenessMs === undefined
+        ? writeBody
+        : (out: ByteWriter): void => {
+            writeStaleness(out, out.position - FRAME_HEADER_BYTES, maxStalenessMs);
+            writeBody(out);
+          };
+    return maker.make(routes.query(level), bodyBytes, write, decode, options);
+  }
+
+  admin(request: object, route: Extract<keyof Routes, `admin${string}`>, options: CallOptions | undefined): Promise<unknown> {
+    const { maker, routes } = this.#dispatcher;
+    const writeBody = (out: ByteWriter): void => {
+      writeValue(out, request);
+    };
+    return maker.make(routes[route], 256, writeBody, decodeAnswerValue, options);
+  }
+}
