@@ -17,7 +17,13 @@ import { RequestWriter, type WriteBody } from './dispatch/request-writer.ts';
 import type { OpenChannel } from './link/channel.ts';
 import { FirstConnection } from './link/first-connection.ts';
 import { Merged } from './merged/merged.ts';
-import { type CallOptions, type ClientOptions, clientSettings, type QueryOptions, type TakeOptions } from './options.ts';
+import {
+  type CallOptions,
+  type ClientOptions,
+  clientSettings,
+  type QueryOptions,
+  type TakeOptions,
+} from './options.ts';
 import { noParts, type PartCalls } from './part-calls.ts';
 
 export type { CommandOptions, QueryOptions, ReadLevelName, TakeOptions } from './options.ts';
@@ -222,17 +228,32 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   }
 
   /** @internal See `RequestWriter.write`. */
-  protected write<T>(options: TakeOptions | undefined, bodyBytes: number, decode: Decode<T>, writeBody: WriteBody): Promise<T> {
+  protected write<T>(
+    options: TakeOptions | undefined,
+    bodyBytes: number,
+    decode: Decode<T>,
+    writeBody: WriteBody,
+  ): Promise<T> {
     return this.#requests.write(options, bodyBytes, decode, writeBody);
   }
 
   /** @internal See `RequestWriter.writeMany`. */
-  protected writeMany<Item, T>(items: readonly Item[], options: CallOptions | undefined, decode: Decode<T>, writeBody: (out: ByteWriter, item: Item) => void): Promise<T[]> {
+  protected writeMany<Item, T>(
+    items: readonly Item[],
+    options: CallOptions | undefined,
+    decode: Decode<T>,
+    writeBody: (out: ByteWriter, item: Item) => void,
+  ): Promise<T[]> {
     return this.#requests.writeMany(items, options, decode, writeBody);
   }
 
   /** @internal See `RequestWriter.read`. */
-  protected read<T>(options: QueryOptions | undefined, bodyBytes: number, decode: Decode<T>, writeBody: WriteBody): Promise<T> {
+  protected read<T>(
+    options: QueryOptions | undefined,
+    bodyBytes: number,
+    decode: Decode<T>,
+    writeBody: WriteBody,
+  ): Promise<T> {
     return this.#requests.read(options, bodyBytes, decode, writeBody);
   }
 

@@ -1,4 +1,3 @@
-
 /** Called when the signal aborts. */
 export interface AbortListener {
   onAbort(): void;

@@ -37,7 +37,10 @@ export class CallMaker {
     this.#settings = settings;
     this.#calls = calls;
     this.#gathering = new Gathering(settings);
-    this.#limits = { frames: Math.min(MAX_BURST, settings.maxOutstanding), bytes: settings.maxOutstandingBytes };
+    this.#limits = {
+      frames: Math.min(MAX_BURST, settings.maxOutstanding),
+      bytes: settings.maxOutstandingBytes,
+    };
   }
 
   /**

@@ -94,7 +94,11 @@ export class RequestWriter {
     return maker.make(routes.query(level), bodyBytes, write, decode, options);
   }
 
-  admin(request: object, route: Extract<keyof Routes, `admin${string}`>, options: CallOptions | undefined): Promise<unknown> {
+  admin(
+    request: object,
+    route: Extract<keyof Routes, `admin${string}`>,
+    options: CallOptions | undefined,
+  ): Promise<unknown> {
     const { maker, routes } = this.#dispatcher;
     const writeBody = (out: ByteWriter): void => {
       writeValue(out, request);

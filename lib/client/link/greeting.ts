@@ -1,5 +1,13 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { decodeErrorBody, decodeLoggedIn, decodeWelcome, encodeLogin, frameFlags, frameKind, type Welcome } from '../../../protocol/client/client-codec.ts';
+import {
+  decodeErrorBody,
+  decodeLoggedIn,
+  decodeWelcome,
+  encodeLogin,
+  frameFlags,
+  frameKind,
+  type Welcome,
+} from '../../../protocol/client/client-codec.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { TokenSource } from '../security/token-source.ts';

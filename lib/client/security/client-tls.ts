@@ -5,7 +5,12 @@ import { type Address, formatAddress } from '../../../protocol/address.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { textOf } from '../../bytes/marked-text.ts';
 import { certificateNames } from '../../transport/certificates/certificate-names.ts';
-import { certificatesIn, dateFault, type PemSource, readCertificates } from '../../transport/certificates/read-certificates.ts';
+import {
+  certificatesIn,
+  dateFault,
+  type PemSource,
+  readCertificates,
+} from '../../transport/certificates/read-certificates.ts';
 import { unlessMissing } from '../../transport/certificates/read-file.ts';
 import { secureOptions } from '../../transport/certificates/secure-options.ts';
 import { dialSecurely } from '../../transport/sockets.ts';

@@ -1,25 +1,26 @@
 import { PeerKind, Status } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { decodeMerged } from '../../../protocol/peer/peer-merged.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
-import type { MergedDecision, NodeId } from '../../core/types.ts';
+import type { Index, MergedDecision, NodeId } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import { MergedData, replicaId } from '../../merge/index.ts';
 import type { Transport } from '../../transport/transport.ts';
+import type { Logger } from '../../util/logger.ts';
+import type { Runtime } from '../../util/runtime.ts';
+import { describeDamage } from '../guards/quarantine.ts';
+import type { Replies } from '../loop/replies.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
-import type { Runtime } from '../../util/runtime.ts';
-import type { Replies } from '../loop/replies.ts';
-import type { Logger } from '../../util/logger.ts';
 import type { AnswersSoon } from './answers-soon.ts';
-import { Journal } from './journal.ts';
 import { JournalCompaction } from './journal-compaction.ts';
+import { Journal, JOURNAL_TERM, readJournal } from './journal.ts';
+import type { LaneProbes } from './lane-probes.ts';
 import { LastChanges } from './last-changes.ts';
 import { MergedDecisions } from './merged-decisions.ts';
-import { type MergedState, type MergedView, saveMerged } from './merged-files.ts';
+import { loadNewest, type MergedState, type MergedView, saveMerged, snapshotMeta } from './merged-files.ts';
 import { MergedRequests, type WriteRefusal } from './merged-requests.ts';
-import type { LaneProbes } from './lane-probes.ts';
 import { MergedSync } from './merged-sync.ts';
-import { recoverMerged } from './recover-merged.ts';
 import { RememberedKeys } from './remembered-keys.ts';
 
 export interface OpenMergedParts {
@@ -243,4 +244,66 @@ export class OpenMerged {
     batch.madeHere(at);
     return hasMore;
   }
+}
+
+interface RecoveryOptions {
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+  /** Whether no other node can have a copy of the data. */
+  readonly isAlone: boolean;
+}
+
+/**
+ * Reads the merged data from the disk. If a part of it is damaged, the rest is kept, and other nodes send their copies
+ * of the missing part.
+ *
+ * @throws CordwoodError `LOG_DAMAGED` if there is no other node
+ */
+async function recoverMerged(
+  store: LogStore,
+  state: MergedState,
+  { runtime, logger, isAlone }: RecoveryOptions,
+): Promise<{ readonly damage: string | null; readonly lastIndex: Index }> {
+  const { damage, doubt, lastIndex, prevIndex } = store.recovery;
+  if (damage !== null && isAlone) {
+    const text =
+      'the merged data is damaged and no other node has a copy: cordwood recover keeps what can be read of it';
+    throw new CordwoodError('LOG_DAMAGED', `${text}: ${describeDamage(damage)}`);
+  }
+  const loaded = await loadNewest(state, store, runtime);
+  for await (const { changes, notes } of readJournal(store, Math.max(loaded, prevIndex) + 1, lastIndex)) {
+    state.data.receive(changes, 0, changes.length);
+    state.keys.read(notes);
+  }
+  const found = damage ?? doubt;
+  if (found === null) return { damage: null, lastIndex };
+  const text = describeDamage(found);
+  logger.error(
+    { reason: text },
+    'a part of the merged data was damaged: the other nodes send what they have of it',
+  );
+  const next = damage === null ? lastIndex : await startAnew(store, state, Math.max(loaded, lastIndex) + 1);
+  await store.setQuarantine(null);
+  return { damage: text, lastIndex: next };
+}
+
+/** Replaces a damaged journal with a snapshot of the data that could be read. */
+async function startAnew(store: LogStore, state: MergedState, index: Index): Promise<Index> {
+  const view = saveMerged(state);
+  try {
+    const writer = await store.snapshots.create(snapshotMeta(index));
+    for (const chunk of view.chunks()) await writer.write(chunk);
+    await writer.commit();
+  } finally {
+    view.release();
+  }
+  store.append({
+    ticket: 0,
+    hardState: { term: JOURNAL_TERM, vote: 0 },
+    resetTo: { index, term: JOURNAL_TERM },
+    first: 0,
+    last: 0,
+    records: [],
+  });
+  return index;
 }

@@ -1,18 +1,16 @@
+import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
 import type { SnapshotAck, SnapshotChunk, SnapshotManifest } from '../../../protocol/peer/peer-transfer.ts';
 import type { Index, NodeId } from '../../core/types.ts';
-import type { LogDamage } from '../../log/log-store.ts';
+import type { LogDamage, LogStore } from '../../log/log-store.ts';
 import type { Transport } from '../../transport/transport.ts';
+import { eventChannel } from '../../util/diagnostics.ts';
+import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { type InstallParts, installSnapshot } from './install-snapshot.ts';
 import { LowDiskSnapshots } from './low-disk-snapshots.ts';
-import { isScattered } from './scattered-log.ts';
 import { SnapshotReceiver } from './snapshot-receiver.ts';
-import { SnapshotTaker, type SnapshotCounts } from './snapshot-taker.ts';
+import { type SnapshotCounts, SnapshotTaker } from './snapshot-taker.ts';
 import { SnapshotTransfers } from './snapshot-transfers.ts';
-import { failedSnapshots, nextStep, slowSnapshot } from './snapshot-trouble.ts';
-import type { SnapshotTrouble } from './snapshot-trouble.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
-import { eventChannel } from '../../util/diagnostics.ts';
 
 const takenChannel = eventChannel('cordwood:snapshot:taken');
 const failedChannel = eventChannel('cordwood:snapshot:failed');
@@ -291,3 +289,58 @@ export class Snapshots {
     log.compact(through);
   }
 }
+
+/** A log with this many segments may be scattered, whatever its size. */
+const MANY_SEGMENTS = 64;
+/** The size of the first segment; later ones are larger, unless a crash ended them. */
+const SMALL_SEGMENT_BYTES = 4 << 20;
+
+/**
+ * Whether the log consists of many small files, as after many crashes: each start after a crash begins a new segment.
+ * Otherwise, a node that crashes every few seconds and writes little would fill its disk with them, long before its log
+ * has grown enough for a snapshot.
+ */
+function isScattered(log: LogStore, snapshotLogBytes: number): boolean {
+  const expectedBytes = Math.max(snapshotLogBytes, log.snapshots.latest?.sizeBytes ?? 0);
+  return log.stats.segments > MANY_SEGMENTS + expectedBytes / SMALL_SEGMENT_BYTES;
+}
+
+/** The reason why the log cannot be shortened. */
+interface SnapshotTrouble {
+  readonly code: 'SNAPSHOT_FAILED' | 'SNAPSHOT_SLOW';
+  /** Whether the problem will not go away by itself, as far as can be told. */
+  readonly isLasting: boolean;
+  /** Describes the problem, its consequences and the next step. */
+  readonly message: string;
+}
+
+/** The next step after a failed snapshot, by the code of the error. */
+const NEXT_STEPS: ReadonlyMap<ErrorCode, string> = new Map<ErrorCode, string>([
+  ['DISK_FULL', 'make room on the disk of this node'],
+  ['LOG_FAILED', 'look at the disk of this node, then restart it'],
+  ['SNAPSHOT_DAMAGED', 'look at the disk of this node: what it reads back differs from what it wrote'],
+  ['MACHINE_FAILED', 'change the state machine so that its state can be saved'],
+]);
+
+/** Returns what must be done so that the next snapshot can succeed. */
+function nextStep(failure: Error): string {
+  // An error without a code comes from the state machine.
+  const code = CordwoodError.is(failure) ? failure.code : 'MACHINE_FAILED';
+  return NEXT_STEPS.get(code) ?? 'restart this node';
+}
+
+/** Describes failed snapshots. `inARow` is how many have failed since the last successful one. */
+function failedSnapshots(failure: Error, inARow: number): SnapshotTrouble {
+  const what = inARow === 1 ? 'the last snapshot' : `the last ${inARow} snapshots`;
+  const message = `${what} could not be taken: ${failure.message}. The log grows until one can: ${nextStep(failure)}`;
+  return { code: 'SNAPSHOT_FAILED', isLasting: inARow > 1, message };
+}
+
+/** The problem if a snapshot is due while the last one has not ended. */
+const slowSnapshot: SnapshotTrouble = {
+  code: 'SNAPSHOT_SLOW',
+  isLasting: false,
+  message:
+    'the log grows faster than a snapshot is written: look at the disk of this node, and at what else uses it; ' +
+    'or send less',
+};

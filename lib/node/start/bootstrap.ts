@@ -1,27 +1,27 @@
+import type { Introduction } from '../../../protocol/peer/introduction.ts';
+import { isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
+import type { Config, NodeId } from '../../core/types.ts';
 import type { LogEvents, LogStore, Recovery } from '../../log/log-store.ts';
 import { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import { isVoter } from '../../core/quorum.ts';
-import type { Config, NodeId } from '../../core/types.ts';
 import type { CertificateStore } from '../../transport/certificates/certificate-store.ts';
 import type { PeerPolicy, Transport, TransportEvents } from '../../transport/transport.ts';
-import { ClusterClock } from '../clock/cluster-clock.ts';
-import { everyStep } from '../loop/every-step.ts';
-import { claimMachine, releaseMachine } from './machine-claim.ts';
-import { mustKnowFeatures } from '../peers/features.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { Introduce } from '../peers/introduce.ts';
-import { PeerRegistry, type PeerMemory } from '../peers/peer-registry.ts';
 import type { Finding } from '../../util/finding.ts';
-import type { MergedFiles } from '../merged/merged-files.ts';
+import { Newcomers, type NumberMemory } from '../auto-id/newcomers.ts';
+import { ClusterClock } from '../clock/cluster-clock.ts';
 import type { ProcessMemory } from '../guards/process-memory.ts';
 import { isAlone, newestConfig, quarantineReason } from '../guards/quarantine.ts';
-import { introductionOf } from './introduction-of.ts';
-import { Newcomers, type NumberMemory } from '../auto-id/newcomers.ts';
-import { openCore } from './open-core.ts';
-import { movedAddress } from '../status/moved-address.ts';
-import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
+import { everyStep } from '../loop/every-step.ts';
+import type { MergedFiles } from '../merged/merged-files.ts';
 import type { NodeOptions } from '../options/node-options.ts';
+import type { ResolvedOptions } from '../options/options.ts';
+import { mustKnowFeatures } from '../peers/features.ts';
+import type { Introduce } from '../peers/introduce.ts';
+import { type PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
+import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
+import { movedAddress } from '../status/moved-address.ts';
+import { claimMachine, releaseMachine } from './machine-claim.ts';
+import { openCore } from './open-core.ts';
 
 /** The part of a `CertificateStore` that a node uses itself. */
 export type PeerCertificates = Pick<CertificateStore, 'current' | 'reload' | 'onReload'>;
@@ -236,4 +236,25 @@ function namesVoters(config: Config, id: NodeId): boolean {
 /** Whether the members have agreed that this data directory belongs to node `id`. */
 function isNamed(core: RaftCore, id: NodeId, incarnation: string): boolean {
   return core.config.members.some((member) => member.id === id && member.incarnation === incarnation);
+}
+
+/** Returns how a node introduces itself to anyone who asks on its peer port. */
+function introductionOf(
+  options: ResolvedOptions,
+  environment: { readonly clusterId: string; readonly incarnation: string },
+  core: RaftCore,
+): Introduction {
+  return {
+    clusterId: environment.clusterId,
+    nodeId: options.id,
+    incarnation: environment.incarnation,
+    peerAddress: options.peerAddress,
+    clientAddress: options.clientAddress,
+    // A log without entries is not enough, because a voter of a new cluster has none either.
+    empty: core.lastIndex === 0 && core.config.members.length === 0,
+    config: core.config,
+    configIndex: core.configIndex,
+    lastIndex: core.lastIndex,
+    features: options.features,
+  };
 }

@@ -1,7 +1,7 @@
 import { timingSafeEqual } from 'node:crypto';
 import { type Right, Rights } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { forgetAbort, listenForAbort } from '../../client/calls/deadlines/abort-listeners.ts';
+import { forgetAbort, listenForAbort } from '../../client/calls/abort-signals.ts';
 import type { Actor, AuditLog } from '../audit/audit-log.ts';
 import type { BrowserSessions } from './browser-sessions.ts';
 import { type Caller, mayDo } from './caller.ts';

@@ -23,7 +23,7 @@ import { noPlace, ReplySender, RequestAnswerer } from './request-answerer.ts';
 import { Merged } from '../../../protocol/machines/merged.ts';
 import type { Route } from '../http/http-routes.ts';
 import { operationRoutes } from '../http/operation-routes.ts';
-import { overviewRoutes } from '../overview/overview-routes.ts';
+import { overviewRoutes } from '../overview/overview-feed.ts';
 import { pageFileRoutes } from '../ui/page-routes.ts';
 import { sessionRoutes } from '../ui/session-routes.ts';
 import { adminRoutes, backupRoute, reloadRoute } from './admin-routes.ts';

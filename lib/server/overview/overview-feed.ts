@@ -1,11 +1,20 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Requests } from '../../node/api/requests.ts';
 import type { NodeOverview } from '../../node/overview/node-overview.ts';
+import { type Figure, FIGURES, KEPT_SECONDS, type Recorder } from '../../node/overview/recorder.ts';
+import { JSON_TYPE } from '../http/content-types.ts';
+import { errorReply, jsonReply, type Reply } from '../http/http-reply.ts';
+import type { Route } from '../http/http-routes.ts';
 import type { ClientTable } from './client-table.ts';
 import { makeOverview } from './make-overview.ts';
 import { OverviewFindings } from './overview-findings.ts';
-import { newestFigures, overviewHistory } from './overview-history.ts';
-import type { Overview, OverviewEvent, OverviewMessage } from './overview.ts';
+import type {
+  Overview,
+  OverviewEvent,
+  OverviewFigures,
+  OverviewHistory,
+  OverviewMessage,
+} from './overview.ts';
 
 const EVERY_MS = 1_000;
 /** A change of the leader is reported at once, but no more often than this. */
@@ -130,4 +139,66 @@ export class OverviewFeed {
     this.#overview.known.look();
     await delay(FIRST_LOOK_MS);
   }
+}
+
+const STEP_MS = 1_000;
+/** Events that explain why the figures change. */
+const MARKS: readonly OverviewEvent['kind'][] = ['leader', 'restart', 'members'];
+const SHARES: readonly Figure[] = ['busy'];
+
+/** Returns all figures that a node has recorded. @param events newest first */
+function overviewHistory(
+  node: number,
+  recorder: Recorder,
+  events: readonly OverviewEvent[],
+): OverviewHistory {
+  const from = recorder.newestMs - (KEPT_SECONDS - 1) * STEP_MS;
+  const figures = FIGURES.map((name) => [
+    name,
+    Array.from({ length: KEPT_SECONDS }, (_, i) => figureOf(recorder, name, KEPT_SECONDS - 1 - i)),
+  ]);
+  return {
+    node,
+    from,
+    stepMs: STEP_MS,
+    figures: Object.fromEntries(figures) as OverviewHistory['figures'],
+    marks: events.filter(({ kind, time }) => time >= from && MARKS.includes(kind)).reverse(),
+  };
+}
+
+/** Returns the figures of the last complete second. */
+function newestFigures(recorder: Recorder): OverviewFigures {
+  return Object.fromEntries(FIGURES.map((name) => [name, figureOf(recorder, name, 0)])) as never;
+}
+
+function figureOf(recorder: Recorder, name: Figure, ago: number): number | null {
+  const value = recorder.figure(name, ago);
+  if (Number.isNaN(value)) return null;
+  // Three digits are as precise as a chart can show.
+  if (SHARES.includes(name) || name.endsWith('Ms')) return Number(value.toPrecision(3));
+  return value;
+}
+
+/**
+ * `GET /v1/overview`: the state of the cluster, as this node knows it without asking. `GET /v1/overview/history`: its
+ * last 15 minutes, second by second.
+ *
+ * @param feed null if the node has no overview
+ */
+export function overviewRoutes(feed: OverviewFeed | null): Route[] {
+  const route = (path: string, answer: (feed: OverviewFeed) => Promise<Reply>): Route => ({
+    method: 'GET',
+    path,
+    right: 'read',
+    handle: () =>
+      feed === null ? errorReply(400, 'UNSUPPORTED', 'this node has no overview') : answer(feed),
+  });
+  return [
+    route('/v1/overview', async (feed) => jsonReply(200, await feed.overview())),
+    route('/v1/overview/history', async (feed) => ({
+      status: 200,
+      type: JSON_TYPE,
+      body: `${await feed.history()}\n`,
+    })),
+  ];
 }

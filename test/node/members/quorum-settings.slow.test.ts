@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { Config } from '../../../lib/core/types.ts';
-import { checkVoters } from '../../../lib/node/members/check-plan.ts';
+import { checkVoters } from '../../../lib/node/members/membership-change.ts';
 import { planMembership } from '../../../lib/node/members/membership-plan.ts';
 import { quorumOf } from '../../../lib/node/members/quorum-view.ts';
 

@@ -1,6 +1,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
-import { LoopLag } from '../../../lib/server/metrics/loop-lag.ts';
+import { LoopLag } from '../../../lib/server/metrics/prometheus-text.ts';
 
 /** Ticks of 10 ms, as precise as a histogram is. */
 const LEAST_S = 0.0099;

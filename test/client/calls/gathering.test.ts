@@ -1,7 +1,7 @@
 import t from 'tap';
-import { Client, CordwoodError } from '../../../../lib/client/index.ts';
-import { Kind } from '../../../../protocol/constants.ts';
-import { FakeCluster } from '../../support/fake-cluster.ts';
+import { Client, CordwoodError } from '../../../lib/client/index.ts';
+import { Kind } from '../../../protocol/constants.ts';
+import { FakeCluster } from '../support/fake-cluster.ts';
 
 t.test('calls that fail together have separate errors', async (t) => {
   const cluster = await FakeCluster.start();
