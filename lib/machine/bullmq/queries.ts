@@ -218,6 +218,6 @@ export function lastEvent(_store: Store, queue: Queue): EventId {
 
 /** Waits until the queue has changed since `_seen` and has a job to take, or until its next delayed job is another. */
 export function outlook(store: Store, queue: Queue, _seen: Outlook, _waitMs: number): Outlook {
-  if (queue.isPaused || queue.isMaxed) return [queue.revision, false, 0];
-  return [queue.revision, queue.hasWaiting, store.firstMs(queue, List.delayed) ?? 0];
+  const hasJob = queue.hasWaiting && !queue.isPaused && !queue.isMaxed;
+  return [queue.revision, hasJob, store.firstMs(queue, List.delayed) ?? 0];
 }

@@ -59,7 +59,8 @@ export function setScheduler(
   if (every === undefined) {
     dueMs = whole(iteration.dueMs);
     const holder = holderOf(dueMs);
-    if (holder !== undefined && (!isReplaced || holder.state === List.active)) return Refusal.idTaken;
+    if (holder !== undefined && !isReplaced) return Refusal.idTaken;
+    // A job that was promoted has the id of a time that is still to come. The new job takes it over.
     if (holder !== undefined) purge(store, holder);
   } else {
     const last = before?.every === every ? before.next : null;

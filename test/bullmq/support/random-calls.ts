@@ -136,7 +136,9 @@ export class RandomCalls {
       addFlow: [4, () => this.#flows.add(this.#flow(2))],
       addChild: [
         2,
-        withJob(['active', 'waiting-children'], (parent) => {
+        withJob(['active', 'waiting-children'], async (parent) => {
+          // Redis cuts the key of a parent at its last colon, and so never wakes the job of a scheduler whose child is removed.
+          if (parent.id!.includes(':')) return null;
           const parentOption = { parent: { id: parent.id!, queue: queue.qualifiedName } };
           return queue.add('child', {}, { ...this.#onFailure(), ...parentOption });
         }),
