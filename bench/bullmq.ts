@@ -5,7 +5,14 @@
 import { mkdirSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import path from 'node:path';
-import { type BackendFactory, createPostgresBackend, type PgPool, Queue, runMigrations, Worker } from 'bullmq';
+import {
+  type BackendFactory,
+  createPostgresBackend,
+  type PgPool,
+  Queue,
+  runMigrations,
+  Worker,
+} from 'bullmq';
 import { BullPart, createCordwoodBackend } from '../lib/bullmq/index.ts';
 import { Client, combine, RaftNode } from '../lib/index.ts';
 import { type Absent, present } from './peers/contestant.ts';
@@ -64,7 +71,13 @@ interface Figure {
 }
 
 const CALLS = args.number('calls', 1);
-const COLUMNS = ['add, 1', 'process, 1', `add, ${CALLS}`, `process, ${CALLS}`, `addBulk of ${args.number('bulk', 1)}`];
+const COLUMNS = [
+  'add, 1',
+  'process, 1',
+  `add, ${CALLS}`,
+  `process, ${CALLS}`,
+  `addBulk of ${args.number('bulk', 1)}`,
+];
 const DATA = { text: '-'.repeat(args.number('value')) };
 const directory = scratchDirectory(args.text('data'));
 const STARTS: Readonly<Record<string, () => Promise<Store | Absent>>> = {
@@ -107,20 +120,30 @@ function medianOf(store: Store, column: number, name: keyof Figure): number {
 function printTable(cell: (store: Store, column: number) => string): void {
   process.stdout.write(`| store | ${COLUMNS.join(' | ')} |\n|---|${'---|'.repeat(COLUMNS.length)}\n`);
   for (const store of rounds.keys())
-    process.stdout.write(`| ${store.name} | ${COLUMNS.map((_, column) => cell(store, column)).join(' | ')} |\n`);
+    process.stdout.write(
+      `| ${store.name} | ${COLUMNS.map((_, column) => cell(store, column)).join(' | ')} |\n`,
+    );
 }
 
 /** Returns a figure for each of `COLUMNS`, and leaves the store empty. */
 async function measureAll(store: Store): Promise<Figure[]> {
-  const queue = new Queue('bench', { connection: store.connection as never }, store.factory as BackendFactory as never);
+  const queue = new Queue(
+    'bench',
+    { connection: store.connection as never },
+    store.factory as BackendFactory as never,
+  );
   await queue.getVersion();
   const figures: Figure[] = [];
   for (const calls of [1, CALLS]) {
-    figures.push(await measure(store, (endMs) => repeat(calls, endMs, () => queue.add('job', DATA).then(() => 1))));
+    figures.push(
+      await measure(store, (endMs) => repeat(calls, endMs, () => queue.add('job', DATA).then(() => 1))),
+    );
     figures.push(await measureWorker(store, calls, await queue.getWaitingCount()));
   }
   const bulk = Array.from({ length: args.number('bulk', 1) }, () => ({ name: 'job', data: DATA }));
-  figures.push(await measure(store, (endMs) => repeat(1, endMs, async () => (await queue.addBulk(bulk)).length)));
+  figures.push(
+    await measure(store, (endMs) => repeat(1, endMs, async () => (await queue.addBulk(bulk)).length)),
+  );
   await queue.obliterate({ force: true });
   await queue.close();
   return figures;
@@ -223,7 +246,11 @@ async function embedded(): Promise<Store> {
 
 async function cluster(name: string, nodes: number): Promise<Store> {
   const logAheadMb = args.number('log-ahead');
-  const started = await Cluster.start({ nodes, directory: path.join(directory, `nodes-${nodes}`), logAheadMb });
+  const started = await Cluster.start({
+    nodes,
+    directory: path.join(directory, `nodes-${nodes}`),
+    logAheadMb,
+  });
   return {
     name,
     connection: { addresses: started.addresses, timeoutMs: 30_000 },

@@ -64,41 +64,49 @@ for (const [version, library] of Object.entries({ newest, oldest: oldest as unkn
 t.test('a job wakes one of many idle workers', async (t) => {
   const { connection, using } = await start(t);
   const queue = using(new Queue('q', { connection }));
-  const workers = [1, 2, 3, 4].map(() => using(new Worker('q', async () => 0, { connection, drainDelay: 3600 })));
+  const workers = [1, 2, 3, 4].map(() =>
+    using(new Worker('q', async () => 0, { connection, drainDelay: 3600 })),
+  );
   await Promise.all(workers.map((worker) => once(worker, 'drained')));
-  const takes = workers.map((worker) => t.capture(worker.getBackend(), 'moveToActive', worker.getBackend().moveToActive));
+  const takes = workers.map((worker) =>
+    t.capture(worker.getBackend(), 'moveToActive', worker.getBackend().moveToActive),
+  );
   await queue.add('job', {});
   await until('the job', async () => (await queue.getCompletedCount()) === 1);
   t.equal(takes.filter((calls) => calls().length > 0).length, 1);
 });
 
-t.test('a reader of events loses none, goes on from an id, and outlives the obliteration of its queue', async (t) => {
-  const { connection, using } = await start(t);
-  const queue = using(new Queue('q', { connection }));
-  const read = (options: { lastEventId?: string }): [job: string, id: string][] => {
-    const added: [string, string][] = [];
-    const events = using(new QueueEvents('q', { connection, blockingTimeout: 1, ...options }));
-    events.on('added', ({ name }, id) => added.push([name, id]));
-    return added;
-  };
-  await queue.add('before', {});
-  const all = read({});
-  await queue.addBulk(Array.from({ length: 300 }, (_, n) => ({ name: `n${n}`, data: {} })));
-  await until('all events', () => all.length === 300);
-  const rest = read({ lastEventId: all[249]![1] });
-  await until('the rest', () => rest.length === 50);
-  await queue.obliterate();
-  await queue.add('after', {});
-  await until('the new queue', () => all.length === 301 && rest.length === 51);
-  t.same(rest, all.slice(250));
-});
+t.test(
+  'a reader of events loses none, goes on from an id, and outlives the obliteration of its queue',
+  async (t) => {
+    const { connection, using } = await start(t);
+    const queue = using(new Queue('q', { connection }));
+    const read = (options: { lastEventId?: string }): [job: string, id: string][] => {
+      const added: [string, string][] = [];
+      const events = using(new QueueEvents('q', { connection, blockingTimeout: 1, ...options }));
+      events.on('added', ({ name }, id) => added.push([name, id]));
+      return added;
+    };
+    await queue.add('before', {});
+    const all = read({});
+    await queue.addBulk(Array.from({ length: 300 }, (_, n) => ({ name: `n${n}`, data: {} })));
+    await until('all events', () => all.length === 300);
+    const rest = read({ lastEventId: all[249]![1] });
+    await until('the rest', () => rest.length === 50);
+    await queue.obliterate();
+    await queue.add('after', {});
+    await until('the new queue', () => all.length === 301 && rest.length === 51);
+    t.same(rest, all.slice(250));
+  },
+);
 
 t.test('old events and ended claims are not kept', async (t) => {
   const machine = combine({ name: 'jobs', parts: [new BullPart()] });
   const { connection, using } = await start(t, machine);
   const queue = using(new Queue('q', { connection, streams: { events: { maxLen: 10 } } }));
   await queue.getVersion();
-  const add = (n: number): Promise<unknown> => queue.add('job', {}, { deduplication: { id: `d${n}`, ttl: 1 } });
+  const add = (n: number): Promise<unknown> =>
+    queue.add('job', {}, { deduplication: { id: `d${n}`, ttl: 1 } });
   await Promise.all(Array.from({ length: 1000 }, (_, n) => add(n)));
   // Each job has a row, its content and a place in a list.
   await until('the claims to end', () => machine.counts!()['bullmq_keys']! < 3 * 1000 + 110);
@@ -112,19 +120,28 @@ t.test('a bulk may be larger than a request, and a flow or a job may not', async
   const queue = using(new Queue('q', { connection }));
   const large = (n: number): { name: string; data: string } => ({ name: `n${n}`, data: 'ü'.repeat(300_000) });
   const many = Array.from({ length: 12 }, (_, n) => large(n));
-  t.same((await queue.addBulk(many)).map(({ id }) => Number(id)), many.map((_, n) => n + 1));
+  t.same(
+    (await queue.addBulk(many)).map(({ id }) => Number(id)),
+    many.map((_, n) => n + 1),
+  );
   t.equal((await queue.getJob('12'))!.data, many[11]!.data);
 
   const children = many.map((job) => ({ ...job, queueName: 'q' }));
   const tooLarge = { code: 'TOO_LARGE', outcome: 'not_applied' };
-  await t.rejects(using(new FlowProducer({ connection })).add({ name: 'all', queueName: 'q', children }), tooLarge);
+  await t.rejects(
+    using(new FlowProducer({ connection })).add({ name: 'all', queueName: 'q', children }),
+    tooLarge,
+  );
   await t.rejects(queue.add('job', 'x'.repeat(5 << 20)), tooLarge);
   await t.rejects(queue.add('job', {}, { jobId: 'x'.repeat(500) }), { message: /500 bytes together/ });
   t.equal(await queue.count(), 12);
 
   const worker = using(new Worker('q', async () => 'x'.repeat(5 << 20), { connection }));
   worker.on('error', () => undefined);
-  const [failed] = await until('a failure', async () => (await queue.getFailedCount()) > 0 && queue.getFailed());
+  const [failed] = await until(
+    'a failure',
+    async () => (await queue.getFailedCount()) > 0 && queue.getFailed(),
+  );
   t.match(failed!.failedReason, /accepts at most 4194304/, 'a result that is too large fails its job');
 });
 
@@ -149,7 +166,9 @@ t.test('a flow that is deeper than the stack, or a circle, is removed', async (t
   await queue.addBulk([child('j0', 'j12000')]);
   t.equal(await queue.remove('j0'), 1);
   t.equal(await queue.count(), 0);
-  await t.rejects(queue.addBulk([child('orphan', 'j0')]), { message: 'Missing key for parent job bull:q:j0. addJob' });
+  await t.rejects(queue.addBulk([child('orphan', 'j0')]), {
+    message: 'Missing key for parent job bull:q:j0. addJob',
+  });
 });
 
 t.test('texts come back as they were, and half a character does not lose a failure', async (t) => {
@@ -160,7 +179,10 @@ t.test('texts come back as they were, and half a character does not lose a failu
   const fail = (): Promise<never> => Promise.reject(new Error('🌲'.slice(0, 1)));
   await once(using(new Worker(queue.name, fail, { connection, prefix: '{a}:b' })), 'failed');
   const job = (await queue.getJob(id!))!;
-  t.strictSame([job.name, JSON.stringify(job.data), job.failedReason], ['名前', JSON.stringify(data), '\ufffd']);
+  t.strictSame(
+    [job.name, JSON.stringify(job.data), job.failedReason],
+    ['名前', JSON.stringify(data), '\ufffd'],
+  );
 });
 
 t.test('a command that makes no sense is refused, and changes nothing', async (t) => {
@@ -181,27 +203,38 @@ t.test('a command that makes no sense is refused, and changes nothing', async (t
 });
 
 t.test('a cluster without the part, or a connection for Redis, is named as the reason', async (t) => {
-  const own = defineMachine({ name: 'own', version: 1, initial: () => [], apply: () => t.fail('applied'), query: () => 0 });
+  const own = defineMachine({
+    name: 'own',
+    version: 1,
+    initial: () => [],
+    apply: () => t.fail('applied'),
+    query: () => 0,
+  });
   for (const machine of [new StackMachine(), own]) {
     const { connection, using } = await start(t, machine);
     const noPart = { code: 'UNSUPPORTED', message: /add new BullPart\(\)/ };
     await t.rejects(using(new Queue('q', { connection })).add('job', {}), noPart);
-    const worker = using(new Worker('q', async () => 0, { connection, runRetryDelay: 10, skipStalledCheck: true }));
+    const worker = using(
+      new Worker('q', async () => 0, { connection, runRetryDelay: 10, skipStalledCheck: true }),
+    );
     worker.on('error', () => undefined);
     t.match((await once(worker, 'error'))[0], noPart);
   }
   t.throws(() => new Queue('q', { connection: { host: 'redis' } }), /must be a Cordwood client/);
 });
 
-t.test('a worker that loses its cluster fails no job that has succeeded, and pauses between its attempts', async (t) => {
-  const { connection, using } = await start(t);
-  await using(new Queue('q', { connection })).add('job', {});
-  const worker = using(new Worker('q', () => connection.close(), { connection, runRetryDelay: 20 }));
-  const failures = t.capture(worker.getBackend(), 'moveToFailed', worker.getBackend().moveToFailed);
-  const errors: unknown[] = [];
-  worker.on('error', (error) => errors.push(error));
-  // Without a pause, the worker would never let this timer run.
-  await until('some attempts', () => errors.length >= 3);
-  t.match(errors, [{ code: 'CLOSED' }]);
-  t.same(failures(), []);
-});
+t.test(
+  'a worker that loses its cluster fails no job that has succeeded, and pauses between its attempts',
+  async (t) => {
+    const { connection, using } = await start(t);
+    await using(new Queue('q', { connection })).add('job', {});
+    const worker = using(new Worker('q', () => connection.close(), { connection, runRetryDelay: 20 }));
+    const failures = t.capture(worker.getBackend(), 'moveToFailed', worker.getBackend().moveToFailed);
+    const errors: unknown[] = [];
+    worker.on('error', (error) => errors.push(error));
+    // Without a pause, the worker would never let this timer run.
+    await until('some attempts', () => errors.length >= 3);
+    t.match(errors, [{ code: 'CLOSED' }]);
+    t.same(failures(), []);
+  },
+);

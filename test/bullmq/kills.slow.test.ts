@@ -20,9 +20,14 @@ t.test('each job completes once, and none runs twice unless its worker has died'
   events.on('completed', ({ jobId }) => reported.push(jobId));
   await events.waitUntilReady();
 
-  const added = (await queue.addBulk([1, 2, 3, 4, 5].map((data) => ({ name: 'held', data })))).map(({ id }) => id!);
+  const added = (await queue.addBulk([1, 2, 3, 4, 5].map((data) => ({ name: 'held', data })))).map(
+    ({ id }) => id!,
+  );
   const doomed = start(process.execPath, [DOOMED, ...cluster.addresses]);
-  await until(() => `five jobs: ${doomed.stderr()}`, () => doomed.stdout().split('\n').length > 5);
+  await until(
+    () => `five jobs: ${doomed.stderr()}`,
+    () => doomed.stdout().split('\n').length > 5,
+  );
   doomed.child.kill('SIGKILL');
 
   const runs: string[] = [];
@@ -32,10 +37,15 @@ t.test('each job completes once, and none runs twice unless its worker has died'
   const produce = async (_: unknown, producer: number): Promise<void> => {
     const child = { name: 'child', queueName: 'kills' };
     while (isAdding) {
-      if (added.length - runs.length > 500) await until('the worker', () => added.length - runs.length <= 500);
+      if (added.length - runs.length > 500)
+        await until('the worker', () => added.length - runs.length <= 500);
       if (producer > 0) added.push((await queue.add('job', {}, { delay: producer % 2 })).id!);
       else {
-        const { job, children = [] } = await flows.add({ name: 'parent', queueName: 'kills', children: [child, child] });
+        const { job, children = [] } = await flows.add({
+          name: 'parent',
+          queueName: 'kills',
+          children: [child, child],
+        });
         added.push(job.id!, ...children.map((node) => node.job.id!));
       }
     }

@@ -81,21 +81,28 @@ async function record(): Promise<[unknown, number][]> {
   return commands;
 }
 
-t.test('the log of each version of the rules gives the answers and the state that it gave then', async (t) => {
-  // Only the log of new rules is written. If an older one no longer fits, the rules are wrong, and not the log.
-  if (process.env['UPDATE_RULES'] !== undefined && !existsSync(logFile(NEWEST_RULES)))
-    writeFileSync(logFile(NEWEST_RULES), gzipSync(JSON.stringify(replay(await record()))));
-  const used = new Set<unknown>();
-  for (let rules = 1; rules <= NEWEST_RULES; rules++) {
-    const log = JSON.parse(gunzipSync(readFileSync(logFile(rules))).toString()) as Log;
-    const { commands, state } = replay(log.commands);
-    const at = commands.findIndex((one, at) => JSON.stringify(one) !== JSON.stringify(log.commands[at]));
-    t.same(commands[at], log.commands[at], `the answers of rules ${rules}`);
-    t.equal(state, log.state, `the state of rules ${rules}`);
-    for (const [command] of commands) used.add((command as unknown[])[1]);
-  }
-  t.same(Object.keys(COMMANDS).filter((name) => !used.has(name)), [], 'the logs have every command');
-});
+t.test(
+  'the log of each version of the rules gives the answers and the state that it gave then',
+  async (t) => {
+    // Only the log of new rules is written. If an older one no longer fits, the rules are wrong, and not the log.
+    if (process.env['UPDATE_RULES'] !== undefined && !existsSync(logFile(NEWEST_RULES)))
+      writeFileSync(logFile(NEWEST_RULES), gzipSync(JSON.stringify(replay(await record()))));
+    const used = new Set<unknown>();
+    for (let rules = 1; rules <= NEWEST_RULES; rules++) {
+      const log = JSON.parse(gunzipSync(readFileSync(logFile(rules))).toString()) as Log;
+      const { commands, state } = replay(log.commands);
+      const at = commands.findIndex((one, at) => JSON.stringify(one) !== JSON.stringify(log.commands[at]));
+      t.same(commands[at], log.commands[at], `the answers of rules ${rules}`);
+      t.equal(state, log.state, `the state of rules ${rules}`);
+      for (const [command] of commands) used.add((command as unknown[])[1]);
+    }
+    t.same(
+      Object.keys(COMMANDS).filter((name) => !used.has(name)),
+      [],
+      'the logs have every command',
+    );
+  },
+);
 
 /** The part of the next release, whose rules write the names of jobs in capitals. */
 function nextPart(): MachinePart {
@@ -108,11 +115,14 @@ function nextPart(): MachinePart {
 
 const ADOPT = [BULL_OP, `adoptRules${NEWEST_RULES + 1}`];
 
-t.test('if an older leader lets the adoption of new rules through, newer replicas refuse it, too', async (t) => {
-  const [older, newer] = [new BullPart(), nextPart()];
-  t.same([older, newer].map((part) => (run(part, ADOPT, 0) as unknown[])[0]).map(Boolean), [true, true]);
-  t.equal(hashOf(newer), hashOf(older));
-});
+t.test(
+  'if an older leader lets the adoption of new rules through, newer replicas refuse it, too',
+  async (t) => {
+    const [older, newer] = [new BullPart(), nextPart()];
+    t.same([older, newer].map((part) => (run(part, ADOPT, 0) as unknown[])[0]).map(Boolean), [true, true]);
+    t.equal(hashOf(newer), hashOf(older));
+  },
+);
 
 t.test('replicas of two versions agree, and new rules begin when the last one is upgraded', async (t) => {
   const parts = new Map<number, MachinePart>();
@@ -135,7 +145,8 @@ t.test('replicas of two versions agree, and new rules begin when the last one is
     await queue.close();
     return job!.name;
   };
-  const agree = (): Promise<boolean> => until('equal states', () => new Set([...parts.values()].map(hashOf)).size === 1);
+  const agree = (): Promise<boolean> =>
+    until('equal states', () => new Set([...parts.values()].map(hashOf)).size === 1);
 
   t.equal(await addOn(1, 'first'), 'first');
   for (const id of [1, 2]) {

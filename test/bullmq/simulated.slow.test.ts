@@ -5,7 +5,14 @@ import { BullPart } from '../../lib/bullmq/index.ts';
 import type { InputsOf } from '../../lib/bullmq/connection.ts';
 import { type Client, combine } from '../../lib/index.ts';
 import type { Commands } from '../../lib/machine/bullmq/bull-part.ts';
-import { BULL_OP, List, type NewJob, type Placement, type StoredJob, type Taker } from '../../lib/machine/bullmq/calls.ts';
+import {
+  BULL_OP,
+  List,
+  type NewJob,
+  type Placement,
+  type StoredJob,
+  type Taker,
+} from '../../lib/machine/bullmq/calls.ts';
 import { simulate } from '../../lib/testing/index.ts';
 
 /** `SEEDS=100-200` tries others. */
@@ -49,7 +56,9 @@ class Story {
 
   async addFlow(client: Client, queueKey: string): Promise<void> {
     const root = this.job({ awaitsChildren: true });
-    const children = QUEUES.map((queue) => [queue, this.job({ parent: { id: root[0]!, queueKey } })] as const);
+    const children = QUEUES.map(
+      (queue) => [queue, this.job({ parent: { id: root[0]!, queueKey } })] as const,
+    );
     await send(client, 'addFlow', queueKey, this.nowMs, [[queueKey, root], ...children]);
     const keys = children.map(([queue, [id]]) => `${queue}:${id!}`);
     for (const key of keys) this.added.set(key, []);
@@ -57,7 +66,15 @@ class Story {
   }
 
   async schedule(client: Client, queue: string): Promise<void> {
-    await send(client, 'setScheduler', queue, 's', this.nowMs, { name: 's', every: 300, data: '{}', options: '{}' }, NEXT);
+    await send(
+      client,
+      'setScheduler',
+      queue,
+      's',
+      this.nowMs,
+      { name: 's', every: 300, data: '{}', options: '{}' },
+      NEXT,
+    );
   }
 
   async rescue(client: Client, queue: string): Promise<void> {
@@ -74,7 +91,10 @@ class Story {
     const [id] = taken;
     const key = `${queue}:${id}`;
     assert(!this.completed.has(key), `${key} runs after it has completed`);
-    if (taken[12]?.scheduler !== undefined && (await send(client, 'advanceScheduler', queue, 's', this.nowMs, id, NEXT)))
+    if (
+      taken[12]?.scheduler !== undefined &&
+      (await send(client, 'advanceScheduler', queue, 's', this.nowMs, id, NEXT))
+    )
       this.scheduled++;
     if (end === 'retry') await send(client, 'postpone', queue, id, token, this.nowMs, 50, ['no', '[]'], null);
     if (end !== 'complete') return;
@@ -87,11 +107,15 @@ class Story {
 
   async finish(client: Client): Promise<void> {
     const isDone = async (queue: string): Promise<boolean> =>
-      (await client.ask<number[]>([BULL_OP, 'counts', [queue, null]])).every((n, list) => n === 0 || list === List.completed);
+      (await client.ask<number[]>([BULL_OP, 'counts', [queue, null]])).every(
+        (n, list) => n === 0 || list === List.completed,
+      );
     for (const queue of QUEUES) await send(client, 'removeScheduler', queue, 's');
     for (let rounds = 0; !(await Promise.all(QUEUES.map(isDone))).every(Boolean); rounds++) {
       assert(rounds < 20_000, 'jobs are stuck');
-      await Promise.all(QUEUES.flatMap((queue) => [this.rescue(client, queue), this.work(client, queue, 'complete')]));
+      await Promise.all(
+        QUEUES.flatMap((queue) => [this.rescue(client, queue), this.work(client, queue, 'complete')]),
+      );
     }
     const stored = (key: string): Promise<StoredJob | null> => client.ask([BULL_OP, 'jobAt', ['', key]]);
     const check = async (key: string): Promise<void> => {
@@ -110,7 +134,10 @@ function assertOneState(ask: (query: unknown) => unknown): void {
   for (const queue of QUEUES) {
     const lists = ask([BULL_OP, 'ids', [queue, JOB_LISTS, 0, Number.MAX_SAFE_INTEGER, false]]) as string[][];
     const counts = ask([BULL_OP, 'counts', [queue, null]]) as number[];
-    assert.deepEqual(lists.map(({ length }) => length), counts.slice(0, lists.length));
+    assert.deepEqual(
+      lists.map(({ length }) => length),
+      counts.slice(0, lists.length),
+    );
     assert.equal(new Set(lists.flat()).size, lists.flat().length);
     for (const [list, ids] of lists.entries())
       for (const id of ids) assert.equal(ask([BULL_OP, 'state', [queue, id]]), list);
@@ -128,7 +155,8 @@ t.test('no job is lost, completes twice, or is in two states', async (t) => {
       step: ({ client, dice }) => {
         const queue = QUEUES[Math.floor(dice.next() * 2)]!;
         const roll = dice.next() * 100;
-        if (roll < 18) return story.add(client, queue, [{}, { delay: 100 }, { priority: 2 }][Math.floor(roll) % 3]!);
+        if (roll < 18)
+          return story.add(client, queue, [{}, { delay: 100 }, { priority: 2 }][Math.floor(roll) % 3]!);
         if (roll < 24) return story.addFlow(client, queue);
         if (roll < 27) return story.schedule(client, queue);
         if (roll < 37) return story.rescue(client, queue);

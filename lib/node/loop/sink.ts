@@ -17,6 +17,8 @@ export interface Sink {
    * time: two nodes that take each other for the leader would pass them back and forth forever.
    */
   readonly forwarded?: boolean;
+  /** Told of a run of which some requests are refused at once, while the others may be answered later. */
+  answerTogether?(bytes: Uint8Array, start: number, end: number): void;
   /** Set if the sink was written to in this turn. This mark belongs to the node; other code must not set it. */
   awaitsFlush?: boolean;
   /**

@@ -167,7 +167,10 @@ export class Admission {
     };
     splitRun(bytes, start, end, objectionTo, (from, to, objection) => {
       if (objection === null) pipeline.batcher.add(bytes, from, to, sink);
-      else replies.refuseRun(bytes, from, to, sink, objection.status, objection.message, objection.code);
+      else {
+        sink.answerTogether?.(bytes, start, end);
+        replies.refuseRun(bytes, from, to, sink, objection.status, objection.message, objection.code);
+      }
     });
   }
 

@@ -1,4 +1,4 @@
-import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, copyOf, readU32 } from '../../../protocol/byte-writer.ts';
 import { encodeErrorResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
 import { Lane, MAX_PEER_BODY_BYTES, Status } from '../../../protocol/constants.ts';
 import {
@@ -122,7 +122,7 @@ export class Forwarder {
 
 /**
  * The leader's half: it returns the answers to one forwarded run to the node from which the run came. All of them are
- * written in one turn and flushed at its end, because no client would still wait for an answer that is flushed later.
+ * sent together and in the order of the requests, because that node forgets the run with the last frame of a flush.
  */
 export class RemoteSink implements Sink {
   readonly forwarded = true;
@@ -130,6 +130,8 @@ export class RemoteSink implements Sink {
   readonly #transport: Transport;
   readonly #peer: NodeId;
   readonly #token: number;
+  /** The ids of the requests, if their answers are not written in one turn. */
+  #awaited: number[] | null = null;
 
   constructor(transport: Transport, peer: NodeId, token: number) {
     this.#transport = transport;
@@ -137,7 +139,12 @@ export class RemoteSink implements Sink {
     this.#token = token;
   }
 
+  answerTogether(bytes: Uint8Array, start: number, end: number): void {
+    this.#awaited ??= framesOf(bytes, start, end).map((frame) => frameRequestId(frame, 0));
+  }
+
   flush(): void {
+    if (this.#awaited !== null && !this.#putInOrder(this.#awaited)) return;
     const { buffer, position } = this.out;
     for (let start = 0; start < position;) {
       let end = start;
@@ -156,6 +163,24 @@ export class RemoteSink implements Sink {
     }
     this.out.clear();
   }
+
+  /** Returns false if answers are still missing. */
+  #putInOrder(requestIds: readonly number[]): boolean {
+    const answers = framesOf(copyOf(this.out.buffer, 0, this.out.position), 0, this.out.position);
+    if (answers.length < requestIds.length) return false;
+    const places = new Map(requestIds.map((id, at) => [id, at]));
+    const placeOf = (answer: Uint8Array): number => places.get(frameRequestId(answer, 0))!;
+    this.out.clear();
+    for (const answer of answers.sort((a, b) => placeOf(a) - placeOf(b))) this.out.bytes(answer);
+    return true;
+  }
+}
+
+function framesOf(bytes: Uint8Array, start: number, end: number): Uint8Array[] {
+  const frames: Uint8Array[] = [];
+  for (let at = start; at < end; at += frames.at(-1)!.length)
+    frames.push(bytes.subarray(at, at + readU32(bytes, at) + 4));
+  return frames;
 }
 
 /** Returns an error that replaces the answer at `at`. Without it, the answers after it would not arrive, either. */

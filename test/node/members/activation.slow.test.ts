@@ -38,6 +38,22 @@ function command(cluster: MemoryCluster, ...body: unknown[]): Promise<Answer> {
 const ask = async (node: RaftNode, ...query: unknown[]): Promise<unknown> =>
   (await new Caller(node).query(...query)).value;
 
+t.test('a follower passes on all answers to a run of which the leader refuses a part', async (t) => {
+  const cluster = await MemoryCluster.start(t, 3, { machineOf: before });
+  await command(cluster, StackOp.push, 's', 0);
+  cluster.machineOf = withNotes;
+  await upgrade(cluster, 1, 2);
+  await until('a new leader', async () => {
+    const leader = await cluster.leader();
+    if (leader.id === 3) await leader.resign();
+    return leader.id !== 3;
+  });
+  await using client = Client.local(cluster.nodes.get(3)!, { timeoutMs: 30_000 });
+  await client.push('s', 1);
+  const calls = [client.push('s', 2), client.send([NoteOp.put, 'a', 'text', 1e9]), client.push('s', 3)];
+  t.match(await Promise.allSettled(calls), [{ value: 3 }, { status: 'rejected' }, { value: 4 }]);
+});
+
 t.test('the first command for a new part activates it once all nodes support it', async (t) => {
   const cluster = await MemoryCluster.start(t, 3, { machineOf: before });
   await command(cluster, StackOp.push, 's', 1);
