@@ -34,6 +34,15 @@ t.test('the list of examples names each of them', async (t) => {
     if (file !== 'README.md') t.match(list, `](${file})`);
 });
 
+t.test('the pages for other programs show their examples as they are', async (t) => {
+  const shown = ['docs/jest.md', 'docs/nextjs.md'].flatMap((file) => fences(file));
+  const files = ['tests/mails.vitest.js', 'tests/mails.jest.cjs', 'next/next.config.js', 'next/cordwood.js'];
+  t.same(
+    shown.map(({ code }) => code),
+    files.map((file) => readDocument(`examples/${file}`).trimEnd()),
+  );
+});
+
 /** What runs on every version of Node: examples in TypeScript lose their types, and keep their comments. */
 function programOf(file: string): string {
   const code = readDocument(`examples/${file}`);

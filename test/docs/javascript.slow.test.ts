@@ -67,6 +67,8 @@ const FRAGMENTS = new Map([
 const blocks = documents()
   // Its program needs three nodes with TLS.
   .filter((file) => file !== 'docs/security.md')
+  // Theirs need other programs: see `test/cluster/usage/apps.ts`.
+  .filter((file) => !['docs/jest.md', 'docs/nextjs.md'].includes(file))
   .flatMap((file) => fences(file))
   .filter(({ language }) => ['js', 'mjs', 'javascript', 'ts', 'typescript'].includes(language))
   // It runs in three processes: see `examples.test.ts`.

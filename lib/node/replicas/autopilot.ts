@@ -127,10 +127,14 @@ export class Autopilot {
     return this.#parts.core.config.members.find((member) => member.id === id);
   }
 
-  /** Whether the members know this node by the address that it has now. */
+  /**
+   * Whether the members know this node by the address that it has now. An entry that is not committed does not count: it
+   * may be lost with its leader, and the next one would never hear of this node.
+   */
   #isKnownHere(): boolean {
-    const { id, peerAddress } = this.#parts.options;
-    return isSameAddress(this.#member(id)?.peerAddress ?? '', peerAddress);
+    const { core, options } = this.#parts;
+    const known = this.#member(options.id)?.peerAddress ?? '';
+    return core.configIndex <= core.commitIndex && isSameAddress(known, options.peerAddress);
   }
 
   #answer({ leaves }: IntroduceRequest): Pick<Introduction, 'mayLeave'> {

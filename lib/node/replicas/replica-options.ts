@@ -31,7 +31,7 @@ export interface ReplicaOptions extends Omit<
   readonly peerAddress?: string | undefined;
   /**
    * Address to listen on for peers. With `voters`, it must be one that the other replicas can reach, such as
-   * `` `${os.hostname()}:0` `` in containers; the default there is a free port of the loopback.
+   * `0.0.0.0:7301` in containers; the default there is a free port of the loopback.
    */
   readonly peerListen?: string | undefined;
   /**

@@ -10,6 +10,7 @@ import { type DirectoryLock, lockDirectory } from '../../log/directory-lock/dire
 import { identityIn } from '../../log/directory/fill-directory.ts';
 import type { Identity } from '../../log/directory/identity.ts';
 import { makeDirectory } from '../../log/disk/make-directory.ts';
+import { ownMachine } from '../auto-id/own-address.ts';
 import { isLoopbackHost } from '../options/listen-place.ts';
 
 /** What the replica in a place tells the others on its volume. It is a hint, and no guarantee depends on it. */
@@ -194,7 +195,16 @@ export class Volume {
 
 /** Returns the fields of a note that say where this process listens. */
 export function listeningAt({ host, port }: Address): Note {
-  return { listens: formatAddress(host, port), machine: hostname() };
+  return {
+    listens: formatAddress(host === '0.0.0.0' || host === '::' ? outerAddress(host) : host, port),
+    machine: hostname(),
+  };
+}
+
+/** Returns the first address at which others reach a process that listens on all: in a container, its only one. */
+function outerAddress(all: string): string {
+  const outer = ownMachine.addresses.filter((one) => !isLoopbackHost(one) && !one.startsWith('fe80:'));
+  return outer.find((one) => all === '::' || !one.includes(':')) ?? '127.0.0.1';
 }
 
 /** Returns the fields of a note that name the voters. */

@@ -2,7 +2,7 @@
 import { existsSync, readdirSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import t, { type Test } from 'tap';
-import { Client, RaftNode, type ReplicaOptions } from '../../../lib/index.ts';
+import { builtInMachine, Client, RaftNode, type ReplicaOptions } from '../../../lib/index.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
 
@@ -201,4 +201,20 @@ t.test('too few replicas begin no cluster, and wrong options are refused at once
     [{ cluster: ['a:1'], peerAddress: 'a' }, /^peerAddress must be/],
   ] as const)
     await t.rejects(replicas.start(wrong as Settings), { code: 'BAD_OPTION', message });
+});
+
+t.test('a node that had a number goes on as a replica', async (t) => {
+  const replicas = new Replicas(t, { voters: 1, ...quick });
+  const dataDir = path.join(replicas.dataDir, '1');
+  const numbered = await RaftNode.start({
+    id: 1,
+    cluster: (await list()).slice(0, 1),
+    dataDir,
+    machine: builtInMachine(),
+  });
+  t.equal(await count(numbered), 1);
+  await numbered.close();
+  await t.rejects(replicas.start({ dataDir }), { code: 'BAD_OPTION', message: /move its files to/ });
+  await replicas.start();
+  t.equal(await count(await replicas.start()), 2);
 });

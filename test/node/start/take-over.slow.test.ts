@@ -2,6 +2,7 @@ import path from 'node:path';
 import t from 'tap';
 import { RaftNode, StackMachine, type NodeOptions } from '../../../lib/index.ts';
 import { freePorts } from '../../support/free-ports.ts';
+import { PROGRAM, type Running, start as run } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
 
 t.test('a node waits for its predecessor, which passes its leadership on meanwhile', async (t) => {
@@ -25,4 +26,24 @@ t.test('a node waits for its predecessor, which passes its leadership on meanwhi
   await until('the other node to lead', () => old.leader?.id === other);
   await old.close();
   await (await successor).ready({ timeoutMs: 60_000 });
+});
+
+t.test('cordwood start --takeover-ms', async (t) => {
+  const [peers, port] = await freePorts(2);
+  const line = `--id auto --cluster 127.0.0.1:${peers} --port ${port} --takeover-ms 120000 --data`.split(' ');
+  const data = t.testdir();
+  const start = async (says: string): Promise<Running> => {
+    const node = run(process.execPath, [PROGRAM, ...line, data]);
+    t.teardown(() => (node.child.kill('SIGKILL'), node.finished));
+    await until(says, () => (node.stdout() + node.stderr()).includes(says));
+    return node;
+  };
+  const push = async (): Promise<string> =>
+    (await fetch(`http://127.0.0.1:${port}/sPush`, { method: 'POST', body: 'a,b' })).text();
+  const old = await start('node is up');
+  t.equal(await push(), '1\n');
+  const next = await start('waiting for the previous process');
+  old.child.kill('SIGTERM');
+  await until('the next to be up', () => (next.stdout() + next.stderr()).includes('node is up'));
+  t.equal(await push(), '2\n');
 });

@@ -18,6 +18,24 @@ const STEP_MS = 250;
 /** Longer than a leader takes to notice that a node is gone, so that no change under way can still count on it. */
 const BETWEEN_LOSSES_MS = 1000;
 
+/** The place of every replica in a simulation. The caller may add to both lists. */
+export function simulatedPlace(
+  list: readonly string[],
+  others: readonly string[],
+  isShared: boolean,
+): ReplicaPlace {
+  return {
+    list,
+    others,
+    voters: list.length,
+    replaceAfterMs: REPLACE_AFTER_MS,
+    hasSuccessor: false,
+    sharesVolume: () => isShared,
+    noteVoters: () => undefined,
+    release: () => Promise.resolve(),
+  };
+}
+
 /** Where a replica runs: a machine, or a place on the shared volume. The first ones are in the list. */
 interface Slot {
   /** Null while the replica there is empty and looks for its number. */
@@ -58,16 +76,7 @@ export class ReplicaStory {
     this.#isReckless = dice.next() < 0.3;
     this.#list = Array.from({ length: this.#voters }, (_, i) => memberOf(i + 1).peerAddress);
     this.#others = [...this.#list];
-    const place: ReplicaPlace = {
-      list: this.#list,
-      others: this.#others,
-      voters: this.#voters,
-      replaceAfterMs: REPLACE_AFTER_MS,
-      hasSuccessor: false,
-      sharesVolume: () => this.#isShared,
-      noteVoters: () => undefined,
-      release: () => Promise.resolve(),
-    };
+    const place = simulatedPlace(this.#list, this.#others, this.#isShared);
     const machine = (): StackMachine => new StackMachine();
     this.#simulation = new Simulation({ seed, nodes: this.#voters, machine, options: { place }, trace });
     const further = Array.from({ length: pick(dice, [0, 1, 2, 3]) }, () => ({ node: null, last: 1 }));

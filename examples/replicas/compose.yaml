@@ -1,0 +1,10 @@
+# The replicas of a service share its volumes. `app` stands for your image, which runs replica.js.
+services:
+  app:
+    image: app
+    restart: unless-stopped
+    deploy: { replicas: 3 } # Further ones join as learners.
+    environment: { PEER_LISTEN: '0.0.0.0:7301', DATA_DIR: /data, HOST: 0.0.0.0, PORT: '8080' }
+    volumes: ['data:/data']
+volumes:
+  data:

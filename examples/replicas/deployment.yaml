@@ -1,0 +1,28 @@
+# Pods without lasting names share one volume. `app` stands for your image, which runs replica.js and has `flock`.
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: { name: app }
+spec: { accessModes: [ReadWriteMany], resources: { requests: { storage: 40Gi } } }
+---
+apiVersion: apps/v1
+kind: Deployment
+metadata: { name: app }
+spec:
+  replicas: 3 # Further pods join as learners.
+  # An old pod stops only when a new one is ready to take its vote.
+  strategy: { rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } }
+  selector: { matchLabels: { app: app } }
+  template:
+    metadata: { labels: { app: app } }
+    spec:
+      containers:
+        - name: app
+          image: app
+          env:
+            - { name: PEER_LISTEN, value: '0.0.0.0:7301' }
+            - { name: DATA_DIR, value: /data }
+            - { name: HOST, value: 0.0.0.0 }
+            - { name: PORT, value: '8080' }
+          readinessProbe: { httpGet: { path: /ready, port: 8080 }, timeoutSeconds: 2 }
+          volumeMounts: [{ name: data, mountPath: /data }]
+      volumes: [{ name: data, persistentVolumeClaim: { claimName: app } }]

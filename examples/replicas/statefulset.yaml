@@ -1,0 +1,36 @@
+# Each pod has a name and a volume of its own. `app` stands for your image, which runs replica.js.
+apiVersion: v1
+kind: Service
+metadata: { name: app }
+spec:
+  clusterIP: None
+  # Pods must find each other before they are ready.
+  publishNotReadyAddresses: true
+  selector: { app: app }
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata: { name: app }
+spec:
+  serviceName: app
+  replicas: 3 # Further pods join as learners. Never go below the length of CLUSTER.
+  # A new cluster begins only when all three have met.
+  podManagementPolicy: Parallel
+  selector: { matchLabels: { app: app } }
+  template:
+    metadata: { labels: { app: app } }
+    spec:
+      containers:
+        - name: app
+          image: app
+          env:
+            - { name: CLUSTER, value: 'app-0.app:7301,app-1.app:7301,app-2.app:7301' }
+            - { name: PEER_LISTEN, value: '0.0.0.0:7301' }
+            - { name: DATA_DIR, value: /data }
+            - { name: HOST, value: 0.0.0.0 }
+            - { name: PORT, value: '8080' }
+          readinessProbe: { httpGet: { path: /ready, port: 8080 }, timeoutSeconds: 2 }
+          volumeMounts: [{ name: data, mountPath: /data }]
+  volumeClaimTemplates:
+    - metadata: { name: data }
+      spec: { accessModes: [ReadWriteOnce], resources: { requests: { storage: 10Gi } } }

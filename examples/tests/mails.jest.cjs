@@ -1,0 +1,14 @@
+let cordwood;
+beforeEach(async () => {
+  jest.useFakeTimers();
+  const { startTestNode } = await import('cordwood/testing');
+  cordwood = await startTestNode();
+});
+afterEach(() => cordwood.close());
+
+test('a delayed mail arrives, whatever the timers of the test do', async () => {
+  const mails = cordwood.client.queue('mails');
+  await mails.push({ to: 'ann', file: Buffer.from('hello') }, { delayMs: 20 });
+  const job = await mails.take({ waitMs: 10_000 });
+  expect(job.value).toEqual({ to: 'ann', file: Buffer.from('hello') });
+});

@@ -1,0 +1,11 @@
+import { startTestNode } from 'cordwood/testing';
+import { expect, onTestFinished, test, vi } from 'vitest';
+
+test('a delayed mail arrives, whatever the timers of the test do', async () => {
+  vi.useFakeTimers();
+  const { client } = await startTestNode({ after: onTestFinished });
+  const mails = client.queue('mails');
+  await mails.push({ to: 'ann', file: Buffer.from('hello') }, { delayMs: 20 });
+  const job = await mails.take({ waitMs: 10_000 });
+  expect(job.value).toEqual({ to: 'ann', file: Buffer.from('hello') });
+});

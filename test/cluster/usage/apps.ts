@@ -1,0 +1,262 @@
+/**
+ * The examples that need other people's programs, with the real ones: PM2, Fastify, Socket.IO, Next.js, Jest and Vitest. They
+ * are over 400 packages, and PM2 is under the AGPL, so they are no dependencies: `npm run test:apps` installs them in a
+ * temporary project. With APPS_PROJECT, it keeps them in that directory for the next run.
+ */
+import { spawnSync } from 'node:child_process';
+import fs from 'node:fs';
+import { request } from 'node:http';
+import { tmpdir } from 'node:os';
+import path from 'node:path';
+import t from 'tap';
+import { WebSocket } from 'ws';
+import { freePorts } from '../../support/free-ports.ts';
+import { root } from '../../support/root.ts';
+import { type Finished, start } from '../../support/run-program.ts';
+import { pause, until } from '../../support/until.ts';
+
+const CALLERS = 4;
+
+t.setTimeout(900_000);
+const scratch = fs.mkdtempSync(path.join(tmpdir(), 'cordwood-apps-'));
+const project = process.env['APPS_PROJECT'] ?? scratch;
+const modules = path.join(project, 'node_modules');
+t.teardown(() => fs.rmSync(scratch, { recursive: true, force: true }));
+
+/** Installs these packages unless they are there, and this checkout's build. */
+function install(...packages: readonly string[]): void {
+  const installed = path.join(modules, 'cordwood');
+  fs.rmSync(installed, { recursive: true, force: true });
+  if (!packages.every((spec) => fs.existsSync(path.join(modules, spec.replace(/@\d+$/, ''))))) {
+    fs.mkdirSync(project, { recursive: true });
+    const manifest = path.join(project, 'package.json');
+    if (!fs.existsSync(manifest)) fs.writeFileSync(manifest, '{ "private": true }');
+    const args = ['install', '--no-audit', '--no-fund', '--ignore-scripts', ...packages];
+    const { status, stderr } = spawnSync('npm', args, { cwd: project, encoding: 'utf8' });
+    if (status !== 0) throw new Error(stderr);
+  }
+  // A copy, because test runners and bundlers treat a linked package as the project's own source.
+  for (const name of ['package.json', 'dist/lib', 'dist/protocol'])
+    fs.cpSync(path.join(root, name), path.join(installed, name), { recursive: true });
+  for (const name of ['@msgpack/msgpack', 'piscina'])
+    fs.cpSync(path.join(root, 'node_modules', name), path.join(installed, 'node_modules', name), {
+      recursive: true,
+    });
+}
+
+/** Copies an example into the project, and returns a function that runs a script of Node there. */
+function open(
+  example: string,
+  env: NodeJS.ProcessEnv = {},
+): { dir: string; node: (...args: string[]) => Promise<Finished> } {
+  const dir = path.join(project, example);
+  fs.rmSync(dir, { recursive: true, force: true });
+  fs.cpSync(path.join(root, 'examples', example), dir, { recursive: true });
+  fs.writeFileSync(path.join(dir, 'package.json'), '{ "private": true, "type": "module" }');
+  return {
+    dir,
+    node: (...args) => start(process.execPath, args, { cwd: dir, env: { ...process.env, ...env } }).finished,
+  };
+}
+
+t.test('Vitest and Jest, with fake timers', { timeout: 300_000 }, async (t) => {
+  install('jest@30', 'vitest@3');
+  const { dir, node } = open('tests', { NODE_OPTIONS: '--experimental-vm-modules', NO_COLOR: '1' });
+  fs.renameSync(path.join(dir, 'mails.vitest.js'), path.join(dir, 'mails.test.js'));
+  const vitest = await node(path.join(modules, 'vitest/vitest.mjs'), 'run', '--testTimeout=60000');
+  t.match(vitest, { code: 0, stdout: /Tests +1 passed/ }, 'Vitest');
+  const settings = ['--testMatch=**/*.jest.cjs', '--testTimeout=60000', `--cacheDirectory=${scratch}/jest`];
+  const jest = await node(path.join(modules, 'jest/bin/jest.js'), ...settings);
+  t.match(jest, { code: 0, stderr: /Tests: +1 passed/ }, 'Jest');
+});
+
+t.test('the adapter for Socket.IO', { timeout: 300_000 }, async (t) => {
+  install('socket.io@4', 'socket.io-client@4');
+  const program = `
+    import { once } from 'node:events';
+    import { createServer } from 'node:http';
+    import { startTestNode } from 'cordwood/testing';
+    import { Server } from 'socket.io';
+    import { io as connect } from 'socket.io-client';
+    import { createAdapter } from './adapter.js';
+    const { client, close } = await startTestNode();
+    const [here, there] = await Promise.all([1, 2].map(async () => {
+      const http = createServer().listen(0, '127.0.0.1');
+      await once(http, 'listening');
+      return new Server(http, { adapter: await createAdapter(client) });
+    }));
+    const socket = connect('http://127.0.0.1:' + there.httpServer.address().port, { transports: ['websocket'] });
+    socket.on('file', (file, answer) => answer(file.toString()));
+    (await once(there.of('/'), 'connection'))[0].join('room');
+    while ((await here.of('/').adapter.serverCount()) < 2) await new Promise(setImmediate);
+    console.log(await here.to('room').timeout(60_000).emitWithAck('file', Buffer.from('hello')));
+    console.log((await here.in('room').fetchSockets()).length);
+    await close();
+    process.exit(0);`;
+  const { stdout, stderr } = await open('socket-io').node('--input-type=module', '--eval', program);
+  t.equal(stdout, "[ 'hello' ]\n1\n", stderr);
+});
+
+t.test('the web application under PM2: reloaded and killed under load', { timeout: 600_000 }, async (t) => {
+  install('pm2@7', 'fastify@5', '@fastify/websocket@11');
+  const home = path.join(scratch, 'pm2');
+  // Without these, PM2 asks its makers for the newest version.
+  const { dir, node } = open('web-app', {
+    PM2_HOME: home,
+    PM2_DISCRETE_MODE: 'true',
+    PM2_DISABLE_VERSION_CHECK: 'true',
+  });
+  fs.mkdirSync(home);
+  fs.writeFileSync(path.join(home, 'touch'), '0');
+  const pm2 = async (...args: string[]): Promise<string> => {
+    const { code, stdout, stderr } = await node(path.join(modules, 'pm2/bin/pm2'), ...args);
+    if (code !== 0) throw new Error(`pm2 ${args.join(' ')}: ${stdout}${stderr}`);
+    return stdout;
+  };
+  const pids = async (): Promise<number[]> =>
+    (JSON.parse(await pm2('jlist')) as { pid: number }[]).map(({ pid }) => pid);
+  const [port] = await freePorts(1);
+  const file = path.join(dir, 'app.js');
+  const code = fs.readFileSync(file, 'utf8');
+  t.ok(code.trimEnd().split('\n').length <= 60, 'it has at most 60 lines');
+  // Every minute is night here, and one window of the rate limit lasts for the whole test.
+  const changed = code.replace('7380', String(port)).replace('0 3 * * *', '* * * * *');
+  fs.writeFileSync(
+    file,
+    changed.replace('perMs: 60_000', 'perMs: 3_600_000').replace('ttlMs: 60_000', 'ttlMs: 3_600_000'),
+  );
+  const done = (kind: string): string[] => {
+    const log = path.join(dir, 'done.log');
+    const lines = fs.existsSync(log) ? fs.readFileSync(log, 'utf8').split('\n') : [];
+    return lines.flatMap((line) => (line.startsWith(`${kind} `) ? [line.slice(kind.length + 1)] : []));
+  };
+  /** Resolves to the status, or to the code of the connection's error. Each call has a connection of its own. */
+  const call = (target: string, body?: object): Promise<number | string> =>
+    new Promise((resolve) => {
+      const post =
+        body === undefined ? {} : { method: 'POST', headers: { 'content-type': 'application/json' } };
+      request({ host: '127.0.0.1', port, path: target, agent: false, timeout: 90_000, ...post }, (answer) => {
+        answer.resume().on('close', () => resolve(answer.statusCode!));
+      })
+        .on('timeout', () => resolve('timeout'))
+        .on('error', (error: NodeJS.ErrnoException) => resolve(error.code!))
+        .end(JSON.stringify(body));
+    });
+
+  let isLoaded = true;
+  let failures: (number | string)[] = [];
+  const answered: string[] = [];
+  const greedy: (number | string)[] = [];
+  const load = async (caller: number): Promise<void> => {
+    for (let i = 0; isLoaded; i++) {
+      const to = `${caller}-${i}`;
+      const status = await call(`/mails?user=${to}`, { to });
+      if (status === 200) answered.push(to);
+      else failures.push(status);
+      if (caller === 0) greedy.push(await call('/prices/pear?user=greedy'));
+      await pause(20);
+    }
+  };
+  const moreAnswers = async (): Promise<void> => {
+    const before = answered.length;
+    await until('more answers', () => answered.length > before + 30);
+  };
+
+  const begunMs = Date.now();
+  try {
+    await pm2('start', 'ecosystem.config.cjs');
+    await until('the first answer', async () => (await call('/prices/pear?user=first')) === 200);
+    const loads = Array.from({ length: CALLERS }, (_, caller) => load(caller));
+    await moreAnswers();
+
+    const old = await pids();
+    await pm2('reload', 'app');
+    await moreAnswers();
+    t.same(
+      (await pids()).filter((pid) => old.includes(pid)),
+      [],
+      'the reload has replaced all replicas',
+    );
+    t.same(
+      failures.filter((failure) => failure !== 'ECONNRESET'),
+      [],
+      'it has refused no request',
+    );
+    t.ok(failures.length <= CALLERS, `${failures.length} requests in flight have failed`);
+
+    for (const instance of [0, 1, 2]) {
+      failures = [];
+      const pid = await until('the replica to run', async () => (await pids())[instance]! > 0 && pids());
+      process.kill(pid[instance]!, 'SIGKILL');
+      await moreAnswers();
+      t.same(
+        failures.filter((failure) => typeof failure === 'number'),
+        [],
+        `no error answer after kill ${instance + 1}`,
+      );
+    }
+    await until('the rate limit', () => greedy.includes(429));
+    isLoaded = false;
+    await Promise.all(loads);
+
+    const allowed = greedy.filter((status) => status === 200).length;
+    const unknown = greedy.filter((status) => typeof status === 'string').length;
+    t.ok(allowed <= 100 && allowed + unknown >= 100, `the rate limit of 100 has allowed ${allowed}`);
+    t.same(done('price'), ['pear'], 'the price was looked up once');
+    const unsent = (): string[] => answered.filter((to) => !done('mail').includes(to));
+    await until(
+      () => `the mails ${unsent().join()}`,
+      () => new Set(done('mail')).size >= answered.length && unsent().length === 0,
+    );
+    t.pass(`all ${answered.length} answered mails were sent`);
+
+    // PM2 hands connections to the replicas in turn.
+    const heard: string[] = [];
+    const sockets: WebSocket[] = [];
+    for (let i = 0; i < 6; i++) {
+      const socket = new WebSocket(`ws://127.0.0.1:${port}/chat?user=chat`);
+      socket.on('message', (text: Buffer) => heard.push(text.toString()));
+      await new Promise((resolve, reject) => socket.once('open', resolve).once('error', reject));
+      sockets.push(socket);
+    }
+    sockets[0]!.send('hello');
+    await until('all sockets to hear it', () => heard.length === sockets.length);
+    t.same(new Set(heard), new Set(['hello']));
+    for (const socket of sockets) socket.terminate();
+
+    const reports = await until('the nightly job', () => done('report').length > 0 && done('report'));
+    const nights = Math.floor(Date.now() / 60_000) - Math.floor(begunMs / 60_000);
+    t.ok(
+      reports.length <= nights && new Set(reports).size === reports.length,
+      `${reports.length} reports in ${nights} nights`,
+    );
+    t.same(fs.readdirSync(path.join(dir, 'data')).sort(), ['1', '2', '3', 'places']);
+  } finally {
+    isLoaded = false;
+    if (!t.passing()) t.comment(await pm2('logs', '--nostream', '--lines', '30'));
+    await pm2('kill');
+  }
+});
+
+t.test('Next.js', { timeout: 600_000 }, async (t) => {
+  install('next@15', 'react@19', 'react-dom@19');
+  const env = { NEXT_TELEMETRY_DISABLED: '1' };
+  const { dir, node } = open('next', env);
+  const next = path.join(modules, 'next/dist/bin/next');
+  t.match(await node(next, 'build', '--no-lint'), { code: 0 });
+  t.notOk(fs.existsSync(path.join(dir, 'data')), 'the build starts no node');
+  const [port] = await freePorts(1);
+  const args = [next, 'start', '--hostname', '127.0.0.1', '--port', String(port)];
+  const server = start(process.execPath, args, { cwd: dir, env: { ...process.env, ...env } });
+  t.teardown(async () => {
+    server.child.kill('SIGKILL');
+    await server.finished;
+  });
+  await until('it to listen', () => server.stdout().includes('Ready'));
+  for (const count of ['1', '2'])
+    t.equal(
+      await (await fetch(`http://127.0.0.1:${port}/visits`, { method: 'POST' })).text(),
+      count,
+      server.stderr(),
+    );
+});
