@@ -2,7 +2,7 @@ import { createHash, randomBytes } from 'node:crypto';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { isOneField } from '../../protocol/machines/fields.ts';
+import { type Field, fieldsOf, isOneField } from '../../protocol/machines/fields.ts';
 import { LockOp, Locks, MAX_LOCK_OWNER_BYTES } from '../../protocol/machines/locks.ts';
 import { Maps, MAX_WAIT_MS } from '../../protocol/machines/maps.ts';
 import { Merged, type MergedKindName } from '../../protocol/machines/merged.ts';
@@ -301,9 +301,10 @@ async function schedule(client: Client, fields: Fields, call: Call): Promise<Res
 }
 
 async function transact(client: Client, fields: Fields, call: Call): Promise<Result | null> {
+  const [conditions, changes] = Maps.transact.sends;
   const transaction = {
-    conditions: stepsOf(fields, 'conditions', ['map', 'key', 'revision']),
-    changes: stepsOf(fields, 'changes', ['map', 'key', 'value', 'ttlMs', 'delete']),
+    conditions: stepsOf(fields, conditions!),
+    changes: stepsOf(fields, changes!),
     ifLock: fields['ifLock'],
   } as MapTransaction;
   const body = new ByteWriter(256);
@@ -315,7 +316,8 @@ async function transact(client: Client, fields: Fields, call: Call): Promise<Res
   return resultOf(Maps.transact, fields, await ask(client, Maps.transact, body.take(), call));
 }
 
-function stepsOf(fields: Fields, name: string, known: readonly string[]): unknown[] {
+function stepsOf(fields: Fields, { name, of }: Field): unknown[] {
+  const known = fieldsOf(of).map((field) => field.name);
   const steps = name in fields ? fields[name] : [];
   if (!Array.isArray(steps)) throw malformed(`"${name}" must be a list`);
   for (const step of steps as unknown[]) {

@@ -94,8 +94,8 @@ export function lock(name: string, details: FieldDetails = {}): Field {
   return field('lock', name, details);
 }
 
-/** A structure that the operation checks by itself. */
-export function data(name: string, details: FieldDetails = {}): Field {
+/** A structure that the operation checks by itself. If it is a list, `of` describes its items for OpenAPI. */
+export function data(name: string, details: FieldDetails & Pick<Field, 'of'> = {}): Field {
   return field('data', name, details);
 }
 

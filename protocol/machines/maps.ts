@@ -58,6 +58,14 @@ const revision = integer('revision');
 const endMs = optional(integer('endMs'));
 /** A deletion has only the first two. */
 const entry = [text('key'), revision, endMs, optional(value())];
+const conditions = data('conditions', {
+  help: 'what must hold, in JSON: [{"map","key","revision"}]',
+  of: [text('map'), key, revision],
+});
+const changes = data('changes', {
+  help: 'in JSON: [{"map","key","value","ttlMs"}], or with "delete":true in place of the value',
+  of: [text('map'), key, optional(value()), ttlMs, optional(flag('delete'))],
+});
 const notFound = 'the map {name} has no key {key}';
 
 export const Maps: Operations<keyof typeof MapOp> = operations(
@@ -153,16 +161,10 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       http: 'DELETE /v1/maps/:name',
       command: 'map clear <name> [prefix]',
     }),
-    transact: write([data('conditions'), data('changes'), ifLock], {
+    transact: write([conditions, changes, ifLock], {
       summary: 'make several changes, all or none',
       help: 'Makes all changes, or none if a condition does not hold. Prints their revision.',
-      takes: [
-        optional(data('conditions', { help: 'what must hold, in JSON: [{"map","key","revision"}]' })),
-        optional(
-          data('changes', { help: 'in JSON: [{"map","key","value","ttlMs"}], or with "delete":true' }),
-        ),
-        ifLock,
-      ],
+      takes: [optional(conditions), optional(changes), ifLock],
       answers: revision,
       http: 'POST /v1/maps',
       command: 'map transact <changes>',

@@ -76,6 +76,8 @@ export interface Declaration extends View {
   readonly variants?: Readonly<Record<string, (fields: Fields) => boolean>>;
   /** Carries out an operation that is not simply one command or query. It may throw a `CordwoodError`. */
   readonly run?: (fields: Fields, send: Send) => Promise<Result | null>;
+  /** The result of `run`, if it has other fields than `answers`. */
+  readonly yields?: Shape;
 
   /**
    * Its routes: `POST /v1/counters/:name`. Other fields come from the address or the body. Operations share a route

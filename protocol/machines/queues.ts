@@ -155,6 +155,8 @@ const job = [
   optional(text('reason')),
   ...['progress', 'value', 'result'].map((field) => ({ ...value(), name: field })),
 ];
+const failure = [id, integer('tries'), integer('failedMs'), text('reason'), value()];
+const stack = optional(text('stack'));
 const notFound = 'there is no queue {name}';
 /** Doors differ in what version 0.1.0 answered about a worker's job. */
 const AT_WORKERS = { http: { isJson: true }, line: { shows: 'id', text: 'ok' } } as const;
@@ -192,10 +194,9 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       variants: { pushMany: (fields) => 'values' in fields },
       answers: id,
       http: 'POST /v1/queues/:name/push',
-      wholeBody: 'typed',
+      wholeBody: 'any',
       command: 'queue push <name> <value...>',
       line: 'enqueue <name> <value>',
-      at: AS_JSON,
     }),
     pushMany: write([name, values({ min: 1, max: MAX_JOBS_AT_ONCE }), delayMs, ...JOB_OPTIONS], {
       summary: 'add several jobs',
@@ -205,6 +206,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
         const ids = Array.from({ length: countOf(fields['values'] as Uint8Array) }, (_, i) => first + i);
         return { ids, jobs: ids.map((one) => ({ id: one })) };
       },
+      yields: list('ids', id),
       lists: 'jobs',
       shows: 'ids',
     }),
@@ -311,6 +313,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       help: 'Prints number, state, tries and value of a job; with --json also its progress, result and last failure.',
       takes: [name, id, patience],
       answers: job,
+      yields: [...job, stack],
       text: '{id}\t{state}\t{tries}\t{value}',
       http: 'GET /v1/queues/:name/jobs/:id',
       command: 'queue job <name> <id>',
@@ -329,6 +332,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       help: 'Prints one line for each job, the oldest first: number, tries, value.',
       answers: [flag('more'), list('jobs', job)],
       run: (fields, send) => withStacksApart(send(Queues.jobs, fields)),
+      yields: list('jobs', [...job, stack]),
       notFound,
       lists: 'jobs',
       pagedBy: 'id',
@@ -415,11 +419,9 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     failed: read([name, ...jobPage], {
       summary: 'list the jobs that failed for good',
       help: 'Prints one line for each job that failed for good: number, tries, reason, value.',
-      answers: [
-        flag('more'),
-        list('jobs', [id, integer('tries'), integer('failedMs'), text('reason'), value()]),
-      ],
+      answers: [flag('more'), list('jobs', failure)],
       run: (fields, send) => withStacksApart(send(Queues.failed, fields)),
+      yields: list('jobs', [...failure, stack]),
       lists: 'jobs',
       pagedBy: 'id',
       text: '{id}\t{tries}\t{reason}\t{value}',
@@ -500,6 +502,14 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
         const { schedules } = (await send(Queues.schedules, fields))!;
         return { schedules: (schedules as Result[]).map(shownSchedule) };
       },
+      yields: list('schedules', [
+        text('name'),
+        integer('nextMs'),
+        ...[time('everyMs'), text('cron'), text('tz')].map((field) => optional(field)),
+        text('due'),
+        text('rule'),
+        value(),
+      ]),
       lists: 'schedules',
       text: '{due}\t{rule}\t{name}\t{value}',
       http: 'GET /v1/queues/:name/schedules',

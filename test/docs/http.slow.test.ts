@@ -23,10 +23,11 @@ t.test('every route is documented, and nothing else', async (t) => {
     backupRoute(node),
   ].map(({ method, path }) => `${method} ${shownPath(path)}`);
   const text = readDocument('docs/http.md');
-  const documented = [...text.matchAll(/^\| `((?:GET|PUT|POST|DELETE) \/[^`]*)`/gm)].map(
+  const documented = [...text.matchAll(/^\| `((?:GET|PUT|POST|DELETE) \/[^`?]*)[?`]/gm)].map(
     ([, route]) => route!,
   );
-  for (const route of routes) if (route !== 'GET /') t.ok(documented.includes(route), route);
+  for (const route of routes)
+    if (route !== 'GET /' && !route.endsWith('/ACTION')) t.ok(documented.includes(route), route);
 
   const server = await startServer({ node, listen: { port: 0 } });
   t.teardown(() => server.close());

@@ -7,7 +7,6 @@ import { malformed, parseField } from '../../operations/operation-request.ts';
 import { JsonFields } from './bodies/http-json.ts';
 import { BYTES, contentTypeOf } from './content-types.ts';
 import type { Request } from './http-request.ts';
-import { shownPath } from './http-routes.ts';
 
 /* Reads the fields of an operation from a request. Each may stand in the address or in the body. */
 
@@ -63,7 +62,8 @@ export class RequestFields {
   addQuery(query: URLSearchParams, given: GivenFields, besides: readonly string[]): void {
     for (const [name, text] of query) {
       const field = this.#fields.get(name);
-      if (field !== undefined) add(given, field, parseField(limitsInHttp(field), text, name));
+      if (field !== undefined)
+        add(given, field, parseField(limitsInHttp(field), plainNumber(field, text), name));
       else if (!besides.includes(name)) refuseStray(name, [...this.#known, ...besides], this.#foreign);
     }
   }
@@ -86,8 +86,8 @@ export class RequestFields {
       return;
     }
     if (body.length === 0) return;
-    if (this.#known.length === 0 && Buffer.from(body.subarray(0, 8)).toString().trim() !== '{}')
-      throw malformed(`this request takes no body${this.#hint()}`);
+    // Some clients cannot send a request without a body. Only one with fields says something here.
+    if ((this.#known.length === 0 || incoming.method === 'DELETE') && !isObject(body)) return;
     // `curl -T` sends no content type, and neither do the plain HTTP clients of Python and Go with their JSON.
     const mayBeValue = wholeBody === 'any' && type === '';
     const json = await (mayBeValue
@@ -99,18 +99,22 @@ export class RequestFields {
         if (json.has(name)) add(given, field, fieldIn(json, name, field));
   }
 
-  /** After `curl -T FILE`, a success would suggest that the file was stored. */
-  #hint(): string {
-    const { http } = Object.values(this.#operation.table.operations).find(({ wholeBody }) => wholeBody) ?? {};
-    return typeof http === 'string' ? `: values go to ${shownPath(http)}` : '';
-  }
-
   /** Returns the fields of a body such as `{"value":1}`; null if it is anything else. */
   async #envelopeIn(body: Uint8Array): Promise<JsonFields | null> {
-    if (!/^\s*\{/.test(Buffer.from(body.subarray(0, 64)).toString('latin1'))) return null;
+    if (!isObject(body)) return null;
     const json = await JsonFields.read(body, this.#known).catch(() => null);
     return json !== null && (json.has('value') || json.has('values')) ? json : null;
   }
+}
+
+function isObject(body: Uint8Array): boolean {
+  return /^\s*\{/.test(Buffer.from(body.subarray(0, 64)).toString('latin1'));
+}
+
+/** Go and Python write large numbers as `1e+06`, and whole ones as `60000.0`. */
+function plainNumber({ type }: Field, text: string): string {
+  const isNumber = (type === 'integer' || type === 'time') && /^\d[\d.]*(e[+ ]?\d+)?$/i.test(text);
+  return isNumber ? String(Number(text.replace(' ', '+'))) : text;
 }
 
 /** A page has at least one item. What asks for too much at once gets less. */

@@ -22,6 +22,11 @@ export const mapRoutes: MachineRoutes = {
       get: { after: withTag },
       put: { before: addCondition, after: withTag },
       delete: { before: addCondition },
+      transact: {
+        before: ({ body }, fields) => {
+          if (body.length === 0 && !('changes' in fields)) throw malformed('the body needs "changes"');
+        },
+      },
     }).map((route) =>
       route.method === 'GET' && route.path === '/v1/maps/:name'
         ? {

@@ -38,7 +38,15 @@ export const stackRoutes: MachineRoutes = {
     plainRoute(client, '/sSize', Stacks.size),
     ...operationRoutes(client, Stacks, {
       ...Object.fromEntries(Object.keys(Stacks).map((name) => [name, { before: check }])),
-      create: { before: check, after: created },
+      create: {
+        before: (request, fields) => {
+          // After `curl -T FILE`, a 201 would suggest that the file was stored.
+          if (request.body.length > 0)
+            throw malformed('PUT takes no body: values go to POST /v1/stacks/NAME/push');
+          check(request, fields);
+        },
+        after: created,
+      },
     }),
   ],
 };

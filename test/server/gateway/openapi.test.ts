@@ -14,6 +14,7 @@ interface Schema {
   readonly items?: Schema;
   readonly enum?: readonly unknown[];
   readonly oneOf?: readonly Schema[];
+  readonly anyOf?: readonly Schema[];
 }
 interface Answer {
   readonly $ref?: string;
@@ -52,6 +53,8 @@ function misfit(given: Schema, value: unknown, at = ''): string | null {
     const fitting = schema.oneOf.filter((each) => misfit(each, value) === null);
     return fitting.length === 1 ? null : `${at} fits ${fitting.length} forms`;
   }
+  if (schema.anyOf)
+    return schema.anyOf.some((each) => misfit(each, value) === null) ? null : `${at} fits no form`;
   if (schema.enum && !schema.enum.includes(value)) return `${at} is ${String(value)}`;
   const type = value === null ? 'null' : Array.isArray(value) ? 'array' : typeof value;
   const types = [schema.type ?? type].flat();

@@ -43,7 +43,9 @@ export class JsonFields {
     for (const [name, value] of membersOf(bytes, count, header)) {
       if (!known.includes(name)) {
         const shown = JSON.stringify(name.slice(0, MAX_SHOWN_LENGTH));
-        throw malformed(`${shown} is not a field of this request; it takes ${known.map(quoted).join(', ')}`);
+        throw malformed(
+          `${shown} is not a field of this request; it takes ${known.map(quoted).join(', ') || 'none'}`,
+        );
       }
       fields.set(name, value);
     }

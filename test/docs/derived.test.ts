@@ -1,0 +1,34 @@
+// docs/openapi.json and the tables of docs/http.md say what the tables of operations say. UPDATE_DOCS=1 writes them anew.
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { format, resolveConfig } from 'prettier';
+import t from 'tap';
+import { TABLES } from '../../protocol/machines/tables.ts';
+import { root } from '../support/root.ts';
+import { type Description, manualOf, withDerived } from './support/derived-http.ts';
+import { readDocument } from './support/fences.ts';
+
+const updates = process.env['UPDATE_DOCS'] === '1';
+
+t.test('openapi.json describes the operations of the tables', async (t) => {
+  const file = path.join(root, 'docs/openapi.json');
+  const before = JSON.parse(readDocument('docs/openapi.json')) as Description;
+  const now = withDerived(before);
+  if (updates) writeFileSync(file, await format(now, { ...(await resolveConfig(file)), filepath: file }));
+  else t.same(before, JSON.parse(now), 'UPDATE_DOCS=1 writes it anew');
+  const ids = now.match(/"operationId":"\w+"/g)!;
+  t.equal(new Set(ids).size, ids.length, 'no two requests have the same operationId');
+});
+
+t.test('http.md lists the requests of each table', async (t) => {
+  const before = readDocument('docs/http.md');
+  let now = before;
+  for (const table of TABLES) {
+    const rows = `(?:\\| \`\\w+ /v1/${table.keeps.split(' ')[0]!}\\b.*\\n)+`;
+    const old = new RegExp(`\\| request \\| answer \\|\\n\\|---\\|---\\|\\n${rows}`);
+    t.match(before, old, table.keeps);
+    now = now.replace(old, () => `${manualOf(table)}\n`);
+  }
+  if (updates) writeFileSync(path.join(root, 'docs/http.md'), now);
+  else t.equal(before, now, 'UPDATE_DOCS=1 writes the tables anew');
+});
