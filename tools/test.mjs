@@ -6,16 +6,22 @@
 // TAP_TIMEOUT is the number of seconds that a file may take. If TAP_FILE is set, the TAP of all files is written there.
 import { spawn } from 'node:child_process';
 import { appendFileSync, writeFileSync } from 'node:fs';
+import { availableParallelism, cpus } from 'node:os';
 import { fileURLToPath } from 'node:url';
 import { chooseTests } from './choose-tests.mjs';
 import { countTap } from './count-tap.mjs';
 
-/** Quick tests wait as long as they compute. The others begin whole clusters, and two of these keep two cores busy. */
-const JOBS = process.argv.length === 2 ? 3 : 2;
+/**
+ * One file runs for each core, and further ones while a core is idle: some tests only compute, and others wait for
+ * elections and leases most of the time, so no fixed number suits them all.
+ */
+const MIN_JOBS = Math.max(2, availableParallelism());
+const MAX_JOBS = 3 * MIN_JOBS;
+const LOOK_MS = 200;
 /** Only what hangs is ended: on a busy computer, five nodes take twice their time. */
 const TIMEOUT_S = Number(process.env.TAP_TIMEOUT || 240);
 /** Time for a file to say what it was waiting for, after its timeout. */
-const LAST_WORDS_MS = 10_000;
+const REPORT_GRACE_MS = 10_000;
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const tapFile = process.env.TAP_FILE;
@@ -41,8 +47,8 @@ function runFile(file) {
     child.stderr.on('data', (chunk) => errors.push(chunk));
     const timers = [
       // tap answers this signal with a list of what is still open.
-      setTimeout(() => child.kill('SIGALRM'), TIMEOUT_S * 1_000 + LAST_WORDS_MS),
-      setTimeout(() => child.kill('SIGKILL'), TIMEOUT_S * 1_000 + 2 * LAST_WORDS_MS),
+      setTimeout(() => child.kill('SIGALRM'), TIMEOUT_S * 1_000 + REPORT_GRACE_MS),
+      setTimeout(() => child.kill('SIGKILL'), TIMEOUT_S * 1_000 + 2 * REPORT_GRACE_MS),
     ];
     child.on('exit', (status, signal) => {
       timers.forEach(clearTimeout);
@@ -95,6 +101,30 @@ async function report(file) {
   if (errors !== '') console.log(errors.trimEnd());
 }
 
+function runAll(files) {
+  const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+  return new Promise((resolve) => {
+    let jobs = 0;
+    let lastIdleMs = idleMs();
+    const looking = setInterval(() => {
+      const before = lastIdleMs;
+      lastIdleMs = idleMs();
+      if (lastIdleMs - before > LOOK_MS / 3) fillUpTo(Math.min(jobs + 1, MAX_JOBS));
+    }, LOOK_MS);
+    function fillUpTo(wanted) {
+      for (; jobs < wanted && files.length > 0; jobs++)
+        void report(files.shift()).then(() => {
+          jobs--;
+          fillUpTo(MIN_JOBS);
+        });
+      if (jobs > 0) return;
+      clearInterval(looking);
+      resolve();
+    }
+    fillUpTo(MIN_JOBS);
+  });
+}
+
 let queue;
 try {
   queue = chooseTests(root, process.argv.slice(2));
@@ -108,11 +138,7 @@ for (const signal of ['SIGINT', 'SIGTERM'])
     process.exit(1);
   });
 if (tapFile) writeFileSync(tapFile, 'TAP version 14\n');
-await Promise.all(
-  Array.from({ length: JOBS }, async () => {
-    for (let file = queue.shift(); file !== undefined; file = queue.shift()) await report(file);
-  }),
-);
+await runAll(queue);
 if (total.files.length > 0) console.log(`\nfailed: ${total.files.join(' ')}`);
 console.log(`\n${total.passed} passed, ${total.failed} failed`);
 process.exitCode = total.failed === 0 ? 0 : 1;
