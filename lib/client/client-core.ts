@@ -238,7 +238,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   }
 
   /** @internal See `RequestWriter.writeMany`. */
-  protected writeMany<Item, T>(
+  writeMany<Item, T>(
     items: readonly Item[],
     options: CallOptions | undefined,
     decode: Decode<T>,

@@ -83,6 +83,8 @@ export interface StateMachine {
    * or counters. If it is absent, they send them, because the machine may pass them on to a part of this package.
    */
   readonly keeps?: readonly string[] | undefined;
+  /** The commands and queries of the form `[name, input]`, which Redis clients can then call by name. */
+  readonly calls?: readonly NamedCall[] | undefined;
 
   /**
    * Applies the command in `bytes[start, end)`, writes the result's body to `out` and returns the status (`Status.ok`
@@ -232,4 +234,12 @@ export interface SnapshotView {
   chunks(): Iterable<Uint8Array>;
   /** Releases the view. Called exactly once, whether or not all chunks were read. */
   release(): void;
+}
+
+/** A command or query that has a name. */
+export interface NamedCall {
+  readonly name: string;
+  readonly right: 'read' | 'write';
+  /** The part that it belongs to. Its form is then `[op, name, input]`. */
+  readonly part?: { readonly name: string; readonly op: number };
 }

@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../protocol/errors.ts';
+import type { NamedCall } from '../machine/state-machine.ts';
 import type { RaftCore } from '../core/raft-core.ts';
 import type { NodeId } from '../core/types.ts';
 import type { ReplicatedState } from '../machine/sessions/replicated-state.ts';
@@ -69,6 +70,8 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   readonly maxFrameBytes: number;
   /** See `StateMachine.keeps`. */
   readonly keeps: readonly string[];
+  /** @internal See `StateMachine.calls`. */
+  readonly calls: readonly NamedCall[];
   /** @internal See `Requests.keepsNothing`. */
   readonly keepsNothing: boolean;
   /** Resolves when the node has stopped, for whatever reason. */
@@ -84,7 +87,8 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     this.id = options.id;
     this.clusterId = clusterId;
     this.maxFrameBytes = options.maxFrameBytes;
-    const { keeps } = parts.state.machine;
+    const { keeps, calls = [] } = parts.state.machine;
+    this.calls = calls;
     this.keeps = keeps ?? [];
     this.keepsNothing = keeps?.length === 0;
     this.#parts = parts;

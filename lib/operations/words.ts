@@ -107,6 +107,12 @@ export function parseWords(syntax: Syntax, words: readonly Word[]): OperationReq
   let hasOptions = true;
   for (let i = syntax.words.length; i < words.length; i++) {
     const word = words[i]!;
+    // As the last word, `--` is an argument if one is still missing.
+    const isNeeded = i === words.length - 1 && given.length < required;
+    if (hasOptions && word.length === 2 && startsWithDashes(word) && !isNeeded) {
+      hasOptions = false;
+      continue;
+    }
     const mayBeOption =
       hasOptions && startsWithDashes(word) && (given.length === 0 || given.length >= required);
     const [flag = '', inline] = mayBeOption ? textOf(word, 'an option').split(/=(.*)/s) : [];
@@ -127,7 +133,6 @@ export function parseWords(syntax: Syntax, words: readonly Word[]): OperationReq
     else if (flag === '--json-value' && operation.takes.some(({ type }) => type === 'value'))
       extras.isJson = true;
     else if (!mayBeOption || given.length < required) given.push(word);
-    else if (flag === '--') hasOptions = false;
     else throw unknownOption(syntax, flag);
   }
   if (given.length < required || (given.length > args.length && args.at(-1)?.isRest !== true))

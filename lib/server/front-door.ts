@@ -1,4 +1,5 @@
 import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
+import type { Client } from '../client/index.ts';
 import type { Requests } from '../node/api/requests.ts';
 import { listenPatiently } from '../transport/listen-patiently.ts';
 import { eventChannel } from '../util/diagnostics.ts';
@@ -18,7 +19,7 @@ import type { ReservedPlaces } from './connections/reserved-places.ts';
 import { withoutEmptyLine } from './arrivals/sniff.ts';
 import { reportDoor } from './door-findings.ts';
 import { DoorLog } from './door-log.ts';
-import { LazyGateway, loadRestLater } from './gateway/lazy-gateway.ts';
+import { LazyGateway, loadResp, loadRestLater } from './gateway/lazy-gateway.ts';
 import { resolveLimits } from './limits.ts';
 import type { ServerLimits } from './limits.ts';
 import { networksOf } from './proxies/networks.ts';
@@ -45,8 +46,13 @@ export interface Server extends AsyncDisposable {
   readonly port: number;
   /** `host:port`, with brackets around an IPv6 host. */
   readonly address: string;
-  /** Open connections: binary protocol, HTTP, and the total, which includes connections that have sent nothing yet. */
-  readonly connections: { readonly binary: number; readonly http: number; readonly total: number };
+  /** Open connections: for each protocol, and the total, which includes connections that have sent nothing yet. */
+  readonly connections: {
+    readonly binary: number;
+    readonly http: number;
+    readonly resp: number;
+    readonly total: number;
+  };
   /** Checks the files that the server follows now, and loads changed ones. The server does so by itself within 10 s. */
   reload(): Promise<readonly ReloadOutcome[]>;
   /** Stops accepting connections and requests, sends the replies that are in progress, then closes. Idempotent. */
@@ -54,7 +60,7 @@ export interface Server extends AsyncDisposable {
 }
 
 /**
- * Opens a node's client port. It serves the binary protocol and HTTP on one port and distinguishes them by the first
+ * Opens a node's client port. It serves the binary protocol, HTTP and RESP on one port and distinguishes them by the first
  * bytes.
  *
  * @throws CordwoodError `ADDRESS_IN_USE`, `BAD_OPTION`
@@ -97,9 +103,13 @@ class FrontDoor implements Server, Door {
   readonly #sockets: ClientSockets;
   readonly #arrivals: Arrivals;
   readonly #gateway: LazyGateway;
-  readonly #binary = new Set<Connection>();
+  /** Those of the binary protocol and of RESP. */
+  readonly #connections = new Set<Connection>();
   #listener: NetServer | null = null;
   #http = 0;
+  #resp = 0;
+  /** The client that all RESP connections share; null before the first. */
+  #respClient: Client | null = null;
   #address: AddressInfo = { address: '', family: '', port: 0 };
   #stopLeaderNews: () => void = () => {};
   #stopReport: () => void = () => {};
@@ -129,6 +139,7 @@ class FrontDoor implements Server, Door {
         openBinary: (socket, head) =>
           this.#open(new BinaryConnection(this, socket, this.#admit(socket)), head),
         openHttp: (socket, head) => this.#openHttp(socket, head),
+        openResp: (socket, head) => this.#openResp(socket, head),
       },
     );
     this.#gateway = new LazyGateway(() => ({
@@ -166,8 +177,9 @@ class FrontDoor implements Server, Door {
     return this.host.includes(':') ? `[${this.host}]:${this.port}` : `${this.host}:${this.port}`;
   }
 
-  get connections(): { binary: number; http: number; total: number } {
-    return { binary: this.#binary.size, http: this.#http, total: this.#sockets.size };
+  get connections(): Server['connections'] {
+    const resp = this.#resp;
+    return { binary: this.#connections.size - resp, http: this.#http, resp, total: this.#sockets.size };
   }
 
   get certificateValidTo(): number | undefined {
@@ -202,7 +214,7 @@ class FrontDoor implements Server, Door {
     this.#stopLeaderNews = this.node.onLeader((leader) => {
       const isElsewhere = leader !== null && leader.id !== this.node.id;
       this.#drainUntilMs = isElsewhere ? performance.now() + DRAIN_MS : -Infinity;
-      for (const connection of this.#binary) connection.tellLeader(leader);
+      for (const connection of this.#connections) connection.tellLeader(leader);
     });
     this.#stopReport = reportDoor({
       node: this.node,
@@ -240,12 +252,12 @@ class FrontDoor implements Server, Door {
   }
 
   #open(connection: Connection, head: Buffer): void {
-    this.#binary.add(connection);
+    this.#connections.add(connection);
     this.clients.opened(connection);
     connection.socket.once('close', () => {
       this.clients.closed(connection);
-      this.#binary.delete(connection);
-      if (this.#binary.size === 0) this.#onDrained();
+      this.#connections.delete(connection);
+      if (this.#connections.size === 0) this.#onDrained();
     });
     this.#publish(connection.socket, connection.protocol);
     connection.start(head);
@@ -255,6 +267,23 @@ class FrontDoor implements Server, Door {
     const { address } = remoteOf(socket);
     const certificateUser = this.#tls?.certificateUser(socket) ?? null;
     return this.access?.admit({ address, isEncrypted: isEncrypted(socket), certificateUser }) ?? null;
+  }
+
+  #openResp(socket: Socket, head: Buffer): void {
+    loadResp().then(
+      ({ RespConnection, Client }) => {
+        if (this.#closing !== null) socket.destroy();
+        if (socket.destroyed) return;
+        this.#respClient ??= Client.local(this.node);
+        this.#resp++;
+        socket.once('close', () => this.#resp--);
+        this.#open(new RespConnection(this, socket, this.#admit(socket), this.#respClient), head);
+      },
+      (error: unknown) => {
+        this.log.warn('resp', { err: error }, 'RESP cannot be served');
+        socket.destroy();
+      },
+    );
   }
 
   #openHttp(socket: Socket, bytes: Buffer): void {
@@ -294,7 +323,7 @@ class FrontDoor implements Server, Door {
    */
   async #drain(): Promise<void> {
     const leftMs = this.#drainUntilMs - performance.now();
-    if (this.#binary.size === 0 || leftMs <= 0) return;
+    if (this.#connections.size === 0 || leftMs <= 0) return;
     await new Promise<void>((resolve) => {
       const timer = setTimeout(resolve, leftMs);
       this.#onDrained = () => {
@@ -313,10 +342,14 @@ class FrontDoor implements Server, Door {
     );
     this.#arrivals.close();
     await this.#drain();
-    for (const connection of this.#binary)
+    for (const connection of this.#connections)
       connection.end({ code: 'SHUTTING_DOWN', message: 'this node is stopping' });
     const httpClosed = this.#gateway.close();
+    // If the cluster has lost its majority, no answer will come. RESP clients get an error while there is still time.
+    const giveUp = setTimeout(() => void this.#respClient?.close(), this.limits.closeGraceMs / 2);
     await Promise.all([listenerClosed, httpClosed, this.#sockets.closed(this.limits.closeGraceMs)]);
+    clearTimeout(giveUp);
+    await this.#respClient?.close();
     await this.#statsd?.close();
     await this.access?.close();
   }

@@ -43,12 +43,12 @@ export interface DiagnosticEvents {
   'cordwood:server:connect': {
     readonly node: NodeId;
     readonly remote: string;
-    readonly protocol: 'binary' | 'http';
+    readonly protocol: 'binary' | 'http' | 'resp';
   };
   'cordwood:server:disconnect': {
     readonly node: NodeId;
     readonly remote: string;
-    readonly protocol: 'binary' | 'http';
+    readonly protocol: 'binary' | 'http' | 'resp';
   };
   /** The client library sends its requests to this node from now on. `node` is the id of that node. */
   'cordwood:client:connect': { readonly node: NodeId; readonly address: string };

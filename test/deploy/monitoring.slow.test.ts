@@ -60,7 +60,7 @@ t.before(async () => {
     for (const status of [200, 400, 404, 503]) httpTotals.add(method, '/sTop', status);
   describeDoor(sink, {
     totals: new FrameTotals(),
-    connections: { binary: 0, http: 0, total: 0 },
+    connections: { binary: 0, http: 0, resp: 0, total: 0 },
     output: { bytes: 0 },
     httpTotals,
     certificateValidTo: 1,

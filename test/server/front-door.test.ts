@@ -73,13 +73,7 @@ t.test('bytes may arrive one at a time', async (t) => {
 
 t.test('other protocols get one line that explains the port', async (t) => {
   const { port, server } = await open(t);
-  for (const text of [
-    'hello\r\n',
-    'PUSH 1 10\n',
-    '{"jsonrpc":"2.0"}',
-    '\u0000\u0000\u0000\u0000',
-    'SSH-2.0-x\r\n',
-  ]) {
+  for (const text of ['{"jsonrpc":"2.0"}', '\u0000\u0000\u0000\u0000', 'SSH-2.0-x\r\n']) {
     const answer = await raw(port, text);
     t.match(
       answer,

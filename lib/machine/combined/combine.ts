@@ -3,7 +3,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { arrayLength, headerBytes, readUint, writeText } from '../../bytes/msgpack-in-place.ts';
 import { RELEASE_2 } from '../features.ts';
-import { askMachine } from '../state-machine.ts';
+import { askMachine, type NamedCall } from '../state-machine.ts';
 import type {
   ApplyMeta,
   Calendar,
@@ -60,6 +60,7 @@ class CombinedMachine implements StateMachine {
   readonly oldestVersion: number;
   readonly features: readonly string[];
   readonly keeps: readonly string[] | undefined;
+  readonly calls: readonly NamedCall[];
   readonly calendar: Calendar | undefined;
   readonly #base: StateMachine | null;
   readonly #parts: readonly MachinePart[];
@@ -94,6 +95,7 @@ class CombinedMachine implements StateMachine {
     const keeps = [base, ...parts].flatMap((machine) => machine?.keeps ?? []);
     // A part that does not say what it keeps may keep anything.
     this.keeps = keeps.length > 0 ? keeps : undefined;
+    this.calls = [base, ...parts].flatMap((machine) => machine?.calls ?? []);
     this.calendar = together([base, ...parts].flatMap((machine) => machine?.calendar ?? []));
     const names = new Set([name]);
     for (const part of parts) {

@@ -99,7 +99,7 @@ export class CollectionPart extends CollectionMachine {
           return run(state, input, meta);
         };
       }
-    super({ ...definition, commands });
+    super({ ...definition, commands }, op);
     this.ops = [op, op];
     this.features = Object.keys(features);
     this.#inactive = inactive;

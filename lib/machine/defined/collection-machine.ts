@@ -7,7 +7,14 @@ import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { encodeAnswer, encodeResult } from '../sessions/machine-answers.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
-import type { ApplyMeta, ChangeMeta, SnapshotView, StateMachine, TickMeta } from '../state-machine.ts';
+import type {
+  ApplyMeta,
+  ChangeMeta,
+  SnapshotView,
+  StateMachine,
+  TickMeta,
+  NamedCall,
+} from '../state-machine.ts';
 import { type Access, type Collection, KeyedCollection } from './collection.ts';
 import { CommandError } from './command-error.ts';
 import { DueTime } from './due-time.ts';
@@ -52,6 +59,7 @@ export class CollectionMachine implements StateMachine {
   readonly version: number;
   readonly oldestVersion: number;
   readonly keeps: readonly string[] = [];
+  readonly calls: readonly NamedCall[];
   // Absent if they are not defined, because nodes check whether the methods exist.
   readonly dueMs?: () => number | null;
   readonly tick?: (meta: TickMeta) => void;
@@ -64,10 +72,16 @@ export class CollectionMachine implements StateMachine {
   #state!: State;
   #due: DueTime | null = null;
 
-  constructor(definition: CollectionDefinition) {
+  /** @param op the number of the part, if this is one */
+  constructor(definition: CollectionDefinition, op?: number) {
     this.name = definition.name;
     this.version = definition.version;
     this.oldestVersion = definition.oldestVersion ?? definition.version;
+    const part = op === undefined ? {} : { part: { name: definition.name, op } };
+    this.calls = [
+      ...Object.keys(definition.commands).map((name) => ({ name, right: 'write' as const, ...part })),
+      ...Object.keys(definition.queries).map((name) => ({ name, right: 'read' as const, ...part })),
+    ];
     this.#definition = definition;
     this.#begin(new KeyedStore());
     const { makesRoom, waits = {}, dueMs, tick } = definition;

@@ -1,4 +1,5 @@
 import type { NodeId } from '../../core/types.ts';
+import type { NamedCall } from '../../machine/state-machine.ts';
 import type { Backup, BackupOptions } from './backup.ts';
 import type { LeaderInfo } from '../members/leader-watch.ts';
 import type { Explanation } from '../status/explain.ts';
@@ -71,6 +72,8 @@ export interface Requests {
   readonly failure?: Error | null;
   /** See `StateMachine.keeps`. Absent if that is not known. */
   readonly keeps?: readonly string[];
+  /** @internal See `StateMachine.calls`. */
+  readonly calls?: readonly NamedCall[];
   /** @internal Whether the machine is known to keep none of that. */
   readonly keepsNothing?: boolean;
   readonly clusterId: string;

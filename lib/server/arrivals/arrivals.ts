@@ -14,6 +14,7 @@ import type { ServerTls } from '../tls/server-tls.ts';
 export interface Openers {
   openBinary(socket: Socket, head: Buffer): void;
   openHttp(socket: Socket, head: Buffer): void;
+  openResp(socket: Socket, head: Buffer): void;
 }
 
 export interface ArrivalsParts {
@@ -95,6 +96,7 @@ export class Arrivals {
           this.#readFirstBytes(encrypted, deadline + waitedMs, false);
         });
       else if (protocol === 'binary' && !this.mustEncrypt(socket)) this.#openers.openBinary(socket, head!);
+      else if (protocol === 'resp' && !this.mustEncrypt(socket)) this.#openers.openResp(socket, head!);
       else this.#refuse(socket, protocol, head !== null);
     };
     // The time that a client waits for its turn does not count against it. Encrypted connections have already waited

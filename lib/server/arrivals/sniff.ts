@@ -7,7 +7,7 @@ import { CLIENT_MAGIC, PEER_MAGIC } from '../../../protocol/constants.ts';
  * where none is allowed; `bad-proxy`: one that is malformed or too long.
  */
 export type Protocol =
-  'more' | 'binary' | 'http' | 'tls' | 'http2' | 'peer' | 'proxy' | 'bad-proxy' | 'other';
+  'more' | 'binary' | 'http' | 'resp' | 'tls' | 'http2' | 'peer' | 'proxy' | 'bad-proxy' | 'other';
 
 /** Enough bytes for every answer except `more`: the longest pattern is an unknown method before `https://`. */
 export const SNIFF_BYTES = 36;
@@ -38,12 +38,15 @@ const PROXY_V2 = Buffer.from('\r\n\r\n\0', 'latin1');
 /** A request with an unknown method gets an HTTP answer about that if a request target follows the method. */
 const UNKNOWN_METHOD = /^[A-Z][A-Z-]{0,24} (\/|https?:\/\/)/;
 const PERHAPS_UNKNOWN = /^[A-Z][A-Z-]{0,24}( (h(t(t(p(s?(:\/?)?)?)?)?)?)?)?$/;
+/** An array, as Redis clients send it, or a word that a person has typed. */
+const RESP = /^(\*\d|\s*[a-z]\w*\s)/i;
+const PERHAPS_RESP = /^(\*|\s*([a-z]\w*)?)$/i;
 
 /**
  * Determines the protocol of a connection from the first bytes it sent.
  *
  * Only a method followed by a space and a target counts as HTTP: a person who types `PUSH 1 10` into a raw connection
- * gets the line that explains the port, not a parser's 400.
+ * gets the answer to that command, not a parser's 400.
  */
 export function sniff(bytes: Uint8Array): Protocol {
   if (startsWith(bytes, PROXY_V2) === 'yes') return 'proxy';
@@ -56,7 +59,11 @@ export function sniff(bytes: Uint8Array): Protocol {
   }
   if (open) return 'more';
   const text = Buffer.from(request.subarray(0, SNIFF_BYTES)).toString('latin1');
-  return UNKNOWN_METHOD.test(text) ? 'http' : PERHAPS_UNKNOWN.test(text) ? 'more' : 'other';
+  if (UNKNOWN_METHOD.test(text)) return 'http';
+  if (PERHAPS_UNKNOWN.test(text)) return 'more';
+  if (RESP.test(text)) return 'resp';
+  if (!PERHAPS_RESP.test(text)) return 'other';
+  return bytes.length < SNIFF_BYTES ? 'more' : 'resp';
 }
 
 /** Returns the first bytes of an HTTP request without the empty line that may precede it. */
@@ -114,8 +121,9 @@ export function refusal(protocol: Protocol, { needsTls, isEncrypted }: Refused =
     encodeError(out, 'UNAUTHORIZED', NEEDS_TLS);
     return out.take();
   }
+  if (protocol === 'resp') return `-ERR ${NEEDS_TLS.replace('https', 'rediss')}\r\n`;
   if (needsTls) return `cordwood: ${NEEDS_TLS}\n`;
   const hint = protocol === 'tls' ? (isEncrypted ? TLS_INSIDE : NO_TLS) : (HINTS[protocol] ?? '');
   const address = isEncrypted ? 'https://HOST:PORT/' : 'http://HOST:PORT/';
-  return `cordwood: this port speaks HTTP and the Cordwood binary protocol (see PROTOCOL.md).${hint} Try: curl ${address}\n`;
+  return `cordwood: this port speaks HTTP and the Cordwood binary protocol (see PROTOCOL.md), and takes Redis clients.${hint} Try: curl ${address}\n`;
 }

@@ -104,6 +104,8 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   /** Called when the leader has changed, for protocols that can tell their clients. */
   tellLeader(_leader: LeaderInfo | null): void {}
 
+  onRightsChange(): void {}
+
   /** Begins with the bytes that were read before the protocol was known. The socket is paused. */
   start(head: Buffer): void {
     const { pass } = this;

@@ -23,7 +23,7 @@ import { recordFailedLogin, refusalOf, REVOKED, UNKNOWN_TOKEN } from '../access/
 import { WaitingTakes } from '../access/waiting-takes.ts';
 import { type AuditLog, NOT_RECORDED } from '../audit/audit-log.ts';
 import { AuditedAdmin, fieldsOfAdminFrame } from '../audit/audited-admin.ts';
-import { commandOfFrame } from '../audit/named-command.ts';
+import { commandOf, commandOfFrame, type NamedCommand } from '../audit/named-command.ts';
 import type { FrameTotals } from '../metrics/frame-totals.ts';
 import type { Flow } from './flow.ts';
 import { FULL, type ReservedPlaces } from './reserved-places.ts';
@@ -60,6 +60,7 @@ export interface IntakeConnection extends Sink {
   readonly flow: Flow;
   /** Accepts no more requests, sends the answers that are due and then `reason`, if there is one, and closes. */
   end(reason?: ErrorBody): void;
+  onRightsChange(): void;
 }
 
 /**
@@ -102,7 +103,11 @@ export class Intake implements RequestHandler {
     this.#isExposed = door.isExposed(socket);
     if (pass === null) return;
     this.#renewRights(pass);
-    pass.events = { onChange: () => this.#renewRights(pass), onRevoked: () => this.#revoke(pass) };
+    const onChange = (): void => {
+      this.#renewRights(pass);
+      connection.onRightsChange();
+    };
+    pass.events = { onChange, onRevoked: () => this.#revoke(pass) };
   }
 
   /** Bytes held of a frame that has not arrived completely. */
@@ -158,6 +163,27 @@ export class Intake implements RequestHandler {
     this.#publishRefusal(error, 1);
   }
 
+  /**
+   * The same pass for requests that reach the node through a client of the server, and not as frames of this connection.
+   * Returns why they are refused, or null. The caller counts them in its flow, and reports writes to `recordCommand`.
+   */
+  admit(right: Right, requests: number): ErrorBody | null {
+    const pass = this.#pass;
+    this.dataRequests += requests;
+    if (this.#isExposed) this.#door.totals.plain += requests;
+    if (this.#isOverflow()) {
+      this.#publishRefusal(NO_PLACE, requests);
+      this.#connection.end();
+      return NO_PLACE;
+    }
+    pass?.countAnonymous(right, requests);
+    return pass === null || pass.may(right) ? null : this.#recordRefusal(right, requests);
+  }
+
+  readonly recordCommand = (body: Uint8Array): void => {
+    if (this.#writesAudit !== null) this.#record(commandOf(body, 0, body.length));
+  };
+
   /** Counts the response frames in `bytes[0, end)`, which are about to be sent. */
   countAnswers(bytes: Uint8Array, end: number): void {
     const { statuses } = this.#door.totals;
@@ -202,7 +228,7 @@ export class Intake implements RequestHandler {
       return;
     }
     const op = kind === Kind.admin ? adminOpOf(bytes, start, end) : null;
-    const right = op === null ? RIGHT_OF_KIND.get(kind)! : rightOfAdminOp(op);
+    const right = op === null ? (RIGHT_OF_KIND.get(kind) as Right | null) : rightOfAdminOp(op);
     if (right !== null) pass.countAnonymous(right, 1);
     const isAllowed = op === null ? allowsKind(this.#kinds, kind) : pass.may(right);
     if (!isAllowed || this.#failedLogin !== null) this.#refuseUnauthorized(bytes, start, end, 1, right);
@@ -231,13 +257,15 @@ export class Intake implements RequestHandler {
   }
 
   #recordWrites(bytes: Uint8Array, start: number, end: number): void {
-    const { actor } = this.#pass!;
     for (let at = start, next; at < end; at = next) {
       next = at + readU32(bytes, at) + 4;
-      const command = commandOfFrame(bytes, at, next);
-      if (command === null) continue;
-      this.#writesAudit!.count({ actor, action: command.action, target: command.target, outcome: 'ok' }, 1);
+      this.#record(commandOfFrame(bytes, at, next));
     }
+  }
+
+  #record(command: NamedCommand | null): void {
+    if (command !== null)
+      this.#writesAudit!.count({ actor: this.#pass!.actor, ...command, outcome: 'ok' }, 1);
   }
 
   #logIn(pass: Pass, bytes: Uint8Array, start: number, end: number): void {
@@ -304,10 +332,18 @@ export class Intake implements RequestHandler {
       for (const id of requestIds(bytes, start, end)) this.#failedLogin.push(id);
       return;
     }
+    const refusal = this.#recordRefusal(right, frames);
+    for (const id of requestIds(bytes, start, end)) this.#refuse(id, Status.unauthorized, refusal);
+  }
+
+  #recordRefusal(right: Right | null, requests: number): ErrorBody {
     const { audit, actor, caller } = this.#pass!;
     const refusal = refusalOf(caller, right);
-    audit?.count({ actor, action: 'request', target: right, outcome: 'refused', code: refusal.code }, frames);
-    for (const id of requestIds(bytes, start, end)) this.#refuse(id, Status.unauthorized, refusal);
+    audit?.count(
+      { actor, action: 'request', target: right, outcome: 'refused', code: refusal.code },
+      requests,
+    );
+    return refusal;
   }
 
   #refuseOverflow(bytes: Uint8Array, start: number, end: number, frames: number): void {

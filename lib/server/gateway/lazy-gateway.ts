@@ -1,5 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
+import type * as ClientModule from '../../client/index.ts';
 import { loadOnce } from '../load-once.ts';
+import type * as RespModule from '../resp/resp-connection.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
 import type { HttpGateway } from './http-gateway.ts';
 
@@ -21,17 +23,23 @@ const loadGateway = loadOnce(async () => {
   return { ...gateway, machines, page };
 });
 
+/** RESP needs the client library and the tables of operations, as HTTP does. */
+export const loadResp: () => Promise<typeof RespModule & typeof ClientModule> = loadOnce(async () => ({
+  ...(await import('../../client/index.ts')),
+  ...(await import('../resp/resp-connection.ts')),
+}));
+
 /**
  * Loads the modules that the start left out. An upgrade replaces the package's files under a running node, and a module
  * loaded after that is missing or belongs to another version.
  */
 export function loadRestLater(): void {
   setTimeout(() => {
-    loadGateway().then(
-      (gateway) => gateway.loadRest(),
-      // The next HTTP request gets the same error and reports it.
-      () => undefined,
-    );
+    loadGateway()
+      .then((gateway) => gateway.loadRest())
+      .then(loadResp)
+      // The next connection that needs the module gets the same error and reports it.
+      .catch(() => undefined);
   }, LOAD_REST_MS).unref();
 }
 

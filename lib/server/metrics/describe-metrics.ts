@@ -23,7 +23,12 @@ export interface MetricSink {
 /** The numbers that the server counts. */
 export interface DoorCounts {
   readonly totals: FrameTotals;
-  readonly connections: { readonly binary: number; readonly http: number; readonly total: number };
+  readonly connections: {
+    readonly binary: number;
+    readonly http: number;
+    readonly resp: number;
+    readonly total: number;
+  };
   readonly output: { readonly bytes: number };
   readonly httpTotals: HttpTotals;
   readonly access?: Pick<Access, 'anonymousUse' | 'identities'> | null;
@@ -181,6 +186,7 @@ export function describeDoor(to: MetricSink, door: DoorCounts): void {
   to.gauge('cordwood_connections', 'Open client connections.', [
     [{ protocol: 'binary' }, connections.binary],
     [{ protocol: 'http' }, connections.http],
+    [{ protocol: 'resp' }, connections.resp],
   ]);
   to.gauge('cordwood_watchers', 'Dashboards that watch this node.', httpTotals.watchers);
   to.gauge('cordwood_unsent_bytes', 'Answers that clients have not taken yet.', output.bytes);

@@ -9,7 +9,7 @@ export interface ListedConnection {
   readonly caller: ListedCaller | null;
   /** Without the port. Behind a proxy it changes, too. */
   readonly address: string;
-  readonly protocol: 'binary' | 'http';
+  readonly protocol: 'binary' | 'http' | 'resp';
   readonly isEncrypted: boolean;
   /** Number of requests so far. */
   readonly requests: number;

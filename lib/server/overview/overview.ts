@@ -162,7 +162,7 @@ export interface OverviewClient {
   readonly identity: string | null;
   /** Without the port. */
   readonly address: string;
-  readonly protocol: 'binary' | 'http';
+  readonly protocol: 'binary' | 'http' | 'resp';
   /** How the client has proved its identity. */
   readonly via: 'token' | 'certificate' | 'none';
   readonly tls: boolean;

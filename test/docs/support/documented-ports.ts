@@ -2,7 +2,7 @@ import { localLayout } from '../../../bin/support/cluster/local-layout.ts';
 import { freePortRange, freePorts } from '../../support/free-ports.ts';
 
 /** Where documents write a port: behind an address, an option, or a property. */
-const PORTS = /(127\.0\.0\.1:|--port[ =]|--base-port[ =]|\bport: )(\d{4,5})\b/g;
+const PORTS = /(127\.0\.0\.1[: ]|redis-cli -p |--port[ =]|--base-port[ =]|\bport: )(\d{4,5})\b/g;
 
 /** Free ports for those that a document names: the same one each time the document names the same. */
 export class DocumentedPorts {

@@ -20,21 +20,15 @@ t.test('each protocol is recognised by its first bytes', async (t) => {
   t.equal(sniff(Buffer.from('PRI * HTTP/2.0')), 'http2');
 });
 
+t.test('commands of Redis clients and typed lines are RESP', async (t) => {
+  for (const text of ['*1\r\n', 'PUSH 1 10\n', 'get x', 'PING\r\n', '\n\nping\n', 'a'.repeat(SNIFF_BYTES)])
+    t.equal(sniff(Buffer.from(text)), 'resp', JSON.stringify(text));
+  for (const text of ['*', 'hello', '\n']) t.equal(sniff(Buffer.from(text)), 'more', JSON.stringify(text));
+});
+
 t.test('similar bytes are not taken for a known protocol', async (t) => {
-  for (const text of [
-    'PUSH 1 10\n',
-    'get / HTTP/1.1',
-    'SAY hello',
-    'hello',
-    '\n',
-    '\r\n\r\n',
-    '\r\nPRI * HTTP/2.0',
-    '{"a":1}',
-    'SSH-2.0-',
-    '*1\r\n',
-  ]) {
+  for (const text of ['*x', '\r\n\u0001', '{"a":1}', 'SSH-2.0-'])
     t.equal(sniff(Buffer.from(text)), 'other', JSON.stringify(text));
-  }
 });
 
 t.test('the result is "more" exactly if the bytes can still become a known protocol', async (t) => {

@@ -188,7 +188,7 @@ t.test('replies that were all requested at once are counted before they are kept
     limits: { ...defaultLimits, closeGraceMs: 100 },
     output,
     door: {
-      connections: { binary: 0, http: 0, total: 0 },
+      connections: { binary: 0, http: 0, resp: 0, total: 0 },
       totals: new FrameTotals(),
       httpTotals: new HttpTotals(),
       output,

@@ -1,0 +1,207 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+
+const CR = 0x0d;
+const LF = 0x0a;
+const ARRAY = 0x2a;
+const BULK = 0x24;
+const FIRST_BYTES = 512;
+/** A larger buffer is not kept once it is empty. */
+const KEPT_BYTES = 128 << 10;
+/** The longest typed line, as in Redis. */
+export const MAX_LINE_BYTES: number = 64 << 10;
+/** Each word costs an object, so a command of a million empty words would stop the node for half a second. */
+export const MAX_WORDS = 65_536;
+/** What `#length` returns if the line has not ended yet. */
+const INCOMPLETE = -1;
+
+/**
+ * Cuts commands out of a client's bytes: arrays of bulk strings, which libraries send, and lines that a person types.
+ * It holds the bytes of commands that are incomplete or have not been asked for yet, and looks at each byte once.
+ */
+export class CommandReader {
+  /** Number of words of the command that `next` has found. */
+  count = 0;
+  /** That command, if it was typed. Otherwise its words lie in `buffer`. */
+  #typed: Buffer[] | null = null;
+  readonly #input = new ByteWriter(FIRST_BYTES);
+  readonly #maxBytes: number;
+  /** Start and end of each word. */
+  readonly #bounds: number[] = [];
+  /** Where the next command begins, and how far it has been read. */
+  #start = 0;
+  #at = 0;
+  /** Words that the array which is being read still lacks. */
+  #missing = 0;
+  /** Where the line that `#length` has read ends. */
+  #lineEnd = 0;
+
+  /** @param maxBytes size of the largest command */
+  constructor(maxBytes: number) {
+    this.#maxBytes = maxBytes;
+  }
+
+  get pendingBytes(): number {
+    return this.#input.position - this.#start;
+  }
+
+  /** Holds the words of all commands found since the last call of `add` or `trim`, unless they were typed. */
+  get buffer(): Buffer {
+    return this.#input.buffer;
+  }
+
+  get isTyped(): boolean {
+    return this.#typed !== null;
+  }
+
+  startOf(word: number): number {
+    return this.#bounds[2 * word]!;
+  }
+
+  endOf(word: number): number {
+    return this.#bounds[2 * word + 1]!;
+  }
+
+  /** Returns the words of the command that was found, as views that are valid as long as `buffer` is. */
+  words(): Buffer[] {
+    if (this.#typed !== null) return this.#typed;
+    const words: Buffer[] = [];
+    for (let i = 0; i < this.count; i++) words.push(this.buffer.subarray(this.startOf(i), this.endOf(i)));
+    return words;
+  }
+
+  add(chunk: Uint8Array): void {
+    const input = this.#input;
+    const done = this.#start;
+    // Moving the rest at each chunk would be quadratic while many commands wait.
+    if (done > 0 && done >= this.pendingBytes) {
+      input.buffer.copyWithin(0, done, input.position);
+      input.position -= done;
+      this.#start = 0;
+      this.#at -= done;
+      if (this.#missing > 0) for (let i = 0; i < 2 * this.count; i++) this.#bounds[i]! -= done;
+    }
+    input.bytes(chunk);
+  }
+
+  /** Gives back the memory of a large command that is done. */
+  trim(): void {
+    if (this.pendingBytes === 0 && this.buffer.length > KEPT_BYTES) this.clear();
+  }
+
+  /** Drops all input. */
+  clear(): void {
+    this.#input.leave(FIRST_BYTES);
+    this.#bounds.length = 0;
+    this.#start = this.#at = this.#missing = 0;
+  }
+
+  /**
+   * Finds the next command; false if it has not arrived completely. Empty commands are skipped.
+   *
+   * @throws CordwoodError `PROTOCOL_ERROR`, `TOO_LARGE`: what follows cannot be read then
+   */
+  next(): boolean {
+    do {
+      if (this.#at === this.#input.position) return false;
+      if (!(this.buffer[this.#start] === ARRAY ? this.#readArray() : this.#readLine())) return false;
+      this.#start = this.#at;
+    } while (this.count === 0);
+    return true;
+  }
+
+  #readArray(): boolean {
+    const { buffer, position } = this.#input;
+    if (this.#missing === 0) {
+      const count = this.#length(ARRAY);
+      if (count === INCOMPLETE) return false;
+      if (count > MAX_WORDS) throw tooLarge(`a command may have at most ${MAX_WORDS} words`);
+      this.#at = this.#lineEnd;
+      this.#missing = count;
+      this.#typed = null;
+      this.count = 0;
+    }
+    for (; this.#missing > 0; this.#missing--) {
+      const length = this.#length(BULK);
+      if (length === INCOMPLETE) return false;
+      const end = this.#lineEnd + length;
+      if (end - this.#start > this.#maxBytes)
+        throw tooLarge(`a command may have at most ${this.#maxBytes} bytes`);
+      if (end + 2 > position) return false;
+      if (buffer[end] !== CR || buffer[end + 1] !== LF) throw broken('a word is longer than its length says');
+      this.#bounds[2 * this.count] = this.#lineEnd;
+      this.#bounds[2 * this.count++ + 1] = end;
+      this.#at = end + 2;
+    }
+    return true;
+  }
+
+  /** Reads a line such as `$5`. */
+  #length(type: number): number {
+    const { buffer, position } = this.#input;
+    const first = this.#at;
+    if (first === position) return INCOMPLETE;
+    if (buffer[first] !== type) throw broken('the words of a command must be bulk strings');
+    let length = 0;
+    let at = first + 1;
+    for (; at < position && buffer[at] !== CR; at++) {
+      const digit = buffer[at]! - 0x30;
+      if (digit < 0 || digit > 9 || at - first > 15) throw broken('a length is not a number');
+      length = length * 10 + digit;
+    }
+    if (at + 2 > position) return INCOMPLETE;
+    if (at === first + 1 || buffer[at + 1] !== LF) throw broken('a length is not a number');
+    this.#lineEnd = at + 2;
+    return length;
+  }
+
+  #readLine(): boolean {
+    const input = this.buffer.subarray(0, this.#input.position);
+    const found = input.indexOf(LF, this.#at);
+    const end = found === -1 ? input.length : found;
+    if (end - this.#start > MAX_LINE_BYTES)
+      throw tooLarge(`a typed line may have at most ${MAX_LINE_BYTES} bytes`);
+    this.#at = found === -1 ? end : end + 1;
+    if (found === -1) return false;
+    this.#typed = splitLine(input.toString('latin1', this.#start, end));
+    this.count = this.#typed.length;
+    return true;
+  }
+}
+
+/**
+ * A web page can make a browser send a request to this port, with a body of its choice. The lines of that body must not
+ * run as commands, past the checks that HTTP requests get.
+ */
+const PART_OF_HTTP = /^host:| HTTP\/1\.[01]\r?$/i;
+
+const WORD = /[ \t\r]*(?:$|(?:"((?:[^"\\]|\\.)*)"|'((?:[^'\\]|\\.)*)'|([^"' \t\r][^ \t\r]*))(?![^ \t\r]))/sy;
+const ESCAPED: Readonly<Record<string, string>> = { n: '\n', r: '\r', t: '\t', b: '\b', a: '\x07' };
+
+/** Splits a line as Redis does: at spaces, with `\n` and `\xff` in double quotes, and `\'` in single ones. */
+function splitLine(line: string): Buffer[] {
+  if (PART_OF_HTTP.test(line))
+    throw broken('this line belongs to an HTTP request; put a value like it in quotes');
+  const words: Buffer[] = [];
+  for (WORD.lastIndex = 0; ;) {
+    const match = WORD.exec(line);
+    if (match === null) throw broken('a quote is not closed, or a space is missing after it');
+    const [, double, single, bare] = match;
+    const word =
+      double?.replace(/\\(?:x([\da-fA-F]{2})|(.))/gs, unescape) ?? single?.replaceAll("\\'", "'") ?? bare;
+    if (word === undefined) return words;
+    words.push(Buffer.from(word, 'latin1'));
+  }
+}
+
+function unescape(_: string, hex: string | undefined, letter: string): string {
+  return hex === undefined ? (ESCAPED[letter] ?? letter) : String.fromCharCode(parseInt(hex, 16));
+}
+
+function broken(why: string): CordwoodError {
+  return new CordwoodError('PROTOCOL_ERROR', why);
+}
+
+function tooLarge(why: string): CordwoodError {
+  return new CordwoodError('TOO_LARGE', why);
+}

@@ -1,0 +1,162 @@
+import type { ErrorBody } from '../../../protocol/client/client-codec.ts';
+import type { NamedCall } from '../../machine/state-machine.ts';
+import { VERSION } from '../../version.ts';
+import { textValue } from '../../operations/encoded-value.ts';
+import { malformed } from '../../operations/operation-request.ts';
+import { type Command, usages } from './data-commands.ts';
+import { errorLine, Line, OK, type Reply } from './reply.ts';
+
+/** The connection that these commands are about. */
+export interface Commanded {
+  readonly calls: readonly NamedCall[];
+  /** Whether the node checks tokens. */
+  readonly hasLogins: boolean;
+  /** Resolves to the reason if the token is refused. */
+  logIn(token: string): Promise<ErrorBody | null>;
+  /** Ends the connection after this command. */
+  quit(): void;
+}
+
+const PONG = new Line('+PONG');
+// Clients know this sentence of Redis, and go on after it.
+const NO_LOGINS = new Line(
+  '-ERR AUTH <password> called without any password configured for the default user',
+);
+const NO_TRANSACTIONS = new Line(
+  '-ERR there is no MULTI, and nothing runs until EXEC: use a pipeline without a transaction, or map transact',
+);
+/** What `redis-benchmark` asks for. Every write is synced to a log before it is answered. */
+const CONFIG: Readonly<Record<string, string>> = { save: '', appendonly: 'yes', appendfsync: 'always' };
+
+/** The commands with which Redis clients set up and check a connection, and what they have set. */
+export class ConnectionCommands {
+  /** The version of RESP for replies. */
+  version: 2 | 3 = 2;
+  /**
+   * Whether the client believes that it is in a transaction. It sends its commands without waiting for the refusal of
+   * `MULTI`, and they must not run one by one while it is told that the transaction has failed.
+   */
+  isInMulti = false;
+  readonly #connection: Commanded;
+  #name: string | null = null;
+
+  constructor(connection: Commanded) {
+    this.#connection = connection;
+  }
+
+  /**
+   * Returns the reply, or a command that has to wait for the node; undefined if `name` is none of these commands.
+   *
+   * @throws CordwoodError `MALFORMED`
+   */
+  answer(name: string, words: readonly Buffer[]): { reply: Reply } | Command | undefined {
+    if (name === 'auth' && !this.isInMulti) return this.#auth(words.slice(1).map(String));
+    if (name === 'hello' && !this.isInMulti) return this.#hello(words.slice(1).map(String));
+    const reply = this.#reply(name, words);
+    return reply === undefined ? undefined : { reply };
+  }
+
+  #reply(name: string, words: readonly Buffer[]): Reply | undefined {
+    if (name === 'quit') {
+      this.#connection.quit();
+      return OK;
+    }
+    if (this.isInMulti) {
+      this.isInMulti = name !== 'exec' && name !== 'discard';
+      if (name === 'discard') return OK;
+      return name === 'exec' ? new Line(`-EXECABORT${NO_TRANSACTIONS.text.slice(4, -2)}`) : NO_TRANSACTIONS;
+    }
+    switch (name) {
+      case 'multi':
+        this.isInMulti = true;
+        return NO_TRANSACTIONS;
+      case 'ping':
+      case 'echo':
+        if (words.length === 2) return textValue(words[1]!);
+        if (name === 'ping' && words.length === 1) return PONG;
+        throw malformed(`usage: ${name} TEXT`);
+      case 'select':
+        return String(words[1]) === '0'
+          ? OK
+          : new Line('-ERR DB index is out of range: there is only database 0');
+      case 'readonly':
+      case 'readwrite':
+        return OK;
+      case 'info':
+        return `# Server\r\ncordwood_version:${VERSION}\r\nredis_mode:standalone\r\nloading:0\r\nrole:master\r\n`;
+      case 'command':
+        // redis-cli asks for hints about Redis commands, and there are none to give.
+        return words.length === 1 ? [] : isSecond(words, 'docs') ? {} : undefined;
+      case 'commands':
+      case 'help':
+        return usages(this.#connection.calls);
+      case 'config': {
+        if (!isSecond(words, 'get')) return undefined;
+        const names = words.slice(2).map(String);
+        return Object.fromEntries(Object.entries(CONFIG).filter(([setting]) => names.includes(setting)));
+      }
+      case 'client':
+        if (isSecond(words, 'getname')) return this.#name;
+        if (isSecond(words, 'setinfo')) return OK;
+        if (!isSecond(words, 'setname') || words.length !== 3) return undefined;
+        this.#setName(String(words[2]));
+        return OK;
+      default:
+        return undefined;
+    }
+  }
+
+  #setName(name: string): void {
+    if (name.length > 1024) throw malformed('the name of a connection may have at most 1024 characters');
+    this.#name = name;
+  }
+
+  /** `AUTH [USER] TOKEN` */
+  #auth(args: readonly string[]): { reply: Reply } | Command {
+    if (args.length < 1 || args.length > 2) throw malformed('usage: AUTH TOKEN');
+    if (!this.#connection.hasLogins) return { reply: NO_LOGINS };
+    return this.#afterLogin(args.at(-2) ?? 'default', args.at(-1)!, () => OK);
+  }
+
+  /** `HELLO [VERSION [AUTH USER TOKEN] [SETNAME NAME]]` */
+  #hello([wanted = String(this.version), ...options]: readonly string[]): { reply: Reply } | Command {
+    if (wanted !== '2' && wanted !== '3')
+      return { reply: new Line('-NOPROTO this node speaks RESP 2 and 3') };
+    let login: string[] = [];
+    while (options.length > 0) {
+      const option = options.shift()!.toLowerCase();
+      if (option === 'auth' && options.length >= 2) login = options.splice(0, 2);
+      else if (option === 'setname' && options.length >= 1) this.#setName(options.shift()!);
+      else throw malformed('usage: HELLO VERSION [AUTH USER TOKEN] [SETNAME NAME]');
+    }
+    const greet = (): Reply => {
+      this.version = wanted === '3' ? 3 : 2;
+      return {
+        server: 'cordwood',
+        version: VERSION,
+        proto: this.version,
+        mode: 'standalone',
+        role: 'master',
+        modules: [],
+      };
+    };
+    // Like Redis without a password, a node without tokens accepts any.
+    if (login.length === 0 || !this.#connection.hasLogins) return { reply: greet() };
+    return this.#afterLogin(login[0]!, login[1]!, greet);
+  }
+
+  #afterLogin(user: string, token: string, then: () => Reply): Command {
+    const isOwn = user === 'default' || token.startsWith(`cw_${user}_`);
+    const run = async (): Promise<Reply> => {
+      // The token of another user fails like any wrong one, with the same delay.
+      const refusal = await this.#connection.logIn(isOwn ? token : '-');
+      if (refusal === null) return then();
+      return errorLine(refusal.code === 'UNAUTHENTICATED' ? { ...refusal, code: 'WRONGPASS' } : refusal);
+    };
+    return { right: null, way: 'alone', run };
+  }
+}
+
+function isSecond(words: readonly Buffer[], word: string): boolean {
+  return words[1]?.length === word.length && words[1].toString().toLowerCase() === word;
+}

@@ -1,0 +1,108 @@
+import { isUtf8 } from 'node:buffer';
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { MAX_STACK_NAME_BYTES, StackOp } from '../../../protocol/machines/stacks.ts';
+import { writeBinary, writeTextHeader } from '../../../protocol/msgpack/msgpack-scalars.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Client } from '../../client/index.ts';
+import { decodeAnswerValue } from '../../machine/shared/answer-value.ts';
+import type { CommandReader } from './command-reader.ts';
+import { failureLine, type Reply } from './reply.ts';
+
+/** A command that is too large for the node would fail all others of its run. */
+const MAX_VALUE_BYTES = 16 << 10;
+const LOWER_CASE = 0x20;
+const ARRAY_OF_THREE = 0x93;
+
+/**
+ * The fast path for pipelined pushes: those that arrive one after the other become one call of the client, and their bytes
+ * go from the connection's input straight into its frames. Each still is a command of its own, with its own reply.
+ */
+export class PushRun {
+  readonly #reader: CommandReader;
+  /** For each push: where its name begins and ends in the reader's buffer, and the same for its value. */
+  readonly #bounds: number[] = [];
+  /** For each push, its place in `#bounds`. */
+  #places: number[] = [];
+
+  constructor(reader: CommandReader) {
+    this.#reader = reader;
+  }
+
+  get length(): number {
+    return this.#places.length;
+  }
+
+  /** Adds the reader's command if it is `push` or `LPUSH` with a name in ASCII and one small value. */
+  add(): boolean {
+    const reader = this.#reader;
+    if (reader.count !== 3 || reader.isTyped) return false;
+    const { buffer } = reader;
+    const name = reader.startOf(1);
+    const nameEnd = reader.endOf(1);
+    if (!isPush(buffer, reader.startOf(0), reader.endOf(0)) || !isAscii(buffer, name, nameEnd)) return false;
+    // A name that begins with a dash may be an option.
+    if (nameEnd === name || nameEnd - name > MAX_STACK_NAME_BYTES || buffer[name] === 0x2d) return false;
+    if (reader.endOf(2) - reader.startOf(2) > MAX_VALUE_BYTES) return false;
+    const place = 4 * this.#places.length;
+    this.#places.push(place);
+    this.#bounds[place] = name;
+    this.#bounds[place + 1] = nameEnd;
+    this.#bounds[place + 2] = reader.startOf(2);
+    this.#bounds[place + 3] = reader.endOf(2);
+    return true;
+  }
+
+  /** Forgets the pushes. */
+  clear(): void {
+    this.#places = [];
+  }
+
+  /** Sends the pushes, which must be before the reader gets more bytes. Resolves to their replies. */
+  send(client: Client, timeoutMs: number): Promise<readonly Reply[]> {
+    const places = this.#places;
+    this.clear();
+    const sizes = client.writeMany(places, { timeoutMs }, decodeAnswerValue, this.#writePush) as Promise<
+      Reply[]
+    >;
+    return sizes.catch((error: unknown) => {
+      const results = CordwoodError.is(error) ? error.results : undefined;
+      if (results === undefined) return new Array<Reply>(places.length).fill(failureLine(error));
+      return results.map((one) =>
+        one.status === 'fulfilled' ? (one.value as Reply) : failureLine(one.reason),
+      );
+    });
+  }
+
+  readonly #writePush = (out: ByteWriter, place: number): void => {
+    const { buffer } = this.#reader;
+    const bounds = this.#bounds;
+    const value = bounds[place + 2]!;
+    const valueEnd = bounds[place + 3]!;
+    out.u8(ARRAY_OF_THREE).u8(StackOp.push);
+    writeText(out, buffer, bounds[place]!, bounds[place + 1]!);
+    const isText =
+      (valueEnd - value <= 128 && isAscii(buffer, value, valueEnd)) ||
+      isUtf8(buffer.subarray(value, valueEnd));
+    if (isText) writeText(out, buffer, value, valueEnd);
+    else writeBinary(out, buffer.subarray(value, valueEnd));
+  };
+}
+
+function writeText(out: ByteWriter, bytes: Buffer, start: number, end: number): void {
+  writeTextHeader(out, end - start);
+  out.bytes(bytes, start, end);
+}
+
+function isPush(bytes: Buffer, start: number, end: number): boolean {
+  const word = end - start === 5 ? 'lpush' : 'push';
+  if (end - start !== word.length) return false;
+  for (let i = 0; i < word.length; i++)
+    if ((bytes[start + i]! | LOWER_CASE) !== word.charCodeAt(i)) return false;
+  return true;
+}
+
+function isAscii(bytes: Buffer, start: number, end: number): boolean {
+  let all = 0;
+  for (let at = start; at < end; at++) all |= bytes[at]!;
+  return all < 0x80;
+}

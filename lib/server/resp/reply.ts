@@ -1,0 +1,92 @@
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { CordwoodError, type Outcome } from '../../../protocol/errors.ts';
+import type { Datum } from '../../../protocol/machines/operation.ts';
+import { oneLine } from '../../util/one-line.ts';
+import { valueBytes } from '../../operations/encoded-value.ts';
+
+/** A reply of one line, with its first character: `+OK`, `-ERR …`. */
+export class Line {
+  readonly text: string;
+
+  constructor(text: string) {
+    this.text = `${oneLine(text)}\r\n`;
+  }
+}
+
+/** What a command is answered with. Bytes are a stored value, as in `Datum`. */
+export type Reply = Datum | Line;
+
+export const OK: Line = new Line('+OK');
+/** In RESP2, a missing list differs from a missing value. */
+export const NO_LIST: Line = new Line('*-1');
+
+/** Clients know these words, and stop connecting again when they see them. */
+const REDIS_WORDS: Readonly<Record<string, string>> = { UNAUTHENTICATED: 'NOAUTH', UNAUTHORIZED: 'NOPERM' };
+
+/** Returns `-CODE message (outcome)`. */
+export function errorLine(error: { code: string; message: string; outcome?: Outcome }): Line {
+  const { code, message, outcome = 'not_applied' } = error;
+  return new Line(`-${REDIS_WORDS[code] ?? code} ${message} (${outcome})`);
+}
+
+/** Like `errorLine`, for whatever was thrown. */
+export function failureLine(error: unknown): Line {
+  if (CordwoodError.is(error)) return errorLine(error);
+  // The client library refuses wrong arguments with these, before it sends anything.
+  if (error instanceof TypeError || error instanceof RangeError)
+    return errorLine({ code: 'MALFORMED', message: error.message });
+  return errorLine({
+    code: 'PROTOCOL_ERROR',
+    message: `this node could not carry out the command: ${String(error)}`,
+    outcome: 'unknown',
+  });
+}
+
+/** Writes a reply in RESP2 or RESP3. They differ in nil, and in RESP2 a record is a list of names and values. */
+export function writeReply(out: ByteWriter, reply: Reply, version: 2 | 3): void {
+  if (typeof reply === 'number' || typeof reply === 'boolean') writeHead(out, INTEGER, Number(reply));
+  else if (reply === null || (reply === NO_LIST && version === 3))
+    writeText(out, version === 3 ? '_\r\n' : '$-1\r\n');
+  else if (reply instanceof Line) writeText(out, reply.text);
+  else if (typeof reply === 'string') writeBulk(out, Buffer.from(reply));
+  else if (reply instanceof Uint8Array) writeBulk(out, valueBytes(reply));
+  else if (Array.isArray(reply)) {
+    writeHead(out, ARRAY, reply.length);
+    for (const item of reply as Datum[]) writeReply(out, item, version);
+  } else {
+    const members = Object.entries<Datum | undefined>(reply as Record<string, Datum>).filter(
+      ([, one]) => one !== undefined,
+    );
+    if (version === 3) writeHead(out, MAP, members.length);
+    else writeHead(out, ARRAY, 2 * members.length);
+    for (const item of members.flat()) writeReply(out, item!, version);
+  }
+}
+
+const [INTEGER, BULK, ARRAY, MAP] = [0x3a, 0x24, 0x2a, 0x25];
+const CRLF = 0x0a0d;
+
+/** Writes the digits by hand: a string for each would be a quarter of what a pipelined push costs here. */
+function writeHead(out: ByteWriter, type: number, number: number): void {
+  out.u8(type);
+  if (number >>> 0 !== number) writeText(out, String(number));
+  else {
+    let digits = 1;
+    for (let power = 10; power <= number; power *= 10) digits++;
+    out.ensure(digits);
+    const { buffer, position } = out;
+    for (let i = digits - 1, rest = number; i >= 0; i--, rest = (rest / 10) >>> 0)
+      buffer[position + i] = 0x30 + (rest % 10);
+    out.position += digits;
+  }
+  out.u16(CRLF);
+}
+
+function writeBulk(out: ByteWriter, bytes: Uint8Array): void {
+  writeHead(out, BULK, bytes.length);
+  out.bytes(bytes).u16(CRLF);
+}
+
+function writeText(out: ByteWriter, text: string): void {
+  out.bytes(Buffer.from(text));
+}

@@ -1,0 +1,329 @@
+import type { Socket } from 'node:net';
+import { nextTick } from 'node:process';
+import { setImmediate } from 'node:timers';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import {
+  decodeErrorBody,
+  encodeLogin,
+  type ErrorBody,
+  frameFlags,
+} from '../../../protocol/client/client-codec.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Client } from '../../client/index.ts';
+import type { NamedCall } from '../../machine/state-machine.ts';
+import type { Pass } from '../access/pass.ts';
+import { refusalOf } from '../access/refusal.ts';
+import { Connection, type Door } from '../connections/connection.ts';
+import { Hold } from '../connections/flow.ts';
+import { CommandReader } from './command-reader.ts';
+import { type Commanded, ConnectionCommands } from './connection-commands.ts';
+import { type Command, dataCommand } from './data-commands.ts';
+import { PushRun } from './push-run.ts';
+import { errorLine, failureLine, Line, type Reply, writeReply } from './reply.ts';
+
+/** Commands of one connection that may be under way: pushes, others, and those whose replies may have megabytes. */
+const MAX_PUSHES = 16_384;
+const MAX_COMMANDS = 1_024;
+const MAX_LARGE_COMMANDS = 32;
+/** With this many bytes of commands that have to wait for earlier ones, the connection is not read. */
+const MAX_WAITING_BYTES = 64 << 10;
+
+const CLIENT_LEFT: ErrorBody = {
+  code: 'ABORTED',
+  message: 'the wait has ended because the client has closed its side of the connection',
+};
+
+/** The replies to one command, or to a run of pushes; null until they are there. */
+interface Due {
+  replies: readonly Reply[] | null;
+  version: 2 | 3;
+}
+
+/**
+ * A client that speaks RESP, the protocol of Redis. RESP has no request numbers, so replies leave in the order of the
+ * commands, and each command sees the effect of those before it.
+ *
+ * Commands reach the node through one client that all these connections share. Its session makes each of them run once,
+ * also if the leader changes meanwhile, and a connection that sends one command costs the log one entry, not three.
+ */
+export class RespConnection extends Connection implements Commanded {
+  readonly protocol = 'resp';
+  readonly calls: readonly NamedCall[];
+  readonly #client: Client;
+  readonly #reader: CommandReader;
+  readonly #pushes: PushRun;
+  readonly #own = new ConnectionCommands(this);
+  /** Whether pushes may take the fast path, which records nothing and knows no other meaning of `push`. */
+  readonly #mayRunPushes: boolean;
+  readonly #replies = new ByteWriter(256);
+  readonly #due: Due[] = [];
+  /** The command that waits for those under way. */
+  #next: Command | null = null;
+  #underWay = 0;
+  #way: Command['way'] = 'alone';
+  /** Whether the reader may hold whole commands. */
+  #hasInput = false;
+  #isScheduled = false;
+  /** Ends the wait of the command that is under way. */
+  #wait: AbortController | null = null;
+  /** Why commands may not wait any more. */
+  #noWaits: ErrorBody | null = null;
+  #onLogin: ((refusal: ErrorBody | null) => void) | null = null;
+
+  constructor(door: Door, socket: Socket, pass: Pass | null, client: Client) {
+    super(door, socket, pass);
+    this.calls = door.node.calls ?? [];
+    this.#client = client;
+    this.#reader = new CommandReader(door.node.maxFrameBytes);
+    this.#pushes = new PushRun(this.#reader);
+    const isRenamed = this.calls.some(({ part, name }) => /^l?push$/i.test(part?.name ?? name));
+    this.#mayRunPushes = pass?.audit?.writes !== true && client.whyNoStacks() === null && !isRenamed;
+    // A client that has finished sending looks like one that has died, and a value taken for that one would be lost.
+    socket.on('end', () => this.#endWaits(CLIENT_LEFT));
+    socket.on('close', () => this.#endWaits(CLIENT_LEFT));
+    socket.on('drain', () => this.#schedule(setImmediate));
+  }
+
+  read(chunk: Buffer): number {
+    this.#reader.add(chunk);
+    this.#hasInput = true;
+    this.#proceed();
+    return chunk.length;
+  }
+
+  override get pendingBytes(): number {
+    return this.#reader.pendingBytes;
+  }
+
+  protected override get isBusy(): boolean {
+    return this.#due.length > 0 || this.#next !== null || this.#hasInput;
+  }
+
+  override end(reason?: ErrorBody): void {
+    if (reason !== undefined) this.#endWaits(reason);
+    super.end(reason);
+  }
+
+  override onRightsChange(): void {
+    if (this.pass?.may('write') === false) this.#wait?.abort(refusalOf(this.pass.caller, 'write'));
+  }
+
+  get hasLogins(): boolean {
+    return this.pass?.isOpen === false;
+  }
+
+  logIn(token: string): Promise<ErrorBody | null> {
+    return new Promise((resolve) => {
+      this.#onLogin = resolve;
+      const frame = new ByteWriter(128);
+      encodeLogin(frame, 0, token);
+      this.intake.feed(frame.take());
+    });
+  }
+
+  quit(): void {
+    this.#reader.clear();
+    this.end();
+  }
+
+  /** Only logins are sent as frames. */
+  protected sendAnswers(frames: ByteWriter): void {
+    const { buffer, position } = frames;
+    const refusal = frameFlags(buffer, 0) === Status.ok ? null : decodeErrorBody(buffer, 0, position);
+    frames.clear();
+    // What the client has sent after the login must not run with the rights of somebody else.
+    if (refusal !== null) this.quit();
+    this.#onLogin!(refusal);
+  }
+
+  protected sendError(error: ErrorBody): void {
+    writeReply(this.#replies, errorLine(error), this.#own.version);
+    this.flow.send(this.#replies);
+  }
+
+  #endWaits(reason: ErrorBody): void {
+    this.#noWaits ??= reason;
+    this.#wait?.abort(reason);
+  }
+
+  #schedule(when: (callback: () => void) => unknown): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    when(() => {
+      this.#isScheduled = false;
+      try {
+        this.#proceed();
+        this.flow.weighInput();
+      } catch (error) {
+        this.fail(error);
+      }
+    });
+  }
+
+  /** Starts the commands that may start, and sends the replies that are due. */
+  #proceed(): void {
+    if (!this.socket.writable) return;
+    const { flow } = this;
+    this.#startCommands();
+    this.#sendPushes();
+    this.#reader.trim();
+    this.#sendReplies();
+    const isStopped = this.#next !== null || this.#hasInput;
+    // A paused socket would not tell that the client has left, so it is read for as long as a command waits.
+    if (!isStopped || this.pendingBytes < MAX_WAITING_BYTES || this.#wait !== null)
+      flow.release(Hold.protocol);
+    else flow.hold(Hold.protocol);
+    if (this.#wait !== null && this.pendingBytes > this.door.node.maxFrameBytes)
+      this.#wait.abort({
+        code: 'BUSY',
+        message: 'the wait has ended because too many commands have been sent after it',
+      });
+    if (flow.has(Hold.ending)) super.end();
+  }
+
+  #startCommands(): void {
+    if (this.flow.has(Hold.output)) return;
+    for (let others = 0; others < MAX_COMMANDS;) {
+      const command = this.#next;
+      if (command !== null) {
+        if (!this.#mayStart(command.way, command.mayBeLarge === true ? MAX_LARGE_COMMANDS : MAX_COMMANDS))
+          return;
+        this.#next = null;
+        this.#start(command);
+      }
+      // A login decides how the next command is read and answered.
+      if (this.#onLogin !== null || this.#due.length >= MAX_COMMANDS) return;
+      if (!this.#findCommand()) return;
+      if (
+        this.#mayRunPushes &&
+        !this.#own.isInMulti &&
+        this.#mayStart('write', MAX_PUSHES) &&
+        this.#pushes.add()
+      )
+        continue;
+      this.#sendPushes();
+      this.#understand();
+      others++;
+    }
+    this.#schedule(setImmediate);
+  }
+
+  #findCommand(): boolean {
+    try {
+      this.#hasInput &&= this.#reader.next();
+    } catch (error) {
+      // The commands before the mistake are still answered, and in their order.
+      this.#sendPushes();
+      this.#hasInput = false;
+      this.#reader.clear();
+      this.flow.hold(Hold.ending);
+      this.#answer(failureLine(error));
+    }
+    return this.#hasInput;
+  }
+
+  #mayStart(way: Command['way'], max: number): boolean {
+    const underWay = this.#underWay;
+    return underWay === 0 || (way === this.#way && way !== 'alone' && underWay < max);
+  }
+
+  /** Answers the reader's command, or makes it the next one. */
+  #understand(): void {
+    const words = this.#reader.words();
+    const name = words[0]!.toString('utf8', 0, 64).toLowerCase();
+    try {
+      const found = this.#own.answer(name, words) ?? dataCommand(name, words, this.calls);
+      if (found instanceof Line) this.#answer(found);
+      else if ('reply' in found) this.#answer(found.reply);
+      else this.#next = found;
+    } catch (error) {
+      this.#answer(failureLine(error));
+    }
+  }
+
+  #answer(reply: Reply): void {
+    this.#due.push({ replies: [reply], version: this.#own.version });
+  }
+
+  #sendPushes(): void {
+    const count = this.#pushes.length;
+    if (count === 0) return;
+    const refusal = this.intake.admit('write', count);
+    if (refusal === null)
+      void this.#pushes
+        .send(this.#client, this.door.limits.commandTimeoutMs)
+        .then(this.#expect('write', count));
+    else {
+      this.#pushes.clear();
+      this.#due.push({
+        replies: new Array<Reply>(count).fill(errorLine(refusal)),
+        version: this.#own.version,
+      });
+    }
+  }
+
+  #start(command: Command): void {
+    const { right, way, waits } = command;
+    const refusal =
+      (right === null ? null : this.intake.admit(right, 1)) ?? (waits === true ? this.#noWaits : null);
+    if (refusal !== null) {
+      this.#answer(errorLine(refusal));
+      return;
+    }
+    this.#wait = waits === true ? new AbortController() : null;
+    const signal = this.#wait?.signal;
+    const call = {
+      timeoutMs: this.door.limits.commandTimeoutMs,
+      signal,
+      onCommand: this.intake.recordCommand,
+    };
+    const onError = (error: unknown): Reply[] => {
+      const isAborted =
+        CordwoodError.is(error) && error.code === 'ABORTED' && error.outcome === 'not_applied';
+      return [
+        isAborted && signal?.aborted === true ? errorLine(signal.reason as ErrorBody) : failureLine(error),
+      ];
+    };
+    const due = this.#expect(way, 1);
+    void command
+      .run(this.#client, call)
+      .then((reply) => [reply], onError)
+      .then(due);
+  }
+
+  /** Keeps the place of `count` replies, and returns the function that fills it. */
+  #expect(way: Command['way'], count: number): (replies: readonly Reply[]) => void {
+    const due: Due = { replies: null, version: 2 };
+    const { version } = this.#own;
+    this.#due.push(due);
+    this.#way = way;
+    this.#underWay += count;
+    this.flow.count(count);
+    return (replies) => {
+      due.replies = replies;
+      due.version = this.#onLogin === null ? version : this.#own.version;
+      this.#underWay -= count;
+      this.#wait = this.#onLogin = null;
+      // A closed connection has given back its count already.
+      if (this.flow.unanswered > 0) this.flow.count(-count);
+      // After the microtasks in which the client settles the other commands of this turn, so that there is one write.
+      this.#schedule(nextTick);
+    };
+  }
+
+  #sendReplies(): void {
+    const out = this.#replies;
+    let done = 0;
+    for (const { replies, version } of this.#due) {
+      if (replies === null) break;
+      for (const reply of replies) writeReply(out, reply, version);
+      done++;
+    }
+    if (done === 0) return;
+    const wasFull = this.#due.length >= MAX_COMMANDS;
+    this.#due.splice(0, done);
+    this.flow.send(out);
+    if (wasFull) this.#schedule(setImmediate);
+  }
+}

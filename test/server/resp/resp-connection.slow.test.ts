@@ -1,0 +1,268 @@
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import t, { type Test } from 'tap';
+import { Client, collection, combine, defineMachine, definePart } from '../../../lib/index.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { COMMANDS } from '../../../lib/operations/words.ts';
+import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { until } from '../../support/until.ts';
+import { AuthFile } from '../access/support/auth-file.ts';
+import { serveOneNode } from '../support/serve-one-node.ts';
+import { encrypted, openTlsServer } from '../support/tls-server.ts';
+import { encode, RespClient, typed } from './support/resp-client.ts';
+
+const { node, port } = await serveOneNode(t);
+const local = Client.local(node);
+t.teardown(() => local.close());
+
+function open(t: Test, to: ConstructorParameters<typeof RespClient>[0] = port): RespClient {
+  const client = new RespClient(to);
+  t.teardown(() => client.socket.destroy());
+  return client;
+}
+
+/** Returns a connection whose pop has reached the node. */
+async function waiting(t: Test, command: string, to = port, before: string[] = []): Promise<RespClient> {
+  const client = open(t, to);
+  await client.say(...before);
+  client.socket.write(encode(...command.split(' ')));
+  // Another connection's two round trips through the log take longer than the wait needs to begin.
+  await open(t, to).say(...before, 'push later 1', 'top later', 'pop later');
+  return client;
+}
+
+t.test('typed lines', async (t) => {
+  t.equal(await typed(port, 'push jobs hello\r\npop jobs\r\n'), ':1\r\n$5\r\nhello\r\n');
+  t.equal(await typed(port, '\nPUSH 1 10\nquit\npush 1 11\n'), ':1\r\n+OK\r\n');
+  t.match(await typed(port, 'psuh a 1\n'), /^-ERR unknown command 'psuh': .*did you mean push\?/);
+  t.match(await typed(port, 'set a 1\n'), /^-ERR .*use map put MAP KEY VALUE/);
+  t.match(await typed(port, 'counter\n'), /use counter add NAME \[NUMBER\] \| counter get/);
+  t.equal(await typed(port, 'push a\n'), '-MALFORMED usage: push NAME VALUE (not_applied)\r\n');
+  t.match(await typed(port, 'size 1\npush "a\nsize 1\n'), /^:1\r\n-PROTOCOL_ERROR a quote[^\n]*\n$/);
+});
+
+t.test('the body of a request from a web page does not run', async (t) => {
+  for (const head of ['push /page x HTTP/1.1\r\n', 'ping\r\nHost: a\r\n'])
+    t.match(await typed(port, `${head}\r\npush page 1\r\n`), /HTTP request[^\n]*\n$/);
+  t.same([await local.exists('page'), await local.exists('/page')], [false, false]);
+});
+
+t.test('every operation is a command', async (t) => {
+  const client = open(t);
+  const listed = await client.say('commands');
+  for (const { words } of COMMANDS) {
+    const name = words.join(' ');
+    t.match(listed, ` ${name} `);
+    t.notMatch(await client.say(name.toUpperCase()), /unknown command|PROTOCOL_ERROR/, name);
+  }
+});
+
+t.test('replies are numbers, values, lists or records', async (t) => {
+  const client = open(t);
+  t.equal(await client.say('create r', 'create r', 'exists r', 'exists no'), ':1 :0 :1 :0');
+  t.equal(await client.say('pop r', 'pop no', 'top no', 'drop r', 'drop r'), '$-1 $-1 $-1 :1 :0');
+  t.match(await client.say('size no'), /^-NOT_FOUND stack "no" does not exist \(not_applied\)$/);
+  t.equal(await client.say('push r a b c', 'pop r --count 2'), ':3 *2 $1 c $1 b');
+  t.equal(await client.say('counter add c -5', 'counter get c'), ':-5 :-5');
+  t.match(await client.say('map put m k v', 'map get m k', 'map get m x'), /^:\d+ \$1 v \$-1$/);
+  t.match(await client.say('map put m k w --if-revision 1'), /^-CONFLICT /);
+  t.equal(await client.say('list r'), '*1 *4 $4 name $1 r $4 size :1');
+  t.match(await client.say('hello 3', 'list r', 'pop no'), /^%6 .* \*1 %2 \$4 name \$1 r \$4 size :1 _$/);
+  await local.push('r', { a: [1] });
+  t.equal(await client.say('pop r'), '$9 {"a":[1]}');
+});
+
+t.test('values arrive as text or bytes, on the fast path and beside it', async (t) => {
+  const values = ['', 'größe', '--key', 'x'.repeat(200), 'y'.repeat(100_000), Buffer.of(0xff, 0, 13, 10)];
+  for (const name of ['v', 'vä', '--v']) {
+    await open(t).say(...values.map((value) => encode('LPUSH', name, value)));
+    const stored = await local.popMany(name, 10);
+    t.same(
+      stored.map((one) => (typeof one === 'string' ? one : Buffer.from(one as Uint8Array))),
+      values.toReversed(),
+    );
+  }
+});
+
+t.test('Redis commands on stacks', async (t) => {
+  const client = open(t);
+  t.equal(
+    await client.say('LLEN l', 'LPOP l', 'LPOP l 2', 'LINDEX l 0', 'BLPOP l 0.01'),
+    ':0 $-1 *-1 $-1 *-1',
+  );
+  t.equal(await client.say('LPUSH l a b --key c', 'LLEN l', 'LINDEX l 0'), ':4 :4 $1 c');
+  t.equal(await client.say('LPOP l', 'LPOP l 2', 'BLPOP l 0'), '$1 c *2 $5 --key $1 b *2 $1 l $1 a');
+  t.match(await client.say('LINDEX l 1', 'BLPOP a b 0', 'RPUSH l a'), /only its top.*one stack.*queue push/);
+});
+
+t.test('each command of a pipeline sees those before it, and none after it', async (t) => {
+  const commands: string[] = [];
+  const replies: string[] = [];
+  for (let size = 0, round = 1; round <= 40; round++) {
+    for (let i = 0; i < (round % 10 === 0 ? 9000 : round); i++) {
+      commands.push('push p v');
+      replies.push(`:${++size}`);
+    }
+    commands.push('llen p', 'ping', 'pop p', 'size p');
+    replies.push(`:${size}`, '+PONG', '$1 v', `:${--size}`);
+  }
+  t.ok((await open(t).say(...commands)) === replies.join(' '));
+  t.equal(await typed(port, 'ping\n'.repeat(5000)), '+PONG\r\n'.repeat(5000));
+});
+
+t.test('a key makes a repeated command run once', async (t) => {
+  t.equal(await open(t).say('push k a --key one'), ':1');
+  t.match(await open(t).say('push k a --key one', 'size k', 'push k b --key one'), /^:1 :1 -KEY_REUSED /);
+});
+
+t.test('nothing of a transaction runs', async (t) => {
+  t.match(await open(t).say('MULTI', 'LPUSH tx a', 'EXEC', 'LLEN tx'), /^-ERR .* -ERR .* -EXECABORT .* :0$/);
+});
+
+t.test('a waiting pop gets the next value, and loses none with its connection', async (t) => {
+  const [ended, reset] = [await waiting(t, 'BLPOP w 0'), await waiting(t, 'pop w --wait 60')];
+  const stays = await waiting(t, 'BLPOP w 0');
+  ended.socket.end();
+  reset.socket.resetAndDestroy();
+  await ended.closed;
+  t.match(ended.text, /^-ABORTED .*\(not_applied\)\r\n$/);
+  await local.push('w', 'v');
+  t.equal(await stays.say(), '*2 $1 w $1 v');
+});
+
+t.test('a value that is taken while its client leaves goes back', async (t) => {
+  await local.push('g', 'v');
+  for (let turns = 0; turns < 30; turns++) {
+    const client = open(t);
+    await client.say();
+    client.socket.write(encode('BLPOP', 'g', '0'));
+    for (let i = 0; i < turns; i++) await new Promise(setImmediate);
+    client.socket.end();
+    await client.closed;
+    if (client.text.startsWith('*2')) await local.push('g', 'v');
+    t.equal(await local.size('g'), 1);
+  }
+});
+
+t.test('a server that closes ends the waits', async (t) => {
+  const server = await startServer({ node, listen: { port: 0 } });
+  const client = await waiting(t, 'BLPOP closing 0', server.port);
+  t.equal(server.connections.resp, 2);
+  await server.close();
+  await client.closed;
+  t.match(client.text, /^-SHUTTING_DOWN /);
+});
+
+t.test('a client that does not read its replies is not served', async (t) => {
+  const server = await startServer({ node, listen: { port: 0 }, limits: { pauseOutputBytes: 1 << 20 } });
+  t.teardown(() => server.close());
+  await local.push('big', 'x'.repeat(200_000));
+  const client = open(t, server.port);
+  client.socket.pause();
+  client.socket.write(`${'top big\n'.repeat(400)}push after 1\n`);
+  for (let i = 0; i < 50; i++) await local.top('big');
+  t.equal(await local.exists('after'), false);
+  let bytes = 0;
+  client.socket.removeAllListeners('data').on('data', (chunk: Buffer) => (bytes += chunk.length));
+  client.socket.resume();
+  await until('all replies', () => bytes === 400 * 200_011 + 4);
+});
+
+t.test('tokens, rights and the audit log', async (t) => {
+  const file = new AuthFile(t);
+  const [reader, writer] = [file.add('reader', ['read']), file.add('writer', ['read', 'write'])];
+  file.write();
+  const audit = path.join(t.testdir(), 'audit');
+  const server = await startServer({
+    node,
+    listen: { port: 0 },
+    auth: file.path,
+    audit: { file: audit, writes: true },
+  });
+  const door = (): RespClient => open(t, server.port);
+  t.match(await door().say('ping', 'LLEN s', 'LPUSH s 1'), /^\+PONG -NOAUTH .* -NOAUTH /);
+  t.match(await door().say(`AUTH ${reader}`, 'LLEN s', 'LPUSH s 1'), /^\+OK :0 -NOPERM reader /);
+  t.match(await door().say(`HELLO 3 AUTH writer ${writer}`, 'LPUSH s 1', 'top no'), /^%6 .* :1 _$/);
+  for (const login of ['AUTH wrong', `AUTH reader ${writer}`])
+    t.match(
+      await door().say(`AUTH ${writer}`, login, 'LPUSH s 2'),
+      /^\+OK -WRONGPASS [^:]*:[^:]*$/,
+      'and nothing after it',
+    );
+
+  const waiter = await waiting(t, 'BLPOP lost 0', server.port, [`AUTH ${writer}`]);
+  file.users['writer']!.rights = ['read'];
+  file.write();
+  await server.reload();
+  await local.push('lost', 1);
+  t.match(await waiter.say('LLEN lost'), /^-NOPERM .* :1$/, 'a wait ends with the right');
+  delete file.users['writer'];
+  file.write();
+  await server.reload();
+  await waiter.closed;
+  t.match(waiter.text, /^-NOAUTH /, 'and a connection with its token');
+
+  await server.close();
+  const lines = readFileSync(audit, 'utf8');
+  t.match(lines, /"name":"writer".*"action":"push","target":"s"/);
+  t.match(lines, /"name":"reader".*"outcome":"refused"/);
+  t.match(lines, /"action":"login".*"outcome":"refused"/);
+});
+
+t.test('a rate slows a client down', async (t) => {
+  const server = await startServer({ node, listen: { port: 0 }, limits: { requestsPerSecondPerAddress: 5 } });
+  t.teardown(() => server.close());
+  const client = open(t, server.port);
+  client.socket.write(Buffer.concat(Array.from({ length: 20_000 }, () => encode('LPUSH', 'rate', 'v'))));
+  const limited = /^cordwood_\w*limited\w*\S* [1-9]/m;
+  await until('the limit', async () =>
+    limited.test(await (await fetch(`http://${server.address}/metrics`)).text()),
+  );
+  t.ok((await local.size('rate').catch(() => 0)) < 2000);
+  client.socket.resetAndDestroy();
+});
+
+t.test('TLS', async (t) => {
+  const { port } = await openTlsServer(t, { clients: 'require-all' });
+  t.equal(await open(t, await encrypted(port)).say('LPUSH a b'), ':1');
+  t.match(await typed(port, encode('LPUSH', 'a', 'b')), /^-ERR this port requires TLS: connect to rediss:/);
+});
+
+t.test('commands of a machine of one’s own', async (t) => {
+  const bank = {
+    collections: { accounts: collection<number>() },
+    commands: {
+      deposit(
+        { accounts }: { accounts: Map<string, number> },
+        { to, amount }: { to: string; amount: number },
+      ) {
+        accounts.set(to, (accounts.get(to) ?? 0) + amount);
+        return accounts.get(to);
+      },
+    },
+    queries: {
+      list: ({ accounts }: { accounts: Map<string, number> }, id?: string) =>
+        id === undefined ? null : { has: accounts.get(id) },
+    },
+  } as never as Parameters<typeof definePart>[0];
+  const machineOf = () =>
+    combine({
+      name: 'bank',
+      base: defineMachine({ ...bank, name: 'bank' }),
+      parts: [definePart({ ...bank, name: 'other', op: 500 })],
+    });
+  const own = await (await MemoryCluster.start(t, 1, { machineOf })).leader();
+  const server = await startServer({ node: own, listen: { port: 0 } });
+  t.teardown(() => server.close());
+  const client = open(t, server.port);
+  const deposit = 'deposit {"to":"ann","amount":5}';
+  t.equal(
+    await client.say(deposit, `${deposit} --key a`, `${deposit} --key a`, `other ${deposit}`),
+    ':5 :10 :10 :5',
+  );
+  t.equal(await client.say('LIST "ann"', 'list', 'ask ["list","ann"]'), '$10 {"has":10} $-1 $10 {"has":10}');
+  t.match(
+    await client.say('deposit ann', 'deposit', 'push a b'),
+    /^-MALFORMED .*JSON.* -BAD_COMMAND .* -UNSUPPORTED /,
+  );
+});
