@@ -132,7 +132,7 @@ t.test('nc has lines for queues', async (t) => {
   t.same(answers.slice(0, 4), [
     'ok',
     `ERR CONFLICT the lease of job ${id} has ended: the job is no longer yours`,
-    'ERR MALFORMED usage: ack QUEUE ID TOKEN',
+    'ERR MALFORMED usage: ack QUEUE ID TOKEN [--result]',
     'ERR EMPTY no job waits in the queue "none"',
   ]);
   t.match(answers[4], /^\{"name":"lines","waiting":1,/);

@@ -139,7 +139,7 @@ t.test(
     t.match(await dialog.getByLabel('Stack').textContent(), /^at .*names/);
     t.match(
       await dialog.getByRole('list', { name: 'Jobs', exact: true }).textContent(),
-      /oldest (just now|.* ago)/,
+      /oldest pushed (just now|.* ago)/,
     );
     t.match(
       await dialog.getByRole('list', { name: 'Groups' }).textContent(),

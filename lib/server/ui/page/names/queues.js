@@ -140,7 +140,10 @@ function openQueue({ name, failed }, rights, onNews) {
       h(
         'div',
         { class: 'buttons' },
-        chosen?.id !== id && button('Show', () => show(id), { 'aria-label': `Show job ${id}` }),
+        // The button stays, so that a double click does not hit the next one.
+        chosen?.id === id
+          ? button('Hide', async () => void (chosen = null), { 'aria-label': `Hide job ${id}` })
+          : button('Show', () => show(id), { 'aria-label': `Show job ${id}` }),
         mayWrite &&
           job.state === 'failed' &&
           button('Retry', () => change('/failed/retry', 'POST', { id }), { 'aria-label': `Retry job ${id}` }),
@@ -160,7 +163,7 @@ function openQueue({ name, failed }, rights, onNews) {
       button(text, () => load(state), { class: 'plain', 'aria-pressed': String(state === shown) }),
       state === 'waiting' &&
         oldestMs !== undefined &&
-        h('small', null, `oldest ${ago(oldestMs, Date.now())}`),
+        h('small', null, `oldest pushed ${ago(oldestMs, Date.now())}`),
       h('span', null, count(queue?.[state] ?? 0)),
     );
 
