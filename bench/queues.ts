@@ -18,6 +18,7 @@ npm run bench:queues -- [options]
 
   --calls=256          calls under way at a time
   --value=64           bytes of a job
+  --groups=0           Cordwood's jobs belong to this many groups
   --secs=3             seconds for each figure
   --rounds=5           turns; the table shows medians
   --log-ahead=512      MiB of room that the nodes make ready ahead of their logs
@@ -29,6 +30,7 @@ BullMQ takes part if it is installed: npm ci --prefix bench/peers
 const args = new Arguments(USAGE, {
   calls: '256',
   value: '64',
+  groups: '0',
   secs: '3',
   rounds: '5',
   'log-ahead': '512',
@@ -70,9 +72,11 @@ async function ours(): Promise<JobSystem> {
   });
   const client = await Client.connect({ addresses: cluster.addresses, timeoutMs: 30_000 });
   const queue = client.queue('bench');
+  const groups = args.number('groups', 0);
+  let pushed = 0;
   return {
     name: 'Cordwood, three nodes',
-    push: (value) => queue.push(value),
+    push: (value) => queue.push(value, groups === 0 ? undefined : { group: `group-${pushed++ % groups}` }),
     work: async () => {
       const job = await queue.take({ leaseMs: LEASE_MS });
       await job?.ack();

@@ -154,6 +154,19 @@ t.test('jobs have options, progress and results, and can be listed and cancelled
   t.equal((await call('GET', '/o/jobs?state=asleep')).status, 400);
 });
 
+t.test(
+  'a push without a content type takes JSON or text, and answers in the form that is asked for',
+  async (t) => {
+    const pushed = await ask(port, '/v1/queues/plain/push', {
+      body: 'hello',
+      headers: { accept: 'text/plain' },
+    });
+    t.match(pushed.text, /^\d+\n$/);
+    await ask(port, '/v1/queues/plain/push', { body: '{"value":5}' });
+    t.match((await call('GET', '/plain/jobs')).json, { jobs: [{ value: 'hello' }, { value: 5 }] });
+  },
+);
+
 t.test('invalid requests are refused', async (t) => {
   for (const [method, path, body] of [
     ['POST', '/q/push', {}],

@@ -8,6 +8,7 @@ export const queueBugs: readonly Bug[] = [
     file: 'machine/queues/job-moves',
     change: [['this.putBack(nowMs, 0);', ';']],
     within: 30,
+    foundBy: 2,
   },
   {
     name: 'a worker that wakes up late acknowledges the job of another one',
@@ -15,6 +16,7 @@ export const queueBugs: readonly Bug[] = [
     file: 'machine/queues/queue-changes',
     change: [[' || jobs.token !== token', '']],
     within: 100,
+    foundBy: 2,
   },
   {
     name: 'a group keeps its turn as long as it has jobs',
@@ -22,6 +24,7 @@ export const queueBugs: readonly Bug[] = [
     file: 'machine/queues/job-groups',
     change: [['this.#leaveLine();\n            const freeMs', 'const freeMs']],
     within: 10,
+    foundBy: 2,
   },
   {
     name: 'jobs with a low priority overtake those without one',
@@ -29,5 +32,6 @@ export const queueBugs: readonly Bug[] = [
     file: 'machine/queues/job-groups',
     change: [['isBehindPlain ? 0 :', 'false ? 0 :']],
     within: 30,
+    foundBy: 2,
   },
 ];

@@ -196,7 +196,7 @@ t.test('a user with the right to read sees everything but cannot change it', { s
     const dialog = await look(page, title, name);
     await dialog.getByText(fact).waitFor();
     const buttons = (await dialog.getByRole('button').allTextContents()).filter(
-      (text) => !/^Show/.test(text),
+      (text) => !/^(Show|Waiting for|Being worked on|Failed for good)/.test(text),
     );
     t.same(buttons, title === 'Counters' ? ['Close'] : ['Look again', 'Close'], title);
     await page.keyboard.press('Escape');
