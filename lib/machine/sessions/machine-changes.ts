@@ -15,6 +15,9 @@ export class MachineChanges {
   #features: readonly string[] = [];
   #countsChanges = false;
   #hasTimers = false;
+  /** What the machine's `dueMs` returned, and after which change. */
+  #dueMs: number | null = null;
+  #dueRevision = -1;
   /** Whether the machine has operations that must still be refused, because other replicas may not have them. */
   #hasEarlyOps: boolean;
 
@@ -36,7 +39,13 @@ export class MachineChanges {
 
   /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
   get dueMs(): number | null {
-    return this.#hasTimers ? (this.#machine.dueMs?.() ?? null) : null;
+    if (!this.#hasTimers) return null;
+    // Each turn asks several times, and the machine asks each of its parts.
+    if (this.#dueRevision !== this.revision) {
+      this.#dueMs = this.#machine.dueMs?.() ?? null;
+      this.#dueRevision = this.revision;
+    }
+    return this.#dueMs;
   }
 
   /** Continues from a snapshot. */
@@ -76,7 +85,7 @@ export class MachineChanges {
     if (!this.#hasTimers) return;
     const machine = this.#machine;
     try {
-      const dueMs = machine.dueMs?.() ?? null;
+      const { dueMs } = this;
       if (!newLeader && (dueMs === null || dueMs > timeMs)) return;
       machine.tick!({ index, timeMs, revision: ++this.revision, newLeader });
     } catch (error) {
@@ -123,6 +132,7 @@ export class MachineChanges {
 
   #follow(features: readonly string[]): void {
     this.#features = features;
+    this.#dueRevision = -1;
     this.#countsChanges = features.includes(REVISIONS);
     this.#hasTimers = features.includes(TIMERS) && this.#machine.tick !== undefined;
     this.#hasEarlyOps = this.#knowsRelease2 && !features.includes(RELEASE_2);

@@ -58,6 +58,8 @@ export class Admission {
   readonly #parts: AdmissionParts;
   readonly #roomWaiters = new Set<() => void>();
   readonly #held = new HeldWrites();
+  /** The turn after which this node was last found to lead, with nothing that would keep any write out of the log. */
+  #openAfterTurn = -1;
 
   constructor(parts: AdmissionParts) {
     this.#parts = parts;
@@ -97,6 +99,15 @@ export class Admission {
 
   /** Takes a run of write frames if this node leads, or passes it on. */
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
+    const { core, loop, pipeline } = this.#parts;
+    // Hundreds of connections may bring a write each between two turns, and one decision serves them all. If a disk has
+    // filled up in the meantime, they fare as if they had come a moment earlier.
+    if (this.#openAfterTurn === loop.turns && core.role === 'leader') pipeline.batcher.add(bytes, start, end, sink);
+    else this.#route(bytes, start, end, sink);
+    loop.wake();
+  }
+
+  #route(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const { core, loop, forwarder, hibernation } = this.#parts;
     // Earlier writes that are still held go first.
     if (this.#held.bytes > 0 && core.leader !== 0) this.passOnHeld();
@@ -108,7 +119,6 @@ export class Admission {
       forwarder.forward(core.leader, bytes, start, end, sink, loop.now);
     } else if (sink.forwarded !== true && this.#canElect()) this.#held.add(bytes, start, end, sink, loop.now);
     else this.#refuse(bytes, start, end, sink, Status.noLeader, NO_LEADER);
-    loop.wake();
   }
 
   /** Submits the writes that waited for a leader, because there is one now, or because everything must be refused. */
@@ -151,11 +161,12 @@ export class Admission {
   }
 
   #lead(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { activation, giveWay, machine, pipeline, replies, space } = this.#parts;
+    const { activation, giveWay, loop, machine, pipeline, replies, space } = this.#parts;
     giveWay.end();
     const full = this.#lackOfRoom();
     const { isGated } = activation;
     if (full === null && !isGated) {
+      this.#openAfterTurn = loop.turns;
       pipeline.batcher.add(bytes, start, end, sink);
       return;
     }

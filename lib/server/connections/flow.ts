@@ -82,6 +82,11 @@ export class Flow {
   readonly #socket: Socket;
   readonly #unfinished: UnfinishedInput;
   readonly #unsent: UnsentOutput;
+  /** False if no rate can ever apply, because identities are not checked and addresses have no limit. */
+  readonly #mayHaveRate: boolean;
+  /** Whether the budgets count bytes of this connection. Most connections hold none, and need not ask them. */
+  #holdsInput = false;
+  #holdsOutput = false;
   #holds = 0;
   /** All holds since the last call of `takeHeldBack`. */
   #pastHolds = 0;
@@ -104,6 +109,7 @@ export class Flow {
     this.#door = door;
     this.#connection = connection;
     this.#socket = connection.socket;
+    this.#mayHaveRate = connection.pass !== null || door.rates.limitsAddresses;
     const cutOff = (why: string): void => connection.cutOff(why);
     this.#unfinished = new UnfinishedInput(door.input, cutOff);
     this.#unsent = door.output.watch(this.#socket, cutOff);
@@ -186,12 +192,13 @@ export class Flow {
     const isSent = socket.writableLength === 0;
     if ((isSent || isCopied) && out.buffer.length <= KEEP_BYTES) out.clear();
     else out.leave(OUT_BYTES);
-    if (!isSent || this.#unsent.bytes > 0) this.#weighOutput();
+    if (!isSent || this.#holdsOutput) this.#weighOutput();
   }
 
   #weighOutput(): void {
     const { pauseOutputBytes, maxOutputBytes } = this.#door.limits;
     const bytes = this.#unsent.weigh();
+    this.#holdsOutput = bytes > 0;
     if (bytes > maxOutputBytes)
       this.#connection.cutOff('it does not read its answers as fast as it sends requests');
     else if (bytes > pauseOutputBytes) this.hold(Hold.output);
@@ -199,7 +206,9 @@ export class Flow {
 
   /** Tells the budget how much input the connection holds. */
   weighInput(): void {
-    this.#unfinished.set(this.#connection.pendingBytes + (this.#waiting?.length ?? 0));
+    const bytes = this.#connection.pendingBytes + (this.#waiting?.length ?? 0);
+    if (bytes > 0 || this.#holdsInput) this.#unfinished.set(bytes);
+    this.#holdsInput = bytes > 0;
   }
 
   #onData(chunk: Buffer): void {
@@ -266,7 +275,7 @@ export class Flow {
   /** Serves as much of `chunk` as the slice and the client's rate allow, and the rest later. */
   #serve(chunk: Buffer): void {
     const connection = this.#connection;
-    const bucket = this.#door.rates.bucketOf(connection.pass?.caller ?? null, connection.address);
+    const bucket = this.#mayHaveRate ? this.#door.rates.bucketOf(connection.pass?.caller ?? null, connection.address) : null;
     if (bucket === null && chunk.length < UNCLOCKED_BYTES) {
       connection.read(chunk, Infinity);
       return;

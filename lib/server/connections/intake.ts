@@ -84,6 +84,7 @@ export class Intake implements RequestHandler {
   #mayBeOverflow = true;
   /** See `allowedKinds`. */
   #kinds = ALL_KINDS;
+  #mayWrite = true;
   /** After a failed login: its id, and those of the requests that followed it. */
   #failedLogin: number[] | null = null;
   #failedLoginTimer: NodeJS.Timeout | undefined;
@@ -136,7 +137,7 @@ export class Intake implements RequestHandler {
       return;
     }
     this.#pass?.countAnonymous('write', frames);
-    if (!allowsWrites(this.#kinds) || this.#failedLogin !== null) {
+    if (!this.#mayWrite || this.#failedLogin !== null) {
       this.#refuseUnauthorized(bytes, start, end, frames, 'write');
       return;
     }
@@ -309,7 +310,8 @@ export class Intake implements RequestHandler {
 
   #renewRights(pass: Pass): void {
     this.#kinds = allowedKinds(pass.caller);
-    if (!pass.may('write')) this.#waits?.refuse(refusalOf(pass.caller, 'write'));
+    this.#mayWrite = allowsWrites(this.#kinds);
+    if (!this.#mayWrite) this.#waits?.refuse(refusalOf(pass.caller, 'write'));
   }
 
   /** Called when the caller is no longer known. What it has changed is still answered. */

@@ -29,6 +29,11 @@ export class RateLimits {
     this.#ofAddress = ofAddress;
   }
 
+  /** Whether clients without a name have a limit even if there is no `--auth` file. */
+  get limitsAddresses(): boolean {
+    return this.#ofAddress !== null;
+  }
+
   /** Returns the bucket that a client shares with others of its name or address; null if it is not limited. */
   bucketOf(caller: Caller | null, address: string): RateBucket | null {
     const isNamed = caller !== null && caller.via !== 'none';
