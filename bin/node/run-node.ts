@@ -10,7 +10,7 @@ import { oneAddress } from '../support/cluster/addresses.ts';
 import { dataDirOf } from './data-dir.ts';
 import { ExitCode, UsageError, verdictOf } from '../support/options/exit-codes.ts';
 import { clientTlsOptions } from './client-tls.ts';
-import { letHeapGrow } from './heap-growth.ts';
+import { tuneV8 } from './tune-v8.ts';
 import { createLog } from './logger.ts';
 import type { NodeLog } from './logger.ts';
 import { newMachine } from './new-machine.ts';
@@ -105,7 +105,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     });
     // `local up` relies on this message, so it must not be sent by a node that has already failed.
     if (node.failure !== null) throw node.failure;
-    letHeapGrow();
+    tuneV8();
     logger.info({ id: options.id, address: server.address, data: dataDir }, 'node is up');
     supervisor.attach(node);
     const cause = await Promise.race([stop, failure]);

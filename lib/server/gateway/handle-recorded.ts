@@ -10,8 +10,7 @@ import { refuseWithout } from '../access/http-login.ts';
 import { REVOKED } from '../access/refusal.ts';
 
 /** Carries out an HTTP request, and records it if it belongs in the audit log. */
-export async function handleRecorded(route: Route, request: Request, pass: Pass | null): Promise<Reply> {
-  if (pass === null) return route.handle(request);
+export async function handleRecorded(route: Route, request: Request, pass: Pass): Promise<Reply> {
   const { actor, audit } = pass;
   if (audit === null) return handleWhileAllowed(route, request, pass);
   if (route.right === 'write' && audit.writes) {

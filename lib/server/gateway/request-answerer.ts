@@ -97,7 +97,7 @@ export class RequestAnswerer {
     if (refused !== null) return refused;
     this.#charge(exchange, route, connection, address);
     const request = await this.#read(exchange, route, pass);
-    const reply = await handleRecorded(route, request, pass);
+    const reply = await (pass === null ? route.handle(request) : handleRecorded(route, request, pass));
     // Idle connections that have only fetched the dashboard's files must not use up the connections of their identity.
     if (route.right === null) pass?.logOut();
     return this.#ifItFits(route, reply);
@@ -218,8 +218,7 @@ export class ReplySender {
     }
     const { unsent } = this.#connections.of(incoming.socket);
     sendReply(outgoing, reply);
-    unsent.weigh();
-    outgoing.once('close', () => unsent.weigh());
+    if (unsent.weigh() > 0 || stream !== undefined) outgoing.once('close', () => unsent.weigh());
   }
 
   /** From now on, each reply is the last of its connection. */

@@ -8,6 +8,8 @@ const FIXED_HEADERS = {
   'content-security-policy': "default-src 'none'; frame-ancestors 'none'",
 };
 
+const FIXED_LIST = Object.entries(FIXED_HEADERS).flat();
+
 /** Returns the text of a reply that closes its connection, for use where there is no `ServerResponse`. */
 export function rawReply({ status, type = '', body, headers }: Reply): string {
   const content =
@@ -24,14 +26,21 @@ export function sendReply(outgoing: ServerResponse, reply: Reply): void {
     reply.stream?.close();
     return;
   }
+  const { body } = reply;
+  if (body !== undefined && reply.headers === undefined && reply.stream === undefined) {
+    // Nearly all replies are of this kind, and a list costs much less than an object that is built up.
+    const length = String(Buffer.byteLength(body));
+    outgoing.writeHead(reply.status, [...FIXED_LIST, 'content-type', reply.type!, 'content-length', length]);
+    outgoing.end(body);
+    return;
+  }
   const headers: Record<string, string | number> = { ...FIXED_HEADERS, ...reply.headers };
   // `Upgrade` applies only to this connection, and the `Connection` header must say so (RFC 9110, 7.8).
   if (headers['upgrade'] !== undefined)
     headers['connection'] = outgoing.shouldKeepAlive ? 'upgrade' : 'close, upgrade';
-  if (reply.body !== undefined) {
+  if (body !== undefined) {
     headers['content-type'] = reply.type!;
-    headers['content-length'] =
-      typeof reply.body === 'string' ? Buffer.byteLength(reply.body) : reply.body.length;
+    headers['content-length'] = Buffer.byteLength(body);
   }
   if (reply.stream !== undefined) {
     headers['content-type'] = reply.type!;
@@ -42,7 +51,7 @@ export function sendReply(outgoing: ServerResponse, reply: Reply): void {
     return;
   }
   outgoing.writeHead(reply.status, headers);
-  outgoing.end(reply.body);
+  outgoing.end(body);
 }
 
 /**

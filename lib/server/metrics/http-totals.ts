@@ -6,6 +6,8 @@ import type { Route } from '../http/http-routes.ts';
  */
 const EXPECTED = [200, 500, 503, 504];
 
+type HttpCount = [labels: { method: string; route: string; status: string }, count: number];
+
 /** HTTP requests since the start, by method, route and status. */
 export class HttpTotals {
   /** Requests that `--tls require` would have refused. */
@@ -15,17 +17,21 @@ export class HttpTotals {
   refused: number = 0;
   /** Open WebSockets of dashboards. */
   watchers: number = 0;
-  readonly #counts = new Map<string, number>();
+  /** Counters by route. A text made of all three labels would have to be hashed for each request. */
+  readonly #routes = new Map<string, { readonly method: string; readonly status: number; count: number }[]>();
 
   /** Creates the counters for possible requests that have not come yet. */
   expect(routes: readonly Route[]): void {
     for (const { method, path } of routes)
-      for (const status of EXPECTED) this.#counts.set(`${method} ${path} ${status}`, 0);
+      for (const status of EXPECTED) this.add(method, path, status, 0);
   }
 
-  add(method: string, route: string, status: number): void {
-    const key = `${method} ${route} ${status}`;
-    this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1);
+  add(method: string, route: string, status: number, requests = 1): void {
+    let counters = this.#routes.get(route);
+    if (counters === undefined) this.#routes.set(route, (counters = []));
+    const counter = counters.find((each) => each.status === status && each.method === method);
+    if (counter === undefined) counters.push({ method, status, count: requests });
+    else counter.count += requests;
   }
 
   /** Counts the answer to a read or write of data. */
@@ -35,10 +41,9 @@ export class HttpTotals {
     else this.refused++;
   }
 
-  list(): [labels: { method: string; route: string; status: string }, count: number][] {
-    return [...this.#counts].map(([key, count]) => {
-      const [method = '', route = '', status = ''] = key.split(' ');
-      return [{ method, route, status }, count];
-    });
+  list(): HttpCount[] {
+    return [...this.#routes].flatMap(([route, counters]) =>
+      counters.map(({ method, status, count }): HttpCount => [{ method, route, status: String(status) }, count]),
+    );
   }
 }

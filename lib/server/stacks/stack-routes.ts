@@ -90,7 +90,8 @@ function plainRoute(
       if (operation === Stacks.push) fields['value'] = textValue(body.subarray(end + 1));
       reader.addQuery(request.query, fields, ['format']);
       check(request, fields);
-      return answer(client, request, { ...requestOf(operation, fields, 'http'), view }, 'text', after);
+      const asked = requestOf(operation, fields, 'http');
+      return answer(client, request, { operation: asked.operation, fields: asked.fields, view }, 'text', after);
     },
   };
 }

@@ -2,7 +2,7 @@ import type { ServerResponse } from 'node:http';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 
 /** This much of each body is free: commands are small, and large uploads must not keep them out. */
-const FREE_BYTES = 64 << 10;
+export const FREE_BYTES: number = 64 << 10;
 
 interface Waiter {
   readonly room: BodyRoom;
@@ -112,7 +112,6 @@ export class BodyRoom {
     this.#budget = budget;
     this.outgoing = outgoing;
     this.patienceMs = patienceMs;
-    outgoing.once('close', () => this.giveBack());
   }
 
   /** Whether other requests are waiting for room. */
@@ -128,7 +127,11 @@ export class BodyRoom {
     const before = Math.max(this.#arrived, FREE_BYTES);
     this.#arrived += bytes;
     const more = this.#arrived - before;
-    return more <= 0 || this.#budget.take(this, more) ? null : this.#budget.wait(this, more);
+    if (more <= 0) return null;
+    // A body may still be decompressed after its client has gone, and nothing would give that room back.
+    if (this.outgoing.destroyed) return Promise.reject(new CordwoodError('CONNECTION_LOST', 'the client went away'));
+    if (before === FREE_BYTES) this.outgoing.once('close', () => this.giveBack());
+    return this.#budget.take(this, more) ? null : this.#budget.wait(this, more);
   }
 
   giveBack(): void {

@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http';
 import { CordwoodError } from '../../../../protocol/errors.ts';
-import type { BodyRoom } from './body-budget.ts';
+import { type BodyRoom, FREE_BYTES } from './body-budget.ts';
 
 export interface BodyLimits {
   readonly maxBytes: number;
@@ -9,19 +9,29 @@ export interface BodyLimits {
 }
 
 const RECHECK_MS = 500;
+const NO_BODY = Buffer.alloc(0);
 
 /**
  * Reads a request's body, as far as there is room for it. Throws `CordwoodError`: `TOO_LARGE`, `BUSY`,
  * `CONNECTION_LOST`, `MALFORMED`; the rest of the body is then not read.
  */
-export function readBody(incoming: IncomingMessage, limits: BodyLimits, room: BodyRoom): Promise<Uint8Array> {
-  const { maxBytes, silenceMs } = limits;
-  const tooLarge = (): CordwoodError =>
-    new CordwoodError('TOO_LARGE', `the body is larger than ${maxBytes} bytes`);
+export async function readBody(incoming: IncomingMessage, limits: BodyLimits, room: BodyRoom): Promise<Uint8Array> {
+  const { maxBytes } = limits;
   // A body that is announced as too large is not read at all; one without an announced size is read up to the limit.
-  if (Number(incoming.headers['content-length'] ?? 0) > maxBytes) return Promise.reject(tooLarge());
+  if (Number(incoming.headers['content-length'] ?? 0) > maxBytes) throw tooLarge(maxBytes);
+  // Node announces a request in the middle of parsing what it has read. By the next microtask, a small body is there.
+  if (!incoming.complete) await Promise.resolve();
   // Its 'close' event has already fired, so waiting for it would never end.
-  if (incoming.destroyed) return Promise.reject(clientGone());
+  if (incoming.destroyed) throw clientGone();
+  if (!incoming.complete || incoming.readableLength > Math.min(maxBytes, FREE_BYTES))
+    return streamBody(incoming, limits, room);
+  const body = (incoming.read() as Buffer | null) ?? NO_BODY;
+  void room.take(body.length);
+  return body;
+}
+
+function streamBody(incoming: IncomingMessage, limits: BodyLimits, room: BodyRoom): Promise<Uint8Array> {
+  const { maxBytes, silenceMs } = limits;
   return new Promise((resolve, reject) => {
     const chunks: Buffer[] = [];
     let bytes = 0;
@@ -47,7 +57,7 @@ export function readBody(incoming: IncomingMessage, limits: BodyLimits, room: Bo
     incoming.on('data', (chunk: Buffer) => {
       bytes += chunk.length;
       if (bytes > maxBytes) {
-        fail(tooLarge());
+        fail(tooLarge(maxBytes));
         return;
       }
       chunks.push(chunk);
@@ -77,6 +87,10 @@ export function readBody(incoming: IncomingMessage, limits: BodyLimits, room: Bo
     incoming.once('error', lost);
     incoming.once('close', lost);
   });
+}
+
+function tooLarge(maxBytes: number): CordwoodError {
+  return new CordwoodError('TOO_LARGE', `the body is larger than ${maxBytes} bytes`);
 }
 
 function clientGone(): CordwoodError {

@@ -82,3 +82,13 @@ t.test('a request that waits too long or is cancelled gets no room and holds non
   first.end();
   t.equal(budget.held, 0);
 });
+
+t.test('a body that grows after its client has gone takes no room', async (t) => {
+  const budget = new BodyBudget(400 * KIB, 200 * KIB);
+  const outgoing = reply();
+  const room = budget.open(outgoing, FOR_EVER_MS);
+  outgoing.destroyed = true;
+  outgoing.end();
+  await t.rejects(Promise.resolve(room.take(100 * KIB)), { code: 'CONNECTION_LOST' });
+  t.equal(budget.held, 0);
+});

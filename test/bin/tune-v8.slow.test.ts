@@ -1,14 +1,14 @@
 import { execFileSync } from 'node:child_process';
 import t from 'tap';
 
-const HEAP_GROWTH = new URL('../../bin/node/heap-growth.js', import.meta.url).href;
+const TUNE_V8 = new URL('../../bin/node/tune-v8.js', import.meta.url).href;
 
 /** Makes many objects, of which some live on for a while, and prints how large the young generation is after that. */
 const PROGRAM = `
   import { once } from 'node:events';
   import { getHeapSpaceStatistics } from 'node:v8';
   import { Worker } from 'node:worker_threads';
-  import { letHeapGrow } from '${HEAP_GROWTH}';
+  import { tuneV8 } from '${TUNE_V8}';
 
   function churn() {
     const alive = [];
@@ -16,7 +16,7 @@ const PROGRAM = `
     console.log(getHeapSpaceStatistics().find((space) => space.space_name === 'new_space').space_size);
   }
   if (process.argv[1] === 'node') {
-    letHeapGrow();
+    tuneV8();
     churn();
     await once(new Worker('', { eval: true }), 'exit');
   }

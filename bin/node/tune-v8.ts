@@ -11,11 +11,21 @@ import { setFlagsFromString } from 'node:v8';
 const GROWTH_PERCENT = 800;
 
 /**
+ * Makes V8 optimize a function after a fraction of the work that it usually waits for. Most of a node's code runs
+ * once in a turn, so with one call at a time it would stay unoptimized for half a minute.
+ */
+const OPTIMIZE_SOON =
+  Number.parseInt(process.versions.node) < 22 ? '--interrupt-budget=10000' : '--invocation-count-for-turbofan=500';
+
+/**
+ * Sets how V8 collects garbage and optimizes code in a process that runs nothing but a node.
+ *
  * Call this after the program's code has been loaded: if flags differ from those Node was built with, V8 does not use
  * its code cache for Node's own modules (50 ms of a start).
  */
-export function letHeapGrow(): void {
+export function tuneV8(): void {
   setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
+  setFlagsFromString(OPTIMIZE_SOON);
   keepYoungSmall();
   // Up to Node 22, V8 resets this flag whenever a thread starts.
   process.on('worker', (worker) => worker.once('online', keepYoungSmall));
