@@ -2,8 +2,9 @@
  * `npm run bench:compare -- REV`: compares this checkout with another revision, in turn, round by round, under the same
  * load. Look at CPU per operation first: on a machine that also does other work, it varies least.
  *
- * REV is checked out and built in a temporary directory. It is measured with the benchmark and the client library of
- * this checkout, so that only the nodes differ. With `--whole`, its own benchmark measures it.
+ * REV is checked out and built in a temporary directory, unless it names the directory of a checkout that is built
+ * already. It is measured with the benchmark and the client library of this checkout, so that only the nodes differ.
+ * With `--whole`, its own benchmark measures it.
  */
 import { execFileSync, spawn } from 'node:child_process';
 import { existsSync, rmSync, symlinkSync } from 'node:fs';
@@ -12,6 +13,7 @@ import { fileURLToPath } from 'node:url';
 import { Arguments } from './support/arguments.ts';
 import { Cluster, COMMAND } from './support/cluster.ts';
 import { DiskCounters } from './support/disk-counters.ts';
+import { type Operation, OPERATIONS } from './support/load-job.ts';
 import { Loaders } from './support/loaders.ts';
 import { heat, measure, type Point } from './support/measure.ts';
 import { medians } from './support/medians.ts';
@@ -22,7 +24,8 @@ import { scratchDirectory } from './support/scratch-directory.ts';
 const USAGE = `
 npm run bench:compare -- REV [options]
 
-  --conc=1,256,1000,10000 --conns=1 --values=64   the load, as in npm run bench
+  REV                  a revision, or the directory of a checkout that is built
+  --ops=push --conc=1,256,1000,10000 --conns=1 --values=64   the load, as in npm run bench
   --secs=2 --warm=1    seconds measured, and before that
   --rounds=6           turns; the table shows medians
   --clusters=3         pairs of clusters that share the rounds: one lasts, and two of the same code differ by 8 %
@@ -38,6 +41,7 @@ if (rev === undefined || rev.startsWith('-')) {
 }
 process.argv.splice(2, process.argv.length, ...rest);
 const args = new Arguments(USAGE, {
+  ops: 'push',
   conc: '1,256,1000,10000',
   conns: '1',
   values: '64',
@@ -50,14 +54,21 @@ const args = new Arguments(USAGE, {
   json: '',
 });
 
+const unknown = args.list('ops').find((name) => !(OPERATIONS as readonly string[]).includes(name));
+if (unknown !== undefined) {
+  process.stderr.write(`--ops: no operation "${unknown}"\n`);
+  process.exit(2);
+}
+
 const OURS = 'now';
 const HEAT_S = 3;
 /** The checkout in which this file was built: dist/bench is two directories below it. */
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const directory = scratchDirectory(args.text('data'));
-const commit = git('rev-parse', '--short', `${rev}^{commit}`).trim();
-const tree = path.join(directory, 'tree');
-const loads = args.numbers('conc', 1).flatMap((outstanding) =>
+const isBuilt = existsSync(path.join(rev, 'dist', 'bin', 'cordwood.js'));
+const commit = isBuilt ? path.basename(path.resolve(rev)) : git('rev-parse', '--short', `${rev}^{commit}`).trim();
+const tree = isBuilt ? path.resolve(rev) : path.join(directory, 'tree');
+const shapes = args.numbers('conc', 1).flatMap((outstanding) =>
   args
     .numbers('conns', 1)
     .filter((connections) => connections <= outstanding)
@@ -65,6 +76,7 @@ const loads = args.numbers('conc', 1).flatMap((outstanding) =>
       args.numbers('values', 12).map((valueBytes) => ({ outstanding, connections, valueBytes })),
     ),
 );
+const loads = (args.list('ops') as Operation[]).flatMap((operation) => shapes.map((shape) => ({ operation, ...shape })));
 const warmS = args.number('warm');
 const measureS = args.number('secs', 0.01);
 const rounds = args.number('rounds', 1);
@@ -72,9 +84,11 @@ const pairs = Math.min(rounds, args.number('clusters', 1));
 const progress = new Progress(30 + pairs * 2 * HEAT_S + rounds * loads.length * 2 * (warmS + measureS));
 const points: Point[] = [];
 
-progress.step(`building ${commit}`, 30);
-process.on('exit', removeTree);
-build();
+if (!isBuilt) {
+  progress.step(`building ${commit}`, 30);
+  process.on('exit', removeTree);
+  build();
+}
 if (args.flag('whole')) await runWhole();
 else await runNodes();
 progress.end();
@@ -126,7 +140,7 @@ async function runPair(name: string, loaders: Loaders, from: number, to: number)
   ] as const;
   for (let round = from; round < to; round++) {
     for (const [i, load] of loads.entries()) {
-      const spec = { operation: 'push', ratePerS: 0, warmS, measureS, ...load } as const;
+      const spec = { ratePerS: 0, warmS, measureS, ...load } as const;
       // The order changes from round to round.
       for (const [peer, cluster] of round % 2 === 0 ? sides : sides.toReversed()) {
         progress.step(`${peer}, ${load.outstanding} outstanding`, warmS + measureS);
@@ -137,7 +151,7 @@ async function runPair(name: string, loaders: Loaders, from: number, to: number)
 }
 
 async function runWhole(): Promise<void> {
-  const flags = (['conc', 'conns', 'values', 'secs', 'warm'] as const).map(
+  const flags = (['ops', 'conc', 'conns', 'values', 'secs', 'warm'] as const).map(
     (name) => `--${name}=${args.text(name)}`,
   );
   for (let i = 0; i < rounds; i++) {

@@ -1,5 +1,5 @@
 import { fieldsOf } from '../../protocol/machines/fields.ts';
-import type { Datum, Result } from '../../protocol/machines/operation.ts';
+import type { Datum, Operation, Result } from '../../protocol/machines/operation.ts';
 import { oneLine } from '../util/one-line.ts';
 import { arrayItems, jsonOf, utf8Of, valueBytes } from './encoded-value.ts';
 import type { OperationRequest } from './operation-request.ts';
@@ -89,17 +89,18 @@ export function textLines(request: OperationRequest, result: Result, cell: Cell 
   });
 }
 
-function templateOf({
-  operation: { confirms, answers },
-  view,
-}: OperationRequest): string | ((result: Result) => string) {
+const templates = new Map<Operation, string>();
+
+function templateOf({ operation, view }: OperationRequest): string | ((result: Result) => string) {
   if (view.text !== undefined) return view.text;
-  return (
-    confirms ??
-    fieldsOf(answers)
+  let template = operation.confirms ?? templates.get(operation);
+  if (template === undefined) {
+    template = fieldsOf(operation.answers)
       .map(({ name }) => `{${name}}`)
-      .join('\t')
-  );
+      .join('\t');
+    templates.set(operation, template);
+  }
+  return template;
 }
 
 /** A field that is missing takes its tab with it. */

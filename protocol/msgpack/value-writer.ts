@@ -20,7 +20,11 @@ import {
 
 /**
  * Writes a program's values as msgpack in one pass. Each kind of value is either written so that it comes back
- * unchanged, or refused. A subclass that refuses more writes the states of machines.
+ * unchanged, or refused.
+ *
+ * Subclasses only change what is refused: `AnswerWriter` for answers to queries, `SavedWriter` and `StateWriter` for the
+ * states of machines. They cannot be one, because programs rely on what each of them accepts: a state may hold
+ * `undefined` but no instance of a class, and a value the other way round.
  */
 export class ValueWriter {
   readonly #maxDepth: number;

@@ -10,6 +10,9 @@ import { writeText } from '../../../protocol/msgpack/msgpack-scalars.ts';
  * stops. During an upgrade, old and new nodes run the same commands. So the bytes must stay the same as in version
  * 0.1.0, and everything that it accepted must still be accepted, even an Error, which becomes `{}`. Answers to queries
  * come from one node only, and follow the rules for all other values.
+ *
+ * That is why answers to commands keep the library's encoder, although `ValueWriter` writes everything else: it refuses
+ * values that the library accepts, and encodes some, such as −0, differently.
  */
 
 /**

@@ -1,10 +1,10 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { itemBytes, writeTrailer } from './item-trailer.ts';
 import type { Tracked } from '../shared/live-views.ts';
 import type { Named } from './name-bytes.ts';
 import { copyWords, LastView } from '../../bytes/short-copy.ts';
-import type { Slab, SlabPool } from '../../bytes/slab-pool.ts';
-import { MAX_SLAB_BYTES } from '../../bytes/slab-pool.ts';
+import { MAX_SLAB_BYTES, type Slab, type SlabPool } from '../../bytes/slab-pool.ts';
+import { Limits } from '../../../protocol/constants.ts';
+import { isOneByte, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 
 /** A stack's first slab grows by copying up to this size; later slabs are chained. */
 const MAX_FIRST_SLAB_BYTES = 4096;
@@ -310,4 +310,85 @@ export class SlabStack implements Named, Tracked {
     this.#base = this.#pool.start(slab);
     this.#room = this.#pool.bytes(slab);
   }
+}
+
+/** Returns how many bytes an item of `length` bytes takes in a stack: the value, followed by its length. */
+export function itemBytes(length: number): number {
+  return length + trailerBytes(length);
+}
+
+/** Returns the size of the length trailer after a value of `length` bytes. */
+export function trailerBytes(length: number): number {
+  return length < 0x80 ? 1 : length < 0x4000 ? 2 : length < 0x200000 ? 3 : length < 0x10000000 ? 4 : 5;
+}
+
+/** Writes the trailer of `length` to `target` and returns its size. */
+export function writeTrailer(target: Uint8Array, length: number): number {
+  const size = trailerBytes(length);
+  let rest = length;
+  // Trailers are read backwards: the last byte is read first. Every byte but the first one has a mark that another one
+  // precedes it.
+  for (let i = size - 1; i > 0; i--) {
+    target[i] = (rest & 0x7f) | 0x80;
+    rest = Math.floor(rest / 128);
+  }
+  target[0] = rest;
+  return size;
+}
+
+/** Shorter runs of one-byte values are copied one by one. */
+const MIN_RUN = 8;
+const MAX_RUN = 8192;
+/** The current run, with each value followed by its length, as in a stack. */
+const run = new Uint8Array(2 * MAX_RUN);
+
+/**
+ * Copies `count` adjacent values in `bytes[at, end)` to a stack. There may be four million values of one byte each, and
+ * all clients of the node have to wait meanwhile. So runs of one-byte values are copied many at a time.
+ */
+export function pushValues(
+  stack: SlabStack,
+  bytes: Uint8Array,
+  at: number,
+  end: number,
+  count: number,
+): void {
+  const inRuns = end - at < 2 * count;
+  while (at < end) {
+    const runEnd = inRuns ? endOfRun(bytes, at, end) : at;
+    if (runEnd - at >= MIN_RUN) {
+      pushRun(stack, bytes, at, runEnd);
+      at = runEnd;
+    } else {
+      const after = msgpackEnd(bytes, at, end, Limits.maxValueDepth);
+      stack.push(bytes, at, after);
+      at = after;
+    }
+  }
+}
+
+function endOfRun(bytes: Uint8Array, at: number, end: number): number {
+  const furthest = Math.min(end, at + MAX_RUN);
+  while (at < furthest && isOneByte(bytes[at]!)) at++;
+  return at;
+}
+
+function pushRun(stack: SlabStack, bytes: Uint8Array, at: number, end: number): void {
+  let to = 0;
+  for (let i = at; i < end; i++) {
+    run[to++] = bytes[i]!;
+    run[to++] = 1;
+  }
+  stack.appendStream(run, 0, to, end - at);
+}
+
+/** Returns the size in a stack of the valid values that lie back to back in `bytes[at, end)`. */
+export function itemBytesOf(bytes: Uint8Array, at: number, end: number): number {
+  let sum = 0;
+  while (at < end) {
+    const after = isOneByte(bytes[at]!) ? at + 1 : msgpackEnd(bytes, at, end, Limits.maxValueDepth);
+    sum += itemBytes(after - at);
+    at = after;
+  }
+  return sum;
 }

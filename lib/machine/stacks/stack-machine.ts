@@ -2,7 +2,7 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../protocol/constants.ts';
 import { StackOp, Stacks } from '../../../protocol/machines/stacks.ts';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
-import { itemBytes } from './item-trailer.ts';
+import { itemBytes, itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
 import {
   msgpackEnd,
   patchWideArrayHeader,
@@ -19,8 +19,6 @@ import { RELEASE_2 } from '../features.ts';
 import { CommandReader, type Slot } from '../shared/command-reader.ts';
 import { limitOf } from '../shared/list-names.ts';
 import { refuseWith } from '../shared/refusals.ts';
-import { itemBytesOf, pushValues } from './push-values.ts';
-import type { SlabStack } from './slab-stack.ts';
 import { readStacks, StackSnapshot } from './stack-snapshot.ts';
 import { stackBytes, StackTable } from './stack-table.ts';
 import type { SnapshotView, StateMachine, Stock } from '../state-machine.ts';

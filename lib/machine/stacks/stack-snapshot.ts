@@ -3,10 +3,9 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { MAX_STACK_NAME_BYTES } from '../../../protocol/machines/stacks.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
-import { trailerBytes, writeTrailer } from './item-trailer.ts';
+import { type SlabStack, type StackCapture, trailerBytes, writeTrailer } from './slab-stack.ts';
 import type { LiveView } from '../shared/live-views.ts';
 import { msgpackEnd, TRUNCATED } from '../../bytes/msgpack-in-place.ts';
-import type { SlabStack, StackCapture } from './slab-stack.ts';
 import { StackTable } from './stack-table.ts';
 import type { SnapshotView } from '../state-machine.ts';
 

@@ -1,11 +1,8 @@
-import { ById } from './by-id.ts';
-import type { LiveView } from '../shared/live-views.ts';
-import { LiveViews } from '../shared/live-views.ts';
+import { type Items, type LiveView, LiveViews } from '../shared/live-views.ts';
 import { NameBytes } from './name-bytes.ts';
 import { NameOrder } from './name-order.ts';
 import { SlabPool } from '../../bytes/slab-pool.ts';
-import type { StackCapture } from './slab-stack.ts';
-import { SlabStack } from './slab-stack.ts';
+import { SlabStack, type StackCapture } from './slab-stack.ts';
 import { StackIndex } from './stack-index.ts';
 
 /** Size that counts for each stack in addition to its items, against the limit. */
@@ -150,4 +147,78 @@ export class StackTable {
 /** Returns the size that counts for an empty stack with a name of `nameBytes`. */
 export function stackBytes(nameBytes: number): number {
   return STACK_OVERHEAD_BYTES + nameBytes;
+}
+
+/**
+ * Maximum size of each map. A `Map` that doubles in size moves all its items at once, which takes less than a
+ * millisecond for this many.
+ */
+const IDS_PER_MAP = 1 << 14;
+
+/** Items with adjacent ids. */
+interface Part<Item> {
+  readonly items: Map<number, Item>;
+  lastId: number;
+  isSorted: boolean;
+}
+
+/**
+ * Items by their ids, in the order in which they were added, as in a `Map`. Ids are never reused, and usually increase.
+ */
+export class ById<Item extends { readonly id: number }> implements Items<Item> {
+  readonly #parts = new Map<number, Part<Item>>();
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  has(id: number): boolean {
+    return this.#parts.get(placeOf(id))?.items.has(id) === true;
+  }
+
+  /** Adds an item. Its id must be new. */
+  add(item: Item): void {
+    const { id } = item;
+    const place = placeOf(id);
+    let part = this.#parts.get(place);
+    if (part === undefined) {
+      part = { items: new Map(), lastId: 0, isSorted: true };
+      this.#parts.set(place, part);
+    }
+    if (id < part.lastId) part.isSorted = false;
+    part.lastId = id;
+    part.items.set(id, item);
+    this.#size++;
+  }
+
+  /** Deletes an item. It must be there. */
+  delete({ id }: Item): void {
+    const place = placeOf(id);
+    const { items } = this.#parts.get(place)!;
+    items.delete(id);
+    if (items.size === 0) this.#parts.delete(place);
+    this.#size--;
+  }
+
+  /** Sorts the items by id. Slow only where many were added in another order. */
+  sort(): void {
+    const parts = [...this.#parts].sort(([a], [b]) => a - b);
+    this.#parts.clear();
+    for (const [place, part] of parts) this.#parts.set(place, part.isSorted ? part : sorted(part));
+  }
+
+  /** Yields all items. Allows removals, and includes additions, during the iteration. */
+  *values(): Generator<Item, void, undefined> {
+    for (const { items } of this.#parts.values()) yield* items.values();
+  }
+}
+
+function placeOf(id: number): number {
+  return Math.floor(id / IDS_PER_MAP);
+}
+
+function sorted<Item>({ items }: Part<Item>): Part<Item> {
+  const inOrder = [...items].sort(([a], [b]) => a - b);
+  return { items: new Map(inOrder), lastId: inOrder.at(-1)![0], isSorted: true };
 }

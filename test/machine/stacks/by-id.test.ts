@@ -1,5 +1,5 @@
 import t from 'tap';
-import { ById } from '../../../lib/machine/stacks/by-id.ts';
+import { ById } from '../../../lib/machine/stacks/stack-table.ts';
 
 const idsIn = (items: Iterable<{ id: number }>): number[] => Array.from(items, ({ id }) => id);
 const idsFrom = (first: number, last: number): number[] =>

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { type Named, NameBytes } from '../../../lib/machine/stacks/name-bytes.ts';
-import { NameHash } from '../../../lib/machine/stacks/name-hash.ts';
+import { NameHash } from '../../../lib/machine/stacks/stack-index.ts';
 import { StackTable } from '../../../lib/machine/stacks/stack-table.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';
 import { collectGarbage } from '../support/run-machine.ts';

@@ -63,7 +63,9 @@ t.test('the metrics of a node and its server have the format of Prometheus', asy
   t.equal(after.get('cordwood_machine_stacks'), 1);
   t.equal(after.get('cordwood_requests_total{kind="command"}'), 11);
   t.equal(after.get('cordwood_requests_total{kind="query"}'), 1);
-  t.equal(after.get('cordwood_answers_total{status="ok"}'), 13, 'the session that was opened too');
+  // On a slow machine, the client checks in between whether the node is still there.
+  const pings = after.get('cordwood_requests_total{kind="ping"}')!;
+  t.equal(after.get('cordwood_answers_total{status="ok"}'), 13 + pings, 'the session that was opened too');
   t.equal(after.get('cordwood_http_requests_total{method="POST",route="/sPop",status="404"}'), 1);
   t.equal(after.get('cordwood_http_requests_total{method="other",route="none",status="404"}'), 1);
   t.equal(after.get('cordwood_http_requests_total{method="GET",route="/metrics",status="200"}'), 1);
