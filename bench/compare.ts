@@ -66,7 +66,9 @@ const HEAT_S = 3;
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const directory = scratchDirectory(args.text('data'));
 const isBuilt = existsSync(path.join(rev, 'dist', 'bin', 'cordwood.js'));
-const commit = isBuilt ? path.basename(path.resolve(rev)) : git('rev-parse', '--short', `${rev}^{commit}`).trim();
+const commit = isBuilt
+  ? path.basename(path.resolve(rev))
+  : git('rev-parse', '--short', `${rev}^{commit}`).trim();
 const tree = isBuilt ? path.resolve(rev) : path.join(directory, 'tree');
 const shapes = args.numbers('conc', 1).flatMap((outstanding) =>
   args
@@ -76,7 +78,9 @@ const shapes = args.numbers('conc', 1).flatMap((outstanding) =>
       args.numbers('values', 12).map((valueBytes) => ({ outstanding, connections, valueBytes })),
     ),
 );
-const loads = (args.list('ops') as Operation[]).flatMap((operation) => shapes.map((shape) => ({ operation, ...shape })));
+const loads = (args.list('ops') as Operation[]).flatMap((operation) =>
+  shapes.map((shape) => ({ operation, ...shape })),
+);
 const warmS = args.number('warm');
 const measureS = args.number('secs', 0.01);
 const rounds = args.number('rounds', 1);

@@ -15,7 +15,9 @@ const GROWTH_PERCENT = 800;
  * once in a turn, so with one call at a time it would stay unoptimized for half a minute.
  */
 const OPTIMIZE_SOON =
-  Number.parseInt(process.versions.node) < 22 ? '--interrupt-budget=10000' : '--invocation-count-for-turbofan=500';
+  Number.parseInt(process.versions.node) < 22
+    ? '--interrupt-budget=10000'
+    : '--invocation-count-for-turbofan=500';
 
 /**
  * Sets how V8 collects garbage and optimizes code in a process that runs nothing but a node.

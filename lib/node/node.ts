@@ -181,7 +181,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    this.#parts.requests.submit(bytes, start, end, sink);
+    this.#parts.admission.submit(bytes, start, end, sink);
   }
 
   query(bytes: Uint8Array, start: number, end: number, sink: Sink): void {

@@ -6,7 +6,14 @@ import { createHash } from 'node:crypto';
 import { type ByteWriter, readU16, readU32, readU64 } from '../../../protocol/byte-writer.ts';
 import { Kind, Limits, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { KeyedAnswers } from './keyed-answers.ts';
-import { headerBytes, mapLength, msgpackEnd, readUint, writeNil, writeUint } from '../../bytes/msgpack-in-place.ts';
+import {
+  headerBytes,
+  mapLength,
+  msgpackEnd,
+  readUint,
+  writeNil,
+  writeUint,
+} from '../../bytes/msgpack-in-place.ts';
 import { malformed } from './response-frame.ts';
 import type { SessionLimits } from './session-limits.ts';
 import type { SessionTable } from './session-table.ts';

@@ -33,8 +33,8 @@ export interface ClientRequestsParts {
 }
 
 /**
- * Passes clients' frames to the parts that serve them: commands to admission, reads according to their level, questions
- * to the node.
+ * Passes clients' frames other than writes to the parts that serve them: reads according to their level, questions to
+ * the node. Writes go straight to `Admission`.
  */
 export class ClientRequests {
   readonly #parts: ClientRequestsParts;
@@ -53,13 +53,6 @@ export class ClientRequests {
     const { loop, waiting } = this.#parts;
     waiting.refuseAll(Status.shuttingDown, STOPPING);
     loop.wake();
-  }
-
-  submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { admission, loop, replies } = this.#parts;
-    admission.submit(bytes, start, end, sink);
-    // No turn follows that would flush the refusal.
-    if (loop.stopped) replies.flush();
   }
 
   query(bytes: Uint8Array, start: number, end: number, sink: Sink): void {

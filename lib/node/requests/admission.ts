@@ -102,7 +102,8 @@ export class Admission {
     const { core, loop, pipeline } = this.#parts;
     // Hundreds of connections may bring a write each between two turns, and one decision serves them all. If a disk has
     // filled up in the meantime, they fare as if they had come a moment earlier.
-    if (this.#openAfterTurn === loop.turns && core.role === 'leader') pipeline.batcher.add(bytes, start, end, sink);
+    if (this.#openAfterTurn === loop.turns && core.role === 'leader')
+      pipeline.batcher.add(bytes, start, end, sink);
     else this.#route(bytes, start, end, sink);
     loop.wake();
   }
@@ -111,8 +112,11 @@ export class Admission {
     const { core, loop, forwarder, hibernation } = this.#parts;
     // Earlier writes that are still held go first.
     if (this.#held.bytes > 0 && core.leader !== 0) this.passOnHeld();
-    if (loop.stopped) this.#refuse(bytes, start, end, sink, Status.shuttingDown, 'the node is stopping');
-    else if (core.quarantined) this.#refuse(bytes, start, end, sink, Status.noLeader, IN_QUARANTINE);
+    if (loop.stopped) {
+      this.#refuse(bytes, start, end, sink, Status.shuttingDown, 'the node is stopping');
+      // No turn follows that would flush the refusal.
+      this.#parts.replies.flush();
+    } else if (core.quarantined) this.#refuse(bytes, start, end, sink, Status.noLeader, IN_QUARANTINE);
     else if (core.role === 'leader') this.#lead(bytes, start, end, sink);
     else if (core.leader !== 0) {
       hibernation.end();

@@ -275,7 +275,9 @@ export class Flow {
   /** Serves as much of `chunk` as the slice and the client's rate allow, and the rest later. */
   #serve(chunk: Buffer): void {
     const connection = this.#connection;
-    const bucket = this.#mayHaveRate ? this.#door.rates.bucketOf(connection.pass?.caller ?? null, connection.address) : null;
+    const bucket = this.#mayHaveRate
+      ? this.#door.rates.bucketOf(connection.pass?.caller ?? null, connection.address)
+      : null;
     if (bucket === null && chunk.length < UNCLOCKED_BYTES) {
       connection.read(chunk, Infinity);
       return;

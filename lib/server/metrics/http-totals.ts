@@ -22,8 +22,7 @@ export class HttpTotals {
 
   /** Creates the counters for possible requests that have not come yet. */
   expect(routes: readonly Route[]): void {
-    for (const { method, path } of routes)
-      for (const status of EXPECTED) this.add(method, path, status, 0);
+    for (const { method, path } of routes) for (const status of EXPECTED) this.add(method, path, status, 0);
   }
 
   add(method: string, route: string, status: number, requests = 1): void {
@@ -43,7 +42,10 @@ export class HttpTotals {
 
   list(): HttpCount[] {
     return [...this.#routes].flatMap(([route, counters]) =>
-      counters.map(({ method, status, count }): HttpCount => [{ method, route, status: String(status) }, count]),
+      counters.map(({ method, status, count }): HttpCount => [
+        { method, route, status: String(status) },
+        count,
+      ]),
     );
   }
 }

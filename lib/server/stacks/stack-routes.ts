@@ -91,7 +91,13 @@ function plainRoute(
       reader.addQuery(request.query, fields, ['format']);
       check(request, fields);
       const asked = requestOf(operation, fields, 'http');
-      return answer(client, request, { operation: asked.operation, fields: asked.fields, view }, 'text', after);
+      return answer(
+        client,
+        request,
+        { operation: asked.operation, fields: asked.fields, view },
+        'text',
+        after,
+      );
     },
   };
 }

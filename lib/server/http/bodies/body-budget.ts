@@ -129,7 +129,8 @@ export class BodyRoom {
     const more = this.#arrived - before;
     if (more <= 0) return null;
     // A body may still be decompressed after its client has gone, and nothing would give that room back.
-    if (this.outgoing.destroyed) return Promise.reject(new CordwoodError('CONNECTION_LOST', 'the client went away'));
+    if (this.outgoing.destroyed)
+      return Promise.reject(new CordwoodError('CONNECTION_LOST', 'the client went away'));
     if (before === FREE_BYTES) this.outgoing.once('close', () => this.giveBack());
     return this.#budget.take(this, more) ? null : this.#budget.wait(this, more);
   }

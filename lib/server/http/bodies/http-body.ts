@@ -15,7 +15,11 @@ const NO_BODY = Buffer.alloc(0);
  * Reads a request's body, as far as there is room for it. Throws `CordwoodError`: `TOO_LARGE`, `BUSY`,
  * `CONNECTION_LOST`, `MALFORMED`; the rest of the body is then not read.
  */
-export async function readBody(incoming: IncomingMessage, limits: BodyLimits, room: BodyRoom): Promise<Uint8Array> {
+export async function readBody(
+  incoming: IncomingMessage,
+  limits: BodyLimits,
+  room: BodyRoom,
+): Promise<Uint8Array> {
   const { maxBytes } = limits;
   // A body that is announced as too large is not read at all; one without an announced size is read up to the limit.
   if (Number(incoming.headers['content-length'] ?? 0) > maxBytes) throw tooLarge(maxBytes);
