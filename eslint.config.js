@@ -72,7 +72,7 @@ export default defineConfig(
   {
     // The driver has every part of a node. A part that knew it could reach all others: each gets what it uses instead.
     files: ['lib/**/*.ts'],
-    ignores: ['lib/node/driver/compose-node.ts', 'lib/node/driver/turn.ts'],
+    ignores: ['lib/node/driver/driver.ts', 'lib/node/driver/turn.ts'],
     rules: {
       'no-restricted-imports': [
         'error',

@@ -15,7 +15,7 @@ export type { ActivationOptions, ActivationResult } from './members/activation.t
 export type { ChangeOptions, ChangeResult } from './members/membership-change.ts';
 export type { MembershipTarget } from './members/membership-plan.ts';
 export type { ClockOffsets } from './clock/wall-clocks.ts';
-export type { NodeMetrics } from './status/metrics.ts';
+export type { NodeMetrics } from './status/status.ts';
 export type { ReadyOptions } from './api/ready.ts';
 export type { Runtime } from '../util/runtime.ts';
 export type { Sink } from './loop/sink.ts';

@@ -1,37 +1,38 @@
 import { CordwoodError } from '../../protocol/errors.ts';
-import type { NamedCall } from '../machine/state-machine.ts';
 import type { RaftCore } from '../core/raft-core.ts';
 import type { NodeId } from '../core/types.ts';
 import type { ReplicatedState } from '../machine/sessions/replicated-state.ts';
+import type { NamedCall } from '../machine/state-machine.ts';
 import type { ReloadListener } from '../transport/certificates/certificate-store.ts';
 import type { PollOutcome } from '../transport/certificates/polled-files.ts';
 import { EventSource } from '../util/emitter.ts';
-import type { Explanation } from './status/explain.ts';
 import type { Finding } from '../util/finding.ts';
-import type { NodeMetrics } from './status/metrics.ts';
-import type { NodeStatus } from './status/status.ts';
 import { checkListener } from '../util/listeners.ts';
+import type { Backup, BackupOptions } from './api/backup.ts';
+import { type ReadyOptions, waitUntilReady } from './api/ready.ts';
+import type { Requests } from './api/requests.ts';
+import { Driver } from './driver/driver.ts';
+import { EarlyPeerEvents } from './driver/early-peer-events.ts';
+import { PeerEvents } from './driver/peer-events.ts';
+import { Turn } from './driver/turn.ts';
+import type { Sink } from './loop/sink.ts';
 import type { ActivationOptions, ActivationResult } from './members/activation.ts';
 import type { LeaderInfo } from './members/leader-watch.ts';
 import type { MembersView } from './members/members-view.ts';
-import type { MembershipTarget } from './members/membership-plan.ts';
 import type { ChangeOptions, ChangeResult } from './members/membership-change.ts';
+import type { MembershipTarget } from './members/membership-plan.ts';
 import type { MergedStatus } from './merged/merged-status.ts';
-import type { NodeOverview } from './overview/node-overview.ts';
-import { type ReadyOptions, waitUntilReady } from './api/ready.ts';
-import type { Requests } from './api/requests.ts';
-import type { Sink } from './loop/sink.ts';
-import type { Backup, BackupOptions } from './api/backup.ts';
-import { openParts, type OpenEnvironment } from './start/bootstrap.ts';
-import { composeNode, type ComposedNode } from './driver/compose-node.ts';
-import { EarlyLogEvents } from './start/early-log-events.ts';
-import { EarlyPeerEvents } from './driver/early-peer-events.ts';
-import { logOutages } from './status/log-outages.ts';
-import { openSystemEnvironment } from './start/environment.ts';
 import type { NodeOptions } from './options/node-options.ts';
+import { resolveOptions } from './options/options.ts';
+import type { NodeOverview } from './overview/node-overview.ts';
 import type { ReplicaOptions } from './replicas/replica-options.ts';
 import { startReplica } from './replicas/start-replica.ts';
-import { resolveOptions, type ResolvedOptions } from './options/options.ts';
+import { type OpenEnvironment, openParts } from './start/bootstrap.ts';
+import { EarlyLogEvents } from './start/early-log-events.ts';
+import { openSystemEnvironment } from './start/environment.ts';
+import type { Explanation } from './status/explain.ts';
+import { logOutages } from './status/log-outages.ts';
+import type { NodeMetrics, NodeStatus } from './status/status.ts';
 
 export interface NodeEvents {
   /** Emitted when this node learns of a new leader, or that there is none (null). `onLeader` reports the same. */
@@ -77,26 +78,26 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   /** Resolves when the node has stopped, for whatever reason. */
   readonly closed: Promise<void>;
 
-  readonly #parts: ComposedNode;
+  readonly #driver: Driver;
 
-  private constructor(options: ResolvedOptions, clusterId: string, parts: ComposedNode) {
+  private constructor(driver: Driver) {
     super();
     // JavaScript does not know that the constructor is private.
-    if ((parts as ComposedNode | undefined) === undefined)
+    if (!(driver instanceof Driver))
       throw new CordwoodError('BAD_OPTION', 'start a node with RaftNode.start()');
     this.id = options.id;
     this.clusterId = clusterId;
     this.maxFrameBytes = options.maxFrameBytes;
-    const { keeps, calls = [] } = parts.state.machine;
+    const { keeps, calls = [] } = driver.state.machine;
     this.calls = calls;
     this.keeps = keeps ?? [];
     this.keepsNothing = keeps?.length === 0;
-    this.#parts = parts;
-    this.closed = parts.shutdown.finished;
-    parts.leaderWatch.on((leader) => {
+    this.#driver = driver;
+    this.closed = driver.shutdown.finished;
+    driver.leaderWatch.on((leader) => {
       this.events.emit('leader', leader);
     });
-    parts.shutdown.onFailure((error) => {
+    driver.shutdown.onFailure((error) => {
       this.events.emit('failure', error);
     });
   }
@@ -129,75 +130,76 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     const logEvents = new EarlyLogEvents();
     const peerEvents = new EarlyPeerEvents(resolved.logger);
     const opened = await openParts(options, resolved, logEvents, peerEvents, open);
-    const parts = composeNode(resolved, opened);
-    const node = new RaftNode(resolved, opened.clusterId, parts);
+    const driver = new Driver(resolved, opened);
+    driver.loop.open(new Turn(driver));
+    const node = new RaftNode(driver);
     try {
-      await parts.merged.start();
+      await driver.merged.start();
     } catch (error) {
       await node.close();
       throw error;
     }
-    peerEvents.open(parts.lanes);
+    peerEvents.open(new PeerEvents(driver));
     opened.registry.open((members) => {
       opened.transport.setPeers(members);
     });
-    parts.core.campaignSoon();
-    logEvents.open(parts.logListener);
+    driver.core.campaignSoon();
+    logEvents.open(driver);
     if (node.failure !== null) {
       await node.close();
       throw node.failure;
     }
     if (open === openSystemEnvironment) logOutages(node, resolved);
-    parts.loop.wake();
+    driver.loop.wake();
     return node;
   }
 
   /** Why the node stopped by itself; null if it has not. */
   get failure(): Error | null {
-    return this.#parts.shutdown.failure;
+    return this.#driver.shutdown.failure;
   }
 
   get leader(): LeaderInfo | null {
-    return this.#parts.leaderWatch.leader;
+    return this.#driver.leaderWatch.leader;
   }
 
   get saturated(): boolean {
-    return this.#parts.admission.saturated;
+    return this.#driver.admission.saturated;
   }
 
   /** @internal For the simulator's checkers: what this node has decided. Do not change it. */
   get core(): RaftCore {
-    return this.#parts.core;
+    return this.#driver.core;
   }
 
   /** @internal For the server: what this node can say about the cluster without asking. */
   get overview(): NodeOverview {
-    return this.#parts.overview;
+    return this.#driver.overview;
   }
 
   /** @internal For the simulator's checkers: the replicated state. Do not change it. */
   get state(): ReplicatedState {
-    return this.#parts.state;
+    return this.#driver.state;
   }
 
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    this.#parts.admission.submit(bytes, start, end, sink);
+    this.#driver.admission.submit(bytes, start, end, sink);
   }
 
   query(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    this.#parts.requests.query(bytes, start, end, sink);
+    this.#driver.requests.query(bytes, start, end, sink);
   }
 
   detach(sink: Sink): void {
-    this.#parts.requests.detach(sink);
+    this.#driver.requests.detach(sink);
   }
 
   onRoom(callback: () => void): () => void {
-    return this.#parts.admission.onRoom(checkListener(callback));
+    return this.#driver.admission.onRoom(checkListener(callback));
   }
 
   onLeader(listener: (leader: LeaderInfo | null) => void): () => void {
-    return this.#parts.leaderWatch.on(checkListener(listener));
+    return this.#driver.leaderWatch.on(checkListener(listener));
   }
 
   /**
@@ -206,7 +208,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * that the listener throws is reported as uncaught.
    */
   onFailure(listener: (error: Error) => void): () => void {
-    return this.#parts.shutdown.onFailure(checkListener(listener));
+    return this.#driver.shutdown.onFailure(checkListener(listener));
   }
 
   /**
@@ -221,18 +223,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * await node.ready({ timeoutMs: 10_000 });
    */
   ready(options: ReadyOptions = {}): Promise<void> {
-    const { core, loop, registry, view } = this.#parts;
-    return waitUntilReady(
-      {
-        loop,
-        requests: this,
-        hasLeader: () => core.leader !== 0,
-        barred: () => registry.barred,
-        whyNoLeader: () => view.whyNoLeader(),
-        explain: () => view.explain(),
-      },
-      options,
-    );
+    return waitUntilReady(this.#driver, options);
   }
 
   /**
@@ -240,21 +231,21 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * probes: unlike `ready`, it does not keep an idle cluster awake. Never rejects.
    */
   isCaughtUp(): Promise<boolean> {
-    return this.#parts.catchUp.check(this);
+    return this.#driver.catchUp.check(this);
   }
 
   status(): NodeStatus {
-    return this.#parts.view.status();
+    return this.#driver.view.status();
   }
 
   /** Returns a sample of the node's important figures. It is cheap enough to call every second. */
   metrics(): NodeMetrics {
-    return this.#parts.view.metrics();
+    return this.#driver.view.metrics();
   }
 
   /** Takes a snapshot as soon as there is something new to save, whether or not one is due. */
   snapshot(): void {
-    this.#parts.snapshots.ask();
+    this.#driver.snapshots.ask();
   }
 
   /**
@@ -267,7 +258,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * await pipeline(await node.backup(), createWriteStream('stacks.backup'));
    */
   backup(options?: BackupOptions): Promise<Backup> {
-    return this.#parts.backups.open(options);
+    return this.#driver.backups.open(options);
   }
 
   /**
@@ -278,7 +269,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * await node.reconfigure({ voters: [1, 2, 4], members: [{ id: 4, peerAddress: '10.0.0.4:12379' }] });
    */
   reconfigure(target: MembershipTarget, options?: ChangeOptions): Promise<ChangeResult> {
-    return this.#parts.membership.reconfigure(target, options);
+    return this.#driver.membership.reconfigure(target, options);
   }
 
   /**
@@ -288,22 +279,22 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * @throws CordwoodError `NOT_LEADER`, `UNSUPPORTED` if a member is older or out of reach, `TIMEOUT`, `ABORTED`
    */
   activateFeatures(options: ActivationOptions = {}): Promise<ActivationResult> {
-    return this.#parts.activation.activateAll(options);
+    return this.#driver.activation.activateAll(options);
   }
 
   /** The merged data of this node; null if it can have none. */
   merged(): MergedStatus | null {
-    return this.#parts.merged.status();
+    return this.#driver.merged.status();
   }
 
   /** The members, as this node knows them. */
   members(): MembersView {
-    return this.#parts.view.members();
+    return this.#driver.view.members();
   }
 
   /** Explains why there is no leader, why writes wait or why a peer lags, for people and for programs. */
   explain(): Explanation {
-    return this.#parts.view.explain();
+    return this.#driver.view.explain();
   }
 
   /**
@@ -311,7 +302,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * returned function removes them.
    */
   addFindings(source: () => readonly Finding[]): () => void {
-    return this.#parts.view.addFindings(source);
+    return this.#driver.view.addFindings(source);
   }
 
   /**
@@ -319,7 +310,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * Resolves to null without TLS.
    */
   async reloadCertificates(): Promise<PollOutcome | null> {
-    return (await this.#parts.certificates?.reload()) ?? null;
+    return (await this.#driver.certificates?.reload()) ?? null;
   }
 
   /**
@@ -327,7 +318,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * returned function removes it.
    */
   onCertificates(listener: ReloadListener): () => void {
-    return this.#parts.certificates?.onReload(listener) ?? ((): void => undefined);
+    return this.#driver.certificates?.onReload(listener) ?? ((): void => undefined);
   }
 
   /**
@@ -335,8 +326,8 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * that is locked out of one node must not get in at another.
    */
   tellIdentities(hash: number): void {
-    this.#parts.reports.ownIdentities = hash;
-    this.#parts.loop.wake();
+    this.#driver.reports.ownIdentities = hash;
+    this.#driver.loop.wake();
   }
 
   /**
@@ -348,7 +339,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    *   `TIMEOUT`: this node still leads; its `outcome` is `unknown` if a node that was asked may yet take over
    */
   transferLeadershipTo(target: NodeId = 0, options: TransferOptions = {}): Promise<NodeId> {
-    return this.#parts.leadership.transfer(target, options.timeoutMs, options.signal);
+    return this.#driver.leadership.transfer(target, options.timeoutMs, options.signal);
   }
 
   /** @deprecated Use `transferLeadershipTo(target, { timeoutMs, signal })`. */
@@ -361,7 +352,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * `transferLeadershipTo`, which reports the outcome.
    */
   transferLeadership(target: NodeId = 0): NodeId {
-    return this.#parts.leadership.startTransfer(target);
+    return this.#driver.leadership.startTransfer(target);
   }
 
   /**
@@ -375,12 +366,12 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * await node.close();
    */
   resign(): Promise<void> {
-    return this.#parts.leadership.resign();
+    return this.#driver.leadership.resign();
   }
 
   /** Stops the node, answers all pending requests and releases everything it holds. Idempotent. */
   close(options: CloseOptions = {}): Promise<void> {
-    return this.#parts.shutdown.close(options.transfer ?? true);
+    return this.#driver.shutdown.close(options.transfer ?? true);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

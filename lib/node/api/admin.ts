@@ -14,24 +14,27 @@ import {
 } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { MAX_MERGED_NAME_BYTES, MergedKind } from '../../../protocol/machines/merged.ts';
-import { encodeDrop } from '../../merge/index.ts';
 import { decodeFields, encodeValue, type Fields } from '../../../protocol/msgpack/msgpack.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, Member, NodeId } from '../../core/types.ts';
+import { encodeDrop } from '../../merge/index.ts';
 import type { Transport } from '../../transport/transport.ts';
-import { adminOpOf, adminOps } from './admin-ops.ts';
-import { AdminRelay } from './admin-relay.ts';
-import type { Explanation } from '../status/explain.ts';
+import type { Newcomers } from '../auto-id/newcomers.ts';
 import type { Hibernation } from '../guards/hibernation.ts';
-import type { ChangeOptions, ChangeResult } from '../members/membership-change.ts';
-import type { Activation } from '../members/activation.ts';
-import type { Replacement } from '../members/replacement.ts';
-import type { MembershipTarget } from '../members/membership-plan.ts';
 import type { Replies } from '../loop/replies.ts';
 import { recipientOf, type Sink } from '../loop/sink.ts';
-import type { Takers } from '../requests/takers.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
-import type { MembersView } from '../members/members-view.ts';
+import type { Activation } from '../members/activation.ts';
+import type { Leadership } from '../members/leadership.ts';
+import type { ChangeOptions } from '../members/membership-change.ts';
+import type { MembershipTarget } from '../members/membership-plan.ts';
+import type { Membership } from '../members/membership.ts';
+import type { Replacement } from '../members/replacement.ts';
+import type { Merged } from '../merged/merged.ts';
+import type { Takers } from '../requests/takers.ts';
+import type { NodeView } from '../status/node-view.ts';
+import { adminOpOf, adminOps } from './admin-ops.ts';
+import { AdminRelay } from './admin-relay.ts';
 
 /** The longest command for which a client can wait at the leader. */
 const MAX_COMMAND_BYTES = 4096;
@@ -45,16 +48,13 @@ export interface AdminParts {
   readonly transport: Transport;
   readonly replies: Replies;
   readonly hibernation: Hibernation;
-  reconfigure(target: MembershipTarget, options: ChangeOptions): Promise<ChangeResult>;
-  replace(replacement: Replacement, options: ChangeOptions): Promise<ChangeResult>;
-  /** Resolves to the new leader. */
-  handOver(target: NodeId, timeoutMs: number | undefined): Promise<NodeId>;
-  /** Drops a name of the merged data, in the form that `encodeDrop` returns. */
-  dropMerged(what: Uint8Array): Promise<void>;
+  readonly membership: Membership;
+  readonly newcomers: Newcomers;
+  readonly leadership: Leadership;
+  readonly merged: Pick<Merged, 'drop'>;
   readonly activation: Activation;
   readonly takers: Takers;
-  explain(): Explanation;
-  members(): MembersView;
+  readonly view: NodeView;
 }
 
 /**
@@ -124,12 +124,12 @@ export class Admin {
     const known = adminOps.get(op)?.fields;
     // If a misspelt `dryrun` were ignored, the change itself would be made.
     if (known !== undefined) request.only(known);
-    if (op === 'members') return () => this.#parts.members();
-    if (op === 'explain') return () => this.#parts.explain();
+    if (op === 'members') return () => this.#parts.view.members();
+    if (op === 'explain') return () => this.#parts.view.explain();
     if (op === 'mergedDrop') {
       const what = droppedName(request);
       return async () => {
-        await this.#parts.dropMerged(what);
+        await this.#parts.merged.drop(what);
         return {};
       };
     }
@@ -137,7 +137,7 @@ export class Admin {
     const timeoutMs = request.has('timeoutMs') ? request.integer('timeoutMs', 86_400_000) : undefined;
     if (op === 'transfer') {
       const target = request.has('target') ? request.integer('target') : 0;
-      return async () => ({ leader: await this.#parts.handOver(target, timeoutMs) });
+      return async () => ({ leader: await this.#parts.leadership.transfer(target, timeoutMs) });
     }
     if (op === 'activate') {
       const dryRun = request.flag('dryRun');
@@ -155,8 +155,8 @@ export class Admin {
     };
     return () =>
       replacement === null
-        ? this.#parts.reconfigure(target!, options)
-        : this.#parts.replace(replacement, options);
+        ? this.#parts.membership.reconfigure(target!, options)
+        : this.#parts.membership.replace(replacement, this.#parts.newcomers, options);
   }
 
   #readWait(op: string, request: Fields, isGone: () => boolean): () => object | Promise<object> {

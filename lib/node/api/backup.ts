@@ -2,16 +2,17 @@ import { copyOf } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
-import { SnapshotEncoder } from '../../log/snapshots/snapshot-encoder.ts';
 import { encodeMergedEnd } from '../../log/snapshots/merged-part.ts';
+import { SnapshotEncoder } from '../../log/snapshots/snapshot-encoder.ts';
 import type { SnapshotOrigin } from '../../log/snapshots/snapshot-format.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
-import { type MergedView, snapshotMeta } from '../merged/merged-files.ts';
-import { checkOptions, signal, timeMs, type Rules } from '../../util/check-options.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import { readBarrier, type QueryTarget } from '../requests/read-barrier.ts';
+import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
+import { type MergedView, snapshotMeta } from '../merged/merged-files.ts';
+import type { Merged } from '../merged/merged.ts';
+import type { ResolvedOptions } from '../options/options.ts';
+import { type QueryTarget, readBarrier } from '../requests/read-barrier.ts';
 
 export interface BackupOptions {
   /**
@@ -52,8 +53,7 @@ export interface BackupsParts {
   /** Answers this node's own queries. */
   readonly requests: QueryTarget;
   readonly clusterId: string;
-  /** Returns a view of the merged data; null if there is none. */
-  merged(): MergedView | null;
+  readonly merged: Pick<Merged, 'open'>;
 }
 
 /** Makes backups of a node's state, one at a time, because data that changes during a backup is kept twice. */
@@ -87,7 +87,7 @@ export class Backups {
         machineVersion,
       };
       const view = viewOf(state);
-      const merged = this.#parts.merged();
+      const merged = this.#parts.merged.open?.save() ?? null;
       let open = true;
       const close = (): void => {
         if (!open) return;

@@ -2,18 +2,18 @@ import { encodeResponse, frameKind, frameRequestId } from '../../../protocol/cli
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
-import type { Admin } from './admin.ts';
-import { IN_QUARANTINE, type Admission } from '../requests/admission.ts';
-import type { GiveWay } from '../loop/give-way.ts';
 import type { Hibernation } from '../guards/hibernation.ts';
-import type { PendingReads } from '../requests/pending-reads.ts';
-import type { ReadLevels } from '../requests/read-levels.ts';
-import type { Merged } from '../merged/merged.ts';
+import type { GiveWay } from '../loop/give-way.ts';
 import type { Replies } from '../loop/replies.ts';
 import { dismiss, type Sink } from '../loop/sink.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
+import type { Merged } from '../merged/merged.ts';
+import { type Admission, IN_QUARANTINE } from '../requests/admission.ts';
+import type { PendingReads } from '../requests/pending-reads.ts';
+import type { ReadLevels } from '../requests/read-levels.ts';
 import type { WaitingQueries } from '../requests/waiting-queries.ts';
-import type { NodeStatus } from '../status/status.ts';
+import type { NodeView } from '../status/node-view.ts';
+import type { Admin } from './admin.ts';
 
 export const STOPPING = 'the node is stopping';
 
@@ -28,7 +28,7 @@ export interface ClientRequestsParts {
   readonly hibernation: Hibernation;
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly admin: Admin;
-  readonly status: () => NodeStatus;
+  readonly view: NodeView;
   readonly merged: Pick<Merged, 'take'>;
 }
 
@@ -108,7 +108,7 @@ export class ClientRequests {
   #encodedStatus(): Uint8Array {
     const { turns } = this.#parts.loop;
     if (this.#statusTurn !== turns) {
-      this.#statusBody = encodeValue(this.#parts.status());
+      this.#statusBody = encodeValue(this.#parts.view.status());
       this.#statusTurn = turns;
     }
     return this.#statusBody;

@@ -1,10 +1,11 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { checkOptions, signal, timeMs, type Rules } from '../../util/check-options.ts';
-import type { Explanation } from '../status/explain.ts';
-import type { Barred } from '../peers/peer-registry.ts';
-import { type QueryTarget, readBarrier } from '../requests/read-barrier.ts';
+import type { RaftCore } from '../../core/raft-core.ts';
+import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import { waitUntil } from '../loop/wait-until.ts';
+import type { PeerRegistry } from '../peers/peer-registry.ts';
+import { type QueryTarget, readBarrier } from '../requests/read-barrier.ts';
+import type { NodeView } from '../status/node-view.ts';
 
 export interface ReadyOptions {
   /** How long to wait. Default 30,000. */
@@ -16,10 +17,9 @@ export interface ReadyOptions {
 export interface ReadyParts {
   readonly loop: TurnLoop;
   readonly requests: QueryTarget;
-  readonly hasLeader: () => boolean;
-  readonly barred: () => Barred | null;
-  readonly whyNoLeader: () => string | null;
-  readonly explain: () => Explanation;
+  readonly core: RaftCore;
+  readonly registry: PeerRegistry;
+  readonly view: NodeView;
 }
 
 const RULES: Rules<ReadyOptions> = { timeoutMs: timeMs, signal };
@@ -55,17 +55,17 @@ export async function waitUntilReady(parts: ReadyParts, options: ReadyOptions): 
  *
  * @throws CordwoodError with the reason why this node will never have one
  */
-function hasLeader({ barred, hasLeader }: ReadyParts): boolean {
-  const never = barred();
+function hasLeader({ core, registry }: ReadyParts): boolean {
+  const never = registry.barred;
   if (never !== null) throw new CordwoodError(never.code, never.message);
-  return hasLeader();
+  return core.leader !== 0;
 }
 
-function notReady({ whyNoLeader, explain }: ReadyParts, timeoutMs: number): CordwoodError {
+function notReady({ view }: ReadyParts, timeoutMs: number): CordwoodError {
   const late = `the node is not ready after ${timeoutMs} ms`;
-  const why = whyNoLeader();
+  const why = view.whyNoLeader();
   if (why !== null) return new CordwoodError('NO_LEADER', `${late}: ${why}`);
-  const { healthy, summary } = explain();
+  const { healthy, summary } = view.explain();
   return new CordwoodError(
     'TIMEOUT',
     healthy ? `${late}: the leader has not confirmed a read` : `${late}: ${summary}`,

@@ -1,15 +1,14 @@
 import type { NodeId } from '../../core/types.ts';
 import type { NamedCall } from '../../machine/state-machine.ts';
-import type { Backup, BackupOptions } from './backup.ts';
-import type { LeaderInfo } from '../members/leader-watch.ts';
-import type { Explanation } from '../status/explain.ts';
-import type { Finding } from '../../util/finding.ts';
-import type { NodeMetrics } from '../status/metrics.ts';
 import type { PollOutcome } from '../../transport/certificates/polled-files.ts';
-import type { NodeOverview } from '../overview/node-overview.ts';
-import type { MergedStatus } from '../merged/merged-status.ts';
+import type { Finding } from '../../util/finding.ts';
 import type { Sink } from '../loop/sink.ts';
-import type { NodeStatus } from '../status/status.ts';
+import type { LeaderInfo } from '../members/leader-watch.ts';
+import type { MergedStatus } from '../merged/merged-status.ts';
+import type { NodeOverview } from '../overview/node-overview.ts';
+import type { Explanation } from '../status/explain.ts';
+import type { NodeMetrics, NodeStatus } from '../status/status.ts';
+import type { Backup, BackupOptions } from './backup.ts';
 
 /**
  * The interface of a node for the front door and in-process clients. `RaftNode` implements it; tests may provide a

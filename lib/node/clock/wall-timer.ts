@@ -22,7 +22,7 @@ export interface WallTimerParts {
   readonly core: Pick<RaftCore, 'role' | 'term' | 'termCommitted'>;
   readonly machine: Pick<StateMachine, 'calendar'>;
   readonly wallClocks: WallClocks;
-  readonly submit: (frames: Uint8Array, answers: Answers) => void;
+  readonly admission: { submit(frames: Uint8Array, start: number, end: number, answers: Answers): void };
 }
 
 /**
@@ -60,13 +60,14 @@ export class WallTimer {
   }
 
   #send(commands: readonly Uint8Array[], now: number): void {
-    const { core, submit } = this.#parts;
+    const { admission, core } = this.#parts;
     const frames = new ByteWriter(1024);
     for (const command of commands) encodeCommand(frames, 0, 0, 0, 0, command);
     const { term } = core;
     const out = new ByteWriter(1024);
     this.#sentTerm = term;
-    submit(frames.take(), {
+    const run = frames.take();
+    admission.submit(run, 0, run.length, {
       out,
       flush: () => {
         if (out.buffer[STATUS_AT] !== Status.ok) this.#pausedUntilMs = now + REFUSED_MS;

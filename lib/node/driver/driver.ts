@@ -2,284 +2,223 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { AppendAck, Message, NodeId } from '../../core/types.ts';
-import type { LogStore } from '../../log/log-store.ts';
+import type { DiskSpace } from '../../log/disk/space.ts';
+import type { LogDamage, LogStore, UnsyncedNames } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
+import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
-import { Activation } from '../members/activation.ts';
-import { Admission } from '../requests/admission.ts';
-import { Applier } from '../loop/applier.ts';
-import { BatchSize } from '../loop/batcher.ts';
+import type { Logger } from '../../util/logger.ts';
+import type { Runtime } from '../../util/runtime.ts';
+import { Admin } from '../api/admin.ts';
+import { Backups } from '../api/backup.ts';
+import { ClientRequests } from '../api/client-requests.ts';
+import type { Newcomers } from '../auto-id/newcomers.ts';
 import type { ClusterClock } from '../clock/cluster-clock.ts';
 import { WallClocks } from '../clock/wall-clocks.ts';
 import { WallTimer } from '../clock/wall-timer.ts';
-import { Forwarder } from '../requests/forwarder.ts';
-import { GiveWay } from '../loop/give-way.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import { LoopLoad, Pipeline } from '../loop/pipeline.ts';
-import { MachineTimer } from './machine-timer.ts';
-import { PeerSender } from '../loop/append-outbox.ts';
 import { AnswerCheck } from '../guards/answer-check.ts';
 import { CatchUp } from '../guards/catch-up.ts';
-import { Hibernation } from '../guards/hibernation.ts';
-import { MemoryGuard } from '../guards/memory-guard.ts';
-import type { ProcessMemory } from '../guards/process-memory.ts';
-import { Liveness } from '../guards/liveness.ts';
-import { PeerReports } from '../peers/peer-reports.ts';
-import { ReportSender } from '../guards/report-sender.ts';
-import type { DiskSpace } from '../../log/disk/space.ts';
-import { PendingReads } from '../requests/pending-reads.ts';
 import { Health } from '../guards/health.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
-import { Takers } from '../requests/takers.ts';
-import { WaitingQueries } from '../requests/waiting-queries.ts';
-import { ReadLevels } from '../requests/read-levels.ts';
+import { Hibernation } from '../guards/hibernation.ts';
+import { Liveness } from '../guards/liveness.ts';
+import { MemoryGuard } from '../guards/memory-guard.ts';
+import { Quarantine } from '../guards/quarantine.ts';
+import { ReportSender } from '../guards/report-sender.ts';
+import { SpaceGuard } from '../guards/space-guard.ts';
+import { PeerSender } from '../loop/append-outbox.ts';
+import { Applier } from '../loop/applier.ts';
+import { BatchSize } from '../loop/batcher.ts';
+import type { EntryCache } from '../loop/entry-cache.ts';
+import { everyStep } from '../loop/every-step.ts';
+import { GiveWay } from '../loop/give-way.ts';
+import { LoopLoad, Pipeline, type Proposals } from '../loop/pipeline.ts';
 import { RecordBuffer } from '../loop/record-buffer.ts';
 import { Replies } from '../loop/replies.ts';
-import { Quarantine } from '../guards/quarantine.ts';
-import { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
-import { Snapshots } from '../snapshots/snapshots.ts';
-import { SpaceGuard } from '../guards/space-guard.ts';
-import { RoleWatcher, type RoleWatcherEvents } from '../requests/role-watcher.ts';
 import { TurnLoop } from '../loop/turn-loop.ts';
+import { Activation } from '../members/activation.ts';
+import { LeaderWatch } from '../members/leader-watch.ts';
+import { Leadership } from '../members/leadership.ts';
+import { Membership } from '../members/membership.ts';
+import type { MergedFiles } from '../merged/merged-files.ts';
+import { Merged } from '../merged/merged.ts';
+import type { ResolvedOptions } from '../options/options.ts';
+import { NodeOverview } from '../overview/node-overview.ts';
+import { WriteReach } from '../overview/write-reach.ts';
+import { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
+import { mustKnowFeatures } from '../peers/features.ts';
+import type { Introduce } from '../peers/introduce.ts';
+import type { PeerRegistry } from '../peers/peer-registry.ts';
+import { PeerReports } from '../peers/peer-reports.ts';
+import { Autopilot } from '../replicas/autopilot.ts';
+import { Admission } from '../requests/admission.ts';
+import { Forwarder } from '../requests/forwarder.ts';
+import { PendingReads } from '../requests/pending-reads.ts';
+import { ReadLevels } from '../requests/read-levels.ts';
+import { RoleWatcher } from '../requests/role-watcher.ts';
+import { Takers } from '../requests/takers.ts';
+import { WaitingQueries } from '../requests/waiting-queries.ts';
+import { Snapshots } from '../snapshots/snapshots.ts';
+import type { Environment, NodeParts, PeerCertificates } from '../start/bootstrap.ts';
+import type { LogNews } from '../start/early-log-events.ts';
+import { Shutdown } from '../start/shutdown.ts';
+import { NodeView } from '../status/node-view.ts';
+import { MachineTimer } from './machine-timer.ts';
 
-export interface DriverParts {
-  readonly core: RaftCore;
-  readonly log: LogStore;
-  readonly transport: Transport;
-  readonly state: ReplicatedState;
-  readonly clock: ClusterClock;
+/** What a node has once its data is open, under the names by which its parts ask for it. */
+class Foundation {
   readonly options: ResolvedOptions;
-  readonly registry: PeerRegistry;
-  readonly ram?: ProcessMemory | undefined;
-  /** Why the node starts in quarantine; null or absent if it does not. */
-  readonly quarantine?: string | null;
-}
+  readonly opened: NodeParts;
 
-export interface DriverEvents extends RoleWatcherEvents {
-  /** Called when the node must stop, because its disk or its machine failed. */
-  failed(error: Error): void;
+  constructor(options: ResolvedOptions, opened: NodeParts) {
+    this.options = options;
+    this.opened = opened;
+  }
 }
 
 /**
- * Carries out what the core decides. A turn begins when everything that is ready has been read and given to the core.
- * Then the clock advances. Then the core's effects are drained once, with one write for each peer and one batch for the
- * log thread. Then committed entries are applied, and every sink that got answers is flushed once.
+ * All parts of a node, which together carry out what the core decides. `Turn` and `PeerEvents` drive them.
+ *
+ * A part is given this object, but knows it only by an interface of its own that names what it uses. Parts are built
+ * from top to bottom: a constructor may use only those above it, and calls no callback.
  */
-export class Driver {
-  readonly core: RaftCore;
-  readonly log: LogStore;
-  readonly transport: Transport;
-  readonly state: ReplicatedState;
-  readonly options: ResolvedOptions;
-  readonly registry: PeerRegistry;
-  readonly applier: Applier;
-  readonly peerSender: PeerSender;
-  readonly replies: Replies;
-  readonly reads: PendingReads;
-  readonly waiting: WaitingQueries;
-  readonly takers: Takers;
-  readonly forwarder: Forwarder;
-  readonly snapshots: Snapshots;
-  readonly quarantine: Quarantine;
-  readonly space: SpaceGuard;
-  readonly memory: MemoryGuard;
-  readonly catchUp: CatchUp;
-  readonly answers: AnswerCheck;
-  readonly reports: PeerReports = new PeerReports();
-  readonly reportSender: ReportSender;
-  readonly liveness: Liveness;
-  readonly hibernation: Hibernation;
-  readonly giveWay: GiveWay;
-  readonly pipeline: Pipeline;
-  readonly activation: Activation;
-  readonly machineTimer: MachineTimer;
-  readonly wallClocks: WallClocks;
-  readonly wallTimer: WallTimer;
-  readonly admission: Admission;
-  readonly health: Health;
-  readonly levels: ReadLevels;
-  readonly deadConnections: DeadConnectionDetector;
-  readonly loop: TurnLoop;
-  readonly records: RecordBuffer;
-  readonly roleWatcher: RoleWatcher;
+export class Driver extends Foundation implements LogNews {
+  readonly id: NodeId = this.options.id;
+  readonly runtime: Runtime = this.options.runtime;
+  readonly logger: Logger = this.options.logger;
+  readonly electionTimeoutMs: number = this.options.electionTimeoutMs;
+  readonly maxUncommittedBytes: number = this.options.maxUncommittedBytes;
+  readonly startedMs: number = this.runtime.now();
+
+  readonly clusterId: string = this.opened.clusterId;
+  readonly core: RaftCore = this.opened.core;
+  readonly log: LogStore = this.opened.log;
+  readonly transport: Transport = this.opened.transport;
+  readonly state: ReplicatedState = this.opened.state;
+  readonly machine: StateMachine = this.state.machine;
+  readonly clock: ClusterClock = this.opened.clock;
+  readonly registry: PeerRegistry = this.opened.registry;
+  readonly newcomers: Newcomers = this.opened.newcomers;
+  readonly environment: Environment = this.opened.environment;
+  readonly incarnation: string = this.environment.incarnation;
+  readonly certificates: PeerCertificates | undefined = this.environment.certificates;
+  readonly mergedFiles: MergedFiles | undefined = this.environment.merged;
+  readonly introduce: Introduce = (...args) => this.environment.introduce(...args);
+
+  /** Stops the node, because its disk or its machine failed. */
+  readonly failed = (error: Error): void => this.shutdown.fail(error);
+  /** Causes a turn. */
+  readonly wake = (): void => this.loop.wake();
+  readonly loop: TurnLoop = new TurnLoop(this.core, this.log, this.runtime, this.failed);
+  readonly replies: Replies = new Replies(this.id);
+
+  // The other nodes, and what guards this one.
   /** Peers whose control lane is up. */
   readonly connected: Set<NodeId> = new Set();
+  readonly reports: PeerReports = new PeerReports();
+  readonly deadConnections: DeadConnectionDetector = new DeadConnectionDetector(
+    this.transport,
+    this.electionTimeoutMs,
+  );
+  readonly liveness: Liveness = new Liveness(this);
+  readonly hibernation: Hibernation = new Hibernation(this.core, this.loop, this.electionTimeoutMs);
+  readonly health: Health = new Health(this);
+  readonly space: SpaceGuard = new SpaceGuard(this);
+  readonly memory: MemoryGuard = new MemoryGuard(this, this.environment.ram);
+  readonly answers: AnswerCheck = new AnswerCheck(this);
+  readonly catchUp: CatchUp = new CatchUp(this.core, this.state, this.options);
+  readonly reportSender: ReportSender = new ReportSender(this);
 
-  readonly #failed: (error: Error) => void;
+  // Entries, from the batch to the machine.
+  readonly records: RecordBuffer = new RecordBuffer(this.core.lastIndex + 1, this.clock);
+  readonly cache: EntryCache = this.records.cache;
+  readonly giveWay: GiveWay = new GiveWay({
+    runtime: this.runtime,
+    lastIndex: this.core.lastIndex,
+    cache: this.cache,
+    wake: this.wake,
+  });
+  readonly batchSize: BatchSize = new BatchSize(this.options.maxBatchBytes);
+  readonly pipeline: Pipeline = new Pipeline(
+    this.core,
+    this.records,
+    this.replies,
+    new LoopLoad(this.runtime),
+    this.batchSize,
+  );
+  readonly proposals: Proposals = this.pipeline.proposals;
+  readonly applier: Applier = new Applier(this, {
+    more: this.wake,
+    applied: (index) => this.answers.applied(index),
+    failed: this.failed,
+  });
+  readonly peerSender: PeerSender = new PeerSender(this.cache, this.log, this.transport, (index, error) => {
+    // If the entry is applied, a new snapshot replaces it. If not, this node has no other copy of it, and would keep
+    // leading without committing anything. So it stops: its next start finds out what is left of its log, and lets other
+    // nodes help.
+    if (index > this.applier.applied) this.failed(error);
+  });
+  readonly snapshots: Snapshots = new Snapshots(this);
+  readonly quarantine: Quarantine = new Quarantine(
+    this.core,
+    this.log,
+    this.options,
+    this.opened.quarantine,
+    this,
+  );
 
-  /**
-   * Builds the parts from the bottom up: each part gets others that are already complete. Callbacks (`failed`, `wake`)
-   * are not called while this runs.
-   */
-  constructor(
-    { core, log, transport, state, clock, options, registry, ram, quarantine = null }: DriverParts,
-    events: DriverEvents,
-  ) {
-    const { id, runtime, logger, electionTimeoutMs, maxBatchBytes, maxUncommittedBytes } = options;
-    const { connected, reports } = this;
-    const replies = new Replies(id);
-    const failed = (error: Error): void => {
-      events.failed(error);
-    };
-    const loop = new TurnLoop(core, log, runtime, failed);
-    const wake = (): void => {
-      loop.wake();
-    };
+  // Requests of clients, and those that the machine makes by itself.
+  readonly forwarder: Forwarder = new Forwarder(
+    this.transport,
+    this.replies,
+    this.runtime,
+    this.deadConnections,
+  );
+  readonly reads: PendingReads = new PendingReads(
+    this.replies,
+    this.runtime,
+    (token) => this.core.readLost(token),
+    this.maxUncommittedBytes,
+  );
+  readonly levels: ReadLevels = new ReadLevels(this);
+  readonly waiting: WaitingQueries = new WaitingQueries(this.core, this.state, this.replies);
+  readonly takers: Takers = new Takers(this);
+  readonly activation: Activation = new Activation(this);
+  readonly admission: Admission = new Admission(this);
+  readonly machineTimer: MachineTimer = new MachineTimer(this);
+  readonly wallClocks: WallClocks = new WallClocks(this);
+  readonly wallTimer: WallTimer = new WallTimer(this);
+  readonly merged: Merged = new Merged(this);
 
-    const liveness = new Liveness({ id, core, connected, reports, runtime });
-    const hibernation = new Hibernation(core, loop, electionTimeoutMs);
-    const health = new Health({ core, options, registry, reports, liveness, hibernation });
-    const space = new SpaceGuard({ core, options, reports, liveness, hibernation });
-    const memory = new MemoryGuard({ core, log, state, reports, connected, options }, ram, () => {
-      snapshots.ask();
-    });
-    const answers = new AnswerCheck({ core, state, reports, logger, failed });
+  // Leaders and members.
+  readonly leaderWatch: LeaderWatch = new LeaderWatch(this);
+  readonly leadership: Leadership = new Leadership(this);
+  readonly membership: Membership = new Membership(this);
+  readonly autopilot: Autopilot | null = this.options.place && new Autopilot(this, this.options.place);
+  readonly roleWatcher: RoleWatcher = new RoleWatcher(this, {
+    changed: () => {
+      this.catchUp.doubt();
+      this.leaderWatch.follow();
+      this.overview.followLeader(this.core.leader);
+    },
+    reconfigured: () => this.#followConfig(),
+  });
 
-    const records = new RecordBuffer(core.lastIndex + 1, clock);
-    const { cache } = records;
-    const giveWay = new GiveWay({ runtime, lastIndex: core.lastIndex, cache, wake });
-    const batchSize = new BatchSize(maxBatchBytes);
-    const pipeline = new Pipeline(core, records, replies, new LoopLoad(runtime), batchSize);
-    const { proposals } = pipeline;
-    const applier = new Applier(
-      { state, cache, log, proposals, replies, runtime, batchSize },
-      {
-        more: wake,
-        applied: (index) => {
-          answers.applied(index);
-        },
-        failed,
-      },
-    );
-    const peerSender = new PeerSender(cache, log, transport, (index, error) => {
-      // If the entry is applied, a new snapshot replaces it. If not, this node has no other copy of it, and would keep
-      // leading without committing anything. So it stops: its next start finds out what is left of its log, and lets
-      // other nodes help.
-      if (index > applier.applied) failed(error);
-    });
+  // What programs and operators ask of the node.
+  readonly view: NodeView = new NodeView(this);
+  readonly overview: NodeOverview = new NodeOverview(this);
+  readonly writeReach: WriteReach = new WriteReach(this);
+  readonly admin: Admin = new Admin(this);
+  readonly requests: ClientRequests = new ClientRequests(this);
+  readonly backups: Backups = new Backups(this);
+  readonly shutdown: Shutdown = new Shutdown(this);
 
-    const readLost = (token: number): void => {
-      core.readLost(token);
-    };
-    const reads = new PendingReads(replies, runtime, readLost, maxUncommittedBytes);
-    const deadConnections = new DeadConnectionDetector(transport, electionTimeoutMs);
-    const forwarder = new Forwarder(transport, replies, runtime, deadConnections);
-    const { machine } = state;
-    const { features } = options;
-    const activation = new Activation({
-      id,
-      core,
-      loop,
-      machine,
-      registry,
-      connected,
-      features,
-      graceMs: 3 * electionTimeoutMs,
+  constructor(options: ResolvedOptions, opened: NodeParts) {
+    super(options, opened);
+    this.replies.whyNoLeader = () => this.view.whyNoLeader();
+    this.newcomers.listen(({ succeeds }) => {
+      if (succeeds === this.incarnation) this.leadership.resign().catch(this.failed);
+      return {};
     });
-    const admission = new Admission({
-      core,
-      loop,
-      activation,
-      machine,
-      pipeline,
-      forwarder,
-      reads,
-      replies,
-      space,
-      memory,
-      hibernation,
-      giveWay,
-      id,
-      connected,
-      maxUncommittedBytes,
-      electionTimeoutMs,
-    });
-    const snapshots = new Snapshots({
-      core,
-      log,
-      state,
-      cache,
-      applier,
-      transport,
-      clock,
-      space,
-      options,
-      wake,
-      failed,
-    });
-
-    this.core = core;
-    this.log = log;
-    this.transport = transport;
-    this.state = state;
-    this.options = options;
-    this.registry = registry;
-    this.replies = replies;
-    this.loop = loop;
-    this.liveness = liveness;
-    this.hibernation = hibernation;
-    this.giveWay = giveWay;
-    this.health = health;
-    this.space = space;
-    this.memory = memory;
-    this.catchUp = new CatchUp(core, state, options);
-    this.answers = answers;
-    this.reportSender = new ReportSender({
-      core,
-      transport,
-      options,
-      space,
-      memory,
-      registry,
-      health,
-      answers,
-      reports,
-      connected,
-    });
-    this.records = records;
-    this.pipeline = pipeline;
-    this.applier = applier;
-    this.peerSender = peerSender;
-    this.reads = reads;
-    this.waiting = new WaitingQueries(core, state, replies);
-    this.takers = new Takers({ core, state, wake });
-    this.levels = new ReadLevels({ core, state, applier, options, registry });
-    this.deadConnections = deadConnections;
-    this.forwarder = forwarder;
-    this.activation = activation;
-    this.machineTimer = new MachineTimer({
-      core,
-      state,
-      clock,
-      pipeline,
-      hibernation,
-      space,
-      patienceMs: electionTimeoutMs,
-    });
-    this.wallClocks = new WallClocks({ id, core, clock, runtime, transport, registry, connected });
-    this.wallTimer = new WallTimer({
-      core,
-      machine,
-      wallClocks: this.wallClocks,
-      submit: (frames, answers) => {
-        admission.submit(frames, 0, frames.length, answers);
-      },
-    });
-    this.admission = admission;
-    this.snapshots = snapshots;
-    this.roleWatcher = new RoleWatcher(
-      { id, core, admission, pipeline, forwarder, peerSender, replies, snapshots },
-      events,
-    );
-    this.quarantine = new Quarantine(core, log, options, quarantine, { wake, failed });
-    this.#failed = failed;
-  }
-
-  /** Called when the log has checked how much space the disk has. */
-  hearOfSpace(space: DiskSpace): void {
-    if (!this.space.take(space)) return;
-    this.reportSender.send();
-    this.loop.wake();
   }
 
   /** Handles a message from a peer's core. `bytes` holds the records of an append, from `recordsAt` on. */
@@ -324,7 +263,7 @@ export class Driver {
    * Called when the write `ticket` is durable. `forMs`: how long it has been durable. `acked`: the last ticket whose
    * ack has left.
    */
-  durable(ticket: number, forMs: number, acked: number): void {
+  onDurable(ticket: number, forMs: number, acked: number): void {
     this.loop.wake();
     this.records.durableTicket = ticket;
     this.health.durable(ticket, forMs);
@@ -332,12 +271,43 @@ export class Driver {
       this.core.durable(ticket, acked);
     } catch (error) {
       // No turn would catch this error. A violated invariant must stop the node, not the process around it.
-      this.#failed(error as Error);
+      this.failed(error as Error);
     }
+  }
+
+  onFailure(error: Error): void {
+    this.failed(error);
+  }
+
+  onDamage(damage: LogDamage): void {
+    this.snapshots.renew(damage);
+  }
+
+  /** Called when the log has checked how much space the disk has. */
+  onSpace(space: DiskSpace): void {
+    if (!this.space.take(space)) return;
+    this.reportSender.send();
+    this.overview.followSpace(this.space.low);
+    this.loop.wake();
+  }
+
+  onUnsynced(where: UnsyncedNames): void {
+    const text =
+      'this file system cannot make file names durable: after a power cut, files created shortly before it may ' +
+      'be missing. Keep the data on a local disk';
+    this.logger.warn({ ...where }, text);
+    this.view.addFindings(() => [{ topic: 'disk', code: 'SETUP', severity: 'warning', message: text }]);
+  }
+
+  /** Transfers leadership, if this node has it. A replica first leaves the cluster, if that is due. */
+  async resign(): Promise<void> {
+    if (this.autopilot !== null) await this.autopilot.leave();
+    await this.leadership.resign();
   }
 
   /** Ends all turns. Every waiting client gets a correct answer about the outcome of its request. */
   stop(message: string): void {
+    this.autopilot?.close();
     if (this.loop.stopped) return;
     try {
       this.#settleAll(message);
@@ -350,6 +320,15 @@ export class Driver {
     }
   }
 
+  /** Closes the connections and the log, and releases the directory. */
+  release(): Promise<void> {
+    return everyStep([
+      () => this.merged.close(),
+      () => this.opened.close(),
+      () => this.options.place?.release(),
+    ]);
+  }
+
   #settleAll(message: string): void {
     this.pipeline.abandon(message);
     this.pipeline.refuseAll(Status.shuttingDown, message);
@@ -360,5 +339,17 @@ export class Driver {
     if (this.core.leader !== 0) this.forwarder.lost(this.core.leader);
     this.replies.flush();
     this.transport.flush();
+  }
+
+  #followConfig(): void {
+    const { config, configIndex } = this.core;
+    this.overview.followMembers();
+    this.registry.follow(config, configIndex);
+    try {
+      mustKnowFeatures(config, this.options.features);
+      this.environment.useFeatures?.(config.features ?? []);
+    } catch (error) {
+      this.failed(error as Error);
+    }
   }
 }

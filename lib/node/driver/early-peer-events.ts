@@ -1,7 +1,7 @@
 import type { Lane } from '../../../protocol/constants.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { TransportEvents } from '../../transport/transport.ts';
-import type { PeerLanes } from './peer-lanes.ts';
+import type { PeerEvents } from './peer-events.ts';
 import type { Logger } from '../../util/logger.ts';
 
 /**
@@ -10,14 +10,14 @@ import type { Logger } from '../../util/logger.ts';
  */
 export class EarlyPeerEvents implements TransportEvents {
   readonly #logger: Logger;
-  #lanes: PeerLanes | null = null;
+  #lanes: PeerEvents | null = null;
 
   constructor(logger: Logger) {
     this.#logger = logger;
   }
 
   /** Reports all further events to `lanes`. */
-  open(lanes: PeerLanes): void {
+  open(lanes: PeerEvents): void {
     this.#lanes = lanes;
   }
 

@@ -13,7 +13,7 @@ export interface MachineTimerParts {
   readonly hibernation: Hibernation;
   readonly space: SpaceGuard;
   /** How late an entry may be before a follower checks whether the leader is alive. */
-  readonly patienceMs: number;
+  readonly electionTimeoutMs: number;
 }
 
 /** Longest wait between two checks of the clocks, because timers stand still while the machine sleeps. */
@@ -50,13 +50,13 @@ export class MachineTimer {
 
   /** Returns when the machine needs the next turn, on the node's own clock. */
   nextTurnMs(now: number): number {
-    const { clock, core, patienceMs, state } = this.#parts;
+    const { clock, core, electionTimeoutMs, state } = this.#parts;
     const { dueMs } = state;
     if (dueMs === null) return Infinity;
     const waitMs = dueMs - clock.read();
     if (waitMs > 0) return now + Math.min(waitMs, LONGEST_MS);
     if (core.role !== 'leader')
-      return this.#missedMs === dueMs ? Infinity : now + Math.max(0, waitMs + patienceMs);
+      return this.#missedMs === dueMs ? Infinity : now + Math.max(0, waitMs + electionTimeoutMs);
     return this.#mayPropose() ? now : Infinity;
   }
 
@@ -71,7 +71,7 @@ export class MachineTimer {
   }
 
   #isMissed(dueMs: number, lateMs: number): boolean {
-    const { core, patienceMs } = this.#parts;
-    return core.role !== 'leader' && lateMs >= patienceMs && this.#missedMs !== dueMs;
+    const { core, electionTimeoutMs } = this.#parts;
+    return core.role !== 'leader' && lateMs >= electionTimeoutMs && this.#missedMs !== dueMs;
   }
 }

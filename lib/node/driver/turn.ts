@@ -9,16 +9,6 @@ import { TurnTimer } from '../loop/turn-timer.ts';
 /** Pause between two checks of clients that did not take their answers. */
 const STALLED_READS_MS = 5;
 
-/** An observer of a node's turns. */
-export interface TurnObserver {
-  /** Called once in each turn. */
-  turn(nowMs: number): void;
-  /** Called when the process has just been stalled for `lateMs`. */
-  stalled(nowMs: number, lateMs: number): void;
-  /** Called when there are no more turns. */
-  end(): void;
-}
-
 /**
  * One turn of a node, in this order: the clock advances; waiting requests are proposed and waiting reads are asked; the
  * core's effects are drained once, with one write for each peer and one batch for the log thread; committed entries are
@@ -27,15 +17,13 @@ export interface TurnObserver {
  */
 export class Turn implements TurnSteps {
   readonly #driver: Driver;
-  readonly #observer: TurnObserver;
   readonly #timer: TurnTimer;
   readonly #sends: SendEpochs;
   #sweepDueMs = 0;
 
-  constructor(driver: Driver, observer: TurnObserver) {
+  constructor(driver: Driver) {
     this.#driver = driver;
     this.#sends = new SendEpochs(driver.transport);
-    this.#observer = observer;
     this.#timer = new TurnTimer(
       driver.options.runtime,
       (now) => {
@@ -77,7 +65,9 @@ export class Turn implements TurnSteps {
     if (driver.reportSender.isUrgent) driver.reportSender.send();
     if (now >= this.#sweepDueMs) this.#sweep(now);
     this.#releaseMemory();
-    this.#observer.turn(now);
+    driver.overview.turn(now);
+    driver.merged.turn();
+    driver.writeReach.turn(now);
     replies.flush();
     transport.flush();
     driver.admission.turn();
@@ -107,7 +97,7 @@ export class Turn implements TurnSteps {
   /** Called when there are no more turns. */
   cancel(): void {
     this.#timer.cancel();
-    this.#observer.end();
+    this.#driver.overview.close();
   }
 
   #advanceClock(now: number): void {
@@ -218,7 +208,7 @@ export class Turn implements TurnSteps {
     if (lateMs <= options.heartbeatMs / 2) return false;
     core.stalled();
     health.stalled(lateMs);
-    this.#observer.stalled(now, lateMs);
+    this.#driver.overview.recorder.stalled(now, lateMs);
     deadConnections.stalled(lateMs);
     return true;
   }

@@ -49,6 +49,8 @@ interface GuardedNode {
   readonly reports: PeerReports;
   readonly connected: ReadonlySet<NodeId>;
   readonly options: Pick<ResolvedOptions, 'maxMemoryBytes' | 'logger' | 'runtime'>;
+  readonly snapshots: { ask(): void };
+  readonly merged: { readonly open: { readonly data: { readonly bytes: number } } | null };
 }
 
 /**
@@ -60,11 +62,8 @@ interface GuardedNode {
  * writes its own. Data in the heap must fit three times, because it is encoded in between.
  */
 export class MemoryGuard {
-  /** Returns the size of the merged data, which is not in snapshots. */
-  mergedBytes: () => number = () => 0;
   readonly #node: GuardedNode;
   readonly #memory: ProcessMemory | undefined;
-  readonly #askSnapshot: () => void;
   #status: MemoryStatus | undefined;
   /** What the process holds that is not the node's data. */
   #foreign: HeldMemory;
@@ -79,10 +78,9 @@ export class MemoryGuard {
   #probedFill = 0;
 
   /** Without `memory`, as in the simulator, only the reports of other nodes count. */
-  constructor(node: GuardedNode, memory: ProcessMemory | undefined, askSnapshot: () => void) {
+  constructor(node: GuardedNode, memory: ProcessMemory | undefined) {
     this.#node = node;
     this.#memory = memory;
-    this.#askSnapshot = askSnapshot;
     this.#foreign = memory?.atStart ?? { heap: 0, buffers: 0 };
   }
 
@@ -174,7 +172,12 @@ export class MemoryGuard {
   /** Changes with the data, and at the end of a snapshot, which holds on to what was removed. */
   get #version(): string {
     const { log, state } = this.#node;
-    return `${state.appliedIndex} ${this.mergedBytes()} ${log.snapshots.latest?.meta.index}`;
+    return `${state.appliedIndex} ${this.#mergedBytes} ${log.snapshots.latest?.meta.index}`;
+  }
+
+  /** Merged data is not in snapshots. */
+  get #mergedBytes(): number {
+    return this.#node.merged.open?.data.bytes ?? 0;
   }
 
   #collect(memory: ProcessMemory, nowMs: number): HeldMemory {
@@ -187,8 +190,8 @@ export class MemoryGuard {
     this.#collected = { ms: nowMs, version: this.#version, fill };
     if (this.#probe === null && fill >= Math.max(LOW_FILL, 1.1 * this.#probedFill)) {
       this.#probedFill = fill;
-      this.#probe = { index: state.appliedIndex, held, mergedBytes: this.mergedBytes() };
-      this.#askSnapshot();
+      this.#probe = { index: state.appliedIndex, held, mergedBytes: this.#mergedBytes };
+      this.#node.snapshots.ask();
     }
     return held;
   }

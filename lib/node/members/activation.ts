@@ -4,11 +4,12 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
 import { CLUSTER_FEATURES, isSinceRelease2, RELEASE_2, REVISIONS, TIMERS } from '../../machine/features.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import { waitUntil } from '../loop/wait-until.ts';
 import { checkOptions, flag, signal, timeMs } from '../../util/check-options.ts';
 import type { Finding } from '../../util/finding.ts';
+import type { TurnLoop } from '../loop/turn-loop.ts';
+import { waitUntil } from '../loop/wait-until.ts';
+import type { ResolvedOptions } from '../options/options.ts';
+import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { mustLead, untilCommitted } from './config-change.ts';
 
 export interface ActivationOptions {
@@ -33,7 +34,7 @@ export interface ActivationRefusal {
   readonly message: string;
 }
 
-export interface ActivationParts {
+interface ActivationParts {
   readonly id: NodeId;
   readonly core: RaftCore;
   readonly loop: TurnLoop;
@@ -41,10 +42,7 @@ export interface ActivationParts {
   readonly registry: PeerRegistry;
   /** Peers whose control lane is up. */
   readonly connected: ReadonlySet<NodeId>;
-  /** The features that this node supports. */
-  readonly features: readonly string[];
-  /** How long members may take to connect after this node has begun to lead. */
-  readonly graceMs: number;
+  readonly options: Pick<ResolvedOptions, 'features' | 'electionTimeoutMs'>;
 }
 
 /**
@@ -113,10 +111,10 @@ export class Activation {
 
   /** Reports what keeps features from being active: members that are older, or an upgrade that nobody has ended. */
   findings(): Finding[] {
-    const { core, features, id: own } = this.#parts;
+    const { core, options, id: own } = this.#parts;
     const others = core.config.members.map(({ id }) => id).filter((id) => id !== own);
     const older = others.flatMap((peer): Finding[] => {
-      const lacking = features.filter((feature) => this.#lacks(peer, feature));
+      const lacking = options.features.filter((feature) => this.#lacks(peer, feature));
       if (lacking.length === 0) return [];
       const message = `node ${peer} runs an older version, so ${lacking.join(', ')} cannot be used yet`;
       return [{ topic: 'members', code: 'OLDER_MEMBER', severity: 'info', message, peer }];
@@ -174,7 +172,8 @@ export class Activation {
 
   /** The features of this node that change anything: a machine without features or timers needs no revisions. */
   get #useful(): readonly string[] {
-    const { features, machine } = this.#parts;
+    const { machine } = this.#parts;
+    const { features } = this.#parts.options;
     return machine.tick === undefined && machine.features === undefined ? CLUSTER_FEATURES : features;
   }
 
@@ -209,7 +208,8 @@ export class Activation {
   #serve(name: string): ActivationRefusal | null {
     this.#follow();
     if (this.#served.has(name)) return null;
-    const { features, machine } = this.#parts;
+    const { machine } = this.#parts;
+    const { features } = this.#parts.options;
     // The feature of a part also needs the part itself.
     const names = name.split('.').map((_, i, words) => words.slice(0, i + 1).join('.'));
     const implied = [REVISIONS, ...(machine.tick === undefined ? [] : [TIMERS])];
@@ -221,7 +221,7 @@ export class Activation {
 
   /** Returns which members prevent `features` from being activated, and why; null if none does. */
   #objectionTo(features: readonly string[]): ActivationRefusal | null {
-    const { id: own, core, connected, graceMs, loop, registry } = this.#parts;
+    const { id: own, core, connected, loop, options, registry } = this.#parts;
     if (core.term !== this.#ledTerm) {
       this.#ledTerm = core.term;
       this.#ledSinceMs = loop.now;
@@ -237,7 +237,8 @@ export class Activation {
       const message =
         `"${name}" is not active yet, and cannot be activated while ${nodes(away)} cannot be reached, because a node ` +
         'may return with an older version. Try again when all nodes run; "cordwood activate" then prevents this for good';
-      const isNew = loop.now - this.#ledSinceMs < graceMs;
+      // Members need a moment to connect to a node that has just begun to lead.
+      const isNew = loop.now - this.#ledSinceMs < 3 * options.electionTimeoutMs;
       return { status: isNew ? Status.busy : Status.unsupported, message };
     }
     const older = others.filter((id) => {

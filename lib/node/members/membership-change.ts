@@ -5,8 +5,10 @@ import type { Config, Index, Member, NodeId } from '../../core/types.ts';
 import { QUORUMS } from '../../machine/features.ts';
 import type { Hibernation } from '../guards/hibernation.ts';
 import type { Liveness } from '../guards/liveness.ts';
+import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import { type WaitLimits, waitUntil } from '../loop/wait-until.ts';
+import type { PeerReports } from '../peers/peer-reports.ts';
 import type { Activation } from './activation.ts';
 import {
   changeConfig,
@@ -61,9 +63,9 @@ export interface ChangeParts extends ProbeParts {
   readonly liveness: Liveness;
   readonly activation: Pick<Activation, 'activate' | 'objectionTo'>;
   /** Makes sure that no merged data is lost with a member that is removed. */
-  collectMerged(member: NodeId, waiting: WaitLimits): Promise<void>;
-  /** Whether a node has not reported that its disk is nearly full. */
-  hasRoom(id: NodeId): boolean;
+  readonly merged: { collect(member: NodeId, waiting: WaitLimits): Promise<void> };
+  readonly space: Pick<SpaceGuard, 'low'>;
+  readonly reports: PeerReports;
 }
 
 const DEFAULT_TIMEOUT_MS = 60_000;
@@ -85,7 +87,7 @@ export class MembershipChange {
 
   /** `targetOf` returns the new members, given those in force. It is called when no other change is in progress. */
   async run(targetOf: (config: Config) => MembershipTarget): Promise<ChangeResult> {
-    const { activation, core, hibernation } = this.#parts;
+    const { activation, core, hibernation, id: own, reports, space } = this.#parts;
     const { dryRun, expectedConfigIndex, force } = this.#options;
     await this.#begin(targetOf);
     if (core.termCommitted) await this.#settle();
@@ -96,7 +98,7 @@ export class MembershipChange {
     await hibernation.confirmLiveness(this.#options.signal);
     if (force !== true) {
       checkVoters(plan, core.config, (id) => this.#willVote(plan, id));
-      checkRoom(plan, core.config, (id) => this.#parts.hasRoom(id));
+      checkRoom(plan, core.config, (id) => !(id === own ? space : reports.of(id))?.low);
     }
     const objection = plan.needsQuorums ? activation.objectionTo([QUORUMS]) : null;
     if (objection !== null) throw new CordwoodError('UNSUPPORTED', objection.message);
@@ -104,7 +106,7 @@ export class MembershipChange {
     if (force !== true) {
       const kept = new Set([...plan.voters, ...plan.learners]);
       for (const { id } of core.config.members)
-        if (!kept.has(id)) await this.#parts.collectMerged(id, this.#waiting);
+        if (!kept.has(id)) await this.#parts.merged.collect(id, this.#waiting);
     }
     const configIndex = plan.needsQuorums ? await this.#activateQuorums(plan) : plan.configIndex;
     await this.#carryOut({ ...plan, configIndex }, members);

@@ -28,7 +28,7 @@ import { OpenMerged } from './open-merged.ts';
 
 export interface MergedParts {
   /** Undefined if this node cannot have merged data. */
-  readonly files: MergedFiles | undefined;
+  readonly mergedFiles: MergedFiles | undefined;
   readonly options: Pick<ResolvedOptions, 'id' | 'runtime' | 'logger' | 'electionTimeoutMs'>;
   readonly core: RaftCore;
   readonly loop: TurnLoop;
@@ -92,7 +92,7 @@ export class Merged {
 
   /** Reads the data that this node already has. */
   async start(): Promise<void> {
-    if (this.#parts.files?.exists() === true) await this.#begin(this.#parts.files);
+    if (this.#parts.mergedFiles?.exists() === true) await this.#begin(this.#parts.mergedFiles);
   }
 
   /** Handles a client's request: one whole frame, whose header has been checked. */
@@ -157,7 +157,7 @@ export class Merged {
 
   /** Returns the state of the merged data; null if there is none and none can be accepted. */
   status(): MergedStatus | null {
-    const { connected, core, files, options } = this.#parts;
+    const { connected, core, mergedFiles: files, options } = this.#parts;
     if (files === undefined) return null;
     const open = this.#open;
     const peers = this.#peers();
@@ -229,14 +229,14 @@ export class Merged {
   /** Returns why a request cannot wait until the data is open. */
   #refusalToWait(): WriteRefusal | null {
     if (this.#isClosed) return STOPPING;
-    if (this.#parts.files === undefined)
+    if (this.#parts.mergedFiles === undefined)
       return { status: Status.unsupported, message: 'this node can have no merged data' };
     if (this.#waitingBytes <= MAX_WAITING_BYTES) return null;
     return { status: Status.busy, message: 'too many requests wait until the merged data is open' };
   }
 
   #openSoon(): void {
-    const { files, failed } = this.#parts;
+    const { mergedFiles: files, failed } = this.#parts;
     if (this.#opening !== null || files === undefined) return;
     this.#opening = this.#begin(files);
     this.#opening.catch(failed);

@@ -35,6 +35,10 @@ export interface KnownSummary {
 /**
  * The other nodes' descriptions of themselves. They are requested only while somebody looks at the cluster through this
  * node.
+ *
+ * Asking each node for its status and explanation with admin requests would take less code, but cannot replace this:
+ * released nodes send `watch` and expect summaries; a question each second would keep an idle cluster awake; and a node
+ * that this one cannot reach, which is when somebody looks, is heard only through a third. `WriteReach` needs that, too.
  */
 export class KnownNodes {
   readonly #parts: KnownNodesParts;

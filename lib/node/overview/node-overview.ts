@@ -1,34 +1,15 @@
 import type { NodeSummary } from '../../../protocol/peer/peer-summary.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { LogStore } from '../../log/log-store.ts';
-import type { Transport } from '../../transport/transport.ts';
-import type { Runtime } from '../../util/runtime.ts';
 import type { MembersView } from '../members/members-view.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
-import type { Explanation } from '../status/explain.ts';
+import type { DescribedNode } from '../status/described-node.ts';
 import type { NodeView } from '../status/node-view.ts';
-import type { NodeStatus } from '../status/status.ts';
 import { EventLog } from './event-log.ts';
-import { KnownNodes, type KnownSummary } from './known-nodes.ts';
+import { KnownNodes, type KnownNodesParts, type KnownSummary } from './known-nodes.ts';
 import { type Measured, Recorder } from './recorder.ts';
 import { SUMMARY_EVERY_MS, SummarySender } from './summary-sender.ts';
 
-export interface NodeOverviewParts {
-  readonly id: NodeId;
-  readonly core: RaftCore;
-  readonly log: Pick<LogStore, 'stats'>;
-  readonly runtime: Runtime;
-  readonly transport: Transport;
-  readonly registry: Pick<PeerRegistry, 'factsOf'>;
-  /** Peers whose control lane is up. */
-  readonly connected: ReadonlySet<NodeId>;
-  readonly view: NodeView;
-  /** The certificates for connections with other nodes. */
-  readonly certificates:
-    { readonly current: { readonly validTo: number; readonly cluster: string | null } } | undefined;
-  readonly measure: () => Measured;
-}
+type ViewedNode = DescribedNode & KnownNodesParts & { readonly view: NodeView };
 
 /** Another node, as this one knows it. */
 export interface KnownNode {
@@ -51,7 +32,7 @@ export class NodeOverview {
   readonly sender: SummarySender;
   /** When the certificate for clients expires. Set by the server in front of the node. */
   clientCertificateUntil: () => number | undefined = () => undefined;
-  readonly #parts: NodeOverviewParts;
+  readonly #parts: ViewedNode;
   readonly #startedAt: number;
   readonly #heardMs = new Map<NodeId, number>();
   #leader: NodeId = 0;
@@ -59,11 +40,11 @@ export class NodeOverview {
   #quarantined = false;
   #isLow = false;
 
-  constructor(parts: NodeOverviewParts) {
-    const { id, core, runtime, measure } = parts;
+  constructor(parts: ViewedNode) {
+    const { id, core, runtime } = parts;
     this.#parts = parts;
     this.events = new EventLog(runtime);
-    this.recorder = new Recorder(runtime, measure);
+    this.recorder = new Recorder(runtime, () => measureNode(parts));
     this.known = new KnownNodes(parts);
     this.sender = new SummarySender({
       runtime,
@@ -132,18 +113,34 @@ export class NodeOverview {
     return this.#parts.view.members();
   }
 
+  /** Describes this node for other nodes, and for people who look at the cluster. */
   own(): NodeSummary {
     const { certificates, log, view } = this.#parts;
-    return ownSummary({
-      status: view.status(),
-      explanation: view.explain(),
-      snapshotBytes: log.stats.snapshotBytes,
-      syncMs: this.recorder.figure('syncMs'),
-      certificatesUntil: [certificates?.current.validTo, this.clientCertificateUntil()].filter(
-        (until) => until !== undefined,
-      ),
+    const status = view.status();
+    const syncMs = this.recorder.figure('syncMs');
+    const certificatesUntil = [certificates?.current.validTo, this.clientCertificateUntil()].filter(
+      (until) => until !== undefined,
+    );
+    return {
+      id: status.id,
+      role: status.role,
+      term: status.term,
+      leader: status.leader ?? 0,
+      appliedIndex: status.appliedIndex,
+      clientAddress: status.clientAddress,
+      connected: status.peers.filter(({ connected }) => connected).map(({ id }) => id),
+      diskFreeBytes: status.diskFreeBytes,
+      diskUsedBytes: status.logBytes + log.stats.snapshotBytes,
+      syncUs: Number.isNaN(syncMs) ? 0 : Math.max(1, Math.round(syncMs * 1000)),
+      version: status.version,
+      certificateUntil: certificatesUntil.length === 0 ? 0 : Math.round(Math.min(...certificatesUntil)),
       startedAt: this.#startedAt,
-    });
+      quarantine: status.quarantine ?? '',
+      findings: view
+        .explain()
+        .findings.filter(({ code }) => !KNOWN_OTHERWISE.includes(code))
+        .map(({ code, topic, severity, message, peer }) => ({ code, topic, severity, message, peer })),
+    };
   }
 
   /** Records the seconds that have passed, even if there was no turn since. Call it before you read the recorder. */
@@ -206,39 +203,17 @@ function votersOf({ config }: Pick<RaftCore, 'config'>): string {
 /** Findings that a summary already contains in another form. */
 const KNOWN_OTHERWISE: readonly string[] = ['LEADS', 'FOLLOWS'];
 
-/** The data from which a node's summary of itself is made. */
-interface SummarySources {
-  readonly status: NodeStatus;
-  readonly explanation: Explanation;
-  readonly snapshotBytes: number;
-  /** Median time of the writes to disk in the last second; NaN if there were none. */
-  readonly syncMs: number;
-  /** When each of the node's certificates expires, in milliseconds since 1970. */
-  readonly certificatesUntil: readonly number[];
-  /** In milliseconds since 1970. */
-  readonly startedAt: number;
-}
-
-/** Describes this node for other nodes, and for people who look at the cluster. */
-function ownSummary(sources: SummarySources): NodeSummary {
-  const { status, explanation, snapshotBytes, syncMs, certificatesUntil } = sources;
+/** Returns the current figures of a node, and forgets the durations of its writes so far. */
+export function measureNode(node: DescribedNode): Measured {
+  const { admission, applier, core, health, pipeline, reads, space, state } = node;
   return {
-    id: status.id,
-    role: status.role,
-    term: status.term,
-    leader: status.leader ?? 0,
-    appliedIndex: status.appliedIndex,
-    clientAddress: status.clientAddress,
-    connected: status.peers.filter(({ connected }) => connected).map(({ id }) => id),
-    diskFreeBytes: status.diskFreeBytes,
-    diskUsedBytes: status.logBytes + snapshotBytes,
-    syncUs: Number.isNaN(syncMs) ? 0 : Math.max(1, Math.round(syncMs * 1000)),
-    version: status.version,
-    certificateUntil: certificatesUntil.length === 0 ? 0 : Math.round(Math.min(...certificatesUntil)),
-    startedAt: sources.startedAt,
-    quarantine: status.quarantine ?? '',
-    findings: explanation.findings
-      .filter(({ code }) => !KNOWN_OTHERWISE.includes(code))
-      .map(({ code, topic, severity, message, peer }) => ({ code, topic, severity, message, peer })),
+    writes: state.frames,
+    commit: pipeline.proposals.latency.recent.take(),
+    sync: health.sync.recent.take(),
+    waitingBytes: admission.uncommittedBytes + reads.asideBytes,
+    behind: core.commitIndex - applier.applied,
+    commitIndex: core.commitIndex,
+    lastIndex: core.lastIndex,
+    diskFreeBytes: space.freeBytes,
   };
 }

@@ -14,7 +14,7 @@ export interface WriteReachParts {
   readonly core: Pick<RaftCore, 'role' | 'config' | 'transferring' | 'transfer'>;
   readonly liveness: Pick<Liveness, 'canVote'>;
   readonly hibernation: Pick<Hibernation, 'knowsIfLive'>;
-  readonly known: Pick<KnownNodes, 'look' | 'of'>;
+  readonly overview: { readonly known: KnownNodes };
   readonly electionTimeoutMs: number;
   readonly logger: Logger;
 }
@@ -39,7 +39,7 @@ export class WriteReach {
   /** Called in each turn, so it must be cheap. */
   turn(now: number): void {
     if (now < this.#checkDueMs) return;
-    const { core, electionTimeoutMs, hibernation, known, liveness, logger } = this.#parts;
+    const { core, electionTimeoutMs, hibernation, liveness, logger, overview } = this.#parts;
     this.#checkDueMs = now + electionTimeoutMs / 4;
     if (core.role !== 'leader' || canWrite(core.config, (id) => liveness.canVote(id))) {
       this.#sinceMs = Infinity;
@@ -48,7 +48,7 @@ export class WriteReach {
     this.#sinceMs = Math.min(this.#sinceMs, now);
     // The connections may have been lost only just now, or may still be in the making.
     if (now - this.#sinceMs < electionTimeoutMs || now < this.#handOverDueMs || core.transferring) return;
-    known.look();
+    overview.known.look();
     const target = core.config.voters.find((id) => this.#canLead(id));
     if (target === undefined || !hibernation.knowsIfLive(target)) return;
     this.#handOverDueMs = now + PAUSE * electionTimeoutMs;
@@ -70,7 +70,8 @@ export class WriteReach {
    * began.
    */
   #areConnected(id: NodeId, other: NodeId): boolean {
-    const { id: own, known, liveness } = this.#parts;
+    const { id: own, liveness } = this.#parts;
+    const { known } = this.#parts.overview;
     if (known.of(id)?.summary.connected.includes(other) !== true) return false;
     if (other === own || liveness.canVote(other)) return true;
     const heard = known.of(other);

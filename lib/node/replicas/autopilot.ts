@@ -19,7 +19,6 @@ import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { type Change, nextChanges, type Replica, type Situation } from './next-changes.ts';
 
 export interface AutopilotParts {
-  readonly place: ReplicaPlace;
   readonly options: ResolvedOptions;
   readonly incarnation: string;
   readonly core: RaftCore;
@@ -28,7 +27,7 @@ export interface AutopilotParts {
   readonly newcomers: Newcomers;
   readonly registry: Pick<PeerRegistry, 'barred'>;
   readonly introduce: Introduce;
-  readonly fail: (error: Error) => void;
+  readonly failed: (error: Error) => void;
 }
 
 /** The times below are counted in election timeouts. */
@@ -47,6 +46,7 @@ const LEAVING_FOR = 2;
  */
 export class Autopilot {
   readonly #parts: AutopilotParts;
+  readonly #place: ReplicaPlace;
   readonly #closed = new AbortController();
   readonly #silentSinceMs = new Map<NodeId, number>();
   readonly #leavingUntilMs = new Map<NodeId, number>();
@@ -55,7 +55,8 @@ export class Autopilot {
   #recentIndex: Index = Infinity;
   #cancelTimer: () => void = () => undefined;
 
-  constructor(parts: AutopilotParts) {
+  constructor(parts: AutopilotParts, place: ReplicaPlace) {
+    this.#place = place;
     this.#parts = parts;
     // All members are asked at once.
     setMaxListeners(0, this.#closed.signal);
@@ -63,7 +64,7 @@ export class Autopilot {
     this.#lookLater();
     announce({
       node: { id: parts.options.id, incarnation: parts.incarnation, peerAddress: parts.options.peerAddress },
-      addresses: [...parts.place.others, ...parts.core.config.members.map(({ peerAddress }) => peerAddress)],
+      addresses: [...place.others, ...parts.core.config.members.map(({ peerAddress }) => peerAddress)],
       runtime: parts.options.runtime,
       signal: this.#closed.signal,
       isWaiting: () => !this.#isKnownHere(),
@@ -71,14 +72,14 @@ export class Autopilot {
       onAnswers: (answers) => {
         const { id } = parts.options;
         if (answers.some(({ config }) => config.retired?.includes(id) === true))
-          parts.fail(new CordwoodError('NODE_REMOVED', removedReplica(id)));
+          parts.failed(new CordwoodError('NODE_REMOVED', removedReplica(id)));
       },
-    }).catch(parts.fail);
+    }).catch(parts.failed);
   }
 
   close(): void {
-    const { core, place } = this.#parts;
-    place.noteVoters(core.config, core.configIndex);
+    const { core } = this.#parts;
+    this.#place.noteVoters(core.config, core.configIndex);
     this.#closed.abort();
     this.#cancelTimer();
   }
@@ -89,9 +90,9 @@ export class Autopilot {
    * so, too, because it might be about to get a vote.
    */
   async leave(): Promise<void> {
-    const { core, introduce, options, place } = this.#parts;
+    const { core, introduce, options } = this.#parts;
     const { id, electionTimeoutMs, runtime } = options;
-    const isAwaited = place.hasSuccessor && isVoter(core.config, id);
+    const isAwaited = this.#place.hasSuccessor && isVoter(core.config, id);
     if (isAwaited || core.config.learners.length === 0) return;
     const deadlineMs = runtime.now() + electionTimeoutMs;
     const request = { leaves: id };
@@ -110,11 +111,12 @@ export class Autopilot {
 
   /** Says what the replicas cannot mend by themselves. */
   findings(): Finding[] {
-    const { core, liveness, options, place } = this.#parts;
+    const { core, liveness, options } = this.#parts;
     const messages = [...this.#refused.values()].map(({ message }) => message);
     const silent = core.config.voters.filter((id) => !liveness.isLive(id));
     if (core.leader === 0 && 2 * silent.length >= core.config.voters.length && silent.length > 0) {
-      const restart = isVoter(core.config, options.id) || place.hasSuccessor ? '' : ', or restart this one';
+      const restart =
+        isVoter(core.config, options.id) || this.#place.hasSuccessor ? '' : ', or restart this one';
       messages.push(
         `no replica can get a vote while the voters ${silent.join(', ')} are away: start replicas with their data` +
           `${restart}. If that data is lost, stop all replicas and run cordwood recover (docs/recovery.md, “Quorum lost”)`,
@@ -161,14 +163,14 @@ export class Autopilot {
   }
 
   #look(): void {
-    const { core, fail, options, place, registry } = this.#parts;
+    const { core, failed, options, registry } = this.#parts;
     const { barred } = registry;
     if (barred !== null) {
       const isRemoved = barred.code === 'NODE_REMOVED';
-      fail(new CordwoodError(barred.code, isRemoved ? removedReplica(options.id) : barred.message));
+      failed(new CordwoodError(barred.code, isRemoved ? removedReplica(options.id) : barred.message));
       return;
     }
-    place.noteVoters(core.config, core.configIndex);
+    this.#place.noteVoters(core.config, core.configIndex);
     if (core.role === 'leader') {
       this.#steer();
       this.#recentIndex = core.commitIndex;
@@ -188,28 +190,28 @@ export class Autopilot {
     for (const text of this.#refused.keys())
       if (!changes.some((change) => change.text === text)) this.#refused.delete(text);
     const change = changes.find(({ text }) => (this.#refused.get(text)?.untilMs ?? 0) <= nowMs);
-    if (change !== undefined) this.#carryOut(change).catch(this.#parts.fail);
+    if (change !== undefined) this.#carryOut(change).catch(this.#parts.failed);
   }
 
   #situation(): Situation {
-    const { core, newcomers, options, place } = this.#parts;
+    const { core, newcomers, options } = this.#parts;
     for (const known of [this.#silentSinceMs, this.#leavingUntilMs])
       for (const id of known.keys()) if (this.#member(id) === undefined) known.delete(id);
     const nowMs = options.runtime.now();
     return {
       members: core.config.members.map((member) => this.#replicaOf(member, nowMs)),
       announced: [...newcomers.waiting, ...newcomers.moved],
-      voters: place.voters,
-      replaceAfterMs: place.replaceAfterMs,
+      voters: this.#place.voters,
+      replaceAfterMs: this.#place.replaceAfterMs,
     };
   }
 
   #replicaOf({ id, peerAddress }: Member, nowMs: number): Replica {
-    const { core, liveness, place } = this.#parts;
+    const { core, liveness } = this.#parts;
     if (liveness.isLive(id)) this.#silentSinceMs.delete(id);
     else if (!this.#silentSinceMs.has(id)) this.#silentSinceMs.set(id, nowMs);
     const sinceMs = this.#silentSinceMs.get(id);
-    const isListed = place.list.some((listed) => isSameAddress(listed, peerAddress));
+    const isListed = this.#place.list.some((listed) => isSameAddress(listed, peerAddress));
     const match = core.progressOf(id)?.match ?? 0;
     return {
       id,
@@ -219,7 +221,7 @@ export class Autopilot {
       isReady: liveness.canVote(id) && match >= Math.min(this.#recentIndex, core.commitIndex),
       leaves: (this.#leavingUntilMs.get(id) ?? -Infinity) > nowMs,
       isListed,
-      isNoticed: isListed || place.sharesVolume(peerAddress),
+      isNoticed: isListed || this.#place.sharesVolume(peerAddress),
     };
   }
 

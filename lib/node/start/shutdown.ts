@@ -14,11 +14,11 @@ export interface ShutdownParts {
   readonly leaderWatch: LeaderWatch;
   readonly logger: Logger;
   /** Ends all turns, and tells every waiting client why. */
-  readonly stop: (message: string) => void;
+  stop(message: string): void;
   /** Transfers leadership, if this node has it. */
-  readonly resign: () => Promise<void>;
+  resign(): Promise<void>;
   /** Closes the connections and the log, and releases the directory. */
-  readonly release: () => Promise<void>;
+  release(): Promise<void>;
 }
 
 /** Stops a node, once: because it is closed, or because its disk or its machine failed. */
@@ -68,15 +68,17 @@ export class Shutdown {
   }
 
   async #close(transfer: boolean): Promise<void> {
-    const { leaderWatch, snapshots, resign, release } = this.#parts;
-    const handOver = transfer && this.#failure === null ? [resign] : [];
-    const stop = (): void => {
-      this.#parts.stop(STOPPING);
-    };
+    const node = this.#parts;
+    const handOver = transfer && this.#failure === null ? [() => node.resign()] : [];
     try {
-      await everyStep([...handOver, stop, () => snapshots.close(), release]);
+      await everyStep([
+        ...handOver,
+        () => node.stop(STOPPING),
+        () => node.snapshots.close(),
+        () => node.release(),
+      ]);
     } finally {
-      leaderWatch.end();
+      node.leaderWatch.end();
       this.#markFinished();
     }
   }

@@ -1,33 +1,14 @@
 import { isVoter, votesNeeded } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import { faultText } from '../../transport/dial-fault.ts';
-import type { Transport } from '../../transport/transport.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import { JoinAdvice } from '../options/join-advice.ts';
-import type { PeerReports } from '../peers/peer-reports.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { Finding, FindingCode } from '../../util/finding.ts';
-import type { Health } from '../guards/health.ts';
-import type { Liveness } from '../guards/liveness.ts';
-import { movedAddress } from './moved-address.ts';
 import { counted } from '../../util/counted.ts';
-
-/** The parts of a node that know its leader and its peers. */
-export interface ConnectedNode {
-  readonly core: RaftCore;
-  readonly options: Pick<ResolvedOptions, 'id' | 'peerAddress' | 'listenAddress' | 'join'>;
-  readonly loop: TurnLoop;
-  readonly transport: Transport;
-  readonly health: Health;
-  readonly liveness: Liveness;
-  /** Peers whose control lane is up. */
-  readonly connected: ReadonlySet<NodeId>;
-  readonly reports: PeerReports;
-}
+import type { Finding, FindingCode } from '../../util/finding.ts';
+import { JoinAdvice } from '../options/join-advice.ts';
+import type { DescribedNode } from './described-node.ts';
+import { movedAddress } from './moved-address.ts';
 
 /** Names the nodes that know other client identities than this one, or none. */
-export function aboutIdentities({ core, options, connected, reports }: ConnectedNode): Finding[] {
+export function aboutIdentities({ core, options, connected, reports }: DescribedNode): Finding[] {
   const others = core.config.members.filter(({ id }) => {
     const report = reports.of(id);
     return (
@@ -47,7 +28,7 @@ export function aboutIdentities({ core, options, connected, reports }: Connected
 }
 
 /** Explains who leads, or why there is no leader. */
-export function aboutLeader(node: ConnectedNode): Finding[] {
+export function aboutLeader(node: DescribedNode): Finding[] {
   const { core, options } = node;
   const { config } = core;
   if (core.leader === options.id) {
@@ -110,7 +91,7 @@ export function aboutLeader(node: ConnectedNode): Finding[] {
 }
 
 /** Explains which peers are down, silent or behind. */
-export function aboutPeers(node: ConnectedNode): Finding[] {
+export function aboutPeers(node: DescribedNode): Finding[] {
   const { core, options } = node;
   const findings: Finding[] = [];
   for (const { id } of core.config.members) {

@@ -1,40 +1,12 @@
 import { isVoter, memberIds, zonesOf } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
-import { quorumOf } from '../members/quorum-view.ts';
-import type { Applier } from '../loop/applier.ts';
-import type { Pipeline } from '../loop/pipeline.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import type { Admission } from '../requests/admission.ts';
-import type { Forwarder } from '../requests/forwarder.ts';
-import type { Snapshots } from '../snapshots/snapshots.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { Finding, FindingCode } from '../../util/finding.ts';
-import type { Health } from '../guards/health.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
 import { counted } from '../../util/counted.ts';
-
-/** The parts of a node that writes pass through. */
-export interface WritingNode {
-  readonly core: RaftCore;
-  readonly options: Pick<ResolvedOptions, 'id' | 'electionTimeoutMs'>;
-  readonly loop: TurnLoop;
-  readonly admission: Admission;
-  readonly pipeline: Pipeline;
-  readonly forwarder: Forwarder;
-  readonly applier: Applier;
-  readonly space: SpaceGuard;
-}
-
-/** The parts of a node that know its disk and its process. */
-export interface WorkingNode {
-  readonly health: Health;
-  readonly space: SpaceGuard;
-  readonly snapshots: Snapshots;
-}
+import type { Finding, FindingCode } from '../../util/finding.ts';
+import { quorumOf } from '../members/quorum-view.ts';
+import type { DescribedNode } from './described-node.ts';
 
 /** Explains what is wrong with the disk and the process. */
-export function aboutDiskAndProcess(node: WorkingNode): Finding[] {
+export function aboutDiskAndProcess(node: DescribedNode): Finding[] {
   const { health, space } = node;
   const findings: Finding[] = [];
   if (space.low) {
@@ -75,7 +47,7 @@ export function aboutDiskAndProcess(node: WorkingNode): Finding[] {
 }
 
 /** Explains why writes wait. */
-export function aboutWrites(node: WritingNode): Finding[] {
+export function aboutWrites(node: DescribedNode): Finding[] {
   const { core, forwarder, options, applier } = node;
   const { now } = node.loop;
   const { proposals, batcher } = node.pipeline;
@@ -137,6 +109,6 @@ function zonesBehind({ voters, members }: Config, behind: readonly NodeId[]): st
   return `, and so in the whole of zone ${missing.map(([zone]) => zone).join(', ')}`;
 }
 
-function matchOf(node: WritingNode, id: NodeId): number {
+function matchOf(node: DescribedNode, id: NodeId): number {
   return node.core.progressOf(id)?.match ?? 0;
 }

@@ -1,14 +1,11 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { Membership } from '../members/membership.ts';
-import type { Barred } from '../peers/peer-registry.ts';
-import type { Activation } from '../members/activation.ts';
-import { aboutIdentities, aboutLeader, aboutPeers, type ConnectedNode } from './explain-peers.ts';
-import { aboutMissingVoters, aboutQuorum } from '../members/explain-quorum.ts';
-import { aboutDiskAndProcess, aboutWrites, type WorkingNode, type WritingNode } from './explain-writes.ts';
 import type { Finding } from '../../util/finding.ts';
-import type { MemoryGuard } from '../guards/memory-guard.ts';
-import type { Quarantine } from '../guards/quarantine.ts';
+import { aboutNewcomers } from '../auto-id/explain-newcomers.ts';
+import { aboutMissingVoters, aboutQuorum } from '../members/explain-quorum.ts';
+import type { DescribedNode } from './described-node.ts';
+import { aboutIdentities, aboutLeader, aboutPeers } from './explain-peers.ts';
+import { aboutDiskAndProcess, aboutWrites } from './explain-writes.ts';
 
 export interface Explanation {
   readonly id: NodeId;
@@ -18,29 +15,14 @@ export interface Explanation {
   readonly findings: readonly Finding[];
 }
 
-/** The parts of a node that `explain` looks at. */
-export interface ExplainedNode extends ConnectedNode, WritingNode, WorkingNode {
-  readonly options: ConnectedNode['options'] & WritingNode['options'];
-  readonly quarantine: Quarantine;
-  readonly activation: Activation;
-  readonly memory: MemoryGuard;
-}
-
-export interface ExplainParts {
-  readonly node: ExplainedNode;
-  readonly membership: Membership;
-  readonly barred: Barred | null;
-  /** Why the node stopped by itself; null if it has not. */
-  readonly failure: Error | null;
-  /** Findings of other parts of the program. */
-  readonly added?: readonly Finding[];
-}
-
-/** Explains why there is no leader, why writes wait or why a peer lags, as this node sees it. */
-export function explain(parts: ExplainParts): Explanation {
-  const { node } = parts;
+/**
+ * Explains why there is no leader, why writes wait or why a peer lags, as this node sees it. `added` are the findings of
+ * other parts of the program.
+ */
+export function explain(node: DescribedNode, added: readonly Finding[]): Explanation {
   // Once a node has stopped, everything else is out of date.
-  const findings = parts.failure !== null || node.loop.stopped ? aboutNode(parts) : aboutAll(parts);
+  const findings =
+    node.shutdown.failure !== null || node.loop.stopped ? aboutNode(node) : [...aboutAll(node), ...added];
   const problem = findings.find(({ severity }) => severity === 'problem');
   return {
     id: node.options.id,
@@ -50,11 +32,10 @@ export function explain(parts: ExplainParts): Explanation {
   };
 }
 
-function aboutAll(parts: ExplainParts): Finding[] {
-  const { node } = parts;
+function aboutAll(node: DescribedNode): Finding[] {
   node.loop.pollLog();
   return [
-    ...aboutNode(parts),
+    ...aboutNode(node),
     ...aboutLeader(node),
     ...aboutMissingVoters(node),
     ...aboutDiskAndProcess(node),
@@ -62,14 +43,21 @@ function aboutAll(parts: ExplainParts): Finding[] {
     ...aboutWrites(node),
     ...aboutPeers(node),
     ...aboutIdentities(node),
-    ...aboutMembers(parts),
+    ...aboutMembers(node),
     ...aboutQuorum(node),
     ...node.activation.findings(),
-    ...(parts.added ?? []),
+    ...(node.environment.findings?.() ?? []),
+    ...node.answers.findings(),
+    ...(node.autopilot?.findings() ?? aboutNewcomers(node.core.config, node.newcomers.waiting)),
+    ...node.wallClocks.findings(),
+    ...node.merged.findings(),
+    ...node.catchUp.findings(),
   ];
 }
 
-function aboutNode({ node, barred, failure }: ExplainParts): Finding[] {
+function aboutNode(node: DescribedNode): Finding[] {
+  const { failure } = node.shutdown;
+  const { barred } = node.registry;
   if (failure !== null) {
     const code = CordwoodError.is(failure) ? failure.code : 'STOPPED';
     const message = `the node has stopped: ${failure.message}`;
@@ -85,8 +73,7 @@ function aboutNode({ node, barred, failure }: ExplainParts): Finding[] {
   return [{ topic: 'node', code: 'QUARANTINED', severity: 'problem', message: reason }];
 }
 
-function aboutMembers({ node, membership }: ExplainParts): Finding[] {
-  const { core } = node;
+function aboutMembers({ core, membership }: DescribedNode): Finding[] {
   const { voters, outgoing } = core.config;
   // Without a leader, a node does not know what is committed: an old change looks like one that is in progress.
   if (!membership.pending || (outgoing.length === 0 && core.leader === 0)) return [];
@@ -97,7 +84,7 @@ function aboutMembers({ node, membership }: ExplainParts): Finding[] {
   return [{ topic: 'members', code: 'CHANGING', severity: 'info', message, data: { voters, outgoing } }];
 }
 
-function inShort(node: ExplainedNode, findings: readonly Finding[]): string {
+function inShort(node: DescribedNode, findings: readonly Finding[]): string {
   const warnings = findings.filter(({ severity }) => severity === 'warning');
   const rest = warnings.length === 0 ? 'nothing is wrong' : warnings.map(({ message }) => message).join('; ');
   const { core, options } = node;
@@ -105,4 +92,22 @@ function inShort(node: ExplainedNode, findings: readonly Finding[]): string {
   if (core.role !== 'leader') return `node ${options.id} follows node ${core.leader}; ${rest}`;
   const live = voters.filter((id) => node.liveness.isLive(id)).length;
   return `node ${options.id} leads; ${live} of ${voters.length} voters answer; ${rest}`;
+}
+
+/** Maximum number of peers whose reason is given. With more of them, the reason is usually the same. */
+const MAX_PEERS = 2;
+
+/**
+ * Returns why this node cannot pass a request to a leader, for the errors of calls: the findings of `explain` in one
+ * line. Null if this node knows a leader and reaches it.
+ */
+export function whyNoLeader(node: DescribedNode): string | null {
+  const ownFault = node.registry.barred?.message ?? node.quarantine.reason;
+  if (ownFault !== null) return ownFault;
+  const finding = aboutLeader(node).find(({ severity }) => severity === 'problem');
+  if (finding === undefined) return null;
+  const missing = finding.data?.['missing'];
+  if (!Array.isArray(missing)) return finding.message;
+  const peers = aboutPeers(node).filter(({ code, peer }) => code === 'PEER_DOWN' && missing.includes(peer));
+  return [finding, ...peers.slice(0, MAX_PEERS)].map(({ message }) => message).join('; ');
 }

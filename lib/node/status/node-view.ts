@@ -1,74 +1,119 @@
-import type { MergedStatus } from '../merged/merged-status.ts';
-import type { LeaderWatch } from '../members/leader-watch.ts';
-import { membersOf, type MembersView, type MembersViewParts } from '../members/members-view.ts';
-import type { Membership } from '../members/membership.ts';
-import type { Newcomers } from '../auto-id/newcomers.ts';
-import type { Barred } from '../peers/peer-registry.ts';
-import { explain, type ExplainedNode, type Explanation } from './explain.ts';
+import { isVoter } from '../../core/quorum.ts';
+import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Finding } from '../../util/finding.ts';
-import { metricsOf, type MetricsParts, type NodeMetrics } from './metrics.ts';
-import { statusOf, type NodeStatus, type StatusParts } from './status.ts';
-import { whyNoLeader } from './why-no-leader.ts';
-
-export interface NodeViewParts {
-  /** The parts of the node that are reported on. */
-  readonly node: StatusParts & MetricsParts & MembersViewParts & ExplainedNode;
-  readonly clusterId: string;
-  readonly startedMs: number;
-  readonly registry: { readonly barred: Barred | null };
-  readonly newcomers: Pick<Newcomers, 'waiting'>;
-  readonly membership: Membership;
-  readonly leaderWatch: LeaderWatch;
-  /** Returns the merged data; null if there can be none. */
-  readonly merged: () => MergedStatus | null;
-  /** Why the node stopped by itself; null if it has not. */
-  readonly failure: () => Error | null;
-  /** The certificates for connections with other nodes, if there are any. */
-  readonly certificates?:
-    { readonly current: { readonly validTo: number; readonly overdueAt: number } } | undefined;
-}
+import { VERSION } from '../../version.ts';
+import { membersOf, type MembersView } from '../members/members-view.ts';
+import { shownConfig } from '../members/shown-config.ts';
+import type { DescribedNode } from './described-node.ts';
+import { explain, type Explanation, whyNoLeader } from './explain.ts';
+import type { NodeMetrics, NodeStatus } from './status.ts';
 
 /** Reports the state of a node: to the program that embeds it, to clients and to the `cordwood` command. */
 export class NodeView {
-  readonly #parts: NodeViewParts;
+  readonly #node: DescribedNode;
   readonly #sources = new Set<() => readonly Finding[]>();
 
-  constructor(parts: NodeViewParts) {
-    this.#parts = parts;
+  constructor(node: DescribedNode) {
+    this.#node = node;
   }
 
   status(): NodeStatus {
-    const { node, clusterId, startedMs, registry, leaderWatch } = this.#parts;
-    const { leader } = leaderWatch;
-    const status = statusOf(node, clusterId, leader, node.loop.now - startedMs, registry.barred);
-    return { ...status, whyNoLeader: leader === null ? this.whyNoLeader() : null };
+    const {
+      core,
+      options,
+      transport,
+      state,
+      applier,
+      log,
+      quarantine,
+      space,
+      connected,
+      clusterId,
+      loop,
+      registry,
+      snapshots,
+    } = this.#node;
+    const { barred } = registry;
+    const { leader } = this.#node.leaderWatch;
+    loop.pollLog();
+    return {
+      id: options.id,
+      clusterId,
+      role: core.role,
+      term: core.term,
+      leader: leader?.id ?? null,
+      leaderAddress: leader !== null && leader.address !== '' ? leader.address : null,
+      clientAddress: options.clientAddress,
+      lastIndex: core.lastIndex,
+      commitIndex: core.commitIndex,
+      appliedIndex: applier.applied,
+      durableIndex: core.durableIndex,
+      firstIndex: core.prevIndex + 1,
+      snapshotIndex: log.snapshots.latest?.meta.index ?? 0,
+      logBytes: log.stats.logBytes,
+      sessions: state.sessionCount,
+      config: shownConfig(core.config),
+      peers: core.config.members
+        .filter((m) => m.id !== options.id)
+        .map((m) => ({
+          id: m.id,
+          peerAddress: m.peerAddress,
+          clientAddress: transport.clientAddress(m.id) ?? null,
+          connected: connected.has(m.id),
+          match: core.progressOf(m.id)?.match ?? null,
+          voter: isVoter(core.config, m.id),
+        })),
+      machine: state.machine.name,
+      version: VERSION,
+      uptimeMs: loop.now - this.#node.startedMs,
+      quarantine: barred?.message ?? quarantine.reason,
+      quarantineCode: barred?.code ?? (quarantine.reason === null ? null : 'LOG_DAMAGED'),
+      diskFreeBytes: space.freeBytes,
+      diskLow: space.low,
+      diskFull: space.full,
+      snapshotTrouble: snapshots.trouble?.message ?? null,
+      whyNoLeader: leader === null ? this.whyNoLeader() : null,
+    };
   }
 
+  /** Collects the figures that the parts of a node count anyway. Collecting takes some time, counting hardly any. */
   metrics(): NodeMetrics {
-    const { node, leaderWatch, certificates } = this.#parts;
-    const merged = this.#parts.merged();
-    const metrics = {
-      ...metricsOf(node, this.status(), leaderWatch.changes),
+    const { log, state, admission, reads, pipeline, snapshots, health, takers, wallClocks, memory } =
+      this.#node;
+    const merged = this.#node.merged.status();
+    const certificate = this.#node.certificates?.current;
+    const { segments, snapshotBytes } = log.stats;
+    return {
+      status: this.status(),
+      queuedBytes: admission.uncommittedBytes + reads.asideBytes,
+      saturated: admission.saturated,
+      takers: takers.count,
+      leaderChanges: this.#node.leaderWatch.changes,
+      segments,
+      snapshotBytes,
+      snapshots: snapshots.counts,
+      sync: health.sync.counts(),
+      commit: pipeline.proposals.latency.counts(),
+      clockOffsets: wallClocks.offsets(),
+      memory: memory.status,
+      ...countsOf(state.machine),
       ...(merged === null || merged.names === 0 ? {} : { merged }),
+      ...(certificate && {
+        certificateValidTo: certificate.validTo,
+        certificateOverdueAt: certificate.overdueAt,
+      }),
     };
-    return certificates === undefined
-      ? metrics
-      : {
-          ...metrics,
-          certificateValidTo: certificates.current.validTo,
-          certificateOverdueAt: certificates.current.overdueAt,
-        };
   }
 
   members(): MembersView {
-    const { node, clusterId, newcomers } = this.#parts;
-    return membersOf(node, clusterId, newcomers.waiting);
+    return membersOf(this.#node, this.#node.clusterId, this.#node.newcomers.waiting);
   }
 
   explain(): Explanation {
-    const { node, membership, registry, failure } = this.#parts;
-    const added = [...this.#sources].flatMap((source) => source());
-    return explain({ node, membership, barred: registry.barred, failure: failure(), added });
+    return explain(
+      this.#node,
+      [...this.#sources].flatMap((source) => source()),
+    );
   }
 
   addFindings(source: () => readonly Finding[]): () => void {
@@ -78,6 +123,15 @@ export class NodeView {
 
   /** Returns why calls that need a leader fail; null if there is one and this node reaches it. */
   whyNoLeader(): string | null {
-    return whyNoLeader(this.#parts.node, this.#parts.registry.barred);
+    return whyNoLeader(this.#node);
+  }
+}
+
+/** An error in the `counts` of a program's machine must not hide the state of its node. */
+function countsOf(machine: StateMachine): Pick<NodeMetrics, 'machine' | 'machineError'> {
+  try {
+    return { machine: machine.counts?.() ?? {} };
+  } catch (error) {
+    return { machine: {}, machineError: error instanceof Error ? error.message : String(error) };
   }
 }

@@ -1,20 +1,10 @@
 import type { ErrorCode } from '../../../protocol/errors.ts';
-import { isVoter } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, Index, NodeId, Role, Term } from '../../core/types.ts';
-import type { LogStore } from '../../log/log-store.ts';
-import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import type { Transport } from '../../transport/transport.ts';
-import type { Applier } from '../loop/applier.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import { shownConfig } from '../members/shown-config.ts';
-import type { Barred } from '../peers/peer-registry.ts';
-import type { Quarantine } from '../guards/quarantine.ts';
-import type { Snapshots } from '../snapshots/snapshots.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import type { LeaderInfo } from '../members/leader-watch.ts';
-import { VERSION } from '../../version.ts';
+import type { ClockOffsets } from '../clock/wall-clocks.ts';
+import type { MemoryStatus } from '../guards/memory-guard.ts';
+import type { LatencyCounts } from '../loop/latency.ts';
+import type { MergedStatus } from '../merged/merged-status.ts';
+import type { SnapshotCounts } from '../snapshots/snapshot-taker.ts';
 
 export interface PeerStatus {
   readonly id: NodeId;
@@ -82,66 +72,38 @@ export interface NodeStatus {
   readonly snapshotTrouble?: string | null | undefined;
 }
 
-export interface StatusParts {
-  readonly core: RaftCore;
-  readonly options: Pick<ResolvedOptions, 'id' | 'clientAddress'>;
-  readonly transport: Transport;
-  readonly state: ReplicatedState;
-  readonly applier: Applier;
-  readonly log: LogStore;
-  readonly loop: TurnLoop;
-  readonly quarantine: Quarantine;
-  readonly space: SpaceGuard;
-  readonly snapshots: Snapshots;
-  /** Peers whose control lane is up. */
-  readonly connected: ReadonlySet<NodeId>;
-}
-
-/** Returns what `cordwood status` and the status request show. */
-export function statusOf(
-  parts: StatusParts,
-  clusterId: string,
-  leader: LeaderInfo | null,
-  uptimeMs: number,
-  barred: Barred | null,
-): NodeStatus {
-  const { core, options, transport, state, applier, log, quarantine, space, connected } = parts;
-  parts.loop.pollLog();
-  return {
-    id: options.id,
-    clusterId,
-    role: core.role,
-    term: core.term,
-    leader: leader?.id ?? null,
-    leaderAddress: leader !== null && leader.address !== '' ? leader.address : null,
-    clientAddress: options.clientAddress,
-    lastIndex: core.lastIndex,
-    commitIndex: core.commitIndex,
-    appliedIndex: applier.applied,
-    durableIndex: core.durableIndex,
-    firstIndex: core.prevIndex + 1,
-    snapshotIndex: log.snapshots.latest?.meta.index ?? 0,
-    logBytes: log.stats.logBytes,
-    sessions: state.sessionCount,
-    config: shownConfig(core.config),
-    peers: core.config.members
-      .filter((m) => m.id !== options.id)
-      .map((m) => ({
-        id: m.id,
-        peerAddress: m.peerAddress,
-        clientAddress: transport.clientAddress(m.id) ?? null,
-        connected: connected.has(m.id),
-        match: core.progressOf(m.id)?.match ?? null,
-        voter: isVoter(core.config, m.id),
-      })),
-    machine: state.machine.name,
-    version: VERSION,
-    uptimeMs,
-    quarantine: barred?.message ?? quarantine.reason,
-    quarantineCode: barred?.code ?? (quarantine.reason === null ? null : 'LOG_DAMAGED'),
-    diskFreeBytes: space.freeBytes,
-    diskLow: space.low,
-    diskFull: space.full,
-    snapshotTrouble: parts.snapshots.trouble?.message ?? null,
-  };
+/** A sample of a node's important figures. Durations are in milliseconds, sizes in bytes. */
+export interface NodeMetrics {
+  readonly status: NodeStatus;
+  /** Bytes of requests that the node has accepted and not yet settled. */
+  readonly queuedBytes: number;
+  readonly saturated: boolean;
+  /** On the leader: calls that wait until there is something to take. */
+  readonly takers: number;
+  /** How often this node saw the leader change, including changes to no leader. */
+  readonly leaderChanges: number;
+  readonly segments: number;
+  readonly snapshotBytes: number;
+  readonly snapshots: SnapshotCounts;
+  /** Time from handing a write to the log until it is durable. */
+  readonly sync: LatencyCounts;
+  /** On the leader: time from proposing a batch until it is committed. */
+  readonly commit: LatencyCounts;
+  /** How far this node's clocks are ahead of the time that most nodes agree on. */
+  readonly clockOffsets?: ClockOffsets;
+  /** Absent in the simulator. */
+  readonly memory?: MemoryStatus | undefined;
+  /** The merged data; absent if there is none. */
+  readonly merged?: MergedStatus;
+  /** The machine's own counters, by name. */
+  readonly machine: Readonly<Record<string, number>>;
+  /** Why the machine's `counts` failed; absent if it did not. */
+  readonly machineError?: string;
+  /**
+   * When the certificate for other nodes, or one of the authorities that signed it, expires, in milliseconds since
+   * 1970. Absent without TLS.
+   */
+  readonly certificateValidTo?: number;
+  /** When it should have been renewed: for the last sixth of its lifetime, and 30 days at most. */
+  readonly certificateOverdueAt?: number;
 }

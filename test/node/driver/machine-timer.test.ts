@@ -47,7 +47,7 @@ function rig(role: 'leader' | 'follower') {
         return node.refusal;
       },
     },
-    patienceMs: PATIENCE_MS,
+    electionTimeoutMs: PATIENCE_MS,
   };
   return { node, timer: new MachineTimer(parts as unknown as MachineTimerParts) };
 }

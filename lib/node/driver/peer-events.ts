@@ -1,0 +1,236 @@
+import { readU32 } from '../../../protocol/byte-writer.ts';
+import { checkWriteFrame } from '../../../protocol/client/client-codec.ts';
+import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { decodeClock } from '../../../protocol/peer/peer-clock.ts';
+import { APPEND_HEADER_BYTES, decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
+import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
+import { decodeReport } from '../../../protocol/peer/peer-report.ts';
+import { decodeSummary, decodeWatch } from '../../../protocol/peer/peer-summary.ts';
+import {
+  decodeForward,
+  decodeSnapshotAck,
+  decodeSnapshotBegin,
+  decodeSnapshotChunk,
+  FORWARD_HEADER_BYTES,
+  moreReplies,
+} from '../../../protocol/peer/peer-transfer.ts';
+import type { NodeId } from '../../core/types.ts';
+import type { TransportEvents } from '../../transport/transport.ts';
+import { eventChannel } from '../../util/diagnostics.ts';
+import { RemoteSink } from '../requests/forwarder.ts';
+import type { Driver } from './driver.ts';
+
+const connectChannel = eventChannel('cordwood:peer:connect');
+const disconnectChannel = eventChannel('cordwood:peer:disconnect');
+
+/**
+ * How far a leader exceeds its own limit for forwarded requests, because their senders cannot be held back otherwise.
+ */
+const FORWARD_SLACK = 2;
+
+/** Reacts to what happens on the connections with the other members, and hands their frames to the parts they are for. */
+export class PeerEvents implements TransportEvents {
+  readonly #driver: Driver;
+
+  constructor(driver: Driver) {
+    this.#driver = driver;
+  }
+
+  onFrame(peer: NodeId, lane: Lane, bytes: Uint8Array, start: number, end: number): void {
+    const { loop, deadConnections } = this.#driver;
+    if (loop.stopped) return;
+    deadConnections.heard(peer, lane);
+    try {
+      this.#take(peer, bytes, start, end);
+    } catch (error) {
+      if (CordwoodError.is(error)) throw error;
+      // A violated invariant must end the node in order, not the process around it.
+      this.#driver.failed(error as Error);
+    }
+  }
+
+  onUp(peer: NodeId, lane: Lane): void {
+    const { id, core, connected, deadConnections, leaderWatch, loop, overview, registry } = this.#driver;
+    const { merged, reportSender, snapshots } = this.#driver;
+    loop.wake();
+    if (lane === Lane.control) {
+      deadConnections.connected(peer, loop.now);
+      connected.add(peer);
+      if (connectChannel.hasSubscribers) connectChannel.publish({ node: id, peer });
+      registry.reached(peer, true);
+      overview.reached(peer, true);
+      merged.reached(peer);
+      // Earlier reports did not reach the peer, and unless something changes, they would not be repeated for a long
+      // time.
+      reportSender.send();
+      this.#driver.wallClocks.ask(peer);
+      // After a restart of the whole cluster, the first nodes may already have stopped asking for votes when the others
+      // start.
+      core.campaignSoon();
+      core.peerReached(peer);
+    }
+    if (lane === Lane.bulk) snapshots.laneUp(peer);
+    // Messages sent before are certainly lost, so there is no need to wait for the next heartbeat's answer to find out.
+    // The peer may also be another process with older files, while its old data lane has not been found broken yet.
+    if (lane !== Lane.bulk && core.role === 'leader') core.peerLost(peer);
+    // The handshake may have told this node the leader's client address.
+    leaderWatch.follow();
+  }
+
+  onDown(peer: NodeId, lane: Lane): void {
+    const { id, admin, core, connected, forwarder, loop, merged, overview, peerSender, registry } =
+      this.#driver;
+    loop.wake();
+    if (lane === Lane.control) {
+      if (connected.delete(peer)) {
+        overview.reached(peer, false);
+        merged.lost(peer);
+        if (disconnectChannel.hasSubscribers) disconnectChannel.publish({ node: id, peer });
+      }
+      registry.reached(peer, false);
+      core.askingLost(peer);
+    }
+    if (lane !== Lane.data) return;
+    peerSender.lost(peer);
+    core.peerLost(peer);
+    forwarder.lost(peer);
+    admin.relay.lost(peer);
+  }
+
+  /**
+   * The answer to a read may be lost although the question was not. Without this call, the read would wait until its
+   * deadline.
+   */
+  onRedialled(peer: NodeId, lane: Lane): void {
+    if (lane === Lane.control) this.#driver.core.answersLost(peer);
+  }
+
+  onRefused(peer: NodeId): void {
+    this.#driver.loop.wake();
+    this.#driver.core.leaderConnectionRefused(peer);
+  }
+
+  /** Called when this node has refused `peer`, which is 0 if the peer did not identify itself. */
+  onRejected(peer: NodeId, code: string, message: string): void {
+    const { id, overview } = this.#driver;
+    if (code === 'UNREACHABLE') return;
+    const whom = peer === 0 ? 'a node' : `node ${peer}`;
+    overview.events.add('refusal', `node ${id} refuses ${whom}: ${message}`, peer || undefined);
+  }
+
+  onTurnedAway(peer: NodeId, code: string, message: string): void {
+    const { id, overview } = this.#driver;
+    overview.events.add('refusal', `node ${peer} refuses node ${id}: ${message}`, peer);
+    this.#driver.registry.turnedAway(peer, code, message);
+    this.#driver.loop.wake();
+  }
+
+  /**
+   * Handles one frame.
+   *
+   * @throws CordwoodError `PROTOCOL_ERROR` if the connection must be closed because of the frame
+   */
+  #take(from: NodeId, bytes: Uint8Array, start: number, end: number): void {
+    const kind = peerFrameKind(bytes, start);
+    if (isMessageKind(kind)) {
+      const message = decodeMessage(bytes, start, end);
+      this.#driver.receive(from, message, bytes, start + APPEND_HEADER_BYTES);
+      return;
+    }
+    const { admin, answers, forwarder, loop, overview, reports, snapshots } = this.#driver;
+    switch (kind) {
+      case PeerKind.forward:
+        this.#takeForward(from, bytes, start, end);
+        break;
+      case PeerKind.forwardReply: {
+        const token = decodeForward(bytes, start, end);
+        const more = moreReplies(bytes, start);
+        forwarder.replied(from, token, bytes, start + FORWARD_HEADER_BYTES, end, more);
+        loop.wake();
+        break;
+      }
+      case PeerKind.admin: {
+        const token = decodeForward(bytes, start, end);
+        admin.takePassed(from, token, bytes, start + FORWARD_HEADER_BYTES, end);
+        break;
+      }
+      case PeerKind.adminReply: {
+        const token = decodeForward(bytes, start, end);
+        admin.relay.replied(from, token, bytes, start + FORWARD_HEADER_BYTES, end);
+        loop.wake();
+        break;
+      }
+      case PeerKind.report: {
+        overview.heard(from);
+        const report = decodeReport(bytes, start, end);
+        reports.take(from, report);
+        answers.compare(from, report);
+        break;
+      }
+      case PeerKind.clock:
+        this.#driver.wallClocks.take(from, decodeClock(bytes, start, end));
+        loop.wake();
+        break;
+      case PeerKind.watch: {
+        const watch = decodeWatch(bytes, start, end);
+        overview.known.askFor(watch.beyond ?? []);
+        overview.sender.watchedBy(from, watch);
+        break;
+      }
+      case PeerKind.summary: {
+        const [summary, theirNowMs] = decodeSummary(bytes, start, end);
+        overview.known.take(summary, theirNowMs);
+        overview.sender.passOn(summary.id, bytes, start, end);
+        break;
+      }
+      case PeerKind.snapshotBegin: {
+        const manifest = decodeSnapshotBegin(bytes, start, end);
+        this.#driver.catchUp.hearOf(manifest.meta.index);
+        snapshots.begin(from, manifest);
+        break;
+      }
+      case PeerKind.snapshotChunk:
+        snapshots.chunk(from, decodeSnapshotChunk(bytes, start, end), bytes, start, end);
+        break;
+      case PeerKind.snapshotAck:
+        snapshots.acked(from, decodeSnapshotAck(bytes, start, end));
+        break;
+      case PeerKind.mergedQuestion:
+      case PeerKind.mergedChanges:
+      case PeerKind.mergedClose:
+      case PeerKind.mergedProbe:
+        this.#driver.merged.takePeer(from, kind, bytes, start, end);
+        break;
+      default:
+        throw new CordwoodError('PROTOCOL_ERROR', `peer: frame of unknown kind 0x${kind.toString(16)}`);
+    }
+  }
+
+  #takeForward(from: NodeId, bytes: Uint8Array, start: number, end: number): void {
+    const { admission, core, loop, replies, transport } = this.#driver;
+    const token = decodeForward(bytes, start, end);
+    const runStart = start + FORWARD_HEADER_BYTES;
+    // Whatever gets into the log reaches every replica, so the framing is checked here, whichever node sent it.
+    for (let at = runStart; at < end;) {
+      const next = at + 4 <= end ? at + readU32(bytes, at) + 4 : Infinity;
+      if (next > end || checkWriteFrame(bytes, at, next) !== Status.ok) {
+        throw new CordwoodError('PROTOCOL_ERROR', 'peer: a forwarded run is malformed');
+      }
+      at = next;
+    }
+    const sink = new RemoteSink(transport, from, token);
+    const limit = FORWARD_SLACK * this.#driver.maxUncommittedBytes;
+    if (core.role !== 'leader') {
+      // Do not pass the run on a second time: two nodes that take each other for the leader would pass it back and
+      // forth forever.
+      replies.refuseRun(bytes, runStart, end, sink, Status.noLeader, 'the node asked does not lead');
+      loop.wake();
+    } else if (admission.uncommittedBytes > limit) {
+      replies.refuseRun(bytes, runStart, end, sink, Status.busy, 'too many requests are in flight');
+      loop.wake();
+    } else {
+      admission.submit(bytes, runStart, end, sink);
+    }
+  }
+}
