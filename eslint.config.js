@@ -72,7 +72,7 @@ export default defineConfig(
   {
     // The driver has every part of a node. A part that knew it could reach all others: each gets what it uses instead.
     files: ['lib/**/*.ts'],
-    ignores: ['lib/node/driver/driver.ts', 'lib/node/driver/turn.ts'],
+    ignores: ['lib/node/node.ts', 'lib/node/driver/turn.ts', 'lib/node/driver/peer-events.ts'],
     rules: {
       'no-restricted-imports': [
         'error',
@@ -80,7 +80,7 @@ export default defineConfig(
           patterns: [
             {
               group: ['**/driver.ts'],
-              message: 'Only compose-node.ts and turn.ts know the driver: take the parts you use.',
+              message: 'Only node.ts, turn.ts and peer-events.ts know the driver: take the parts you use.',
             },
           ],
         },

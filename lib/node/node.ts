@@ -85,9 +85,9 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     // JavaScript does not know that the constructor is private.
     if (!(driver instanceof Driver))
       throw new CordwoodError('BAD_OPTION', 'start a node with RaftNode.start()');
-    this.id = options.id;
-    this.clusterId = clusterId;
-    this.maxFrameBytes = options.maxFrameBytes;
+    this.id = driver.id;
+    this.clusterId = driver.clusterId;
+    this.maxFrameBytes = driver.options.maxFrameBytes;
     const { keeps, calls = [] } = driver.state.machine;
     this.calls = calls;
     this.keeps = keeps ?? [];

@@ -111,7 +111,8 @@ t.test('all features of a machine that does not assign them to commands are acti
   const cluster = await MemoryCluster.start(t, 1, { machineOf: before });
   await command(cluster, StackOp.create, 's');
   await cluster.stop(1);
-  cluster.machineOf = () => Object.assign(new StackMachine(), { features: ['counted'] });
+  cluster.machineOf = () =>
+    Object.assign(new StackMachine(), { features: ['counted'], featureOf: undefined });
   const node = await cluster.boot(1);
   await until('the activation', () => node.state.features.includes('counted'));
   t.same(node.state.features, ['quorums', 'merged-data', 'revisions', 'counted']);
