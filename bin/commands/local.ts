@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { DEFAULT_LOCAL_DATA, MAX_LOCAL_NODES } from '../support/cluster/local-layout.ts';
-import { logLevelOption } from '../node/log-levels.ts';
+import { logLevelOption } from '../node/start-options.ts';
 import { integer } from '../support/options/numbers.ts';
 
 interface DataOption {

@@ -1,16 +1,11 @@
-import { Option } from 'commander';
-import type { Command } from 'commander';
+import { Option, type Command } from 'commander';
 import { startThreads } from '../../lib/log/thread/start-threads.ts';
 import { MAX_REST_MS } from '../../protocol/constants.ts';
 import { MAX_PRIORITY } from '../../protocol/peer/peer-handshake.ts';
-import { dataDirOf } from '../node/data-dir.ts';
-import { logLevelOption } from '../node/log-levels.ts';
+import { dataDirOf, logLevelOption, PEER_TLS_MODES, CLIENT_TLS_MODES, AUTO, type StartOptions } from '../node/start-options.ts';
 import { showVariables, unusedVariables } from '../support/options/environment.ts';
 import { networkList } from '../support/options/networks.ts';
 import { integer, time } from '../support/options/numbers.ts';
-import { PEER_TLS_MODES } from '../node/peer-tls.ts';
-import { CLIENT_TLS_MODES } from '../node/client-tls.ts';
-import { AUTO, type StartOptions } from '../node/start-options.ts';
 
 const number = integer('--id', 1, 1_000_000);
 const numberOrAuto = (text: string): number | typeof AUTO => (text.trim() === AUTO ? AUTO : number(text));

@@ -6,7 +6,7 @@ import { oneLine } from '../support/options/exit-codes.ts';
 import { visibleText } from '../support/output/visible-text.ts';
 import { FileLog } from './file-log.ts';
 import { withOwnCommand } from '../support/options/own-command.ts';
-import type { LogLevel } from './log-levels.ts';
+import type { LogLevel } from './start-options.ts';
 
 export type LogFormat = 'human' | 'json';
 

@@ -2,9 +2,7 @@ import { formatAddress, parseAddress } from '../../protocol/address.ts';
 import type { NodeOptions } from '../../lib/node/options/node-options.ts';
 import { oneAddress, peerAddress, peerList } from '../support/cluster/addresses.ts';
 import { UsageError } from '../support/options/exit-codes.ts';
-import { dataDirOf } from './data-dir.ts';
-import { peerTlsOptions } from './peer-tls.ts';
-import type { NumberedOptions, StartOptions } from './start-options.ts';
+import { dataDirOf, peerTlsOptions, type NumberedOptions, type StartOptions } from './start-options.ts';
 import { counted } from '../../lib/util/counted.ts';
 
 const EVERYWHERE = '0.0.0.0';

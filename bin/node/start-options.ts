@@ -1,5 +1,8 @@
-import type { ClientTlsArguments } from './client-tls.ts';
-import type { PeerTlsArguments } from './peer-tls.ts';
+import path from 'node:path';
+import { Option } from 'commander';
+import type { NodeTlsOptions } from '../../lib/node/options/node-options.ts';
+import { UsageError } from '../support/options/exit-codes.ts';
+import type { ServerTlsOptions } from '../../lib/server/index.ts';
 
 /** The value of `--id` for a node whose number is in its data directory, or is assigned if the directory is empty. */
 export const AUTO = 'auto';
@@ -45,3 +48,57 @@ export interface StartOptions extends PeerTlsArguments, ClientTlsArguments {
 
 /** The options after the node's number is known. */
 export type NumberedOptions = StartOptions & { readonly id: number };
+
+export const PEER_TLS_MODES = ['allow', 'require', 'require-all'] as const;
+
+export interface PeerTlsArguments {
+  readonly certs?: string;
+  readonly peerTls?: (typeof PEER_TLS_MODES)[number];
+}
+
+/** Converts `--certs` and `--peer-tls` to the node's own options. Throws `UsageError`. */
+export function peerTlsOptions({ certs, peerTls = 'allow' }: PeerTlsArguments): NodeTlsOptions | undefined {
+  if (certs !== undefined)
+    return { certs, peers: peerTls === 'allow' ? 'allow' : 'require', loopback: peerTls === 'require-all' };
+  if (peerTls === 'allow') return undefined;
+  throw new UsageError(`--peer-tls ${peerTls} needs the certificate of this node: add --certs`);
+}
+
+export const CLIENT_TLS_MODES = ['allow', 'require', 'require-all'] as const;
+
+export interface ClientTlsArguments {
+  readonly certs?: string;
+  readonly clientCert?: string;
+  readonly clientKey?: string;
+  readonly tls?: (typeof CLIENT_TLS_MODES)[number];
+}
+
+/** Converts the options that concern clients to those of the server. Throws `UsageError`. */
+export function clientTlsOptions({
+  certs,
+  clientCert,
+  clientKey,
+  tls,
+}: ClientTlsArguments): ServerTlsOptions | undefined {
+  if ((clientCert === undefined) !== (clientKey === undefined))
+    throw new UsageError('--client-cert and --client-key belong together: give both, or neither');
+  if (certs !== undefined || clientCert !== undefined)
+    return { certs, cert: clientCert, key: clientKey, clients: tls };
+  if (tls === undefined || tls === 'allow') return undefined;
+  throw new UsageError(`--tls ${tls} needs a certificate: add --certs ("cordwood cert new" makes the files)`);
+}
+
+/** Returns the directory for a node's data. */
+export function dataDirOf(options: { readonly id: number | string; readonly data?: string }): string {
+  return options.data ?? path.join('cordwood-data', String(options.id));
+}
+
+/**
+ * Least important first. This list is separate from the logger, which takes longer to load than the whole command line.
+ */
+const LOG_LEVELS = ['debug', 'info', 'warn', 'error', 'silent'] as const;
+export type LogLevel = (typeof LOG_LEVELS)[number];
+
+export function logLevelOption(description: string): Option {
+  return new Option('--log-level <level>', description).choices(LOG_LEVELS).default('info');
+}
