@@ -107,14 +107,14 @@ export function register(program: Command): void {
       'close HTTP connections that have been idle for this long; choose more than the load balancer does (default: 75000)',
       time('--http-idle-ms', { min: 1000, max: 86_400_000 }),
     )
-    .option('--audit <file>', 'write to this file who did what: logins, backups and changes of members')
+    .option('--audit <file>', 'record in this file who did what: logins, backups and changes of members')
     .option('--audit-writes', 'record commands, too: how many for each stack, client and second')
     .option('--audit-strict', 'refuse changes of members and backups while they cannot be recorded')
-    .option('--no-ui', 'serve no dashboard at /ui/')
+    .option('--no-ui', 'do not serve the dashboard at /ui/')
     .option('--statsd <host:port>', 'send metrics to this StatsD daemon (default port: 8125)')
     .option(
       '--statsd-prefix <name>',
-      'begins the name of every metric; with several nodes, give each its own (default: cordwood)',
+      'prefix of every metric name; with several nodes, give each its own (default: cordwood)',
     )
     .option('--statsd-tags', 'send labels and the number of the node as tags, not as parts of names')
     .option(
@@ -129,7 +129,7 @@ export function register(program: Command): void {
     )
     .option(
       '--election-timeout-ms <ms>',
-      'elect a new leader after one to two times this long without a heartbeat (default: 1000)',
+      'elect a new leader after 1 to 1.5 times this long without a heartbeat (default: 1000)',
       time('--election-timeout-ms', { min: 10, max: 600_000 }),
     )
     .option(

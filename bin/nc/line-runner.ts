@@ -173,7 +173,7 @@ export class LineRunner {
 
   #failure(error: unknown): string {
     const { exitCode } = verdictOf(error);
-    // "There is no such stack" is an ordinary answer. But after a lock that another holds, a script must not go on.
+    // "There is no such stack" is an ordinary answer. But after a lock that another holds, a script must not continue.
     const isAnswer = CordwoodError.is(error) && error.code === 'NOT_FOUND';
     if (!isAnswer) this.exitCode = Math.max(this.exitCode, exitCode);
     const code = CordwoodError.is(error) ? error.code : 'INTERNAL';

@@ -121,7 +121,7 @@ export class ReplyWriter {
     };
     const isRoom = output.write(
       isTerminal ? visibleText(text) : text,
-      // Also without anything taken in this write: earlier replies may still lie in the pipe.
+      // Also without anything taken in this write: earlier replies may still be in the pipe.
       this.#hasTaken ? onWritten : undefined,
     );
     if (!isRoom) this.#blocked = true;

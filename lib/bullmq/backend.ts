@@ -102,7 +102,7 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
     return accepted(id!, 'addJob', parent);
   }
 
-  /** As with Redis, each job is added by itself. If one is refused, the others are added all the same. */
+  /** As with Redis, each job is added by itself. If one is refused, the others are added anyway. */
   async addJobs(
     entries: { job: JobJson; jobId: string; parentKeyOpts?: ParentKeyOpts }[],
     onJobAdded?: (index: number, id: string) => void,
@@ -415,7 +415,7 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
     await this.send('pause', isPaused);
   }
 
-  /** In pages, so that the cluster goes on serving. It ends after as many jobs as there were, however fast new ones come. */
+  /** In pages, so that the cluster continues serving. It ends after as many jobs as there were, however fast new ones come. */
   async drain(delayed: boolean): Promise<void> {
     const lists = delayed ? [List.wait, List.delayed, List.prioritized] : [List.wait, List.prioritized];
     const drainList = async (list: List): Promise<void> => {

@@ -110,7 +110,7 @@ export class Connection {
       const { inForce, newest } = await this.#rules();
       if (newest > inForce) await this.#call('send', [BULL_OP, `adoptRules${newest}`]);
     } catch {
-      // The rules in force go on working. Workers try again, and so does the next program that connects.
+      // The rules in force continue working. Workers try again, and so does the next program that connects.
     }
   }
 }

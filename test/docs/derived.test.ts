@@ -1,4 +1,4 @@
-// docs/openapi.json and the tables of docs/http.md say what the tables of operations say. UPDATE_DOCS=1 writes them anew.
+// docs/openapi.json and the tables of docs/http.md say what the tables of operations say. UPDATE_DOCS=1 writes them again.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { format, resolveConfig } from 'prettier';

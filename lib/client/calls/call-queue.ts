@@ -44,7 +44,7 @@ export class CallQueue<Item extends Queued<Item>> {
   length = 0;
   head: Item | null = null;
   #tail: Item | null = null;
-  /** The call that returned last. The calls of a lost connection return in order, so the next one belongs behind it. */
+  /** The call that returned last. The calls of a lost connection return in order, so the next one belongs after it. */
   #lastReturned: Item | null = null;
 
   /** Nothing of the queue is sent before this time, because the last try was refused. */

@@ -49,7 +49,7 @@ export class CallOutcomes {
     queue.remove(call);
     calls.fail(call, error);
     if (connection !== null) link.settleAll();
-    // There is room now, or the call was blocking those behind it.
+    // There is room now, or the call was blocking those after it.
     if (queue.head !== null) sender.flushSoon();
   }
 

@@ -114,7 +114,7 @@ export async function work<Value>(
         // This frees the job's place before its lease ends. The cluster may have done that already.
         else if (job.end === 'stopped') await fail().catch(() => undefined);
         // The cluster took neither answer, for example because this worker has lost its right. If its lease were renewed
-        // all the same, nobody would ever get the job again.
+        // anyway, nobody would ever get the job again.
         job.lose();
       }
     }

@@ -46,7 +46,7 @@ export function adopt(store: Store, parent: Job, child: Job, { fpof, cpof, idof,
   else link(store, parent, Standing.unprocessed, child);
 }
 
-/** Lets a parent go on if it waits for its children and none is left. */
+/** Lets a parent continue if it waits for its children and none is left. */
 export function releaseIfDone(store: Store, parent: Job, atMs: number): void {
   if (parent.state === List.waitingChildren && !hasChild(store, parent, Standing.unprocessed))
     release(store, parent, atMs);
@@ -98,7 +98,7 @@ export function reopen(store: Store, child: Job): void {
     link(store, parent, Standing.unprocessed, child);
 }
 
-/** Ends a parent's wait for a child, and lets it go on if that was the last. Returns whether it had waited for it. */
+/** Ends a parent's wait for a child, and lets it continue if that was the last. Returns whether it had waited for it. */
 export function disown(store: Store, parent: Job | undefined, child: Job): boolean {
   if (parent === undefined || !unlink(store, parent, Standing.unprocessed, child)) return false;
   if (isOrphaned(store, parent)) {

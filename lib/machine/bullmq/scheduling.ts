@@ -13,7 +13,7 @@ export function schedulerOf(store: Store, queue: Queue, id: string): Scheduler |
   return store.tables.schedulers.get(`${queue.name}\0${keyPart(id)}`);
 }
 
-/** Whether the job is the one that its scheduler goes on with. */
+/** Whether the job is the one that its scheduler continues with. */
 export function isNextOfScheduler(store: Store, job: Job): boolean {
   const id = job.details?.scheduler;
   const scheduler = id === undefined ? undefined : schedulerOf(store, job.queue, id);

@@ -85,7 +85,7 @@ export class Store {
     for (const queue of this.#queues) if (queue.name === name) return queue;
     const row = this.tables.queues.get(name);
     const queue = new Queue(name, row ?? []);
-    // Readers of an obliterated queue go on after the last id that they saw, also within the same millisecond.
+    // Readers of an obliterated queue continue after the last id that they saw, also within the same millisecond.
     if (row === undefined) queue.eventMs = this.tables.general.get('eventMs') ?? 0;
     this.#queues.push(queue);
     return queue;

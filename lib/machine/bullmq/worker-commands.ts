@@ -21,7 +21,7 @@ import type { Store } from './store.ts';
  * ends a job also takes the next one, so that a job costs one command.
  */
 
-/** Most finished jobs that one command removes. If a queue has more than it is to keep, later commands go on. */
+/** Most finished jobs that one command removes. If a queue has more than it is to keep, later commands continue. */
 const MAX_RETIRED = 10_000;
 const MINUTE_MS = 60_000;
 /** A year of minutes. */

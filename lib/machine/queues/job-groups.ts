@@ -272,7 +272,7 @@ export class JobGroups {
     }
   }
 
-  /** Adjusts the groups of the open queue to its settings. If there are many, it goes on in the next ticks. */
+  /** Adjusts the groups of the open queue to its settings. If there are many, it continues in the next ticks. */
   review(from: number = UNGROUPED): void {
     const { map } = this.group;
     const key = this.#key;

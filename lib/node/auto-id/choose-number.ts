@@ -171,7 +171,7 @@ class Search {
       if (answers.some(({ said }) => typeof said !== 'string' && said.config.voters.length > 0))
         runningSinceMs = Math.min(runningSinceMs, systemRuntime.now());
       if (next.kind === 'founder') return next.id;
-      if (next.kind === 'wait') say(`this node has no data, and waits to learn what it is: ${next.why}`);
+      if (next.kind === 'wait') say(`this node has no data, and waits to learn its number: ${next.why}`);
       else {
         const { id, ...rest } = await claim.attempt(next.members);
         if (id !== null) {

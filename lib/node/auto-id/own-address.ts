@@ -38,7 +38,7 @@ export type OwnAddress =
       /** Whether it may be known later. */ readonly isOpen: boolean;
     };
 
-const REMEDY = 'say which is this node’s with --peer-address';
+const REMEDY = 'name this node’s address with --peer-address';
 
 /** Finds the one peer address in `list` at which this machine can be reached. */
 export async function findOwnAddress(list: readonly string[], machine: OwnMachine): Promise<OwnAddress> {

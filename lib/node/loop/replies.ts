@@ -13,7 +13,7 @@ import { refusedChannel } from '../../util/diagnostics.ts';
 /** The sinks that were written to in this turn. Each of them is flushed once, at the end of the turn. */
 export class Replies {
   /**
-   * The first `#count` of these are in use; the space behind them is kept. With hundreds of connections, a `Set` took
+   * The first `#count` of these are in use; the space after them is kept. With hundreds of connections, a `Set` took
    * longer than an answer.
    */
   readonly #touched: (Sink | null)[] = [];

@@ -47,7 +47,7 @@ const LEAST_VOTERS = 3;
  *
  * - No change lets the cluster survive fewer failures than before, unless it has more voters than the settings name.
  * - Every majority includes a noticed voter. Otherwise the listed nodes could all come back empty and begin a second
- *   cluster, while the first goes on without them.
+ *   cluster, while the first continues without them.
  */
 export function nextChanges(situation: Situation): Change[] {
   return [...voterChanges(situation), ...removals(situation), ...arrivals(situation)];

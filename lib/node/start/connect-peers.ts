@@ -157,6 +157,6 @@ async function listenByName(
 function begunWithout(peer: NodeId): string {
   return (
     `The cluster has begun without node ${peer}, which this node has never met. If that node has data from before, stop all ` +
-    'nodes now and start it first: what is written until then will be apart from its data'
+    'nodes now and start it first: writes until then will not be part of its history'
   );
 }

@@ -22,7 +22,7 @@ const INCOMPLETE = -1;
 export class CommandReader {
   /** Number of words of the command that `next` has found. */
   count = 0;
-  /** That command, if it was typed. Otherwise its words lie in `buffer`. */
+  /** That command, if it was typed. Otherwise its words are in `buffer`. */
   #typed: Buffer[] | null = null;
   readonly #input = new ByteWriter(FIRST_BYTES);
   readonly #maxBytes: number;

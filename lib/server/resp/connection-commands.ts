@@ -18,7 +18,7 @@ export interface Commanded {
 }
 
 const PONG = new Line('+PONG');
-// Clients know this sentence of Redis, and go on after it.
+// Clients know this sentence of Redis, and continue after it.
 const NO_LOGINS = new Line(
   '-ERR AUTH <password> called without any password configured for the default user',
 );

@@ -1,4 +1,4 @@
-// The clients that people have, as they are: they connect, pipeline, wait, and go on at another node.
+// The clients that people have, as they are: they connect, pipeline, wait, and continue at another node.
 import { createClient } from '@redis/client';
 import { Redis } from 'ioredis';
 import t from 'tap';

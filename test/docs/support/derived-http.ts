@@ -278,7 +278,7 @@ function describe(route: string, served: readonly Served[], before: Json | undef
   };
 }
 
-/** Returns the paths of an OpenAPI description with those of the tables written anew. */
+/** Returns the paths of an OpenAPI description with those of the tables written again. */
 function withDerivedPaths(paths: Readonly<Record<string, Json>>): Record<string, Json> {
   const derived: Record<string, Json> = {};
   for (const [route, served] of TABLES.flatMap((table) => [...routesOf(table)])) {
@@ -306,7 +306,7 @@ export interface Description {
   readonly components: { readonly schemas: Json };
 }
 
-/** Returns an OpenAPI description, as JSON text, in which all that follows from the tables is written anew. */
+/** Returns an OpenAPI description, as JSON text, in which all that follows from the tables is written again. */
 export function withDerived(before: Description): string {
   // Generated clients name their types after these.
   const named: Json = {

@@ -12,7 +12,7 @@ import { askIntroduction } from '../../../lib/transport/ask-introduction.ts';
 import type { OpenEnvironment } from '../../../lib/node/start/bootstrap.ts';
 import { createTcpTransport } from '../../../lib/transport/tcp-transport.ts';
 
-/** A disk that can be made to stand still: its work waits until it goes on. */
+/** A disk that can be made to stand still: its work waits until it continues. */
 export class DiskGate {
   #waiting: (() => void)[] | null = null;
 

@@ -20,7 +20,7 @@ t.test('SnapshotBasic: logs are cut behind snapshots while entries keep coming',
   for (const { core } of lab.nodes) t.ok(core.lastIndex - core.prevIndex < 20, 'the log stays short');
 });
 
-/** A node is away, cut off or crashed, while the others go on and drop what it would need. */
+/** A node is away, cut off or crashed, while the others continue and drop what it would need. */
 function install(conditions: Partial<Conditions>, crashes: boolean): Lab {
   const lab = new Lab(3, conditions);
   lab.agree();
