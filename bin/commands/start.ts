@@ -2,7 +2,14 @@ import { Option, type Command } from 'commander';
 import { startThreads } from '../../lib/log/thread/start-threads.ts';
 import { MAX_REST_MS } from '../../protocol/constants.ts';
 import { MAX_PRIORITY } from '../../protocol/peer/peer-handshake.ts';
-import { dataDirOf, logLevelOption, PEER_TLS_MODES, CLIENT_TLS_MODES, AUTO, type StartOptions } from '../node/start-options.ts';
+import {
+  dataDirOf,
+  logLevelOption,
+  PEER_TLS_MODES,
+  CLIENT_TLS_MODES,
+  AUTO,
+  type StartOptions,
+} from '../node/start-options.ts';
 import { showVariables, unusedVariables } from '../support/options/environment.ts';
 import { networkList } from '../support/options/networks.ts';
 import { integer, time } from '../support/options/numbers.ts';

@@ -7,11 +7,15 @@ import type { AuditSettings } from '../../lib/server/access/open-access.ts';
 import { checkStatsd, STATSD_PORT, type StatsdSettings } from '../../lib/server/metrics/statsd-settings.ts';
 import type { Server } from '../../lib/server/index.ts';
 import { oneAddress } from '../support/cluster/addresses.ts';
-import { dataDirOf, clientTlsOptions, AUTO, type NumberedOptions, type StartOptions } from './start-options.ts';
+import {
+  dataDirOf,
+  clientTlsOptions,
+  AUTO,
+  type NumberedOptions,
+  type StartOptions,
+} from './start-options.ts';
 import { ExitCode, UsageError, verdictOf } from '../support/options/exit-codes.ts';
 import { tuneV8 } from './tune-v8.ts';
-import { createLog } from './logger.ts';
-import type { NodeLog } from './logger.ts';
 import { createLog, type NodeLog } from './logger.ts';
 import { newMachine } from './new-machine.ts';
 import { clientHost, nodeSettings } from './node-settings.ts';

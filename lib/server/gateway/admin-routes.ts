@@ -121,7 +121,8 @@ export function reloadRoute(reload: () => Promise<readonly ReloadOutcome[]>): Ro
 /** Reads the fields of a request, from its body and its address. */
 async function fieldsOf(request: Request, known: readonly string[]): Promise<JsonFields> {
   const { incoming, body, query } = request;
-  if (contentTypeOf(incoming) !== JSON_TYPE) throw malformed('admin requests must be sent as application/json');
+  if (contentTypeOf(incoming) !== JSON_TYPE)
+    throw malformed('admin requests must be sent as application/json');
   const fields = await JsonFields.read(body.length === 0 ? Buffer.from('{}') : body, known);
   if (query.size === 0) return fields;
   const all = new Map(known.filter((name) => fields.has(name)).map((name) => [name, fields.get(name)]));

@@ -85,7 +85,8 @@ export class JsonFields {
 
   /** Checks the depth of the values to be stored, the deepest part of a request: its other fields are scalars. */
   #checkDepth(around: number): void {
-    if (this.#depth - around > Limits.maxValueDepth) throw malformed(NOT_STORABLE + 'it is nested too deeply');
+    if (this.#depth - around > Limits.maxValueDepth)
+      throw malformed(NOT_STORABLE + 'it is nested too deeply');
   }
 
   /** Returns a boolean field; false if it is absent. */
