@@ -3,6 +3,8 @@ import { once } from 'node:events';
 import t from 'tap';
 import { Client, type Job, type JobQueue } from '../../../lib/client/index.ts';
 import { describeFailure, reasonOf } from '../../../lib/client/queues/failure.ts';
+import { builtInMachine } from '../../../lib/machine/built-in.ts';
+import { NodeCluster } from '../../node/support/node-cluster.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 import { until } from '../../support/until.ts';
 
@@ -75,6 +77,20 @@ t.test('a wait for a result ends with a failure, a cancellation, its signal or i
     [true, false, false],
   );
   await cancelled;
+});
+
+t.test('a wait for a result outlasts the leader, in a cluster that was upgraded', async (t) => {
+  const cluster = await NodeCluster.start(t, 3);
+  for (const id of [1, 2, 3]) await cluster.stop(id);
+  await Promise.all([1, 2, 3].map((id) => cluster.startNode(id, { machine: builtInMachine() })));
+  await cluster.meet();
+  const leader = await cluster.leader();
+  const [caller, worker] = cluster.nodes.filter((one) => one !== leader).map((one) => Client.local(one));
+  const result = caller!.queue('q').run('a');
+  const job = (await worker!.queue('q').take({ waitMs: 60_000, leaseMs: 3_600_000 }))!;
+  await cluster.stop(leader.id);
+  await job.finish('after the election');
+  t.equal(await result, 'after the election');
 });
 
 t.test('a worker is told to stop at the time limit, and when its job is cancelled', async (t) => {
