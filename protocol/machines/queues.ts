@@ -358,7 +358,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       shows: 'name waiting delayed taken failed settings',
       text: ({ waiting, delayed, taken, failed, settings }) =>
         Object.entries({ waiting, delayed, taken, failed, ...(settings as Result) })
-          .map((pair) => pair.join('\t'))
+          .map(([field, number]) => `${field}\t${number as number}`)
           .join('\n'),
       http: 'GET /v1/queues/:name',
       command: 'queue status <name>',

@@ -51,7 +51,7 @@ export class CronCalendar implements Calendar {
       const rule = body.buffer.subarray(...ruleRange(body));
       const text = rule.toString('latin1');
       if (!timesByRule.has(text)) timesByRule.set(text, timesOf(rule, wallMs));
-      const times = timesByRule.get(text)!;
+      const times = timesByRule.get(text) ?? null;
       // Schedules of a dropped queue are removed in steps.
       if (times === null || !names.find(cursor.key.buffer, 0, 4)) continue;
       if (lastMs > wallMs && (lastMs <= times.latestMs || times.nextMs === UNPLANNED))
