@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { EventEmitter } from 'node:events';
+import { clearTimeout, setTimeout } from 'node:timers';
 import type { KeysMap } from 'bullmq';
 import type { CallOptions, QueryOptions } from '../client/options.ts';
 import type { Commands, Queries } from '../machine/bullmq/bull-part.ts';

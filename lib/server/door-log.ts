@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import { isolated } from '../util/listeners.ts';
 import type { Logger } from '../util/logger.ts';
 

@@ -1,5 +1,6 @@
 import { once } from 'node:events';
 import type { AddressInfo, Server, Socket } from 'node:net';
+import { performance } from 'node:perf_hooks';
 
 import { Lane } from '../../protocol/constants.ts';
 import type { Hello, PeerIntroduction, PeerWelcome, Refusal } from '../../protocol/peer/peer-handshake.ts';

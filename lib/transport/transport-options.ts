@@ -1,3 +1,4 @@
+import { clearTimeout, setTimeout } from 'node:timers';
 import type { ListenWait } from './listen-patiently.ts';
 import { Lane, MAX_PEER_BODY_BYTES, spokenVersions, type VersionRange } from '../../protocol/constants.ts';
 import { PeerFeature, type PeerIntroduction, type Refusal } from '../../protocol/peer/peer-handshake.ts';

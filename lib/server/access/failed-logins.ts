@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import { networkOf } from '../../../protocol/network-of.ts';
 
 /** This many failures are answered at once; after that, one each second. */

@@ -1,4 +1,5 @@
 import { timingSafeEqual } from 'node:crypto';
+import { setTimeout } from 'node:timers';
 import { type Right, Rights } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { forgetAbort, listenForAbort } from '../../client/calls/abort-signals.ts';

@@ -1,5 +1,7 @@
 import { oneLine } from '../../util/one-line.ts';
 import { type FileHandle, open, rename, stat } from 'node:fs/promises';
+import { performance } from 'node:perf_hooks';
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 
 export interface AuditOptions {
   readonly path: string;

@@ -1,8 +1,11 @@
 import type { Socket } from 'node:net';
+import { performance } from 'node:perf_hooks';
+import { clearInterval, setInterval } from 'node:timers';
 import { closeLargest, type CutOff } from '../../node/requests/close-largest.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { PIECE_BYTES } from '../../transport/write-in-pieces.ts';
 import type { ServerLimits } from '../limits.ts';
+import { soon } from '../../util/runtime.ts';
 
 /** A partial request up to this size is simply the result of a chunk boundary, however fast its sender is. */
 const SEAM_BYTES = 64 << 10;
@@ -43,7 +46,7 @@ export class Budget<Kind extends Share = Share> {
     if (!this.exceeded || this.#isRelieving) return;
     this.#isRelieving = true;
     // Deferred, because the node may be in the middle of a turn and about to answer the connection that is closed.
-    queueMicrotask(() => {
+    soon(() => {
       this.#relieve();
       this.#isRelieving = false;
     });

@@ -1,3 +1,5 @@
+import { clearImmediate, clearTimeout, setImmediate, setTimeout } from 'node:timers';
+
 /**
  * Calls `onLate` when `ms` have passed, but first lets the event loop read the data that has arrived. After this
  * process has stalled, timers run before the sockets are read, so a plain timer would blame clients whose bytes came in

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers';
 import type { Requests } from '../../node/api/requests.ts';
 import { RoundSize } from './rounds.ts';
 

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { clearInterval, setInterval } from 'node:timers';
 
 /** The text with which the requests of an overflow connection are refused. */
 export const FULL =

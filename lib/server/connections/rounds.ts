@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 // Imported because the global is a getter that is called on each access.
 import { performance } from 'node:perf_hooks';
+import { setImmediate } from 'node:timers';
 import { readShared } from '../../transport/read-buffer.ts';
 
 /** A turn of the event loop should not take longer, so that other nodes, timers and new clients are served soon. */

@@ -1,3 +1,4 @@
+import { clearInterval, setInterval } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client, Job } from '../../client/index.ts';
 import { CallError } from './call-error.ts';

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/index.ts';
 import { CallError } from './call-error.ts';

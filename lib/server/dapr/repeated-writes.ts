@@ -1,4 +1,5 @@
 import { createHash, type Hash } from 'node:crypto';
+import { setTimeout } from 'node:timers';
 
 /** How long the success of an abandoned write is remembered. Dapr repeats a request within seconds. */
 const REMEMBERED_MS = 60_000;

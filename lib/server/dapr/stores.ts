@@ -1,3 +1,4 @@
+import { clearTimeout, setTimeout } from 'node:timers';
 import type { Client } from '../../client/index.ts';
 import { CallError } from './call-error.ts';
 import { Initialisations } from './initialisations.ts';

@@ -1,4 +1,5 @@
 import { randomBytes } from 'node:crypto';
+import { performance } from 'node:perf_hooks';
 import { MAX_QUEUE_NAME_BYTES } from '../../../protocol/machines/queues.ts';
 import type { Client, ReplicatedMap } from '../../client/index.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';

@@ -1,5 +1,7 @@
 import type { IncomingMessage } from 'node:http';
+import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
+import { clearInterval, setInterval } from 'node:timers';
 import type { WebSocket, WebSocketServer } from 'ws';
 import type { Pass } from '../access/pass.ts';
 import type { Requests } from '../../node/api/requests.ts';

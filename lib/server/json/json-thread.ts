@@ -1,3 +1,4 @@
+import { clearTimeout, setTimeout } from 'node:timers';
 import { Worker } from 'node:worker_threads';
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import type { ReadJson } from '../../../protocol/msgpack/json-reader.ts';

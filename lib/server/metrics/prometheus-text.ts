@@ -4,6 +4,7 @@ import {
   performance,
   type RecordableHistogram,
 } from 'node:perf_hooks';
+import { setImmediate, setTimeout } from 'node:timers';
 import { collectDefaultMetrics, type Histogram, Registry } from 'prom-client';
 import type { LatencyCounts } from '../../node/loop/latency.ts';
 import type { Labels, MetricSink, Values } from './describe-metrics.ts';

@@ -1,5 +1,7 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
+import { performance } from 'node:perf_hooks';
+import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import { parseAddress } from '../../../protocol/address.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import { isolated } from '../../util/listeners.ts';

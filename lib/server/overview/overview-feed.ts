@@ -1,3 +1,5 @@
+import { performance } from 'node:perf_hooks';
+import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Requests } from '../../node/api/requests.ts';
 import type { NodeOverview } from '../../node/overview/node-overview.ts';

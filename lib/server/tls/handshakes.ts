@@ -1,4 +1,6 @@
 import type { Socket } from 'node:net';
+import { performance } from 'node:perf_hooks';
+import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import { TlsAcceptor } from '../../transport/tls/tls-acceptor.ts';
 import { writeInPieces } from '../../transport/write-in-pieces.ts';

@@ -1,3 +1,4 @@
+import { clearInterval, setInterval } from 'node:timers';
 import type { CertificateStore } from '../../../transport/certificates/certificate-store.ts';
 import { dateFault, type Expiry, timeText } from '../../../transport/certificates/read-certificates.ts';
 import type { Logger } from '../../../util/logger.ts';
