@@ -50,7 +50,7 @@ export interface ResolvedOptions {
     /** Tells the operator how to add the node. */
     readonly advice: JoinAdvice;
   } | null;
-  /** Null unless the node belongs to a replica. */
+  /** @internal Null unless the node belongs to a replica. */
   readonly place: ReplicaPlace | null;
   readonly priority: number;
   readonly leaseReads: boolean;

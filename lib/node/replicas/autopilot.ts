@@ -249,5 +249,5 @@ export class Autopilot {
 }
 
 function removedReplica(id: NodeId): string {
-  return `node ${id} was away for so long that the cluster has removed it. Restart this replica: it joins as a new node`;
+  return `the cluster has removed node ${id}, as it does after a long absence. Restart this replica: it joins as a new node`;
 }

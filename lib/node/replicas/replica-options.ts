@@ -35,13 +35,13 @@ export interface ReplicaOptions extends Omit<
    */
   readonly peerListen?: string | undefined;
   /**
-   * Which of the replicas on this machine this is, counted from 0. It then always takes the same place, and waits for
-   * its predecessor there. Default: what PM2 says; without PM2, the replica takes any free place.
+   * Which of the replicas on this machine this is, counted from 0. It waits for a process with the same number to end,
+   * instead of joining beside it. Default: what PM2 says, if the replica runs under PM2.
    */
   readonly instance?: number | undefined;
   /**
-   * How long to wait for a place that another process has. Default 60,000 for a replica that has only one possible
-   * place. Others wait for none by default, and join as learners.
+   * How long to wait for a place that another process has. Default 60,000 for a replica with an `instance`, or
+   * with only one possible place. Others wait for none by default, and join as learners.
    */
   readonly takeoverMs?: number | undefined;
   /**

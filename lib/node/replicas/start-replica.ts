@@ -87,10 +87,15 @@ class PlaceSearch {
   readonly #around: Surroundings;
   /** The place of each own address. */
   readonly #places: readonly number[];
-  /** The one place that this replica can have; null if it takes any. */
-  readonly #fixed: number | null;
   /** Whether all replicas share the volume, as far as the settings tell. */
   readonly #isOneVolume: boolean;
+  readonly #instance: number | undefined;
+  /**
+   * The one place that this replica can have; null if it takes any. On one volume, an instance has no fixed place:
+   * `pm2 scale` ends the first instances, whose votes then go to places that a later `pm2 start -i 3` would not open.
+   */
+  readonly #fixed: number | null;
+  readonly #takeoverMs: number;
   /** The note of the place that this replica has taken. */
   #note: Note = {};
 
@@ -99,44 +104,71 @@ class PlaceSearch {
     this.#around = around;
     this.#places = own.map((address) => placeOf(address, list) || list.length + 1);
     this.#isOneVolume = options.peerAddress === undefined && list.every((address) => own.includes(address));
-    const instance =
-      options.instance ?? instanceOfPm2() ?? (own.length === 1 && !this.#isOneVolume ? 0 : null);
+    this.#instance = options.instance ?? instanceOfPm2();
+    const nth = this.#isOneVolume ? undefined : (this.#instance ?? (own.length === 1 ? 0 : undefined));
     const last = Math.max(list.length, ...this.#places);
-    this.#fixed = instance === null ? null : (this.#places[instance] ?? last + 1 + instance - own.length);
+    this.#fixed = nth === undefined ? null : (this.#places[nth] ?? last + 1 + nth - own.length);
+    this.#takeoverMs = options.takeoverMs ?? ((nth ?? this.#instance) === undefined ? 0 : TAKEOVER_MS);
   }
 
   async run<Node>(start: (options: NodeOptions) => Promise<Node>): Promise<Node> {
-    const { list, logger, options, signal, volume } = this.#around;
-    const fixed = this.#fixed;
-    const takeoverMs = options.takeoverMs ?? (fixed === null ? 0 : TAKEOVER_MS);
+    const { list, logger, signal } = this.#around;
+    const takeoverMs = this.#takeoverMs;
     const takeover = { takeoverMs, logger, signal, tellPredecessor: () => this.#tellPredecessor() };
-    if (fixed !== null)
-      return this.#startIn(fixed, await takeOver(takeover, () => volume.lock(fixed)), start);
+    if (this.#fixed !== null || this.#instance !== undefined) {
+      const former = await takeOver(takeover, () => this.#lockFormerPlace());
+      if (former !== null) return this.#startIn(former.place, former.lock, start);
+    } else if (takeoverMs > 0) {
+      const listed = takeOver(takeover, () => this.#startInFirstFree(this.#places, start));
+      const node = await listed.catch(unless('DIRECTORY_LOCKED'));
+      if (node !== null) return node;
+    }
     const beyond = Array.from({ length: MAX_PLACE - list.length }, (_, i) => list.length + 1 + i);
-    const startInFirstFree = async (places: readonly number[]): Promise<Node> => {
-      const used = [...(await volume.used()).keys()].filter((place) => places.includes(place));
-      for (const place of new Set([...used, ...places])) {
-        const lock = await volume.lock(place).catch(unless('DIRECTORY_LOCKED'));
-        if (lock === null) continue;
-        const isEmpty = !used.includes(place);
-        try {
-          return await this.#startIn(place, lock, start);
-        } catch (error) {
-          // A replica with another dataDir has the address.
-          const isTaken = isEmpty && place <= list.length && identityIn(volume.directoryOf(place)) === null;
-          if (!isTaken || !CordwoodError.is(error) || error.code !== 'ADDRESS_IN_USE') throw error;
-        }
+    return this.#startInFirstFree([...this.#places, ...beyond], start);
+  }
+
+  /** The places in which the predecessor of this process may still run. */
+  #formerPlaces(): readonly number[] {
+    if (this.#fixed !== null) return [this.#fixed];
+    return this.#instance === undefined ? [] : this.#around.volume.placesOf(this.#instance);
+  }
+
+  /**
+   * Takes the place of the predecessor. Returns null if that has ended, and a free place of a voter should come first.
+   *
+   * @throws CordwoodError `DIRECTORY_LOCKED` while it runs
+   */
+  async #lockFormerPlace(): Promise<{ place: number; lock: DirectoryLock } | null> {
+    const { volume } = this.#around;
+    const used = await volume.used();
+    for (const place of this.#formerPlaces()) {
+      const lock = await volume.lock(place);
+      if (place === this.#fixed || volume.votesOf(used.get(place)?.nodeId ?? 0) > 0) return { place, lock };
+      await lock.release();
+    }
+    return null;
+  }
+
+  /** @throws CordwoodError `DIRECTORY_LOCKED` if none is free */
+  async #startInFirstFree<Node>(
+    places: readonly number[],
+    start: (options: NodeOptions) => Promise<Node>,
+  ): Promise<Node> {
+    const { list, volume } = this.#around;
+    const used = [...(await volume.used()).keys()].filter((place) => places.includes(place));
+    for (const place of new Set([...used, ...places])) {
+      const lock = await volume.lock(place).catch(unless('DIRECTORY_LOCKED'));
+      if (lock === null) continue;
+      try {
+        return await this.#startIn(place, lock, start);
+      } catch (error) {
+        // A replica with another dataDir has the address.
+        const isTaken = CordwoodError.is(error) && error.code === 'ADDRESS_IN_USE' && place <= list.length;
+        if (!isTaken || identityIn(volume.directoryOf(place)) !== null) throw error;
       }
-      throw new CordwoodError(
-        'DIRECTORY_LOCKED',
-        `other replicas have all ${places.length} places in ${volume.path}`,
-      );
-    };
-    const awaited =
-      takeoverMs === 0
-        ? null
-        : await takeOver(takeover, () => startInFirstFree(this.#places)).catch(unless('DIRECTORY_LOCKED'));
-    return awaited ?? startInFirstFree([...this.#places, ...beyond]);
+    }
+    const message = `other replicas have all ${places.length} places in ${volume.path}`;
+    throw new CordwoodError('DIRECTORY_LOCKED', message);
   }
 
   async #startIn<Node>(
@@ -158,7 +190,7 @@ class PlaceSearch {
       const used = await volume.used();
       this.#note = volume.noteOf(place);
       const peerAddress = await this.#addressOf(place);
-      await write({ peerAddress, listens: undefined });
+      await write({ peerAddress, instance: this.#instance, listens: undefined });
       const names = this.#names((address) => void tell(listeningAt(address)));
       // These were not among the first nodes. If all first ones come back empty, they must not begin a second cluster.
       const later = [...used.keys()].flatMap((other) =>
@@ -196,7 +228,7 @@ class PlaceSearch {
         release,
       };
       const cluster = number.join === true ? known : list;
-      const takeoverMs = Math.max(DYING_MS, options.takeoverMs ?? (this.#fixed === null ? 0 : TAKEOVER_MS));
+      const takeoverMs = Math.max(DYING_MS, this.#takeoverMs);
       const own = { cluster, dataDir, peerListen, takeoverMs, waitForAddress: true, place: replica };
       return await start({ ...common, ...number, ...own });
     } catch (error) {
@@ -245,11 +277,11 @@ class PlaceSearch {
 
   async #tellPredecessor(): Promise<void> {
     const { volume } = this.#around;
-    if (this.#fixed === null) return;
-    await volume.refresh();
-    const { peerAddress } = volume.noteOf(this.#fixed);
-    const succeeds = identityIn(volume.directoryOf(this.#fixed))?.incarnation;
-    if (peerAddress !== undefined && succeeds !== undefined) await this.#askAll([peerAddress], { succeeds });
+    for (const place of this.#formerPlaces()) {
+      const { peerAddress } = volume.noteOf(place);
+      const succeeds = identityIn(volume.directoryOf(place))?.incarnation;
+      if (peerAddress !== undefined && succeeds !== undefined) await this.#askAll([peerAddress], { succeeds });
+    }
   }
 
   /** Resolves to the first answer of a member; to null if there is none. */
@@ -275,10 +307,10 @@ class PlaceSearch {
 }
 
 /** Only under PM2: the package `config` uses the same variable, and may give all replicas the same value. */
-function instanceOfPm2(): number | null {
+function instanceOfPm2(): number | undefined {
   const { pm_id: id, instance_var: name = 'NODE_APP_INSTANCE' } = process.env;
   const instance = process.env[name] ?? '';
-  return id !== undefined && /^\d+$/.test(instance) ? Number(instance) : null;
+  return id !== undefined && /^\d+$/.test(instance) ? Number(instance) : undefined;
 }
 
 /** Returns a handler that turns an error with this code into null. */

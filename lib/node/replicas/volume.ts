@@ -17,6 +17,8 @@ import { isLoopbackHost } from '../options/listen-place.ts';
 export interface Note {
   /** The address by which the members know it. */
   readonly peerAddress?: string;
+  /** See `ReplicaOptions.instance`. */
+  readonly instance?: number | undefined;
   /** Where it listens now, and on which machine. Absent after it has stopped. */
   readonly listens?: string | undefined;
   readonly machine?: string;
@@ -58,6 +60,17 @@ export class Volume {
     return this.#notes.get(place) ?? {};
   }
 
+  /** The places whose last replica was this instance. */
+  placesOf(instance: number): number[] {
+    return [...this.#notes].flatMap(([place, note]) => (note.instance === instance ? [place] : []));
+  }
+
+  /** How often the newest note names this node as a voter. */
+  votesOf(id: NodeId): number {
+    const [newest] = [...this.#notes.values()].sort((a, b) => (b.configIndex ?? -1) - (a.configIndex ?? -1));
+    return newest?.voters?.filter((voter) => voter === id).length ?? 0;
+  }
+
   /** Reads the notes again. */
   refresh(): Promise<void> {
     this.#reading ??= (async () => {
@@ -75,14 +88,11 @@ export class Volume {
    */
   async used(): Promise<Map<number, Identity>> {
     await this.refresh();
-    const [newest] = [...this.#notes.values()].sort((a, b) => (b.configIndex ?? -1) - (a.configIndex ?? -1));
-    const votesOf = ({ nodeId }: Identity): number =>
-      newest?.voters?.filter((id) => id === nodeId).length ?? 0;
     const found = (await numbersIn(this.path)).flatMap((place) => {
       const identity = identityIn(this.directoryOf(place));
       return identity === null ? [] : [[place, identity] as const];
     });
-    return new Map(found.sort(([a, first], [b, second]) => votesOf(second) - votesOf(first) || a - b));
+    return new Map(found.sort(([a, first], [b, second]) => this.votesOf(second.nodeId) - this.votesOf(first.nodeId) || a - b));
   }
 
   /**

@@ -195,6 +195,18 @@ t.test('the web application under PM2: reloaded and killed under load', { timeou
         `no error answer after kill ${instance + 1}`,
       );
     }
+    t.same(fs.readdirSync(path.join(dir, 'data')).sort(), ['1', '2', '3', 'places']);
+
+    await pm2('scale', 'app', '5');
+    const hasJoined = (place: number): boolean => {
+      const note = path.join(dir, `data/places/${place}/note`);
+      return fs.existsSync(note) && /"voters":\[\d/.test(fs.readFileSync(note, 'utf8'));
+    };
+    await until('two learners', () => hasJoined(4) && hasJoined(5));
+    await pm2('scale', 'app', '3');
+    await moreAnswers();
+    t.pass('the cluster serves after PM2 has ended its two oldest instances');
+
     await until('the rate limit', () => greedy.includes(429));
     isLoaded = false;
     await Promise.all(loads);
@@ -230,7 +242,6 @@ t.test('the web application under PM2: reloaded and killed under load', { timeou
       reports.length <= nights && new Set(reports).size === reports.length,
       `${reports.length} reports in ${nights} nights`,
     );
-    t.same(fs.readdirSync(path.join(dir, 'data')).sort(), ['1', '2', '3', 'places']);
   } finally {
     isLoaded = false;
     if (!t.passing()) t.comment(await pm2('logs', '--nostream', '--lines', '30'));

@@ -1,5 +1,6 @@
 // Real nodes with real files and sockets, all started with the same options.
-import { existsSync, readdirSync, rmSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
 import t, { type Test } from 'tap';
 import { builtInMachine, Client, RaftNode, type ReplicaOptions } from '../../../lib/index.ts';
@@ -15,11 +16,13 @@ class Replicas {
   readonly #ending = new AbortController();
 
   constructor(t: Test, settings: Settings) {
-    this.dataDir = t.testdir();
+    // tap would remove its own directory before the teardown, while the nodes still write there.
+    this.dataDir = mkdtempSync(path.join(tmpdir(), 'cordwood-replicas-'));
     this.#settings = settings;
     t.teardown(async () => {
       this.#ending.abort();
       await this.stopAll();
+      rmSync(this.dataDir, { recursive: true });
     });
   }
 
@@ -101,9 +104,9 @@ t.test('with a list: free places, a learner, a voter that goes, and one that com
 t.test('on a shared volume: a rolling deployment, and a start at new addresses', async (t) => {
   // Silence would take too long to notice, and the old replica has a whole election timeout to pass its vote on.
   const replicas = new Replicas(t, { voters: 3, replaceAfterMs: 600_000, electionTimeoutMs: 3000 });
-  const old = await replicas.startMany(3);
+  const old = await replicas.startMany(3, (instance) => ({ instance }));
   t.equal(await count(old[0]!), 1);
-  const fresh = await replicas.startMany(3);
+  const fresh = await replicas.startMany(3, (i) => ({ instance: 3 + i }));
   await replicas.become(
     [1, 2, 3],
     fresh.map(({ id }) => id),
@@ -118,7 +121,7 @@ t.test('on a shared volume: a rolling deployment, and a start at new addresses',
 
   await replicas.stopAll();
   rmSync(path.join(replicas.dataDir, '1'), { recursive: true });
-  const again = await replicas.startMany(2);
+  const again = await replicas.startMany(2, (instance) => ({ instance }));
   t.ok(
     again.every(({ id }) => id > 3),
     'the voters are started first',
@@ -140,9 +143,9 @@ t.test('the first node comes back empty, and begins no second cluster', async (t
 
 t.test('an instance waits for its predecessor, which passes its leadership on', async (t) => {
   const replicas = new Replicas(t, { voters: 3, ...quick });
-  const nodes = await replicas.startMany(3, (instance) => ({ instance }));
+  const nodes = await Promise.all([0, 1, 2].map((instance) => replicas.start({ instance })));
   const old = await until('a leader', () => nodes.find((node) => node.status().role === 'leader'));
-  const instance = old.id - 1;
+  const instance = nodes.indexOf(old);
   await t.rejects(replicas.start({ instance, takeoverMs: 0 }), { code: 'DIRECTORY_LOCKED' });
   const successor = replicas.start({ instance });
   await until('another leader', () => old.leader !== null && old.leader.id !== old.id);

@@ -1,3 +1,5 @@
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import path from 'node:path';
 import t from 'tap';
 import { RaftNode, StackMachine, type NodeOptions } from '../../../lib/index.ts';
@@ -5,9 +7,11 @@ import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM, type Running, start as run } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
 
+const root = mkdtempSync(path.join(tmpdir(), 'cordwood-take-over-'));
+t.teardown(() => rmSync(root, { recursive: true }));
+
 t.test('a node waits for its predecessor, which passes its leadership on meanwhile', async (t) => {
   const cluster = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
-  const root = t.testdir();
   const start = async (id: number, more: Partial<NodeOptions> = {}): Promise<RaftNode> => {
     const dataDir = path.join(root, String(id));
     const node = await RaftNode.start({ id, cluster, dataDir, machine: new StackMachine(), ...more });
@@ -31,7 +35,7 @@ t.test('a node waits for its predecessor, which passes its leadership on meanwhi
 t.test('cordwood start --takeover-ms', async (t) => {
   const [peers, port] = await freePorts(2);
   const line = `--id auto --cluster 127.0.0.1:${peers} --port ${port} --takeover-ms 120000 --data`.split(' ');
-  const data = t.testdir();
+  const data = path.join(root, 'command');
   const start = async (says: string): Promise<Running> => {
     const node = run(process.execPath, [PROGRAM, ...line, data]);
     t.teardown(() => (node.child.kill('SIGKILL'), node.finished));
