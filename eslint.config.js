@@ -117,6 +117,21 @@ export default defineConfig(
     rules: { 'no-console': 'error' },
   },
   {
+    // The fake timers of test runners replace these, and would stop an embedded node for good.
+    files: ['lib/**/*.ts'],
+    ignores: ['lib/log/thread/log-worker.ts', 'lib/util/listeners.ts'],
+    rules: {
+      'no-restricted-globals': [
+        'error',
+        ...['Timeout', 'Interval', 'Immediate']
+          .flatMap((kind) => [`set${kind}`, `clear${kind}`])
+          .map((name) => ({ name, message: 'Import it from node:timers.' })),
+        { name: 'performance', message: 'Import it from node:perf_hooks.' },
+        { name: 'queueMicrotask', message: 'Use soon from lib/util/runtime.ts.' },
+      ],
+    },
+  },
+  {
     // These are pure: time and randomness come in as data.
     files: ['lib/core/**/*.ts', 'lib/bytes/**/*.ts', 'lib/merge/**/*.ts'],
     rules: {

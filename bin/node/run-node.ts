@@ -17,7 +17,7 @@ import {
 import { ExitCode, UsageError, verdictOf } from '../support/options/exit-codes.ts';
 import { tuneV8 } from './tune-v8.ts';
 import { createLog, type NodeLog } from './logger.ts';
-import { newMachine } from './new-machine.ts';
+import { builtInMachine } from '../../lib/machine/built-in.ts';
 import { clientHost, nodeSettings } from './node-settings.ts';
 import { withOwnNumber } from './own-number.ts';
 import { RecoveryBar } from '../support/output/recovery-bar.ts';
@@ -49,7 +49,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
   const supervisor = new Supervisor(dataDir);
   const stop = stopRequest(supervisor, log);
   const joining = new AbortController();
-  const machine = newMachine();
+  const machine = builtInMachine();
   const bar = new RecoveryBar(logger);
   let node: RaftNode | undefined;
   let server: Server | undefined;

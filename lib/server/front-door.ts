@@ -1,4 +1,6 @@
 import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
+import { performance } from 'node:perf_hooks';
+import { clearTimeout, setTimeout } from 'node:timers';
 import type { Client } from '../client/index.ts';
 import type { Requests } from '../node/api/requests.ts';
 import { listenPatiently } from '../transport/listen-patiently.ts';

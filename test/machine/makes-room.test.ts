@@ -1,5 +1,5 @@
 import t from 'tap';
-import { newMachine } from '../../bin/node/new-machine.ts';
+import { builtInMachine } from '../../lib/machine/built-in.ts';
 import { CounterOp } from '../../protocol/machines/counters.ts';
 import { LockOp } from '../../protocol/machines/locks.ts';
 import { MapOp } from '../../protocol/machines/maps.ts';
@@ -7,7 +7,7 @@ import { QueueOp } from '../../protocol/machines/queues.ts';
 import { StackOp } from '../../protocol/machines/stacks.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 
-const machine = newMachine();
+const machine = builtInMachine();
 
 function makesRoom(command: unknown): boolean {
   const bytes = encodeValue(command);

@@ -280,7 +280,8 @@ class PlaceSearch {
     for (const place of this.#formerPlaces()) {
       const { peerAddress } = volume.noteOf(place);
       const succeeds = identityIn(volume.directoryOf(place))?.incarnation;
-      if (peerAddress !== undefined && succeeds !== undefined) await this.#askAll([peerAddress], { succeeds });
+      if (peerAddress !== undefined && succeeds !== undefined)
+        await this.#askAll([peerAddress], { succeeds });
     }
   }
 

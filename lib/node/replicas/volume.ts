@@ -92,7 +92,11 @@ export class Volume {
       const identity = identityIn(this.directoryOf(place));
       return identity === null ? [] : [[place, identity] as const];
     });
-    return new Map(found.sort(([a, first], [b, second]) => this.votesOf(second.nodeId) - this.votesOf(first.nodeId) || a - b));
+    return new Map(
+      found.sort(
+        ([a, first], [b, second]) => this.votesOf(second.nodeId) - this.votesOf(first.nodeId) || a - b,
+      ),
+    );
   }
 
   /**

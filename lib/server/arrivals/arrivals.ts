@@ -1,4 +1,6 @@
 import type { Socket } from 'node:net';
+import { performance } from 'node:perf_hooks';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import type { ClientSockets } from '../connections/client-sockets.ts';
 import { FirstBytes } from './first-bytes.ts';

@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net';
 // Imported because the global is a getter that is called on each access.
 import { performance } from 'node:perf_hooks';
+import { setImmediate } from 'node:timers';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { readShared } from '../../transport/read-buffer.ts';
 import type { Pass } from '../access/pass.ts';

@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import {
   decodeLogin,

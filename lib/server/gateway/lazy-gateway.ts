@@ -1,3 +1,4 @@
+import { setTimeout } from 'node:timers';
 import { setImmediate } from 'node:timers/promises';
 import type * as ClientModule from '../../client/index.ts';
 import { loadOnce } from '../load-once.ts';

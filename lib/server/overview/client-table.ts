@@ -1,3 +1,4 @@
+import { performance } from 'node:perf_hooks';
 import type { Caller } from '../access/caller.ts';
 import type { OverviewClient, OverviewClients } from './overview.ts';
 

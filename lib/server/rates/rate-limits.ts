@@ -3,6 +3,7 @@ import { ANONYMOUS, type Caller } from '../access/caller.ts';
 import { networkOf } from '../../../protocol/network-of.ts';
 import type { Rate } from '../access/rate.ts';
 import { performance } from 'node:perf_hooks';
+import { setTimeout } from 'node:timers';
 
 /** Above this number, full buckets are deleted, because a new one would be the same. */
 const KEPT_BUCKETS = 10_000;

@@ -1,6 +1,6 @@
 import path from 'node:path';
 import t from 'tap';
-import { newMachine } from '../../../bin/node/new-machine.ts';
+import { builtInMachine } from '../../../lib/machine/built-in.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
 import { freePorts } from '../../support/free-ports.ts';
@@ -8,7 +8,7 @@ import { freePorts } from '../../support/free-ports.ts';
 t.test('a worker that cannot wait for a job is told why there is no leader', async (t) => {
   const cluster = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
   const dataDir = path.join(t.testdir(), 'data');
-  const node = await RaftNode.start({ id: 1, cluster, dataDir, machine: newMachine() });
+  const node = await RaftNode.start({ id: 1, cluster, dataDir, machine: builtInMachine() });
   t.teardown(() => node.close());
   const client = Client.local(node, { timeoutMs: 100 });
   await t.rejects(client.queue('mail').take({ waitMs: 1 }), {

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { newMachine } from '../../../bin/node/new-machine.ts';
+import { builtInMachine } from '../../../lib/machine/built-in.ts';
 import { startServer, type Server } from '../../../lib/server/index.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { ReadLevel, Status } from '../../../protocol/constants.ts';
@@ -9,7 +9,7 @@ import { Caller } from '../support/caller.ts';
 import { MemoryCluster } from '../support/memory-cluster.ts';
 
 async function startMaps(): Promise<MemoryCluster> {
-  const cluster = await MemoryCluster.start(t, 3, { machineOf: newMachine });
+  const cluster = await MemoryCluster.start(t, 3, { machineOf: builtInMachine });
   for (const node of cluster.nodes.values()) await node.ready({ timeoutMs: 20_000 });
   return cluster;
 }

@@ -1,6 +1,6 @@
 import path from 'node:path';
 import t from 'tap';
-import { newMachine } from '../../../bin/node/new-machine.ts';
+import { builtInMachine } from '../../../lib/machine/built-in.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
 import { freePorts } from '../../support/free-ports.ts';
@@ -9,7 +9,7 @@ t.test('a node does not go on alone beside a new cluster of the nodes that its l
   const dataDir = path.join(t.testdir(), 'data');
   const cluster = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
   const start = (list: string[]): Promise<RaftNode> =>
-    RaftNode.start({ id: 1, cluster: list, dataDir, machine: newMachine() });
+    RaftNode.start({ id: 1, cluster: list, dataDir, machine: builtInMachine() });
   const alone = await start(cluster.slice(0, 1));
   // The first request for maps stores a configuration, although the members stay the same.
   await Client.local(alone).map('stock').put('apple', 5);

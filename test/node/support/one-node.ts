@@ -1,11 +1,11 @@
-import { newMachine } from '../../../bin/node/new-machine.ts';
+import { builtInMachine } from '../../../lib/machine/built-in.ts';
 import type { RaftNode } from '../../../lib/node/node.ts';
 import type { Ending } from '../../support/ending.ts';
 import { MemoryCluster } from './memory-cluster.ts';
 
 /** Starts a cluster of one node with everything that `cordwood start` offers. It ends with the test. */
 export async function startOneNode(t: Ending): Promise<RaftNode> {
-  const cluster = await MemoryCluster.start(t, 1, { machineOf: newMachine });
+  const cluster = await MemoryCluster.start(t, 1, { machineOf: builtInMachine });
   const node = await cluster.leader();
   await node.ready();
   return node;

@@ -1,4 +1,5 @@
 import type { ServerResponse } from 'node:http';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 
 /** This much of each body is free: commands are small, and large uploads must not keep them out. */

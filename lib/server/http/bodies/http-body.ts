@@ -1,4 +1,5 @@
 import type { IncomingMessage } from 'node:http';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { type BodyRoom, FREE_BYTES } from './body-budget.ts';
 

@@ -1,1 +1,0 @@
-export { builtInMachine as newMachine } from '../../lib/machine/built-in.ts';
