@@ -24,6 +24,7 @@ export {
 export type {
   ApplyMeta,
   Calendar,
+  NamedCall,
   ChangeMeta,
   Collection,
   CollectionMachineDefinition,

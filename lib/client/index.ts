@@ -47,6 +47,7 @@ export type { TokenOption } from './security/token-source.ts';
 export type {
   ApplyMeta,
   Calendar,
+  NamedCall,
   ChangeMeta,
   SnapshotView,
   StateMachine,

@@ -1,6 +1,7 @@
 export type {
   ApplyMeta,
   Calendar,
+  NamedCall,
   ChangeMeta,
   SnapshotView,
   StateMachine,

@@ -55,6 +55,7 @@ export type { MachinePart } from '../machine/combined/machine-part.ts';
 export type {
   ApplyMeta,
   Calendar,
+  NamedCall,
   ChangeMeta,
   SnapshotView,
   StateMachine,

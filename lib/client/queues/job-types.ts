@@ -1,4 +1,3 @@
-import type { JOB_STATES } from '../../../protocol/machines/queues.ts';
 import type { Recurrence } from '../../machine/queues/recurrence.ts';
 import type { CommandOptions } from '../client-core.ts';
 import type { CallOptions } from '../options.ts';
@@ -67,7 +66,7 @@ export interface GroupInfo {
 }
 
 /** A job is `done` only as long as its result is kept. */
-export type JobState = (typeof JOB_STATES)[number];
+export type JobState = 'waiting' | 'delayed' | 'taken' | 'failed' | 'done';
 
 /** A job as others see it. Times are on the cluster's clock, in milliseconds since 1970. */
 export interface JobInfo<Value = unknown, Result = unknown> {
