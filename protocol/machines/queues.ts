@@ -431,6 +431,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     retry: write([name, optional(id), limit], {
       summary: 'retry failed jobs',
       help: 'Retries a job that failed for good, or all of them. Prints how many those are.',
+      makesRoom: true,
       takes: [name, optional(id)],
       answers: integer('retried'),
       run: (fields, send) => moveAll(Queues.retry, 'retried', fields, send),

@@ -30,6 +30,8 @@ t.test('commands that only remove or change data are accepted on a nearly full d
     ],
     [QueueOp.take, 'q'],
     [QueueOp.ack, 'q', 1, 1],
+    [QueueOp.retry, 'q'],
+    [QueueOp.cancel, 'q', 'key'],
     [QueueOp.drop, 'q'],
     [LockOp.renew, 'l', 'me', 5000],
     [LockOp.release, 'l', 'me'],
