@@ -109,7 +109,7 @@ export function parseWords(syntax: Syntax, words: readonly Word[]): OperationReq
     const word = words[i]!;
     // As the last word, `--` is an argument if one is still missing.
     const isNeeded = i === words.length - 1 && given.length < required;
-    if (hasOptions && word.length === 2 && startsWithDashes(word) && !isNeeded) {
+    if (hasOptions && syntax.door === 'command' && word.length === 2 && startsWithDashes(word) && !isNeeded) {
       hasOptions = false;
       continue;
     }
@@ -132,7 +132,7 @@ export function parseWords(syntax: Syntax, words: readonly Word[]): OperationReq
     else if (flag === '--key' && operation.right === 'write') extras.idempotencyKey = parseKey(next());
     else if (flag === '--json-value' && operation.takes.some(({ type }) => type === 'value'))
       extras.isJson = true;
-    else if (!mayBeOption || given.length < required) given.push(word);
+    else if (!mayBeOption || given.length < (syntax.door === 'line' ? args.length : required)) given.push(word);
     else throw unknownOption(syntax, flag);
   }
   if (given.length < required || (given.length > args.length && args.at(-1)?.isRest !== true))

@@ -1,11 +1,6 @@
 import { readU16 } from '../../../protocol/byte-writer.ts';
 import { FRAME_HEADER_BYTES, Kind, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
-import { CounterOp } from '../../../protocol/machines/counters.ts';
-import { LockOp } from '../../../protocol/machines/locks.ts';
-import { MapOp } from '../../../protocol/machines/maps.ts';
-import { MergedOp } from '../../../protocol/machines/merged.ts';
-import { QueueOp } from '../../../protocol/machines/queues.ts';
-import { StackOp } from '../../../protocol/machines/stacks.ts';
+import { OPERATIONS } from '../../../protocol/machines/tables.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 
@@ -16,16 +11,9 @@ export interface NamedCommand {
   readonly target: string;
 }
 
-const named = (prefix: string, ops: Readonly<Record<string, number>>): [number, string][] =>
-  Object.entries(ops).map(([name, op]) => [op, `${prefix}${name}`]);
-const NAMES = new Map<unknown, string>([
-  ...named('', StackOp),
-  ...named('map.', MapOp),
-  ...named('lock.', LockOp),
-  ...named('counter.', CounterOp),
-  ...named('queue.', QueueOp),
-  ...named('merged.', MergedOp),
-]);
+const NAMES = new Map<unknown, string>(
+  OPERATIONS.filter(({ table, name }) => name in table.numbers).map(({ op, audit }) => [op, audit]),
+);
 
 /**
  * Returns the operation of the write frame `bytes[start, end)`, and the stack, map, lock, counter or queue that it

@@ -1,9 +1,10 @@
 import t from 'tap';
 import { claimForOwner } from '../../../lib/client/locks/claim-for-owner.ts';
-import type { PartCalls } from '../../../lib/client/part-calls.ts';
+import { call, type PartCalls } from '../../../lib/client/part-calls.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Locks } from '../../../protocol/machines/locks.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 import { until } from '../../support/until.ts';
 
@@ -51,4 +52,17 @@ t.test('a node that notices late that its caller has left does not release the l
   left.abort();
   await t.rejects(first);
   t.match(await lock.state(), { holders: [{ owner: 'me', token }] });
+});
+
+t.test('a claim that gives up is withdrawn, unless it holds the lock or was renewed', async (t) => {
+  const lock = client.lock('scanner');
+  const held = await lock.acquire();
+  const request = { name: 'scanner', owner: 'me', isPrivate: false, ttlMs: 60_000 };
+  t.equal(await claimForOwner(calls, request, 1, {}), null);
+  t.equal((await lock.state()).waiting, 0, 'so it cannot get a lock that nobody will use');
+  const { endMs } = await call<{ endMs: number }>(calls, Locks.acquire, { ...request, waits: true }, undefined);
+  t.equal(await call(calls, Locks.withdraw, { ...request, endMs: endMs - 1 }, undefined), false);
+  await held.release();
+  t.equal(await call(calls, Locks.withdraw, { ...request, endMs }, undefined), false);
+  t.match(await lock.state(), { holders: [{ owner: 'me' }] });
 });

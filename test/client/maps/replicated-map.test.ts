@@ -176,3 +176,22 @@ t.test('a Buffer comes back as a Buffer', async (t) => {
   await client.push('buffers', new Uint8Array([1]));
   t.strictSame(await client.pop('buffers'), new Uint8Array([1]), 'stacks answer as they always have');
 });
+
+t.test('a map or a prefix is cleared in pieces, once for each key, and watchers hear of it', async (t) => {
+  const map = client.map('cleared');
+  const keys = ['a', ...Array.from({ length: 1200 }, (_, i) => `b/${i}`), 'c'];
+  await client.map('cleared2').put('b/1', 1);
+  const after = await map.transact({ changes: keys.map((key) => ({ key, value: 1, ttlMs: 600_000 })) });
+  await t.rejects(map.clear(''), { code: 'BAD_COMMAND' }, 'an empty prefix may be a mistake');
+  await t.rejects(map.clear('b/', { ifLock: { name: 'nobody', token: 1 } }), { code: 'CONFLICT' });
+  t.equal(await map.clear('b/', { idempotencyKey: 'clear' }), 1200);
+  const watch = map.watch('', { after });
+  const events = await take(watch, 1200);
+  await watch.return();
+  t.same([...new Set(events.map(({ type }) => type))], ['delete']);
+  t.equal(new Set(events.map(({ revision }) => revision)).size, 3);
+  await map.put('b/new', 1);
+  t.equal(await map.clear('b/', { idempotencyKey: 'clear' }), 1200, 'a repetition gets the first answer');
+  t.equal(await map.clear(), 3, 'and deletes nothing');
+  t.same([await map.count(), await client.map('cleared2').count()], [0, 1]);
+});

@@ -87,3 +87,35 @@ t.test('a snapshot contains the state at the moment when it was taken', async (t
   await t.rejects(restored.restore(chunked(Buffer.alloc(40), 7)), { code: 'SNAPSHOT_DAMAGED' });
   t.same(again.ask(CounterOp.get, 'c8'), [Status.ok, -2491], 'a damaged one changes nothing');
 });
+
+t.test('a counter with a time to live counts from its first addition, and then begins anew', async (t) => {
+  const counters = new PartRun(new CounterPart());
+  t.same(counters.run(CounterOp.addExpiring, 'a', 1, 1000), [Status.ok, [1, 1000]]);
+  counters.pass(400);
+  t.same(counters.run(CounterOp.addExpiring, 'a', 2, 1000), [Status.ok, [3, 600]], 'it is not prolonged');
+  t.same(counters.run(CounterOp.add, 'a'), [Status.ok, 4]);
+  counters.timeMs += 600;
+  t.same(counters.run(CounterOp.addExpiring, 'a', 1, 50), [Status.ok, [1, 50]], 'also before the tick');
+  t.equal(counters.pass(50), 1);
+  t.same(counters.ask(CounterOp.counters), [Status.ok, []]);
+  counters.run(CounterOp.addExpiring, 'a', 1, 50);
+  counters.run(CounterOp.delete, 'a');
+  counters.run(CounterOp.add, 'a');
+  t.equal(counters.pass(100), 0, 'a deletion ends the time to live, too');
+  for (let i = 0; i < 1200; i++) counters.run(CounterOp.addExpiring, `c${i}`, 1, 1 + (i % 7));
+  t.equal(counters.pass(10), 3, 'many expire in pieces');
+  t.same(counters.ask(CounterOp.counters), [Status.ok, [['a', 1]]]);
+});
+
+t.test('times to live are in a snapshot, which has the first format without them', async (t) => {
+  const counters = new PartRun(new CounterPart());
+  counters.run(CounterOp.add, 'stays');
+  const plain = collect(counters.part.snapshot());
+  counters.run(CounterOp.addExpiring, 'ends', 1, 1000);
+  const copy = new PartRun(new CounterPart());
+  await copy.part.restore(chunked(collect(counters.part.snapshot()), 7));
+  t.same(copy.run(CounterOp.addExpiring, 'ends', 1, 5), [Status.ok, [2, 1000]]);
+  copy.pass(1000);
+  t.same(collect(copy.part.snapshot()), plain);
+  t.equal(Buffer.from(plain).readUInt32LE(0), 1);
+});

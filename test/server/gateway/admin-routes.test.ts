@@ -29,13 +29,14 @@ const admin = {
 const routes = new Map(adminRoutes(admin).map((route) => [`${route.method} ${route.path}`, route]));
 
 async function ask(
-  route: string,
+  target: string,
   body: string,
   headers: object = { 'content-type': 'application/json' },
 ): Promise<unknown> {
+  const [route = '', query = ''] = target.split('?');
   const request = {
     incoming: { headers },
-    query: new URLSearchParams(),
+    query: new URLSearchParams(query),
     body: Buffer.from(body),
     call: { timeoutMs: 1234 },
   };
@@ -112,4 +113,18 @@ t.test('an unknown field is refused, so a misspelt dry run changes nothing', asy
     await t.rejects(ask(`POST /v1/admin/${route}`, body), { code: 'MALFORMED', message }, body);
   }
   t.equal(asked.length, before);
+});
+
+t.test('a parameter in the address is a field, or is refused', async (t) => {
+  asked.length = 0;
+  await ask('POST /v1/admin/remove?dryRun=true', '{"id":3}');
+  await ask('POST /v1/admin/set?voters=1,2&dryRun&_=1', '');
+  t.match(asked, [
+    { what: 'remove', with: 3, options: { dryRun: true } },
+    { what: 'set', with: { voters: [1, 2] }, options: { dryRun: true } },
+  ]);
+  for (const query of ['dry-run=true', 'dryrun=1', 'dryRun=All', 'id=4', 'cas=1'])
+    await t.rejects(ask(`POST /v1/admin/remove?${query}`, '{"id":3}'), { code: 'MALFORMED' }, query);
+  await t.rejects(ask('POST /v1/admin/transfer?dryRun=true', '{}'), { code: 'MALFORMED' });
+  t.equal(asked.length, 2);
 });
