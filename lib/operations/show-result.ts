@@ -42,7 +42,7 @@ export function jsonPieces(datum: Datum): (string | Uint8Array)[] {
     } else {
       let before = '';
       text += '{';
-      for (const name in one) {
+      for (const name of Object.keys(one)) {
         const member = (one as Result)[name];
         if (member === undefined) continue;
         text += `${before}"${name}":`;

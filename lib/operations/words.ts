@@ -132,7 +132,8 @@ export function parseWords(syntax: Syntax, words: readonly Word[]): OperationReq
     else if (flag === '--key' && operation.right === 'write') extras.idempotencyKey = parseKey(next());
     else if (flag === '--json-value' && operation.takes.some(({ type }) => type === 'value'))
       extras.isJson = true;
-    else if (!mayBeOption || given.length < (syntax.door === 'line' ? args.length : required)) given.push(word);
+    else if (!mayBeOption || given.length < (syntax.door === 'line' ? args.length : required))
+      given.push(word);
     else throw unknownOption(syntax, flag);
   }
   if (given.length < required || (given.length > args.length && args.at(-1)?.isRest !== true))

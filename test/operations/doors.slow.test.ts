@@ -24,13 +24,18 @@ import { OPERATIONS } from '../../protocol/machines/tables.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { CommandHost } from '../bin/support/run-command.ts';
 import { readDocument } from '../docs/support/fences.ts';
+import { encode, RespClient } from '../server/resp/support/resp-client.ts';
 import { ask, errorOf, type HttpAnswer } from '../server/support/http.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 
 const { node, server, port } = await serveOneNode(t);
 const client = Client.local(node);
 const host = new CommandHost();
-t.teardown(() => host.close());
+const resp = new RespClient(port);
+t.teardown(() => {
+  resp.socket.destroy();
+  return host.close();
+});
 
 const CALL = { timeoutMs: 30_000 };
 const run = (operation: Operation, fields: Fields): Promise<Result | null> =>
@@ -41,24 +46,37 @@ const value = textValue(Buffer.from('old'));
 type Given = Readonly<Record<string, string | number | true>>;
 
 /** For each kind of data: what makes something with this name, and what shows its state. */
-const KINDS: Readonly<Record<string, { make(name: string): Promise<unknown>; look: readonly Operation[] }>> = {
-  stacks: { make: (name) => client.pushMany(name, ['a', 'b', 'c']), look: [Stacks.size, Stacks.top] },
-  maps: { make: (name) => client.map(name).transact({ changes: ['key', 'other'].map((key) => ({ key, value: 1 })) }), look: [Maps.list] },
-  locks: { make: (name) => run(Locks.acquire, { name, owner: 'owner', ttlMs: 600_000 }), look: [Locks.holders] },
-  counters: { make: (name) => client.counter(name).add(5), look: [Counters.get] },
-  queues: {
-    make: async (name) => {
-      await Promise.all([1, 2].map(() => run(Queues.push, { name, value })));
-      const { id, token } = (await run(Queues.take, { name, leaseMs: 600_000 }))!;
-      return { id, token };
+const KINDS: Readonly<Record<string, { make(name: string): Promise<unknown>; look: readonly Operation[] }>> =
+  {
+    stacks: { make: (name) => client.pushMany(name, ['a', 'b', 'c']), look: [Stacks.size, Stacks.top] },
+    maps: {
+      make: (name) =>
+        client.map(name).transact({ changes: ['key', 'other'].map((key) => ({ key, value: 1 })) }),
+      look: [Maps.list],
     },
-    look: [Queues.info],
-  },
-  'merged data': {
-    make: (name) => Promise.all([run(Merged.add, { name }), run(Merged.setAdd, { name, member: 'member' }), run(Merged.mapPut, { name, key: 'key', value })]),
-    look: [Merged.get, Merged.setValues, Merged.mapEntries],
-  },
-};
+    locks: {
+      make: (name) => run(Locks.acquire, { name, owner: 'owner', ttlMs: 600_000 }),
+      look: [Locks.holders],
+    },
+    counters: { make: (name) => client.counter(name).add(5), look: [Counters.get] },
+    queues: {
+      make: async (name) => {
+        await Promise.all([1, 2].map(() => run(Queues.push, { name, value })));
+        const { id, token } = (await run(Queues.take, { name, leaseMs: 600_000 }))!;
+        return { id, token };
+      },
+      look: [Queues.info],
+    },
+    'merged data': {
+      make: (name) =>
+        Promise.all([
+          run(Merged.add, { name }),
+          run(Merged.setAdd, { name, member: 'member' }),
+          run(Merged.mapPut, { name, key: 'key', value }),
+        ]),
+      look: [Merged.get, Merged.setValues, Merged.mapEntries],
+    },
+  };
 
 function sampleOf({ name, type, choices, min }: Field, own: string): Given[string] {
   if (name === 'name' || name === 'to') return name === 'to' ? `${own}-to` : own;
@@ -83,8 +101,12 @@ function pathOf({ path, parts, segment }: Address, given: Given): string {
 function askHttp(operation: Operation, given: Given, inBody: boolean, more = ''): Promise<HttpAnswer> | null {
   const address = addressesOf(operation).find(({ parts }) => parts.every(({ name }) => name in given));
   if (address === undefined || (inBody && address.method === 'GET')) return null;
-  const fields = operation.takes.filter(({ name }) => name in given && !address.parts.some((part) => part.name === name));
-  const query = new URLSearchParams(inBody ? [] : fields.map((field): [string, string] => [jsonName(field), String(given[field.name])]));
+  const fields = operation.takes.filter(
+    ({ name }) => name in given && !address.parts.some((part) => part.name === name),
+  );
+  const query = new URLSearchParams(
+    inBody ? [] : fields.map((field): [string, string] => [jsonName(field), String(given[field.name])]),
+  );
   const json = fields.map((field) => [jsonName(field), field.type === 'data' ? [] : given[field.name]]);
   const body = inBody && json.length > 0 ? { body: JSON.stringify(Object.fromEntries(json)) } : {};
   const search = [address.parameter ?? '', query.toString(), more].filter((part) => part !== '').join('&');
@@ -103,7 +125,8 @@ const overHttp =
 function wordsOf(syntax: Syntax | undefined, given: Given): string[] | null {
   if (syntax === undefined) return null;
   const args = syntax.args.filter(({ field }) => field.name in given);
-  if (args.some((arg, i) => arg !== syntax.args[i]) || syntax.args[args.length]?.isRequired === true) return null;
+  if (args.some((arg, i) => arg !== syntax.args[i]) || syntax.args[args.length]?.isRequired === true)
+    return null;
   const options = [...syntax.options].filter(([, { name }]) => name in given);
   if (syntax.door === 'line' && options.length > 0) return null;
   const shown = ({ name, type }: Field): string => `${given[name]}${type === 'time' ? 'ms' : ''}`;
@@ -114,8 +137,10 @@ function wordsOf(syntax: Syntax | undefined, given: Given): string[] | null {
   ];
 }
 
-const syntaxOf = (all: readonly Syntax[], operation: Operation): Syntax | undefined => all.find((one) => one.operation === operation);
-const command = (words: readonly string[]): ReturnType<CommandHost['run']> => host.run(words, { CORDWOOD_ADDR: server.address });
+const syntaxOf = (all: readonly Syntax[], operation: Operation): Syntax | undefined =>
+  all.find((one) => one.operation === operation);
+const command = (words: readonly string[]): ReturnType<CommandHost['run']> =>
+  host.run(words, { CORDWOOD_ADDR: server.address });
 
 async function nc(lines: string, json = false): Promise<{ replies: string; code: number }> {
   const [input, output] = [new PassThrough(), new PassThrough()];
@@ -137,17 +162,28 @@ const asLine =
     return /^ERR (\w+)/.exec((await nc(words.join(' '))).replies)?.[1] ?? 'ok';
   };
 
+const NO_ERROR = 'no error';
+
 const DOORS: Readonly<Record<string, Door>> = {
   address: overHttp(false),
   body: overHttp(true),
   nc: asLine(COMMANDS),
   'short form': asLine(SHORT_LINES),
+  resp: async (operation, given) => {
+    const words = wordsOf(syntaxOf(COMMANDS, operation), given);
+    if (words === null) return null;
+    const reply = await resp.say(encode(...words));
+    // Redis clients expect nil for what is missing or empty, so only the state and the errors can be compared.
+    return /^-(?:ERR )?([A-Z_]{4,}) /.exec(reply)?.[1] ?? (reply.startsWith('-') ? reply : NO_ERROR);
+  },
   command: async (operation, given) => {
     const words = wordsOf(syntaxOf(COMMANDS, operation), given);
     // Only the command refuses to set nothing.
     if (words === null || (operation === Queues.set && words.length === 3)) return null;
     const { code, stderr } = await command(words);
-    return code === 0 ? 'ok' : (/^cordwood: ([A-Z_]+) /.exec(stderr)?.[1] ?? (code === 2 ? 'MALFORMED' : 'ok'));
+    return code === 0
+      ? 'ok'
+      : (/^cordwood: ([A-Z_]+) /.exec(stderr)?.[1] ?? (code === 2 ? 'MALFORMED' : 'ok'));
   },
 };
 
@@ -157,8 +193,11 @@ let names = 0;
 async function prepare(operation: Operation, more?: Field): Promise<[name: string, given: Given]> {
   const name = `n${++names}`;
   const made = (await KINDS[operation.table.keeps]!.make(name)) as Given;
-  const fields = operation.takes.filter((field) => field.isOptional !== true || field === more || field.name === 'changes');
-  const own = (field: Field): Given[string] | undefined => (operation.table === Queues.push.table ? made[field.name] : undefined);
+  const fields = operation.takes.filter(
+    (field) => field.isOptional !== true || field === more || field.name === 'changes',
+  );
+  const own = (field: Field): Given[string] | undefined =>
+    operation.table === Queues.push.table ? made[field.name] : undefined;
   return [name, Object.fromEntries(fields.map((field) => [field.name, own(field) ?? sampleOf(field, name)]))];
 }
 
@@ -172,19 +211,27 @@ const OFFERED = OPERATIONS.filter(({ http, command: words }) => (http ?? words) 
 
 t.test('a request has the same outcome and the same effect at every door', async (t) => {
   for (const operation of OFFERED) {
-    const optional = operation.takes.filter(({ isOptional, type }) => isOptional === true && type !== 'values');
+    const optional = operation.takes.filter(
+      ({ isOptional, type }) => isOptional === true && type !== 'values',
+    );
     for (const more of [undefined, ...optional]) {
       const outcomes = new Map<string, string>();
       for (const [door, send] of Object.entries(DOORS)) {
         const [name, given] = await prepare(operation, more);
-        const outcome = await send(operation, given);
+        let outcome = await send(operation, given);
+        if (outcome === NO_ERROR)
+          outcome = /^(EMPTY|NOT_FOUND)/.exec([...outcomes.values()][0] ?? '')?.[0] ?? 'ok';
         if (outcome !== null) outcomes.set(door, `${outcome} ${await stateOf(operation, name)}`);
       }
       const different = new Set(outcomes.values());
       t.ok(different.size <= 1, `${operation.audit} ${more?.name ?? ''}`, { outcomes });
       // A schedule needs one of two optional fields, and a cancellation, too.
       if (operation !== Queues.schedule && operation !== Queues.cancel && operation !== Queues.setGroup)
-        t.notMatch([...different][0] ?? '', /^(MALFORMED|BAD_COMMAND|UNSUPPORTED|PROTOCOL_ERROR|INTERNAL)/, 'and is valid');
+        t.notMatch(
+          [...different][0] ?? '',
+          /^(MALFORMED|BAD_COMMAND|UNSUPPORTED|PROTOCOL_ERROR|INTERNAL)/,
+          'and is valid',
+        );
     }
   }
 });
@@ -193,28 +240,50 @@ t.test('what a caller says is obeyed or refused, never ignored', async (t) => {
   for (const operation of OFFERED) {
     const [name, given] = await prepare(operation);
     const before = await stateOf(operation, name);
-    const misspelt = operation.takes.filter(({ isOptional }) => isOptional).map((field) => jsonName(field).slice(0, -1)).filter((typo) => typo.length >= 3 && typo !== 'value');
+    const misspelt = operation.takes
+      .filter(({ isOptional }) => isOptional)
+      .map((field) => jsonName(field).slice(0, -1))
+      .filter((typo) => typo.length >= 3 && typo !== 'value');
     for (const parameter of ['dryRun', 'dry-run', 'cas', 'prevExist', ...misspelt]) {
       const answer = await askHttp(operation, given, false, `${parameter}=1`);
-      if (answer !== null) t.match([answer.status, answer.text], [400, parameter], `${operation.audit} ?${parameter}`);
+      if (answer !== null)
+        t.match([answer.status, answer.text], [400, parameter], `${operation.audit} ?${parameter}`);
     }
     const [address] = addressesOf(operation);
     if (address !== undefined && address.method !== 'GET') {
       const path = pathOf(address, { id: 1, ...given });
-      const answer = await ask(port, path, { method: address.method, body: '{"dryRun":true}', headers: { 'content-type': 'application/json' } });
+      const answer = await ask(port, path, {
+        method: address.method,
+        body: '{"dryRun":true}',
+        headers: { 'content-type': 'application/json' },
+      });
       t.equal(answer.status, 400, `${operation.audit} with an unknown field`);
       if (operation.wholeBody !== undefined)
-        t.equal((await ask(port, path, { method: address.method })).status, 400, `${operation.audit} without a body`);
+        t.equal(
+          (await ask(port, path, { method: address.method })).status,
+          400,
+          `${operation.audit} without a body`,
+        );
     }
     const words = wordsOf(syntaxOf(COMMANDS, operation), given);
     if (words !== null) {
       t.equal((await command([...words, '--dry-run'])).code, 2, `${words.join(' ')} --dry-run`);
-      if (operation !== Stacks.push) t.match((await nc(`${words.join(' ')} --dry-run`)).replies, /^ERR MALFORMED/, 'also in nc');
+      // Their short forms take any text as the value or the prefix.
+      if (operation !== Stacks.push && operation !== Stacks.list)
+        t.match((await nc(`${words.join(' ')} --dry-run`)).replies, /^ERR MALFORMED/, 'also in nc');
     }
     t.equal(await stateOf(operation, name), before, 'and nothing has changed');
   }
-  t.equal((await ask(port, '/v1/counters/c?_=123&utm_source=x')).status, 200, 'other parameters have no effect');
-  t.equal((await ask(port, '/v1/counters/c?add=2', { body: '{"add":3}' })).status, 400, 'a field cannot be given twice');
+  t.equal(
+    (await ask(port, '/v1/counters/c?_=123&utm_source=x')).status,
+    200,
+    'other parameters have no effect',
+  );
+  t.equal(
+    (await ask(port, '/v1/counters/c?add=2', { body: '{"add":3}' })).status,
+    400,
+    'a field cannot be given twice',
+  );
 });
 
 t.test('a write that is repeated with its key runs once, and has its name in the audit log', async (t) => {
@@ -227,7 +296,9 @@ t.test('a write that is repeated with its key runs once, and has its name in the
     t.same(await command([...words, '--key', name]), first, words.join(' '));
     t.equal(await stateOf(operation, name), state);
   }
-  for (const { op, audit, right } of OPERATIONS.filter((one) => one.right === 'write' && one.op !== undefined)) {
+  for (const { op, audit, right } of OPERATIONS.filter(
+    (one) => one.right === 'write' && one.op !== undefined,
+  )) {
     const body = encodeValue([op, 'name']);
     t.equal(commandOf(body, 0, body.length)?.action, audit, `${right} ${audit}`);
   }
@@ -241,18 +312,40 @@ t.test('no list ends without a word', async (t) => {
     `lock ${name} me 10m\nenqueue ${name} v\nmerged insert long ${name}`,
   ]);
   t.equal((await nc(lines.join('\n'))).code, 0);
-  const lists = [Stacks.list, Maps.maps, Maps.list, Locks.locks, Counters.counters, Queues.queues, Merged.names, Merged.setValues, Merged.mapEntries];
+  const lists = [
+    Stacks.list,
+    Maps.maps,
+    Maps.list,
+    Locks.locks,
+    Counters.counters,
+    Queues.queues,
+    Merged.names,
+    Merged.setValues,
+    Merged.mapEntries,
+  ];
   for (const operation of lists) {
     const given = { name: 'long', kind: 'counter', prefix: 'long-' };
     const words = wordsOf(syntaxOf(COMMANDS, operation), given)!;
     const printed = (await command(words)).stdout.trimEnd().split('\n');
     t.equal(printed.length, all.length, words.join(' '));
-    t.same((await command([...words, '--after', all[0]!, '--limit', '2'])).stdout, `${printed[1]}\n${printed[2]}\n`);
+    t.same(
+      (await command([...words, '--after', all[0]!, '--limit', '2'])).stdout,
+      `${printed[1]}\n${printed[2]}\n`,
+    );
     t.equal((JSON.parse((await nc(words.join(' '))).replies) as unknown[]).length, all.length, 'also in nc');
-    const first = await askHttp(operation === Merged.names ? Merged.counters : operation, given, false, 'limit=5000&format=text');
+    const first = await askHttp(
+      operation === Merged.names ? Merged.counters : operation,
+      given,
+      false,
+      'limit=5000&format=text',
+    );
     t.equal(first!.text.trimEnd().split('\n').length, 1000, 'a page as text');
     const rest = await ask(port, /^<(.*)>; rel="next"$/.exec(String(first!.headers['link']))![1]!);
-    t.match([rest.text, rest.headers['link']], [/^[^\n]*long-1000[^\n]*\n$/, undefined], 'and a link to the rest');
+    t.match(
+      [rest.text, rest.headers['link']],
+      [/^[^\n]*long-1000[^\n]*\n$/, undefined],
+      'and a link to the rest',
+    );
   }
 });
 
@@ -263,7 +356,10 @@ t.test('JSON without a content type is read alike, and a file is stored as it is
   await ask(port, '/v1/merged/maps/alike/k', { method: 'PUT', body });
   await ask(port, '/v1/queues/alike/push', { body });
   const stored = [client.top('alike'), client.map('alike').get('k'), client.merged.map('alike').get('k')];
-  t.same([...(await Promise.all(stored)), (await client.queue('alike').take())?.value], Array(4).fill({ id: 7 }));
+  t.same(
+    [...(await Promise.all(stored)), (await client.queue('alike').take())?.value],
+    Array(4).fill({ id: 7 }),
+  );
   for (const file of ['{"id":7}', '{"value":1,"unit":"kg"}', '{ no JSON']) {
     await ask(port, '/v1/maps/alike/k', { method: 'PUT', body: file });
     t.equal(await client.map('alike').get('k'), file);
@@ -276,7 +372,11 @@ t.test('small things that single doors got wrong', async (t) => {
   t.match(await command(['push', 'dashes', '-x']), { code: 2, stderr: /put -- before/ });
   t.match(await command(['pop', 'dashes', '--wait', '0.005']), { code: 1, stderr: /EMPTY/ });
   t.match(await nc('lock door me\nlock door you'), { code: 1 }, 'nc fails if another holds the lock');
-  t.same(await nc('map put words --key --ttl --ttl 1h\nget words --key'), { code: 0, replies: `${(await client.map('words').entry('--key'))?.revision}\n--ttl\n` }, 'arguments may look like options');
+  t.same(
+    await nc('map put words --key --ttl --ttl 1h\nget words --key'),
+    { code: 0, replies: `${(await client.map('words').entry('--key'))?.revision}\n--ttl\n` },
+    'arguments may look like options',
+  );
   t.match(await nc('list --odd\ncounter add -- --key'), { replies: '[]\n1\n' });
   t.equal(await runOperation(client, requestOf(Stacks.pop, { name: 'dashes', waitMs: 1 }), CALL), null);
 });

@@ -60,7 +60,12 @@ t.test('a claim that gives up is withdrawn, unless it holds the lock or was rene
   const request = { name: 'scanner', owner: 'me', isPrivate: false, ttlMs: 60_000 };
   t.equal(await claimForOwner(calls, request, 1, {}), null);
   t.equal((await lock.state()).waiting, 0, 'so it cannot get a lock that nobody will use');
-  const { endMs } = await call<{ endMs: number }>(calls, Locks.acquire, { ...request, waits: true }, undefined);
+  const { endMs } = await call<{ endMs: number }>(
+    calls,
+    Locks.acquire,
+    { ...request, waits: true },
+    undefined,
+  );
   t.equal(await call(calls, Locks.withdraw, { ...request, endMs: endMs - 1 }, undefined), false);
   await held.release();
   t.equal(await call(calls, Locks.withdraw, { ...request, endMs }, undefined), false);

@@ -40,7 +40,13 @@ t.test('after many renamings, lists and snapshots are right, also one that was b
   const copy = await restored(collect(m.snapshot()));
   t.equal(copy.bytes, m.bytes);
   for (const machine of [m, copy]) {
-    t.same(ask(machine, [StackOp.list]).value, names.toSorted().map((name) => [name, 1]));
-    t.same(names.map((name) => ask(machine, [StackOp.top, name]).value), names.map((_, i) => `first ${i}`));
+    t.same(
+      ask(machine, [StackOp.list]).value,
+      names.toSorted().map((name) => [name, 1]),
+    );
+    t.same(
+      names.map((name) => ask(machine, [StackOp.top, name]).value),
+      names.map((_, i) => `first ${i}`),
+    );
   }
 });
