@@ -48,6 +48,17 @@ t.test('members as JSON contains all data of the client, and the index for --if-
   t.match(await host.run(promote(view.configIndex + 1)), { code: 3, stderr: /CONFIG_MISMATCH/ });
 });
 
+t.test('a new cluster has nothing left to activate', async (t) => {
+  t.match(await host.run(['activate', '--addr', two]), {
+    code: 0,
+    stdout: 'all features are active already\n',
+  });
+  const { stdout } = await host.run(['activate', '--dry-run', '--json', '--addr', two]);
+  const { activated, features } = JSON.parse(stdout) as { activated: string[]; features: string[] };
+  t.same(activated, []);
+  t.ok(features.includes('map') && features.includes('release-2'));
+});
+
 t.test('explain asks all nodes if it knows one', async (t) => {
   const { code, stdout } = await host.run(['explain', '--addr', two]);
   t.equal(code, 0, stdout);

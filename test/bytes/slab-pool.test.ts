@@ -117,3 +117,16 @@ t.test('slabs of a closed snapshot are reused even if an older view is open', as
   pool.endLoans();
   t.equal(pool.take(1024), old);
 });
+
+t.test('slabs that a closed view has left come back on request, without further writes', async (t) => {
+  const views = new Views();
+  const pool = new SlabPool(views);
+  const slabs = Array.from({ length: 3000 }, () => pool.take(8192));
+  const view = views.open();
+  for (const slab of slabs) pool.lend(slab);
+  views.close(view);
+  pool.endLoans();
+  t.ok(pool.allocatedBytes > 1000 * 8192, 'most wait for later calls');
+  SlabPool.settleAll();
+  t.ok(pool.allocatedBytes <= 1 << 20);
+});

@@ -1,13 +1,14 @@
-import type { MembersView, MemberView } from '../../../lib/node/members/members-view.ts';
-import { type NodeReport, nodeTable } from './node-table.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import { REVISIONS } from '../../../lib/machine/features.ts';
+import type { MembersView, MemberView } from '../../../lib/node/members/members-view.ts';
+import type { ClusterOptions } from '../options/cluster-options.ts';
 import { ExitCode, oneLine } from '../options/exit-codes.ts';
-import { askNode } from './ask-node.ts';
-import { advice, findCluster, noAnswer } from './find-nodes.ts';
-import type { FoundNode } from './find-nodes.ts';
 import { withOwnCommand } from '../options/own-command.ts';
 import { printLine } from '../output/print.ts';
-import type { ClusterOptions } from '../options/cluster-options.ts';
+import { askNode } from './ask-node.ts';
+import { advice, findCluster, type FoundNode, noAnswer } from './find-nodes.ts';
+import { type NodeReport, nodeTable } from './node-table.ts';
 
 /** `cordwood status`. Resolves to the exit status. */
 export async function showStatus(options: ClusterOptions): Promise<number> {
@@ -55,12 +56,16 @@ export async function showMembers(options: ClusterOptions): Promise<number> {
     const isChosen = quorum !== undefined && (!quorum.isMajority || quorum.zones > 1);
     if (quorum !== undefined && (isChosen || process.stdout.isTTY))
       printLine(`quorum\t${oneLine(quorum.text)}`);
-    const isPartly = answer.members.some((member) => member.features?.some((one) => !features.includes(one)));
+    const isInactive = (one: string): boolean => !features.includes(one) && !NEED_NO_ACTIVATION.includes(one);
+    const isPartly = answer.members.some((member) => member.features?.some(isInactive));
     if (features.length > 0 && (isPartly || process.stdout.isTTY))
       printLine(`features\t${oneLine(features.join(', '))}`);
   }
   return ExitCode.ok;
 }
+
+/** What nodes support without it being active: features of connections, and revisions of a machine that needs none. */
+const NEED_NO_ACTIVATION: readonly string[] = [...Object.values(PeerFeature), REVISIONS];
 
 function memberLine({ id, kind, peerAddress, clientAddress, leader, zone }: MemberView): string {
   const place = zone ? [`zone ${zone}`] : [];

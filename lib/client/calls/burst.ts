@@ -1,5 +1,4 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Decode } from './call.ts';
 import { rejectWithCallerStack } from './call-errors.ts';
 import type { Session } from './session.ts';
 
@@ -12,10 +11,12 @@ export const MAX_BURST = 1024;
 /** Replaces the offset of a command that has been answered or has become a separate call. */
 const GONE = -1;
 
+/** Turns the answer to a command into its result, like the `decode` of a call. */
+type Decode = (status: number, bytes: Uint8Array, start: number, end: number) => unknown;
+
 /** Where the results of commands go. */
 export interface Results {
-  /** Turns the answer to a command into its result: a `Decode`. */
-  decodeOf(index: number): (status: number, bytes: Uint8Array, start: number, end: number) => unknown;
+  decodeOf(index: number): Decode;
   succeeded(index: number, value: unknown): void;
   failed(index: number, error: unknown): void;
   /** Settles a command like `resolve` of a promise: with a value, or with a promise that rejects. */
@@ -82,15 +83,15 @@ export class Burst {
 
 /** The promises of commands that were made one by one and leave together. */
 export class OwnResults implements Results {
-  readonly #decodes: Decode<unknown>[] = [];
+  readonly #decodes: Decode[] = [];
   readonly #resolves: ((value: unknown) => void)[] = [];
 
-  add(decode: Decode<unknown>, resolve: (value: unknown) => void): void {
+  add(decode: Decode, resolve: (value: unknown) => void): void {
     this.#decodes.push(decode);
     this.#resolves.push(resolve);
   }
 
-  decodeOf(index: number): Decode<unknown> {
+  decodeOf(index: number): Decode {
     return this.#decodes[index]!;
   }
 
@@ -115,20 +116,20 @@ function forgotten(): void {}
 
 /** Collects the outcomes of commands that were made together, and settles their promise when the last one has ended. */
 export class ManyResults implements Results {
-  readonly #decode: Decode<unknown>;
+  readonly #decode: Decode;
   readonly #values: unknown[];
   readonly #errors = new Map<number, unknown>();
   readonly #resolve: (value: unknown) => void;
   #left: number;
 
-  constructor(count: number, decode: Decode<unknown>, resolve: (value: unknown) => void) {
+  constructor(count: number, decode: Decode, resolve: (value: unknown) => void) {
     this.#decode = decode;
     this.#values = new Array<unknown>(count).fill(undefined);
     this.#left = count;
     this.#resolve = resolve;
   }
 
-  decodeOf(): Decode<unknown> {
+  decodeOf(): Decode {
     return this.#decode;
   }
 

@@ -17,7 +17,7 @@ import type { ClusterClock } from '../clock/cluster-clock.ts';
 import { WallClocks } from '../clock/wall-clocks.ts';
 import { WallTimer } from '../clock/wall-timer.ts';
 import { AnswerCheck } from '../guards/answer-check.ts';
-import { CatchUp } from '../guards/catch-up.ts';
+import { CatchUp } from '../requests/catch-up.ts';
 import { Health } from '../guards/health.ts';
 import { Hibernation } from '../guards/hibernation.ts';
 import { Liveness } from '../guards/liveness.ts';

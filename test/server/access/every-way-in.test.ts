@@ -93,6 +93,7 @@ const OPS: Readonly<Record<string, Right>> = {
   replace: 'admin',
   set: 'admin',
   transfer: 'admin',
+  activate: 'admin',
   'not yet invented': 'admin',
 };
 

@@ -3,7 +3,7 @@ import type { Index } from '../../core/types.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { type QueryTarget, readBarrier } from '../requests/read-barrier.ts';
+import { type QueryTarget, readBarrier } from './read-barrier.ts';
 
 /** Entries by which a node that keeps up may lag: several times what a leader has in flight. */
 const MAX_LAG = 32;
