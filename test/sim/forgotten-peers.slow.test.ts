@@ -24,8 +24,11 @@ async function forgetful(nodes: number, voters: number[], learners: number[]): P
   one.storage.disk.corrupt('data/peers', 3, 1);
   one.storage.tainted = true;
   one.storage.damages++;
+  // A leader would end its quarantine before the test has looked.
+  for (const { id } of simulation.nodes) simulation.network.cut(id, 1);
   one.start();
   await simulation.until('node 1 to run', () => one.raft !== null, 5000);
+  simulation.network.heal();
   return simulation;
 }
 
