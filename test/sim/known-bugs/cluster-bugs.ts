@@ -1,5 +1,11 @@
 import type { Bug } from './find-bugs.ts';
 
+/** Among all kinds of faults, a damaged log meets an election in one of several hundred runs. */
+const DAMAGE = {
+  nodes: 3,
+  kinds: ['rot', 'lost sector', 'misdirected write', 'partition', 'healed network', 'power loss'],
+};
+
 /**
  * Bugs outside of the core (or of what only whole nodes do with it), found by the simulator of whole nodes. `file` is in
  * lib/, without its ending.
@@ -36,14 +42,16 @@ export const clusterBugs: readonly Bug[] = [
     seenIn: 'NuRaft #185; Protocol-Aware Recovery (FAST 2018)',
     file: 'core/elections/election',
     change: [['!hasLost(s) && (', '(']],
-    from: 1330,
+    options: DAMAGE,
     within: 1000,
+    foundBy: 40,
   },
   {
     name: 'entries are not replayed where a later block of the segment is damaged, and nobody is told',
     seenIn: 'etcd #5230; NATS 2.12.1 (Jepsen)',
     file: 'log/engine/open-log-files',
     change: [['recovered.damage ?? checkSnapshots(engine, snapshots) ?? checkLength(engine, votes)', 'null']],
+    options: DAMAGE,
     within: 200,
   },
 ];
