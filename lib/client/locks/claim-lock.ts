@@ -15,8 +15,8 @@ import type { PartCalls } from '../part-calls.ts';
 import { isPassing } from '../persist.ts';
 
 /**
- * The share of its lease that a client relies on. The cluster's clock may run twice as fast as real time, and clocks
- * drift.
+ * The share of its lease that a client relies on. Under a leader of version 0.1.0, the cluster's clock may run twice as
+ * fast as real time, and clocks drift.
  */
 const SAFE_SHARE = 0.45;
 const PAUSE_MS = 50;

@@ -7,7 +7,7 @@ import type { LogEvents } from '../../log/log-store.ts';
 import type { Environment, OpenEnvironment } from '../../node/start/bootstrap.ts';
 import { RaftNode } from '../../node/node.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
-import { CoreChecker, type CheckedNode } from '../checks/core-checker.ts';
+import { CoreChecker, SafetyViolation, type CheckedNode } from '../checks/core-checker.ts';
 import { ModelLog } from '../checks/model-log.ts';
 import { NodeWatch } from './node-watch.ts';
 import { checkRecovery } from './recovery-check.ts';
@@ -20,6 +20,8 @@ import type { SimNodeOptions, SimWorld } from './sim-world.ts';
 
 /** How often a node checks its disk: the free space, and one piece of the data at rest. */
 const CARE_MS = 250;
+/** Short sleeps are noticed only when they add up to a quarter of a second. */
+const CLOCK_SLACK_MS = 300;
 
 /** A machine with a disk, on which one node is started, killed and started again. */
 export class SimNode {
@@ -36,6 +38,8 @@ export class SimNode {
   #transport: SimTransport | null = null;
   #watch: NodeWatch | null = null;
   #damagesAtStart = 0;
+  /** The last look at the cluster's clock while this node led. */
+  #clock: { term: number; clockMs: number; atMs: number; wallOffsetMs: number } | null = null;
   /** Why the node refused to start on its data, in which case only an operator can help; null: it has not refused. */
   refused: Error | null = null;
   /** Protocol versions that the installed program speaks. A change takes effect at the next start. */
@@ -137,6 +141,7 @@ export class SimNode {
     this.#runtime = runtime;
     this.#raft = null;
     this.#watch = null;
+    this.#clock = null;
     this.#transport = null;
     simulation.trace(`${this.id} starts`);
     const { stranger, ...own } = this.#options;
@@ -262,8 +267,29 @@ export class SimNode {
       store.checkSpace();
       store.scrub();
       this.#noticeHealth();
+      this.#checkClock();
       this.#care(runtime, store);
     });
+  }
+
+  /** A leader's clock keeps pace with time, whatever its wall clock does and however long its machine sleeps. */
+  #checkClock(): void {
+    const { raft } = this;
+    if (raft?.core.role !== 'leader' || !raft.core.termCommitted || this.paused) return;
+    const { clockDrift, events } = this.#simulation;
+    const before = this.#clock;
+    const { term } = raft.core;
+    const clockMs = raft.state.clock!.read();
+    this.#clock = { term, clockMs, atMs: events.nowMs, wallOffsetMs: this.#wallOffsetMs };
+    if (before?.term !== term) return;
+    const passedMs = events.nowMs - before.atMs;
+    const gainedMs = clockMs - before.clockMs - passedMs;
+    // A wall clock that is set back hides a sleep at the same time.
+    const isHidden = gainedMs < 0 && this.#wallOffsetMs < before.wallOffsetMs;
+    if (Math.abs(gainedMs) > CLOCK_SLACK_MS + (clockDrift + 0.002) * passedMs && !isHidden)
+      this.#simulation.fail(
+        new SafetyViolation(`node ${this.id}: the cluster's clock gained ${gainedMs} ms in ${passedMs} ms`),
+      );
   }
 
   /** Once a start has read everything and the node is no longer in quarantine, its data counts as complete. */
