@@ -35,7 +35,8 @@ const running = new Set();
 /** Resolves to what the file printed, and how it ended. */
 function runFile(file) {
   return new Promise((resolve) => {
-    const child = spawn(process.execPath, [`build/test/${file}.test.js`], {
+    const preload = file.startsWith('sim/') ? ['--import', './tools/without-async-hooks.mjs'] : [];
+    const child = spawn(process.execPath, [...preload, `build/test/${file}.test.js`], {
       cwd: root,
       env,
       stdio: ['ignore', 'pipe', 'pipe'],
