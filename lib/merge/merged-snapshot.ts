@@ -68,7 +68,7 @@ export async function readSnapshot(
     }
     replicas.restored(decisions.latest);
     for (const map of store.maps) await readMap(reader, map);
-    if (!(await reader.atEnd())) throw damaged('bytes behind the merged data');
+    if (!(await reader.atEnd())) throw damaged('bytes after the merged data');
   } finally {
     await reader.close();
   }

@@ -78,7 +78,7 @@ t.test('every command, in the order of the page, and no call fails', async (t) =
         if (text === 'cordwood explain')
           await until('no node to report what the page says', async () => {
             const { stdout } = await cluster.run(line);
-            return !/without TLS|another --auth/.test(stdout);
+            return !/without TLS|different --auth/.test(stdout);
           });
       }
       const copied = commands.filter(({ text }) => text.startsWith('rsync ')).map(({ text }) => text);

@@ -88,7 +88,7 @@ export async function readSections(
       await machine.restore(pieces.read(), version);
       await pieces.end(name);
     }
-    if (!(await reader.atEnd())) throw damaged('bytes behind the last part');
+    if (!(await reader.atEnd())) throw damaged('bytes after the last part');
     return names === '' ? [] : names.split('\n');
   } finally {
     await reader.close();

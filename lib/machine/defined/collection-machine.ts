@@ -200,7 +200,7 @@ export class CollectionMachine implements StateMachine {
           );
         await readMap(reader, map);
       }
-      if (!(await reader.atEnd())) throw damaged('bytes behind the last collection');
+      if (!(await reader.atEnd())) throw damaged('bytes after the last collection');
     } finally {
       await reader.close();
     }

@@ -164,7 +164,7 @@ export class LockPart implements MachinePart, LockHolders {
       const ledSinceMs = await reader.u64();
       const revision = await reader.u64();
       await table.read(reader);
-      if (!(await reader.atEnd())) throw damaged('bytes behind the last lock');
+      if (!(await reader.atEnd())) throw damaged('bytes after the last lock');
       this.#table = table;
       this.#ledSinceMs = ledSinceMs;
       this.#revision = revision;

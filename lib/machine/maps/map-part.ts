@@ -226,7 +226,7 @@ export class MapPart implements MachinePart {
       const graceEndMs = await reader.u64();
       const lastRevision = await reader.u64();
       await entries.read(reader);
-      if (!(await reader.atEnd())) throw damaged('bytes behind the last map');
+      if (!(await reader.atEnd())) throw damaged('bytes after the last map');
       this.#entries = entries;
       this.#takesLock = false;
       this.#graceEndMs = graceEndMs;

@@ -218,7 +218,7 @@ export class QueuePart implements MachinePart {
         await changes.moves.pushTimes.load(reader);
       }
       await jobs.load(reader);
-      if (!(await reader.atEnd())) throw damaged('bytes behind the last job');
+      if (!(await reader.atEnd())) throw damaged('bytes after the last job');
       this.#jobs = jobs;
       this.#changes = changes;
     } finally {

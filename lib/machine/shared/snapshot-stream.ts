@@ -64,7 +64,7 @@ export async function* readBlocks(
       if (length === 0) break;
       yield payload;
     }
-    if (!(await reader.atEnd())) throw damaged('bytes behind its end');
+    if (!(await reader.atEnd())) throw damaged('bytes after its end');
   } finally {
     await reader.close();
   }

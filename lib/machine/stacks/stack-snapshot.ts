@@ -70,7 +70,7 @@ export async function readStacks(chunks: AsyncIterable<Uint8Array>): Promise<Sta
     const nextId = await reader.u64();
     const table = new StackTable();
     for (let i = 0; i < count; i++) await readStack(reader, table, nextId);
-    if (!(await reader.atEnd())) throw damaged('bytes behind the last stack');
+    if (!(await reader.atEnd())) throw damaged('bytes after the last stack');
     table.finishRestore(nextId);
     return table;
   } finally {

@@ -257,7 +257,7 @@ export class Merged {
         this.#parts.failed(error);
       },
       onDamage: (damage) => {
-        options.logger.error({ ...damage }, 'merged data on the disk is damaged, and is written anew');
+        options.logger.error({ ...damage }, 'merged data on the disk is damaged, and is being rewritten');
         void opened?.compaction.take();
       },
     });

@@ -82,7 +82,7 @@ interface Surroundings {
   readonly signal: AbortSignal;
 }
 
-/** The places are numbered like the list, and go on beyond it for further replicas. */
+/** The places are numbered like the list, and continue beyond it for further replicas. */
 class PlaceSearch {
   readonly #around: Surroundings;
   /** The place of each own address. */

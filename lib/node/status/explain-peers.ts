@@ -22,7 +22,7 @@ export function aboutIdentities({ core, options, connected, reports }: Described
     topic: 'clients',
     code: 'AUTH_DIFFERS',
     severity: 'warning',
-    message: `node ${id} has another --auth file than this node, or none: clients may do more or less there`,
+    message: `node ${id} has a different --auth file from this node, or none: clients may do more or less there`,
     peer: id,
   }));
 }

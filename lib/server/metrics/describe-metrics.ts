@@ -87,7 +87,7 @@ export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
   to.gauge('cordwood_log_bytes', 'Segments, spares and reserve on disk.', status.logBytes);
   to.gauge('cordwood_log_segments', 'Segment files.', metrics.segments);
   to.gauge('cordwood_snapshot_bytes', 'The newest snapshot on disk.', metrics.snapshotBytes);
-  to.gauge('cordwood_disk_free_bytes', 'Room on the disk; 0: not known.', status.diskFreeBytes);
+  to.gauge('cordwood_disk_free_bytes', 'Free space on the disk; 0: not known.', status.diskFreeBytes);
   to.gauge('cordwood_disk_low', '1: too little room to take writes.', Number(status.diskLow));
   if (metrics.memory !== undefined) describeMemory(to, metrics.memory);
   to.gauge('cordwood_quarantined', '1: neither votes nor serves.', Number(status.quarantine !== null));
