@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
 import { EventEmitter } from 'node:events';
-import { clearTimeout, setTimeout } from 'node:timers';
+import { hostname } from 'node:os';
 import type { KeysMap } from 'bullmq';
 import type { CallOptions, QueryOptions } from '../client/options.ts';
 import type { Commands, Queries } from '../machine/bullmq/bull-part.ts';
@@ -20,6 +20,13 @@ const MAX_WAIT_MS = 60_000;
 /** What `queue.keys` has in BullMQ. */
 const KEYS =
   'active wait waiting-children paused id delayed prioritized stalled-check completed failed stalled repeat limiter meta events pc marker de';
+
+/** What a worker or a reader of events says of itself. Bull Board shows only those that have an `addr`. */
+export interface Listed {
+  readonly name: string;
+  readonly addr: string;
+  readonly sinceMs: number;
+}
 
 /** The first of three layers of the backend: the names of a queue, its connection, and waiting for jobs and events. */
 export class QueueLink extends EventEmitter {
@@ -91,10 +98,11 @@ export class QueueLink extends EventEmitter {
     if (this.#isDisconnected) return;
     this.#listing?.cancel();
     const listing = (this.#listing ??= { id: randomUUID(), cancel: () => undefined });
+    const about = JSON.stringify({ name, addr: `${hostname()}:${process.pid}`, sinceMs: Date.now() } satisfies Listed);
     const announce = (): Promise<EventId | null> => {
       listing.cancel = systemRuntime.timer(ANNOUNCE_MS, renew, true);
       // The list only informs, and a client that may only read is refused. Other calls report what is wrong.
-      const inputs = [listing.id, name, 3 * ANNOUNCE_MS] satisfies InputsOf<Commands['announce']>;
+      const inputs = [listing.id, about, 3 * ANNOUNCE_MS] satisfies InputsOf<Commands['announce']>;
       return this.connection.send('announce', this.qualifiedName, inputs).catch(() => null);
     };
     const renew = (): void => {
@@ -139,13 +147,13 @@ export class QueueLink extends EventEmitter {
     const watch = (this.#watch ??= JobWatch.acquire(this.connection, this.qualifiedName));
     return new Promise((resolve) => {
       const waiter = (atMs: number | null): void => {
-        clearTimeout(timer);
+        globalThis.clearTimeout(timer);
         watch.delete(waiter);
         this.#waiters.delete(waiter);
         resolve(atMs === null ? null : { member: atMs === 0 ? '0' : '1', score: atMs });
       };
       // The global timer, not the runtime's: a test that advances a fake clock expects its delayed jobs to run.
-      const timer = setTimeout(waiter, Math.min(Math.ceil(seconds * 1000), 2 ** 31 - 1), null);
+      const timer = globalThis.setTimeout(waiter, Math.min(Math.ceil(seconds * 1000), 2 ** 31 - 1), null);
       this.#waiters.add(waiter);
       watch.add(waiter);
     });

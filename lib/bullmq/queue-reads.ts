@@ -1,6 +1,6 @@
 import type { DependenciesOpts, IQueueBackend, JobJson, JobState, JobType } from 'bullmq';
 import { List, Standing, type StoredJob } from '../machine/bullmq/calls.ts';
-import { QueueLink } from './queue-link.ts';
+import { type Listed, QueueLink } from './queue-link.ts';
 import { toJobJson, toList, toSchedulerFields, toState } from './translate.ts';
 
 type Answer<Name extends keyof IQueueBackend> = IQueueBackend[Name] extends (
@@ -179,7 +179,11 @@ export class QueueReads extends QueueLink {
 
   /** Returns the queue's workers and readers of events, in the form of Redis's `CLIENT LIST`. */
   async getClientList(): Promise<string[]> {
-    const clients = await this.ask('clients');
-    return [clients.map(([id, name]) => `id=${id} name=${name.replaceAll(/\s/g, '_')}`).join('\n')];
+    const lines = (await this.ask('clients')).map(([id, about]) => {
+      const { name, addr, sinceMs } = JSON.parse(about) as Listed;
+      const fields = { id, addr, name, age: Math.max(Math.floor((Date.now() - sinceMs) / 1000), 0) };
+      return Object.entries(fields).map(([field, value]) => `${field}=${value}`.replaceAll(/\s/g, '_'));
+    });
+    return [lines.map((fields) => fields.join(' ')).join('\n')];
   }
 }

@@ -69,6 +69,8 @@ const blocks = documents()
   .filter((file) => file !== 'docs/security.md')
   // Theirs need other programs: see `test/cluster/usage/apps.ts`.
   .filter((file) => !['docs/jest.md', 'docs/nextjs.md'].includes(file))
+  // Its programs need BullMQ and Redis: see `test/bullmq/documented.slow.test.ts`.
+  .filter((file) => file !== 'docs/bullmq.md')
   .flatMap((file) => fences(file))
   .filter(({ language }) => ['js', 'mjs', 'javascript', 'ts', 'typescript'].includes(language))
   // It runs in three processes: see `examples.test.ts`.

@@ -188,10 +188,10 @@ export function metrics(
 }
 
 /** Returns the workers and readers of events. */
-export function clients(store: Store, queue: Queue): [id: string, name: string][] {
+export function clients(store: Store, queue: Queue): [id: string, about: string][] {
   const prefix = `${Lease.client}${queue.name}\0`;
   const leases = [...store.tables.leases.entries({ prefix })].filter(([, [, endMs]]) => endMs > store.nowMs);
-  return leases.map(([key, [name]]) => [key.slice(prefix.length), name]);
+  return leases.map(([key, [about]]) => [key.slice(prefix.length), about]);
 }
 
 /** Waits until there are events after an id. Returns them, and up to which number those of the first run are trimmed. */

@@ -150,9 +150,9 @@ export function trimEvents(store: Store, queue: Queue, keep: number): number {
 }
 
 /** Lists a worker or a reader of events for `forMs`; with 0, no longer. Returns the id of the last event. */
-export function announce(store: Store, queue: Queue, id: string, name: string, forMs: number): EventId {
+export function announce(store: Store, queue: Queue, id: string, about: string, forMs: number): EventId {
   const key = `${Lease.client}${queue.name}\0${keyPart(id)}`;
   if (whole(forMs) === 0) store.endLease(key);
-  else store.setLease(key, text(name), whole(store.nowMs + forMs));
+  else store.setLease(key, text(about), whole(store.nowMs + forMs));
   return [queue.eventMs, queue.events];
 }
