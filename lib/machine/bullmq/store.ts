@@ -214,10 +214,13 @@ export class Store {
     queue.trimmedEvents += trimmed;
     queue.isChanged = true;
     const prefix = `${queue.name}\0`;
+    const old: string[] = [];
     for (const key of this.tables.events.keys({ prefix })) {
       if (numberAt(key, prefix.length + SORTABLE_LENGTH) > queue.trimmedEvents) break;
-      this.tables.events.delete(key);
+      old.push(key);
     }
+    // Afterwards, because a visit has to find its place again after each change.
+    for (const key of old) this.tables.events.delete(key);
     return trimmed;
   }
 

@@ -4,6 +4,7 @@ import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { type KeyedMap, MAX_KEY_BYTES } from '../../bytes/keyed/keyed-map.ts';
 import type { KeyRange } from '../../bytes/keyed/keyed-cursor.ts';
 import { CommandError } from './command-error.ts';
+import { readPlain } from './read-plain.ts';
 import { encodeProperties, writeUpdated } from './updated-value.ts';
 
 /** The entries to visit. All limits are optional, and an entry must satisfy all that are given. */
@@ -88,7 +89,7 @@ export class KeyedCollection implements Collection<unknown> {
     if (!this.#map.find(keyBytes, 0, writeKey(key))) return undefined;
     const out = emptied();
     this.#map.entry.copyValue(out);
-    return decodeValue(out.buffer, 0, out.position);
+    return readStored(out, 0);
   }
 
   has(key: string): boolean {
@@ -133,7 +134,7 @@ export class KeyedCollection implements Collection<unknown> {
       const out = emptied();
       cursor.entry.copyValue(out);
       const { buffer, position } = cursor.key;
-      yield [buffer.toString('utf8', 0, position), decodeValue(out.buffer, 0, out.position)];
+      yield [buffer.toString('utf8', 0, position), readStored(out, 0)];
       this.#mayRead();
     }
   }
@@ -150,7 +151,7 @@ export class KeyedCollection implements Collection<unknown> {
     const key = out.buffer.toString('utf8', 0, keyEnd);
     if (!key.startsWith(prefix)) return undefined;
     this.#map.entry.copyValue(out);
-    return [key, decodeValue(out.buffer, keyEnd, out.position)];
+    return [key, readStored(out, keyEnd)];
   }
 
   *keys(range?: EntryRange): Generator<string, void, undefined> {
@@ -182,6 +183,11 @@ export class KeyedCollection implements Collection<unknown> {
         : 'a collection can be used only while a command or query of its machine runs',
     );
   }
+}
+
+function readStored({ buffer, position }: ByteWriter, start: number): unknown {
+  const plain = readPlain(buffer, start, position);
+  return plain === undefined ? decodeValue(buffer, start, position) : plain;
 }
 
 function emptied(): ByteWriter {

@@ -4,6 +4,7 @@ import { lastScan, Scan } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { ownBytes } from '../../../protocol/msgpack/msgpack-decode.ts';
 import { msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 import { CommandError } from './command-error.ts';
+import { readPlain } from './read-plain.ts';
 import { decodeInput, InexactError } from './saved-state.ts';
 
 /**
@@ -12,6 +13,8 @@ import { decodeInput, InexactError } from './saved-state.ts';
  * @throws CommandError if `bytes[start, end)` are not one msgpack value that a state can hold
  */
 export function readInput(bytes: Uint8Array, start: number, end: number): unknown {
+  const plain = readPlain(Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start), 0, end - start);
+  if (plain !== undefined) return plain;
   try {
     // Check the depth first: a value that is nested too deeply for the encoder must not get into the state.
     if (msgpackEnd(bytes, start, end, Limits.maxValueDepth) !== end) throw new RangeError();
