@@ -4,7 +4,7 @@
  */
 
 /** The number with which all commands and queries of the part begin. */
-export const BULL_OP = 120;
+export const BULL_OP = 130;
 
 /** Most bytes of `<prefix>:<queue>:<id>`. A parent's key and its child's must fit into one key of a collection. */
 export const MAX_JOB_KEY_BYTES = 500;
