@@ -204,7 +204,7 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
       jobId,
       token,
       timestamp,
-      Number(delay),
+      translate.toNumber(delay),
       failure,
       this.#nextTaker(token, fetchNext),
     );
@@ -339,11 +339,11 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
   }
 
   removeDeduplicationKey(deduplicationId: string, jobId: string): Promise<number> {
-    return this.send('freeDeduplicationId', String(deduplicationId), jobId);
+    return this.send('freeDeduplicationId', toText(deduplicationId), jobId);
   }
 
   deleteDeduplicationKey(deduplicationId: string): Promise<number> {
-    return this.send('freeDeduplicationId', String(deduplicationId), null);
+    return this.send('freeDeduplicationId', toText(deduplicationId), null);
   }
 
   async addJobScheduler(

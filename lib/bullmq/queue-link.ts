@@ -98,7 +98,11 @@ export class QueueLink extends EventEmitter {
     if (this.#isDisconnected) return;
     this.#listing?.cancel();
     const listing = (this.#listing ??= { id: randomUUID(), cancel: () => undefined });
-    const about = JSON.stringify({ name, addr: `${hostname()}:${process.pid}`, sinceMs: Date.now() } satisfies Listed);
+    const about = JSON.stringify({
+      name,
+      addr: `${hostname()}:${process.pid}`,
+      sinceMs: Date.now(),
+    } satisfies Listed);
     const announce = (): Promise<EventId | null> => {
       listing.cancel = systemRuntime.timer(ANNOUNCE_MS, renew, true);
       // The list only informs, and a client that may only read is refused. Other calls report what is wrong.

@@ -1,7 +1,7 @@
 import type { DependenciesOpts, IQueueBackend, JobJson, JobState, JobType } from 'bullmq';
 import { List, Standing, type StoredJob } from '../machine/bullmq/calls.ts';
 import { type Listed, QueueLink } from './queue-link.ts';
-import { toJobJson, toList, toSchedulerFields, toState } from './translate.ts';
+import { toJobJson, toList, toSchedulerFields, toState, toText } from './translate.ts';
 
 type Answer<Name extends keyof IQueueBackend> = IQueueBackend[Name] extends (
   ...inputs: never[]
@@ -17,7 +17,7 @@ const REMOVED_JOB: StoredJob = ['', '', '{}', '{}', 0, 0, 0, 0, 0, 0, 0, null, n
 /** The second layer of the backend: all that BullMQ reads. Each answer is linearizable. */
 export class QueueReads extends QueueLink {
   async getJobData(jobId: string): Promise<JobJson | undefined> {
-    const job = await this.ask('job', String(jobId));
+    const job = await this.ask('job', toText(jobId));
     return job === null ? undefined : toJobJson(job);
   }
 
@@ -44,7 +44,7 @@ export class QueueReads extends QueueLink {
   }
 
   getDeduplicationJobId(deduplicationId: string): Promise<string | null> {
-    return this.ask('deduplicatedBy', String(deduplicationId));
+    return this.ask('deduplicatedBy', toText(deduplicationId));
   }
 
   async getCounts(types: JobType[], delayedTimestamp?: number): Promise<number[]> {

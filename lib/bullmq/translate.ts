@@ -23,6 +23,11 @@ export function toText(value: unknown): string {
   return String(value).replaceAll(/\p{Surrogate}/gu, '\ufffd');
 }
 
+/** Programs in JavaScript give numbers as texts, too, and Redis takes them. */
+export function toNumber(value: unknown): number {
+  return Number(value);
+}
+
 export function toNewJob(job: JobJson, id: string | undefined, awaitsChildren: boolean | undefined): NewJob {
   const { opts, parent, repeatJobKey } = job;
   const { delay, priority, lifo, deduplication } = opts;
@@ -31,14 +36,14 @@ export function toNewJob(job: JobJson, id: string | undefined, awaitsChildren: b
     ? null
     : {
         delay: delay ? Math.ceil(delay) : undefined,
-        priority: priority ? Number(priority) : undefined,
+        priority: priority ? toNumber(priority) : undefined,
         lifo: lifo ? true : undefined,
         awaitsChildren,
         parent: parent && { ...parent, id: String(parent.id) },
         scheduler: repeatJobKey,
         deduplication: deduplication ? toDeduplication(deduplication) : undefined,
       };
-  return [id ? String(id) : null, toText(job.name), job.data, JSON.stringify(opts), job.timestamp, placement];
+  return [id ? toText(id) : null, toText(job.name), job.data, JSON.stringify(opts), job.timestamp, placement];
 }
 
 function toDeduplication({
@@ -50,8 +55,8 @@ function toDeduplication({
   keepLastIfActive,
 }: Deduplication): Deduplication {
   return {
-    id: String(id),
-    ttl: ttl ? Number(ttl) : undefined,
+    id: toText(id),
+    ttl: ttl ? toNumber(ttl) : undefined,
     extend,
     replace,
     reschedule,
@@ -102,7 +107,7 @@ export function toNext(next: StoredJob | NoJob | 0): unknown[] {
 
 export function toRetention(keep: boolean | number | KeepJobs | null | undefined): Retention | null {
   if (keep === undefined || keep === null || keep === false) return null;
-  if (typeof keep !== 'object') return [keep === true ? 0 : Number(keep), null, 0];
+  if (typeof keep !== 'object') return [keep === true ? 0 : toNumber(keep), null, 0];
   const { count, age, limit } = keep as Partial<Record<'count' | 'age' | 'limit', number | null>>;
   return [count ?? -1, age === undefined || age === null ? null : age * 1000, limit ?? 1000];
 }

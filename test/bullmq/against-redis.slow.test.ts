@@ -22,7 +22,7 @@ await t.test('random calls on both stores', { skip: !hasRedis && 'needs redis-se
   for (let seed = FIRST; seed <= LAST; seed++) {
     const clock = new Random(seed);
     const both = [
-      new RandomCalls(seed, client as never, createCordwoodBackend),
+      new RandomCalls(seed, client, createCordwoodBackend),
       new RandomCalls(seed, { host: '127.0.0.1', port }),
     ];
     await Promise.all(both.map((calls) => calls.ready()));

@@ -40,7 +40,9 @@ for (const [version, library] of Object.entries({ newest, oldest: oldest as unkn
     };
     const worker = using(new library.Worker('sums', sum, { connection, name: 'ann', drainDelay: 3600 }));
     await Promise.all([events.waitUntilReady(), once(worker, 'drained')]);
-    t.match(await queue.getWorkers(), [{ name: 'sums', rawname: 'bull:c3Vtcw==:w:ann', addr: `:${process.pid}` }]);
+    t.match(await queue.getWorkers(), [
+      { name: 'sums', rawname: 'bull:c3Vtcw==:w:ann', addr: `:${process.pid}` },
+    ]);
 
     // The worker looks by itself only once an hour, so each of these jobs has woken it.
     t.equal(await (await queue.add('plain', { n: 1 })).waitUntilFinished(events), 1);

@@ -29,7 +29,7 @@ await t.test('docs/bullmq.md', { skip: !hasRedis && 'needs redis-server' }, asyn
   const from = new Queue('mail', { connection });
   const worker = new Worker('mail', null, { connection, autorun: false });
   await from.add('retried', {}, { attempts: 3, backoff: 3_600_000 });
-  await (await worker.getNextJob('token'))!.moveToFailed(new Error('once'), 'token');
+  await (await worker.getNextJob('token')).moveToFailed(new Error('once'), 'token');
   await from.addBulk([
     { name: 'first', data: { to: 'ann' } },
     { name: 'second', data: {}, opts: { jobId: 'own' } },
@@ -40,7 +40,8 @@ await t.test('docs/bullmq.md', { skip: !hasRedis && 'needs redis-server' }, asyn
   await run(copy);
   await run(copy);
 
-  const to = new Queue('mail', { connection: { addresses } as object }, createCordwoodBackend);
+  const cluster = { addresses };
+  const to = new Queue('mail', { connection: cluster }, createCordwoodBackend);
   t.match(await to.getJobs(['waiting', 'prioritized', 'delayed'], 0, -1, true), [
     { name: 'first', data: { to: 'ann' } },
     { name: 'second', id: 'own' },

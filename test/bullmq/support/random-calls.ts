@@ -68,7 +68,7 @@ export class RandomCalls {
     const [call, [, make]] = this.#random.pick(
       calls.flatMap((one) => new Array<typeof one>(one[1][0]).fill(one)),
     );
-    const answer = await make().then(plain, (error: Error) => ({ error: `${error.name}: ${error.message}` }));
+    const answer = await make().then(plain, (error: unknown) => ({ error: String(error) }));
     const events = (await Promise.all(this.#lanes.map((each) => newEvents(each)))).flat();
     // Redis visits the children of a job in the order of a hash table.
     return { call, answer, events: call.startsWith('remove') ? events.sort() : events };
@@ -85,7 +85,7 @@ export class RandomCalls {
         return [job, state, logs, children, unprocessed!.sort(), failed!.sort()];
       });
       return Promise.all([
-        lists,
+        Promise.resolve(lists),
         Promise.all(jobs),
         queue.getJobCounts(),
         queue.getCountsPerPriority([0, 1, 2]),
@@ -284,7 +284,7 @@ export class RandomCalls {
     const opts = { ...this.#options(false), ...this.#onFailure(), jobId: `f${this.#names++}` };
     const children = Array.from({ length: depth === 0 ? 0 : random.below(3) }, () => this.#flow(depth - 1));
     if (children.length > 0 && opts.delay !== undefined) opts.delay += this.#names;
-    return { name: 'flow', queueName: random.pick(this.#lanes).queue.name, opts, children } as FlowJob;
+    return { name: 'flow', queueName: random.pick(this.#lanes).queue.name, opts, children };
   }
 }
 

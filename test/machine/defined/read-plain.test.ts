@@ -29,11 +29,13 @@ t.test('plain values come back as they were', async (t) => {
 
 t.test('whatever else is decoded is what the general decoders give', async (t) => {
   const others = fc.jsonValue({ stringUnit: 'binary', maxDepth: 2 });
-  const bytes = fc.tuple(fc.oneof(others, texts), fc.nat(), fc.nat(255), fc.nat(3)).map(([value, at, byte, how]) => {
-    const encoded = encodeValue(value);
-    if (how === 0) encoded[at % encoded.length] = byte;
-    return how === 1 ? encoded.subarray(0, at % encoded.length) : encoded;
-  });
+  const bytes = fc
+    .tuple(fc.oneof(others, texts), fc.nat(), fc.nat(255), fc.nat(3))
+    .map(([value, at, byte, how]) => {
+      const encoded = encodeValue(value);
+      if (how === 0) encoded[at % encoded.length] = byte;
+      return how === 1 ? encoded.subarray(0, at % encoded.length) : encoded;
+    });
   const property = fc.property(bytes, (given) => {
     const value = read(given);
     if (value !== undefined) assert.deepStrictEqual([value, value], [decodeValue(given), decode(given)]);
@@ -45,6 +47,12 @@ t.test('what needs care is left to them', async (t) => {
   const nested = (depth: number): Uint8Array => Buffer.concat([Buffer.alloc(depth, 0x91), Buffer.of(1)]);
   t.not(read(nested(64)), undefined);
   t.equal(read(nested(65)), undefined);
-  for (const value of [2n ** 53n, JSON.parse('{"__proto__":1}'), '\ufeff'.padEnd(300), new Uint8Array(1), new Date(0)])
+  for (const value of [
+    2n ** 53n,
+    JSON.parse('{"__proto__":1}'),
+    '\ufeff'.padEnd(300),
+    new Uint8Array(1),
+    new Date(0),
+  ])
     t.equal(read(encodeValue(value)), undefined);
 });
