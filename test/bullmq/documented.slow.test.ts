@@ -42,13 +42,13 @@ await t.test('docs/bullmq.md', { skip: !hasRedis && 'needs redis-server' }, asyn
 
   const cluster = { addresses };
   const to = new Queue('mail', { connection: cluster }, createCordwoodBackend);
-  t.match(await to.getJobs(['waiting', 'prioritized', 'delayed'], 0, -1, true), [
-    { name: 'first', data: { to: 'ann' } },
-    { name: 'second', id: 'own' },
-    { name: 'urgent', priority: 3 },
-    { name: 'retried', opts: { attempts: 2 } },
-    { name: 'late', delay: 7_200_000 },
-  ]);
+  const jobs = await to.getJobs(['waiting', 'prioritized', 'delayed'], 0, -1, true);
+  t.same(jobs.map(({ name }) => name), ['first', 'second', 'urgent', 'retried', 'late']);
+  const [first, second, urgent, retried, late] = jobs;
+  t.same(
+    [first?.data, second?.id, urgent?.priority, retried?.opts.attempts, late?.delay],
+    [{ to: 'ann' }, 'own', 3, 2, 7_200_000],
+  );
   t.equal(await to.count(), 5);
   await Promise.all([worker.close(), from.close(), to.close()]);
 });
