@@ -43,7 +43,10 @@ await t.test('docs/bullmq.md', { skip: !hasRedis && 'needs redis-server' }, asyn
   const cluster = { addresses };
   const to = new Queue('mail', { connection: cluster }, createCordwoodBackend);
   const jobs = await to.getJobs(['waiting', 'prioritized', 'delayed'], 0, -1, true);
-  t.same(jobs.map(({ name }) => name), ['first', 'second', 'urgent', 'retried', 'late']);
+  t.same(
+    jobs.map(({ name }) => name),
+    ['first', 'second', 'urgent', 'retried', 'late'],
+  );
   const [first, second, urgent, retried, late] = jobs;
   t.same(
     [first?.data, second?.id, urgent?.priority, retried?.opts.attempts, late?.delay],
