@@ -183,7 +183,7 @@ export function valueFields(values: readonly Uint8Array[]): Record<string, Uint8
 }
 
 export function flagOf(field: Field): string {
-  return `--${wordOf(field)}`;
+  return field.type === 'values' ? 'several values' : `--${wordOf(field)}`;
 }
 
 function startsWithDashes(word: Word): boolean {

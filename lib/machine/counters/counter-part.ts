@@ -77,13 +77,15 @@ export class CounterPart implements MachinePart {
     return this.#reader.featureOf(bytes, start, end);
   }
 
-  apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
+  apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta?: ChangeMeta): number {
+    // Programs that call this themselves have never had to give a time.
+    const nowMs = meta?.timeMs ?? 0;
     const op = this.#reader.command(bytes, start, end);
     if (op < 0) return this.#reader.refuse(out);
     const { values, ends } = this.#counters;
     // The tick that deletes it may still be to come. A limit for each second must not count into the next one.
-    if (ends.count > 0 && (this.#find(ends) ?? Infinity) <= meta.timeMs) this.#delete();
-    if (op !== CounterOp.delete) return this.#add(out, op === CounterOp.addExpiring ? meta.timeMs : null);
+    if (ends.count > 0 && (this.#find(ends) ?? Infinity) <= nowMs) this.#delete();
+    if (op !== CounterOp.delete) return this.#add(out, op === CounterOp.addExpiring ? nowMs : null);
     const value = this.#find(values);
     if (value === null) {
       writeNil(out);
