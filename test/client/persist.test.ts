@@ -5,6 +5,7 @@ import { persist } from '../../lib/client/persist.ts';
 import type { Job } from '../../lib/client/queues/job.ts';
 import { work } from '../../lib/client/queues/work.ts';
 import { systemRuntime as runtime } from '../../lib/util/runtime.ts';
+import { Status } from '../../protocol/constants.ts';
 import { CordwoodError, type ErrorCode, ErrorCodes } from '../../protocol/errors.ts';
 
 /** Those after which the same request may succeed without anybody having done something. */
@@ -12,6 +13,7 @@ const PASSING: readonly ErrorCode[] = [
   'BUSY',
   'CONNECTION_LOST',
   'DISK_FULL',
+  'MEMORY_FULL',
   'NO_LEADER',
   'NOT_LEADER',
   'OUTCOME_UNKNOWN',
@@ -34,12 +36,12 @@ function jobWith(answers: readonly (CordwoodError | null)[]): Settled {
     sent.push(what);
     const error = left.shift() ?? null;
     if (error !== null) return Promise.reject(error);
-    state.isOver = true;
+    state.end = 'settled';
     return Promise.resolve();
   };
-  const state = { isOver: false, isSettled: false, leaseMs: 30_000, signal: new AbortController().signal };
+  const state = { end: null as string | null, leaseMs: 30_000, signal: new AbortController().signal };
   const over = (): Promise<void> => Promise.resolve();
-  const lose = (): void => void (state.isOver = true);
+  const lose = (): void => void (state.end ??= 'lost');
   const job = Object.assign(state, { ack: send('ack'), fail: send('fail'), over, lose });
   return { job: job as unknown as Job, sent };
 }
@@ -127,4 +129,25 @@ t.test('a job that another worker has got in the meantime is reported', async (t
   const lost = new CordwoodError('CONFLICT', 'another has it');
   const { job } = jobWith([unknown('CONNECTION_LOST'), lost, lost]);
   t.ok((await workOn(job, null)).includes(lost));
+});
+
+t.test('a wait with a key takes one step only if its machine cannot be told that the wait has ended', async (t) => {
+  const command = Uint8Array.of(0xc0);
+  const keys: unknown[] = [];
+  const status = await takeWhenReady(
+    {
+      runtime,
+      timeoutMs: 60_000,
+      ask: () => Promise.resolve({ ready: true }),
+      end: command,
+      send: (_command, { idempotencyKey }, decode) => {
+        keys.push(idempotencyKey);
+        return Promise.resolve(decode(keys.length === 1 ? Status.empty : Status.ok, command, 0, 1));
+      },
+    },
+    command,
+    (answered) => answered,
+    { waitMs: 60_000, idempotencyKey: 'key' },
+  );
+  t.same([status, keys], [Status.empty, ['key']]);
 });

@@ -61,6 +61,8 @@ export async function takeWhenReady<T>(
     );
     if (taken === ENDED) return decode(Status.empty, NIL, 0, 1);
     if (taken !== null) return taken.value;
+    // Without a last step of its own, a repeat that gives up ends here. A further step would take a value that nobody gets.
+    if (end === command && key !== undefined) return decode(Status.empty, NIL, 0, 1);
     // Another client that had not waited was faster. This one keeps its place in the queue.
   }
 }
