@@ -69,6 +69,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
       machine,
       logger,
       waitForAddress: true,
+      checksList: true,
       joinSignal: joining.signal,
       onProgress: (progress) => bar.update(progress),
     });

@@ -91,6 +91,8 @@ export interface NodeOptions {
    * start fails with `BAD_OPTION`.
    */
   readonly waitForAddress?: boolean | undefined;
+  /** @internal Refuse any other `cluster` than the first, as long as the members have not changed. */
+  readonly checksList?: boolean | undefined;
   /** Ends the wait for a member to answer, or for the address; the start then fails with `ABORTED`. */
   readonly joinSignal?: AbortSignal | undefined;
   /**

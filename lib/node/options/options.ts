@@ -2,7 +2,7 @@ import { isSameAddress, normalAddress } from '../../../protocol/address.ts';
 import { Limits, MAX_MEMBERS, MAX_PEER_BODY_BYTES, MAX_REST_MS } from '../../../protocol/constants.ts';
 import { MAX_PRIORITY } from '../../../protocol/peer/peer-handshake.ts';
 import type { Config, Member } from '../../core/types.ts';
-import { CLUSTER_FEATURES, supportedFeatures } from '../../machine/features.ts';
+import { RELEASE_2, CLUSTER_FEATURES, supportedFeatures } from '../../machine/features.ts';
 import { faultOfName } from '../../machine/state-machine.ts';
 import {
   badOption,
@@ -37,6 +37,8 @@ export interface ResolvedOptions {
   readonly id: number;
   /** Members of a new cluster. For a joining node, only the node itself. */
   readonly members: readonly Member[];
+  /** Whether `members` must be those with which the cluster began, as long as they have not been changed. */
+  readonly checksList: boolean;
   /** Address at which peers reach this node. */
   readonly peerAddress: string;
   /** Address at which this node listens for peers, which may differ from the one they use. */
@@ -98,6 +100,7 @@ const RULES: Rules<NodeOptions> = {
   peerAddress: text,
   joinTimeoutMs: timeMs,
   waitForAddress: flag,
+  checksList: flag,
   joinSignal: signal,
   priority: wholeNumber(0, MAX_PRIORITY),
   leaseReads: flag,
@@ -174,6 +177,8 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   return {
     id,
     members,
+    // Programs whose machine has parts have always been able to come back with other addresses, such as a new free port.
+    checksList: options.checksList ?? (options.machine.features ?? []).every((feature) => feature === RELEASE_2),
     peerAddress,
     listenAddress,
     listenWait: {

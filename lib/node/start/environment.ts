@@ -153,10 +153,8 @@ function checkCluster(
 ): void {
   if (isNew || identity.joined === true || options.join !== null) return;
   const { index = 0, config: { members } = identity } = stored ?? {};
-  if (
-    isSameList(members, identity.members) &&
-    (index <= FIRST_ACTIVATION || wouldSplit(members, options.members))
-  )
+  const isAsBegun = index <= (options.checksList ? FIRST_ACTIVATION : 0);
+  if (isSameList(members, identity.members) && (isAsBegun || wouldSplit(members, options.members)))
     checkList(path, identity, options);
 }
 
