@@ -131,23 +131,26 @@ t.test('a job that another worker has got in the meantime is reported', async (t
   t.ok((await workOn(job, null)).includes(lost));
 });
 
-t.test('a wait with a key takes one step only if its machine cannot be told that the wait has ended', async (t) => {
-  const command = Uint8Array.of(0xc0);
-  const keys: unknown[] = [];
-  const status = await takeWhenReady(
-    {
-      runtime,
-      timeoutMs: 60_000,
-      ask: () => Promise.resolve({ ready: true }),
-      end: command,
-      send: (_command, { idempotencyKey }, decode) => {
-        keys.push(idempotencyKey);
-        return Promise.resolve(decode(keys.length === 1 ? Status.empty : Status.ok, command, 0, 1));
+t.test(
+  'a wait with a key takes one step only if its machine cannot be told that the wait has ended',
+  async (t) => {
+    const command = Uint8Array.of(0xc0);
+    const keys: unknown[] = [];
+    const status = await takeWhenReady(
+      {
+        runtime,
+        timeoutMs: 60_000,
+        ask: () => Promise.resolve({ ready: true }),
+        end: command,
+        send: (_command, { idempotencyKey }, decode) => {
+          keys.push(idempotencyKey);
+          return Promise.resolve(decode(keys.length === 1 ? Status.empty : Status.ok, command, 0, 1));
+        },
       },
-    },
-    command,
-    (answered) => answered,
-    { waitMs: 60_000, idempotencyKey: 'key' },
-  );
-  t.same([status, keys], [Status.empty, ['key']]);
-});
+      command,
+      (answered) => answered,
+      { waitMs: 60_000, idempotencyKey: 'key' },
+    );
+    t.same([status, keys], [Status.empty, ['key']]);
+  },
+);

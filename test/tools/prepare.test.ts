@@ -16,6 +16,7 @@ function checkout(t: Test, built = true): string {
   `;
   const directory = t.testdir({
     tools: {},
+    'package.json': '{"exports":{}}',
     'tsconfig.build.json': '{}',
     node_modules: {
       '@types': { node: { 'package.json': '{}' } },
@@ -49,7 +50,7 @@ t.test('a build replaces dist/ as a whole, when it is complete', async (t) => {
 
 t.test('a build that fails leaves dist/ as it was', async (t) => {
   const directory = checkout(t);
-  t.equal(prepare(directory, 'ci', 2), 2);
+  t.equal(prepare(directory, 'ci', 2), 1);
   t.equal(readFileSync(command(directory), 'utf8'), 'old');
   t.same(
     readdirSync(directory).filter((name) => name.startsWith('dist')),

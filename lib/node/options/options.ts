@@ -178,7 +178,8 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     id,
     members,
     // Programs whose machine has parts have always been able to come back with other addresses, such as a new free port.
-    checksList: options.checksList ?? (options.machine.features ?? []).every((feature) => feature === RELEASE_2),
+    checksList:
+      options.checksList ?? (options.machine.features ?? []).every((feature) => feature === RELEASE_2),
     peerAddress,
     listenAddress,
     listenWait: {

@@ -1,6 +1,8 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
+import { syncBuiltinESMExports } from 'node:module';
+import timers from 'node:timers';
 import t from 'tap';
 import { WebSocket } from 'ws';
 import type { Pass } from '../../../lib/server/access/pass.ts';
@@ -67,17 +69,19 @@ async function watchBy(
   options: WebSocket.ClientOptions,
 ): Promise<{ socket: WebSocket; allIsDue: () => void }> {
   const due: (() => void)[] = [];
-  const { setInterval } = globalThis;
-  globalThis.setInterval = ((call: () => void, ms: number) => {
+  const { setInterval } = timers;
+  timers.setInterval = ((call: () => void, ms: number) => {
     due.push(call);
     return setInterval(call, ms);
   }) as typeof setInterval;
+  syncBuiltinESMExports();
   try {
     const socket = new WebSocket(`ws://${server.address}/v1/live?interval=60000`, options);
     await once(socket, 'message');
     return { socket, allIsDue: () => due.forEach((call) => call()) };
   } finally {
-    globalThis.setInterval = setInterval;
+    timers.setInterval = setInterval;
+    syncBuiltinESMExports();
   }
 }
 
