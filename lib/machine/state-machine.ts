@@ -83,6 +83,12 @@ export interface StateMachine {
    * or counters. If it is absent, they send them, because the machine may pass them on to a part of this package.
    */
   readonly keeps?: readonly string[] | undefined;
+  /**
+   * For a machine that keeps its data in buffers: at most how many bytes its state takes in the JavaScript heap, apart
+   * from the objects that manage those buffers. A node reserves no memory for the rest of the heap, which belongs to the
+   * program around it. If it is absent, the node estimates from the size of a snapshot.
+   */
+  readonly heapBytes?: number | undefined;
   /** The commands and queries of the form `[name, input]`, which Redis clients can then call by name. */
   readonly calls?: readonly NamedCall[] | undefined;
 

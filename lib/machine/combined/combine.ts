@@ -198,6 +198,12 @@ class CombinedMachine implements StateMachine {
     else this.#follow();
   }
 
+  get heapBytes(): number {
+    let bytes = this.#base === null ? 0 : (this.#base.heapBytes ?? Infinity);
+    for (const part of this.#active) bytes += part.heapBytes ?? Infinity;
+    return bytes;
+  }
+
   counts(): Readonly<Record<string, number>> {
     return Object.assign(
       {},

@@ -52,6 +52,7 @@ export class CounterPart implements MachinePart {
   readonly name = 'counter';
   readonly version = 1;
   readonly keeps: readonly string[] = ['counters'];
+  readonly heapBytes: number = 0;
   readonly ops: readonly [number, number] = COUNTER_OPS;
   readonly features: readonly string[] = [RELEASE_2];
   readonly #reader = new CommandReader(Counters);

@@ -59,6 +59,7 @@ export class CollectionMachine implements StateMachine {
   readonly version: number;
   readonly oldestVersion: number;
   readonly keeps: readonly string[] = [];
+  readonly heapBytes: number = 0;
   readonly calls: readonly NamedCall[];
   // Absent if they are not defined, because nodes check whether the methods exist.
   readonly dueMs?: () => number | null;

@@ -51,6 +51,7 @@ export interface LockHolders {
 export class LockPart implements MachinePart, LockHolders {
   readonly name = 'lock';
   readonly keeps: readonly string[] = ['locks'];
+  readonly heapBytes: number = 0;
   readonly version = 1;
   readonly ops: readonly [number, number] = LOCK_OPS;
   readonly features: readonly string[] = [RELEASE_2];

@@ -79,6 +79,7 @@ export class MapPart implements MachinePart {
   readonly name = 'map';
   readonly version = 1;
   readonly keeps: readonly string[] = ['maps'];
+  readonly heapBytes: number = 0;
   readonly ops: readonly [number, number] = MAP_OPS;
   readonly #key = new EntryKey();
   readonly #change = new MapChange(this.#key);

@@ -48,6 +48,7 @@ const NO_STOCK: Stock = { ready: 0, taken: 0 };
 export class QueuePart implements MachinePart {
   readonly name = 'queue';
   readonly keeps: readonly string[] = ['queues'];
+  readonly heapBytes: number = 0;
   readonly version = 1;
   readonly ops: readonly [number, number] = QUEUE_OPS;
   readonly features: readonly string[] = [MAX_TAKEN, RELEASE_2];

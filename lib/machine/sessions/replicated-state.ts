@@ -12,6 +12,9 @@ import { defaultSessionLimits, type SessionLimits } from './session-limits.ts';
 import { StateFailure } from './state-failure.ts';
 import { readState, StateSnapshot } from './state-snapshot.ts';
 
+/** An allowance for the objects of a session, or of an idempotency key. */
+const HEAP_BYTES_PER_RECORD = 512;
+
 /**
  * Maximum total size of the answers that one reader gets from one batch. A small command can have a large answer, and a
  * batch may contain a thousand copies of it. Beyond this limit, answers are recorded in the session and in the state,
@@ -95,6 +98,12 @@ export class ReplicatedState {
   /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
   get dueMs(): number | null {
     return this.#failure.isSet ? null : this.#changes.dueMs;
+  }
+
+  /** At most how much of the JavaScript heap the state takes; `Infinity` if the machine does not say. */
+  get heapBytes(): number {
+    const { keyed, sessions } = this.#runner;
+    return (this.machine.heapBytes ?? Infinity) + HEAP_BYTES_PER_RECORD * (sessions.count + keyed.count);
   }
 
   get sessionCount(): number {

@@ -42,6 +42,7 @@ export const defaultStackLimits: StackLimits = { maxStacks: 1_000_000, maxBytes:
 
 /** Maximum size of a result with many values (a single value may be larger). */
 const MAX_RESULT_BYTES = 1 << 20;
+const HEAP_BYTES_PER_STACK = 400;
 const MAX_OP = Math.max(...Object.values(StackOp));
 const NO_STOCK: Stock = { ready: 0, taken: 0 };
 
@@ -92,6 +93,10 @@ export class StackMachine implements StateMachine {
   /** Bytes that count against `maxBytes`. */
   get bytes(): number {
     return this.#table.bytes;
+  }
+
+  get heapBytes(): number {
+    return HEAP_BYTES_PER_STACK * this.#table.count;
   }
 
   counts(): Readonly<Record<string, number>> {

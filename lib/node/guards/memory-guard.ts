@@ -19,6 +19,8 @@ const USABLE = 0.95;
 const ALWAYS_BYTES = 16 * MIB;
 /** How many times larger than its snapshot a state can be: an empty stack has 15 bytes there, and 400 in memory. */
 const MAX_EXPANSION = 32;
+/** An allowance for the objects that manage buffers, as a share of their size. */
+const BUFFER_OBJECTS = 1 / 8;
 
 const LOW_FILL = 0.8;
 /** Once the memory is full, growth is refused until it is below this. */
@@ -57,7 +59,7 @@ interface GuardedNode {
  * Keeps the data within the memory. All nodes hold the same data, so all would be ended together, and again at every
  * start. Instead, commands that add data are refused, like those for a full disk.
  *
- * It needs no help from the machine: whatever the process has gained since the node started counts as data. The data must
+ * Unless the machine states its `heapBytes`, whatever the process has gained since the node started counts as data. The data must
  * fit twice, because a node keeps its old state until it has read a leader's snapshot, and keeps what changes while it
  * writes its own. Data in the heap must fit three times, because it is encoded in between.
  */
@@ -149,8 +151,11 @@ export class MemoryGuard {
   }
 
   #fillOf(held: HeldMemory): number {
-    const heap = Math.max(0, held.heap - this.#foreign.heap);
     const buffers = Math.max(0, held.buffers - this.#foreign.buffers);
+    // A snapshot is a poor bound: with 10 MB of data, 300 MB of a program's heap could be data, too, and fill a gigabyte.
+    const mostHeap =
+      this.#node.state.heapBytes + BUFFER_OBJECTS * buffers + MAX_EXPANSION * this.#mergedBytes;
+    const heap = Math.min(Math.max(0, held.heap - this.#foreign.heap), mostHeap);
     const ofProcess = (UNSEEN_BYTES + held.heap + held.buffers + 2 * heap + buffers) / this.#limit.bytes;
     const ofHeap = (YOUNG_BYTES + held.heap + heap) / this.#memory!.heapLimitBytes;
     return Math.min(Math.max(ofProcess, ofHeap) / USABLE, (heap + buffers) / ALWAYS_BYTES);

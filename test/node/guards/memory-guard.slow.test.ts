@@ -1,5 +1,6 @@
 import t from 'tap';
 import { Client } from '../../../lib/client/client.ts';
+import { builtInMachine } from '../../../lib/machine/built-in.ts';
 import { defineMachine, StackMachine } from '../../../lib/machine/index.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import { processMemory, type ProcessMemory } from '../../../lib/node/guards/process-memory.ts';
@@ -65,17 +66,6 @@ t.test('one member whose memory is full stops growth, and nothing else', async (
   t.equal(await client.push('s', 3), 1);
 });
 
-t.test('the memory of the program around a small state counts only once', async (t) => {
-  const ram = new Pretended();
-  const cluster = await MemoryCluster.start(t, 1, { ramOf: () => ram, electionTimeoutMs: 400 });
-  const node = await cluster.leader();
-  await using client = Client.local(node);
-  await client.push('s', 1);
-  ram.live.heap = 200 * MIB;
-  await until('a second look', () => ram.collections > 0 && node.metrics().memory!.fill < 0.8);
-  t.equal(await client.push('s', 2), 2);
-});
-
 const inHeap = (): StateMachine =>
   defineMachine({
     name: 'texts',
@@ -86,6 +76,21 @@ const inHeap = (): StateMachine =>
     query: ({ texts }) => texts.length,
     makesRoom: (command) => command === 'clear',
   });
+
+t.test('the memory of the program around a small state counts only once', async (t) => {
+  const ram = new Pretended();
+  const cluster = await MemoryCluster.start(t, 1, {
+    ramOf: () => ram,
+    electionTimeoutMs: 400,
+    machineOf: inHeap,
+  });
+  const node = await cluster.leader();
+  await using client = Client.local(node);
+  await client.send('a');
+  ram.live.heap = 200 * MIB;
+  await until('a second look', () => ram.collections > 0 && node.metrics().memory!.fill < 0.8);
+  t.equal(await client.send('b'), 2);
+});
 
 const KINDS = {
   stacks: {
@@ -126,3 +131,19 @@ for (const [kind, { machineOf, add, clear }] of Object.entries(KINDS))
     await clear(client);
     await t.resolves(add(client));
   });
+
+// This comes last, because the tests of real memory would take the data that it leaves for a part of their limit.
+t.test(
+  'the heap of the program around built-in data counts only once, however much data there is',
+  async (t) => {
+    const ram = new Pretended();
+    const options = { ramOf: () => ram, electionTimeoutMs: 400, machineOf: builtInMachine };
+    const node = await (await MemoryCluster.start(t, 1, options)).leader();
+    await using client = Client.local(node);
+    for (let i = 0; i < 8; i++) await client.push('big', Buffer.alloc(MIB));
+    ram.live = { heap: 150 * MIB, buffers: 20 * MIB };
+    await until('a look', () => node.metrics().memory!.heldBytes === 170 * MIB);
+    t.equal(await client.push('s', 1), 1);
+    t.notOk(codesOf(node).includes('MEMORY_LOW'));
+  },
+);
