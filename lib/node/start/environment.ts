@@ -153,7 +153,9 @@ function checkCluster(
 ): void {
   if (isNew || identity.joined === true || options.join !== null) return;
   const { index = 0, config: { members } = identity } = stored ?? {};
-  const isAsBegun = index <= (options.checksList ? FIRST_ACTIVATION : 0);
+  // A restored cluster has its first configuration wherever the backup ended, and an id that no list gives.
+  const isStrict = options.checksList && identity.origin === undefined;
+  const isAsBegun = index <= (isStrict ? FIRST_ACTIVATION : 0);
   if (isSameList(members, identity.members) && (isAsBegun || wouldSplit(members, options.members)))
     checkList(path, identity, options);
 }
