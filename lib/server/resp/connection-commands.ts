@@ -88,8 +88,13 @@ export class ConnectionCommands {
         // redis-cli asks for hints about Redis commands, and there are none to give.
         return words.length === 1 ? [] : isSecond(words, 'docs') ? {} : undefined;
       case 'commands':
-      case 'help':
-        return usages(this.#connection.calls);
+      case 'help': {
+        const start = words
+          .slice(1, 3)
+          .map((word) => word.toString('utf8', 0, 64).toLowerCase())
+          .join(' ');
+        return usages(this.#connection.calls).filter((usage) => usage.startsWith(start));
+      }
       case 'config': {
         if (!isSecond(words, 'get')) return undefined;
         const names = words.slice(2).map(String);

@@ -21,8 +21,8 @@ import {
 } from '../../operations/operation-request.ts';
 import { type Call, eachPage, itemsOf, runOperation } from '../../operations/run-operation.ts';
 import { bareValues, shownOf } from '../../operations/show-result.ts';
-import { COMMANDS, findCommand, parseWords, usageOf } from '../../operations/words.ts';
-import { Line, NO_LIST, type Reply, writeReply } from './reply.ts';
+import { COMMANDS, findCommand, parseWords, type Syntax, usageOf } from '../../operations/words.ts';
+import { Line, NO_LIST, OK, type Reply, writeReply } from './reply.ts';
 
 /** A command that has been understood. It holds nothing of the bytes that it came in. */
 export interface Command {
@@ -57,7 +57,7 @@ export function dataCommand(
   if (own !== undefined) return ownCommand(own, words.slice(own.part === undefined ? 1 : 2));
   const syntax = findCommand(words);
   if (syntax !== undefined) return operationCommand(parseWords(syntax, words));
-  return OTHER_COMMANDS.get(name)?.(words.slice(1)) ?? unknownCommand(name, calls);
+  return OTHER_COMMANDS.get(name)?.(words.slice(1)) ?? unknownCommand(name, words[1], calls);
 }
 
 function isWord(word: Buffer | undefined, text: string): boolean {
@@ -127,6 +127,8 @@ function replyOf(request: OperationRequest, result: Result): Reply {
   if (operation.lists !== undefined) return itemsOf(operation, result);
   if (operation.confirms !== undefined) return result[operation.confirms]!;
   const fields = fieldsOf(operation.answers);
+  // The command prints no more than that it is done.
+  if (fields.length === 0 && typeof view.text === 'string' && !view.text.includes('{')) return OK;
   const printed = typeof view.text === 'string' ? /^\{(\w+)\}$/.exec(view.text)?.[1] : undefined;
   const only = printed ?? (fields.length === 1 ? fields[0]!.name : undefined);
   if (only === undefined) return shownOf(request, result);
@@ -259,17 +261,21 @@ const INSTEAD: readonly (readonly [redis: RegExp, ours: string])[] = [
   [/^(h?(in|de)cr(by)?)$/, 'counter add'],
   [/^(rpush|xadd|zadd)$/, 'queue push'],
   [/^(b?rpop|xread(group)?)$/, 'queue take'],
-  [/^sadd$/, 'merged set add'],
+  [/^sadd$/, 'merged insert'],
 ];
 
-function unknownCommand(name: string, calls: readonly NamedCall[]): Line {
-  const instead = INSTEAD.find(([redis]) => redis.test(name))?.[1];
-  const all = usages(calls);
-  const group = all.filter((usage) => usage.startsWith(`${instead ?? name} `));
-  const near = nearName(name, [...new Set(all.map((usage) => usage.split(' ')[0]!))]);
-  const hint =
-    group.length > 0 ? `use ${group.join(' | ')}; ` : near === undefined ? '' : `did you mean ${near}? `;
+function unknownCommand(name: string, second: Buffer | undefined, calls: readonly NamedCall[]): Line {
+  const all = usages(calls).map((usage) => usage.split(' '));
+  const subcommands = [...new Set(all.filter(([first]) => first === name).map(([, next]) => next!))];
   // Clients look for "unknown command" to learn what a server lacks.
+  if (subcommands.length > 0) {
+    const given = `${name} ${second?.toString('utf8', 0, 64) ?? ''}`.trim();
+    return new Line(`-ERR unknown command '${given}': ${name} has ${subcommands.join(', ')}`);
+  }
+  const instead = INSTEAD.find(([redis]) => redis.test(name))?.[1];
+  const near = nearName(name, [...new Set(all.map(([first]) => first!))]);
+  let hint = near === undefined ? '' : `did you mean ${near}? `;
+  if (instead !== undefined) hint = `use ${usageOf(findCommand(instead.split(' '))!)}; `;
   return new Line(
     `-ERR unknown command '${name}': this is Cordwood, not Redis; ${hint}"commands" lists what there is`,
   );
@@ -278,5 +284,7 @@ function unknownCommand(name: string, calls: readonly NamedCall[]): Line {
 /** Returns a line for each command. */
 export function usages(calls: readonly NamedCall[]): string[] {
   const own = calls.map(({ part, name }) => `${part === undefined ? '' : `${part.name} `}${name} [JSON]`);
-  return [...own, ...COMMANDS.map(usageOf)];
+  const withOptions = (syntax: Syntax): string =>
+    [usageOf(syntax), ...[...syntax.options.keys()].map((flag) => `[${flag}]`)].join(' ');
+  return [...COMMANDS.map(withOptions), ...own];
 }

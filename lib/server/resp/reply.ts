@@ -59,11 +59,16 @@ export function writeReply(out: ByteWriter, reply: Reply, version: 2 | 3): void 
     );
     if (version === 3) writeHead(out, MAP, members.length);
     else writeHead(out, ARRAY, 2 * members.length);
-    for (const item of members.flat()) writeReply(out, item!, version);
+    for (const [name, member] of members) {
+      writeReply(out, name, version);
+      // A field without a value, such as the progress of a new job, is stored as nil.
+      writeReply(out, member instanceof Uint8Array && member[0] === NIL ? null : member!, version);
+    }
   }
 }
 
 const [INTEGER, BULK, ARRAY, MAP] = [0x3a, 0x24, 0x2a, 0x25];
+const NIL = 0xc0;
 const CRLF = 0x0a0d;
 
 /** Writes the digits by hand: a string for each would be a quarter of what a pipelined push costs here. */

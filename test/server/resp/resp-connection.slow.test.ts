@@ -36,7 +36,7 @@ t.test('typed lines', async (t) => {
   t.equal(await typed(port, '\nPUSH 1 10\nquit\npush 1 11\n'), ':1\r\n+OK\r\n');
   t.match(await typed(port, 'psuh a 1\n'), /^-ERR unknown command 'psuh': .*did you mean push\?/);
   t.match(await typed(port, 'set a 1\n'), /^-ERR .*use map put MAP KEY VALUE/);
-  t.match(await typed(port, 'counter\n'), /use counter add NAME \[NUMBER\] \| counter get/);
+  t.match(await typed(port, 'counter ad\n'), /'counter ad': counter has add, get/);
   t.equal(await typed(port, 'push a\n'), '-MALFORMED usage: push NAME VALUE (not_applied)\r\n');
   t.match(await typed(port, 'size 1\npush "a\nsize 1\n'), /^:1\r\n-PROTOCOL_ERROR a quote[^\n]*\n$/);
 });
@@ -68,6 +68,14 @@ t.test('replies are numbers, values, lists or records', async (t) => {
   t.match(await client.say('map put m k w --if-revision 1'), /^-CONFLICT /);
   t.equal(await client.say('list r'), '*1 *4 $4 name $1 r $4 size :1');
   t.match(await client.say('hello 3', 'list r', 'pop no'), /^%6 .* \*1 %2 \$4 name \$1 r \$4 size :1 _$/);
+  const taken = await client.say('queue push q v', 'queue take q', 'queue job q 1');
+  t.match(taken, /^:1 %\d+ \$2 id :1 .* progress _/);
+  t.equal(await client.say(`queue ack q 1 ${/token :(\d+)/.exec(taken)![1]}`, 'merged put m k v'), '+OK +OK');
+  t.match(await client.say('commands map put'), /^\*1 .* map put MAP KEY VALUE .*\[--ttl\]/);
+  t.match(
+    await client.say('SET a', 'GET a', 'DEL a', 'KEYS a', 'INCR a', 'RPOP a', 'SADD a'),
+    /^(-ERR [^;]+; use [^;]+;[^-]+){7}$/,
+  );
   await local.push('r', { a: [1] });
   t.equal(await client.say('pop r'), '$9 {"a":[1]}');
 });
