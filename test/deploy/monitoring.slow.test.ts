@@ -52,7 +52,13 @@ const sink: MetricSink = {
 
 t.before(async () => {
   const cluster = await MemoryCluster.start(t, 2);
-  const metrics = { ...(await cluster.leader()).metrics(), certificateValidTo: 1, certificateOverdueAt: 1 };
+  const memory = { limitBytes: 1, heldBytes: 1, fill: 1, full: true };
+  const metrics = {
+    ...(await cluster.leader()).metrics(),
+    memory,
+    certificateValidTo: 1,
+    certificateOverdueAt: 1,
+  };
   describeNode(sink, metrics);
   describeMachine(sink, metrics);
   const httpTotals = new HttpTotals();

@@ -9,6 +9,16 @@ import { Workplace } from './support/workplace.ts';
 /** Parts of programs: what stands around them in a whole one, and what that prints. They need a running cluster. */
 const FRAGMENTS = new Map([
   [
+    "docs/cron.md: import { Client } from 'cordwood/client';",
+    {
+      before: '',
+      after: `
+        console.log(new Date(nightly.nextMs).toLocaleTimeString('de', { timeZone: 'Europe/Berlin' }));
+        await client.close();`,
+      prints: ['03:00:00'],
+    },
+  ],
+  [
     "README.md: import { Client } from 'cordwood/client';",
     {
       before: '',

@@ -1,12 +1,15 @@
 import { execFileSync } from 'node:child_process';
 import type { Ending } from './ending.ts';
 
+/** Tests of one file may run at the same time. */
+let networks = 0;
+
 /**
  * Machines on a network of their own, as far as programs can tell: network namespaces of Linux, joined by a bridge in
  * another one. Nothing reaches the network of this machine. It takes root and the program `ip`.
  */
 export class NetworkHosts {
-  readonly #name = `cordwood-${process.pid}`;
+  readonly #name = `cordwood-${process.pid}-${++networks}`;
   readonly #made: string[] = [];
 
   /** Makes the hosts 1 … `count`, and removes them at the end of the test. Throws where that is not possible. */

@@ -7,6 +7,7 @@ t.test('a time may name its unit, and means what it did without one', async (t) 
     ['2500', 2500],
     ['500ms', 500],
     ['30s', 30_000],
+    ['1.5s', 1500],
     ['30 s', 30_000],
     ['5m\r', 300_000],
     ['12h', 43_200_000],
@@ -19,7 +20,7 @@ t.test('a time may name its unit, and means what it did without one', async (t) 
 
 t.test('anything else is refused by the name of the option', async (t) => {
   const ms = time('--lease', { min: 1, max: 60_000 });
-  for (const text of ['', '0', '2m', '-5', '1.5s', '5x', 's', '30sec', '1e3'])
+  for (const text of ['', '0', '2m', '-5', '1.5', '5x', 's', '30sec', '1e3'])
     t.throws(() => ms(text), {
       name: 'UsageError',
       message: `--lease must be a time from 1 to 60000 milliseconds, such as 30s or 5m, not "${text}"`,

@@ -11,7 +11,12 @@ t.test('with 2 copies of 5, writes continue while three followers are down', asy
   const client = Client.local(leader, { timeoutMs: 10_000 });
   t.teardown(() => client.close());
   const { config, plan } = await client.admin.set({ copies: 2 });
-  t.match(config, { voters, outgoing: [], copies: 2, features: ['quorums'] });
+  t.match(config, {
+    voters,
+    outgoing: [],
+    copies: 2,
+    features: ['revisions', 'release-2', 'quorums', 'merged-data'],
+  });
   t.match(plan.steps.join(), /a write needs 2 copies, an election 4 of 5 votes/);
   t.match((await client.admin.members()).quorum, { copies: 2, votes: 4, answers: 2, mayFail: 1 });
   t.ok((await client.admin.explain()).findings.some(({ code }) => code === 'QUORUM'));

@@ -83,7 +83,7 @@ function importedBy(first: string): Set<string> {
   const files = new Set([first]);
   for (const file of files)
     for (const [, path] of readFileSync(join(build, file), 'utf8').matchAll(
-      /^(?:import|export) .*["'](\..+)["'];$/gm,
+      /^(?:import|export) [^=\n]*["'](\.[^"']+)["'];$/gm,
     ))
       files.add(join(dirname(file), path!));
   return files;

@@ -112,7 +112,12 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     await Promise.all(others.map((node) => node.kill()));
     await page.getByText('No writes · no reads').waitFor();
     await page.getByRole('heading', { name: 'What to do' }).waitFor();
-    t.ok((await page.getByRole('button', { name: 'Copy' }).count()) > 0, 'there is a command to copy');
+    await page.getByText('Start the nodes that are not reached').first().waitFor();
+    t.equal(
+      await page.getByText('cordwood local start').count(),
+      0,
+      'these nodes were not started by local up',
+    );
     t.match(await page.title(), /^✕/);
     for (const node of others) node.start();
     await rows.getByText('Leader').waitFor();
