@@ -94,7 +94,7 @@ t.test('the first bytes may be split anywhere, before and after the encryption b
 
 t.test('an unknown protocol gets a message, encrypted if the connection is', async (t) => {
   const { port } = await openTlsServer(t, {}, { limits: { handshakeTimeoutMs: 1_000 } });
-  t.match(await sayEncrypted(port, 'hello\r\n'), /^cordwood: .* Try: curl https:/);
+  t.match(await sayEncrypted(port, '{"hello":1}'), /^cordwood: .* Try: curl https:/);
   t.match(await sayEncrypted(port, Buffer.from('16030100c8010000c40303', 'hex')), /is encrypted already/);
   t.match(await sayEncrypted(port, 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), /HTTP\/2/);
   t.match(await sayEncrypted(port, 'GE'), /in time/);
@@ -117,7 +117,8 @@ t.test('where TLS is required, plain clients get an error in their own protocol'
     t.equal(status, 400, target);
     t.match(JSON.parse(text), { error: { code: 'UNAUTHORIZED', message: /requires TLS/ } });
   }
-  t.match(await raw(port, 'PUSH 1 10\n'), /^cordwood: this port requires TLS/);
+  t.match(await raw(port, 'PUSH 1 10\n'), /^-ERR this port requires TLS/);
+  t.match(await raw(port, '{}'), /^cordwood: this port requires TLS/);
   const watcher = new WebSocket(`ws://localhost:${port}/v1/live`);
   t.match(String((await once(watcher, 'error'))[0]), /400/);
   t.equal(node.commandsApplied, 0);
