@@ -81,6 +81,9 @@ function errorLine(text: string): string {
 
 function newProgram(): Command {
   const program = new Command('cordwood')
+    .configureHelp({
+      argumentTerm: (argument) => (argument.required ? argument.name() : `[${argument.name()}]`),
+    })
     .description('Replicated, fault-tolerant maps, queues, locks and stacks: run a cluster and use it.')
     .version(VERSION, '-V, --version', 'print the version')
     .helpOption('-h, --help', 'print this help')

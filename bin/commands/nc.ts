@@ -1,7 +1,6 @@
 import type { Command } from 'commander';
 import { securityOptions } from '../support/options/cluster-options.ts';
 import { integer, time } from '../support/options/numbers.ts';
-import { SHORT_LINES, usageOf } from '../../lib/operations/words.ts';
 import type { NcOptions } from '../nc/run-nc.ts';
 
 export function register(program: Command): void {
@@ -22,6 +21,7 @@ export function register(program: Command): void {
     )
     .option('--window <n>', 'most commands in flight at a time', integer('--window', 1, 32_768), 4_096)
     .option('--json', 'print replies as JSON')
+    .option('--strict', 'exit with 1 if a line gets CONFLICT or NOT_FOUND, as for a lock that another holds')
     .option('--hex', 'print the frames to stderr in hex')
     .addHelpText(
       'after',
@@ -30,9 +30,18 @@ A line has the words and options of any command for data:
   pop jobs --wait 30
   map put users ann "born in May" --ttl 1h
   merged add likes
-Write a word with spaces as a JSON string. There are short forms, too, in which
-a value is the rest of the line:
-${SHORT_LINES.map((syntax) => `  ${usageOf(syntax).padEnd(29)}${syntax.operation.command!.replace(/ [<[].*/, '')}\n`).join('')}  status   help   quit
+Write a word with spaces as a JSON string. In the short forms below, a value is
+the rest of the line.
+
+Lines:
+  push NAME VALUE   pop NAME   top NAME   size NAME
+  create NAME   exists NAME   drop NAME   list [PREFIX]
+  put MAP KEY VALUE   get MAP KEY   delete MAP KEY   keys MAP [PREFIX]
+  lock NAME OWNER [MS]   unlock NAME OWNER   holder NAME
+  add COUNTER [N]   value COUNTER
+  enqueue QUEUE VALUE   take QUEUE   jobs QUEUE
+  ack QUEUE ID TOKEN   back QUEUE ID TOKEN   fail QUEUE ID TOKEN [REASON]
+  status   help   quit
 Lists, and values that are not one line of text, are printed as JSON.
 A command that fails prints ERR CODE message. Empty lines are skipped.
 For an empty stack, pop and top print ERR EMPTY message, or {"empty":true} with --json.

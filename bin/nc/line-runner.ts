@@ -14,6 +14,8 @@ export interface LineRunnerOptions {
   readonly output: Writable;
   readonly call: Pick<Call, 'timeoutMs'>;
   readonly json: boolean;
+  /** Whether a negative answer, such as `CONFLICT`, counts as a failure. */
+  readonly strict?: boolean | undefined;
   /** Maximum number of lines in progress at a time. */
   readonly window: number;
   /** Called for the first line whose value is not valid UTF-8, with its number, from 1. */
@@ -173,9 +175,9 @@ export class LineRunner {
 
   #failure(error: unknown): string {
     const { exitCode } = verdictOf(error);
-    // "There is no such stack" is an ordinary answer. But after a lock that another holds, a script must not continue.
-    const isAnswer = CordwoodError.is(error) && error.code === 'NOT_FOUND';
-    if (!isAnswer) this.exitCode = Math.max(this.exitCode, exitCode);
+    // "There is no such stack" and "another holds the lock" are ordinary answers, unless the script asks otherwise.
+    if (exitCode !== ExitCode.negative || this.#options.strict === true)
+      this.exitCode = Math.max(this.exitCode, exitCode);
     const code = CordwoodError.is(error) ? error.code : 'INTERNAL';
     const outcome = CordwoodError.is(error) ? error.outcome : 'unknown';
     const message = oneLine(error instanceof Error ? error.message : String(error));

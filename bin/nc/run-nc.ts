@@ -17,6 +17,7 @@ export interface NcOptions extends ConnectionOptions {
   readonly window: number;
   readonly json?: boolean;
   readonly hex?: boolean;
+  readonly strict?: boolean;
 }
 
 /** The largest frame a node accepts, with some room for the command's words. */
@@ -61,7 +62,7 @@ export async function converse(
   client: Client,
   input: Readable,
   output: Writable,
-  options: Pick<NcOptions, 'timeout' | 'window' | 'json'>,
+  options: Pick<NcOptions, 'timeout' | 'window' | 'json' | 'strict'>,
   interactive: boolean,
   stopping?: AbortSignal,
 ): Promise<number> {
@@ -72,6 +73,7 @@ export async function converse(
     output,
     call: { timeoutMs: options.timeout },
     json: options.json === true,
+    strict: options.strict,
     onForeign: (line) =>
       void process.stderr.write(
         `cordwood: warning: line ${line} is not UTF-8: its value is stored as bytes. If it is text, ${TO_UTF8}\n`,

@@ -142,10 +142,10 @@ const syntaxOf = (all: readonly Syntax[], operation: Operation): Syntax | undefi
 const command = (words: readonly string[]): ReturnType<CommandHost['run']> =>
   host.run(words, { CORDWOOD_ADDR: server.address });
 
-async function nc(lines: string, json = false): Promise<{ replies: string; code: number }> {
+async function nc(lines: string, json = false, strict = false): Promise<{ replies: string; code: number }> {
   const [input, output] = [new PassThrough(), new PassThrough()];
   const replies = text(output);
-  const ended = converse(client, input, output, { timeout: 30_000, window: 4096, json }, false);
+  const ended = converse(client, input, output, { timeout: 30_000, window: 4096, json, strict }, false);
   input.end(`${lines}\n`);
   const code = await ended;
   output.end();
@@ -371,7 +371,8 @@ t.test('JSON without a content type is read alike, and a file is stored as it is
 t.test('small things that single doors got wrong', async (t) => {
   t.match(await command(['push', 'dashes', '-x']), { code: 2, stderr: /put -- before/ });
   t.match(await command(['pop', 'dashes', '--wait', '0.005']), { code: 1, stderr: /EMPTY/ });
-  t.match(await nc('lock door me\nlock door you'), { code: 1 }, 'nc fails if another holds the lock');
+  t.match(await nc('lock door me\nlock door you'), { code: 0, replies: /ERR CONFLICT/ });
+  t.match(await nc('lock door you', false, true), { code: 1 }, 'nc --strict fails if another holds the lock');
   t.same(
     await nc('map put words --key --ttl --ttl 1h\nget words --key'),
     { code: 0, replies: `${(await client.map('words').entry('--key'))?.revision}\n--ttl\n` },
