@@ -124,6 +124,15 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     await page.getByText('No writes').waitFor({ state: 'detached' });
   });
 
+  await t.test('a node that waits to join comes with a command to copy', async () => {
+    const waiting = await cluster.add([]);
+    const note = page.locator('details', { hasText: /cordwood member add 4 .*--addr/ }).first();
+    await note.locator('summary').first().click();
+    await note.getByRole('button', { name: 'Copy' }).first().click();
+    await page.getByText('Copied').first().waitFor();
+    await cluster.remove(waiting);
+  });
+
   await t.test('a node can be removed after its plan is shown', async (t) => {
     const { id } = cluster.nodes.find((node) => node !== follower)!;
     await button(new RegExp(`^Change node ${id}`)).click();
