@@ -216,7 +216,7 @@ export class Driver extends Foundation implements LogNews {
     super(options, opened);
     this.replies.whyNoLeader = () => this.view.whyNoLeader();
     this.newcomers.listen(({ succeeds }) => {
-      if (succeeds === this.incarnation) this.leadership.resign().catch(this.failed);
+      if (succeeds === this.incarnation) this.leadership.makeWay().catch(this.failed);
       return {};
     });
   }

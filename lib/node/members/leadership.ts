@@ -18,6 +18,9 @@ interface LeadershipParts {
   readonly connected: ReadonlySet<NodeId>;
 }
 
+/** Writes wait during each try, so a cluster in which no voter can take over is not held up for long. */
+const MAKE_WAY_TRIES = 5;
+
 /** Transfers leadership from this node to another. */
 export class Leadership {
   readonly #parts: LeadershipParts;
@@ -86,6 +89,22 @@ export class Leadership {
       await this.transfer(0, this.#parts.options.electionTimeoutMs);
     } catch (error) {
       if (!CordwoodError.is(error)) throw error;
+    }
+  }
+
+  /**
+   * Like `resign`, for a node whose successor waits, and so has time for further tries. The successor asks only once,
+   * and a leader that was just elected may choose a voter that has not answered it yet.
+   */
+  async makeWay(): Promise<void> {
+    const { core, loop, options } = this.#parts;
+    const { term } = core;
+    for (let tries = 0; tries < MAKE_WAY_TRIES && leads(core, term) && !loop.stopped; tries++) {
+      await this.resign();
+      const deadlineMs = loop.now + options.electionTimeoutMs;
+      await waitUntil(loop, () => !leads(core, term), { deadlineMs }, 'this node leads on').catch(
+        () => undefined,
+      );
     }
   }
 }
