@@ -31,7 +31,7 @@ const RULES: Rules<ChangeOptions> = {
 /** Changes the members of the cluster that this node leads, one change at a time. */
 export class Membership {
   readonly #parts: ChangeParts;
-  #running: { readonly target: string | null; readonly end: Promise<ChangeResult> } | null = null;
+  #running: { readonly target: string; readonly end: Promise<ChangeResult> } | null = null;
 
   constructor(parts: ChangeParts) {
     this.#parts = parts;
@@ -78,7 +78,9 @@ export class Membership {
       throw changePending();
     }
     const end = new MembershipChange(this.#parts, options).run((config) => wish.targetOf(config));
-    this.#running = { target: dryRun === true ? null : text, end };
+    // A dry run is in nobody's way. If it were, a client that repeats it would be refused because of its own first try.
+    if (dryRun === true) return end;
+    this.#running = { target: text, end };
     try {
       return await end;
     } finally {

@@ -287,6 +287,15 @@ t.test('a request that repeats a change in progress gets its result', async (t) 
   t.equal(await again, await first);
 });
 
+t.test('a dry run is not in the way of its own repetition, or of the change itself', async (t) => {
+  const cluster = await NodeCluster.start(t, 3, {}, 1);
+  const leader = await cluster.leader();
+  await cluster.startNode(4, { join: true });
+  const target = { voters: [1, 2, 3, 4], members: [{ id: 4, peerAddress: cluster.address(4) }] };
+  const results = await Promise.all([true, true, false].map((dryRun) => leader.reconfigure(target, { dryRun })));
+  t.match(results, [{ done: false }, { done: false }, { done: true, config: { voters: [1, 2, 3, 4] } }]);
+});
+
 t.test('a learner that does not answer gets no vote', async (t) => {
   const cluster = await NodeCluster.start(t, 3, {}, 1);
   const leader = await cluster.leader();
