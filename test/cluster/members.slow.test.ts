@@ -83,8 +83,13 @@ t.test('an emptied node is refused, and says what to do', async (t) => {
     return typeof now?.quarantine === 'string' ? now : null;
   });
   t.match(status.quarantine, /another data directory.*cordwood member replace/s);
-  t.match(emptied.logTail(), /cordwood(\.js)? member replace/);
-  t.match(leader.logTail(), /INCARNATION_CHANGED|comes with the data directory/);
+  await until('it logs what to do', () => /cordwood(\.js)? member replace/.test(emptied.logTail()));
+  // The node falls silent after the first refusal, so the third node may never meet it.
+  await until('the node that refused it logs why', () =>
+    cluster.nodes.some(
+      (node) => node !== emptied && node.logTail().includes('comes with the data directory'),
+    ),
+  );
   const client = await cluster.client();
   t.equal(await client.push('s', 1), 1, 'the others go on');
   t.equal(status.lastIndex, 0, 'it got nothing');

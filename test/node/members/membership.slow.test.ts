@@ -292,7 +292,9 @@ t.test('a dry run is not in the way of its own repetition, or of the change itse
   const leader = await cluster.leader();
   await cluster.startNode(4, { join: true });
   const target = { voters: [1, 2, 3, 4], members: [{ id: 4, peerAddress: cluster.address(4) }] };
-  const results = await Promise.all([true, true, false].map((dryRun) => leader.reconfigure(target, { dryRun })));
+  const results = await Promise.all(
+    [true, true, false].map((dryRun) => leader.reconfigure(target, { dryRun })),
+  );
   t.match(results, [{ done: false }, { done: false }, { done: true, config: { voters: [1, 2, 3, 4] } }]);
 });
 

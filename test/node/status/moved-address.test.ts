@@ -20,6 +20,7 @@ t.test('a node that no other reaches says so, and not that an election is under 
   await cluster.stop(3);
   const node = await cluster.startNode(3, { peerListen: cluster.address(4) });
   await cluster.until('it knows', () => node.explain().findings.some(({ code }) => code === 'NOT_REACHED'));
+  await cluster.elapse(2);
   const both = `look for it at ${cluster.address(3)}, and it listens at ${cluster.address(4)}`;
   t.match(node.explain().summary, both);
   t.match(node.status().whyNoLeader, both);

@@ -80,7 +80,7 @@ export function memoryEnvironment(
             features: [...resolved.features, PeerFeature.summaries, PeerFeature.memory],
             leaseMs: resolved.leaseReads ? resolved.electionTimeoutMs : 0,
           },
-          listen: parseAddress(resolved.peerAddress),
+          listen: parseAddress(resolved.listenAddress),
           events: transportEvents,
           policy,
         }),
