@@ -109,7 +109,8 @@ export class EtcdCluster {
   /** Returns the last log index that a member has applied; -1 if it does not answer. */
   async appliedIndex(member: EtcdMember): Promise<number> {
     const status = await call(member.address, 'maintenance/status', {}, STATUS_TIMEOUT_MS);
-    return Number((status as { raftAppliedIndex?: string } | null)?.raftAppliedIndex ?? -1);
+    const { raftAppliedIndex } = (status ?? {}) as { raftAppliedIndex?: string };
+    return Number(raftAppliedIndex ?? -1);
   }
 
   /** Puts a value: tries one member after the other until one has acknowledged it. `avoided` is skipped. */

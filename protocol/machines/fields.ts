@@ -16,7 +16,16 @@
  * | `list`, `record` | only in answers: an array, an object | |
  */
 export type FieldType =
-  'text' | 'integer' | 'time' | 'flag' | 'value' | 'values' | 'lock' | 'data' | 'list' | 'record';
+  | 'text'
+  | 'integer'
+  | 'time'
+  | 'flag'
+  | 'value'
+  | 'values'
+  | 'lock'
+  | 'data'
+  | 'list'
+  | 'record';
 
 export interface FieldDetails {
   /** Limits: of a number, of the bytes of a text or value, or of the number of values. */

@@ -1,7 +1,7 @@
 // docs/openapi.json and the tables of docs/http.md say what the tables of operations say. UPDATE_DOCS=1 writes them again.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { format, resolveConfig } from 'prettier';
+import { format } from 'oxfmt';
 import t from 'tap';
 import { TABLES } from '../../protocol/machines/tables.ts';
 import { root } from '../support/root.ts';
@@ -14,7 +14,7 @@ t.test('openapi.json describes the operations of the tables', async (t) => {
   const file = path.join(root, 'docs/openapi.json');
   const before = JSON.parse(readDocument('docs/openapi.json')) as Description;
   const now = withDerived(before);
-  if (updates) writeFileSync(file, await format(now, { ...(await resolveConfig(file)), filepath: file }));
+  if (updates) writeFileSync(file, (await format(file, now, JSON.parse(readDocument('.oxfmtrc.json')))).code);
   else t.same(before, JSON.parse(now), 'UPDATE_DOCS=1 writes it anew');
   const ids = now.match(/"operationId":"\w+"/g)!;
   t.equal(new Set(ids).size, ids.length, 'no two requests have the same operationId');

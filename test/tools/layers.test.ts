@@ -1,24 +1,5 @@
-import path from 'node:path';
-import { pathToFileURL } from 'node:url';
-import { Linter, type Rule } from 'eslint';
 import t from 'tap';
-import { parser } from 'typescript-eslint';
-import { root } from '../support/root.ts';
-
-const ruleFile = pathToFileURL(path.join(root, 'tools', 'eslint-layers.js')).href;
-const { layers } = (await import(ruleFile)) as { layers: Rule.RuleModule };
-
-const linter = new Linter({ cwd: root });
-const config: Linter.Config = {
-  files: ['**/*.ts'],
-  languageOptions: { parser: parser },
-  plugins: { cordwood: { rules: { layers } } },
-  rules: { 'cordwood/layers': 'error' },
-};
-
-function complaints(file: string, code: string): string[] {
-  return linter.verify(code, config, path.join(root, file)).map((message) => message.message);
-}
+import { lint } from './support/lint.ts';
 
 const allowed: [file: string, code: string][] = [
   ['lib/core/election.ts', "import { a } from './quorum.ts';"],
@@ -37,6 +18,7 @@ const allowed: [file: string, code: string][] = [
   ['protocol/codec.ts', "import type { Index } from '../lib/core/types.ts';"],
   ['lib/index.ts', "export * from './server/index.ts'; export type { A } from './core/types.ts';"],
   ['bin/cordwood.ts', "import { Command } from 'commander'; await import('../lib/server/index.ts');"],
+  ['lib/node/node.ts', "import { a } from './driver/driver.ts';"],
   ['test/anything.test.ts', "import { a } from '../lib/core/types.ts'; import '../bin/cordwood.ts';"],
 ];
 
@@ -57,14 +39,31 @@ const forbidden: [file: string, code: string][] = [
   ['lib/server/http.ts', "import { a } from '../testing/index.ts';"],
   ['lib/index.ts', "import '../bin/cordwood.ts';"],
   ['lib/client/client.ts', "import { a } from '../../test/helper.ts';"],
+  ['lib/node/loop/applier.ts', "import type { A } from '../driver/driver.ts';"],
   ['lib/unheard/of.ts', "import { a } from '../core/types.ts';"],
   ['protocol/codec.ts', "import { a } from '../lib/core/types.ts';"],
 ];
 
+/** Returns the number of complaints about each case. Cases of the same file are its lines. */
+async function complaints(directory: string, cases: [file: string, code: string][]): Promise<number[]> {
+  const files: Record<string, string> = {};
+  const lines = cases.map(([file, code], i) => {
+    const own = code.replace(/(?<=\{ |type )[aAb]\b|\bfs(?= from)/g, `$&${i}`);
+    files[file] = `${files[file] ?? ''}${own}\n`;
+    return files[file].split('\n').length - 1;
+  });
+  const found = await lint(directory, files, 'layers');
+  return cases.map(
+    ([name], i) => found.filter(({ file, line }) => file === name && line === lines[i]).length,
+  );
+}
+
 t.test('imports that go down are fine', async (t) => {
-  for (const [file, code] of allowed) t.same(complaints(file, code), [], `${file}: ${code}`);
+  const counts = await complaints(t.testdir(), allowed);
+  allowed.forEach(([file, code], i) => t.equal(counts[i], 0, `${file}: ${code}`));
 });
 
 t.test('imports that go up are errors', async (t) => {
-  for (const [file, code] of forbidden) t.equal(complaints(file, code).length, 1, `${file}: ${code}`);
+  const counts = await complaints(t.testdir(), forbidden);
+  forbidden.forEach(([file, code], i) => t.equal(counts[i], 1, `${file}: ${code}`));
 });

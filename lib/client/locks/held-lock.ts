@@ -80,14 +80,14 @@ export class HeldLock implements AsyncDisposable {
     this.#place = this.#timer.add(HeldLock.#onTime, this);
   }
 
-  static #onTime(held: HeldLock): void {
+  static readonly #onTime = (held: HeldLock): void => {
     const endMs = safeUntilMs(held.#claim);
     if (held.#calls.runtime.now() >= endMs) held.#lose('it could not be renewed in time');
     else {
       if (!held.#isRenewing) void held.#renew(endMs);
       held.#schedule();
     }
-  }
+  };
 
   #stopTimer(): void {
     this.#timer?.cancel(this.#place);

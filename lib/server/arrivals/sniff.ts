@@ -7,7 +7,16 @@ import { CLIENT_MAGIC, PEER_MAGIC } from '../../../protocol/constants.ts';
  * where none is allowed; `bad-proxy`: one that is malformed or too long.
  */
 export type Protocol =
-  'more' | 'binary' | 'http' | 'resp' | 'tls' | 'http2' | 'peer' | 'proxy' | 'bad-proxy' | 'other';
+  | 'more'
+  | 'binary'
+  | 'http'
+  | 'resp'
+  | 'tls'
+  | 'http2'
+  | 'peer'
+  | 'proxy'
+  | 'bad-proxy'
+  | 'other';
 
 /** Enough bytes for every answer except `more`: the longest pattern is an unknown method before `https://`. */
 export const SNIFF_BYTES = 36;

@@ -18,7 +18,10 @@ export interface Grpc {
 }
 
 export type ServiceName =
-  'StateStore' | 'TransactionalStateStore' | 'TransactionalStoreMultiMaxSize' | 'PubSub';
+  | 'StateStore'
+  | 'TransactionalStateStore'
+  | 'TransactionalStoreMultiMaxSize'
+  | 'PubSub';
 
 /**
  * Loads the packages for gRPC. They are optional, because only Dapr needs them.

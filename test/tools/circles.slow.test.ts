@@ -1,41 +1,16 @@
-import { mkdirSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
-import { Linter, type Rule } from 'eslint';
 import t from 'tap';
-import { parser } from 'typescript-eslint';
 import { root } from '../support/root.ts';
-
-const ruleFile = pathToFileURL(path.join(root, 'tools', 'eslint-circles.js')).href;
-const { circles, folderCircles } = (await import(ruleFile)) as Record<string, Rule.RuleModule>;
-
-function configFor(rule: Rule.RuleModule): Linter.Config {
-  return {
-    files: ['**/*.ts'],
-    languageOptions: { parser: parser },
-    plugins: { cordwood: { rules: { rule } } },
-    rules: { 'cordwood/rule': 'error' },
-  };
-}
+import { lint, writeFiles } from './support/lint.ts';
 
 const projects = t.testdir();
 let count = 0;
 
-/** What a rule says of each file of a project; `edited`: a file as it stands in an editor, not saved yet. */
-function complaints(
-  files: Record<string, string>,
-  edited: Record<string, string> = {},
-  rule = circles!,
-): string[] {
-  const directory = path.join(projects, String(++count));
-  for (const [file, code] of Object.entries(files)) {
-    mkdirSync(path.join(directory, path.dirname(file)), { recursive: true });
-    writeFileSync(path.join(directory, file), code);
-  }
-  const linter = new Linter({ cwd: directory });
-  return Object.entries({ ...files, ...edited }).flatMap(([file, code]) =>
-    linter.verify(code, configFor(rule), path.join(directory, file)).map(({ message }) => message),
-  );
+/** What a rule says of the files of a project. */
+async function complaints(files: Record<string, string>, rule = 'circles'): Promise<string[]> {
+  const found = await lint(path.join(projects, String(++count)), files, rule);
+  return found.map(({ message }) => message);
 }
 
 t.test('imports that lead nowhere back are fine', async (t) => {
@@ -44,7 +19,7 @@ t.test('imports that lead nowhere back are fine', async (t) => {
     'lib/b.ts': "import { c } from '../protocol/c.ts';",
     'protocol/c.ts': "/**\n * import { a } from '../lib/a.ts';\n */\nexport const c = 1;",
   };
-  t.same(complaints(files), []);
+  t.same(await complaints(files), []);
 });
 
 t.test('each file of a circle is told the whole of it', async (t) => {
@@ -54,7 +29,7 @@ t.test('each file of a circle is told the whole of it', async (t) => {
     'lib/d/c.ts': "import { a } from '../../bin/a.ts';",
     'lib/e.ts': "import { b } from './b.ts';",
   };
-  t.same(complaints(files), [
+  t.same(await complaints(files), [
     'This closes a circle of imports: bin/a.ts > lib/b.ts > lib/d/c.ts > bin/a.ts.',
     'This closes a circle of imports: lib/b.ts > lib/d/c.ts > bin/a.ts > lib/b.ts.',
     'This closes a circle of imports: lib/d/c.ts > bin/a.ts > lib/b.ts > lib/d/c.ts.',
@@ -69,12 +44,12 @@ for (const back of [
   "type A = import('./a.ts').A;",
 ]) {
   t.test(`a circle is closed by ${JSON.stringify(back)}`, async (t) => {
-    t.equal(complaints({ 'lib/a.ts': "import { b } from './b.ts';", 'lib/b.ts': back }).length, 2);
+    t.equal((await complaints({ 'lib/a.ts': "import { b } from './b.ts';", 'lib/b.ts': back })).length, 2);
   });
 }
 
 t.test('a file that imports itself is a circle', async (t) => {
-  t.equal(complaints({ 'lib/a.ts': "import { a } from './a.ts';" }).length, 1);
+  t.equal((await complaints({ 'lib/a.ts': "import { a } from './a.ts';" })).length, 1);
 });
 
 t.test('the rules of the core may name each other, and a circle that leaves the core is one', async (t) => {
@@ -82,17 +57,23 @@ t.test('the rules of the core may name each other, and a circle that leaves the 
     'lib/core/a.ts': "import { b } from './b.ts';",
     'lib/core/b.ts': "import { a } from './a.ts';",
   };
-  t.same(complaints(core), []);
+  t.same(await complaints(core), []);
   const beyond = {
     'lib/core/b.ts': "import { c } from '../c.ts';",
     'lib/c.ts': "import { a } from './core/a.ts';",
   };
-  t.equal(complaints({ ...core, ...beyond }).length, 2);
+  t.equal((await complaints({ ...core, ...beyond })).length, 2);
 });
 
 t.test('a file is judged as it stands in the editor', async (t) => {
   const saved = { 'lib/a.ts': "import { b } from './b.ts';", 'lib/b.ts': '' };
-  t.equal(complaints(saved, { 'lib/b.ts': "import { a } from './a.ts';" }).length, 1);
+  const cwd = t.testdir();
+  writeFiles(cwd, saved);
+  const { circles } = await import(pathToFileURL(path.join(root, 'tools/lint/circles.js')).href);
+  let count = 0;
+  const visitor = circles.create({ cwd, filename: path.join(cwd, 'lib/b.ts'), report: () => count++ });
+  visitor.ImportDeclaration({ source: { value: './a.ts' } });
+  t.equal(count, 1);
 });
 
 t.test('folders of a layer import each other in one direction', async (t) => {
@@ -101,11 +82,11 @@ t.test('folders of a layer import each other in one direction', async (t) => {
     'lib/node/peers/b.ts': "import type { C } from '../loop/c.ts';",
     'lib/node/node.ts': "import { turn } from './loop/turn.ts';",
   };
-  t.same(complaints(files, {}, folderCircles), [
+  t.same(await complaints(files, 'folder-circles'), [
     'This closes a circle of folders: lib/node/loop > lib/node/peers > lib/node/loop.',
     'This closes a circle of folders: lib/node/peers > lib/node/loop > lib/node/peers.',
   ]);
-  t.same(complaints(files), [], 'no file is in a circle');
+  t.same(await complaints(files), [], 'no file is in a circle');
 });
 
 t.test('a file directly in a layer is no part of a folder', async (t) => {
@@ -114,5 +95,5 @@ t.test('a file directly in a layer is no part of a folder', async (t) => {
     'lib/log/disk/a.ts': "import type { Options } from '../log-options.ts';",
     'lib/log/log-options.ts': '',
   };
-  t.same(complaints(files, {}, folderCircles), []);
+  t.same(await complaints(files, 'folder-circles'), []);
 });

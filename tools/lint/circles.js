@@ -112,7 +112,6 @@ function resolve(file, specifier) {
  * A rule about the relative imports of files in the project.
  *
  * @param judge returns the circle that an import closes, as a list; null: it closes none
- * @returns {import('eslint').Rule.RuleModule}
  */
 function ruleAgainst(description, message, judge) {
   return {

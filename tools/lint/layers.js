@@ -12,6 +12,8 @@
  * - lib/merge and lib/bytes are pure: of Node's own modules they import only those in PURE_MODULES.
  * - Packages: below the front door only those in LIBRARY_PACKAGES. lib/server and bin may use any dependency,
  *   and lib/bullmq the types of BullMQ.
+ * - The driver has every part of a node. A part that knew it could reach all others, so each gets what it uses instead:
+ *   in lib, only the files in KNOW_THE_DRIVER import it.
  *
  * Type-only imports and `import()` count like any other import.
  */
@@ -41,6 +43,7 @@ const LIBRARY_PACKAGES = new Set(['@msgpack/msgpack', 'piscina']);
 const ANY_PACKAGE = new Set(['bin', 'lib/server']);
 const PURE = new Set(['lib/merge', 'lib/bytes']);
 const PURE_MODULES = new Set(['node:buffer']);
+const KNOW_THE_DRIVER = ['lib/node/node.ts', 'lib/node/driver/turn.ts', 'lib/node/driver/peer-events.ts'];
 
 /** Layer of a path relative to the root, 'entry' for lib/index.ts, undefined outside the layers. */
 function layerOf(relative) {
@@ -78,11 +81,18 @@ function checkLayer(from, to, typeOnly) {
       ? undefined
       : `${from} must not import the public entry lib/index.ts`;
   }
-  if (!RANK.has(to)) return `'${to}' has no layer: name it in tools/eslint-layers.js`;
+  if (!RANK.has(to)) return `'${to}' has no layer: name it in tools/lint/layers.js`;
   if (RANK.get(to) >= RANK.get(from)) return `${from} must not import ${to}: imports go down the layers only`;
   if (from === 'protocol' && to === 'lib/core' && !typeOnly)
     return 'protocol imports only types from lib/core';
   return undefined;
+}
+
+function checkDriver(file, specifier) {
+  const name = file.replaceAll(path.sep, '/');
+  if (!name.startsWith('lib/') || !specifier.endsWith('/driver.ts') || KNOW_THE_DRIVER.includes(name))
+    return undefined;
+  return `only ${KNOW_THE_DRIVER.join(', ')} know the driver: take the parts you use`;
 }
 
 function isTypeOnly(node) {
@@ -92,7 +102,6 @@ function isTypeOnly(node) {
   return specifiers.length > 0 && specifiers.every((s) => s.importKind === 'type' || s.exportKind === 'type');
 }
 
-/** @type {import('eslint').Rule.RuleModule} */
 export const layers = {
   meta: {
     type: 'problem',
@@ -110,9 +119,10 @@ export const layers = {
       if (typeof specifier !== 'string') return;
       let why;
       if (from !== 'entry' && !RANK.has(from)) {
-        why = `'${from}' has no layer: name it in tools/eslint-layers.js`;
+        why = `'${from}' has no layer: name it in tools/lint/layers.js`;
       } else if (specifier.startsWith('.')) {
         why = checkLayer(from, layerOf(path.join(path.dirname(file), specifier)), isTypeOnly(node));
+        why ??= checkDriver(file, specifier);
       } else {
         why = checkPackage(from, specifier, isTypeOnly(node));
       }

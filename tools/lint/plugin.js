@@ -1,0 +1,5 @@
+// The project's own lint rules, as .oxlintrc.json names them.
+import { circles, folderCircles } from './circles.js';
+import { layers } from './layers.js';
+
+export default { meta: { name: 'cordwood' }, rules: { layers, circles, 'folder-circles': folderCircles } };
