@@ -1,23 +1,20 @@
-import { realpathSync } from 'node:fs';
 import path from 'node:path';
+import { realpathSync } from 'node:fs';
 import { createInterface } from 'node:readline/promises';
-import { lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
-import type { DirectoryLock } from '../../lib/log/directory-lock/directory-lock.ts';
+import { EntryKind } from '../../lib/core/types.ts';
+import { type DirectoryLock, lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
 import { refuseOtherDirectory } from '../../lib/log/directory/inspect-directory.ts';
+import { SalvagedLog } from '../../lib/log/directory/salvage-log.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { encodeRecord } from '../../lib/log/segments/log-record.ts';
-import { SalvagedLog } from '../../lib/log/directory/salvage-log.ts';
-import { EntryKind } from '../../lib/core/types.ts';
-import { bootstrapOf } from '../../lib/node/options/options.ts';
+import { planRecovery, type RecoveryPlan } from '../../lib/node/members/recovery-plan.ts';
 import { salvageMerged } from '../../lib/node/merged/salvage-merged.ts';
-import { planRecovery } from '../../lib/node/members/recovery-plan.ts';
-import type { RecoveryPlan } from '../../lib/node/members/recovery-plan.ts';
-import { encodeConfig } from '../../protocol/peer/config-codec.ts';
+import { bootstrapOf } from '../../lib/node/options/options.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
+import { encodeConfig } from '../../protocol/peer/config-codec.ts';
 import { ExitCode, oneLine, UsageError } from '../support/options/exit-codes.ts';
-import { type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
-import type { NewCluster } from './new-cluster.ts';
 import { printLine, time } from '../support/output/print.ts';
+import { type NewCluster, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 
 export interface RecoverOptions extends NewClusterOptions {
   readonly dryRun?: boolean;

@@ -1,10 +1,10 @@
 import { MergedKind } from '../../protocol/machines/merged.ts';
-import { ChangeOp, type ChangeReader } from './change-record.ts';
 import type { Comparison } from './comparison.ts';
 import type { Decisions } from './decisions.ts';
 import type { MergedStore } from './merged-store.ts';
 import type { Position } from './position.ts';
 import type { RecentChanges } from './recent-changes.ts';
+import { ChangeOp, type ChangeReader } from './record.ts';
 import type { Replica } from './replicas.ts';
 import type { SeenChanges } from './seen-changes.ts';
 import type { Version } from './versions.ts';

@@ -3,8 +3,7 @@ import { MergedKind } from '../../protocol/machines/merged.ts';
 import type { MergedStore } from './merged-store.ts';
 import type { RecentChanges } from './recent-changes.ts';
 import { malformed, RecordType } from './record.ts';
-import { REPLICA_BYTES } from './replica-id.ts';
-import type { Replicas } from './replicas.ts';
+import { REPLICA_BYTES, type Replicas } from './replicas.ts';
 
 /*
  * Decisions made by consensus, as stored in journals and sent between nodes:

@@ -5,6 +5,11 @@
  */
 export { Census } from './census.ts';
 export { encodeDrop, encodeRetire, encodeSettle } from './decisions.ts';
-export { MergedData, type MergedOptions, type Received, type Relation } from './merged-data.ts';
-export type { MergedView } from './merged-snapshot.ts';
-export { nodeOfReplica, replicaId } from './replica-id.ts';
+export {
+  MergedData,
+  type MergedOptions,
+  type MergedView,
+  type Received,
+  type Relation,
+} from './merged-data.ts';
+export { nodeOfReplica, replicaId } from './replicas.ts';

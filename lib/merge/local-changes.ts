@@ -10,9 +10,9 @@ import {
 import { writeValue } from '../../protocol/msgpack/msgpack.ts';
 import { CommandFields } from '../bytes/command-fields.ts';
 import { writeBool, writeNil, writeText } from '../bytes/msgpack-in-place.ts';
-import { beginChange, ChangeOp, ChangeReader, endChange, writeKeyChange } from './change-record.ts';
 import type { ChangeTaker, MergedState } from './change-taker.ts';
 import { CONTAINER_BYTES } from './merged-store.ts';
+import { beginChange, ChangeOp, ChangeReader, endChange, writeKeyChange } from './record.ts';
 import type { Replica } from './replicas.ts';
 import type { Version } from './versions.ts';
 

@@ -1,17 +1,16 @@
 import { ByteWriter, viewOf } from '../../protocol/byte-writer.ts';
-import { ChangeReader } from './change-record.ts';
+import { ChunkReader, damaged } from '../bytes/chunk-reader.ts';
+import { readMap, writeMap } from '../bytes/keyed/keyed-snapshot.ts';
 import { ChangeTaker, type MergedState } from './change-taker.ts';
 import { Comparison } from './comparison.ts';
 import { Decisions, writeDecisions } from './decisions.ts';
 import { LocalChanges } from './local-changes.ts';
 import { MergedQueries } from './merged-queries.ts';
-import { type MergedView, readSnapshot, viewSnapshot } from './merged-snapshot.ts';
 import { MergedStore } from './merged-store.ts';
 import { Question, writeQuestion } from './question.ts';
 import { RecentChanges } from './recent-changes.ts';
-import { malformed, RECORD_BYTES, recordEnd, RecordType } from './record.ts';
-import { nodeOfReplica, REPLICA_BYTES } from './replica-id.ts';
-import { Replicas } from './replicas.ts';
+import { ChangeReader, malformed, RECORD_BYTES, recordEnd, RecordType } from './record.ts';
+import { nodeOfReplica, REPLICA_BYTES, Replicas } from './replicas.ts';
 import { SeenChanges } from './seen-changes.ts';
 import { writeSlice } from './slice.ts';
 
@@ -297,5 +296,73 @@ export class MergedData {
       isRecent &&= this.#state.recent.has(replica.slot, seen);
     }
     return { count, isRecent };
+  }
+}
+
+/*
+ * | format u32 | container u32 | hash u32 | hash u32 | latest u64 | latestDrop u64 | settled u64 | replicas u32 |
+ * | { id 16 | seen u64 | told u64 | retiredBy u64 | last u64 } … | maps … |
+ *
+ * The maps are those of the store, in the order of their creation and in the format of `keyed-snapshot.ts`.
+ */
+const FORMAT = 1;
+
+/** The state at one moment. */
+export interface MergedView {
+  /** Yields the content in chunks, each valid until the next one is requested. */
+  chunks(): Iterable<Uint8Array>;
+  /** Releases the view. Until then, it retains old copies of data that has changed since. */
+  release(): void;
+}
+
+function viewSnapshot(store: MergedStore, replicas: Replicas, decisions: Decisions): MergedView {
+  const out = new ByteWriter(1024);
+  out.u32(FORMAT).u32(store.nextContainer).u32(store.hash[0]).u32(store.hash[1]);
+  out.u64(decisions.latest).u64(decisions.latestDrop).u64(decisions.settled).u32(replicas.list.length);
+  for (const { id, seen, told, retiredBy, last } of replicas.list)
+    out.bytes(id).u64(seen).u64(told).u64(retiredBy).u64(last);
+  const head = out.take();
+  const view = store.store.view();
+  return {
+    *chunks() {
+      yield head;
+      for (const map of view.maps) yield* writeMap(map);
+    },
+    release() {
+      view.release();
+    },
+  };
+}
+
+async function readSnapshot(
+  chunks: AsyncIterable<Uint8Array>,
+  store: MergedStore,
+  replicas: Replicas,
+  decisions: Decisions,
+): Promise<void> {
+  if (replicas.list.length > 0) throw new TypeError('A snapshot is read into data that is empty.');
+  const reader = new ChunkReader(chunks);
+  try {
+    const format = await reader.u32();
+    if (format !== FORMAT) throw damaged(`format ${format} of merged data is unknown`);
+    store.nextContainer = await reader.u32();
+    store.hash = [await reader.u32(), await reader.u32()];
+    decisions.latest = await reader.u64();
+    decisions.latestDrop = await reader.u64();
+    decisions.settled = await reader.u64();
+    for (let left = await reader.u32(); left > 0; left--) {
+      await reader.fill(REPLICA_BYTES);
+      const replica = replicas.at(reader.buffer, reader.at);
+      reader.at += REPLICA_BYTES;
+      replica.seen = await reader.u64();
+      replica.told = await reader.u64();
+      replica.retiredBy = await reader.u64();
+      replica.last = await reader.u64();
+    }
+    replicas.restored(decisions.latest);
+    for (const map of store.maps) await readMap(reader, map);
+    if (!(await reader.atEnd())) throw damaged('bytes after the merged data');
+  } finally {
+    await reader.close();
   }
 }

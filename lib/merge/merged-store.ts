@@ -1,12 +1,12 @@
 import { ByteWriter, copyBytes, copyOf } from '../../protocol/byte-writer.ts';
+import { crcOf } from '../../protocol/crc.ts';
 import { MAX_MERGED_KEY_BYTES, MAX_MERGED_NAME_BYTES, MergedKind } from '../../protocol/machines/merged.ts';
 import { bigEndian } from '../../protocol/msgpack/msgpack-scan.ts';
 import type { KeyedCursor } from '../bytes/keyed/keyed-cursor.ts';
 import type { KeyedMap } from '../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../bytes/keyed/keyed-store.ts';
-import { hashSums, hashVersion, type StateHash } from './state-hash.ts';
-import { Sums } from './sums.ts';
 import type { Replicas } from './replicas.ts';
+import { Sums } from './sums.ts';
 import { compareVersions, readVersions, type Version, writeVersions } from './versions.ts';
 
 /** The head of a name: `| container u32 | size u32 | hash u32 | hash u32 |`. */
@@ -265,4 +265,45 @@ function writeBigEndian(target: Uint8Array, value: number): void {
   target[1] = value >>> 16;
   target[2] = value >>> 8;
   target[3] = value;
+}
+
+/**
+ * Two words. The hash of a state is the sum of the hashes of its counters and versions, so it can be updated with each
+ * change and does not depend on their order. It reveals bugs and memory errors, but does not protect against forgery.
+ */
+export type StateHash = [number, number];
+
+/**
+ * Hashes a counter by its name and total, whichever replicas added to it. A counter that is 0 does not affect the hash.
+ */
+function hashSums(name: Uint8Array, nameEnd: number, total: bigint): StateHash {
+  if (total === 0n) return [0, 0];
+  return mixed(
+    crcOf(name, 0, nameEnd),
+    Number(BigInt.asUintN(32, total)),
+    Number(BigInt.asUintN(32, total >> 32n)),
+  );
+}
+
+/** Hashes one version of the key `key[keyStart, keyEnd)`. */
+function hashVersion(
+  name: Uint8Array,
+  nameEnd: number,
+  key: Uint8Array,
+  keyStart: number,
+  keyEnd: number,
+  { replica, number, stamp, bytes, start, end }: Version,
+): StateHash {
+  const place = crcOf(key, keyStart, keyEnd, crcOf(name, 0, nameEnd));
+  return mixed(place ^ replica.mark, crcOf(bytes, start, end), number ^ Math.imul(stamp, 0x9e3779b1));
+}
+
+function mixed(a: number, b: number, c: number): StateHash {
+  return [mix(a + mix(b + mix(c))), mix(b + mix(a ^ mix(c + 1)))];
+}
+
+function mix(word: number): number {
+  word = Math.imul(word ^ (word >>> 16), 0x85ebca6b);
+  word = Math.imul(word ^ (word >>> 13), 0xc2b2ae35);
+  return (word ^ (word >>> 16)) >>> 0;
 }

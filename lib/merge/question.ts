@@ -1,11 +1,10 @@
 import { ByteWriter, copyOf, getU64, readU32, viewOf } from '../../protocol/byte-writer.ts';
 import type { Decisions } from './decisions.ts';
+import type { StateHash } from './merged-store.ts';
 import { readPosition, writePosition } from './position.ts';
 import { malformed } from './record.ts';
-import { copyReplica, isReplicaAt, REPLICA_BYTES } from './replica-id.ts';
-import type { Replicas } from './replicas.ts';
+import { copyReplica, isReplicaAt, REPLICA_BYTES, type Replicas } from './replicas.ts';
 import type { Progress } from './slice.ts';
-import type { StateHash } from './state-hash.ts';
 import { Vector, writeVector } from './vector.ts';
 
 /*

@@ -1,6 +1,5 @@
 import { type ByteWriter, getU64, viewOf } from '../../protocol/byte-writer.ts';
-import { REPLICA_BYTES } from './replica-id.ts';
-import type { Replica, Replicas } from './replicas.ts';
+import { type Replica, REPLICA_BYTES, type Replicas } from './replicas.ts';
 
 const HEADER_BYTES = 12;
 const ENTRY_BYTES = REPLICA_BYTES + 8;

@@ -24,7 +24,7 @@ import type { MembershipTarget } from './members/membership-plan.ts';
 import type { MergedStatus } from './merged/merged-status.ts';
 import type { NodeOptions } from './options/node-options.ts';
 import { resolveOptions } from './options/options.ts';
-import type { NodeOverview } from './overview/node-overview.ts';
+import type { Telemetry } from './telemetry/telemetry.ts';
 import type { ReplicaOptions } from './replicas/replica-options.ts';
 import { startReplica } from './replicas/start-replica.ts';
 import { type OpenEnvironment, openParts } from './start/bootstrap.ts';
@@ -173,8 +173,8 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /** @internal For the server: what this node can say about the cluster without asking. */
-  get overview(): NodeOverview {
-    return this.#driver.overview;
+  get telemetry(): Telemetry {
+    return this.#driver.telemetry;
   }
 
   /** @internal For the simulator's checkers: the replicated state. Do not change it. */

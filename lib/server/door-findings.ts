@@ -54,7 +54,7 @@ function recordReloads({ node, certificates, audit, certs }: ReportedDoor): () =
     (outcome: 'ok' | 'failed'): void => {
       audit?.record({ actor: null, action, target, outcome });
       const text = outcome === 'ok' ? 'has new certificates' : 'cannot use the new certificates';
-      node.overview?.events.add('reload', `node ${node.id} ${text} for ${whose}`);
+      node.telemetry?.events.add('reload', `node ${node.id} ${text} for ${whose}`);
     };
   const stops = [
     certificates?.onReload(recorder('reload.certificates', 'clients', certs)),

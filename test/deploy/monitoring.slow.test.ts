@@ -1,7 +1,7 @@
 // The board and the alarms in deploy/ use metrics, labels and values that nodes report.
-import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
+import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
 import {
   describeDoor,
@@ -10,8 +10,7 @@ import {
   type MetricSink,
   type Values,
 } from '../../lib/server/metrics/describe-metrics.ts';
-import { FrameTotals } from '../../lib/server/metrics/frame-totals.ts';
-import { HttpTotals } from '../../lib/server/metrics/http-totals.ts';
+import { FrameTotals, HttpTotals } from '../../lib/server/metrics/door-counts.ts';
 import { readDocument } from '../docs/support/fences.ts';
 import { MemoryCluster } from '../node/support/memory-cluster.ts';
 import { root } from '../support/root.ts';

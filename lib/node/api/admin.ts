@@ -20,7 +20,7 @@ import type { Config, Member, NodeId } from '../../core/types.ts';
 import { encodeDrop } from '../../merge/index.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
-import type { Hibernation } from '../guards/hibernation.ts';
+import type { Hibernation } from '../peers/liveness.ts';
 import type { Replies } from '../loop/replies.ts';
 import { recipientOf, type Sink } from '../loop/sink.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';

@@ -2,7 +2,7 @@ import { encodeResponse, frameKind, frameRequestId } from '../../../protocol/cli
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
-import type { Hibernation } from '../guards/hibernation.ts';
+import type { Hibernation } from '../peers/liveness.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import type { Replies } from '../loop/replies.ts';
 import { dismiss, type Sink } from '../loop/sink.ts';

@@ -5,7 +5,7 @@ import type { Finding } from '../../util/finding.ts';
 import type { Sink } from '../loop/sink.ts';
 import type { LeaderInfo } from '../members/leader-watch.ts';
 import type { MergedStatus } from '../merged/merged-status.ts';
-import type { NodeOverview } from '../overview/node-overview.ts';
+import type { Telemetry } from '../telemetry/telemetry.ts';
 import type { Explanation } from '../status/explain.ts';
 import type { NodeMetrics, NodeStatus } from '../status/status.ts';
 import type { Backup, BackupOptions } from './backup.ts';
@@ -63,8 +63,8 @@ export interface Requests {
   onCertificates?(listener: (outcome: 'ok' | 'failed') => void): () => void;
   /** See `RaftNode.tellIdentities`. */
   tellIdentities?(hash: number): void;
-  /** @internal See `RaftNode.overview`. */
-  readonly overview?: NodeOverview;
+  /** @internal See `RaftNode.telemetry`. */
+  readonly telemetry?: Telemetry;
   /** Resolves when no more requests are taken, for whatever reason. Absent if that never happens by itself. */
   readonly closed?: Promise<void>;
   /** Why the node stopped by itself, if it did. */

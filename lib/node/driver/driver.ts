@@ -17,14 +17,12 @@ import type { ClusterClock } from '../clock/cluster-clock.ts';
 import { WallClocks } from '../clock/wall-clocks.ts';
 import { WallTimer } from '../clock/wall-timer.ts';
 import { AnswerCheck } from '../guards/answer-check.ts';
-import { CatchUp } from '../requests/catch-up.ts';
 import { Health } from '../guards/health.ts';
-import { Hibernation } from '../guards/hibernation.ts';
-import { Liveness } from '../guards/liveness.ts';
 import { MemoryGuard } from '../guards/memory-guard.ts';
 import { Quarantine } from '../guards/quarantine.ts';
 import { ReportSender } from '../guards/report-sender.ts';
 import { SpaceGuard } from '../guards/space-guard.ts';
+import { WriteReach } from '../guards/write-reach.ts';
 import { PeerSender } from '../loop/append-outbox.ts';
 import { Applier } from '../loop/applier.ts';
 import { BatchSize } from '../loop/batcher.ts';
@@ -42,15 +40,15 @@ import { Membership } from '../members/membership.ts';
 import type { MergedFiles } from '../merged/merged-files.ts';
 import { Merged } from '../merged/merged.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { NodeOverview } from '../overview/node-overview.ts';
-import { WriteReach } from '../overview/write-reach.ts';
 import { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
 import { mustKnowFeatures } from '../peers/features.ts';
 import type { Introduce } from '../peers/introduce.ts';
+import { Hibernation, Liveness } from '../peers/liveness.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { PeerReports } from '../peers/peer-reports.ts';
 import { Autopilot } from '../replicas/autopilot.ts';
 import { Admission } from '../requests/admission.ts';
+import { CatchUp } from '../requests/catch-up.ts';
 import { Forwarder } from '../requests/forwarder.ts';
 import { PendingReads } from '../requests/pending-reads.ts';
 import { ReadLevels } from '../requests/read-levels.ts';
@@ -62,6 +60,7 @@ import type { Environment, NodeParts, PeerCertificates } from '../start/bootstra
 import type { LogNews } from '../start/early-log-events.ts';
 import { Shutdown } from '../start/shutdown.ts';
 import { NodeView } from '../status/node-view.ts';
+import { Telemetry } from '../telemetry/telemetry.ts';
 import { MachineTimer } from './machine-timer.ts';
 
 /** What a node has once its data is open, under the names by which its parts ask for it. */
@@ -198,14 +197,14 @@ export class Driver extends Foundation implements LogNews {
     changed: () => {
       this.catchUp.doubt();
       this.leaderWatch.follow();
-      this.overview.followLeader(this.core.leader);
+      this.telemetry.followLeader(this.core.leader);
     },
     reconfigured: () => this.#followConfig(),
   });
 
   // What programs and operators ask of the node.
   readonly view: NodeView = new NodeView(this);
-  readonly overview: NodeOverview = new NodeOverview(this);
+  readonly telemetry: Telemetry = new Telemetry(this);
   readonly writeReach: WriteReach = new WriteReach(this);
   readonly admin: Admin = new Admin(this);
   readonly requests: ClientRequests = new ClientRequests(this);
@@ -287,7 +286,7 @@ export class Driver extends Foundation implements LogNews {
   onSpace(space: DiskSpace): void {
     if (!this.space.take(space)) return;
     this.reportSender.send();
-    this.overview.followSpace(this.space.low);
+    this.telemetry.followSpace(this.space.low);
     this.loop.wake();
   }
 
@@ -343,7 +342,7 @@ export class Driver extends Foundation implements LogNews {
 
   #followConfig(): void {
     const { config, configIndex } = this.core;
-    this.overview.followMembers();
+    this.telemetry.followMembers();
     this.registry.follow(config, configIndex);
     try {
       mustKnowFeatures(config, this.options.features);

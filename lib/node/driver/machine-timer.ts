@@ -1,7 +1,7 @@
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { ClusterClock } from '../clock/cluster-clock.ts';
-import type { Hibernation } from '../guards/hibernation.ts';
+import type { Hibernation } from '../peers/liveness.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 

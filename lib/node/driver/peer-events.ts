@@ -51,7 +51,7 @@ export class PeerEvents implements TransportEvents {
   }
 
   onUp(peer: NodeId, lane: Lane): void {
-    const { id, core, connected, deadConnections, leaderWatch, loop, overview, registry } = this.#driver;
+    const { id, core, connected, deadConnections, leaderWatch, loop, telemetry, registry } = this.#driver;
     const { merged, reportSender, snapshots } = this.#driver;
     loop.wake();
     if (lane === Lane.control) {
@@ -59,7 +59,7 @@ export class PeerEvents implements TransportEvents {
       connected.add(peer);
       if (connectChannel.hasSubscribers) connectChannel.publish({ node: id, peer });
       registry.reached(peer, true);
-      overview.reached(peer, true);
+      telemetry.reached(peer, true);
       merged.reached(peer);
       // Earlier reports did not reach the peer, and unless something changes, they would not be repeated for a long
       // time.
@@ -79,12 +79,12 @@ export class PeerEvents implements TransportEvents {
   }
 
   onDown(peer: NodeId, lane: Lane): void {
-    const { id, admin, core, connected, forwarder, loop, merged, overview, peerSender, registry } =
+    const { id, admin, core, connected, forwarder, loop, merged, telemetry, peerSender, registry } =
       this.#driver;
     loop.wake();
     if (lane === Lane.control) {
       if (connected.delete(peer)) {
-        overview.reached(peer, false);
+        telemetry.reached(peer, false);
         merged.lost(peer);
         if (disconnectChannel.hasSubscribers) disconnectChannel.publish({ node: id, peer });
       }
@@ -113,15 +113,15 @@ export class PeerEvents implements TransportEvents {
 
   /** Called when this node has refused `peer`, which is 0 if the peer did not identify itself. */
   onRejected(peer: NodeId, code: string, message: string): void {
-    const { id, overview } = this.#driver;
+    const { id, telemetry } = this.#driver;
     if (code === 'UNREACHABLE') return;
     const whom = peer === 0 ? 'a node' : `node ${peer}`;
-    overview.events.add('refusal', `node ${id} refuses ${whom}: ${message}`, peer || undefined);
+    telemetry.events.add('refusal', `node ${id} refuses ${whom}: ${message}`, peer || undefined);
   }
 
   onTurnedAway(peer: NodeId, code: string, message: string): void {
-    const { id, overview } = this.#driver;
-    overview.events.add('refusal', `node ${peer} refuses node ${id}: ${message}`, peer);
+    const { id, telemetry } = this.#driver;
+    telemetry.events.add('refusal', `node ${peer} refuses node ${id}: ${message}`, peer);
     this.#driver.registry.turnedAway(peer, code, message);
     this.#driver.loop.wake();
   }
@@ -138,7 +138,7 @@ export class PeerEvents implements TransportEvents {
       this.#driver.receive(from, message, bytes, start + APPEND_HEADER_BYTES);
       return;
     }
-    const { admin, answers, forwarder, loop, overview, reports, snapshots } = this.#driver;
+    const { admin, answers, forwarder, loop, telemetry, reports, snapshots } = this.#driver;
     switch (kind) {
       case PeerKind.forward:
         this.#takeForward(from, bytes, start, end);
@@ -162,7 +162,7 @@ export class PeerEvents implements TransportEvents {
         break;
       }
       case PeerKind.report: {
-        overview.heard(from);
+        telemetry.heard(from);
         const report = decodeReport(bytes, start, end);
         reports.take(from, report);
         answers.compare(from, report);
@@ -174,14 +174,14 @@ export class PeerEvents implements TransportEvents {
         break;
       case PeerKind.watch: {
         const watch = decodeWatch(bytes, start, end);
-        overview.known.askFor(watch.beyond ?? []);
-        overview.sender.watchedBy(from, watch);
+        telemetry.known.askFor(watch.beyond ?? []);
+        telemetry.sender.watchedBy(from, watch);
         break;
       }
       case PeerKind.summary: {
         const [summary, theirNowMs] = decodeSummary(bytes, start, end);
-        overview.known.take(summary, theirNowMs);
-        overview.sender.passOn(summary.id, bytes, start, end);
+        telemetry.known.take(summary, theirNowMs);
+        telemetry.sender.passOn(summary.id, bytes, start, end);
         break;
       }
       case PeerKind.snapshotBegin: {

@@ -65,7 +65,7 @@ export class Turn implements TurnSteps {
     if (driver.reportSender.isUrgent) driver.reportSender.send();
     if (now >= this.#sweepDueMs) this.#sweep(now);
     this.#releaseMemory();
-    driver.overview.turn(now);
+    driver.telemetry.turn(now);
     driver.merged.turn();
     driver.writeReach.turn(now);
     replies.flush();
@@ -97,7 +97,7 @@ export class Turn implements TurnSteps {
   /** Called when there are no more turns. */
   cancel(): void {
     this.#timer.cancel();
-    this.#driver.overview.close();
+    this.#driver.telemetry.close();
   }
 
   #advanceClock(now: number): void {
@@ -208,7 +208,7 @@ export class Turn implements TurnSteps {
     if (lateMs <= options.heartbeatMs / 2) return false;
     core.stalled();
     health.stalled(lateMs);
-    this.#driver.overview.recorder.stalled(now, lateMs);
+    this.#driver.telemetry.recorder.stalled(now, lateMs);
     deadConnections.stalled(lateMs);
     return true;
   }

@@ -1,12 +1,11 @@
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { Hibernation } from './hibernation.ts';
+import { eventChannel } from '../../util/diagnostics.ts';
 import { Latency } from '../loop/latency.ts';
-import type { Liveness } from './liveness.ts';
 import type { ResolvedOptions } from '../options/options.ts';
+import type { Hibernation, Liveness } from '../peers/liveness.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';
-import { eventChannel } from '../../util/diagnostics.ts';
 
 const slowSyncChannel = eventChannel('cordwood:log:slow-sync');
 

@@ -1,10 +1,9 @@
 import { canWrite, isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import { EntryKind, type Message, type NodeId } from '../../core/types.ts';
-import { fullMark, lowMark, type DiskSpace } from '../../log/disk/space.ts';
-import type { Hibernation } from './hibernation.ts';
-import type { Liveness } from './liveness.ts';
+import { type DiskSpace, fullMark, lowMark } from '../../log/disk/space.ts';
 import type { ResolvedOptions } from '../options/options.ts';
+import type { Hibernation, Liveness } from '../peers/liveness.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';
 
 /** Free space must exceed a mark by this factor before the node accepts anything again. */

@@ -5,7 +5,7 @@ import { namedNodes } from './node-ids.ts';
 import { quorumOf } from './quorum-view.ts';
 import { canReplace } from './spare-voters.ts';
 import type { Finding } from '../../util/finding.ts';
-import type { Liveness } from '../guards/liveness.ts';
+import type { Liveness } from '../peers/liveness.ts';
 
 const READS_WAIT: Finding = {
   topic: 'reads',

@@ -2,11 +2,10 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId, Term } from '../../core/types.ts';
-import type { Hibernation } from '../guards/hibernation.ts';
-import type { Liveness } from '../guards/liveness.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import { waitUntil } from '../loop/wait-until.ts';
 import type { ResolvedOptions } from '../options/options.ts';
+import type { Hibernation, Liveness } from '../peers/liveness.ts';
 
 interface LeadershipParts {
   readonly core: RaftCore;

@@ -4,7 +4,7 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Liveness } from '../guards/liveness.ts';
+import type { Liveness } from '../peers/liveness.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import { quorumOf, type QuorumView } from './quorum-view.ts';

@@ -3,11 +3,10 @@ import { canWrite, votesNeeded } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, Index, Member, NodeId } from '../../core/types.ts';
 import { QUORUMS } from '../../machine/features.ts';
-import type { Hibernation } from '../guards/hibernation.ts';
-import type { Liveness } from '../guards/liveness.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import { type WaitLimits, waitUntil } from '../loop/wait-until.ts';
+import type { Hibernation, Liveness } from '../peers/liveness.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';
 import type { Activation } from './activation.ts';
 import {

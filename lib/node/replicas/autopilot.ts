@@ -10,7 +10,7 @@ import { pause } from '../../util/runtime.ts';
 import { shellCommand } from '../../util/shell-command.ts';
 import { announce } from '../auto-id/announce.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
-import type { Liveness } from '../guards/liveness.ts';
+import type { Liveness } from '../peers/liveness.ts';
 import type { Membership } from '../members/membership.ts';
 import type { ReplicaPlace } from '../options/node-options.ts';
 import type { ResolvedOptions } from '../options/options.ts';

@@ -6,7 +6,7 @@ import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Activation } from '../members/activation.ts';
 import type { Forwarder } from './forwarder.ts';
 import type { GiveWay } from '../loop/give-way.ts';
-import type { Hibernation } from '../guards/hibernation.ts';
+import type { Hibernation } from '../peers/liveness.ts';
 import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { PendingReads } from './pending-reads.ts';
 import type { Pipeline } from '../loop/pipeline.ts';

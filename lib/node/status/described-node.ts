@@ -8,7 +8,7 @@ import type { Finding } from '../../util/finding.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
 import type { WallClocks } from '../clock/wall-clocks.ts';
 import type { Health } from '../guards/health.ts';
-import type { Liveness } from '../guards/liveness.ts';
+import type { Liveness } from '../peers/liveness.ts';
 import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { Quarantine } from '../guards/quarantine.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';

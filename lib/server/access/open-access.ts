@@ -31,7 +31,7 @@ export async function openAccess({ node, logger, auth, audit }: AccessSettings):
   const reloaded = (outcome: 'ok' | 'failed'): void => {
     log?.record({ actor: null, action: 'reload.auth', target: auth, outcome });
     const text = outcome === 'ok' ? 'has new identities' : 'cannot use its new --auth file';
-    node.overview?.events.add('reload', `node ${node.id} ${text}`);
+    node.telemetry?.events.add('reload', `node ${node.id} ${text}`);
   };
   const tellPeers = (): void => {
     const { digest, isOpen } = access.identities;
@@ -60,7 +60,7 @@ export async function openAccess({ node, logger, auth, audit }: AccessSettings):
     },
   });
   access.failures.onFailure = (address) =>
-    node.overview?.events.add('login', `node ${node.id} refused a login from ${address}`);
+    node.telemetry?.events.add('login', `node ${node.id} refused a login from ${address}`);
   tellPeers();
   node.addFindings?.(() => [...setup, ...findingsOf(access)]);
   return access;

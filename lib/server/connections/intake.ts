@@ -25,7 +25,7 @@ import { WaitingTakes } from '../access/waiting-takes.ts';
 import { type AuditLog, NOT_RECORDED } from '../audit/audit-log.ts';
 import { AuditedAdmin, fieldsOfAdminFrame } from '../audit/audited-admin.ts';
 import { commandOf, commandOfFrame, type NamedCommand } from '../audit/named-command.ts';
-import type { FrameTotals } from '../metrics/frame-totals.ts';
+import type { FrameTotals } from '../metrics/door-counts.ts';
 import type { Flow } from './flow.ts';
 import { FULL, type ReservedPlaces } from './reserved-places.ts';
 

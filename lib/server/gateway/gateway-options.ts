@@ -4,12 +4,12 @@ import type { OutputBudget } from '../connections/budget.ts';
 import type { ReservedPlaces } from '../connections/reserved-places.ts';
 import type { MachineRoutes } from '../http/machine-routes.ts';
 import type { ServerLimits } from '../limits.ts';
-import type { DoorCounts } from '../metrics/describe-metrics.ts';
 import type { ClientTable } from '../overview/client-table.ts';
 import type { Networks } from '../proxies/networks.ts';
 import type { RateLimits } from '../rates/rate-limits.ts';
 import type { ReloadOutcome } from '../reload.ts';
 import type { PageFile } from '../ui/page-files.ts';
+import type { DoorCounts } from '../metrics/door-counts.ts';
 
 /** The options of the HTTP gateway, which the server sets. */
 export interface HttpGatewayOptions {

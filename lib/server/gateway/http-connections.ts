@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 import type { Pass } from '../access/pass.ts';
 import type { UnsentOutput } from '../connections/budget.ts';
-import { HttpClient } from '../overview/http-client.ts';
+import { HttpClient } from '../overview/client-table.ts';
 import { remoteOf } from '../proxies/remote.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
 

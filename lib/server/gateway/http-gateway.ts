@@ -11,7 +11,7 @@ import { errorReply, failureReply, type Reply } from '../http/http-reply.ts';
 import { rawReply } from '../http/send-reply.ts';
 import { toOriginForm } from '../http/http-request.ts';
 import { feedsOfMachines, routesOfMachines } from '../http/machine-routes.ts';
-import { OverviewFeed } from '../overview/overview-feed.ts';
+import { OverviewFeed, overviewRoutes } from '../overview/overview-feed.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
 import { headRefusal } from './http-defence.ts';
 import { HttpConnections } from './http-connections.ts';
@@ -24,7 +24,6 @@ import { noPlace, ReplySender, RequestAnswerer } from './request-answerer.ts';
 import { Merged } from '../../../protocol/machines/merged.ts';
 import type { Route } from '../http/http-routes.ts';
 import { operationRoutes } from '../http/operation-routes.ts';
-import { overviewRoutes } from '../overview/overview-feed.ts';
 import { pageFileRoutes } from '../ui/page-routes.ts';
 import { sessionRoutes } from '../ui/session-routes.ts';
 import { adminRoutes, backupRoute, reloadRoute } from './admin-routes.ts';
@@ -73,7 +72,7 @@ export function createHttpGateway(options: HttpGatewayOptions): HttpGateway {
   const replies = new ReplySender(connections, (socket, reply) => pipelines.of(socket).fail(rawReply(reply)));
   const { answer } = new RequestAnswerer(options, { connections, refuseHead, replies, maxBodyBytes });
 
-  const feed = node.overview === undefined ? null : new OverviewFeed(node, node.overview, options.clients);
+  const feed = node.telemetry === undefined ? null : new OverviewFeed(node, node.telemetry, options.clients);
   const routes = allRoutes(options, client, feed, connections);
   totals.expect(routes);
   const pipelines = new Pipelines(createRouter(routes, answer), limits);

@@ -9,7 +9,7 @@ import { errorReply, failureReply, type Reply } from '../http/http-reply.ts';
 import { rawReply } from '../http/send-reply.ts';
 import { type LiveFeed, type Messages, sendMessages } from '../http/live/live-feed.ts';
 import { requestTarget } from '../http/http-request.ts';
-import type { HttpTotals } from '../metrics/http-totals.ts';
+import type { HttpTotals } from '../metrics/door-counts.ts';
 import type { OverviewFeed } from '../overview/overview-feed.ts';
 import { loadOnce } from '../load-once.ts';
 

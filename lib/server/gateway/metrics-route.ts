@@ -2,9 +2,10 @@ import { createRequire } from 'node:module';
 import { setImmediate } from 'node:timers/promises';
 import type { Requests } from '../../node/api/requests.ts';
 import { loadOnce } from '../load-once.ts';
-import { describeDoor, describeMachine, describeNode, type DoorCounts } from '../metrics/describe-metrics.ts';
+import { describeDoor, describeMachine, describeNode } from '../metrics/describe-metrics.ts';
 import { errorReply } from '../http/http-reply.ts';
 import type { Route } from '../http/http-routes.ts';
+import type { DoorCounts } from '../metrics/door-counts.ts';
 
 export const loadPrometheus: () => Promise<typeof import('../metrics/prometheus-text.ts')> = loadOnce(
   async () => {

@@ -1,11 +1,9 @@
 import type { Requests } from '../../node/api/requests.ts';
-import { errorReply, jsonReply, lineReply } from '../http/http-reply.ts';
 import { TEXT } from '../http/content-types.ts';
-import type { Reply } from '../http/http-reply.ts';
+import { errorReply, jsonReply, lineReply, type Reply } from '../http/http-reply.ts';
 import { type Route, shownPath } from '../http/http-routes.ts';
 import type { MachineRoutes } from '../http/machine-routes.ts';
-import { toPage } from '../ui/page-routes.ts';
-import { wantsPage } from '../ui/wants-page.ts';
+import { toPage, wantsPage } from '../ui/page-routes.ts';
 
 /**
  * Pages about the node itself: help, health, status.

@@ -1,11 +1,9 @@
 import { Kind, Status } from '../../../protocol/constants.ts';
 import type { MemoryStatus } from '../../node/guards/memory-guard.ts';
 import type { LatencyCounts } from '../../node/loop/latency.ts';
-import type { NodeMetrics } from '../../node/status/status.ts';
 import type { MergedStatus } from '../../node/merged/merged-status.ts';
-import type { Access } from '../access/access.ts';
-import type { FrameTotals } from './frame-totals.ts';
-import type { HttpTotals } from './http-totals.ts';
+import type { NodeMetrics } from '../../node/status/status.ts';
+import type { DoorCounts } from './door-counts.ts';
 
 export type Labels = Readonly<Record<string, string | number>>;
 /** One number, or one for each combination of labels. */
@@ -20,42 +18,13 @@ export interface MetricSink {
   histogram(name: string, help: string, counts: LatencyCounts): void;
 }
 
-/** The numbers that the server counts. */
-export interface DoorCounts {
-  readonly totals: FrameTotals;
-  readonly connections: {
-    readonly binary: number;
-    readonly http: number;
-    readonly resp: number;
-    readonly total: number;
-  };
-  readonly output: { readonly bytes: number };
-  readonly httpTotals: HttpTotals;
-  readonly access?: Pick<Access, 'anonymousUse' | 'identities'> | null;
-  /** When the certificate for clients expires, in milliseconds since 1970; undefined without TLS. */
-  readonly certificateValidTo?: number | undefined;
-  readonly certificateOverdueAt?: number | undefined;
-  readonly rates: { readonly limited: ReadonlyMap<string, number> };
-}
-
 const ROLES = ['leader', 'follower', 'candidate', 'preCandidate'] as const;
 
 /** Describes the node and its log. */
 export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
   const { status, snapshots } = metrics;
   const { clusterId, id, machine, version } = status;
-  if (metrics.certificateValidTo !== undefined)
-    to.gauge(
-      'cordwood_peer_cert_expires_seconds',
-      'Unix time at which the certificate for other nodes expires.',
-      metrics.certificateValidTo / 1000,
-    );
-  if (metrics.certificateOverdueAt !== undefined)
-    to.gauge(
-      'cordwood_peer_cert_overdue_seconds',
-      'Unix time by which the certificate for other nodes should have been renewed.',
-      metrics.certificateOverdueAt / 1000,
-    );
+  describeCertificate(to, 'cordwood_peer_cert', 'other nodes', metrics);
   to.gauge('cordwood_info', 'What runs here; always 1.', [
     [{ cluster: clusterId, node: id, machine, version }, 1],
   ]);
@@ -127,6 +96,24 @@ export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
   );
 }
 
+function describeCertificate(
+  to: MetricSink,
+  prefix: string,
+  whom: string,
+  {
+    certificateValidTo,
+    certificateOverdueAt,
+  }: Pick<DoorCounts, 'certificateValidTo' | 'certificateOverdueAt'>,
+): void {
+  const what = `the certificate for ${whom}`;
+  if (certificateValidTo !== undefined)
+    to.gauge(`${prefix}_expires_seconds`, `Unix time at which ${what} expires.`, certificateValidTo / 1000);
+  if (certificateOverdueAt !== undefined) {
+    const help = `Unix time by which ${what} should have been renewed.`;
+    to.gauge(`${prefix}_overdue_seconds`, help, certificateOverdueAt / 1000);
+  }
+}
+
 function describeMemory(to: MetricSink, { limitBytes, fill, full }: MemoryStatus): void {
   to.gauge('cordwood_memory_limit_bytes', 'Memory that the process may take.', limitBytes);
   to.gauge('cordwood_memory_fill_ratio', 'Share of it that the node needs, with room for snapshots.', fill);
@@ -171,18 +158,7 @@ const REQUESTS = Object.fromEntries(Object.entries(Kind).filter(([, kind]) => ki
 /** Describes the clients and their requests. */
 export function describeDoor(to: MetricSink, door: DoorCounts): void {
   const { connections, httpTotals, output, totals } = door;
-  if (door.certificateValidTo !== undefined)
-    to.gauge(
-      'cordwood_cert_expires_seconds',
-      'Unix time at which the certificate for clients expires.',
-      door.certificateValidTo / 1000,
-    );
-  if (door.certificateOverdueAt !== undefined)
-    to.gauge(
-      'cordwood_cert_overdue_seconds',
-      'Unix time by which the certificate for clients should have been renewed.',
-      door.certificateOverdueAt / 1000,
-    );
+  describeCertificate(to, 'cordwood_cert', 'clients', door);
   to.gauge('cordwood_connections', 'Open client connections.', [
     [{ protocol: 'binary' }, connections.binary],
     [{ protocol: 'http' }, connections.http],

@@ -6,9 +6,10 @@ import { parseAddress } from '../../../protocol/address.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { Logger } from '../../util/logger.ts';
-import { describeDoor, describeMachine, describeNode, type DoorCounts } from './describe-metrics.ts';
-import { STATSD_PORT, type StatsdSettings } from './statsd-settings.ts';
+import { describeDoor, describeMachine, describeNode } from './describe-metrics.ts';
+import type { DoorCounts } from './door-counts.ts';
 import { type LineFormat, StatsdLines, StatsdTotals } from './statsd-lines.ts';
+import { STATSD_PORT, type StatsdSettings } from './statsd-settings.ts';
 
 const INTERVAL_MS = 10_000;
 /** The daemon's host name is looked up again after this time, and not for each datagram. */

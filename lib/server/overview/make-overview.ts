@@ -1,12 +1,12 @@
-import type { NodeEvent } from '../../../protocol/peer/peer-summary.ts';
-import type { NodeId } from '../../core/types.ts';
-import { spareText } from '../../node/members/spare-voters.ts';
+import type { NodeEvent, NodeSummary, SummaryFinding } from '../../../protocol/peer/peer-summary.ts';
+import type { Config, NodeId } from '../../core/types.ts';
+import type { MembersView } from '../../node/members/members-view.ts';
+import { spareText, spareVoters, type SpareVoters } from '../../node/members/spare-voters.ts';
 import type { MergedStatus } from '../../node/merged/merged-status.ts';
-import type { NodeOverview } from '../../node/overview/node-overview.ts';
-import type { Recorder } from '../../node/overview/recorder.ts';
 import type { NodeStatus } from '../../node/status/status.ts';
-import { knownCluster, type KnownCluster, type KnownMember } from './known-cluster.ts';
-import type { OverviewFindings } from './overview-findings.ts';
+import type { Recorder } from '../../node/telemetry/recorder.ts';
+import type { Telemetry } from '../../node/telemetry/telemetry.ts';
+import { adviceFor } from './finding-advice.ts';
 import type {
   Overview,
   OverviewClients,
@@ -21,9 +21,9 @@ import type {
 const MOST_EVENTS = 50;
 
 /** The data from which an overview is made. */
-export interface OverviewSources {
+interface OverviewSources {
   readonly status: NodeStatus;
-  readonly overview: NodeOverview;
+  readonly telemetry: Telemetry;
   readonly findings: OverviewFindings;
   readonly clients: OverviewClients;
   readonly merged: MergedStatus | null;
@@ -33,9 +33,9 @@ export interface OverviewSources {
 
 /** Creates the overview from the information that the answering node has. Also returns all events, newest first. */
 export function makeOverview(sources: OverviewSources): [Overview, events: readonly OverviewEvent[]] {
-  const { status, overview, clients, time } = sources;
-  const cluster = knownCluster(overview, status);
-  const events = overviewEvents(overview.events.list(), cluster);
+  const { status, telemetry, clients, time } = sources;
+  const cluster = knownCluster(telemetry, status);
+  const events = overviewEvents(telemetry.events.list(), cluster);
   const findings = sources.findings.list(cluster, events, time);
   const { changing, clusterId, configIndex } = cluster.view;
   const made = {
@@ -43,7 +43,7 @@ export function makeOverview(sources: OverviewSources): [Overview, events: reado
     time,
     cluster: {
       id: clusterId,
-      name: overview.clusterName,
+      name: telemetry.clusterName,
       leader: cluster.leader || null,
       term: status.term,
       configIndex,
@@ -51,7 +51,7 @@ export function makeOverview(sources: OverviewSources): [Overview, events: reado
     },
     health: overviewHealth(cluster, findings),
     findings,
-    nodes: overviewNodes(cluster, overview.recorder),
+    nodes: overviewNodes(cluster, telemetry.recorder),
     quorum: cluster.view.quorum,
     mayFail: overviewSpare(cluster),
     ...mergedOf(sources.merged),
@@ -180,4 +180,201 @@ function overviewNodes(cluster: KnownCluster, recorder: Recorder): OverviewNode[
 function roleOf({ id, isCurrent, summary }: KnownMember, leader: number): OverviewNode['role'] {
   if (isCurrent && summary !== null) return summary.role;
   return id === leader ? 'leader' : null;
+}
+
+/** A member of the cluster, as known to the answering node. */
+interface KnownMember {
+  readonly id: NodeId;
+  readonly peerAddress: string;
+  readonly clientAddress: string | null;
+  readonly isVoter: boolean;
+  readonly zone: string | null;
+  /** The member's latest summary of itself; null if there is none yet. */
+  readonly summary: NodeSummary | null;
+  /** Whether the summary is current. Otherwise it dates from before all nodes lost contact with the member. */
+  readonly isCurrent: boolean;
+  /** Whether the answering node receives messages from it. */
+  readonly isReached: boolean;
+  readonly reachedBy: readonly NodeId[];
+  readonly heardMs: number | null;
+  /** Number of committed entries that the member has not applied or does not even have; null if it is not known. */
+  readonly behind: number | null;
+}
+
+/** Everything that the answering node knows about its cluster. */
+interface KnownCluster {
+  readonly own: NodeSummary;
+  readonly members: readonly KnownMember[];
+  readonly view: MembersView;
+  /**
+   * The leader that the answering node follows or, if it knows of none, the one that another node follows; 0 if there
+   * is none.
+   */
+  readonly leader: NodeId;
+  readonly spare: SpareVoters;
+}
+
+/** Collects the information that a node has, without asking the others. */
+function knownCluster(telemetry: Telemetry, status: NodeStatus): KnownCluster {
+  const own = telemetry.own();
+  const view = telemetry.members();
+  const others = view.members
+    .filter(({ id }) => id !== own.id)
+    .map(({ id, live }) => ({ id, live, ...telemetry.of(id) }));
+  /** The connections of each node that at least one node reaches. */
+  const connections = new Map<NodeId, readonly NodeId[]>([[own.id, own.connected]]);
+  // The nodes that this one reaches report which nodes they reach, and so on. So if two nodes cannot reach each other,
+  // a third one provides the connection. A node of an earlier version reports nothing.
+  for (let size = 0; size < connections.size;) {
+    size = connections.size;
+    for (const { id, summary } of others)
+      if (!connections.has(id) && [...connections.values()].some((ids) => ids.includes(id)))
+        connections.set(id, summary?.connected ?? []);
+  }
+  const areConnected = (a: NodeId, b: NodeId): boolean =>
+    connections.get(a)?.includes(b) === true || connections.get(b)?.includes(a) === true;
+  const members = view.members.map((member): KnownMember => {
+    const { id, peerAddress, clientAddress, zone } = member;
+    const other = others.find((each) => each.id === id);
+    const reachedBy = [...connections.keys()].filter((by) => by !== id && areConnected(by, id));
+    return {
+      id,
+      peerAddress,
+      clientAddress: clientAddress || other?.summary?.clientAddress || null,
+      isVoter: member.kind === 'voter',
+      zone,
+      summary: other === undefined ? own : other.summary,
+      isCurrent: connections.has(id),
+      isReached: other === undefined || (other.live && own.connected.includes(id)),
+      reachedBy: reachedBy.sort((a, b) => a - b),
+      heardMs: other === undefined ? 0 : other.heardMs,
+      behind: other === undefined ? status.commitIndex - status.appliedIndex : other.behind,
+    };
+  });
+  const leader = leaderOf(own, members);
+  return { own, members, view, leader, spare: spareOf(status.config, members, leader) };
+}
+
+/** A node that is in quarantine or isolated may not know the leader that the others follow. */
+function leaderOf(own: NodeSummary, members: readonly KnownMember[]): NodeId {
+  if (own.leader !== 0) return own.leader;
+  const current = members.flatMap(({ summary, isCurrent }) =>
+    summary !== null && isCurrent ? [summary] : [],
+  );
+  const term = Math.max(...current.map((summary) => summary.term));
+  return current.find((summary) => summary.term === term && summary.leader !== 0)?.leader ?? 0;
+}
+
+function spareOf(config: Config, members: readonly KnownMember[], leader: NodeId): SpareVoters {
+  const isUp = (id: NodeId): boolean => {
+    const member = members.find((each) => each.id === id);
+    if (member === undefined || (member.summary?.quarantine ?? '') !== '') return false;
+    return member.isReached || member.reachedBy.length > 0;
+  };
+  return spareVoters(config, isUp, leader || null);
+}
+
+/** The variable in which `cordwood local up` tells its nodes its own directory. */
+const LOCAL_DATA = 'CORDWOOD_SUPERVISED_FROM';
+
+const ORDER = { problem: 0, warning: 1, info: 2 } as const;
+/**
+ * The levels of findings that are also taken from other nodes. Information without a problem is only shown for the
+ * answering node.
+ */
+const OF_OTHERS_TOO = ['problem', 'warning'];
+/** The topics of findings about the whole cluster, for which the report of one node is enough. */
+const SHARED = ['leader', 'members'];
+
+/** The kinds of events that can mark the beginning of a finding. */
+const BEGINNINGS: Readonly<Record<string, OverviewEvent['kind']>> = {
+  PEER_DOWN: 'connection',
+  LEADER_UNREACHABLE: 'leader',
+  QUORUM_UNREACHABLE: 'leader',
+  ELECTING: 'leader',
+  QUARANTINED: 'node',
+  DISK_LOW: 'node',
+  DISK_FULL: 'node',
+};
+
+interface Reported extends SummaryFinding {
+  readonly node: NodeId;
+}
+
+/** Remembers since when each finding has existed, as long as somebody looks at the overview. */
+export class OverviewFindings {
+  readonly #sinceMs = new Map<string, number | null>();
+  #lookedMs = -Infinity;
+
+  /**
+   * Returns the problems of all nodes, worst first. If several nodes report the same finding, it is listed once.
+   *
+   * @param events newest first
+   * @param time the current time, in milliseconds since 1970
+   */
+  list(cluster: KnownCluster, events: readonly OverviewEvent[], time: number): OverviewFinding[] {
+    const found = new Map<string, Reported>();
+    for (const finding of reported(cluster)) {
+      const key = keyOf(finding);
+      const known = found.get(key);
+      if (known === undefined || ORDER[finding.severity] < ORDER[known.severity]) found.set(key, finding);
+    }
+    // A finding that did not exist a moment ago is new. At the first call, its beginning is unknown.
+    const isWatched = time - this.#lookedMs < WATCHED_MS;
+    this.#lookedMs = time;
+    for (const key of this.#sinceMs.keys()) if (!found.has(key) || !isWatched) this.#sinceMs.delete(key);
+    const addresses = cluster.members
+      .map(({ clientAddress }) => clientAddress ?? '')
+      .filter((one) => one !== '');
+    const localData = process.env[LOCAL_DATA];
+    return [...found]
+      .map(([key, finding]): OverviewFinding => {
+        const { code, message, node, peer, severity } = finding;
+        if (!this.#sinceMs.has(key))
+          this.#sinceMs.set(key, begunAt(finding, events) ?? (isWatched ? time : null));
+        const about = peer ?? node;
+        return {
+          level: severity,
+          code,
+          node,
+          ...(peer === undefined ? {} : { about: peer }),
+          message,
+          since: this.#sinceMs.get(key)!,
+          ...adviceFor({ code, message, node, about, addresses, localData }),
+        };
+      })
+      .sort((a, b) => ORDER[a.level] - ORDER[b.level]);
+  }
+}
+
+/** If calls are further apart than this, a finding may have gone and returned in between. */
+const WATCHED_MS = 5_000;
+
+/** Lists the findings of all nodes, those of the answering node first. */
+function reported({ own, members }: KnownCluster): Reported[] {
+  const others = members.flatMap(({ summary, isCurrent }) =>
+    summary === null || !isCurrent || summary.id === own.id ? [] : [summary],
+  );
+  return [
+    ...own.findings.map((finding) => ({ ...finding, node: own.id })),
+    ...others.flatMap(({ id, findings }) =>
+      findings
+        .filter(({ severity }) => OF_OTHERS_TOO.includes(severity))
+        .map((finding) => ({ ...finding, node: id })),
+    ),
+  ];
+}
+
+function keyOf({ code, node, peer, topic }: Reported): string {
+  return SHARED.includes(topic) ? code : `${code} ${peer ?? node}`;
+}
+
+/** Returns when the state began that a finding describes, if an event shows it. @param events newest first */
+function begunAt({ code, node, peer, topic }: Reported, events: readonly OverviewEvent[]): number | null {
+  const kind = BEGINNINGS[code];
+  // For the leader, the latest event of any node is relevant, but only if it says that there is none.
+  const last = SHARED.includes(topic)
+    ? events.find((event) => event.kind === kind)
+    : events.find((event) => event.kind === kind && event.node === node && event.about === peer);
+  return last === undefined || last.about !== peer ? null : last.time;
 }

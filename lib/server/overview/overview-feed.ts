@@ -2,14 +2,13 @@ import { performance } from 'node:perf_hooks';
 import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Requests } from '../../node/api/requests.ts';
-import type { NodeOverview } from '../../node/overview/node-overview.ts';
-import { type Figure, FIGURES, KEPT_SECONDS, type Recorder } from '../../node/overview/recorder.ts';
+import { type Figure, FIGURES, KEPT_SECONDS, type Recorder } from '../../node/telemetry/recorder.ts';
+import type { Telemetry } from '../../node/telemetry/telemetry.ts';
 import { JSON_TYPE } from '../http/content-types.ts';
 import { errorReply, jsonReply, type Reply } from '../http/http-reply.ts';
 import type { Route } from '../http/http-routes.ts';
 import type { ClientTable } from './client-table.ts';
-import { makeOverview } from './make-overview.ts';
-import { OverviewFindings } from './overview-findings.ts';
+import { makeOverview, OverviewFindings } from './make-overview.ts';
 import type {
   Overview,
   OverviewEvent,
@@ -37,7 +36,7 @@ interface Made {
  */
 export class OverviewFeed {
   readonly #node: Requests;
-  readonly #overview: NodeOverview;
+  readonly #telemetry: Telemetry;
   readonly #clients: ClientTable;
   readonly #findings = new OverviewFindings();
   readonly #watchers = new Set<(message: Buffer) => void>();
@@ -47,9 +46,9 @@ export class OverviewFeed {
   /** Set while a change of the leader waits to be reported. */
   #news: NodeJS.Timeout | null = null;
 
-  constructor(node: Requests, overview: NodeOverview, clients: ClientTable) {
+  constructor(node: Requests, telemetry: Telemetry, clients: ClientTable) {
     this.#node = node;
-    this.#overview = overview;
+    this.#telemetry = telemetry;
     this.#clients = clients;
   }
 
@@ -63,8 +62,8 @@ export class OverviewFeed {
   async history(): Promise<string> {
     await this.#warmUp();
     const { events } = this.#make();
-    this.#overview.catchUp();
-    return JSON.stringify(overviewHistory(this.#node.id, this.#overview.recorder, events));
+    this.#telemetry.catchUp();
+    return JSON.stringify(overviewHistory(this.#node.id, this.#telemetry.recorder, events));
   }
 
   /**
@@ -109,8 +108,8 @@ export class OverviewFeed {
 
   #message(): Buffer {
     const { overview } = this.#make();
-    this.#overview.catchUp();
-    const { recorder } = this.#overview;
+    this.#telemetry.catchUp();
+    const { recorder } = this.#telemetry;
     const newest = { time: recorder.newestMs, figures: newestFigures(recorder) };
     const message: OverviewMessage = { type: 'overview', overview, newest };
     return Buffer.from(JSON.stringify(message));
@@ -121,10 +120,10 @@ export class OverviewFeed {
     const leader = this.#node.leader?.id;
     const made = this.#made;
     if (made !== null && now - made.atMs < EVERY_MS - PAUSE_MS && made.leader === leader) return made;
-    this.#overview.known.look();
+    this.#telemetry.known.look();
     const [overview, events] = makeOverview({
       status: this.#node.status(),
-      overview: this.#overview,
+      telemetry: this.#telemetry,
       findings: this.#findings,
       clients: this.#clients.look(),
       merged: this.#node.merged?.() ?? null,
@@ -138,7 +137,7 @@ export class OverviewFeed {
   async #warmUp(): Promise<void> {
     if (this.#clients.isWatched) return;
     this.#clients.watch();
-    this.#overview.known.look();
+    this.#telemetry.known.look();
     await delay(FIRST_LOOK_MS);
   }
 }

@@ -1,9 +1,8 @@
-import type { IncomingMessage } from 'node:http';
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { errorReply, type Reply } from '../http/http-reply.ts';
 import type { Request } from '../http/http-request.ts';
 import type { Route } from '../http/http-routes.ts';
 import type { PageFile } from './page-files.ts';
-import { wantsPage } from './wants-page.ts';
 
 /** The path of the dashboard. */
 const PAGE_PATH = '/ui/';
@@ -80,4 +79,12 @@ function fileReply(file: PageFile | undefined, { incoming }: Request): Reply {
     body: file.gzipped,
     headers: { ...headers, 'content-encoding': 'gzip' },
   };
+}
+
+/**
+ * Whether a person reads the answer in a browser. Some programs also accept `text/html`, and plain text is better for
+ * text browsers.
+ */
+export function wantsPage({ accept = '', 'user-agent': agent = '' }: IncomingHttpHeaders): boolean {
+  return /(^|,)\s*text\/html\b/i.test(accept) && agent.startsWith('Mozilla/');
 }

@@ -1,8 +1,7 @@
+import { ChangeOp, ChangeReader, recordEnd } from '../../../lib/merge/record.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';
 import { MergedKind } from '../../../protocol/machines/merged.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { ChangeOp, ChangeReader } from '../../../lib/merge/change-record.ts';
-import { recordEnd } from '../../../lib/merge/record.ts';
 
 interface Written {
   readonly dot: string;

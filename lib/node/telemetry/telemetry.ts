@@ -1,18 +1,23 @@
-import type { NodeSummary } from '../../../protocol/peer/peer-summary.ts';
+import type { EventKind, NodeEvent, NodeSummary } from '../../../protocol/peer/peer-summary.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { MembersView } from '../members/members-view.ts';
 import type { DescribedNode } from '../status/described-node.ts';
 import type { NodeView } from '../status/node-view.ts';
-import { EventLog } from './event-log.ts';
-import { KnownNodes, type KnownNodesParts, type KnownSummary } from './known-nodes.ts';
 import { type Measured, Recorder } from './recorder.ts';
-import { SUMMARY_EVERY_MS, SummarySender } from './summary-sender.ts';
+import {
+  KnownNodes,
+  type KnownNodesParts,
+  type KnownSummary,
+  SUMMARY_EVERY_MS,
+  SummarySender,
+} from './summaries.ts';
 
 type ViewedNode = DescribedNode & KnownNodesParts & { readonly view: NodeView };
 
 /** Another node, as this one knows it. */
-export interface KnownNode {
+interface KnownNode {
   /** The node's latest description of itself; null if there is no recent one. */
   readonly summary: NodeSummary | null;
   /** How many committed entries the node had not applied according to its latest summary; null if that is not known. */
@@ -25,7 +30,7 @@ export interface KnownNode {
  * All that a node knows about the cluster without asking: its own state, the summaries of the others, recent events,
  * and the figures of the last minutes.
  */
-export class NodeOverview {
+export class Telemetry {
   readonly events: EventLog;
   readonly recorder: Recorder;
   readonly known: KnownNodes;
@@ -204,7 +209,7 @@ function votersOf({ config }: Pick<RaftCore, 'config'>): string {
 const KNOWN_OTHERWISE: readonly string[] = ['LEADS', 'FOLLOWS'];
 
 /** Returns the current figures of a node, and forgets the durations of its writes so far. */
-export function measureNode(node: DescribedNode): Measured {
+function measureNode(node: DescribedNode): Measured {
   const { admission, applier, core, health, pipeline, reads, space, state } = node;
   return {
     writes: state.frames,
@@ -216,4 +221,43 @@ export function measureNode(node: DescribedNode): Measured {
     lastIndex: core.lastIndex,
     diskFreeBytes: space.freeBytes,
   };
+}
+
+/** Number of events kept of each kind. A kind that floods the log thus does not push out the others. */
+const KEPT = 30;
+/** If an event is repeated within this time, it is counted and not listed again. */
+const REPEAT_MS = 60_000;
+const REPEATED: readonly EventKind[] = ['connection', 'refusal', 'login', 'reload'];
+
+/** Remembers the recent events of a node, for people who ask later. */
+export class EventLog {
+  readonly #runtime: Pick<Runtime, 'wallNow'>;
+  readonly #events = new Map<EventKind, NodeEvent[]>();
+  #version = 0;
+
+  constructor(runtime: Pick<Runtime, 'wallNow'>) {
+    this.#runtime = runtime;
+  }
+
+  /** Increases with each change. */
+  get version(): number {
+    return this.#version;
+  }
+
+  /** @param about the other node that the event concerns, if there is one */
+  add(kind: EventKind, text: string, about?: NodeId): void {
+    this.#version++;
+    const time = Math.round(this.#runtime.wallNow());
+    let events = this.#events.get(kind);
+    if (events === undefined) this.#events.set(kind, (events = []));
+    const at = REPEATED.includes(kind) ? events.findLastIndex((event) => event.text === text) : -1;
+    const [repeated] = at !== -1 && time - events[at]!.time < REPEAT_MS ? events.splice(at, 1) : [];
+    events.push({ time, kind, text, about, times: 1 + (repeated?.times ?? 0) });
+    if (events.length > KEPT) events.shift();
+  }
+
+  /** Returns the remembered events, oldest first. */
+  list(): NodeEvent[] {
+    return [...this.#events.values()].flat().sort((a, b) => a.time - b.time);
+  }
 }

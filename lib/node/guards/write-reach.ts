@@ -1,10 +1,9 @@
+import type { NodeSummary } from '../../../protocol/peer/peer-summary.ts';
 import { canElect, canWrite } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { KnownNodes } from './known-nodes.ts';
 import type { Logger } from '../../util/logger.ts';
-import type { Hibernation } from '../guards/hibernation.ts';
-import type { Liveness } from '../guards/liveness.ts';
+import type { Hibernation, Liveness } from '../peers/liveness.ts';
 
 /** Election timeouts between two transfers, so that the next leader has time to reach the others. */
 const PAUSE = 10;
@@ -14,7 +13,10 @@ export interface WriteReachParts {
   readonly core: Pick<RaftCore, 'role' | 'config' | 'transferring' | 'transfer'>;
   readonly liveness: Pick<Liveness, 'canVote'>;
   readonly hibernation: Pick<Hibernation, 'knowsIfLive'>;
-  readonly overview: { readonly known: KnownNodes };
+  /** What the other nodes say about their connections. */
+  readonly telemetry: {
+    readonly known: { look(): void; of(id: NodeId): { summary: NodeSummary; atMs: number } | undefined };
+  };
   readonly electionTimeoutMs: number;
   readonly logger: Logger;
 }
@@ -39,7 +41,7 @@ export class WriteReach {
   /** Called in each turn, so it must be cheap. */
   turn(now: number): void {
     if (now < this.#checkDueMs) return;
-    const { core, electionTimeoutMs, hibernation, liveness, logger, overview } = this.#parts;
+    const { core, electionTimeoutMs, hibernation, liveness, logger, telemetry } = this.#parts;
     this.#checkDueMs = now + electionTimeoutMs / 4;
     if (core.role !== 'leader' || canWrite(core.config, (id) => liveness.canVote(id))) {
       this.#sinceMs = Infinity;
@@ -48,7 +50,7 @@ export class WriteReach {
     this.#sinceMs = Math.min(this.#sinceMs, now);
     // The connections may have been lost only just now, or may still be in the making.
     if (now - this.#sinceMs < electionTimeoutMs || now < this.#handOverDueMs || core.transferring) return;
-    overview.known.look();
+    telemetry.known.look();
     const target = core.config.voters.find((id) => this.#canLead(id));
     if (target === undefined || !hibernation.knowsIfLive(target)) return;
     this.#handOverDueMs = now + PAUSE * electionTimeoutMs;
@@ -71,7 +73,7 @@ export class WriteReach {
    */
   #areConnected(id: NodeId, other: NodeId): boolean {
     const { id: own, liveness } = this.#parts;
-    const { known } = this.#parts.overview;
+    const { known } = this.#parts.telemetry;
     if (known.of(id)?.summary.connected.includes(other) !== true) return false;
     if (other === own || liveness.canVote(other)) return true;
     const heard = known.of(other);

@@ -1,11 +1,10 @@
 // How nodes describe themselves to each other: who is asked, and when something is sent.
 import t from 'tap';
-import { EventLog } from '../../../lib/node/overview/event-log.ts';
-import { KnownNodes, type KnownNodesParts } from '../../../lib/node/overview/known-nodes.ts';
-import { SummarySender } from '../../../lib/node/overview/summary-sender.ts';
+import { KnownNodes, type KnownNodesParts, SummarySender } from '../../../lib/node/telemetry/summaries.ts';
+import { EventLog } from '../../../lib/node/telemetry/telemetry.ts';
 import { PeerKind } from '../../../protocol/constants.ts';
-import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import {
   decodeSummary,
   decodeWatch,

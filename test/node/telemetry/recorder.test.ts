@@ -1,6 +1,6 @@
 import t from 'tap';
 import { RecentLatency } from '../../../lib/node/loop/latency.ts';
-import { KEPT_SECONDS, type Measured, Recorder } from '../../../lib/node/overview/recorder.ts';
+import { KEPT_SECONDS, type Measured, Recorder } from '../../../lib/node/telemetry/recorder.ts';
 import { ManualRuntime } from '../support/snapshot-rig.ts';
 
 /** A recorder whose node has a turn whenever the test says so. */

@@ -1,6 +1,6 @@
 import t from 'tap';
 import type { RaftCore } from '../../../lib/core/raft-core.ts';
-import { Hibernation } from '../../../lib/node/guards/hibernation.ts';
+import { Hibernation } from '../../../lib/node/peers/liveness.ts';
 import { TurnLoop } from '../../../lib/node/loop/turn-loop.ts';
 import { ManualRuntime, settle } from '../support/snapshot-rig.ts';
 
