@@ -1,3 +1,4 @@
+import { RELEASE_2 } from '../../protocol/machines/operation.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { StateMachine } from './state-machine.ts';
 
@@ -20,12 +21,7 @@ export const QUORUMS = 'quorums';
  */
 export const MERGED = 'merged-data';
 
-/**
- * Everything in which replicas of this release differ from those of 0.1.0: one name for all new operations and fields,
- * in every machine that lists it in its `features` (docs/internals/parts.md, "A new operation or field"). The next
- * release adds a name of its own, and this one stays.
- */
-export const RELEASE_2 = 'release-2';
+export { RELEASE_2 };
 
 /** Whether a command for which `featureOf` has returned `feature` exists only since `RELEASE_2`. */
 export function isSinceRelease2(feature: string | null): boolean {

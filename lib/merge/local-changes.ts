@@ -3,12 +3,12 @@ import { Status } from '../../protocol/constants.ts';
 import {
   MAX_MERGED_KEY_BYTES,
   MAX_MERGED_NAME_BYTES,
-  MAX_MERGED_VALUE_BYTES,
+  Merged,
   MergedKind,
   MergedOp,
 } from '../../protocol/machines/merged.ts';
 import { writeValue } from '../../protocol/msgpack/msgpack.ts';
-import { CommandFields } from '../bytes/command-fields.ts';
+import { CommandReader, type Slot } from '../bytes/command-reader.ts';
 import { writeBool, writeNil, writeText } from '../bytes/msgpack-in-place.ts';
 import type { ChangeTaker, MergedState } from './change-taker.ts';
 import { CONTAINER_BYTES } from './merged-store.ts';
@@ -17,29 +17,29 @@ import type { Replica } from './replicas.ts';
 import type { Version } from './versions.ts';
 
 const MAX_TOTAL = BigInt(Number.MAX_SAFE_INTEGER);
+const NO_VALUE = new Uint8Array(0);
 
 /**
- * Carries out the commands of clients. Each command becomes a change record, which is then applied like one from
+ * Carries out the commands that `Merged` declares. Each command becomes a change record, which is then applied like one from
  * another node.
- *
- * | command | answer |
- * |---|---|
- * | [add, counter, n?] | the new value, as far as this node knows · limit: it would leave ±(2^53 − 1) |
- * | [setAdd, set, member] | whether the member is new |
- * | [setRemove, set, member] | whether it was there |
- * | [mapPut, map, key, value] | nil |
- * | [mapDelete, map, key] | whether the key was there |
  */
 export class LocalChanges {
   readonly #state: MergedState;
   readonly #taker: ChangeTaker;
   readonly #replica: () => Replica;
   readonly #maxBytes: number;
-  readonly #fields = new CommandFields();
   readonly #name = Buffer.alloc(MAX_MERGED_NAME_BYTES);
   #nameEnd = 0;
   readonly #key = Buffer.alloc(MAX_MERGED_KEY_BYTES);
   #keyEnd = 0;
+  readonly #command = new CommandReader(Merged);
+  readonly #given = {
+    name: this.#command.slot('name').copyTo(this.#name, 0),
+    key: this.#command.slot('key').copyTo(this.#key, 0),
+    member: this.#command.slot('member').copyTo(this.#key, 0),
+    value: this.#command.slot('value'),
+    by: this.#command.slot('by'),
+  };
   /** Shows the last change. */
   readonly #reader = new ChangeReader();
   /**
@@ -66,39 +66,32 @@ export class LocalChanges {
     answer: ByteWriter,
     changes: ByteWriter,
   ): number {
-    const fields = this.#fields;
-    const op = fields.begin(bytes, start, end);
-    this.#nameEnd = fields.text('name', MAX_MERGED_NAME_BYTES, this.#name, 0);
-    if (op === MergedOp.add) {
-      const by = fields.has() ? fields.integer('number to add') : 1;
-      return fields.end() ? this.#add(by, answer, changes) : refuse(answer, fields.problem);
+    const op = this.#command.command(bytes, start, end);
+    const { name, key, member, value, by } = this.#given;
+    this.#nameEnd = name.end;
+    switch (op) {
+      case MergedOp.add:
+        return this.#add(by.number, answer, changes);
+      case MergedOp.setAdd: {
+        const versions = this.#select(MergedKind.set, member);
+        if (!this.#put(MergedKind.set, versions, NO_VALUE, timeMs, changes)) return full(answer);
+        writeBool(answer, versions.length === 0);
+        return Status.ok;
+      }
+      case MergedOp.mapPut: {
+        const versions = this.#select(MergedKind.map, key);
+        if (!this.#put(MergedKind.map, versions, bytes.subarray(value.start, value.end), timeMs, changes))
+          return full(answer);
+        writeNil(answer);
+        return Status.ok;
+      }
+      case MergedOp.setRemove:
+        return this.#delete(MergedKind.set, member, answer, changes);
+      case MergedOp.mapDelete:
+        return this.#delete(MergedKind.map, key, answer, changes);
+      default:
+        return this.#command.refuse(answer);
     }
-    const isMap = op === MergedOp.mapPut || op === MergedOp.mapDelete;
-    const isPut = op === MergedOp.setAdd || op === MergedOp.mapPut;
-    if (!isMap && op !== MergedOp.setAdd && op !== MergedOp.setRemove)
-      return refuse(answer, fields.problem || 'Unknown command.');
-    this.#keyEnd = fields.text(isMap ? 'key' : 'member', MAX_MERGED_KEY_BYTES, this.#key, 0);
-    fields.valueStart = fields.valueEnd = 0;
-    if (op === MergedOp.mapPut) fields.value('value', MAX_MERGED_VALUE_BYTES);
-    if (!fields.end()) return refuse(answer, fields.problem);
-    const { store } = this.#state;
-    const kind = isMap ? MergedKind.map : MergedKind.set;
-    store.select(kind, this.#name, 0, this.#nameEnd);
-    const versions = store.versions(this.#key, 0, this.#keyEnd);
-    const had = versions.length > 0;
-    if (isPut) {
-      const { valueStart, valueEnd } = fields;
-      const replaced = versions.reduce((bytes, version) => bytes + version.end - version.start, 0);
-      const more = had ? -replaced : this.#nameEnd + this.#keyEnd;
-      if (this.#isFull(more + valueEnd - valueStart)) return full(answer);
-      this.#change(kind, ChangeOp.put, changes, () => {
-        writeKeyChange(changes, timeMs, this.#key, 0, this.#keyEnd, versions);
-        changes.bytes(bytes, valueStart, valueEnd);
-      });
-    } else if (had) this.#remove(kind, versions, changes);
-    if (op === MergedOp.mapPut) writeNil(answer);
-    else writeBool(answer, isPut ? !had : had);
-    return Status.ok;
   }
 
   /**
@@ -180,6 +173,40 @@ export class LocalChanges {
     store.setSums(sums);
   }
 
+  /** Makes a key or member of the current name the current one, and returns its versions. */
+  #select(kind: MergedKind, key: Slot): readonly Version[] {
+    const { store } = this.#state;
+    this.#keyEnd = key.end;
+    store.select(kind, this.#name, 0, this.#nameEnd);
+    return store.versions(this.#key, 0, this.#keyEnd);
+  }
+
+  /** Replaces the versions of the current key. Returns false if there is no room. */
+  #put(
+    kind: MergedKind,
+    versions: readonly Version[],
+    value: Uint8Array,
+    timeMs: number,
+    changes: ByteWriter,
+  ): boolean {
+    const replaced = versions.reduce((bytes, version) => bytes + version.end - version.start, 0);
+    const more = versions.length > 0 ? -replaced : this.#nameEnd + this.#keyEnd;
+    if (this.#isFull(more + value.length)) return false;
+    this.#change(kind, ChangeOp.put, changes, () => {
+      writeKeyChange(changes, timeMs, this.#key, 0, this.#keyEnd, versions);
+      changes.bytes(value);
+    });
+    return true;
+  }
+
+  #delete(kind: MergedKind, key: Slot, answer: ByteWriter, changes: ByteWriter): number {
+    const versions = this.#select(kind, key);
+    const had = versions.length > 0;
+    if (had) this.#remove(kind, versions, changes);
+    writeBool(answer, had);
+    return Status.ok;
+  }
+
   #remove(kind: MergedKind, versions: readonly Version[], changes: ByteWriter): void {
     this.#change(kind, ChangeOp.remove, changes, () => {
       writeKeyChange(changes, 0, this.#key, 0, this.#keyEnd, versions);
@@ -206,9 +233,4 @@ export class LocalChanges {
 function full(answer: ByteWriter): number {
   writeText(answer, 'There is too much merged data: remove some, or give the nodes more room for it.');
   return Status.limit;
-}
-
-function refuse(answer: ByteWriter, problem: string): number {
-  writeText(answer, problem);
-  return Status.badCommand;
 }

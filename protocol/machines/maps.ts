@@ -1,4 +1,16 @@
-import { data, flag, integer, list, lock, optional, pageFields, text, time, value } from './fields.ts';
+import {
+  data,
+  type Field,
+  flag,
+  integer,
+  list,
+  lock,
+  optional,
+  pageFields,
+  text,
+  time,
+  value,
+} from './fields.ts';
 import {
   type Fields,
   type Operation,
@@ -66,6 +78,12 @@ const changes = data('changes', {
   help: 'in JSON: [{"map","key","value","ttlMs"}], or with "delete":true in place of the value',
   of: [text('map'), key, optional(value()), ttlMs, optional(flag('delete'))],
 });
+/** The arrays that the conditions and changes of a transaction are on the wire. */
+export const TRANSACTION_STEPS: Readonly<Record<'condition' | 'put' | 'deletion', readonly Field[]>> = {
+  condition: [name, key, integer('ifRevision')],
+  put: [name, key, value(), ttlMs],
+  deletion: [name, key],
+};
 const notFound = 'the map {name} has no key {key}';
 
 export const Maps: Operations<keyof typeof MapOp> = operations(

@@ -40,6 +40,7 @@ const by = optional(
 const member = text('member', { max: MAX_MERGED_KEY_BYTES, help: 'the member, a text' });
 const key = text('key', { max: MAX_MERGED_KEY_BYTES, help: 'the key' });
 const kind = text('kind', { choices: Object.keys(MergedKind), help: 'what it is' });
+const kindNumber = integer('kindNumber', { min: MergedKind.counter, max: MergedKind.map });
 const namesPage = pageFields('name', MAX_MERGED_NAME_BYTES);
 const noMember = 'there is no {member} in {name}, as far as this node knows';
 const noKey = 'there is no {key} in {name}, as far as this node knows';
@@ -83,6 +84,7 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
     setRemove: write([set, member], {
       summary: 'remove a member from a set',
       help: 'Removes a member from a set. Exit status 1 if the node does not have it.',
+      makesRoom: true,
       answers: flag('deleted'),
       notFound: noMember,
       text: 'removed',
@@ -128,6 +130,7 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
     mapDelete: write([map, key], {
       summary: 'delete a key of a map',
       help: 'Deletes a key of a map. Exit status 1 if the node does not have it.',
+      makesRoom: true,
       answers: flag('deleted'),
       notFound: noKey,
       text: 'deleted',
@@ -143,7 +146,8 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
       http: 'GET /v1/merged/maps/:name',
       command: 'merged entries <name> [prefix]',
     }),
-    names: read([optional(kind, 'counter'), ...namesPage], {
+    names: read([kindNumber, ...namesPage], {
+      takes: [optional(kind, 'counter'), ...namesPage],
       summary: 'list counters, sets or maps',
       help: 'Prints one line for each name: its value or size, tab, name.',
       variants: byKind('counters', 'sets', 'maps'),
@@ -170,7 +174,7 @@ function byKind(...names: readonly OfKind[]): NonNullable<Declaration['variants'
 }
 
 function namesOf(of: MergedKindName, fact: string): Declared {
-  return read([optional(integer('kindNumber'), MergedKind[of]), ...namesPage], {
+  return read([optional(kindNumber, MergedKind[of]), ...namesPage], {
     summary: `list the ${of}s`,
     op: MergedOp.names,
     takes: namesPage,

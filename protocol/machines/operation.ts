@@ -6,6 +6,13 @@ import type { Field, Shape } from './fields.ts';
  * it. docs/internals/parts.md shows how to add an operation.
  */
 
+/**
+ * Everything in which replicas of this release differ from those of 0.1.0: one name for all new operations and fields,
+ * in every machine that lists it in its `features` (docs/internals/parts.md, "What replicas must agree on"). The next
+ * release adds a name of its own, and this one stays.
+ */
+export const RELEASE_2 = 'release-2';
+
 /** The fields of a request, by name. `FieldType` says what they hold. */
 export type Fields = Readonly<Record<string, unknown>>;
 

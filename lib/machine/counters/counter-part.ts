@@ -11,12 +11,13 @@ import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
-import { writeArrayHeader, writeNil, writeText, writeUint } from '../../bytes/msgpack-in-place.ts';
+import { writeArrayHeader, writeUint } from '../../bytes/msgpack-in-place.ts';
+import { CommandReader } from '../../bytes/command-reader.ts';
 import type { MachinePart } from '../combined/machine-part.ts';
 import { RELEASE_2 } from '../features.ts';
-import { CommandReader } from '../shared/command-reader.ts';
 import { listNames } from '../shared/list-names.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
+import { refuseWith } from '../shared/refusals.ts';
 
 /** Limit for the size of all names and values. It affects results, so it must never change. */
 const MAX_BYTES: number = 256 * 1024 ** 2;
@@ -31,6 +32,11 @@ const NOTHING = new Uint8Array(0);
  */
 const FORMAT = 2;
 const FORMAT_WITHOUT_TIMES = 1;
+/** What `add` has answered since version 0.1.0, whose clients know no codes. Other operations answer with the code. */
+const FIRST_SENTENCES = {
+  counterOverflow: 'A counter holds whole numbers up to 2^53 - 1, and the sum would be beyond that.',
+  tooManyCounters: 'There are too many counters.',
+} as const;
 
 class CounterStore {
   readonly store = new KeyedStore();
@@ -81,20 +87,16 @@ export class CounterPart implements MachinePart {
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta?: ChangeMeta): number {
     // Programs that call this themselves have never had to give a time.
     const nowMs = meta?.timeMs ?? 0;
-    const op = this.#reader.command(bytes, start, end);
-    if (op < 0) return this.#reader.refuse(out);
-    const { values, ends } = this.#counters;
-    // The tick that deletes it may still be to come. A limit for each second must not count into the next one.
-    if (ends.count > 0 && (this.#find(ends) ?? Infinity) <= nowMs) this.#delete();
-    if (op !== CounterOp.delete) return this.#add(out, op === CounterOp.addExpiring ? nowMs : null);
-    const value = this.#find(values);
-    if (value === null) {
-      writeNil(out);
-      return Status.notFound;
+    switch (this.#reader.command(bytes, start, end)) {
+      case CounterOp.add:
+        return this.#add(out, nowMs);
+      case CounterOp.addExpiring:
+        return this.#addExpiring(out, nowMs);
+      case CounterOp.delete:
+        return this.#remove(out, nowMs);
+      default:
+        return this.#reader.refuse(out);
     }
-    this.#delete();
-    writeValue(out, value);
-    return Status.ok;
   }
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
@@ -162,28 +164,52 @@ export class CounterPart implements MachinePart {
     }
   }
 
-  /** `nowMs` is null unless the command has a time to live. */
-  #add(out: ByteWriter, nowMs: number | null): number {
+  #add(out: ByteWriter, nowMs: number): number {
+    const sum = this.#sum(nowMs);
+    writeValue(out, typeof sum === 'number' ? sum : FIRST_SENTENCES[sum]);
+    return typeof sum === 'number' ? Status.ok : Status.limit;
+  }
+
+  #addExpiring(out: ByteWriter, nowMs: number): number {
+    const sum = this.#sum(nowMs);
+    if (typeof sum !== 'number') return refuseWith(out, Status.limit, sum);
+    writeArrayHeader(out, 2);
+    writeValue(out, sum);
+    writeUint(out, (this.#find(this.#counters.ends) ?? this.#endAt(nowMs + this.#ttl.number)) - nowMs);
+    return Status.ok;
+  }
+
+  #remove(out: ByteWriter, nowMs: number): number {
+    this.#expire(nowMs);
+    const value = this.#find(this.#counters.values);
+    writeValue(out, value);
+    if (value === null) return Status.notFound;
+    this.#delete();
+    return Status.ok;
+  }
+
+  /** Adds `by` to the counter, and returns its new value, or the code of a refusal. */
+  #sum(nowMs: number): number | keyof typeof FIRST_SENTENCES {
+    this.#expire(nowMs);
     const { values } = this.#counters;
     const { start, end } = this.#name;
     const isNew = !values.touch(this.#key, start, end);
     const value = (isNew ? 0 : numberOf(values)) + this.#by.number;
-    if (!Number.isSafeInteger(value)) {
-      writeText(out, 'A counter holds whole numbers up to 2^53 - 1, and the sum would be beyond that.');
-      return Status.limit;
-    }
-    if (isNew && values.bytes + end - start + NUMBER_BYTES > MAX_BYTES) {
-      writeText(out, 'There are too many counters.');
-      return Status.limit;
-    }
+    if (!Number.isSafeInteger(value)) return 'counterOverflow';
+    if (isNew && values.bytes + end - start + NUMBER_BYTES > MAX_BYTES) return 'tooManyCounters';
     if (isNew) values.set(this.#key, start, end, NOTHING, 0, 0);
     values.entry.page.setFloat64(values.entry.headAt, value, true);
     this.#adds++;
-    if (nowMs !== null) writeArrayHeader(out, 2);
-    writeValue(out, value);
-    if (nowMs !== null)
-      writeUint(out, (this.#find(this.#counters.ends) ?? this.#endAt(nowMs + this.#ttl.number)) - nowMs);
-    return Status.ok;
+    return value;
+  }
+
+  /**
+   * Deletes the counter if its time is over. The tick that does so may still be to come, and a limit for each second must
+   * not count into the next one.
+   */
+  #expire(nowMs: number): void {
+    const { ends } = this.#counters;
+    if (ends.count > 0 && (this.#find(ends) ?? Infinity) <= nowMs) this.#delete();
   }
 
   /** Lets the counter expire, and returns `endMs`. */

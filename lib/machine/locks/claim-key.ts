@@ -1,6 +1,6 @@
 import { viewOf } from '../../../protocol/byte-writer.ts';
 import { MAX_LOCK_NAME_BYTES, MAX_LOCK_OWNER_BYTES } from '../../../protocol/machines/locks.ts';
-import type { CommandReader, Slot } from '../shared/command-reader.ts';
+import type { CommandReader, Slot } from '../../bytes/command-reader.ts';
 
 /** Space before a key for the time at which its claim expires. */
 export const TIME_BYTES = 8;

@@ -11,7 +11,7 @@ import type { MachinePart } from '../combined/machine-part.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { writeBool, writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
 import { RELEASE_2 } from '../features.ts';
-import { CommandReader } from '../shared/command-reader.ts';
+import { CommandReader } from '../../bytes/command-reader.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
 import { ClaimKey, ZERO_IN_NAME } from './claim-key.ts';
 import { LockQueries, writeClaim } from './lock-queries.ts';
@@ -104,15 +104,22 @@ export class LockPart implements MachinePart, LockHolders {
     const op = this.#reader.command(bytes, start, end);
     if (op < 0) return this.#reader.refuse(out);
     if (!this.#key.complete(this.#slots[0], this.#slots[1])) return this.#reader.refuse(out, ZERO_IN_NAME);
-    if (op === LockOp.acquire) return this.#acquire(bytes, out, meta);
-    if (op === LockOp.release) return this.#release(out, meta);
-    const table = this.#table;
-    table.settle(this.#key);
-    if (!table.findClaim(this.#key) || table.claim.vanished) return notFound(out);
-    if (op === LockOp.renew) return this.#prolong(this.#ttl.number, out, meta.timeMs);
-    // A client that has repeated its request at another node may hold the lock by now, or wait for it there.
-    const isAsItWas = table.claim.token === 0 && table.claim.endMs === this.#endMs.number;
-    return isAsItWas ? this.#release(out, meta) : notFound(out);
+    switch (op) {
+      case LockOp.acquire:
+        return this.#acquire(bytes, out, meta);
+      case LockOp.release:
+        return this.#release(out, meta);
+      case LockOp.renew:
+        return this.#findClaim() ? this.#prolong(this.#ttl.number, out, meta.timeMs) : notFound(out);
+      case LockOp.withdraw: {
+        // A client that has repeated its request at another node may hold the lock by now, or wait for it there.
+        const { claim } = this.#table;
+        const isAsItWas = this.#findClaim() && claim.token === 0 && claim.endMs === this.#endMs.number;
+        return isAsItWas ? this.#release(out, meta) : notFound(out);
+      }
+      default:
+        return this.#reader.refuse(out);
+    }
   }
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
@@ -172,6 +179,13 @@ export class LockPart implements MachinePart, LockHolders {
     } finally {
       await reader.close();
     }
+  }
+
+  /** Selects the claim of the command. Returns false if it has ended. */
+  #findClaim(): boolean {
+    const table = this.#table;
+    table.settle(this.#key);
+    return table.findClaim(this.#key) && !table.claim.vanished;
   }
 
   #acquire(bytes: Uint8Array, out: ByteWriter, { revision, timeMs }: ChangeMeta): number {

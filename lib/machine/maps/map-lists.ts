@@ -3,8 +3,7 @@ import type { KeyRange } from '../../bytes/keyed/keyed-cursor.ts';
 import { prefixRange } from '../../bytes/keyed/prefix-range.ts';
 import { writeArrayHeader, writeNil, writeStrBytes, writeUint } from '../../bytes/msgpack-in-place.ts';
 import { writePage } from '../../bytes/write-list.ts';
-import type { CommandReader, Slot } from '../shared/command-reader.ts';
-import { limitOf } from '../shared/list-names.ts';
+import { type CommandReader, limitOf, type Slot } from '../../bytes/command-reader.ts';
 import { type EntryKey, TIME_BYTES } from './entry-key.ts';
 import type { MapEntries } from './map-entries.ts';
 

@@ -1,25 +1,33 @@
 import { ByteWriter, getU64 } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { MAP_OPS, MapOp, Maps } from '../../../protocol/machines/maps.ts';
-import type { MachinePart } from '../combined/machine-part.ts';
-import type { LockHolders } from '../locks/lock-part.ts';
+import {
+  MAP_OPS,
+  MapOp,
+  Maps,
+  MAX_TRANSACTION_STEPS,
+  TRANSACTION_STEPS,
+} from '../../../protocol/machines/maps.ts';
+import { MAX_LOCK_NAME_BYTES } from '../../../protocol/machines/locks.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import {
   arrayLength,
   headerBytes,
+  msgpackEnd,
   readUint,
+  strLength,
   writeArrayHeader,
   writeNil,
   writeStrBytes,
   writeText,
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
+import { CommandReader, type Slot } from '../../bytes/command-reader.ts';
+import type { MachinePart } from '../combined/machine-part.ts';
+import type { LockHolders } from '../locks/lock-part.ts';
 import { RELEASE_2 } from '../features.ts';
-import { CommandReader } from '../shared/command-reader.ts';
 import { listNames } from '../shared/list-names.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
 import { EntryKey, TIME_BYTES, ZERO_IN_NAME } from './entry-key.ts';
-import { ANY_REVISION, MapChange, NO_VALUE, readLock } from './map-change.ts';
 import { MapEntries } from './map-entries.ts';
 import { countKeys, listEntries, rangeOf, writeEnd } from './map-lists.ts';
 import { RecentChanges } from './recent-changes.ts';
@@ -82,7 +90,6 @@ export class MapPart implements MachinePart {
   readonly heapBytes: number = 0;
   readonly ops: readonly [number, number] = MAP_OPS;
   readonly #key = new EntryKey();
-  readonly #change = new MapChange(this.#key);
   readonly #reader = new CommandReader(Maps);
   readonly #name = this.#reader.slot('name').copyTo(this.#key.bytes, TIME_BYTES);
   readonly #keyInMap = this.#reader.slot('key').copyTo(this.#key.bytes, this.#name);
@@ -93,7 +100,12 @@ export class MapPart implements MachinePart {
   readonly #ifLock = this.#reader.slot('ifLock');
   readonly #after = this.#reader.slot('after');
   readonly #position = this.#reader.slot('position');
-  readonly #steps = [this.#reader.slot('conditions'), this.#reader.slot('changes')] as const;
+  readonly #conditions = this.#reader.slot('conditions');
+  readonly #steps = this.#reader.slot('changes');
+  /** These read a step of a transaction into the slots of a put or a deletion. */
+  readonly #readCondition = this.#reader.arrayOf(TRANSACTION_STEPS.condition);
+  readonly #readPut = this.#reader.arrayOf(TRANSACTION_STEPS.put);
+  readonly #readDeletion = this.#reader.arrayOf(TRANSACTION_STEPS.deletion);
   /** Until all nodes know `ifLock`, all of them refuse it. */
   #takesLock = false;
   #entries = new MapEntries();
@@ -121,8 +133,7 @@ export class MapPart implements MachinePart {
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
     if (this.#reader.makesRoom(bytes, start, end)) return true;
-    const isTransaction = this.#reader.command(bytes, start, end) === MapOp.transact;
-    return isTransaction && this.#change.check(bytes, ...this.#steps) === '' && this.#change.putBytes === 0;
+    return this.#reader.command(bytes, start, end) === MapOp.transact && this.#putBytes(bytes) === 0;
   }
 
   activate(feature: string): void {
@@ -147,28 +158,44 @@ export class MapPart implements MachinePart {
     const op = reader.command(bytes, start, end);
     if (op < 0) return reader.refuse(out);
     if (!this.#takesLock && namesLock(bytes, start, end)) return reader.refuse(out, NO_LOCKS);
-    const problem = op === MapOp.transact ? this.#change.check(bytes, ...this.#steps) : this.#completeKey(op);
-    if (problem !== '') return reader.refuse(out, problem);
-    const status = this.#ifLock.isGiven ? this.#checkLock(bytes, out) : Status.ok;
-    if (status !== Status.ok) return status;
-    if (op === MapOp.transact) return this.#transact(bytes, out, meta);
-    return op === MapOp.clear ? this.#clear(out, meta) : this.#changeOne(op === MapOp.put, bytes, out, meta);
+    switch (op) {
+      case MapOp.put:
+      case MapOp.delete:
+        return this.#changeOne(op === MapOp.put, bytes, out, meta);
+      case MapOp.transact:
+        return this.#transact(bytes, out, meta);
+      case MapOp.clear:
+        return this.#clear(bytes, out, meta);
+      default:
+        return reader.refuse(out);
+    }
   }
 
-  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
+  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, { revision }: ChangeMeta): number {
     const reader = this.#reader;
-    const op = reader.query(bytes, start, end);
-    if (op < 0) return reader.refuse(out);
-    if (op === MapOp.maps)
-      return listNames(reader, this.#entries.names, out, 1, ({ page, headAt }) => {
-        writeUint(out, getU64(page, headAt));
-      });
-    if (this.#completeKey(op) !== '') return reader.refuse(out, ZERO_IN_NAME);
-    if (op === MapOp.get) return this.#get(out);
-    if (op === MapOp.changes) return this.#listChanges(out, meta.revision);
-    if (op === MapOp.list) listEntries(this.#entries, this.#key, reader, out, meta.revision);
-    else countKeys(this.#entries, this.#key, this.#after, out);
-    return Status.ok;
+    switch (reader.query(bytes, start, end)) {
+      case MapOp.get:
+        if (!this.#completeKey(this.#keyInMap)) break;
+        return this.#get(out);
+      case MapOp.changes:
+        if (!this.#completeKey(this.#prefix)) break;
+        return this.#listChanges(out, revision);
+      case MapOp.list:
+        if (!this.#completeKey(this.#prefix)) break;
+        listEntries(this.#entries, this.#key, reader, out, revision);
+        return Status.ok;
+      case MapOp.count:
+        if (!this.#completeKey(this.#prefix)) break;
+        countKeys(this.#entries, this.#key, this.#after, out);
+        return Status.ok;
+      case MapOp.maps:
+        return listNames(reader, this.#entries.names, out, 1, ({ page, headAt }) => {
+          writeUint(out, getU64(page, headAt));
+        });
+      default:
+        return reader.refuse(out);
+    }
+    return reader.refuse(out, ZERO_IN_NAME);
   }
 
   waitMs(bytes: Uint8Array, start: number, end: number, checked: number): number {
@@ -176,10 +203,7 @@ export class MapPart implements MachinePart {
     if (bytes[start + 1] === MapOp.get || this.#reader.query(bytes, start, end) !== MapOp.changes) return 0;
     const { isGiven, number: position } = this.#position;
     if (!isGiven || position < this.#changes.since || this.#changes.isOld(position)) return 0;
-    if (
-      this.#completeKey(MapOp.changes) !== '' ||
-      this.#changes.hasNews(this.#key, Math.max(position, checked))
-    )
+    if (!this.#completeKey(this.#prefix) || this.#changes.hasNews(this.#key, Math.max(position, checked)))
       return 0;
     return this.#reader.slot('waitMs').number;
   }
@@ -265,15 +289,19 @@ export class MapPart implements MachinePart {
     return Status.compacted;
   }
 
-  /** Completes `#key` with the key or prefix that was read. Returns what is wrong with it; empty if nothing is. */
-  #completeKey(op: number): string {
-    const { end } =
-      op === MapOp.put || op === MapOp.get || op === MapOp.delete ? this.#keyInMap : this.#prefix;
-    return this.#key.complete(this.#name.end, end) ? '' : ZERO_IN_NAME;
+  /** Completes `#key` with the key or prefix that was read. Returns false if the name of the map is not valid. */
+  #completeKey({ end }: Slot): boolean {
+    return this.#key.complete(this.#name.end, end);
   }
 
-  /** Returns `ok` if the command's lock is held with its token. Otherwise writes the refusal. */
+  /** Completes `#key`, and checks the command's lock. Unless it returns `ok`, it has written the refusal. */
+  #admit(key: Slot, bytes: Uint8Array, out: ByteWriter): number {
+    return this.#completeKey(key) ? this.#checkLock(bytes, out) : this.#reader.refuse(out, ZERO_IN_NAME);
+  }
+
+  /** Returns `ok` if the command names no lock, or one that is held with its token. Otherwise writes the refusal. */
   #checkLock(bytes: Uint8Array, out: ByteWriter): number {
+    if (!this.#ifLock.isGiven) return Status.ok;
     const lock = readLock(bytes, this.#ifLock);
     if (lock === null) return this.#reader.refuse(out, 'A lock is [name, token], with a token from 1 up.');
     if (this.#locks === null) return this.#reader.refuse(out, NO_LOCKS);
@@ -285,62 +313,86 @@ export class MapPart implements MachinePart {
   }
 
   #changeOne(isPut: boolean, bytes: Uint8Array, out: ByteWriter, meta: ChangeMeta): number {
-    const change = this.#change;
-    change.valueStart = this.#value.start;
-    change.valueEnd = isPut ? this.#value.end : NO_VALUE;
-    change.ttlMs = isPut ? this.#ttl.number : 0;
-    change.ifRevision = this.#ifRevision.isGiven ? this.#ifRevision.number : ANY_REVISION;
-    const need = this.#key.end + change.valueEnd - change.valueStart;
-    if (isPut && this.#entries.entries.bytes + need > MAX_BYTES && this.#growth() > 0) return overLimit(out);
-    if (change.ifRevision !== ANY_REVISION && !this.#isAsExpected()) return this.#conflict(out);
+    const status = this.#admit(this.#keyInMap, bytes, out);
+    if (status !== Status.ok) return status;
+    if (isPut && this.#entries.entries.bytes + this.#entryBytes() > MAX_BYTES && this.#growth(true) > 0)
+      return overLimit(out);
+    if (this.#ifRevision.isGiven && !this.#isAsExpected()) return this.#conflict(out);
     if (!isPut && this.#entries.revisionOf(this.#key) === 0) {
       writeNil(out);
       return Status.notFound;
     }
-    this.#carryOut(bytes, meta);
+    this.#carryOut(isPut, bytes, meta);
     writeUint(out, meta.revision);
     return Status.ok;
   }
 
   #transact(bytes: Uint8Array, out: ByteWriter, meta: ChangeMeta): number {
-    const change = this.#change;
-    const [conditions, changes] = this.#steps;
-    let last = 0;
-    const holds = (number: number): boolean => {
-      last = number;
+    const putBytes = this.#putBytes(bytes);
+    if (putBytes < 0) return this.#reader.refuse(out);
+    const status = this.#checkLock(bytes, out);
+    if (status !== Status.ok) return status;
+    let checked = 0;
+    const holds = (): boolean => {
+      checked++;
       return this.#isAsExpected();
     };
-    if (!change.eachCondition(bytes, conditions, holds))
-      return this.#conflict(out, `Condition ${last} does not hold: `);
-    if (this.#entries.entries.bytes + change.putBytes > MAX_BYTES) {
+    if (!this.#eachStep(bytes, this.#conditions, holds))
+      return this.#conflict(out, `Condition ${checked} does not hold: `);
+    if (this.#entries.entries.bytes + putBytes > MAX_BYTES) {
       let growth = 0;
-      change.eachChange(bytes, changes, () => (growth += this.#growth()));
+      this.#eachStep(bytes, this.#steps, (isPut) => (growth += this.#growth(isPut)));
       if (growth > 0) return overLimit(out);
     }
-    change.eachChange(bytes, changes, () => {
+    this.#eachStep(bytes, this.#steps, (isPut) => {
       // Deleting a key that does not exist is not a change.
-      if (change.valueEnd !== NO_VALUE || this.#entries.revisionOf(this.#key) > 0)
-        this.#carryOut(bytes, meta);
+      if (isPut || this.#entries.revisionOf(this.#key) > 0) this.#carryOut(isPut, bytes, meta);
     });
     writeUint(out, meta.revision);
     return Status.ok;
+  }
+
+  /** Checks a transaction. Returns the size of the keys and values that it puts; −1 if it is not valid. */
+  #putBytes(bytes: Uint8Array): number {
+    const counts = [this.#conditions, this.#steps].map(({ start, end }) => arrayLength(bytes, start, end));
+    if (Math.min(...counts) < 0) return this.#reader.fail('The conditions and the changes must be arrays.');
+    if (counts[0]! + counts[1]! > MAX_TRANSACTION_STEPS)
+      return this.#reader.fail(`A transaction has at most ${MAX_TRANSACTION_STEPS} conditions and changes.`);
+    let putBytes = 0;
+    const isValid =
+      this.#eachStep(bytes, this.#conditions, () => true) &&
+      this.#eachStep(bytes, this.#steps, (isPut) => (putBytes += isPut ? this.#entryBytes() : 0));
+    return isValid ? putBytes : -1;
+  }
+
+  /** Reads the conditions or changes one by one. Returns false as soon as one is not valid, or `visit` returns false. */
+  #eachStep(bytes: Uint8Array, steps: Slot, visit: (isPut: boolean) => unknown): boolean {
+    const { start, end } = steps;
+    for (let at = start + headerBytes(bytes[start]!); at < end;) {
+      const isPut = steps === this.#steps && arrayLength(bytes, at, end) > TRANSACTION_STEPS.deletion.length;
+      const read = isPut ? this.#readPut : steps === this.#steps ? this.#readDeletion : this.#readCondition;
+      at = read(bytes, at, end);
+      if (at >= 0 && !this.#completeKey(this.#keyInMap)) at = this.#reader.fail(ZERO_IN_NAME);
+      if (at < 0 || visit(isPut) === false) return false;
+    }
+    return true;
   }
 
   /**
    * Deletes some keys with the prefix, because one long `apply` would stop the heartbeats. Writes `[deleted, after]`:
    * where the next command continues, or nil. Keys that are put before that place meanwhile stay, so that clearing ends.
    */
-  #clear(out: ByteWriter, meta: ChangeMeta): number {
+  #clear(bytes: Uint8Array, out: ByteWriter, meta: ChangeMeta): number {
+    const status = this.#admit(this.#prefix, bytes, out);
+    if (status !== Status.ok) return status;
     const key = this.#key;
     const cursor = this.#entries.entries.cursor(rangeOf(key, this.#after));
     const found: Buffer[] = [];
     while (found.length < ENDED_AT_ONCE && cursor.next())
       found.push(Buffer.from(cursor.key.buffer.subarray(0, cursor.key.position)));
-    this.#change.valueEnd = NO_VALUE;
-    this.#change.ttlMs = 0;
     for (const one of found) {
       key.set(one, 0, one.length);
-      this.#carryOut(NOTHING, meta);
+      this.#carryOut(false, NOTHING, meta);
     }
     writeArrayHeader(out, 2);
     writeUint(out, found.length);
@@ -349,34 +401,39 @@ export class MapPart implements MachinePart {
     return Status.ok;
   }
 
-  /** Carries out `#change`. A key to be deleted must exist. */
-  #carryOut(bytes: Uint8Array, { revision, timeMs }: ChangeMeta): void {
-    const { valueStart, valueEnd, ttlMs } = this.#change;
-    const endMs = ttlMs === 0 ? 0 : timeMs + ttlMs;
-    this.#changes.add(revision, this.#key, bytes, valueStart, valueEnd, endMs);
-    if (valueEnd < 0) {
+  /** Puts the value that was read under `#key`, or deletes that key, which must exist. */
+  #carryOut(isPut: boolean, bytes: Uint8Array, { revision, timeMs }: ChangeMeta): void {
+    if (!isPut) {
+      this.#changes.add(revision, this.#key, NOTHING, 0, -1, 0);
       this.#deletions++;
       this.#entries.delete(this.#key);
       return;
     }
+    const { start, end } = this.#value;
+    const endMs = this.#ttl.isGiven ? timeMs + this.#ttl.number : 0;
+    this.#changes.add(revision, this.#key, bytes, start, end, endMs);
     this.#puts++;
-    this.#entries.put(this.#key, bytes, valueStart, valueEnd, revision, endMs);
+    this.#entries.put(this.#key, bytes, start, end, revision, endMs);
   }
 
-  /** Returns by how many bytes `#change` enlarges the entries. */
-  #growth(): number {
-    const { valueStart, valueEnd } = this.#change;
+  /** Returns the size of the key and the value that were read. */
+  #entryBytes(): number {
+    return this.#key.end + this.#value.end - this.#value.start;
+  }
+
+  /** Returns by how many bytes the put or deletion that was read enlarges the entries. */
+  #growth(isPut: boolean): number {
     const { entries } = this.#entries;
     const before = this.#entries.revisionOf(this.#key) === 0 ? 0 : this.#key.end + entries.entry.valueBytes;
-    return (valueEnd < 0 ? 0 : this.#key.end + valueEnd - valueStart) - before;
+    return (isPut ? this.#entryBytes() : 0) - before;
   }
 
   #isAsExpected(): boolean {
-    return this.#entries.revisionOf(this.#key) === this.#change.ifRevision;
+    return this.#entries.revisionOf(this.#key) === this.#ifRevision.number;
   }
 
   #conflict(out: ByteWriter, what = ''): number {
-    const { ifRevision } = this.#change;
+    const ifRevision = this.#ifRevision.number;
     const found = this.#entries.revisionOf(this.#key);
     const now = found === 0 ? 'there is no such key' : `the key has revision ${found}`;
     const expected = ifRevision === 0 ? 'it was to be new' : `revision ${ifRevision} was expected`;
@@ -396,4 +453,17 @@ function namesLock(bytes: Uint8Array, start: number, end: number): boolean {
 function overLimit(out: ByteWriter): number {
   writeText(out, 'The maps have reached their limit.');
   return Status.limit;
+}
+
+/** Reads `[name, token]`, with the name as a range of `bytes`; null if it is something else. */
+function readLock(
+  bytes: Uint8Array,
+  { start: at, end }: Slot,
+): { start: number; end: number; token: number } | null {
+  if (arrayLength(bytes, at, end) !== 2) return null;
+  const nameAt = at + headerBytes(bytes[at]!);
+  const length = strLength(bytes, nameAt, end);
+  const nameEnd = msgpackEnd(bytes, nameAt, end, 0);
+  const token = length >= 1 && length <= MAX_LOCK_NAME_BYTES ? readUint(bytes, nameEnd, end) : 0;
+  return token < 1 ? null : { start: nameEnd - length, end: nameEnd, token };
 }

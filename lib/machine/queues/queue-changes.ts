@@ -84,8 +84,14 @@ export class QueueChanges {
       case QueueOp.drop:
         this.#drop(command);
         break;
-      default:
+      case QueueOp.ack:
+      case QueueOp.extend:
+      case QueueOp.progress:
+      case QueueOp.giveBack:
+      case QueueOp.fail:
         return this.#settle(op, command, bytes, out, meta.timeMs);
+      default:
+        return command.refuse(out);
     }
     writeNil(out);
     return Status.ok;

@@ -1,5 +1,5 @@
 import { Queues } from '../../../protocol/machines/queues.ts';
-import { CommandReader, type Slot } from '../shared/command-reader.ts';
+import { CommandReader, type Slot } from '../../bytes/command-reader.ts';
 
 /** The fields of the command or query that was read last, as the table `Queues` declares them. */
 export class QueueCommand extends CommandReader {

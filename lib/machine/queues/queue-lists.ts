@@ -10,7 +10,7 @@ import {
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
 import { writePage } from '../../bytes/write-list.ts';
-import type { Slot } from '../shared/command-reader.ts';
+import type { Slot } from '../../bytes/command-reader.ts';
 import { Group, Rule } from './job-groups.ts';
 import { get48, JOB_AT, KEY_END, QUEUE_RATE, UNGROUPED } from './job-key.ts';
 import type { JobStore } from './job-store.ts';

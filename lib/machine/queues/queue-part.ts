@@ -137,6 +137,8 @@ export class QueuePart implements MachinePart {
         writeJob(jobs, pushTimes, state, out);
         break;
       }
+      default:
+        return command.refuse(out);
     }
     if (isThere) return Status.ok;
     writeText(out, 'there is no such queue');

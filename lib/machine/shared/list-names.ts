@@ -4,8 +4,8 @@ import { writeArrayHeader, writeStrBytes } from '../../bytes/msgpack-in-place.ts
 import type { KeyedEntry } from '../../bytes/keyed/keyed-entry.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { prefixRange } from '../../bytes/keyed/prefix-range.ts';
-import { DEFAULT_LIST_LENGTH, writeList } from '../../bytes/write-list.ts';
-import type { CommandReader } from './command-reader.ts';
+import { writeList } from '../../bytes/write-list.ts';
+import { type CommandReader, limitOf } from '../../bytes/command-reader.ts';
 
 /**
  * Answers the query `[op, prefix?, after?, limit?]` that `reader` has read, for a map whose keys are names. The answer
@@ -32,10 +32,4 @@ export function listNames(
     },
   );
   return Status.ok;
-}
-
-/** Returns how many items the query that `reader` has read asks for. */
-export function limitOf(reader: CommandReader): number {
-  const { isGiven, number } = reader.slot('limit');
-  return isGiven ? number : DEFAULT_LIST_LENGTH;
 }

@@ -12,6 +12,8 @@ import { writeArrayHeader, writeText, writeUint } from '../../bytes/msgpack-in-p
 /** What refusals say, by their code; {0} stands for the first detail. Codes never change, their sentences may. */
 const SENTENCES: Readonly<Record<string, string>> = {
   stackExists: 'a stack with the new name exists already',
+  counterOverflow: 'a counter holds whole numbers up to 2^53 - 1, and the sum would be beyond that',
+  tooManyCounters: 'there are too many counters: delete some, or give them a time to live',
   jobCancelled: 'job {0} was cancelled',
   noJob: 'there is no job {0}: it was cancelled or discarded, or it is done and no result of it is kept',
   noJobWithKey: 'no job with this key is waiting, delayed or taken',

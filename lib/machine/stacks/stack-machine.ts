@@ -2,7 +2,6 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../protocol/constants.ts';
 import { StackOp, Stacks } from '../../../protocol/machines/stacks.ts';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
-import { itemBytes, itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
 import {
   msgpackEnd,
   patchWideArrayHeader,
@@ -15,13 +14,13 @@ import {
   writeWideArrayHeader,
 } from '../../bytes/msgpack-in-place.ts';
 import { writeList } from '../../bytes/write-list.ts';
+import { CommandReader, limitOf, type Slot } from '../../bytes/command-reader.ts';
 import { RELEASE_2 } from '../features.ts';
-import { CommandReader, type Slot } from '../shared/command-reader.ts';
-import { limitOf } from '../shared/list-names.ts';
 import { refuseWith } from '../shared/refusals.ts';
+import type { SnapshotView, StateMachine, Stock } from '../state-machine.ts';
+import { itemBytes, itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
 import { readStacks, StackSnapshot } from './stack-snapshot.ts';
 import { stackBytes, StackTable } from './stack-table.ts';
-import type { SnapshotView, StateMachine, Stock } from '../state-machine.ts';
 
 /**
  * Limits of the stack machine. They affect results, so **they must be the same on every node of a cluster, and never
@@ -142,12 +141,22 @@ export class StackMachine implements StateMachine {
     if (op < 0) return this.#reader.refuse(out);
     if (op === StackOp.list) return this.#list(out);
     const stack = this.#find(this.#name);
-    if (op === StackOp.exists) writeBool(out, stack !== undefined);
-    else if (stack === undefined) writeNil(out);
-    else if (op === StackOp.size) writeUint(out, stack.size);
-    else if (stack.size > 0) stack.top(out);
-    else return answerNil(out, Status.empty);
-    return stack === undefined ? Status.notFound : Status.ok;
+    switch (op) {
+      case StackOp.exists:
+        writeBool(out, stack !== undefined);
+        return stack === undefined ? Status.notFound : Status.ok;
+      case StackOp.size:
+        if (stack === undefined) return answerNil(out, Status.notFound);
+        writeUint(out, stack.size);
+        return Status.ok;
+      case StackOp.top:
+        if (stack === undefined) return answerNil(out, Status.notFound);
+        if (stack.size === 0) return answerNil(out, Status.empty);
+        stack.top(out);
+        return Status.ok;
+      default:
+        return this.#reader.refuse(out);
+    }
   }
 
   /** A client can wait for the next value of a stack, whether or not the stack exists. */
@@ -183,12 +192,20 @@ export class StackMachine implements StateMachine {
     if (op === StackOp.create || op === StackOp.push || op === StackOp.pushMany)
       return this.#add(op, stack, bytes, out);
     if (stack === undefined) return answerNil(out, Status.notFound);
-    if (op === StackOp.pop) return this.#pop(stack, out);
-    if (op === StackOp.popMany) return this.#popMany(stack, out);
-    if (op === StackOp.rename) return this.#rename(stack, out);
-    writeUint(out, stack.size);
-    this.#table.drop(stack);
-    return Status.ok;
+    switch (op) {
+      case StackOp.pop:
+        return this.#pop(stack, out);
+      case StackOp.popMany:
+        return this.#popMany(stack, out);
+      case StackOp.rename:
+        return this.#rename(stack, out);
+      case StackOp.drop:
+        writeUint(out, stack.size);
+        this.#table.drop(stack);
+        return Status.ok;
+      default:
+        return this.#reader.refuse(out);
+    }
   }
 
   /** Carries out a command that creates its stack if there is none. */

@@ -3,9 +3,9 @@ import { encodeErrorResponse, frameKind, frameRequestId } from '../../../protoco
 import { FRAME_HEADER_BYTES, Kind, Limits, Status } from '../../../protocol/constants.ts';
 import { crcOf } from '../../../protocol/crc.ts';
 import { type ErrorCode, errorCodeOfStatus } from '../../../protocol/errors.ts';
-import { MergedOp } from '../../../protocol/machines/merged.ts';
+import { Merged } from '../../../protocol/machines/merged.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { CommandFields } from '../../bytes/command-fields.ts';
+import { CommandReader } from '../../bytes/command-reader.ts';
 import type { NodeId } from '../../core/types.ts';
 import { finishResponse } from '../../machine/sessions/response-frame.ts';
 import { MergedData, replicaId } from '../../merge/index.ts';
@@ -48,7 +48,7 @@ export interface MergedRequestsParts {
 export class MergedRequests {
   readonly #parts: MergedRequestsParts;
   readonly #body = new ByteWriter(256);
-  readonly #fields = new CommandFields();
+  readonly #reader = new CommandReader(Merged);
   #unheard: readonly NodeId[] | null = null;
   #encodedUnheard: Uint8Array = new Uint8Array(0);
 
@@ -77,8 +77,7 @@ export class MergedRequests {
     const body = start + FRAME_HEADER_BYTES;
     const command =
       kind === Kind.keyedMergedWrite && end - body >= 2 ? body + 2 + readU16(bytes, body) : body;
-    const op = command < end ? this.#fields.begin(bytes, command, end) : -1;
-    const refusal = this.#parts.refusal(op === MergedOp.setRemove || op === MergedOp.mapDelete);
+    const refusal = this.#parts.refusal(command < end && this.#reader.makesRoom(bytes, command, end));
     if (refusal !== null) this.#refuse(answers, requestId, refusal);
     else if (kind === Kind.keyedMergedWrite) this.#keyed(answers, bytes, body, end, requestId);
     else {

@@ -1,8 +1,8 @@
 import { isUtf8 } from 'node:buffer';
-import { type ByteWriter, viewOf } from '../../../protocol/byte-writer.ts';
-import { Limits, Status } from '../../../protocol/constants.ts';
-import type { Field } from '../../../protocol/machines/fields.ts';
-import type { Operation, Operations } from '../../../protocol/machines/operation.ts';
+import { type ByteWriter, viewOf } from '../../protocol/byte-writer.ts';
+import { Limits, Status } from '../../protocol/constants.ts';
+import type { Field } from '../../protocol/machines/fields.ts';
+import { type Operation, type Operations, RELEASE_2 } from '../../protocol/machines/operation.ts';
 import {
   arrayLength,
   headerBytes,
@@ -12,14 +12,15 @@ import {
   readUint,
   strLength,
   writeText,
-} from '../../bytes/msgpack-in-place.ts';
-import { LastView } from '../../bytes/short-copy.ts';
-import { RELEASE_2 } from '../features.ts';
+} from './msgpack-in-place.ts';
+import { LastView } from './short-copy.ts';
+import { DEFAULT_LIST_LENGTH } from './write-list.ts';
 
 const NOTHING = Buffer.alloc(0);
 const [NIL, FALSE, TRUE] = [0xc0, 0xc2, 0xc3];
 /** The highest bits of four bytes. Those of ASCII characters are 0. */
 const NOT_ASCII = 0x80808080;
+const NO_CASE = 'The operation is declared in its table, but the machine has no case for it.';
 
 /** Holds one field of the command that was read last. Fields with the same name share a slot. */
 export class Slot {
@@ -87,7 +88,8 @@ interface Plan {
  * }
  */
 export class CommandReader {
-  #problem = '';
+  /** Why the last command is not valid. If it is, what `refuse` says is that the machine has no case for it. */
+  #problem = NO_CASE;
   readonly #sources = new LastView();
   readonly #slots = new Map<string, Slot>();
   /** By the number of the operation. */
@@ -115,10 +117,33 @@ export class CommandReader {
     return this.#read(bytes, start, end, false);
   }
 
-  /** Answers what is not valid, with the reader's reason or with one that the machine has found. */
+  /**
+   * Returns a function that reads an array of these fields within a structure into their slots. It returns where the
+   * array ends; −1 if it is not valid.
+   */
+  arrayOf(fields: readonly Field[]): (bytes: Uint8Array, at: number, end: number) => number {
+    const steps = fields.map((field) => this.#stepOf(field));
+    return (bytes, at, end) => {
+      const given = arrayLength(bytes, at, end);
+      if (given < 0) return this.fail(`Expected an array [${fields.map(({ name }) => name).join(', ')}].`);
+      return this.#readFields(steps, given, bytes, at + headerBytes(bytes[at]!), end);
+    };
+  }
+
+  /**
+   * Answers what is not valid, with the reader's reason or with one that the machine has found. This is also the `default`
+   * of every `switch` over operations: a new one must never be taken for another.
+   */
   refuse(out: ByteWriter, problem: string = this.#problem): number {
     writeText(out, problem);
+    this.#problem = NO_CASE;
     return Status.badCommand;
+  }
+
+  /** Keeps the reason for `refuse`, and returns −1. */
+  fail(problem: string): number {
+    this.#problem = problem;
+    return -1;
   }
 
   /** See `StateMachine.makesRoom`. */
@@ -150,15 +175,21 @@ export class CommandReader {
     if (!(first > 0x90 && first < 0xa0 && op < 0x80 && at <= end)) {
       given = arrayLength(bytes, start, end) - 1;
       op = given < 0 ? -1 : readUint(bytes, start + headerBytes(first), end);
-      if (op < 0) return this.#fail('A command is an array [op, …].');
+      if (op < 0) return this.fail('A command is an array [op, …].');
       at = msgpackEnd(bytes, start + headerBytes(first), end, 0);
     }
     const plan = this.#plans[op];
-    if (plan === undefined) return this.#fail('Unknown operation.');
+    if (plan === undefined) return this.fail('Unknown operation.');
     if (plan.isWrite !== isWrite)
-      return this.#fail(isWrite ? 'A query, not a command.' : 'A command, not a query.');
-    const { steps } = plan;
-    if (given > steps.length) return this.#fail('The command has too many fields.');
+      return this.fail(isWrite ? 'A query, not a command.' : 'A command, not a query.');
+    at = this.#readFields(plan.steps, given, bytes, at, end);
+    if (at === end) return op;
+    return at < 0 ? at : this.fail('Unexpected bytes after the command.');
+  }
+
+  /** Returns where the `given` fields end; −1 if they are not valid. */
+  #readFields(steps: readonly Step[], given: number, bytes: Uint8Array, at: number, end: number): number {
+    if (given > steps.length) return this.fail('The command has too many fields.');
     const source = this.#sources.of(bytes);
     for (let i = 0; i < steps.length; i++) {
       const step = steps[i]!;
@@ -175,14 +206,9 @@ export class CommandReader {
       if (i >= given || at >= end) at = -1;
       else if (kind === TEXT) at = copyText(step, bytes, source, at, end);
       else at = kind === VALUES ? readValues(step, bytes, at, end) : readOther(step, bytes, at, end);
-      if (at < 0) return this.#fail(step.problem);
+      if (at < 0) return this.fail(step.problem);
     }
-    return at === end ? op : this.#fail('Unexpected bytes after the command.');
-  }
-
-  #fail(problem: string): number {
-    this.#problem = problem;
-    return -1;
+    return at;
   }
 
   #planOf({ right, makesRoom = false, since, sends }: Operation): Plan {
@@ -203,6 +229,12 @@ export class CommandReader {
     const problem = `The field "${name}" must be ${expectedOf(field)}.`;
     return { kind: kindOf(field), problem, min, max, isOptional, fallback: Number(fallback) || 0, slot };
   }
+}
+
+/** Returns how many items the query that `reader` has read asks for. */
+export function limitOf(reader: CommandReader): number {
+  const { isGiven, number } = reader.slot('limit');
+  return isGiven ? number : DEFAULT_LIST_LENGTH;
 }
 
 /* These read the field at `at` into its slot. They return where it ends; a negative number if it is not valid. */
