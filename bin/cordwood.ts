@@ -16,7 +16,7 @@ if (problem === null) {
 }
 
 async function run(): Promise<void> {
-  const { watchOutput } = await import('./support/output/lost-output.ts');
+  const { watchOutput } = await import('./terminal/print.ts');
   const { main } = await import('./main.ts');
   const args = process.argv.slice(2);
   watchOutput(args);

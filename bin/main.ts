@@ -1,10 +1,7 @@
 import { Command, CommanderError } from 'commander';
-import { EXIT_CODE_HELP, ExitCode, verdictOf } from './support/options/exit-codes.ts';
-import { readEnvironment } from './support/options/environment.ts';
-import { joinLists } from './support/options/join-lists.ts';
-import { readPaths } from './support/options/read-paths.ts';
-import { refuseEmpty } from './support/options/refuse-empty.ts';
-import { acceptQuotes } from './support/options/accept-quotes.ts';
+import { EXIT_CODE_HELP, ExitCode, verdictOf } from './command-line/exit-codes.ts';
+import { readEnvironment } from './command-line/environment.ts';
+import { acceptQuotes, joinLists, readPaths, refuseEmpty } from './command-line/arguments.ts';
 import { debugStack } from '../lib/util/debug-log.ts';
 import { VERSION } from '../lib/version.ts';
 import { type CommandModule, DATA_COMMANDS } from './data/data-commands.ts';

@@ -1,5 +1,8 @@
 import { type Command, Option } from 'commander';
-import { integer } from '../support/options/numbers.ts';
+import { integer } from '../command-line/numbers.ts';
+
+const certificates = () => import('../certificates.ts');
+const MADE_DIRECTORY = 'directory that "cordwood cert new" has written';
 
 export function register(program: Command): void {
   const cert = program
@@ -25,8 +28,7 @@ export function register(program: Command): void {
     .option('--name <name>', 'name of the cluster in the certificates (default: a random one)')
     .addOption(days())
     .action(async (dir: string, options: { nodes: string; name?: string; days: number }) => {
-      const { newCluster } = await import('../certificates/issue.ts');
-      newCluster(dir, options);
+      (await certificates()).newCluster(dir, options);
     });
   cert
     .command('node')
@@ -34,13 +36,12 @@ export function register(program: Command): void {
     .description(
       'Makes the certificate of one more node, or another one for a node whose addresses have changed.',
     )
-    .argument('<dir>', 'directory that "cordwood cert new" has written')
+    .argument('<dir>', MADE_DIRECTORY)
     .argument('<id>', 'number of the node', integer('a node id', 1, Number.MAX_SAFE_INTEGER))
     .argument('<host...>', 'names and IP addresses at which the node is reached')
     .addOption(days())
     .action(async (dir: string, id: number, hosts: string[], options: { days: number }) => {
-      const { issueForNode } = await import('../certificates/issue.ts');
-      issueForNode(dir, id, hosts, options.days);
+      (await certificates()).issueForNode(dir, id, hosts, options.days);
     });
   cert
     .command('client')
@@ -48,22 +49,20 @@ export function register(program: Command): void {
     .description(
       'Makes a certificate with which a client proves its name; --auth says what that name may do.',
     )
-    .argument('<dir>', 'directory that "cordwood cert new" has written')
+    .argument('<dir>', MADE_DIRECTORY)
     .argument('<name>', 'name of the client')
     .addOption(days())
     .action(async (dir: string, name: string, options: { days: number }) => {
-      const { issueForClient } = await import('../certificates/issue.ts');
-      issueForClient(dir, name, options.days);
+      (await certificates()).issueForClient(dir, name, options.days);
     });
   cert
     .command('renew')
     .summary('renew all certificates')
     .description('Renews all certificates in the directory, for the same names and with new keys.')
-    .argument('<dir>', 'directory that "cordwood cert new" has written')
+    .argument('<dir>', MADE_DIRECTORY)
     .addOption(days())
     .action(async (dir: string, options: { days: number }) => {
-      const { renewAll } = await import('../certificates/issue.ts');
-      renewAll(dir, options.days);
+      (await certificates()).renewAll(dir, options.days);
     });
   cert
     .command('replace-ca')
@@ -71,19 +70,17 @@ export function register(program: Command): void {
     .description(
       'Makes a new authority beside the old one. Nodes and clients must trust both until all certificates are renewed.',
     )
-    .argument('<dir>', 'directory that "cordwood cert new" has written')
+    .argument('<dir>', MADE_DIRECTORY)
     .action(async (dir: string) => {
-      const { beginReplacement } = await import('../certificates/replace-authority.ts');
-      beginReplacement(dir);
+      (await certificates()).beginReplacement(dir);
     });
   cert
     .command('retire-ca')
     .summary('remove the old authority')
     .description('Removes the old authority, once all certificates are from the new one.')
-    .argument('<dir>', 'directory that "cordwood cert new" has written')
+    .argument('<dir>', MADE_DIRECTORY)
     .action(async (dir: string) => {
-      const { endReplacement } = await import('../certificates/replace-authority.ts');
-      endReplacement(dir);
+      (await certificates()).endReplacement(dir);
     });
   cert
     .command('show')
@@ -93,7 +90,6 @@ export function register(program: Command): void {
     )
     .argument('<file>', 'a certificate, or a directory with tls.crt, tls.key and ca.crt')
     .action(async (file: string) => {
-      const { showCertificate } = await import('../certificates/show.ts');
-      process.exitCode = showCertificate(file);
+      process.exitCode = (await certificates()).showCertificate(file);
     });
 }

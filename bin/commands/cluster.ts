@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { clusterOptions, type ClusterOptions } from '../support/options/cluster-options.ts';
-import { integer } from '../support/options/numbers.ts';
+import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
+import { integer } from '../command-line/numbers.ts';
 
 /** Adds the commands that look at a running cluster, or tell it one thing. */
 export function register(program: Command): void {
@@ -18,7 +18,7 @@ function registerStatus(program: Command): void {
     .summary('show the state of every node')
     .description('Shows the state of every node. Exit status 3 if no node knows a leader.');
   clusterOptions(command).action(async (options: ClusterOptions) => {
-    const { showStatus } = await import('../support/cluster/cluster-status.ts');
+    const { showStatus } = await import('../cluster/show-cluster.ts');
     process.exitCode = await showStatus(options);
   });
 }
@@ -29,7 +29,7 @@ function registerMembers(program: Command): void {
     .summary('list the members of the cluster')
     .description('Lists the members of the cluster as the leader knows them.');
   clusterOptions(command).action(async (options: ClusterOptions) => {
-    const { showMembers } = await import('../support/cluster/cluster-status.ts');
+    const { showMembers } = await import('../cluster/show-cluster.ts');
     process.exitCode = await showMembers(options);
   });
 }
@@ -43,7 +43,7 @@ function registerTransfer(program: Command): void {
     )
     .argument('[id]', 'number of the new leader', integer('a node id', 1, Number.MAX_SAFE_INTEGER));
   clusterOptions(command).action(async (id: number | undefined, options: ClusterOptions) => {
-    const { withAdmin } = await import('../support/cluster/with-admin.ts');
+    const { withAdmin } = await import('../cluster/with-admin.ts');
     const leader = await withAdmin(options, (admin) =>
       admin.transferLeadership(id, { timeoutMs: options.timeout }),
     );
@@ -64,7 +64,7 @@ function registerActivate(program: Command): void {
     )
     .option('--dry-run', 'show what would be activated, and change nothing');
   clusterOptions(command).action(async (options: ClusterOptions & { readonly dryRun?: boolean }) => {
-    const { withAdmin } = await import('../support/cluster/with-admin.ts');
+    const { withAdmin } = await import('../cluster/with-admin.ts');
     const { dryRun, json, timeout: timeoutMs } = options;
     const result = await withAdmin(options, (admin) => admin.activateFeatures({ dryRun, timeoutMs }));
     const text =
@@ -84,7 +84,7 @@ function registerExplain(program: Command): void {
         'Exit status 1 if any node reports a problem.',
     );
   clusterOptions(command).action(async (options: ClusterOptions) => {
-    const { explainCluster } = await import('../support/cluster/explain-cluster.ts');
+    const { explainCluster } = await import('../cluster/show-cluster.ts');
     process.exitCode = await explainCluster(options);
   });
 }
@@ -98,7 +98,7 @@ function registerReload(program: Command): void {
         'prints the result. Only the nodes in --addr are asked. Exit status 1 if a file cannot be used.',
     );
   clusterOptions(command).action(async (options: ClusterOptions) => {
-    const { reloadNodes } = await import('../support/cluster/reload-nodes.ts');
+    const { reloadNodes } = await import('../cluster/reload-nodes.ts');
     process.exitCode = await reloadNodes(options);
   });
 }

@@ -1,7 +1,7 @@
 import { type Command, Option } from 'commander';
-import type { DaprCommandOptions } from '../dapr/run-dapr.ts';
-import { connectionOptions } from '../support/options/cluster-options.ts';
-import { UsageError } from '../support/options/exit-codes.ts';
+import type { DaprCommandOptions } from '../dapr.ts';
+import { connectionOptions } from '../command-line/cluster-options.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
 
 export function register(program: Command): void {
   const dapr = program
@@ -22,7 +22,7 @@ export function register(program: Command): void {
         .default(0o660, '660'),
     );
   connectionOptions(dapr).action(async (options: DaprCommandOptions) => {
-    const { runDapr } = await import('../dapr/run-dapr.ts');
+    const { runDapr } = await import('../dapr.ts');
     await runDapr(options);
   });
 }

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
-import { clusterOptions } from '../support/options/cluster-options.ts';
-import { integer } from '../support/options/numbers.ts';
-import type { BackupCommandOptions } from '../files/backup-file.ts';
+import { clusterOptions } from '../command-line/cluster-options.ts';
+import { integer } from '../command-line/numbers.ts';
+import type { BackupCommandOptions } from '../files/backup.ts';
 import type { InspectOptions } from '../files/inspect.ts';
 import type { RecoverOptions } from '../files/recover.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';
@@ -31,7 +31,7 @@ function registerBackup(program: Command): void {
       integer('--keep', 1, 1_000_000),
     );
   clusterOptions(command).action(async (file: string, options: BackupCommandOptions) => {
-    const { backup } = await import('../files/backup-file.ts');
+    const { backup } = await import('../files/backup.ts');
     process.exitCode = await backup(file, options);
   });
 }
@@ -46,7 +46,7 @@ function registerRestore(program: Command): void {
     )
     .argument('<file>', 'backup written by cordwood backup');
   newClusterOptions(command, 'file').action(async (file: string, options: NewClusterOptions) => {
-    const { restore } = await import('../files/restore.ts');
+    const { restore } = await import('../files/backup.ts');
     process.exitCode = await restore(file, options);
   });
 }

@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
-import { DEFAULT_LOCAL_DATA, MAX_LOCAL_NODES } from '../support/cluster/local-layout.ts';
+import { DEFAULT_LOCAL_DATA, MAX_LOCAL_NODES } from '../cluster/addresses.ts';
 import { logLevelOption } from '../node/start-options.ts';
-import { integer } from '../support/options/numbers.ts';
+import { integer } from '../command-line/numbers.ts';
 
 interface DataOption {
   readonly data: string;

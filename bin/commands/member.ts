@@ -1,9 +1,14 @@
 import type { Command } from 'commander';
-import { connectionOptions } from '../support/options/cluster-options.ts';
+import { connectionOptions } from '../command-line/cluster-options.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';
-import { UsageError } from '../support/options/exit-codes.ts';
-import { integer, time } from '../support/options/numbers.ts';
-import type { ChangeCommandOptions } from '../support/cluster/with-admin.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
+import { integer, time } from '../command-line/numbers.ts';
+import { memberAddress, peerAddress } from '../cluster/addresses.ts';
+import type { ChangeCommandOptions, changeMembers as change } from '../cluster/with-admin.ts';
+
+/** The client is loaded only when a command runs, and not for `--help`. */
+const changeMembers: typeof change = async (...args) =>
+  (await import('../cluster/with-admin.ts')).changeMembers(...args);
 
 /** Parses a list of node ids such as `1,2,4`, for commander. */
 const ids = (text: string): number[] => text.split(',').map((part) => nodeId(part.trim()));
@@ -53,10 +58,6 @@ export function register(program: Command): void {
       .option('--learner', 'keep the node a learner: it stores all data but does not vote')
       .option('--zone <name>', 'place that may fail as a whole, such as a rack or a data center'),
   ).action(async (id: number, address: string, options: AddOptions) => {
-    const [{ changeMembers }, { peerAddress }] = await Promise.all([
-      import('../support/cluster/with-admin.ts'),
-      import('../support/cluster/addresses.ts'),
-    ]);
     const { learner, zone } = options;
     const member = {
       id,
@@ -73,7 +74,6 @@ export function register(program: Command): void {
       .description('Turns a learner into a voter once it has caught up.')
       .argument('<id>', 'number of the node', nodeId),
   ).action(async (id: number, options: ChangeCommandOptions) => {
-    const { changeMembers } = await import('../support/cluster/with-admin.ts');
     await changeMembers(options, (admin, call) => admin.promote(id, call));
   });
   changes(
@@ -83,7 +83,6 @@ export function register(program: Command): void {
       .description('Removes a member permanently. Its number cannot be used again.')
       .argument('<id>', 'number of the node', nodeId),
   ).action(async (id: number, options: ChangeCommandOptions) => {
-    const { changeMembers } = await import('../support/cluster/with-admin.ts');
     await changeMembers(options, (admin, call) => admin.remove(id, call), `node ${id} is not a member`);
   });
   changes(
@@ -104,10 +103,6 @@ export function register(program: Command): void {
       address: string | undefined,
       options: ChangeCommandOptions,
     ) => {
-      const [{ changeMembers }, { peerAddress }] = await Promise.all([
-        import('../support/cluster/with-admin.ts'),
-        import('../support/cluster/addresses.ts'),
-      ]);
       const replacement = {
         ...(by === undefined ? {} : { by }),
         ...(address === undefined ? {} : { address: peerAddress(address, 'host:port') }),
@@ -134,10 +129,6 @@ export function register(program: Command): void {
     const isQuorum = copies !== undefined || zones !== undefined || zone.length > 0;
     if (voters === undefined && (!isQuorum || given.length > 0 || learners !== undefined))
       throw new UsageError('--voters is missing: it lists all voters');
-    const [{ changeMembers }, { memberAddress }] = await Promise.all([
-      import('../support/cluster/with-admin.ts'),
-      import('../support/cluster/addresses.ts'),
-    ]);
     const quorum = { ...(copies === undefined ? {} : { copies }), ...(zones === undefined ? {} : { zones }) };
     await changeMembers(options, (admin, call) => {
       if (voters === undefined) return admin.set({ ...quorum, members: zone }, call);

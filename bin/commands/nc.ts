@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { securityOptions } from '../support/options/cluster-options.ts';
-import { integer, time } from '../support/options/numbers.ts';
+import { securityOptions } from '../command-line/cluster-options.ts';
+import { integer, time } from '../command-line/numbers.ts';
 import type { NcOptions } from '../nc/run-nc.ts';
 
 export function register(program: Command): void {

@@ -1,18 +1,20 @@
-import { Option, type Command } from 'commander';
+import { type Command, Option } from 'commander';
 import { startThreads } from '../../lib/log/thread/start-threads.ts';
+import { networksOf } from '../../lib/server/proxies/networks.ts';
 import { MAX_REST_MS } from '../../protocol/constants.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
 import { MAX_PRIORITY } from '../../protocol/peer/peer-handshake.ts';
+import { showVariables, unusedVariables } from '../command-line/environment.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
+import { integer, time } from '../command-line/numbers.ts';
 import {
+  AUTO,
+  CLIENT_TLS_MODES,
   dataDirOf,
   logLevelOption,
   PEER_TLS_MODES,
-  CLIENT_TLS_MODES,
-  AUTO,
   type StartOptions,
 } from '../node/start-options.ts';
-import { showVariables, unusedVariables } from '../support/options/environment.ts';
-import { networkList } from '../support/options/networks.ts';
-import { integer, time } from '../support/options/numbers.ts';
 
 const number = integer('--id', 1, 1_000_000);
 const numberOrAuto = (text: string): number | typeof AUTO => (text.trim() === AUTO ? AUTO : number(text));
@@ -107,7 +109,7 @@ export function register(program: Command): void {
     .option(
       '--proxy-from <networks>',
       'networks of proxies and load balancers, such as 10.0.0.0/8,fd00::/8; only these may name the client that they connect for',
-      networkList('--proxy-from'),
+      proxyNetworks,
     )
     .option(
       '--http-idle-ms <ms>',
@@ -187,4 +189,15 @@ export function register(program: Command): void {
       if (process.stderr.writableLength > 0) process.exit();
     });
   showVariables(command);
+}
+
+/** Parses the value of `--proxy-from`: networks, separated by commas. */
+export function proxyNetworks(text: string): string[] {
+  const networks = text.split(',').map((network) => network.trim());
+  try {
+    networksOf(networks, '--proxy-from');
+  } catch (error) {
+    throw CordwoodError.is(error) ? new UsageError(error.message) : error;
+  }
+  return networks;
 }

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { TokenOptions } from '../tokens/new-token.ts';
+import type { TokenOptions } from '../tokens.ts';
 
 export function register(program: Command): void {
   const token = program
@@ -24,7 +24,7 @@ export function register(program: Command): void {
     )
     .option('--json', 'print both as one JSON object on stdout')
     .action(async (name: string, options: TokenOptions) => {
-      const { printNewToken } = await import('../tokens/new-token.ts');
+      const { printNewToken } = await import('../tokens.ts');
       printNewToken(name, options);
     });
   token
@@ -35,7 +35,7 @@ export function register(program: Command): void {
     .argument('<list>', 'metrics, read, write, backup, admin, with commas between them, or none')
     .requiredOption('--auth <file>', 'the file to change')
     .action(async (name: string, list: string, options: { auth: string }) => {
-      const { changeRights } = await import('../tokens/new-token.ts');
+      const { changeRights } = await import('../tokens.ts');
       changeRights(name, list, options);
     });
   token
@@ -45,7 +45,7 @@ export function register(program: Command): void {
     .argument('<name>', 'name of the client')
     .requiredOption('--auth <file>', 'the file to change')
     .action(async (name: string, options: { auth: string }) => {
-      const { retireTokens } = await import('../tokens/new-token.ts');
+      const { retireTokens } = await import('../tokens.ts');
       retireTokens(name, options);
     });
 }

@@ -3,9 +3,9 @@ import { type Field, fieldsOf } from '../../protocol/machines/fields.ts';
 import type { Table } from '../../protocol/machines/operation.ts';
 import { parseField } from '../../lib/operations/operation-request.ts';
 import { COMMANDS, findCommand, type Syntax, wordOf } from '../../lib/operations/words.ts';
-import { clusterOptions, idempotencyKey } from '../support/options/cluster-options.ts';
-import { asUsage } from '../support/options/exit-codes.ts';
-import { warnIfShort } from '../support/options/numbers.ts';
+import { clusterOptions, idempotencyKey } from '../command-line/cluster-options.ts';
+import { asUsage } from '../command-line/exit-codes.ts';
+import { warnIfShort } from '../command-line/numbers.ts';
 import type { OperationOptions } from './run-command.ts';
 
 /* The commands of the tables of operations. */

@@ -3,11 +3,11 @@ import { type OperationRequest, requestOf } from '../../lib/operations/operation
 import { eachPage, emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
 import { flagOf, valueFields } from '../../lib/operations/words.ts';
-import { withClient } from '../support/cluster/with-client.ts';
-import type { ClusterOptions } from '../support/options/cluster-options.ts';
-import { asUsage, ExitCode, NegativeAnswer, oneLine } from '../support/options/exit-codes.ts';
-import { readValues } from '../support/options/read-values.ts';
-import { printLine, printOn, printValues } from '../support/output/print.ts';
+import { withClient } from '../cluster/with-client.ts';
+import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import { asUsage, ExitCode, NegativeAnswer, oneLine } from '../command-line/exit-codes.ts';
+import { readValues } from '../terminal/input.ts';
+import { printLine, printOn, printValues } from '../terminal/print.ts';
 
 export interface OperationOptions extends ClusterOptions {
   readonly jsonValue?: boolean;

@@ -2,9 +2,9 @@ import { persist } from '../../lib/client/persist.ts';
 import { MapChanges, typeOf } from '../../lib/operations/map-changes.ts';
 import { cellOf, jsonText } from '../../lib/operations/show-result.ts';
 import { systemRuntime } from '../../lib/util/runtime.ts';
-import { withClient } from '../support/cluster/with-client.ts';
-import type { ClusterOptions } from '../support/options/cluster-options.ts';
-import { printOn } from '../support/output/print.ts';
+import { withClient } from '../cluster/with-client.ts';
+import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import { printOn } from '../terminal/print.ts';
 
 export function runWatch(
   map: string,

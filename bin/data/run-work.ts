@@ -3,10 +3,10 @@ import { isUtf8 } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import type { Client, Job } from '../../lib/client/index.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import type { ClusterOptions } from '../support/options/cluster-options.ts';
-import { oneLine, UsageError } from '../support/options/exit-codes.ts';
-import { whenNpmStops } from '../support/signals/npm-shell.ts';
-import { whileConnected } from '../support/cluster/with-client.ts';
+import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import { oneLine, UsageError } from '../command-line/exit-codes.ts';
+import { whenNpmStops } from '../terminal/stop-signals.ts';
+import { whileConnected } from '../cluster/with-client.ts';
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 /** How much of a program's stderr is kept, to find its last line. */

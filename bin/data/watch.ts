@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { clusterOptions, type ClusterOptions } from '../support/options/cluster-options.ts';
-import { integer } from '../support/options/numbers.ts';
+import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
+import { integer } from '../command-line/numbers.ts';
 
 interface WatchOptions extends ClusterOptions {
   readonly after?: number;

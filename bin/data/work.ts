@@ -1,9 +1,9 @@
 import type { Command } from 'commander';
 import { MAX_LEASE_MS, QUEUE_SETTINGS } from '../../protocol/machines/queues.ts';
 import { wordOf } from '../../lib/operations/words.ts';
-import { clusterOptions, type ClusterOptions } from '../support/options/cluster-options.ts';
-import { UsageError } from '../support/options/exit-codes.ts';
-import { integer, time, toStderr } from '../support/options/numbers.ts';
+import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
+import { integer, time, toStderr } from '../command-line/numbers.ts';
 
 /** Adds `work` to the commands that derive from the table of the queues. */
 export function register(queue: Command): void {

@@ -7,8 +7,8 @@ import { inspectDirectory, refuseOtherDirectory } from '../../lib/log/directory/
 import type { DirectoryReport } from '../../lib/log/directory/inspect-directory.ts';
 import type { RecordReport } from '../../lib/log/directory/inspect-segments.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
-import { ExitCode, oneLine, UsageError } from '../support/options/exit-codes.ts';
-import { printLine, time } from '../support/output/print.ts';
+import { ExitCode, oneLine, UsageError } from '../command-line/exit-codes.ts';
+import { printLine, time } from '../terminal/print.ts';
 
 export interface InspectOptions {
   readonly json?: boolean;
@@ -21,7 +21,7 @@ export async function inspect(given: string, options: InspectOptions): Promise<n
   const status = statSync(target, { throwIfNoEntry: false });
   if (status === undefined) throw new UsageError(`${given} does not exist`);
   if (!status.isDirectory()) {
-    const { inspectBackup } = await import('./describe-backup.ts');
+    const { inspectBackup } = await import('./backup.ts');
     return inspectBackup(target, options.json === true);
   }
   const report = await readLocked(target, options.records === true ? recordPrinter(options) : undefined);

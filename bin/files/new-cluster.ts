@@ -10,10 +10,10 @@ import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import type { Member } from '../../lib/core/types.ts';
 import { shellCommand } from '../../lib/util/shell-command.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { clientPorts, peerList } from '../support/cluster/addresses.ts';
-import { oneLine, UsageError } from '../support/options/exit-codes.ts';
-import { ownCommand } from '../support/options/own-command.ts';
-import { printLine } from '../support/output/print.ts';
+import { clientPorts, peerList } from '../cluster/addresses.ts';
+import { oneLine, UsageError } from '../command-line/exit-codes.ts';
+import { ownCommand } from '../command-line/own-command.ts';
+import { printLine } from '../terminal/print.ts';
 import { counted } from '../../lib/util/counted.ts';
 
 /** Options of the commands that write the data directories of a new cluster. */

@@ -12,8 +12,8 @@ import { salvageMerged } from '../../lib/node/merged/salvage-merged.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { encodeConfig } from '../../protocol/peer/config-codec.ts';
-import { ExitCode, oneLine, UsageError } from '../support/options/exit-codes.ts';
-import { printLine, time } from '../support/output/print.ts';
+import { ExitCode, oneLine, UsageError } from '../command-line/exit-codes.ts';
+import { printError, printLine, time } from '../terminal/print.ts';
 import { type NewCluster, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 
 export interface RecoverOptions extends NewClusterOptions {
@@ -45,14 +45,14 @@ export async function recover(given: readonly string[], options: RecoverOptions)
     const cluster = clusterOf(plan, options);
     if (options.json !== true || options.dryRun === true) show(plan, cluster, options);
     if (plan.quorumLeft && options.force !== true) {
-      const text =
-        'these directories are an intact majority: start their nodes as they are; --force recovers anyway';
-      process.stderr.write(`cordwood: ${text}\n`);
+      printError(
+        'these directories are an intact majority: start their nodes as they are; --force recovers anyway',
+      );
       return ExitCode.negative;
     }
     if (options.dryRun === true || cluster === null) return ExitCode.ok;
     if (options.yes !== true && !(await agreed())) {
-      process.stderr.write('cordwood: nothing was done\n');
+      printError('nothing was done');
       return ExitCode.negative;
     }
     for (const lock of locks) await lock.confirm();
@@ -77,7 +77,7 @@ function tryRead(disk: NodeDisk, directory: string): SalvagedLog | null {
     return new SalvagedLog(disk, directory);
   } catch (error) {
     if (!CordwoodError.is(error) || error.code !== 'LOG_DAMAGED') throw error;
-    process.stderr.write(`cordwood: left out: ${oneLine(error.message)}\n`);
+    printError(`left out: ${error.message}`);
     return null;
   }
 }

@@ -5,7 +5,7 @@ import type { Server, Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { CordwoodError } from '../../protocol/errors.ts';
-import type { NodeReport } from '../support/cluster/node-table.ts';
+import type { NodeReport } from '../cluster/node-table.ts';
 
 /** `sun_path` holds 108 bytes on Linux and 104 on macOS, including the final zero. */
 const MAX_SOCKET_PATH = 103;

@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { ChildNode } from './child-node.ts';
-import type { LocalNode } from '../support/cluster/local-layout.ts';
-import type { NodeReport } from '../support/cluster/node-table.ts';
+import type { LocalNode } from '../cluster/addresses.ts';
+import type { NodeReport } from '../cluster/node-table.ts';
 import type { ControlReply, ControlRequest } from './control.ts';
 
 export interface LocalClusterOptions {
@@ -55,21 +55,10 @@ export class LocalCluster {
     this.#nodes = new Map(
       options.nodes.map((place) => {
         const dataDir = path.join(options.dataDir, String(place.id));
-        const own = [
-          '--id',
-          String(place.id),
-          '--cluster',
-          peers,
-          '--port',
-          String(place.clientPort),
-          '--data',
-          dataDir,
-        ];
-        const command = [...options.program, ...own, ...options.nodeArgs];
-        return [
-          place.id,
-          new ChildNode({ place, command, logFile: path.join(options.dataDir, `${place.id}.log`) }, events),
-        ];
+        const own = ['--id', place.id, '--cluster', peers, '--port', place.clientPort, '--data', dataDir];
+        const command = [...options.program, ...own.map(String), ...options.nodeArgs];
+        const logFile = path.join(options.dataDir, `${place.id}.log`);
+        return [place.id, new ChildNode({ place, command, logFile }, events)];
       }),
     );
   }

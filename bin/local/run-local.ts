@@ -1,33 +1,33 @@
+import { createServer } from 'node:net';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { makeDirectory } from '../../lib/log/disk/make-directory.ts';
+import { portHolder } from '../../lib/transport/listen-patiently.ts';
+import { counted } from '../../lib/util/counted.ts';
 import { shellCommand } from '../../lib/util/shell-command.ts';
-import { ExitCode, oneLine, UsageError } from '../support/options/exit-codes.ts';
-import { ownCommand } from '../support/options/own-command.ts';
-import { StopSignals } from '../support/signals/stop-signals.ts';
-import { printLine } from '../support/output/print.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import { DEFAULT_LOCAL_DATA, localLayout, type LocalNode } from '../cluster/addresses.ts';
+import { nodeTable } from '../cluster/node-table.ts';
+import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
+import { ownCommand } from '../command-line/own-command.ts';
+import { readControlFile, writeControlFile } from '../node/supervisor.ts';
+import { printError, printLine } from '../terminal/print.ts';
+import { StopSignals } from '../terminal/stop-signals.ts';
 import {
+  type ControlReply,
+  type ControlRequest,
   controlSocketPath,
   removeControlSocket,
   sendControl,
   serveControl,
-  type ControlReply,
-  type ControlRequest,
 } from './control.ts';
-import { DEFAULT_LOCAL_DATA, localLayout } from '../support/cluster/local-layout.ts';
 import { LocalCluster } from './local-cluster.ts';
-import { readControlFile, writeControlFile } from '../node/control-file.ts';
-import { checkPorts } from './ports.ts';
-import { nodeTable } from '../support/cluster/node-table.ts';
-import { counted } from '../../lib/util/counted.ts';
 
 export interface UpOptions {
   readonly nodes?: number;
   readonly data: string;
   readonly basePort?: number;
   readonly logLevel: string;
-  /** Program that runs a node; for tests. */
-  readonly program?: readonly string[];
 }
 
 /** Long enough for a cluster that has to read a large log first. */
@@ -51,7 +51,7 @@ export async function runLocal(options: UpOptions): Promise<number> {
   const cluster = new LocalCluster({
     nodes,
     dataDir,
-    program: options.program ?? [process.execPath, thisProgram(), 'start'],
+    program: [process.execPath, thisProgram(), 'start'],
     nodeArgs: ['--log-level', options.logLevel],
     self: `${ownCommand()} local`,
     selfOptions: dataOption(options.data),
@@ -100,7 +100,7 @@ function show(reply: ControlReply, json: boolean): number {
   if (json) printLine(JSON.stringify(reply));
   else if (reply.nodes !== undefined) printLine(nodeTable(reply.nodes));
   else if (reply.ok) printLine(reply.message);
-  if (!reply.ok) process.stderr.write(`cordwood: ${oneLine(reply.message)}\n`);
+  if (!reply.ok) printError(reply.message);
   return reply.ok ? ExitCode.ok : ExitCode.notApplied;
 }
 
@@ -159,4 +159,32 @@ function stopOnSignal(cluster: LocalCluster): Promise<void> {
 function thisProgram(): string {
   const extension = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
   return fileURLToPath(new URL(`../cordwood.${extension}`, import.meta.url));
+}
+
+/**
+ * Fails with `ADDRESS_IN_USE` if another program listens on a port of the layout, so that the user gets one
+ * message and not one from each of five processes.
+ */
+export async function checkPorts(nodes: readonly LocalNode[]): Promise<void> {
+  const ports = nodes.flatMap((node) => [node.clientPort, node.peerPort]);
+  const taken = (await Promise.all(ports.map(isTaken))).flatMap((is, i) => (is ? [ports[i]!] : []));
+  if (taken.length === 0) return;
+  const which = taken.length === 1 ? `port ${taken[0]} is` : `ports ${taken.join(', ')} are`;
+  throw new CordwoodError(
+    'ADDRESS_IN_USE',
+    `${which} in use. Another cluster? It can be given other ports and data: --base-port 7380 --data DIR`,
+  );
+}
+
+/** A port that an outgoing connection has does not count: the node waits for it, and says why. */
+async function isTaken(port: number): Promise<boolean> {
+  return (await isInUse(port)) && ((await portHolder(port)) ?? 'listener') === 'listener';
+}
+
+function isInUse(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const probe = createServer();
+    probe.once('error', () => resolve(true));
+    probe.listen({ host: '127.0.0.1', port, exclusive: true }, () => probe.close(() => resolve(false)));
+  });
 }

@@ -5,8 +5,8 @@ import {
   MAX_LOCK_DELAY_MS,
   MAX_PERMITS,
 } from '../../protocol/machines/locks.ts';
-import { clusterOptions } from '../support/options/cluster-options.ts';
-import { integer, time, toStderr } from '../support/options/numbers.ts';
+import { clusterOptions } from '../command-line/cluster-options.ts';
+import { integer, time, toStderr } from '../command-line/numbers.ts';
 import type { LockOptions } from './run-lock.ts';
 
 const LONGEST_WAIT_MS = 0x7fffffff;

@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { whenNpmStops } from '../support/signals/npm-shell.ts';
+import { whenNpmStops } from '../terminal/stop-signals.ts';
 
 /** How long a program has to end after the lock is lost. */
 const GRACE_MS = 5000;

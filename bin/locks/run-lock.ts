@@ -1,10 +1,10 @@
 import { Locks } from '../../protocol/machines/locks.ts';
 import type { Client } from '../../lib/client/index.ts';
 import { runCommand } from '../data/run-command.ts';
-import { whileConnected, withClient } from '../support/cluster/with-client.ts';
-import type { ClusterOptions } from '../support/options/cluster-options.ts';
-import { NegativeAnswer, oneLine } from '../support/options/exit-codes.ts';
-import { printLine } from '../support/output/print.ts';
+import { whileConnected, withClient } from '../cluster/with-client.ts';
+import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import { NegativeAnswer, oneLine } from '../command-line/exit-codes.ts';
+import { printLine } from '../terminal/print.ts';
 import { Program } from './program.ts';
 
 export interface LockOptions extends ClusterOptions {

@@ -4,7 +4,7 @@ import type { OperationRequest } from '../../lib/operations/operation-request.ts
 import { type Call, emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
 import type { Result } from '../../protocol/machines/operation.ts';
-import { oneLine } from '../support/options/exit-codes.ts';
+import { oneLine } from '../command-line/exit-codes.ts';
 import type { TakenReply } from './reply-writer.ts';
 
 /** Carries out a line of `cordwood nc`. Resolves to its reply, which is a single line. */

@@ -5,7 +5,7 @@ import { malformed } from '../../lib/operations/operation-request.ts';
 import type { Call } from '../../lib/operations/run-operation.ts';
 import { COMMANDS, firstWordOf, parseLine, SHORT_LINES, usageOf } from '../../lib/operations/words.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { ExitCode, oneLine, verdictOf } from '../support/options/exit-codes.ts';
+import { ExitCode, oneLine, verdictOf } from '../command-line/exit-codes.ts';
 import { replyTo } from './line-reply.ts';
 import { type DueReply, ReplyWriter, type TakenReply } from './reply-writer.ts';
 

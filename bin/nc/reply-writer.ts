@@ -1,6 +1,5 @@
 import type { Writable } from 'node:stream';
-import { rescue, type Taken } from '../support/output/lost-output.ts';
-import { visibleText } from '../support/output/visible-text.ts';
+import { rescue, type Taken, visibleText } from '../terminal/print.ts';
 
 /** Collected output is written once it reaches this size, even in the middle of a turn. */
 const WRITE_BYTES = 64 << 10;

@@ -4,11 +4,11 @@ import { Client } from '../../lib/client/index.ts';
 import type { ClientOptions } from '../../lib/client/index.ts';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { connectOptions } from '../support/cluster/connect-options.ts';
-import { GRACE_MS, untilStopped } from '../support/signals/until-stopped.ts';
-import type { ConnectionOptions } from '../support/options/cluster-options.ts';
-import { UsageError } from '../support/options/exit-codes.ts';
-import { CommandText, TO_UTF8 } from '../support/input-text.ts';
+import { connectOptions } from '../cluster/connect-options.ts';
+import { GRACE_MS, untilStopped } from '../cluster/with-client.ts';
+import type { ConnectionOptions } from '../command-line/cluster-options.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
+import { CommandText, TO_UTF8 } from '../terminal/input.ts';
 import { LineRunner } from './line-runner.ts';
 import { LineSplitter } from './line-splitter.ts';
 

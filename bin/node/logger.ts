@@ -1,11 +1,9 @@
-import { fstatSync } from 'node:fs';
+import { fstatSync, write, writeSync } from 'node:fs';
 import { styleText } from 'node:util';
-import { pino } from 'pino';
-import type { Logger } from 'pino';
-import { oneLine } from '../support/options/exit-codes.ts';
-import { visibleText } from '../support/output/visible-text.ts';
-import { FileLog } from './file-log.ts';
-import { withOwnCommand } from '../support/options/own-command.ts';
+import { type Logger, pino } from 'pino';
+import { oneLine } from '../command-line/exit-codes.ts';
+import { withOwnCommand } from '../command-line/own-command.ts';
+import { visibleText } from '../terminal/print.ts';
 import type { LogLevel } from './start-options.ts';
 
 export type LogFormat = 'human' | 'json';
@@ -21,7 +19,7 @@ export interface NodeLog {
 interface Destination {
   write(line: string): void;
   flush(): void;
-  drained(): Promise<void>;
+  drained(patienceMs: number): Promise<void>;
 }
 
 /** Beyond this size, unread lines are dropped: a log must never block the node or fill its memory. */
@@ -33,7 +31,8 @@ const DRAIN_MS = 500;
 /** Creates a logger that writes one line per entry to stderr. */
 export function createLog(level: LogLevel, format: LogFormat): NodeLog {
   const status = fstatSync(2);
-  const destination = status.isFIFO() || status.isSocket() ? pipeDestination() : fileDestination();
+  const destination =
+    status.isFIFO() || status.isSocket() ? pipeDestination() : new FileLog(2, MAX_BUFFERED_BYTES);
   const colour = process.stderr.isTTY && (process.env['NO_COLOR'] ?? '') === '';
   const stream =
     format === 'json'
@@ -42,16 +41,7 @@ export function createLog(level: LogLevel, format: LogFormat): NodeLog {
   // By default, pino appends an error's cause to its message, which already contains it.
   const serializers = { err: pino.stdSerializers.errWithCause };
   const logger = pino({ level, base: null, serializers }, stream);
-  return { logger, flush: () => destination.flush(), drained: () => destination.drained() };
-}
-
-function fileDestination(): Destination {
-  const log = new FileLog(2, MAX_BUFFERED_BYTES);
-  return {
-    write: (line) => log.write(line),
-    flush: () => log.flush(),
-    drained: () => log.drained(DRAIN_MS),
-  };
+  return { logger, flush: () => destination.flush(), drained: () => destination.drained(DRAIN_MS) };
 }
 
 /**
@@ -66,13 +56,13 @@ function pipeDestination(): Destination {
       if (stderr.writableLength < MAX_BUFFERED_BYTES) stderr.write(line);
     },
     flush: () => {},
-    drained: () =>
+    drained: (patienceMs) =>
       new Promise((resolve) => {
         if (stderr.writableLength === 0) {
           resolve();
           return;
         }
-        const timer = setTimeout(resolve, DRAIN_MS);
+        const timer = setTimeout(resolve, patienceMs);
         stderr.write('', () => {
           clearTimeout(timer);
           resolve();
@@ -113,4 +103,103 @@ function fieldText(value: unknown): string {
     return oneLine(JSON.stringify(value));
   }
   return /^[\w.:/@+[\]-]+$/.test(value) ? value : oneLine(JSON.stringify(value));
+}
+
+const RETRY_MS = 100;
+const NOTHING = Buffer.alloc(0);
+
+/**
+ * Writes log lines to a file, a device or a terminal. Another thread does the writing, so a slow disk does not block
+ * the node.
+ *
+ * pino's own destination does that too, but when the process ends, it repeats the remaining writes in a loop that
+ * blocks everything else: on a full disk, or if the terminal is gone, the process would never end.
+ */
+class FileLog implements Destination {
+  readonly #fd: number;
+  readonly #maxBytes: number;
+  #lines: string[] = [];
+  /** Lines that have been handed to the file but are not completely written yet. */
+  #batch: Buffer = NOTHING;
+  #bytes = 0;
+  #writing = false;
+  #stuck = false;
+  #onRest: () => void = () => {};
+
+  /** @param maxBytes limit for the waiting lines; lines that would exceed it are dropped */
+  constructor(fd: number, maxBytes: number) {
+    this.#fd = fd;
+    this.#maxBytes = maxBytes;
+    // After an uncaught exception, this is the last chance to write.
+    process.on('exit', () => this.flush());
+  }
+
+  write(line: string): void {
+    const bytes = Buffer.byteLength(line);
+    if (this.#bytes + bytes > this.#maxBytes) return;
+    this.#bytes += bytes;
+    this.#lines.push(line);
+    // Data that could not be written earlier goes first, because the disk may have space again.
+    if (!this.#writing) this.#next();
+  }
+
+  /** Tries once to write the waiting lines. If that fails, they are lost. */
+  flush(): void {
+    // A write that blocks the other thread would also block this one.
+    if (this.#stuck) return;
+    const rest = [this.#writing ? NOTHING : this.#batch, Buffer.from(this.#lines.join(''))];
+    this.#lines = [];
+    if (!this.#writing) this.#batch = NOTHING;
+    this.#bytes = this.#batch.length;
+    try {
+      let left = Buffer.concat(rest);
+      while (left.length > 0) left = left.subarray(writeSync(this.#fd, left));
+    } catch {
+      // There is no other place to report this.
+    }
+  }
+
+  /** Resolves when everything is written, when nothing more can be written, or after `patienceMs`. */
+  drained(patienceMs: number): Promise<void> {
+    return new Promise((resolve) => {
+      const timer = setTimeout(() => {
+        this.#stuck = this.#writing;
+        rest();
+      }, patienceMs);
+      const rest = (): void => {
+        clearTimeout(timer);
+        this.#onRest = () => {};
+        resolve();
+      };
+      this.#onRest = rest;
+      if (!this.#writing) this.#next();
+    });
+  }
+
+  #next(): void {
+    if (this.#batch.length === 0) {
+      this.#batch = Buffer.from(this.#lines.join(''));
+      this.#lines = [];
+    }
+    if (this.#batch.length === 0) {
+      this.#onRest();
+      return;
+    }
+    this.#writing = true;
+    write(this.#fd, this.#batch, (error, written) => {
+      this.#writing = false;
+      if (error === null) {
+        this.#batch = this.#batch.subarray(written);
+        this.#bytes -= written;
+        this.#next();
+      } else if (error.code === 'EAGAIN') {
+        // Another process that shares the terminal has made it non-blocking.
+        setTimeout(() => {
+          if (!this.#writing) this.#next();
+        }, RETRY_MS).unref();
+      } else {
+        this.#onRest();
+      }
+    });
+  }
 }

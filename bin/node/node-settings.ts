@@ -1,9 +1,12 @@
-import { formatAddress, parseAddress } from '../../protocol/address.ts';
+import type { StateMachine } from '../../lib/machine/state-machine.ts';
+import { chooseNumber, type NumberOptions } from '../../lib/node/auto-id/choose-number.ts';
 import type { NodeOptions } from '../../lib/node/options/node-options.ts';
-import { oneAddress, peerAddress, peerList } from '../support/cluster/addresses.ts';
-import { UsageError } from '../support/options/exit-codes.ts';
-import { dataDirOf, peerTlsOptions, type NumberedOptions, type StartOptions } from './start-options.ts';
+import { takeOver } from '../../lib/node/start/take-over.ts';
 import { counted } from '../../lib/util/counted.ts';
+import { formatAddress, parseAddress } from '../../protocol/address.ts';
+import { oneAddress, peerAddress, peerList } from '../cluster/addresses.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
+import { dataDirOf, type NumberedOptions, peerTlsOptions, type StartOptions } from './start-options.ts';
 
 const EVERYWHERE = '0.0.0.0';
 
@@ -80,4 +83,30 @@ export function clientHost({ host: given, port: clientPort }: Pick<StartOptions,
   const { host, port } = parseAddress(oneAddress(given, '--host', { port: clientPort }));
   if (port === clientPort) return host;
   throw new UsageError(`--host ${given} names port ${port}, and --port is ${clientPort}`);
+}
+
+interface Surroundings extends Pick<NumberOptions, 'logger' | 'signal'> {
+  readonly machine: StateMachine;
+}
+
+/**
+ * Returns the options of `--id auto` with the node's own number. If the node's directory is empty, it first waits for
+ * the answers of the other nodes.
+ */
+export async function withOwnNumber(
+  options: StartOptions,
+  { machine, logger, signal }: Surroundings,
+): Promise<NumberedOptions> {
+  // It is treated as a joining node, because its address may not be in the list. The client port does not matter here.
+  const settings = nodeSettings({ ...options, id: 1, join: true, port: 1 });
+  const search = { ...settings, join: options.join, machine: machine.name, logger, signal };
+  // A directory without a number has no node that could lead.
+  const takeover = {
+    takeoverMs: options.takeoverMs ?? 0,
+    logger,
+    signal,
+    tellPredecessor: () => Promise.resolve(),
+  };
+  const own = await takeOver(takeover, () => chooseNumber(search));
+  return { ...options, join: undefined, peerAddress: undefined, ...own };
 }

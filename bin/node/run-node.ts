@@ -6,7 +6,7 @@ import { shellCommand } from '../../lib/util/shell-command.ts';
 import type { AuditSettings } from '../../lib/server/access/open-access.ts';
 import { checkStatsd, STATSD_PORT, type StatsdSettings } from '../../lib/server/metrics/statsd-settings.ts';
 import type { Server } from '../../lib/server/index.ts';
-import { oneAddress } from '../support/cluster/addresses.ts';
+import { oneAddress } from '../cluster/addresses.ts';
 import {
   dataDirOf,
   clientTlsOptions,
@@ -14,14 +14,13 @@ import {
   type NumberedOptions,
   type StartOptions,
 } from './start-options.ts';
-import { ExitCode, UsageError, verdictOf } from '../support/options/exit-codes.ts';
+import { ExitCode, UsageError, verdictOf } from '../command-line/exit-codes.ts';
 import { tuneV8 } from './tune-v8.ts';
 import { createLog, type NodeLog } from './logger.ts';
 import { builtInMachine } from '../../lib/machine/built-in.ts';
-import { clientHost, nodeSettings } from './node-settings.ts';
-import { withOwnNumber } from './own-number.ts';
-import { RecoveryBar } from '../support/output/recovery-bar.ts';
-import { StopSignals } from '../support/signals/stop-signals.ts';
+import { clientHost, nodeSettings, withOwnNumber } from './node-settings.ts';
+import { RecoveryBar } from './recovery-bar.ts';
+import { StopSignals } from '../terminal/stop-signals.ts';
 import { Supervisor } from './supervisor.ts';
 
 const UNUSED = 'these environment variables are not settings of a node';

@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { Option } from 'commander';
 import type { NodeTlsOptions } from '../../lib/node/options/node-options.ts';
-import { UsageError } from '../support/options/exit-codes.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
 import type { ServerTlsOptions } from '../../lib/server/index.ts';
 
 /** The value of `--id` for a node whose number is in its data directory, or is assigned if the directory is empty. */

@@ -14,7 +14,7 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import t from 'tap';
-import { defaultSocket } from '../../bin/dapr/run-dapr.ts';
+import { defaultSocket } from '../../bin/dapr.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { start } from '../support/run-program.ts';

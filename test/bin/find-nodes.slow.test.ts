@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t from 'tap';
-import { findCluster } from '../../bin/support/cluster/find-nodes.ts';
+import { findCluster } from '../../bin/cluster/find-nodes.ts';
 import { createTcpTransport } from '../../lib/transport/tcp-transport.ts';
 import { Listener } from '../transport/support/transport-pair.ts';
 

@@ -1,7 +1,6 @@
 import { PassThrough } from 'node:stream';
 import t from 'tap';
-import { CommandText, foreignLine, looksLikeText, unmarked } from '../../bin/support/input-text.ts';
-import { readValues } from '../../bin/support/options/read-values.ts';
+import { CommandText, foreignLine, looksLikeText, readValues, unmarked } from '../../bin/terminal/input.ts';
 import { parseLine } from '../../lib/operations/words.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 

@@ -1,6 +1,6 @@
 import { PassThrough } from 'node:stream';
 import t from 'tap';
-import { RecoveryBar } from '../../bin/support/output/recovery-bar.ts';
+import { RecoveryBar } from '../../bin/node/recovery-bar.ts';
 import { until } from '../support/until.ts';
 import type { Ending } from '../support/ending.ts';
 

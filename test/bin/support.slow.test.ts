@@ -2,24 +2,23 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import fc from 'fast-check';
 import t from 'tap';
-import { addressList, clientPorts, clusterAddresses } from '../../bin/support/cluster/addresses.ts';
-import { withoutGuesses } from '../../bin/support/cluster/find-nodes.ts';
-import type { FoundNode } from '../../bin/support/cluster/find-nodes.ts';
+import { addressList, clientPorts, clusterAddresses } from '../../bin/cluster/addresses.ts';
+import { type FoundNode, withoutGuesses } from '../../bin/cluster/find-nodes.ts';
 import {
   ExitCode,
   NegativeAnswer,
   oneLine,
+  systemError,
   UsageError,
   verdictOf,
-} from '../../bin/support/options/exit-codes.ts';
+} from '../../bin/command-line/exit-codes.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
-import { systemError } from '../../bin/support/options/system-errors.ts';
 import { humanLine } from '../../bin/node/logger.ts';
 import { LineSplitter } from '../../bin/nc/line-splitter.ts';
 import { nodeSettings } from '../../bin/node/node-settings.ts';
 import type { NumberedOptions } from '../../bin/node/start-options.ts';
-import { joinLists } from '../../bin/support/options/join-lists.ts';
-import { networkList } from '../../bin/support/options/networks.ts';
+import { joinLists } from '../../bin/command-line/arguments.ts';
+import { proxyNetworks } from '../../bin/commands/start.ts';
 import { shellCommand } from '../../lib/util/shell-command.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { root } from '../support/root.ts';
@@ -146,7 +145,7 @@ t.test('lists that the shell has split are joined', async (t) => {
 });
 
 t.test('networks are separated by commas', async (t) => {
-  const read = networkList('--proxy-from');
+  const read = proxyNetworks;
   t.same(read('10.0.0.0/8, fd00::/8,192.0.2.1'), ['10.0.0.0/8', 'fd00::/8', '192.0.2.1']);
   for (const text of ['', '10.0.0.0/8,', 'proxy.example', '10.0.0.0/40'])
     t.throws(() => read(text), new UsageError(), text);

@@ -3,7 +3,7 @@ import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
 import { converse } from '../../bin/nc/run-nc.ts';
-import { visibleText } from '../../bin/support/output/visible-text.ts';
+import { visibleText } from '../../bin/terminal/print.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { FakeNode } from '../server/support/fake-node.ts';

@@ -4,9 +4,8 @@ import { homedir } from 'node:os';
 import path from 'node:path';
 import t from 'tap';
 import { register } from '../../../bin/commands/start.ts';
-import { readEnvironment, unusedVariables } from '../../../bin/support/options/environment.ts';
-import { pathOf, readPaths } from '../../../bin/support/options/read-paths.ts';
-import { acceptQuotes } from '../../../bin/support/options/accept-quotes.ts';
+import { readEnvironment, unusedVariables } from '../../../bin/command-line/environment.ts';
+import { acceptQuotes, pathOf, readPaths } from '../../../bin/command-line/arguments.ts';
 
 const PLAIN = { CORDWOOD_ID: '3', CORDWOOD_CLUSTER: 'a:1', CORDWOOD_PORT: '5' };
 

@@ -1,0 +1,53 @@
+import type { ClientOptions } from '../../lib/client/index.ts';
+import { splitAddresses } from '../../protocol/address.ts';
+import { pathOf } from '../command-line/arguments.ts';
+import type { ConnectionOptions } from '../command-line/cluster-options.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
+import { clientList, clusterAddresses } from './addresses.ts';
+
+/** The options that a client needs to connect: addresses, encryption and token. */
+export type ConnectOptions = Pick<ClientOptions, 'addresses' | 'tls' | 'token' | 'tokenFile'>;
+
+/**
+ * Returns the connection settings of a command: from its options, or from environment variables.
+ *
+ * @param target the address in the argument of a command that has one
+ */
+export function connectOptions(options: ConnectionOptions, target?: string): ConnectOptions {
+  const addresses = target === undefined ? clusterAddresses(options.addr) : clientList(target, 'host:port');
+  const named = target ?? options.addr ?? process.env['CORDWOOD_ADDR'] ?? '';
+  return { addresses, ...tlsOf(options, named), ...tokenOf(options) };
+}
+
+function tlsOf(options: ConnectionOptions, addresses: string): Pick<ClientOptions, 'tls'> {
+  const schemes = splitAddresses(addresses).map((address) => /^(https?):/i.exec(address)?.[1]?.toLowerCase());
+  const isPlain = schemes.includes('http');
+  if (isPlain && schemes.includes('https'))
+    throw new UsageError('the addresses begin with http:// and https://: connections are encrypted, or not');
+  const { ca = pathIn('CORDWOOD_CA'), certs = pathIn('CORDWOOD_CERTS') } = options;
+  if (ca === undefined && certs === undefined) return schemes.includes('https') ? { tls: true } : {};
+  // The variables apply to all clusters, and this one may have no TLS.
+  if (!isPlain) return { tls: { ca, certs } };
+  if (options.ca === undefined && options.certs === undefined) return {};
+  throw new UsageError('--ca and --certs are for encrypted connections: write https://, or leave them out');
+}
+
+function tokenOf({ tokenFile }: ConnectionOptions): Pick<ClientOptions, 'token' | 'tokenFile'> {
+  if (tokenFile !== undefined) return { tokenFile };
+  const token = variable('CORDWOOD_TOKEN');
+  const file = pathIn('CORDWOOD_TOKEN_FILE');
+  if (token !== undefined && file !== undefined)
+    throw new UsageError('CORDWOOD_TOKEN and CORDWOOD_TOKEN_FILE are both set: unset one');
+  return file === undefined ? { token } : { tokenFile: file };
+}
+
+function pathIn(name: string): string | undefined {
+  const value = variable(name);
+  return value === undefined ? undefined : pathOf(value, name);
+}
+
+function variable(name: string): string | undefined {
+  const value = process.env[name];
+  if (value?.trim() === '') throw new UsageError(`${name} is empty: give it a value, or unset it`);
+  return value;
+}

@@ -1,0 +1,108 @@
+import type { NodeStatus } from '../../lib/node/status/status.ts';
+import { CordwoodError, type ErrorCode } from '../../protocol/errors.ts';
+import type { ConnectionOptions } from '../command-line/cluster-options.ts';
+import { isNamed } from './addresses.ts';
+import { askNode, HttpAsker } from './ask-node.ts';
+import { connectOptions } from './connect-options.ts';
+
+/** The given nodes are asked, then those that they name, and then those that these name. */
+const MAX_ROUNDS = 3;
+
+export interface FoundNode {
+  /** Empty for a member whose client address is not known to any node that answers. */
+  readonly address: string;
+  /** For a node that does not answer, the id that the others report; null if none does. */
+  readonly id: number | null;
+  readonly status: NodeStatus | null;
+  readonly problem: string;
+  readonly refusal?: ErrorCode | undefined;
+}
+
+/** A longer problem does not fit in a table. It contains advice for the user. */
+const MAX_NOTE_LENGTH = 30;
+
+/** Returns the problems that the user can solve, such as a missing token, each once. */
+export function advice(found: readonly FoundNode[]): string[] {
+  return [...new Set(found.map(({ problem }) => problem).filter(({ length }) => length > MAX_NOTE_LENGTH))];
+}
+
+/** Returns the error for a cluster in which no node has answered. */
+export function noAnswer(found: readonly FoundNode[]): CordwoodError {
+  const refused = found.find(({ refusal }) => refusal !== undefined);
+  if (refused?.refusal !== undefined) return new CordwoodError(refused.refusal, refused.problem);
+  const tried = found.filter(({ address }) => address !== '');
+  const faults = tried.map(({ address, problem }) => `${address} (${problem})`);
+  return new CordwoodError('CONNECTION_LOST', `no node answers: ${faults.join(', ')}`);
+}
+
+/** The nodes of a cluster, and the means to send them more requests. */
+export interface FoundCluster {
+  readonly found: readonly FoundNode[];
+  readonly asker: HttpAsker;
+}
+
+/** Returns the nodes of the cluster at the addresses in `--addr` or at the default addresses. */
+export async function findCluster(options: ConnectionOptions, timeoutMs: number): Promise<FoundCluster> {
+  const connect = connectOptions(options);
+  const asker = new HttpAsker(connect);
+  const found = await findNodes(asker, connect.addresses, timeoutMs);
+  return { asker, found: isNamed(options.addr) ? found : withoutGuesses(found) };
+}
+
+/**
+ * Drops default addresses without a node: a small cluster uses only some of the standard ports, and no node is missing
+ * at the others.
+ */
+export function withoutGuesses(found: readonly FoundNode[]): FoundNode[] {
+  const known = found.filter(({ id }) => id !== null);
+  return known.length === 0 ? [...found] : known;
+}
+
+/** Returns the nodes at `addresses` and those that they name, in order of their ids. */
+async function findNodes(
+  asker: HttpAsker,
+  addresses: readonly string[],
+  timeoutMs: number,
+): Promise<FoundNode[]> {
+  const found: FoundNode[] = [];
+  const asked = new Set<string>();
+  // A node that has just started, or takes no part, may know only some of the others. These know the rest.
+  for (let round = 0; round < MAX_ROUNDS; round++) {
+    const next = round === 0 ? addresses : unaskedAddresses(found, asked);
+    for (const address of next) asked.add(address);
+    found.push(...(await Promise.all(next.map((address) => askStatus(asker, address, timeoutMs)))));
+  }
+  const named = new Map(
+    found.flatMap(({ status }) => status?.peers ?? []).map(({ id, clientAddress }) => [clientAddress, id]),
+  );
+  const numbered = found.map((one) => ({ ...one, id: one.status?.id ?? named.get(one.address) ?? null }));
+  const seen = new Set(numbered.map(({ id }) => id));
+  // A node announces its client address in its handshake, so the address of a node that was never met is not known.
+  const unmet = new Set(found.flatMap(({ status }) => status?.peers ?? []).map(({ id }) => id));
+  const unknown = [...unmet]
+    .filter((id) => !seen.has(id))
+    .map((id) => ({ address: '', id, status: null, problem: whyUnseen(id, found) }));
+  return [...numbered, ...unknown].sort((a, b) => (a.id ?? Infinity) - (b.id ?? Infinity) || 0);
+}
+
+/** Returns why member `id` is not among the nodes that were asked. */
+function whyUnseen(id: number, found: readonly FoundNode[]): string {
+  const peers = found.flatMap(({ status }) => status?.peers ?? []);
+  // For example, the node has lost its directory, and its replacement runs in the same place.
+  const isTaken = peers.some((peer) => peer.id === id && peer.clientAddress !== null);
+  return isTaken ? 'another node has its address' : 'its address is not known';
+}
+
+/** Returns an address for each node that others name and that has not answered. */
+function unaskedAddresses(found: readonly FoundNode[], asked: ReadonlySet<string>): string[] {
+  const ids = new Set(found.flatMap(({ status }) => (status === null ? [] : [status.id])));
+  const others = new Map<number, string>();
+  for (const { id, clientAddress: address } of found.flatMap(({ status }) => status?.peers ?? []))
+    if (address !== null && !asked.has(address) && !ids.has(id)) others.set(id, address);
+  return [...new Set(others.values())];
+}
+
+async function askStatus(asker: HttpAsker, address: string, timeoutMs: number): Promise<FoundNode> {
+  const { answer, ...why } = await askNode<NodeStatus>(asker, address, '/v1/status', timeoutMs);
+  return { address, id: null, status: answer, ...why };
+}

@@ -1,0 +1,57 @@
+import Table from 'cli-table3';
+import type { NodeStatus } from '../../lib/node/status/status.ts';
+
+/** One node, as shown by `cordwood local status` and `cordwood status`. */
+export interface NodeReport {
+  /** 0 if it is not known. */
+  readonly id: number;
+  readonly state: 'starting' | 'up' | 'silent' | 'stopping' | 'down' | 'closed';
+  readonly pid: number | null;
+  readonly clientAddress: string;
+  readonly peerAddress: string;
+  readonly status: NodeStatus | null;
+  /** How the process ended, if the node is down; why it does not answer, if it is closed to this client. */
+  readonly note: string;
+}
+
+/** Lists the nodes of a cluster, one per line; includes process ids if any is known. */
+export function nodeTable(reports: readonly NodeReport[]): string {
+  const pids = reports.some(({ pid }) => pid !== null);
+  const head = ['node', 'role', 'term', 'applied', 'clients: HTTP and binary', 'peers'];
+  const table = new Table({
+    head: pids ? [...head, 'pid'] : head,
+    style: { head: [], border: [], compact: true },
+  });
+  for (const { id, state, pid, clientAddress, peerAddress, status, note } of reports) {
+    const role =
+      status === null ? STATES[state] : status.quarantine === null ? ROLES[status.role] : 'quarantined';
+    table.push([
+      id === 0 ? '-' : id,
+      (state === 'down' || state === 'closed') && note !== '' && note !== 'stopped'
+        ? `${role}: ${note}`
+        : role,
+      status?.term ?? '-',
+      status?.appliedIndex ?? '-',
+      clientAddress,
+      peerAddress,
+      ...(pids ? [pid ?? '-'] : []),
+    ]);
+  }
+  return table.toString();
+}
+
+const STATES: Readonly<Record<NodeReport['state'], string>> = {
+  starting: 'starting',
+  up: 'up',
+  silent: 'not answering',
+  stopping: 'stopping',
+  down: 'down',
+  closed: 'no access',
+};
+
+const ROLES = {
+  leader: 'leader',
+  follower: 'follower',
+  candidate: 'candidate',
+  preCandidate: 'candidate',
+} as const;

@@ -1,0 +1,56 @@
+import type { ReloadOutcome } from '../../lib/server/index.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import { ExitCode, oneLine } from '../command-line/exit-codes.ts';
+import { withOwnCommand } from '../command-line/own-command.ts';
+import { printLine } from '../terminal/print.ts';
+import { isNamed } from './addresses.ts';
+import { type Answer, askNode, HttpAsker } from './ask-node.ts';
+import { connectOptions } from './connect-options.ts';
+
+const NAMES: Readonly<Record<ReloadOutcome['files'], string>> = {
+  certificates: 'certificates for clients',
+  peerCertificates: 'certificates for other nodes',
+  identities: 'identities',
+};
+
+interface Reloaded extends Answer<{ readonly files: readonly ReloadOutcome[] }> {
+  readonly address: string;
+}
+
+/** `cordwood reload`. Resolves to the exit status. */
+export async function reloadNodes(options: ClusterOptions): Promise<number> {
+  const connect = connectOptions(options);
+  const asker = new HttpAsker(connect);
+  const all = await Promise.all(
+    connect.addresses.map(async (address): Promise<Reloaded> => ({
+      address,
+      ...(await askNode(asker, address, '/v1/admin/reload', options.timeout, {})),
+    })),
+  );
+  const answered = all.filter(({ answer }) => answer !== null);
+  if (answered.length === 0)
+    throw new CordwoodError('CONNECTION_LOST', `no node has read its files: ${all[0]!.problem}`);
+  // A small cluster uses only some of the default addresses.
+  const shown = isNamed(options.addr) ? all : answered;
+  if (options.json === true)
+    printLine(
+      JSON.stringify({
+        nodes: shown.map(({ address, answer }) => ({ address, files: answer?.files ?? null })),
+      }),
+    );
+  else for (const node of shown) print(node);
+  const isFine = shown.every(({ answer }) => answer?.files.every(({ fault }) => fault === null) === true);
+  return isFine ? ExitCode.ok : ExitCode.negative;
+}
+
+function print({ address, answer, problem }: Reloaded): void {
+  const where = oneLine(address);
+  if (answer === null) printLine(`${where} has not read its files: ${oneLine(problem)}`);
+  else if (answer.files.length === 0) printLine(`${where} has no certificates and no --auth file`);
+  for (const { files, changed, fault } of answer?.files ?? []) {
+    const result = changed ? 'the new ones are in use' : 'unchanged, the files are in use';
+    const text = fault === null ? result : `the old ones stay in use: ${oneLine(withOwnCommand(fault))}`;
+    printLine(`${where} ${NAMES[files]}: ${text}`);
+  }
+}

@@ -1,0 +1,47 @@
+import type { Command } from 'commander';
+import { parseKey } from '../../lib/operations/operation-request.ts';
+import { asUsage } from './exit-codes.ts';
+import { time } from './numbers.ts';
+
+/** Options of every command that connects. */
+export interface ConnectionOptions {
+  readonly addr?: string;
+  readonly ca?: string;
+  readonly certs?: string;
+  readonly tokenFile?: string;
+}
+
+/** Options of every command that talks to a cluster. */
+export interface ClusterOptions extends ConnectionOptions {
+  readonly json?: boolean;
+  readonly timeout: number;
+}
+
+export function clusterOptions(command: Command): Command {
+  return connectionOptions(command)
+    .option('--timeout <ms>', 'time limit', time('--timeout', { min: 1, max: 3_600_000 }), 5_000)
+    .option('--json', 'print JSON');
+}
+
+/** Adds the options for the address and the security of a connection. */
+export function connectionOptions(command: Command): Command {
+  return securityOptions(
+    command.option(
+      '--addr <list>',
+      'nodes to connect to: host:port,… (default: $CORDWOOD_ADDR, or the local cluster)',
+    ),
+  );
+}
+
+/** Adds the options for encrypted connections and logins. */
+export function securityOptions(command: Command): Command {
+  return command
+    .option('--ca <file>', 'connect with TLS, to nodes with a certificate of this authority ($CORDWOOD_CA)')
+    .option('--certs <dir>', 'the same, with the certificate in this directory ($CORDWOOD_CERTS)')
+    .option('--token-file <file>', 'log in with the token in this file ($CORDWOOD_TOKEN_FILE)');
+}
+
+/** Parses an idempotency key, for commander. */
+export function idempotencyKey(text: string): string {
+  return asUsage(() => parseKey(text));
+}

@@ -1,0 +1,255 @@
+import fs from 'node:fs';
+import type { IncomingMessage } from 'node:http';
+import path from 'node:path';
+import { Readable } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
+import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
+import { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
+import { describeState, type StateDescription } from '../../lib/machine/defined/describe-state.ts';
+import { mergedBeginning } from '../../lib/node/merged/salvage-merged.ts';
+import { bootstrapOf } from '../../lib/node/options/options.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import { errorIn, HttpAsker, readText } from '../cluster/ask-node.ts';
+import { connectOptions } from '../cluster/connect-options.ts';
+import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import { ExitCode, isOfDisk, oneLine, UsageError, verdictOf } from '../command-line/exit-codes.ts';
+import { printLine, time } from '../terminal/print.ts';
+import { type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
+
+export interface BackupCommandOptions extends ClusterOptions {
+  readonly force?: boolean;
+  readonly keep?: number;
+}
+
+/** `cordwood backup FILE`. Resolves to the exit status. */
+export async function backup(given: string, options: BackupCommandOptions): Promise<number> {
+  const { keep } = options;
+  const file = placeOf(keep === undefined ? given : nextInSeries(given), options.force === true);
+  // The backup gets its name only after it has been read again and verified. Until then, the file name is unique to
+  // this process. If two processes that back up to one file shared the name, the one that is refused would remove the
+  // other's file.
+  const unfinished = `${file}.${process.pid}.unfinished`;
+  const forget = removeOnSignal(unfinished);
+  try {
+    // Created before a node is asked for a backup, so that no backup is made that cannot be stored.
+    fs.closeSync(fs.openSync(unfinished, 'w', 0o600));
+    await fetchBackup(unfinished, options);
+    const facts = await factsOf(unfinished);
+    fs.renameSync(unfinished, file);
+    new NodeDisk().syncDirectory(path.dirname(file));
+    if (keep !== undefined) pruneSeries(file, keep);
+    printFacts(file, facts, options.json === true);
+    return ExitCode.ok;
+  } catch (error) {
+    fs.rmSync(unfinished, { force: true });
+    throw error;
+  } finally {
+    forget();
+  }
+}
+
+/** Returns the file to write: for a link, its target. Only regular files are replaced. */
+function placeOf(given: string, force: boolean): string {
+  const file = path.resolve(given);
+  if (fs.lstatSync(file, { throwIfNoEntry: false }) === undefined) return file;
+  const found = fs.statSync(file, { throwIfNoEntry: false });
+  if (found === undefined) throw new UsageError(`${given} is a link to a file that does not exist`);
+  // A rename would replace a tape device, or /dev/null, with a file.
+  if (!found.isFile()) throw new UsageError(`${given} exists and is not a regular file: choose another name`);
+  if (!force) throw new UsageError(`${given} already exists: use --force to replace it`);
+  return fs.realpathSync(file);
+}
+
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+
+/** Removes the unfinished file if the command is interrupted. Returns a function that stops this. */
+function removeOnSignal(file: string): () => void {
+  const onSignal = (signal: NodeJS.Signals): void => {
+    fs.rmSync(file, { force: true });
+    forget();
+    process.kill(process.pid, signal);
+  };
+  const forget = (): void => {
+    for (const signal of SIGNALS) process.off(signal, onSignal);
+  };
+  for (const signal of SIGNALS) process.on(signal, onSignal);
+  return forget;
+}
+
+/** Only files with such names are ever removed. Sorted by name, they are in the order of their time. */
+const NAME = /^cordwood-\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z\.backup$/;
+
+/**
+ * Returns the file for a backup at this moment. The directory must exist already, because otherwise its disk may not be
+ * mounted.
+ */
+function nextInSeries(directory: string): string {
+  if (fs.statSync(directory, { throwIfNoEntry: false })?.isDirectory() !== true)
+    throw new UsageError(`--keep needs a directory that exists, and ${directory} is not one`);
+  return path.join(directory, `cordwood-${new Date().toISOString().replaceAll(/[:.]/g, '-')}.backup`);
+}
+
+/**
+ * Removes the oldest backups of a series until `keep` are left.
+ *
+ * @param newest a file that is kept even if the clock has gone back and others have later names
+ */
+function pruneSeries(newest: string, keep: number): void {
+  const directory = path.dirname(newest);
+  const others = fs
+    .readdirSync(directory)
+    .filter((name) => NAME.test(name) && name !== path.basename(newest))
+    .sort();
+  const removed = others.slice(0, Math.max(0, others.length - (keep - 1)));
+  for (const name of removed) fs.rmSync(path.join(directory, name), { force: true });
+}
+
+/** Fetches a backup from the first node that can make one. It is durable under the name `file`. */
+async function fetchBackup(file: string, options: ClusterOptions): Promise<void> {
+  let told: CordwoodError | null = null;
+  const connect = connectOptions(options);
+  const asker = new HttpAsker(connect);
+  for (const address of connect.addresses) {
+    try {
+      const response = await request(asker, address, options.timeout);
+      await pipeline(response, fs.createWriteStream(file, { flags: 'w', mode: 0o600 }));
+      const fd = fs.openSync(file, 'r+');
+      try {
+        fs.fsyncSync(fd);
+      } finally {
+        fs.closeSync(fd);
+      }
+      return;
+    } catch (error) {
+      // If the local disk has failed, another node cannot help.
+      if (isOfDisk(error)) throw error;
+      const failure = CordwoodError.is(error)
+        ? error
+        : new CordwoodError('CONNECTION_LOST', `${address}: ${(error as Error).message}`, { cause: error });
+      // An answer from a node is more useful than the fact that another one cannot be reached.
+      if (told === null || failure.code !== 'CONNECTION_LOST') told = failure;
+    }
+  }
+  throw told!;
+}
+
+async function request(asker: HttpAsker, address: string, timeoutMs: number): Promise<IncomingMessage> {
+  const headers = { 'x-timeout-ms': String(timeoutMs) };
+  const { request: asked, response } = await asker.send(address, '/v1/admin/backup', timeoutMs, { headers });
+  // This limits the time without any data, not the total time: a backup may take as long as it needs.
+  asked.setTimeout(timeoutMs + 2_000, () => asked.destroy(new Error('no answer in time')));
+  const answer = await response;
+  if (answer.statusCode === 200) return answer;
+  const error = errorIn((await readText(answer)) ?? '');
+  if (error !== null) throw new CordwoodError(error.code, `${address}: ${error.message}`);
+  throw new CordwoodError('PROTOCOL_ERROR', `${address} answers with HTTP ${answer.statusCode ?? 0}`);
+}
+
+/** `cordwood restore FILE`. Resolves to the exit status. */
+export async function restore(given: string, options: NewClusterOptions): Promise<number> {
+  const { backup: source } = await openBackup(path.resolve(given));
+  try {
+    const { index, term } = source.meta;
+    const { clusterId, machine } = source.origin;
+    const cluster = planCluster(options, ['restore', clusterId, String(index), source.digest]);
+    // The configuration in the backup names nodes of the old cluster, so the new one begins with its own.
+    const { features } = source.meta.config;
+    const config = { ...bootstrapOf(cluster.members), ...(features === undefined ? {} : { features }) };
+    const beginning = {
+      hardState: { term, vote: 0 },
+      snapshot: { meta: { index, term, config, configIndex: index }, content: () => source.content() },
+      entries: () => [],
+      merged: source.mergedBytes === 0 ? null : mergedBeginning(() => source.mergedContent()),
+    };
+    const origin = `a backup of cluster ${clusterId} at entry ${index}`;
+    await writeCluster(cluster, { origin, machine, features, beginning }, options);
+    return ExitCode.ok;
+  } finally {
+    source.close();
+  }
+}
+
+/** `cordwood inspect FILE`. Resolves to the exit status. */
+export async function inspectBackup(file: string, json: boolean): Promise<number> {
+  try {
+    printFacts(file, await factsOf(file), json);
+    return ExitCode.ok;
+  } catch (error) {
+    // As with a directory, damage is an answer and not a failure.
+    if (!CordwoodError.is(error) || error.code !== 'SNAPSHOT_DAMAGED') throw error;
+    if (json) printLine(JSON.stringify({ file, whole: false, problem: error.message }));
+    process.stderr.write(`${verdictOf(error).line}\n`);
+    return ExitCode.negative;
+  }
+}
+
+/** Opens a backup, reads it from its first byte to its last, and describes its state. The caller closes it. */
+async function openBackup(
+  file: string,
+): Promise<{ readonly backup: BackupFile; readonly state: StateDescription }> {
+  const opened = BackupFile.open(new NodeDisk(), file);
+  try {
+    const state = await describeState(Readable.from(opened.content()));
+    if (state.appliedIndex !== opened.meta.index)
+      throw new CordwoodError('SNAPSHOT_DAMAGED', `${file}: the state in it is that of another entry`);
+    return { backup: opened, state };
+  } catch (error) {
+    opened.close();
+    throw error;
+  }
+}
+
+/** The facts about a backup that commands print. */
+interface BackupFacts {
+  readonly clusterId: string;
+  readonly nodeId: number;
+  readonly createdMs: number;
+  readonly index: number;
+  readonly term: number;
+  readonly machine: string;
+  readonly machineVersion: number;
+  readonly sessions: number;
+  readonly keys: number;
+  readonly bytes: number;
+  readonly digest: string;
+  /** Size of the merged data in the backup. */
+  readonly mergedBytes: number;
+}
+
+/** Reads a whole backup, and throws if any part of it is damaged. */
+async function factsOf(file: string): Promise<BackupFacts> {
+  const { backup: opened, state } = await openBackup(file);
+  const { meta, origin, fileBytes, digest, mergedBytes } = opened;
+  opened.close();
+  return {
+    clusterId: origin.clusterId,
+    nodeId: origin.nodeId,
+    createdMs: origin.createdMs,
+    index: meta.index,
+    term: meta.term,
+    machine: state.machine,
+    machineVersion: state.version,
+    sessions: state.sessions,
+    keys: state.keys,
+    bytes: fileBytes,
+    digest,
+    mergedBytes,
+  };
+}
+
+function printFacts(file: string, facts: BackupFacts, json: boolean): void {
+  if (json) {
+    printLine(JSON.stringify({ file, whole: true, ...facts }));
+    return;
+  }
+  const { clusterId, nodeId, createdMs, index, term, machine, machineVersion, sessions, keys } = facts;
+  printLine(`backup      ${oneLine(file)}, ${facts.bytes} bytes`);
+  printLine(`cluster     ${oneLine(clusterId)}, made by node ${nodeId} at ${time(createdMs)}`);
+  printLine(
+    `state       after entry ${index} of term ${term}, of the machine ${oneLine(machine)}, version ${machineVersion}`,
+  );
+  printLine(`            sessions ${sessions}, idempotency keys ${keys}`);
+  if (facts.mergedBytes > 0) printLine(`merged data ${facts.mergedBytes} bytes, as node ${nodeId} had it`);
+  printLine(`digest      ${facts.digest}, of the state`);
+  printLine('whole       every checksum is correct');
+}

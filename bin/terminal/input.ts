@@ -1,0 +1,124 @@
+import { isUtf8 } from 'node:buffer';
+import { TextDecoder } from 'node:util';
+import { hasUtf8Mark, markedUtf16, utf16Of } from '../../lib/bytes/marked-text.ts';
+import { Limits } from '../../protocol/constants.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import { encodeJsonText } from '../../protocol/msgpack/json-reader.ts';
+import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
+
+/**
+ * Returns the encoded values of a push. `-` means all of stdin, unchanged except for a byte order mark; with `json`,
+ * each value is parsed as JSON first.
+ */
+export async function readValues(texts: readonly string[], json: boolean): Promise<Uint8Array[]> {
+  if (texts.filter((text) => text === '-').length > 1)
+    throw new UsageError('- (stdin) can be read only once');
+  const values: Uint8Array[] = [];
+  for (const text of texts) {
+    const bytes = text === '-' ? unmarked(await readStdin()) : Buffer.from(text);
+    if (json) {
+      values.push(encodeText(bytes));
+      continue;
+    }
+    const isText = isUtf8(bytes);
+    if (!isText && looksLikeText(bytes))
+      process.stderr.write(
+        `cordwood: warning: line ${foreignLine(bytes)} is not UTF-8: stored as bytes. If it is text, ${TO_UTF8}\n`,
+      );
+    values.push(encodeValue(isText ? bytes.toString('utf8') : bytes));
+  }
+  return values;
+}
+
+function encodeText(text: Buffer): Uint8Array {
+  const foreign = foreignLine(text);
+  if (foreign > 0)
+    throw new UsageError(`the value is not JSON: line ${foreign} is not UTF-8. Please ${TO_UTF8}`);
+  try {
+    return encodeJsonText(text);
+  } catch (error) {
+    const { message } = error as Error;
+    const problem = error instanceof SyntaxError ? 'the value is not JSON' : 'not a value that can be stored';
+    throw new UsageError(`${problem}: ${message}`);
+  }
+}
+
+/** Reads stdin, but no more than a node would accept, because the input may never end. */
+async function readStdin(): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let length = 0;
+  for await (const chunk of process.stdin as AsyncIterable<Buffer>) {
+    length += chunk.length;
+    if (length > Limits.maxFrameBytes)
+      throw new CordwoodError(
+        'TOO_LARGE',
+        `stdin has more than the ${Limits.maxFrameBytes} bytes of a request`,
+      );
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks);
+}
+
+/** Advice for text in an old code page. */
+export const TO_UTF8 = 'save it as UTF-8, or convert it: iconv -f WINDOWS-1252 -t UTF-8';
+
+/** Returns `bytes` as UTF-8 without a mark, if a mark identifies them as text; otherwise unchanged. */
+export function unmarked(bytes: Buffer): Buffer {
+  if (hasUtf8Mark(bytes)) return bytes.subarray(3);
+  const encoding = markedUtf16(bytes);
+  if (encoding === null) return bytes;
+  try {
+    const text = new TextDecoder(encoding, { fatal: true }).decode(bytes);
+    // Other files may begin with these two bytes, too, but contain characters that no text has.
+    return /[\0-\x08\x0e-\x1a]/.test(text) ? bytes : Buffer.from(text);
+  } catch {
+    return bytes;
+  }
+}
+
+/** Returns the number of the first line that is not UTF-8, counted from 1; 0 if all lines are. */
+export function foreignLine(bytes: Buffer): number {
+  if (isUtf8(bytes)) return 0;
+  let line = 1;
+  // In UTF-8, a multi-byte character never contains a line feed.
+  for (let start = 0; ; line++) {
+    const end = bytes.indexOf(0x0a, start);
+    if (end === -1 || !isUtf8(bytes.subarray(start, end))) return line;
+    start = end + 1;
+  }
+}
+
+/** Whether bytes that are not UTF-8 still look like text: nearly every other file has a control character. */
+export function looksLikeText(bytes: Buffer): boolean {
+  return !bytes.some((byte) => byte < 0x09 || (byte > 0x0d && byte < 0x20 && byte !== 0x1b));
+}
+
+/**
+ * Converts commands that arrive in pieces to UTF-8 without a mark. Each command begins with a letter, so UTF-16 is
+ * recognised even without a mark.
+ */
+export class CommandText {
+  #decoder: TextDecoder | null = null;
+  #head: Buffer | null = Buffer.alloc(0);
+
+  push(chunk: Buffer): Buffer {
+    if (this.#head !== null) {
+      chunk = Buffer.concat([this.#head, chunk]);
+      if (chunk.length < 3) {
+        this.#head = chunk;
+        return Buffer.alloc(0);
+      }
+      this.#head = null;
+      const encoding = utf16Of(chunk);
+      if (encoding !== null) this.#decoder = new TextDecoder(encoding);
+      else if (hasUtf8Mark(chunk)) chunk = chunk.subarray(3);
+    }
+    return this.#decoder === null ? chunk : Buffer.from(this.#decoder.decode(chunk, { stream: true }));
+  }
+
+  /** Returns the remaining bytes when the input has ended. */
+  end(): Buffer {
+    return this.#head ?? Buffer.from(this.#decoder?.decode() ?? '');
+  }
+}
