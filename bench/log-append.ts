@@ -7,8 +7,9 @@
 import fs from 'node:fs';
 import os from 'node:os';
 import path from 'node:path';
-import { DataDirectory, openLogStore } from '../lib/log/index.ts';
-import type { LogStore, LogWrite } from '../lib/log/index.ts';
+import { DataDirectory } from '../lib/log/directory/data-directory.ts';
+import { openLogStore } from '../lib/log/thread/thread-log-store.ts';
+import type { LogStore, LogWrite } from '../lib/log/log-store.ts';
 import { encodeRecord } from '../lib/log/segments/log-record.ts';
 
 const json = process.argv.includes('--json');

@@ -28,7 +28,7 @@ import {
   readCertificates,
   timeText,
 } from '../lib/transport/certificates/read-certificates.ts';
-import { counted } from '../lib/util/counted.ts';
+import { counted } from '../lib/util/text.ts';
 import { parseAddress } from '../protocol/address.ts';
 import { oneAddress } from './cluster/addresses.ts';
 import { ExitCode, oneLine, UsageError } from './command-line/exit-codes.ts';

@@ -2,7 +2,7 @@ import { Command, CommanderError } from 'commander';
 import { EXIT_CODE_HELP, ExitCode, verdictOf } from './command-line/exit-codes.ts';
 import { readEnvironment } from './command-line/environment.ts';
 import { acceptQuotes, joinLists, readPaths, refuseEmpty } from './command-line/arguments.ts';
-import { debugStack } from '../lib/util/debug-log.ts';
+import { debugStack } from '../lib/util/logger.ts';
 import { VERSION } from '../lib/version.ts';
 import { type CommandModule, DATA_COMMANDS } from './data/data-commands.ts';
 

@@ -8,9 +8,8 @@ import type { Socket } from 'node:net';
 import { clientSettings, type ClientSettings } from '../../lib/client/options.ts';
 import { tlsError } from '../../lib/client/security/tls-error.ts';
 import { dial } from '../../lib/transport/sockets.ts';
-import { type Address, parseAddress } from '../../protocol/address.ts';
+import { type Address, isLoopback, parseAddress } from '../../protocol/address.ts';
 import { CordwoodError, type ErrorCode, ErrorCodes } from '../../protocol/errors.ts';
-import { isLoopback } from '../../protocol/loopback.ts';
 import { withOwnOptions } from '../command-line/exit-codes.ts';
 import type { ConnectOptions } from './connect-options.ts';
 

@@ -1,6 +1,5 @@
 import { type Command, Help, type Option } from 'commander';
-import { nearName } from '../../lib/util/near-name.ts';
-import { unquoted } from '../../lib/util/unquoted.ts';
+import { nearName, unquoted } from '../../lib/util/text.ts';
 import { MAY_BE_EMPTY } from './arguments.ts';
 import { UsageError } from './exit-codes.ts';
 

@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander';
-import { startThreads } from '../../lib/log/thread/start-threads.ts';
+import { startThreads } from '../../lib/log/thread/worker-thread.ts';
 import { networksOf } from '../../lib/server/proxies/networks.ts';
 import { MAX_REST_MS } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';

@@ -3,9 +3,12 @@ import path from 'node:path';
 import Table from 'cli-table3';
 import type { Config } from '../../lib/core/types.ts';
 import { lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
-import { inspectDirectory, refuseOtherDirectory } from '../../lib/log/directory/inspect-directory.ts';
-import type { DirectoryReport } from '../../lib/log/directory/inspect-directory.ts';
-import type { RecordReport } from '../../lib/log/directory/inspect-segments.ts';
+import {
+  type DirectoryReport,
+  inspectDirectory,
+  type RecordReport,
+  refuseOtherDirectory,
+} from '../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { ExitCode, oneLine, UsageError } from '../command-line/exit-codes.ts';
 import { printLine, time } from '../terminal/print.ts';

@@ -3,18 +3,16 @@ import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
 import type { Identity } from '../../lib/log/directory/identity.ts';
-import { makeDirectory } from '../../lib/log/disk/make-directory.ts';
+import { makeDirectory, NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { writeNewDirectory, checkEmpty } from '../../lib/log/directory/new-directory.ts';
 import type { Beginning } from '../../lib/log/directory/new-directory.ts';
-import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import type { Member } from '../../lib/core/types.ts';
-import { shellCommand } from '../../lib/util/shell-command.ts';
+import { counted, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { clientPorts, peerList } from '../cluster/addresses.ts';
 import { oneLine, UsageError } from '../command-line/exit-codes.ts';
 import { ownCommand } from '../command-line/own-command.ts';
 import { printLine } from '../terminal/print.ts';
-import { counted } from '../../lib/util/counted.ts';
 
 /** Options of the commands that write the data directories of a new cluster. */
 export interface NewClusterOptions {

@@ -1,10 +1,9 @@
 import { createServer } from 'node:net';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { makeDirectory } from '../../lib/log/disk/make-directory.ts';
+import { makeDirectory } from '../../lib/log/disk/node-disk.ts';
 import { portHolder } from '../../lib/transport/listen-patiently.ts';
-import { counted } from '../../lib/util/counted.ts';
-import { shellCommand } from '../../lib/util/shell-command.ts';
+import { counted, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { DEFAULT_LOCAL_DATA, localLayout, type LocalNode } from '../cluster/addresses.ts';
 import { nodeTable } from '../cluster/node-table.ts';

@@ -2,7 +2,7 @@ import type { StateMachine } from '../../lib/machine/state-machine.ts';
 import { chooseNumber, type NumberOptions } from '../../lib/node/auto-id/choose-number.ts';
 import type { NodeOptions } from '../../lib/node/options/node-options.ts';
 import { takeOver } from '../../lib/node/start/take-over.ts';
-import { counted } from '../../lib/util/counted.ts';
+import { counted } from '../../lib/util/text.ts';
 import { formatAddress, parseAddress } from '../../protocol/address.ts';
 import { oneAddress, peerAddress, peerList } from '../cluster/addresses.ts';
 import { UsageError } from '../command-line/exit-codes.ts';

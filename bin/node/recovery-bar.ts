@@ -1,5 +1,5 @@
 import type { SingleBar } from 'cli-progress';
-import type { RecoveryProgress } from '../../lib/log/thread/recovery-progress.ts';
+import type { RecoveryProgress } from '../../lib/log/log-store.ts';
 import type { Logger } from '../../lib/util/logger.ts';
 
 /** A recovery that takes no longer than this is not reported. */

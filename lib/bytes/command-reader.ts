@@ -5,6 +5,7 @@ import type { Field } from '../../protocol/machines/fields.ts';
 import { type Operation, type Operations, RELEASE_2 } from '../../protocol/machines/operation.ts';
 import {
   arrayLength,
+  DEFAULT_LIST_LENGTH,
   headerBytes,
   isOneByte,
   msgpackEnd,
@@ -14,7 +15,6 @@ import {
   writeText,
 } from './msgpack-in-place.ts';
 import { LastView } from './short-copy.ts';
-import { DEFAULT_LIST_LENGTH } from './write-list.ts';
 
 const NOTHING = Buffer.alloc(0);
 const [NIL, FALSE, TRUE] = [0xc0, 0xc2, 0xc3];

@@ -6,7 +6,7 @@ import { writeValue } from '../../protocol/msgpack/msgpack.ts';
 import { decodeAnswerValue } from '../machine/shared/answer-value.ts';
 import type { NodeStatus } from '../node/status/status.ts';
 import { eventChannel } from '../util/diagnostics.ts';
-import { EventSource } from '../util/emitter.ts';
+import { EventSource } from '../util/listeners.ts';
 import { type Runtime, systemRuntime } from '../util/runtime.ts';
 import type { Decode } from './calls/call.ts';
 import { rejectWithCallerStack } from './calls/call-errors.ts';

@@ -1,4 +1,4 @@
-import type { DiskSpace } from './disk/space.ts';
+import type { DiskSpace } from './disk/disk.ts';
 import type { Config, HardState, Index, SnapshotMeta, Term } from '../core/types.ts';
 
 /**
@@ -219,4 +219,10 @@ export interface SnapshotReader {
   /** Reads `maxBytes` of the content from `offset`, fewer only at the end. Checksums are verified. */
   read(offset: number, maxBytes: number): Promise<Uint8Array>;
   close(): Promise<void>;
+}
+
+/** How much of its data directory a starting node has read, in bytes. */
+export interface RecoveryProgress {
+  readonly doneBytes: number;
+  readonly totalBytes: number;
 }

@@ -2,11 +2,16 @@ import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { Status } from '../../protocol/constants.ts';
 import { Merged, MergedKind, MergedOp } from '../../protocol/machines/merged.ts';
 import { writeValue } from '../../protocol/msgpack/msgpack.ts';
-import { prefixRange } from '../bytes/keyed/prefix-range.ts';
+import { prefixRange } from '../bytes/keyed/keyed-cursor.ts';
 import { CommandReader, limitOf, type Slot } from '../bytes/command-reader.ts';
 import type { KeyedCursor } from '../bytes/keyed/keyed-cursor.ts';
-import { writeArrayHeader, writeBool, writeNil, writeStrBytes } from '../bytes/msgpack-in-place.ts';
-import { writePage } from '../bytes/write-list.ts';
+import {
+  writeArrayHeader,
+  writeBool,
+  writeNil,
+  writePage,
+  writeStrBytes,
+} from '../bytes/msgpack-in-place.ts';
 import { CONTAINER_BYTES, type MergedStore } from './merged-store.ts';
 import type { Version } from './versions.ts';
 

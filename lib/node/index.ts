@@ -1,12 +1,12 @@
 /** Types of the values that a node takes and reports. Several entry points of the package export them. */
 export type { Config, Index, Member, MergedDecision, NodeId, Role, Term } from '../core/types.ts';
 export type { PollOutcome } from '../transport/certificates/polled-files.ts';
-export type { RecoveryProgress } from '../log/thread/recovery-progress.ts';
+export type { RecoveryProgress } from '../log/log-store.ts';
 export type { SnapshotOrigin } from '../log/snapshots/snapshot-format.ts';
 export type { ByteWriter } from '../../protocol/byte-writer.ts';
 export type { Backup, BackupOptions } from './api/backup.ts';
 export type { DiagnosticEvents } from '../util/diagnostics.ts';
-export type { EventSource } from '../util/emitter.ts';
+export type { EventSource } from '../util/listeners.ts';
 export type { Explanation } from './status/explain.ts';
 export type { Finding, FindingCode, FindingCodes } from '../util/finding.ts';
 export type { MemoryStatus } from './guards/memory-guard.ts';

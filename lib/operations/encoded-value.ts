@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { ByteWriter, copyBytes, viewOf } from '../../protocol/byte-writer.ts';
 import { msgpackToJson } from '../../protocol/msgpack/json-writer.ts';
-import { writeArrayHeader } from '../../protocol/msgpack/msgpack-header.ts';
+import { writeArrayHeader } from '../../protocol/msgpack/msgpack-write.ts';
 import { skipValue } from '../../protocol/msgpack/msgpack-scan.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 

@@ -1,6 +1,6 @@
 import { fieldsOf } from '../../protocol/machines/fields.ts';
 import type { Datum, Operation, Result } from '../../protocol/machines/operation.ts';
-import { oneLine } from '../util/one-line.ts';
+import { oneLine } from '../util/text.ts';
 import { arrayItems, jsonOf, utf8Of, valueBytes } from './encoded-value.ts';
 import type { OperationRequest } from './operation-request.ts';
 import { itemsOf } from './run-operation.ts';

@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer';
 import type { Field } from '../../protocol/machines/fields.ts';
 import type { Operation } from '../../protocol/machines/operation.ts';
 import { OPERATIONS } from '../../protocol/machines/tables.ts';
-import { nearName } from '../util/near-name.ts';
+import { nearName } from '../util/text.ts';
 import { arrayOf, textValue, utf8Of } from './encoded-value.ts';
 import {
   type Door,

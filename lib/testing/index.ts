@@ -17,7 +17,7 @@ export {
   // The names of version 0.1.0.
   normalConditions as fairWeather,
   type Conditions as Weather,
-} from './faults/conditions.ts';
+} from './faults.ts';
 export { SafetyViolation } from './checks/core-checker.ts';
 export {
   checkLinearizable,
@@ -31,4 +31,4 @@ export { coreChaos, type CoreChaosResult } from './cores/core-chaos.ts';
 export { faultNames, type FaultName } from './cluster/nemesis.ts';
 export type { Actor, ClusterStoryResult } from './cluster/cluster-story.ts';
 export { shrink, type Shrunk } from './checks/shrink.ts';
-export { StoryFailure, type StoryOptions } from './faults/story.ts';
+export { StoryFailure, type StoryOptions } from './story.ts';

@@ -14,9 +14,7 @@ import {
 } from '../../protocol/peer/introduction.ts';
 import { peerFrameKind } from '../../protocol/peer/peer-frame.ts';
 import { decodeRefused, type Refusal } from '../../protocol/peer/peer-handshake.ts';
-import { limitAnswer } from './answer-limit.ts';
-import { dialFault, faultText, noAnswer } from './dial-fault.ts';
-import { foreignAnswer } from './foreign-answer.ts';
+import { dialFault, faultText, foreignAnswer, limitAnswer, noAnswer } from './dial-fault.ts';
 import type { PeerTls } from './tls/peer-tls.ts';
 import { dial } from './sockets.ts';
 import type { PeerNames } from './transport.ts';

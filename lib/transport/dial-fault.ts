@@ -1,4 +1,7 @@
+import { isIP, type Socket } from 'node:net';
+import { performance } from 'node:perf_hooks';
 import { formatAddress, type Address } from '../../protocol/address.ts';
+import type { NodeId } from '../core/types.ts';
 
 /** Why the last attempt to reach a peer failed. */
 export interface DialFault {
@@ -69,4 +72,92 @@ export function faultCode(error: NodeJS.ErrnoException): string | undefined {
   const codes = (error.errors as NodeJS.ErrnoException[]).map(({ code }) => code);
   const told = codes.filter((code) => !NO_WAY.has(code));
   return told.find((code) => code !== 'ECONNREFUSED') ?? told[0] ?? first;
+}
+
+/**
+ * Time limit for looking up a host name, which may take long: if the first of two name servers is down, each lookup
+ * takes five seconds. With a limit for the whole dial that was shorter than a lookup, no connection could ever be made
+ * again, and abandoned lookups delayed the next ones.
+ */
+const LOOKUP_MS = 60_000;
+
+/**
+ * Calls `late` if the peer dialled at `host` has not answered within `answerMs`, counted from when its address is
+ * known. Returns a function that ends the wait.
+ */
+export function limitAnswer(
+  socket: Socket,
+  host: string,
+  answerMs: number,
+  setTimer: (delayMs: number, callback: () => void) => () => void,
+  late: () => void,
+): () => void {
+  const isNamed = isIP(host) === 0;
+  let cancel = setTimer(isNamed ? LOOKUP_MS : answerMs, late);
+  const onLookup = (): void => {
+    cancel();
+    cancel = setTimer(answerMs, late);
+  };
+  if (isNamed) socket.once('lookup', onLookup);
+  return () => {
+    // This event may still arrive: a lookup cannot be cancelled.
+    socket.off('lookup', onLookup);
+    cancel();
+  };
+}
+
+/** Longest part of another program's answer that is shown. */
+const SHOWN = 60;
+
+/**
+ * Describes what answers where a node was expected; null if that is not text, which other programs send to a peer. The most
+ * common mistake in a list of nodes is the port for clients.
+ */
+export function foreignAnswer(bytes: Uint8Array): string | null {
+  const [line = ''] = Buffer.from(bytes.subarray(0, SHOWN))
+    .toString('latin1')
+    .split(/[\r\n]/, 1);
+  if (line.startsWith('cordwood: '))
+    return 'it is the port for clients of a node, and nodes talk to each other on another one';
+  return /^[\x20-\x7e]{4,}$/.test(line) ? `another program answers there: ${JSON.stringify(line)}` : null;
+}
+
+interface Unreached {
+  fault: DialFault;
+  readonly sinceMs: number;
+}
+
+/** Peers that cannot be reached, and why. The operator is told about each that stays unreachable for `tellMs`. */
+export class UnreachedPeers {
+  readonly #peers = new Map<NodeId, Unreached>();
+  readonly #tellMs: number;
+
+  constructor(tellMs: number) {
+    this.#tellMs = tellMs;
+  }
+
+  /** Called for each frame. The list is empty most of the time. */
+  has(peer: NodeId): boolean {
+    return this.#peers.size > 0 && this.#peers.has(peer);
+  }
+
+  faultOf(peer: NodeId): DialFault | undefined {
+    return this.#peers.get(peer)?.fault;
+  }
+
+  /** Called when the peer has been reached, or is no longer a peer. */
+  delete(peer: NodeId): void {
+    this.#peers.delete(peer);
+  }
+
+  /** Called when a dial has failed. Returns a message for the operator; null: the peer may just be starting. */
+  add(peer: NodeId, fault: DialFault): string | null {
+    const nowMs = performance.now();
+    const known = this.#peers.get(peer) ?? { fault, sinceMs: nowMs };
+    this.#peers.set(peer, known);
+    known.fault = fault;
+    return nowMs - known.sinceMs < this.#tellMs
+      ? null
+      : `node ${peer} cannot be reached at ${faultText(fault)}`;
+  }
 }

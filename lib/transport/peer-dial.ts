@@ -14,9 +14,7 @@ import {
   type PeerWelcome,
   type Refusal,
 } from '../../protocol/peer/peer-handshake.ts';
-import { limitAnswer } from './answer-limit.ts';
-import { noAnswer } from './dial-fault.ts';
-import { foreignAnswer } from './foreign-answer.ts';
+import { foreignAnswer, limitAnswer, noAnswer } from './dial-fault.ts';
 import { HandshakeBuffer, judgeWelcome } from './handshake.ts';
 import { dial, reset } from './sockets.ts';
 import { introductionTo, type TransportContext } from './transport-options.ts';

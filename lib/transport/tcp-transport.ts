@@ -7,14 +7,12 @@ import type { Hello, PeerIntroduction, PeerWelcome, Refusal } from '../../protoc
 import type { Member, NodeId } from '../core/types.ts';
 import type { AckChannel } from '../log/log-store.ts';
 import { judgeIdentity, judgeTwin, unknownPeer } from './handshake.ts';
-import type { DialFault } from './dial-fault.ts';
-import { UnreachedPeers } from './unreached-peers.ts';
+import { type DialFault, UnreachedPeers } from './dial-fault.ts';
 import { listenPatiently } from './listen-patiently.ts';
-import { InboundConnection, type InboundHost } from './inbound.ts';
+import { InboundConnection, type InboundHost, Strangers } from './inbound.ts';
 import type { OutgoingLane } from './lane.ts';
 import { type LinkHost, PeerLink } from './peer-link.ts';
 import { sharesReadBuffer } from './sockets.ts';
-import { Strangers } from './strangers.ts';
 import type { Transport } from './transport.ts';
 import { type TcpTransportOptions, type TransportContext, transportContext } from './transport-options.ts';
 

@@ -1,9 +1,9 @@
-import { clearTimeout, setTimeout } from 'node:timers';
 import type { ListenWait } from './listen-patiently.ts';
 import { Lane, MAX_PEER_BODY_BYTES, spokenVersions, type VersionRange } from '../../protocol/constants.ts';
 import { PeerFeature, type PeerIntroduction, type Refusal } from '../../protocol/peer/peer-handshake.ts';
 import type { PeerTls } from './tls/peer-tls.ts';
 import type { PeerIdentity, PeerNames, PeerPolicy, TransportEvents } from './transport.ts';
+import { systemRuntime } from '../util/runtime.ts';
 
 export interface TcpTransportOptions {
   readonly identity: PeerIdentity;
@@ -131,9 +131,4 @@ export function maxFrameBytesOf(limits: TransportLimits, lane: Lane): number {
     : limits.maxFrameBytes;
 }
 
-export const systemTimer: SetTimer = (delayMs, callback) => {
-  const handle = setTimeout(callback, delayMs);
-  return () => {
-    clearTimeout(handle);
-  };
-};
+export const systemTimer: SetTimer = (delayMs, callback) => systemRuntime.timer(delayMs, callback);

@@ -1,6 +1,6 @@
 import { inspect } from 'node:util';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { nearName } from './near-name.ts';
+import { nearName } from './text.ts';
 
 /** A rule for the value of one option. */
 export interface Rule {

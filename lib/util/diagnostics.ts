@@ -1,6 +1,6 @@
 import { channel, subscribe } from 'node:diagnostics_channel';
 import type { Index, NodeId, Role, Term } from '../core/types.ts';
-import { debugLine, isDebugging } from './debug-log.ts';
+import { debugLine, isDebugging } from './logger.ts';
 
 /**
  * The channels of `node:diagnostics_channel` on which this package publishes, each with its message. `node` is the id

@@ -1,5 +1,24 @@
-import { debugLine, isDebugging } from './debug-log.ts';
+import { debuglog, inspect } from 'node:util';
 import { isolated } from './listeners.ts';
+import { oneLine } from './text.ts';
+
+const debug = debuglog('cordwood');
+
+/** Whether `NODE_DEBUG=cordwood` was set when the process started. */
+export const isDebugging: boolean = debug.enabled;
+
+/** Writes a line to stderr with `NODE_DEBUG=cordwood`, and does nothing without it. */
+export function debugLine(fields: object, message: string): void {
+  if (!isDebugging) return;
+  const shown = inspect(fields, { breakLength: Infinity, depth: 4, maxStringLength: 1000 });
+  debug('%s', oneLine(shown === '{}' ? message : `${message} ${shown}`));
+}
+
+/** Writes an error with its stack, one line for each frame. */
+export function debugStack(error: unknown): void {
+  if (!isDebugging) return;
+  for (const line of inspect(error).split('\n')) debug('%s', oneLine(line));
+}
 
 /**
  * A subset of pino's interface: pass a pino logger, or any object of this shape. Silent by default. An error that it
@@ -16,7 +35,7 @@ export interface Logger {
  * Returns a logger whose errors are reported as uncaught. Log lines are written in the middle of other work, and one
  * that fails must not interrupt a turn, a snapshot or a shutdown.
  */
-export function isolatedLogger(given: Logger): Logger {
+function isolatedLogger(given: Logger): Logger {
   const line =
     (level: keyof Logger) =>
     (fields: object, message: string): void => {

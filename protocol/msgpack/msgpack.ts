@@ -3,7 +3,7 @@ import { Limits } from '../constants.ts';
 import { isBytes, isWellFormed } from './encodable.ts';
 import { CordwoodError } from '../errors.ts';
 import { decodeValue } from './msgpack-decode.ts';
-import { writeBinary, writeText } from './msgpack-scalars.ts';
+import { writeBinary, writeText } from './msgpack-write.ts';
 import { ValueWriter } from './value-writer.ts';
 
 export { decodeValue, isWellFormed };

@@ -7,16 +7,14 @@ import {
   MEDIUM_COUNT,
   SHORT_COUNT,
   writeArrayHeader,
-  writeMapHeader,
-} from './msgpack-header.ts';
-import {
   writeBigint,
   writeBinary,
   writeExtension,
+  writeMapHeader,
   writeNumber,
   writeText,
   writeTime,
-} from './msgpack-scalars.ts';
+} from './msgpack-write.ts';
 
 /**
  * Writes a program's values as msgpack in one pass. Each kind of value is either written so that it comes back

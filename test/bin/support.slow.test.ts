@@ -19,7 +19,7 @@ import { nodeSettings } from '../../bin/node/node-settings.ts';
 import type { NumberedOptions } from '../../bin/node/start-options.ts';
 import { joinLists } from '../../bin/command-line/arguments.ts';
 import { proxyNetworks } from '../../bin/commands/start.ts';
-import { shellCommand } from '../../lib/util/shell-command.ts';
+import { shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { root } from '../support/root.ts';
 

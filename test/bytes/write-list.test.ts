@@ -1,7 +1,6 @@
 import { decode } from '@msgpack/msgpack';
 import t from 'tap';
-import { writeStrBytes } from '../../lib/bytes/msgpack-in-place.ts';
-import { writePage } from '../../lib/bytes/write-list.ts';
+import { writePage, writeStrBytes } from '../../lib/bytes/msgpack-in-place.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 
 /** Lists items of `itemBytes` bytes, and returns how many the page has and whether there are more. */

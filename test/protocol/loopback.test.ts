@@ -1,5 +1,5 @@
 import t from 'tap';
-import { isLoopback } from '../../protocol/loopback.ts';
+import { isLoopback } from '../../protocol/address.ts';
 
 t.test('hosts that always mean this machine are recognised', async (t) => {
   for (const host of [

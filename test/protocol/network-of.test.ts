@@ -1,5 +1,5 @@
 import t from 'tap';
-import { networkOf } from '../../protocol/network-of.ts';
+import { networkOf } from '../../protocol/address.ts';
 
 t.test('an IPv4 address is its own network, in every notation', async (t) => {
   for (const address of ['192.0.2.1', '::ffff:192.0.2.1', '::FFFF:192.0.2.1', '0:0:0:0:0:ffff:c000:201'])

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
 import type { ChangeOptions } from '../../lib/node/members/membership-change.ts';
-import { memberOf } from '../../lib/testing/cluster/sim-addresses.ts';
+import { memberOf } from '../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import type { CordwoodError } from '../../protocol/errors.ts';

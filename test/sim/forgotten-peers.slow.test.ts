@@ -1,6 +1,6 @@
 import t from 'tap';
 import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
-import { memberOf } from '../../lib/testing/cluster/sim-addresses.ts';
+import { memberOf } from '../../lib/testing/cluster/sim-network.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 
 /** A cluster in which one bit of node 1's list of those it has met flips while node 1, its leader, is down. */

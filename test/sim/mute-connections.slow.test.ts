@@ -1,6 +1,6 @@
 import t from 'tap';
 import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
-import { clientAddressOf } from '../../lib/testing/cluster/sim-addresses.ts';
+import { clientAddressOf } from '../../lib/testing/cluster/sim-network.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { PeerKind } from '../../protocol/constants.ts';
 

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
-import { memberOf } from '../../lib/testing/cluster/sim-addresses.ts';
+import { memberOf } from '../../lib/testing/cluster/sim-network.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 
 // Node 1 refused node 4 forever, being itself of entry 13, which was void: node 4 was not in it, and came with entry 10.

@@ -5,7 +5,7 @@ import type { StateMachine } from '../../lib/machine/state-machine.ts';
 import type { Actor } from '../../lib/testing/cluster/cluster-story.ts';
 import type { SequentialModel } from '../../lib/testing/checks/linearizability.ts';
 import { simulate } from '../../lib/testing/simulate.ts';
-import { StoryFailure } from '../../lib/testing/faults/story.ts';
+import { StoryFailure } from '../../lib/testing/story.ts';
 
 /** A counter; `steal` makes the machine wrong after that many commands. */
 function counter(steal = Infinity): StateMachine {

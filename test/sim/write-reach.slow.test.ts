@@ -2,7 +2,7 @@
 import t from 'tap';
 import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
-import { zoneOf } from '../../lib/testing/faults/story.ts';
+import { zoneOf } from '../../lib/testing/story.ts';
 
 /** Five nodes, led by node 1. */
 async function led(target: { copies?: number; zones?: number }): Promise<Simulation> {

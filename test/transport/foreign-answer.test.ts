@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import t from 'tap';
 import { refusal } from '../../lib/server/arrivals/sniff.ts';
 import { askIntroduction } from '../../lib/transport/ask-introduction.ts';
-import { foreignAnswer } from '../../lib/transport/foreign-answer.ts';
+import { foreignAnswer } from '../../lib/transport/dial-fault.ts';
 import { start } from './support/transport-pair.ts';
 
 const CASES: readonly (readonly [string, RegExp])[] = [

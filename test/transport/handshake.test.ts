@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import { connect, type Socket } from 'node:net';
 import t from 'tap';
 import { CLIENT_MAGIC, Lane } from '../../protocol/constants.ts';
-import { type Stranger, Strangers } from '../../lib/transport/strangers.ts';
+import { type Stranger, Strangers } from '../../lib/transport/inbound.ts';
 import { until } from '../support/until.ts';
 import { bothUp, conversation, frame, isUp, joined, start } from './support/transport-pair.ts';
 

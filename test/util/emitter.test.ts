@@ -1,7 +1,7 @@
 import { type EventEmitter, once } from 'node:events';
 import t from 'tap';
 import { Client } from '../../lib/client/client.ts';
-import { Emitter } from '../../lib/util/emitter.ts';
+import { Emitter } from '../../lib/util/listeners.ts';
 import { MemoryCluster } from '../node/support/memory-cluster.ts';
 
 t.test('listeners are called until they are removed', async (t) => {

@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { bytesOf, copyWords } from '../short-copy.ts';
-import type { LongValues } from './long-values.ts';
+import type { LongValues } from './keyed-memory.ts';
 import { CELL_HEADER_BYTES, isMarked, keyBytesAt, tailBytesAt } from './page.ts';
 
 /**

@@ -1,7 +1,7 @@
 import { ByteWriter, viewOf } from '../../../protocol/byte-writer.ts';
 import { type ChunkReader, damaged } from '../chunk-reader.ts';
 import { type KeyedMap, MAX_KEY_BYTES } from './keyed-map.ts';
-import type { KeyedMapView } from './keyed-view.ts';
+import type { KeyedMapView } from './keyed-store.ts';
 
 /**
  * The format of a map in a snapshot. Entries are sorted by key, so that equal maps have equal bytes.

@@ -1,5 +1,5 @@
 import { type Slab, SlabPool } from '../slab-pool.ts';
-import type { OpenViews } from './open-views.ts';
+import type { OpenViews } from './keyed-memory.ts';
 import {
   appendCells,
   CELL_HEADER_BYTES,
@@ -19,11 +19,11 @@ import {
   searchHere,
   setChild,
   setStamp,
+  SLOT_BYTES,
   splitPoint,
   stampOf,
   usedBytes,
 } from './page.ts';
-import { CHILD_CELL_BYTES, copyOfKey, shortestAbove, shortestBetween, writeChild } from './separators.ts';
 
 /** Pages with fewer bytes in use are merged with a neighbour, if the result leaves some room for new entries. */
 const SPARSE_BYTES: number = Math.floor(ROOM_BYTES / 3);
@@ -312,4 +312,53 @@ export function baseOf(slab: Slab): number {
 /** Returns the index of the cell whose child contains a key, given the result of `search` for that key. */
 export function childIndex(found: number): number {
   return found >= 0 ? found : ~found - 1;
+}
+
+/*
+ * The keys of inner pages. Each separates two pages and is as short as possible, so that an inner page has many
+ * children.
+ */
+
+/** Size of the tail in inner pages: the number of a page. */
+const CHILD_BYTES = 4;
+/** Size of a child in an inner page, without its key. */
+const CHILD_CELL_BYTES: number = CELL_HEADER_BYTES + CHILD_BYTES + SLOT_BYTES;
+
+/** Adds a child, which has the keys from `key` on, to an inner page. Returns false if there is no room. */
+function writeChild(page: DataView, base: number, index: number, key: DataView, child: Slab): boolean {
+  const cell = insertCell(page, base, index, key, 0, key.byteLength, CHILD_BYTES);
+  if (cell >= 0) setChild(page, base, index, child);
+  return cell >= 0;
+}
+
+/** Returns a copy of the shortest prefix of `key[start, end)` that is above the key of a cell. */
+function shortestAbove(page: DataView, cell: number, key: DataView, start: number, end: number): DataView {
+  const from = cell + CELL_HEADER_BYTES;
+  return shortestBetween(page, from, from + keyBytesAt(page, cell), key, start, end);
+}
+
+/** Returns a copy of the shortest prefix of the second key that is above the first one. */
+function shortestBetween(
+  low: DataView,
+  lowStart: number,
+  lowEnd: number,
+  high: DataView,
+  start: number,
+  end: number,
+): DataView {
+  let length = 0;
+  while (
+    lowStart + length < lowEnd &&
+    start + length < end &&
+    low.getUint8(lowStart + length) === high.getUint8(start + length)
+  )
+    length++;
+  return copyOfKey(high, start, Math.min(start + length + 1, end));
+}
+
+/** Returns a copy of `page[start, end)`, which stays valid when the page changes. */
+function copyOfKey(page: DataView, start: number, end: number): DataView {
+  const copy = new DataView(new ArrayBuffer(end - start));
+  for (let i = start; i < end; i++) copy.setUint8(i - start, page.getUint8(i));
+  return copy;
 }

@@ -1,7 +1,6 @@
 import { isIP, type Socket } from 'node:net';
-import { parseAddress, type Address } from '../../../protocol/address.ts';
+import { type Address, isLoopback, parseAddress } from '../../../protocol/address.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
-import { isLoopback } from '../../../protocol/loopback.ts';
 import { dial } from '../../transport/sockets.ts';
 import type { ClientTls } from '../security/client-tls.ts';
 import { tlsError } from '../security/tls-error.ts';

@@ -2,7 +2,7 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { LockOp } from '../../../protocol/machines/locks.ts';
-import { writeNumber } from '../../../protocol/msgpack/msgpack-scalars.ts';
+import { writeNumber } from '../../../protocol/msgpack/msgpack-write.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { msgpackEnd, readUint, writeBool } from '../../bytes/msgpack-in-place.ts';
 import { machineError } from '../../machine/shared/answer-value.ts';

@@ -2,7 +2,7 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { MapOp } from '../../../protocol/machines/maps.ts';
-import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-header.ts';
+import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-write.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts';

@@ -10,9 +10,9 @@ import {
   dateFault,
   type PemSource,
   readCertificates,
+  secureOptions,
 } from '../../transport/certificates/read-certificates.ts';
-import { unlessMissing } from '../../transport/certificates/read-file.ts';
-import { secureOptions } from '../../transport/certificates/secure-options.ts';
+import { unlessMissing } from '../../transport/certificates/polled-files.ts';
 import { dialSecurely } from '../../transport/sockets.ts';
 import { sharedFiles } from './shared-files.ts';
 

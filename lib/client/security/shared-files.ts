@@ -1,5 +1,5 @@
 import { stat } from 'node:fs/promises';
-import { type FileReading, readFile } from '../../transport/certificates/read-file.ts';
+import { type FileReading, readFile } from '../../transport/certificates/polled-files.ts';
 
 /** How many files are remembered; the most recently used stay. */
 const MAX_FILES = 256;

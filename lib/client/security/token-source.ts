@@ -1,6 +1,6 @@
 import { MAX_TOKEN_LENGTH } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { unquoted } from '../../util/unquoted.ts';
+import { unquoted } from '../../util/text.ts';
 import { sharedFiles } from './shared-files.ts';
 
 /** Returns the token for a new connection. */

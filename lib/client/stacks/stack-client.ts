@@ -2,7 +2,7 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { badArgument, type CordwoodError } from '../../../protocol/errors.ts';
 import { StackOp, Stacks } from '../../../protocol/machines/stacks.ts';
 import { isBytes } from '../../../protocol/msgpack/encodable.ts';
-import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-header.ts';
+import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-write.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import {
   decodeCreated,

@@ -2,14 +2,17 @@ import fs from 'node:fs';
 import os from 'node:os';
 import { basename } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { holdAbstractNames } from './abstract-names.ts';
 import { diskErrorCode, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
-import { isUsedByEarlierVersion } from './earlier-lock.ts';
-import { ClaimedByAnother, claimAlone, refuseClaimed } from './exclusive-claim.ts';
+import { holdAbstractNames, isUsedByEarlierVersion } from './earlier-lock.ts';
+import {
+  type Claim,
+  claimAlone,
+  ClaimedByAnother,
+  isClaimAlive,
+  refuseClaimed,
+  remove,
+} from './lock-claim.ts';
 import type { LiveSocket } from './live-socket.ts';
-import { isClaimAlive } from './lock-claim.ts';
-import type { Claim } from './lock-claim.ts';
-import { readLockNote, writeLockNote } from './lock-note.ts';
 
 export interface LockRemark {
   readonly level: 'info' | 'warn';
@@ -47,7 +50,7 @@ export async function lockDirectory(path: string, traceless = false): Promise<Di
   try {
     names = await holdNames(path);
     const earlier = readLockNote(path);
-    if (earlier?.host === null && (await isUsedByEarlierVersion(path, earlier)))
+    if (earlier?.host === null && (await isUsedByEarlierVersion(path, earlier.pid, earlier.writtenMs)))
       throw lockedBy(path, earlier.pid);
     const removeNote = traceless ? () => undefined : writeLockNote(path);
     const held: { claim: Claim | null; readonly names: LiveSocket } = { claim, names };
@@ -176,4 +179,55 @@ function lockedBy(path: string, pid: number | undefined): CordwoodError {
 
 function nameOf(pid: number | undefined): string {
   return pid === undefined ? 'another process' : pid === process.pid ? 'this process' : `process ${pid}`;
+}
+
+/** The content of `LOCK`: for people, and for the error message of a second process. */
+interface LockNote {
+  readonly pid: number;
+  /** Null: the note was written by version 0.1.0, which names no host. */
+  readonly host: string | null;
+  readonly writtenMs: number;
+}
+
+/** Names this process in `LOCK`. Returns a function that removes the note, unless it has been replaced. */
+function writeLockNote(directory: string): () => void {
+  const file = `${directory}/LOCK`;
+  try {
+    fs.writeFileSync(file, `${process.pid}\n${os.hostname()}\n`, { mode: 0o600 });
+  } catch (error) {
+    if (!isDiskFull(error)) throw error;
+    // The note is not essential: the claim is the lock, and a start may be what frees space on the disk. The present
+    // file is incomplete or names an earlier process, so remove it.
+    remove(file);
+    return () => undefined;
+  }
+  const { ino } = fs.statSync(file, { bigint: true });
+  return () => {
+    // If the directory was moved, another node may have its own note there.
+    if (inodeOf(file) === ino) remove(file);
+  };
+}
+
+/** Returns null if there is no readable note. */
+function readLockNote(directory: string): LockNote | null {
+  const file = `${directory}/LOCK`;
+  try {
+    const status = fs.lstatSync(file);
+    // Reading a device or a pipe might never end.
+    if (!status.isFile()) return null;
+    const [number = '', host = ''] = fs.readFileSync(file, 'utf8').split('\n');
+    const pid = Number.parseInt(number, 10);
+    if (!Number.isSafeInteger(pid) || pid <= 0) return null;
+    return { pid, host: host === '' ? null : host, writtenMs: status.mtimeMs };
+  } catch {
+    return null;
+  }
+}
+
+function inodeOf(file: string): bigint | undefined {
+  try {
+    return fs.statSync(file, { bigint: true }).ino;
+  } catch {
+    return undefined;
+  }
 }

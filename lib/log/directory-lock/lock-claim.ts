@@ -1,11 +1,12 @@
 import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
 import { spawnSync } from 'node:child_process';
+import { performance } from 'node:perf_hooks';
+import { setTimeout as pause } from 'node:timers/promises';
 import { isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
-import { isListening, listenAlone, type LiveSocket } from './live-socket.ts';
+import { isShared } from '../disk/file-system.ts';
+import { isListening, listenAlone, type LiveSocket, shortPathTo } from './live-socket.ts';
 import { isAlive, markOf, type ProcessMark } from './process-mark.ts';
-import { shortPathTo } from '../disk/short-path.ts';
-import { isShared } from '../disk/shared-file-system.ts';
 
 /**
  * How a claim shows that its process is alive. `socket`: the process listens on it; `flock`: the process holds a lock
@@ -29,7 +30,7 @@ const NAME = /^LOCK\.(\d+)\.[0-9a-f]{20}$/;
 const HIDDEN = '.new';
 
 /** Returns the id of the process that made a claim; undefined: the file is not a claim. */
-export function claimantOf(name: string): number | undefined {
+function claimantOf(name: string): number | undefined {
   const pid = NAME.exec(name)?.[1];
   return pid === undefined ? undefined : Number(pid);
 }
@@ -38,7 +39,7 @@ export function claimantOf(name: string): number | undefined {
  * Whether a file was about to become a claim. Its process may have died. If it is still alive and this file is removed,
  * it creates another one.
  */
-export function isUnfinishedClaim(name: string): boolean {
+function isUnfinishedClaim(name: string): boolean {
   return name.endsWith(HIDDEN) && claimantOf(name.slice(0, -HIDDEN.length)) !== undefined;
 }
 
@@ -54,7 +55,7 @@ export function isLockFile(name: string): boolean {
  * @param rank eight hexadecimal digits that decide between processes that want the directory at the same time
  * @param kinds tried one after another
  */
-export async function makeClaim(
+async function makeClaim(
   directory: string,
   rank: string,
   kinds: readonly ClaimKind[] = kindsFor(directory),
@@ -245,4 +246,102 @@ function lockOpenFile(fd: number, mode: 'exclusive' | 'shared'): 'locked' | 'bus
     // Node's own permissions (`--permission`) may forbid starting other programs.
     return 'unsupported';
   }
+}
+
+/** How long a process that wants the directory waits for rivals that neither take it nor give up. */
+const PATIENCE_MS = 5_000;
+
+/** Mode bit set on a claim whose process has the directory; without it, the process is still checking for others. */
+const HOLDS = 0o100;
+
+/** Thrown if the directory belongs to a living process or is being taken by one. */
+export class ClaimedByAnother extends Error {
+  readonly pid: number;
+  readonly file: string;
+
+  constructor(pid: number, file: string) {
+    super(`${file} is alive`);
+    this.pid = pid;
+    this.file = file;
+  }
+}
+
+/**
+ * Makes the only living claim in a directory.
+ *
+ * Each process first makes its claim and only then looks for others, so of two processes, the one that looks later sees
+ * the other. Both may see each other, but it can never happen that neither sees the other. No claim is ever replaced,
+ * so no process can remove a fresh claim that it mistakes for the stale one it checked a moment before.
+ *
+ * If several processes see each other, the one with the lowest rank stays, and the others withdraw and try again.
+ *
+ * @param kinds how the claim may show that this process is alive, see `makeClaim`
+ * @throws ClaimedByAnother
+ */
+export async function claimAlone(directory: string, kinds?: readonly ClaimKind[]): Promise<Claim> {
+  const giveUpAt = performance.now() + PATIENCE_MS;
+  const rank = randomBytes(4).toString('hex');
+  for (;;) {
+    const claim = await makeClaim(directory, rank, kinds);
+    try {
+      for (;;) {
+        const rivals = await livingClaims(directory, claim.name);
+        const [first] = rivals;
+        if (first === undefined) {
+          markHeld(`${directory}/${claim.name}`);
+          for (const name of fs.readdirSync(directory)) {
+            if (isUnfinishedClaim(name)) remove(`${directory}/${name}`);
+          }
+          return claim;
+        }
+        const holder = rivals.find((name) => isHeld(`${directory}/${name}`));
+        if (holder !== undefined || performance.now() > giveUpAt) throw claimed(directory, holder ?? first);
+        if (rankOf(first) < rankOf(claim.name)) break;
+        await pause(2);
+      }
+    } catch (error) {
+      await claim.withdraw();
+      throw error;
+    }
+    await claim.withdraw();
+    await pause(2 + Math.random() * 10);
+  }
+}
+
+/** Throws as `claimAlone` does if a process has the directory, but makes no claim. */
+export async function refuseClaimed(directory: string): Promise<void> {
+  const [first] = await livingClaims(directory, '');
+  if (first !== undefined) throw claimed(directory, first);
+}
+
+/** Returns the living claims, lowest rank first, and removes the dead ones. */
+async function livingClaims(directory: string, own: string): Promise<string[]> {
+  const living: string[] = [];
+  for (const name of fs.readdirSync(directory)) {
+    if (name === own || claimantOf(name) === undefined) continue;
+    if ((await isClaimAlive(directory, name)) !== false) living.push(name);
+    else remove(`${directory}/${name}`);
+  }
+  return living.sort((a, b) => (rankOf(a) < rankOf(b) ? -1 : 1));
+}
+
+function rankOf(name: string): string {
+  return name.slice(name.lastIndexOf('.') + 1);
+}
+
+function markHeld(file: string): void {
+  try {
+    fs.chmodSync(file, fs.statSync(file).mode | HOLDS);
+  } catch {
+    // On a file system without modes, rivals wait for the full time before they are refused.
+  }
+}
+
+function isHeld(file: string): boolean {
+  const status = fs.lstatSync(file, { throwIfNoEntry: false });
+  return status !== undefined && (status.mode & HOLDS) !== 0;
+}
+
+function claimed(directory: string, name: string): ClaimedByAnother {
+  return new ClaimedByAnother(claimantOf(name) ?? 0, `${directory}/${name}`);
 }

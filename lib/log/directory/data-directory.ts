@@ -1,24 +1,23 @@
 import { randomFillSync, randomUUID } from 'node:crypto';
 import path from 'node:path';
+import { readFile } from 'node:fs/promises';
+import { clearInterval, setInterval } from 'node:timers';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Member, NodeId } from '../../core/types.ts';
-import { lockDirectory, type DirectoryLock, type LockRemark } from '../directory-lock/directory-lock.ts';
-import { watchDirectory } from './directory-watch.ts';
+import { type DirectoryLock, lockDirectory, type LockRemark } from '../directory-lock/directory-lock.ts';
 import { diskError, diskErrorCode, PATH_FAULTS } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
-import { IDENTITY_FILE, readIdentity, writeIdentity, type Identity } from './identity.ts';
-import { PEER_FILE, PeerFile } from './peer-file.ts';
 import { LogEngine } from '../engine/log-engine.ts';
 import { defaultLogSizes, type LogSizes } from '../log-options.ts';
 import { recoverLog } from '../recovery/log-recovery.ts';
-import { UNFINISHED } from './new-directory.ts';
-import { NodeDisk } from '../disk/node-disk.ts';
-import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY, ownerOf } from '../engine/open-log-files.ts';
-import { makeDirectory } from '../disk/make-directory.ts';
+import { makeDirectory, NodeDisk } from '../disk/node-disk.ts';
+import { hasMergedStore, LOG_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
 import { SEGMENT_HEADER_BYTES, segmentSequence } from '../segments/segment-format.ts';
 import { SegmentReader } from '../segments/segment-reader.ts';
 import { VoteFile } from '../recovery/vote-file.ts';
-import { hasMergedStore } from '../merged/merged-directory.ts';
+import { decodeIdentity, type Identity, IDENTITY_FILE, readIdentity, writeIdentity } from './identity.ts';
+import { PEER_FILE, PeerFile } from './peer-file.ts';
+import { UNFINISHED } from './new-directory.ts';
 
 export interface DataDirectoryOptions {
   /** Created if it is missing, readable by its owner only. */
@@ -204,7 +203,7 @@ function syncNameOf(disk: Disk, directory: string): void {
  *
  * @throws CordwoodError `LOG_DAMAGED`, `BAD_OPTION`
  */
-export function refuseForeign(disk: Disk, directory: string): void {
+function refuseForeign(disk: Disk, directory: string): void {
   const logDirectory = `${directory}/${LOG_DIRECTORY}`;
   const snapshotDirectory = `${directory}/${SNAPSHOT_DIRECTORY}`;
   if (disk.exists(`${directory}/${UNFINISHED}`)) {
@@ -308,4 +307,105 @@ function isUnused(disk: Disk, directory: string, identity: Identity): boolean {
   if (disk.readdir(`${directory}/${SNAPSHOT_DIRECTORY}`).length > 0) return false;
   const log = recoverLog(disk, `${directory}/${LOG_DIRECTORY}`, owner);
   return log?.damage === null && log.image.lastIndex === 0 && log.hardState.term === 0;
+}
+
+/** The identity of a new directory whose node waits to be added to a running cluster. */
+export type Newcomer = Pick<Identity, 'clusterId' | 'nodeId' | 'members' | 'incarnation'>;
+
+/** Returns the identity in a directory; null if there is none. */
+export function identityIn(directory: string): Identity | null {
+  const disk = new NodeDisk();
+  return disk.exists(`${directory}/${IDENTITY_FILE}`) ? readIdentity(disk, directory) : null;
+}
+
+/**
+ * Turns an empty directory into that of a node which joins a running cluster. `choose` determines the identity. It may
+ * take long; the directory is locked meanwhile. If it resolves to null, the directory stays empty.
+ *
+ * @throws CordwoodError as `DataDirectory.open`, and any error of `choose`
+ */
+export async function fillDirectory(
+  where: string,
+  machine: string,
+  choose: () => Promise<Newcomer | null>,
+): Promise<void> {
+  const directory = path.resolve(where);
+  try {
+    makeDirectory(directory);
+    const lock = await lockDirectory(directory);
+    try {
+      const disk: Disk = new NodeDisk();
+      // Check this first, so that the node does not get a number that it could not keep.
+      refuseForeign(disk, directory);
+      const chosen = await choose();
+      if (chosen === null) return;
+      createDirectory(disk, directory, { ...chosen, machine }, chosen, chosen.incarnation);
+    } finally {
+      await lock.release();
+    }
+  } catch (error) {
+    throw unusable(error, directory);
+  }
+}
+
+const WATCH_MS = 2_000;
+
+interface WatchedDirectory {
+  readonly path: string;
+  readonly incarnation: string;
+  readonly lock: DirectoryLock;
+}
+
+/**
+ * Checks at intervals whether a directory is still in its place and locked. If it were moved or removed, the node would
+ * continue to use files that no later start finds, and create new files in whatever is now at the path.
+ *
+ * @param onLost called once, with an error for the user
+ * @returns a function that ends the watch
+ */
+function watchDirectory(watched: WatchedDirectory, onLost: (error: CordwoodError) => void): () => void {
+  let busy = false;
+  const timer = setInterval(() => {
+    // On a disk that hangs, checks would otherwise pile up.
+    if (busy) return;
+    busy = true;
+    void look(watched).then((lost) => {
+      busy = false;
+      if (lost === null || stopped) return;
+      stop();
+      onLost(lost);
+    });
+  }, WATCH_MS);
+  timer.unref();
+  let stopped = false;
+  const stop = (): void => {
+    stopped = true;
+    clearInterval(timer);
+  };
+  return stop;
+}
+
+/** Returns why the directory is lost; null if it is not, or if the disk cannot tell. */
+async function look({ path, incarnation, lock }: WatchedDirectory): Promise<CordwoodError | null> {
+  try {
+    if (await lock.isShown()) return null;
+    if ((await incarnationAt(path)) !== incarnation) {
+      const message = `${path} was moved, removed or replaced while its node ran; start the node where its data is`;
+      return new CordwoodError('LOG_FAILED', message);
+    }
+    await lock.renew();
+    return null;
+  } catch (error) {
+    return CordwoodError.is(error) && error.code === 'DIRECTORY_LOCKED' ? error : null;
+  }
+}
+
+async function incarnationAt(path: string): Promise<string | null> {
+  const file = `${path}/${IDENTITY_FILE}`;
+  try {
+    return decodeIdentity(await readFile(file), file).incarnation;
+  } catch (error) {
+    if (diskErrorCode(error) === 'ENOENT') return null;
+    throw error;
+  }
 }

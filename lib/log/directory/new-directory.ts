@@ -10,8 +10,7 @@ import { isLockFile } from '../directory-lock/lock-claim.ts';
 import { LogEngine } from '../engine/log-engine.ts';
 import { defaultLogSizes } from '../log-options.ts';
 import type { LogSlice } from '../log-store.ts';
-import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY, ownerOf } from '../engine/open-log-files.ts';
-import { MERGED_DIRECTORY } from '../merged/merged-directory.ts';
+import { LOG_DIRECTORY, MERGED_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
 import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 

@@ -1,17 +1,22 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Config, HardState, Index, SnapshotMeta, Term } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
-import type { Identity } from './identity.ts';
-import { inspectDirectory } from './inspect-directory.ts';
-import type { DirectoryReport } from './inspect-directory.ts';
 import type { LogImage } from '../segments/log-image.ts';
 import { readEntries } from '../segments/log-reader.ts';
-import { missingLog, recoverLog } from '../recovery/log-recovery.ts';
+import { followsOn, missingLog, recoverFromSnapshot, recoverLog } from '../recovery/log-recovery.ts';
 import type { LogSlice } from '../log-store.ts';
+import {
+  hasMergedStore,
+  LOG_DIRECTORY,
+  MERGED_DIRECTORY,
+  ownerOf,
+  SNAPSHOT_DIRECTORY,
+} from '../engine/open-log-files.ts';
+import { contentOfFile } from '../snapshots/snapshot-file.ts';
+import { inspectSnapshots } from '../snapshots/snapshot-files.ts';
+import type { Identity } from './identity.ts';
+import { type DirectoryReport, inspectDirectory } from './inspect-directory.ts';
 import type { Beginning } from './new-directory.ts';
-import { LOG_DIRECTORY, ownerOf } from '../engine/open-log-files.ts';
-import { followsOn, recoverFromSnapshot } from '../recovery/recover-from-snapshot.ts';
-import { contentOfFile } from '../snapshots/snapshot-content.ts';
 
 const READ_BYTES = 4 << 20;
 
@@ -94,4 +99,35 @@ export class SalvagedLog {
       },
     };
   }
+}
+
+/** The readable part of a stopped node's merged data. */
+export interface SalvagedJournal {
+  /** Content of the newest whole snapshot; null: there is none. */
+  readonly snapshot: (() => Iterable<Uint8Array>) | null;
+  /** The records after the snapshot. */
+  records(): Iterable<LogSlice>;
+}
+
+/** Reads the remaining merged data in `path`; null: there is none. Changes nothing. */
+export function salvageJournal(disk: Disk, path: string, owner: number): SalvagedJournal | null {
+  if (!hasMergedStore(disk, path)) return null;
+  const directory = `${path}/${MERGED_DIRECTORY}`;
+  const newest = inspectSnapshots(disk, `${directory}/${SNAPSHOT_DIRECTORY}`, owner).find(
+    ({ snapshot }) => snapshot !== null,
+  );
+  const logDirectory = `${directory}/${LOG_DIRECTORY}`;
+  const image = disk.exists(logDirectory) ? recoverLog(disk, logDirectory, owner)?.image : undefined;
+  const covered: Index = newest?.snapshot?.meta.index ?? 0;
+  return {
+    snapshot: newest === undefined ? null : () => contentOfFile(disk, newest.file),
+    *records() {
+      if (image === undefined) return;
+      for (let next = Math.max(covered, image.prevIndex) + 1; next <= image.lastIndex;) {
+        const slice = readEntries(disk, image, next, image.lastIndex, READ_BYTES);
+        yield slice;
+        next = slice.last + 1;
+      }
+    },
+  };
 }

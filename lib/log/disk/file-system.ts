@@ -1,5 +1,6 @@
 import fs from 'node:fs';
-import type { DiskSpace } from './space.ts';
+import type { DiskSpace } from './disk.ts';
+import { diskErrorCode, withPath } from './disk-error.ts';
 
 /** Values of `f_type` from statfs(2) on Linux. */
 const EXT = 0xef53;
@@ -80,4 +81,55 @@ function unescapeOctal(text: string): string {
   return text.replace(/\\([0-7]{3}|.)/g, (_, code: string) =>
     code.length === 3 ? String.fromCharCode(Number.parseInt(code, 8)) : code,
   );
+}
+
+/** `f_type` of the file systems that several machines can mount at once, from Linux's magic.h and their own sources. */
+const SHARED: ReadonlySet<number> = new Set([
+  0x6969, // NFS
+  0xff534d42, // CIFS
+  0xfe534d42, // SMB 2 and 3
+  0x517b, // SMB
+  0x00c36400, // Ceph
+  0x01021997, // 9p
+  0x65735546, // FUSE, virtiofs among them
+  0x786f4256, // folders of VirtualBox
+  0xbacbacbc, // folders of VMware
+  0x7c7c6673, // folders of Parallels
+  0x5346414f, // AFS
+  0x6b414653, // AFS of the kernel
+  0x0bd00bd0, // Lustre
+  0x01161970, // GFS2
+  0x7461636f, // OCFS2
+  0x47504653, // GPFS
+  0x19830326, // BeeGFS
+]);
+
+/** Whether processes on other machines may use this directory too. Known on Linux only. */
+export function isShared(directory: string): boolean {
+  if (process.platform !== 'linux') return false;
+  return SHARED.has(fs.statfsSync(directory).type >>> 0);
+}
+
+/** Error codes of file systems that cannot sync a directory; shared folders of virtual machines often cannot. */
+const NO_SUCH_OPERATION: ReadonlySet<string | undefined> = new Set([
+  'EINVAL',
+  'ENOTSUP',
+  'EOPNOTSUPP',
+  'ENOSYS',
+]);
+
+/**
+ * Makes names created, renamed and removed in `directory`, which is open as `fd`, durable. Returns null, or the
+ * system's error if the file system has no such operation: such a file system can be used, but a power cut may remove
+ * new files.
+ */
+export function syncNames(fd: number, directory: string): Error | null {
+  try {
+    fs.fsyncSync(fd);
+    return null;
+  } catch (error) {
+    const named = withPath(error, directory);
+    if (!NO_SUCH_OPERATION.has(diskErrorCode(error))) throw named;
+    return named as Error;
+  }
 }

@@ -1,12 +1,10 @@
 import fs from 'node:fs';
-import { DirectFile, DirectStage } from './direct-file.ts';
 import { dirname } from 'node:path';
+import path from 'node:path';
+import { DirectFile, DirectStage } from './direct-file.ts';
 import { diskErrorCode, isOutOfFiles, withPath } from './disk-error.ts';
-import { honoursOpenFlags, spaceOf } from './file-system.ts';
-import { makeDirectory } from './make-directory.ts';
-import type { Disk, OpenMode } from './disk.ts';
-import type { DiskSpace } from './space.ts';
-import { syncNames } from './sync-names.ts';
+import { honoursOpenFlags, spaceOf, syncNames } from './file-system.ts';
+import type { Disk, DiskSpace, OpenMode } from './disk.ts';
 
 /** The machine's file system. Files are readable and writable by their owner only. */
 export class NodeDisk implements Disk {
@@ -229,3 +227,40 @@ const FILES_INTERVAL_MS = 20;
 const FILES_PATIENCE_MS = 30_000;
 
 const sleeper = new Int32Array(new SharedArrayBuffer(4));
+
+/**
+ * Makes a directory and its parents, accessible to this user only. Fails with the system's error. Node's own recursive
+ * mkdir is no alternative: if the system reports ENOENT although the parent exists (below /proc, for one), it retries
+ * forever.
+ */
+export function makeDirectory(directory: string): void {
+  const target = path.resolve(directory);
+  try {
+    fs.mkdirSync(target, { mode: 0o700 });
+    syncParent(path.dirname(target));
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === 'EEXIST' && fs.statSync(target).isDirectory()) return;
+    const parent = path.dirname(target);
+    if (code !== 'ENOENT' || parent === target || fs.existsSync(parent)) throw error;
+    makeDirectory(parent);
+    makeDirectory(target);
+  }
+}
+
+/** Syncs the parent: if a power failure loses a directory's name, everything synced in it since is lost too. */
+function syncParent(directory: string): void {
+  if (process.platform === 'win32') return;
+  let fd: number;
+  try {
+    fd = fs.openSync(directory, 'r');
+  } catch {
+    // A process may be allowed to write to a directory but not to read it.
+    return;
+  }
+  try {
+    syncNames(fd, directory);
+  } finally {
+    fs.closeSync(fd);
+  }
+}

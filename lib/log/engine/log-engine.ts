@@ -1,21 +1,17 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { HardState, Index, Term } from '../../core/types.ts';
 import { diskError } from '../disk/disk-error.ts';
-import type { Disk } from '../disk/disk.ts';
+import { type Disk, type DiskSpace, readFully, untilRoom, writeFully } from '../disk/disk.ts';
 import { readEntries } from '../segments/log-reader.ts';
-import { missingLog, recoverLog } from '../recovery/log-recovery.ts';
-import type { RecoveredLog } from '../recovery/log-recovery.ts';
+import { missingLog, type RecoveredLog, recoverLog } from '../recovery/log-recovery.ts';
 import type { LogSizes } from '../log-options.ts';
 import { LogImage } from '../segments/log-image.ts';
-import { Preallocation } from './preallocation.ts';
-import { LogTail } from './log-tail.ts';
-import { NodeState } from './node-state.ts';
-import type { DiskSpace } from '../disk/space.ts';
+import { NodeState, type VoteFile } from '../recovery/vote-file.ts';
 import type { LogDamage, LogSlice, LogStats, LogWrite } from '../log-store.ts';
 import { segmentSequence } from '../segments/segment-format.ts';
 import { SegmentWriter } from '../segments/segment-writer.ts';
-import { rewriteLastBlock } from '../recovery/rewrite-last-block.ts';
-import type { VoteFile } from '../recovery/vote-file.ts';
+import { Preallocation, Reserve } from './preallocation.ts';
+import { LogTail } from './log-tail.ts';
 
 export interface EngineOptions {
   readonly sizes: LogSizes;
@@ -320,4 +316,31 @@ export class LogEngine {
     this.#disk.syncDirectory(this.#directory);
     this.#obsolete = [];
   }
+}
+
+/**
+ * Makes the recovered log durable. If only the process died, the last block and the last file names may exist only in
+ * the kernel's memory; and if an fsync failed, the kernel may consider the block clean although the disk never took it.
+ * So the block is written again. At most one block can be in doubt, because each is synced before the next is written.
+ *
+ * A copy-on-write file system needs room even for that, and a start cannot wait for room, so it releases the reserve.
+ */
+function rewriteLastBlock(disk: Disk, directory: string, recovered: RecoveredLog): void {
+  const segment = recovered.image.current;
+  const { lastBlockOffset } = recovered;
+  const fd = disk.open(segment.path, 'write');
+  try {
+    const bytes = new Uint8Array(segment.writeOffset - lastBlockOffset);
+    if (readFully(disk, fd, bytes, 0, bytes.length, lastBlockOffset) !== bytes.length) {
+      throw new CordwoodError('LOG_FAILED', `${segment.path} became shorter while it was read`);
+    }
+    untilRoom(
+      () => writeFully(disk, fd, [bytes], lastBlockOffset),
+      () => new Reserve(disk, directory, 0).release(),
+    );
+    disk.datasync(fd);
+  } finally {
+    disk.close(fd);
+  }
+  disk.syncDirectory(directory);
 }

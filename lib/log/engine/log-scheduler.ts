@@ -7,7 +7,7 @@ import { diskError, readError } from '../disk/disk-error.ts';
 import type { LogEngine } from './log-engine.ts';
 import type { DurableAck, LogSlice, LogWrite } from '../log-store.ts';
 import { bytesOfWrite } from './log-tail.ts';
-import type { DiskSpace } from '../disk/space.ts';
+import type { DiskSpace } from '../disk/disk.ts';
 
 /** The kinds of step a scheduler can take. */
 export type LogStep = 'write' | 'sync' | 'read' | 'compact' | 'quarantine' | 'prepare';

@@ -1,15 +1,12 @@
-import type { NodeId } from '../../core/types.ts';
 import { crc32 } from '../../../protocol/crc.ts';
+import type { NodeId } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
-import { LogEngine } from './log-engine.ts';
-import type { EngineOptions } from './log-engine.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import type { Recovery, StoredSnapshot } from '../log-store.ts';
-import { recoverSnapshots } from '../snapshots/snapshot-files.ts';
-import type { RecoveredSnapshots } from '../snapshots/snapshot-files.ts';
-import type { RecoveredLog } from '../recovery/log-recovery.ts';
-import { recoverFromSnapshot } from '../recovery/recover-from-snapshot.ts';
+import { type RecoveredSnapshots, recoverSnapshots } from '../snapshots/snapshot-files.ts';
+import { type RecoveredLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
+import { type EngineOptions, LogEngine } from './log-engine.ts';
 
 /** The two directories of a node's data directory that this layer fills. */
 export const LOG_DIRECTORY = 'log';
@@ -125,4 +122,12 @@ function describe(
     lastTimeMs: recovered.lastTimeMs,
     covered: recovered.covered,
   };
+}
+
+/** The directory for merged data in a node's data directory. A node without merged data has none. */
+export const MERGED_DIRECTORY = 'merged';
+
+/** Whether a data directory holds merged data. */
+export function hasMergedStore(disk: Pick<Disk, 'exists'>, path: string): boolean {
+  return disk.exists(`${path}/${MERGED_DIRECTORY}`);
 }

@@ -4,7 +4,7 @@ import type { Disk } from '../disk/disk.ts';
 import type { LogEngine } from './log-engine.ts';
 import type { LogDamage } from '../log-store.ts';
 import { SegmentReader } from '../segments/segment-reader.ts';
-import type { Segment } from '../segments/segment.ts';
+import type { Segment } from '../segments/log-image.ts';
 import { SnapshotFileReader } from '../snapshots/snapshot-file.ts';
 import { parseSnapshotName } from '../snapshots/snapshot-format.ts';
 

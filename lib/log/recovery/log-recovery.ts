@@ -7,20 +7,20 @@ import {
 } from '../../../protocol/record.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { decodeConfig } from '../../../protocol/peer/config-codec.ts';
-import { EntryKind } from '../../core/types.ts';
-import type { Config, HardState, Index } from '../../core/types.ts';
+import { type Config, EntryKind, type HardState, type Index, type SnapshotMeta } from '../../core/types.ts';
 import { unreadable } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
-import { LogImage } from '../segments/log-image.ts';
+import { LogImage, Segment } from '../segments/log-image.ts';
 import type { LogDamage } from '../log-store.ts';
 import { HARD_STATE_KIND, decodeHardState, measureRecord } from '../segments/log-record.ts';
-import { Segment } from '../segments/segment.ts';
-import { readSegmentChain } from '../segments/segment-chain.ts';
-import type { FoundSegment, SegmentChain } from '../segments/segment-chain.ts';
-import { BLOCK_HEADER_BYTES, segmentSequence } from '../segments/segment-format.ts';
-import type { SegmentHeader } from '../segments/segment-format.ts';
-import { SegmentReader } from '../segments/segment-reader.ts';
-import type { Block } from '../segments/segment-reader.ts';
+import {
+  BLOCK_HEADER_BYTES,
+  SEGMENT_HEADER_BYTES,
+  type SegmentHeader,
+  segmentName,
+  segmentSequence,
+} from '../segments/segment-format.ts';
+import { type Block, SegmentReader } from '../segments/segment-reader.ts';
 
 /** What recovery found in the files of `log/`. */
 export interface RecoveredLog {
@@ -283,5 +283,132 @@ class LogReplay {
 
   #damaged(file: string, offset: number, reason: string): void {
     this.#damage ??= { file, offset, reason };
+  }
+}
+
+/**
+ * Recovers a damaged log without the segments that `snapshot`, which is whole, has made superfluous. The result is what
+ * compaction might have left, except for the tail that compaction keeps for followers. Returns null if the remaining
+ * segments do not continue the log after the snapshot.
+ *
+ * This loses nothing. A segment records the entry after which it begins, and no earlier segment has a live entry beyond
+ * that. It begins with the hard state, terms never go back, and its header holds the number of its first block. So the
+ * only thing an earlier segment can add is entries that the snapshot covers. Without this function, one bit of rot in
+ * such entries kept a single-node cluster from starting, and an operator who recovered a cluster lost everything after
+ * them.
+ */
+export function recoverFromSnapshot(
+  disk: Disk,
+  directory: string,
+  owner: number,
+  snapshot: SnapshotMeta | null,
+  damaged: RecoveredLog,
+): RecoveredLog | null {
+  if (snapshot === null || damaged.damage === null || !disk.exists(directory)) return null;
+  const from = lastSegmentBehind(disk, directory, owner, snapshot.index);
+  const rest = from === undefined ? null : recoverLog(disk, directory, owner, from);
+  // A log that ends before the snapshot, or has another entry there, does not contain the entries after it.
+  if (rest === null || !followsOn(rest.image, snapshot)) return null;
+  // Later segments know every term that earlier ones do. If these do not, they do not belong to this log.
+  if (rest.hardState.term < damaged.hardState.term) return null;
+  return { ...rest, covered: rest.damage === null ? damaged.damage : null };
+}
+
+/** Whether the log continues where the snapshot ends or, without a snapshot, still has its beginning. */
+export function followsOn(image: LogImage, snapshot: SnapshotMeta | null): boolean {
+  const { index, term } = snapshot ?? { index: 0, term: 0 };
+  if (image.segments.length === 0) return false;
+  return image.prevIndex <= index && index <= image.lastIndex && image.termAt(index) === term;
+}
+
+/** Sequence number of the last segment whose entries begin no later than directly after entry `index`. */
+function lastSegmentBehind(disk: Disk, directory: string, owner: number, index: Index): number | undefined {
+  return disk
+    .readdir(directory)
+    .map(segmentSequence)
+    .findLast((sequence) => {
+      if (sequence === undefined) return false;
+      const header = readSegmentHeader(disk, `${directory}/${segmentName(sequence)}`);
+      if (typeof header === 'string' || header.owner !== owner) return false;
+      return header.sequence === sequence && header.prevIndex <= index;
+    });
+}
+
+/** A segment whose header is whole. */
+interface FoundSegment {
+  readonly path: string;
+  readonly header: SegmentHeader;
+}
+
+/** The segments that make up the log, judged by their headers alone. */
+interface SegmentChain {
+  /** The segments that count, oldest first, up to the first that cannot be trusted. */
+  readonly segments: readonly FoundSegment[];
+  /** What is wrong with the segment that cannot be trusted; null if there is none. */
+  readonly damage: LogDamage | null;
+  /** Segments after the one that cannot be trusted. */
+  readonly stray: readonly FoundSegment[];
+  /** Files of segments that are no longer part of the log: from before the last reset, or left out. */
+  readonly obsolete: readonly string[];
+}
+
+/** Reads the headers of `sequences`, which ascend, from number `from` on, as if there were no earlier segments. */
+function readSegmentChain(
+  disk: Disk,
+  directory: string,
+  sequences: readonly number[],
+  owner: number,
+  from: number,
+): SegmentChain {
+  const pathOf = (sequence: number): string => `${directory}/${segmentName(sequence)}`;
+  let segments: FoundSegment[] = [];
+  let stray: FoundSegment[] = [];
+  let damage: LogDamage | null = null;
+  let begin = from;
+  let expected = -1;
+  for (const sequence of sequences) {
+    if (sequence < from) continue;
+    const path = pathOf(sequence);
+    const header = readSegmentHeader(disk, path);
+    if (
+      typeof header !== 'string' &&
+      header.reset &&
+      header.sequence === sequence &&
+      header.owner === owner
+    ) {
+      // Segments from before a reset do not count, whatever state they are in: their removal may have been in progress.
+      begin = sequence;
+      damage = null;
+      segments = [{ path, header }];
+      stray = [];
+      expected = sequence + 1;
+      continue;
+    }
+    if (damage !== null) {
+      if (typeof header !== 'string' && header.owner === owner) stray.push({ path, header });
+      continue;
+    }
+    if (typeof header === 'string') damage = { file: path, offset: 0, reason: header };
+    else if (header.sequence !== sequence)
+      damage = { file: path, offset: 16, reason: 'the segment has the name of another' };
+    else if (header.owner !== owner)
+      damage = { file: path, offset: 52, reason: 'the segment belongs to another node' };
+    else if (expected >= 0 && sequence !== expected)
+      damage = { file: path, offset: 0, reason: 'the segment before it is missing' };
+    else segments.push({ path, header });
+    expected = sequence + 1;
+  }
+  return { segments, damage, stray, obsolete: sequences.filter((other) => other < begin).map(pathOf) };
+}
+
+/** Returns a segment's header, or why it has none. */
+function readSegmentHeader(disk: Disk, path: string): SegmentHeader | string {
+  const reader = new SegmentReader(disk, path, SEGMENT_HEADER_BYTES);
+  try {
+    return reader.readHeader();
+  } catch (error) {
+    return unreadable(error);
+  } finally {
+    reader.close();
   }
 }

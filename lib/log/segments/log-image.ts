@@ -1,6 +1,6 @@
 import type { Index, Term } from '../../core/types.ts';
-import type { Segment } from './segment.ts';
-import { TermRuns } from './term-runs.ts';
+import type { TermRun } from '../../core/log-view.ts';
+import { SEGMENT_HEADER_BYTES, type SegmentHeader, segmentName } from './segment-format.ts';
 
 /**
  * The log as its records describe it: which entries are live, in which segment, with which terms. Recovery replays the
@@ -116,5 +116,117 @@ export class LogImage {
       }
     }
     return sizes;
+  }
+}
+
+/** The state of one segment file: where its live entries are, and how far it is written. */
+export class Segment {
+  readonly header: SegmentHeader;
+  readonly path: string;
+  /** Where the next block is written. */
+  writeOffset: number = SEGMENT_HEADER_BYTES;
+  /** Length of the file: up to here its blocks are allocated, and overwriting them costs no metadata update. */
+  fileBytes = 0;
+  /** Index of the first live entry; meaningless while there are none. */
+  first: Index = 0;
+  #offsets: Uint32Array = new Uint32Array(16);
+  #sizes: Uint32Array = new Uint32Array(16);
+  #count = 0;
+
+  constructor(directory: string, header: SegmentHeader) {
+    this.header = header;
+    this.path = `${directory}/${segmentName(header.sequence)}`;
+  }
+
+  get count(): number {
+    return this.#count;
+  }
+
+  push(index: Index, offset: number, size: number): void {
+    if (this.#count === 0) this.first = index;
+    if (this.#count === this.#offsets.length) {
+      this.#offsets = grow(this.#offsets);
+      this.#sizes = grow(this.#sizes);
+    }
+    this.#offsets[this.#count] = offset;
+    this.#sizes[this.#count] = size;
+    this.#count++;
+  }
+
+  /** Forgets the live entries from `index` on; their bytes stay where they are. */
+  truncateFrom(index: Index): void {
+    if (this.#count > 0 && index < this.first + this.#count) this.#count = Math.max(0, index - this.first);
+  }
+
+  has(index: Index): boolean {
+    return this.#count > 0 && index >= this.first && index < this.first + this.#count;
+  }
+
+  offsetOf(index: Index): number {
+    return this.#offsets[index - this.first]!;
+  }
+
+  sizeOf(index: Index): number {
+    return this.#sizes[index - this.first]!;
+  }
+}
+
+function grow(list: Uint32Array): Uint32Array {
+  const grown = new Uint32Array(list.length * 2);
+  grown.set(list);
+  return grown;
+}
+
+/** The term of each entry, stored as runs of equal term: a log of a million entries has only a handful of runs. */
+class TermRuns {
+  #runs: TermRun[] = [];
+
+  get list(): readonly TermRun[] {
+    return this.#runs;
+  }
+
+  /** Adds an entry at the end. */
+  push(index: Index, term: Term): void {
+    if (this.#runs.length === 0 || this.#runs[this.#runs.length - 1]!.term !== term) {
+      this.#runs.push({ first: index, term });
+    }
+  }
+
+  /** Forgets the entries from `index` on. */
+  truncateFrom(index: Index): void {
+    while (this.#runs.length > 0 && this.#runs[this.#runs.length - 1]!.first >= index) this.#runs.pop();
+  }
+
+  /** Forgets the entries up to and including `index`; `last` is the last entry of the log. */
+  dropThrough(index: Index, last: Index): void {
+    if (index >= last) {
+      this.#runs = [];
+      return;
+    }
+    while (this.#runs.length > 1 && this.#runs[1]!.first <= index + 1) this.#runs.shift();
+    const head = this.#runs[0];
+    if (head !== undefined && head.first <= index) this.#runs[0] = { first: index + 1, term: head.term };
+  }
+
+  /** Returns the term of the entry at `index`, which must not be after the last one; 0 if it is before the first. */
+  termAt(index: Index): Term {
+    let low = 0;
+    let high = this.#runs.length - 1;
+    let term = 0;
+    while (low <= high) {
+      const middle = (low + high) >>> 1;
+      const run = this.#runs[middle]!;
+      if (run.first <= index) {
+        term = run.term;
+        low = middle + 1;
+      } else {
+        high = middle - 1;
+      }
+    }
+    return term;
+  }
+
+  clear(): void {
+    this.#runs = [];
   }
 }

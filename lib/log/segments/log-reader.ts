@@ -1,12 +1,10 @@
 import { recordIndex, recordTerm } from '../../../protocol/record.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';
-import type { Disk } from '../disk/disk.ts';
-import { readFully } from '../disk/disk.ts';
-import type { LogImage } from './log-image.ts';
+import { type Disk, readFully } from '../disk/disk.ts';
+import type { LogImage, Segment } from './log-image.ts';
 import type { LogSlice } from '../log-store.ts';
 import { verifyRecord } from './log-record.ts';
-import type { Segment } from './segment.ts';
 
 /** Entries that are further apart than this are read separately, because dead entries lie between them. */
 const MAX_GAP_BYTES = 4096;

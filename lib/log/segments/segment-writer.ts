@@ -1,11 +1,16 @@
-import type { Disk } from '../disk/disk.ts';
-import { untilRoom, writeFully } from '../disk/disk.ts';
-import type { Segment } from './segment.ts';
+import { type Disk, untilRoom, writeFully } from '../disk/disk.ts';
+import type { Segment } from './log-image.ts';
 import { encodeSegmentHeader } from './segment-format.ts';
-import type { SpareSegments } from './spare-segments.ts';
 
 /** A block counts as small if this many of them fit into one piece of zeros. */
 export const SMALL_SHARE = 32;
+
+/** A file for the next segment, opened for writing. */
+export interface OpenSpare {
+  readonly path: string;
+  readonly fd: number;
+  readonly fileBytes: number;
+}
 
 /** The writing end of the log: writes to the current segment's file and creates the next one. */
 export class SegmentWriter {
@@ -55,8 +60,13 @@ export class SegmentWriter {
    * gives the file its name. So every segment that can be found has a whole first block. The new segment is the current
    * one from then on.
    */
-  start(segment: Segment, parts: readonly Uint8Array[], blockBytes: number, spares: SpareSegments): void {
-    const file = untilRoom(() => spares.take(segment.header.capacityBytes), this.#makeRoom);
+  start(
+    segment: Segment,
+    parts: readonly Uint8Array[],
+    blockBytes: number,
+    takeSpare: () => OpenSpare,
+  ): void {
+    const file = untilRoom(takeSpare, this.#makeRoom);
     segment.fileBytes = file.fileBytes;
     const end = segment.writeOffset + blockBytes;
     const header = encodeSegmentHeader(segment.header);

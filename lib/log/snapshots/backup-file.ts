@@ -1,10 +1,10 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Disk } from '../disk/disk.ts';
-import { partsOf } from './merged-part.ts';
-import { contentOf } from './snapshot-content.ts';
-import { SnapshotFileReader } from './snapshot-file.ts';
-import type { SnapshotOrigin } from './snapshot-format.ts';
+import { readU32, readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
+import { crcOf } from '../../../protocol/crc.ts';
+import { type Disk, readFully } from '../disk/disk.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
+import { contentOf, type FilePart, SnapshotFileReader } from './snapshot-file.ts';
+import type { SnapshotOrigin } from './snapshot-format.ts';
 
 /** An open backup file that has been verified. */
 export class BackupFile {
@@ -112,4 +112,35 @@ function notABackup(head: Uint8Array): string | null {
   const text = /^\s*(\{"error"[\x20-\x7e]*)/.exec(bytes.toString('latin1'))?.[1]?.trim();
   const shown = text === undefined ? '' : `, and begins with ${JSON.stringify(text.slice(0, SHOWN))}`;
   return `this is not a backup${shown}`;
+}
+
+/*
+ * A backup with merged data consists of two snapshots: the state, then the merged data. It ends with
+ * | start of the second u64 | "CWMB" | crc u32 |
+ */
+const MAGIC = 0x424d5743;
+const END_BYTES = 16;
+
+/** Returns the end of a backup whose merged data begins at `start`. */
+export function encodeMergedEnd(start: number): Uint8Array {
+  const bytes = new Uint8Array(END_BYTES);
+  writeU64(bytes, 0, start);
+  writeU32(bytes, 8, MAGIC);
+  writeU32(bytes, 12, crcOf(bytes, 0, 12));
+  return bytes;
+}
+
+/** Returns the two parts of a backup; null: it has no merged data. */
+function partsOf(disk: Disk, path: string): { readonly state: FilePart; readonly merged: FilePart } | null {
+  const fd = disk.open(path, 'read');
+  try {
+    const end = disk.size(fd) - END_BYTES;
+    const bytes = new Uint8Array(END_BYTES);
+    if (end < 0 || readFully(disk, fd, bytes, 0, END_BYTES, end) < END_BYTES) return null;
+    const start = readU64(bytes, 0);
+    if (readU32(bytes, 8) !== MAGIC || readU32(bytes, 12) !== crcOf(bytes, 0, 12) || start > end) return null;
+    return { state: { start: 0, end: start }, merged: { start, end } };
+  } finally {
+    disk.close(fd);
+  }
 }

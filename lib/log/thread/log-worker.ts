@@ -1,23 +1,24 @@
 import { randomFillSync } from 'node:crypto';
 // Imported because the global is a getter that is called on each access.
 import { performance } from 'node:perf_hooks';
-import { receiveMessageOnPort } from 'node:worker_threads';
-import type { MessagePort } from 'node:worker_threads';
-import { PeriodicTasks } from '../engine/periodic-tasks.ts';
+import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { diskError } from '../disk/disk-error.ts';
 import { LogScheduler } from '../engine/log-scheduler.ts';
 import type { LogSizes } from '../log-options.ts';
 import type { LogSlice } from '../log-store.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
-import { lowMark } from '../disk/space.ts';
+import { lowMark } from '../disk/disk.ts';
 import { SMALL_SHARE } from '../segments/segment-writer.ts';
-import { CountingDisk } from './recovery-progress.ts';
-import { SNAPSHOT_DIRECTORY, openLogFiles } from '../engine/open-log-files.ts';
-import type { OpenedLogFiles } from '../engine/open-log-files.ts';
+import { type OpenedLogFiles, openLogFiles, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
 import { Scrubber } from '../engine/scrubber.ts';
-import { decodeAppend, toPlainError } from './thread-messages.ts';
+import {
+  decodeAppend,
+  type FromLogThread,
+  type LogThreadTask,
+  type ToLogThread,
+  toPlainError,
+} from './thread-messages.ts';
 import { RingReader } from './thread-ring.ts';
-import type { FromLogThread, LogThreadTask, ToLogThread } from './thread-messages.ts';
 
 /**
  * The log thread: one task that lasts as long as the log is open. It sleeps on its ring. Once woken, it takes every
@@ -303,4 +304,69 @@ function answerRead(port: MessagePort, id: number, result: LogSlice | Error): vo
   const { buffer } = bytes;
   const given = buffer instanceof SharedArrayBuffer ? [] : [buffer];
   port.postMessage({ kind: 'slice', id, first, last, bytes } satisfies FromLogThread, given);
+}
+
+/** A task that is repeated at intervals. */
+interface PeriodicTask {
+  readonly intervalMs: number;
+  /** Whether activity of the log ends a longer pause: the task then runs at most `intervalMs` after it. */
+  readonly followsWork: boolean;
+  /** Runs the task; returns how long to pause beyond `intervalMs`. */
+  run(nowMs: number): number;
+}
+
+interface Due {
+  readonly task: PeriodicTask;
+  dueMs: number;
+}
+
+/** The periodic tasks of the log thread, and when each is due. */
+export class PeriodicTasks {
+  readonly #list: Due[] = [];
+
+  /** Adds a task that is first due at `dueMs`. A task without an interval never runs. */
+  add(task: PeriodicTask, dueMs: number): void {
+    if (task.intervalMs > 0) this.#list.push({ task, dueMs });
+  }
+
+  /** When the next task is due; Infinity: never. */
+  get nextMs(): number {
+    let nextMs = Infinity;
+    for (const { dueMs } of this.#list) nextMs = Math.min(nextMs, dueMs);
+    return nextMs;
+  }
+
+  /**
+   * Called when the log has done something. Without this, a disk could fill up unnoticed: once, an idle log had its
+   * next check of the free space ten seconds away, and the disk was filled within five.
+   */
+  worked(nowMs: number): void {
+    for (const due of this.#list) {
+      if (due.task.followsWork) due.dueMs = Math.min(due.dueMs, nowMs + due.task.intervalMs);
+    }
+  }
+
+  /** Runs the tasks that are due. */
+  run(nowMs: number): void {
+    for (const due of this.#list) {
+      const { task, dueMs } = due;
+      if (dueMs <= nowMs) due.dueMs = nowMs + task.intervalMs + task.run(nowMs);
+    }
+  }
+}
+
+/** Counts the bytes read in memory that another thread can see: `memory` holds one float64. */
+class CountingDisk extends NodeDisk {
+  readonly #done: Float64Array;
+
+  constructor(memory: SharedArrayBuffer) {
+    super();
+    this.#done = new Float64Array(memory);
+  }
+
+  override read(fd: number, into: Uint8Array, offset: number, length: number, position: number): number {
+    const bytes = super.read(fd, into, offset, length, position);
+    this.#done[0]! += bytes;
+    return bytes;
+  }
 }

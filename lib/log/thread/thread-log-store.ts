@@ -1,18 +1,32 @@
 import { clearInterval, setInterval } from 'node:timers';
+import fs from 'node:fs';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';
 import { diskError } from '../disk/disk-error.ts';
-import type { LogSizes } from '../log-options.ts';
-import type { LogEvents, LogSlice, LogStats, LogStore, LogWrite, Recovery } from '../log-store.ts';
-import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
-import { readableBytes } from './recovery-progress.ts';
-import type { RecoveryProgress } from './recovery-progress.ts';
-import { SharedBuffers } from './shared-buffers.ts';
+import { defaultLogSizes, type LogSizes } from '../log-options.ts';
+import type {
+  LogEvents,
+  LogSlice,
+  LogStats,
+  LogStore,
+  LogWrite,
+  Recovery,
+  RecoveryProgress,
+} from '../log-store.ts';
+import { LOG_DIRECTORY, MERGED_DIRECTORY, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
 import { RemoteSnapshots } from '../snapshots/snapshot-calls.ts';
-import { encodeAppend, fromPlainError } from './thread-messages.ts';
+import type { DataDirectory } from '../directory/data-directory.ts';
+import { segmentSequence } from '../segments/segment-format.ts';
+import { parseSnapshotName } from '../snapshots/snapshot-format.ts';
+import {
+  encodeAppend,
+  type FromLogThread,
+  fromPlainError,
+  type LogThreadTask,
+  type ToLogThread,
+} from './thread-messages.ts';
 import { RingWriter, ringMemory } from './thread-ring.ts';
-import type { FromLogThread, LogThreadTask, ToLogThread } from './thread-messages.ts';
 import { SnapshotThread } from './thread-snapshots.ts';
 import { WorkerThread } from './worker-thread.ts';
 
@@ -39,7 +53,7 @@ interface Waiting {
 type Opened = Extract<FromLogThread, { readonly kind: 'opened' }>;
 
 /** The log in a thread of its own: the calling thread never waits for the disk. */
-export class ThreadLogStore implements LogStore {
+class ThreadLogStore implements LogStore {
   readonly recovery: Recovery;
   readonly snapshots: RemoteSnapshots;
   readonly #path: string;
@@ -315,4 +329,127 @@ function watchProgress(
   return setInterval(() => {
     onProgress({ doneBytes: Math.min(done[0]!, totalBytes), totalBytes });
   }, PROGRESS_MS);
+}
+
+export interface LogStoreOptions {
+  readonly directory: DataDirectory;
+  readonly events: LogEvents;
+  readonly sizes?: Partial<LogSizes>;
+  /** Called now and then while the directory is being read. */
+  readonly onProgress?: ((progress: RecoveryProgress) => void) | undefined;
+}
+
+/**
+ * Starts the log thread and resolves when the directory has been recovered. Damage is not an error: see
+ * `recovery.damage`. Rejects with `LOG_DAMAGED` if the directory holds no log at all, or with the disk's error.
+ */
+export function openLogStore(options: LogStoreOptions): Promise<LogStore> {
+  return ThreadLogStore.open({
+    path: options.directory.path,
+    owner: options.directory.owner,
+    sizes: { ...defaultLogSizes, ...options.sizes },
+    events: options.events,
+    onProgress: options.onProgress,
+  });
+}
+
+/**
+ * Merged data is small, and snapshots replace its journal all the time. So it takes about as much space after a million
+ * changes as after one.
+ */
+const mergedSizes: LogSizes = {
+  ...defaultLogSizes,
+  minSegmentBytes: 1 << 20,
+  maxSegmentBytes: 4 << 20,
+  spareSegments: 2,
+  reserveBytes: 1 << 20,
+};
+
+export interface MergedStoreOptions {
+  /** The node's data directory. */
+  readonly path: string;
+  readonly owner: number;
+  readonly events: LogEvents;
+  readonly sizes?: Partial<LogSizes>;
+}
+
+/**
+ * Opens the journal of a node's merged data, and makes an empty one if there is none. It has the format of the log, with
+ * a thread of its own.
+ */
+export function openMergedStore({ path, owner, events, sizes }: MergedStoreOptions): Promise<LogStore> {
+  return ThreadLogStore.open({
+    path: `${path}/${MERGED_DIRECTORY}`,
+    owner,
+    sizes: { ...mergedSizes, ...sizes },
+    events,
+    create: true,
+  });
+}
+
+/** Beyond these limits, the least recently used buffers are forgotten: the thread must not keep unused memory alive. */
+const MAX_BUFFERS = 64;
+const MAX_BYTES: number = 64 << 20;
+
+/**
+ * Assigns numbers to the SharedArrayBuffers that the thread knows. A buffer is sent once; after that, its number is
+ * enough. Writers reuse a few large buffers, so nearly every append finds its buffer known.
+ */
+class SharedBuffers {
+  readonly #ids = new Map<SharedArrayBuffer, number>();
+  readonly #announce: (id: number, buffer: SharedArrayBuffer) => void;
+  readonly #forget: (id: number) => void;
+  #nextId = 1;
+  #bytes = 0;
+  #lastBuffer: SharedArrayBuffer | null = null;
+  #lastId = 0;
+
+  constructor(announce: (id: number, buffer: SharedArrayBuffer) => void, forget: (id: number) => void) {
+    this.#announce = announce;
+    this.#forget = forget;
+  }
+
+  /** Returns the buffer's number; announces the buffer if it is new. */
+  idOf(buffer: SharedArrayBuffer): number {
+    if (buffer === this.#lastBuffer) return this.#lastId;
+    let id = this.#ids.get(buffer);
+    if (id === undefined) {
+      id = this.#nextId++;
+      this.#announce(id, buffer);
+      this.#bytes += buffer.byteLength;
+    } else {
+      this.#ids.delete(buffer);
+    }
+    // A Map iterates in insertion order, so the most recently used buffer comes last.
+    this.#ids.set(buffer, id);
+    this.#lastBuffer = buffer;
+    this.#lastId = id;
+    return id;
+  }
+
+  /**
+   * Forgets buffers beyond the limits. Call it only after the message that refers to them was sent, because a message
+   * may refer to many.
+   */
+  trim(): void {
+    for (const [buffer, id] of this.#ids) {
+      if (this.#ids.size <= 1 || (this.#ids.size <= MAX_BUFFERS && this.#bytes <= MAX_BYTES)) return;
+      this.#ids.delete(buffer);
+      this.#bytes -= buffer.byteLength;
+      this.#forget(id);
+    }
+  }
+}
+
+/** Number of bytes a start will read: the segments and the newest snapshot. */
+function readableBytes(directory: string): { readonly log: number; readonly snapshot: number } {
+  const sizesOf = (folder: string, counts: (name: string) => boolean): number[] => {
+    const path = `${directory}/${folder}`;
+    if (!fs.existsSync(path)) return [];
+    const names = fs.readdirSync(path).filter(counts).sort();
+    return names.map((name) => fs.statSync(`${path}/${name}`, { throwIfNoEntry: false })?.size ?? 0);
+  };
+  const segments = sizesOf(LOG_DIRECTORY, (name) => segmentSequence(name) !== undefined);
+  const snapshots = sizesOf(SNAPSHOT_DIRECTORY, (name) => parseSnapshotName(name) !== undefined);
+  return { log: segments.reduce((sum, size) => sum + size, 0), snapshot: snapshots.at(-1) ?? 0 };
 }

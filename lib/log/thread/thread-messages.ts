@@ -14,7 +14,7 @@ import type {
   StoredSnapshot,
   UnsyncedNames,
 } from '../log-store.ts';
-import type { DiskSpace } from '../disk/space.ts';
+import type { DiskSpace } from '../disk/disk.ts';
 import type { SnapshotCall, SnapshotReply } from '../snapshots/snapshot-calls.ts';
 import type { RingMemory } from './thread-ring.ts';
 

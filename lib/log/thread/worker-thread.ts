@@ -1,14 +1,15 @@
-import { existsSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { setImmediate } from 'node:timers';
 import { fileURLToPath } from 'node:url';
 import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads';
+import path from 'node:path';
 import { Piscina } from 'piscina';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { checkWorkingDirectory, hasSubstitute } from '../working-directory.ts';
 import { snapshotProgram } from './snapshot-program.ts';
 
 /** The worker files beside this one, without extension. Their default exports receive a task with a port. */
-export type WorkerName = 'log-worker' | 'snapshot-worker';
+type WorkerName = 'log-worker' | 'snapshot-worker';
 
 /** Threads that were started before their task was known. */
 const ahead = new Map<WorkerName, TaskThread>();
@@ -17,7 +18,7 @@ const ahead = new Map<WorkerName, TaskThread>();
  * Starts a thread that will soon be needed, so that it loads its code while this thread does something else. The next
  * `WorkerThread` of that name uses it. If it is not used, it does not keep the process alive.
  */
-export function startAhead(name: WorkerName): void {
+function startAhead(name: WorkerName): void {
   if (!ahead.has(name)) ahead.set(name, newThread(name));
 }
 
@@ -194,5 +195,24 @@ class TextThread implements TaskThread {
 
   destroy(): Promise<unknown> {
     return this.#worker.terminate();
+  }
+}
+
+/**
+ * Starts the threads that a log at `directory` will need. A thread takes a tenth of a second to start, and for most of
+ * that time the caller can load and do other things. If something is wrong with the directory, opening it will report
+ * that.
+ *
+ * @example
+ * startThreads('data/1');
+ * const { runNode } = await import('./run-node.ts');
+ */
+export function startThreads(directory: string): void {
+  startAhead('log-worker');
+  try {
+    // Without a snapshot, the snapshot thread is not needed for a while.
+    if (readdirSync(path.join(directory, 'snapshots')).length > 0) startAhead('snapshot-worker');
+  } catch {
+    // The directory does not exist yet.
   }
 }

@@ -17,9 +17,8 @@ import type {
 } from '../state-machine.ts';
 import { type Access, type Collection, KeyedCollection } from './collection.ts';
 import { CommandError } from './command-error.ts';
-import { DueTime } from './due-time.ts';
+import { DueTime, synchronous } from './program-calls.ts';
 import { readInput } from './read-input.ts';
-import { synchronous } from './synchronous.ts';
 
 type State = Readonly<Record<string, Collection<unknown>>>;
 type Call = (state: State, input: unknown, meta: ApplyMeta) => unknown;

@@ -1,10 +1,11 @@
+// Imported because the global `Buffer` is a getter, which would run at each use.
+import { Buffer } from 'node:buffer';
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { lastScan, Scan } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { ownBytes } from '../../../protocol/msgpack/msgpack-decode.ts';
 import { msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 import { CommandError } from './command-error.ts';
-import { readPlain } from './read-plain.ts';
 import { decodeInput, InexactError } from './saved-state.ts';
 
 /**
@@ -25,4 +26,116 @@ export function readInput(bytes: Uint8Array, start: number, end: number): unknow
   } catch (error) {
     throw new CommandError(error instanceof InexactError ? error.message : 'Not one msgpack value.');
   }
+}
+
+/*
+ * Nearly all inputs and stored values of defined machines are lists and objects of numbers and ASCII texts. These are
+ * checked and decoded here in one pass, where the general way scans, copies, and builds each text in JavaScript. For
+ * every value that is decoded here, the general way gives the same result.
+ */
+
+/** Shorter texts are made by a loop, longer ones by the runtime. */
+const NATIVE_TEXT = 13;
+
+let bytes: Buffer = Buffer.alloc(0);
+let at = 0;
+let end = 0;
+
+/** Decodes `source[start, stop)`. Returns undefined if that is not one plain value, whether or not it is valid. */
+export function readPlain(source: Buffer, start: number, stop: number): unknown {
+  const outer = bytes;
+  bytes = source;
+  at = start;
+  end = stop;
+  const value = readValue(0);
+  bytes = outer;
+  return at === stop ? value : undefined;
+}
+
+function readValue(depth: number): unknown {
+  if (at >= end) return undefined;
+  const tag = bytes[at++]!;
+  if (tag < 0x80) return tag;
+  if (tag < 0x90) return readObject(tag & 0x0f, depth);
+  if (tag < 0xa0) return readList(tag & 0x0f, depth);
+  if (tag < 0xc0) return readText(tag & 0x1f);
+  if (tag >= 0xe0) return tag - 0x100;
+  switch (tag) {
+    case 0xc0:
+      return null;
+    case 0xc2:
+      return false;
+    case 0xc3:
+      return true;
+    case 0xcb:
+      return (at += 8) <= end ? bytes.readDoubleBE(at - 8) : undefined;
+    case 0xcc:
+      return readUnsigned(1);
+    case 0xcd:
+      return readUnsigned(2);
+    case 0xce:
+      return readUnsigned(4);
+    case 0xcf: {
+      const number = readUnsigned(8);
+      return number <= Number.MAX_SAFE_INTEGER ? number : undefined;
+    }
+    case 0xd9:
+      return readText(readUnsigned(1));
+    case 0xda:
+      return readText(readUnsigned(2));
+    case 0xdb:
+      return readText(readUnsigned(4));
+    case 0xdc:
+      return readList(readUnsigned(2), depth);
+    case 0xde:
+      return readObject(readUnsigned(2), depth);
+    default:
+      return undefined;
+  }
+}
+
+/** May read beyond the end, which `readPlain` then notices. */
+function readUnsigned(size: number): number {
+  let number = 0;
+  for (const stop = at + size; at < stop; at++) number = number * 256 + (bytes[at] ?? 0);
+  return number;
+}
+
+function readText(length: number): string | undefined {
+  const start = at;
+  if ((at += length) > end) return undefined;
+  if (length >= NATIVE_TEXT) {
+    const text = bytes.toString('utf8', start, at);
+    // A byte that is not UTF-8 also becomes one character.
+    return text.length === length && !text.includes('\ufffd') ? text : undefined;
+  }
+  let text = '';
+  for (let i = start; i < at; i++) {
+    const code = bytes[i]!;
+    if (code > 0x7f) return undefined;
+    text += String.fromCharCode(code);
+  }
+  return text;
+}
+
+function readList(length: number, depth: number): unknown[] | undefined {
+  if (depth >= Limits.maxValueDepth) return undefined;
+  const list: unknown[] = [];
+  while (list.length < length) {
+    const item = readValue(depth + 1);
+    if (item === undefined) return undefined;
+    list.push(item);
+  }
+  return list;
+}
+
+function readObject(size: number, depth: number): object | undefined {
+  if (depth >= Limits.maxValueDepth) return undefined;
+  const object: Record<string, unknown> = {};
+  for (let left = size; left > 0; left--) {
+    const key = readValue(depth + 1);
+    if (typeof key !== 'string' || key === '__proto__') return undefined;
+    if ((object[key] = readValue(depth + 1)) === undefined) return undefined;
+  }
+  return object;
 }

@@ -1,11 +1,18 @@
+import { isDeepStrictEqual } from 'node:util';
 import { Decoder, ExtData, ExtensionCodec } from '@msgpack/msgpack';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { isDate, timeOf } from '../../../protocol/msgpack/encodable.ts';
+import {
+  faultOfInstance,
+  isBytes,
+  isDate,
+  isPlainObject,
+  isPlainPrototype,
+  timeOf,
+} from '../../../protocol/msgpack/encodable.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { writeExtension } from '../../../protocol/msgpack/msgpack-scalars.ts';
-import { unescapeState } from './escaped-state.ts';
+import { writeExtension, writeNumber, writeText } from '../../../protocol/msgpack/msgpack-write.ts';
+import { Misfit, ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
 import type { StateMemory } from '../sessions/state-memory.ts';
-import { MAX_STATE_DEPTH, needsEscapes, SavedWriter, StateWriter } from './state-writer.ts';
 
 /** Type of the msgpack extension that contains a state with escapes. Types from 0 on belong to applications. */
 const ESCAPED = -100;
@@ -115,4 +122,163 @@ export function assertValuesOnly(state: unknown): void {
       throw new TypeError(`the property ${String(key)} would be lost, or come back as a value`);
     assertValuesOnly(property.value);
   }
+}
+
+/**
+ * Maximum nesting depth of a state. It is higher than for the values that clients send, because the state does not come
+ * from a stranger.
+ */
+const MAX_STATE_DEPTH = 1000;
+
+/** Thrown by a writer without escapes at the first value that needs them. */
+const needsEscapes: Error = new Error('the state must be written with escapes');
+
+/**
+ * Larger arrays are not checked through a list of their indices, because that takes several times as long as writing
+ * them.
+ */
+const MAX_LISTED_ITEMS = 1000;
+
+/**
+ * Writes the result of a machine's `save`, and refuses objects that would lose their methods. Use a new writer for each
+ * state.
+ */
+class SavedWriter extends ValueWriter {
+  readonly #escapes: boolean;
+
+  /** With `escapes`, values that msgpack cannot represent are escaped (see `TO_ESCAPE`). */
+  constructor(escapes: boolean) {
+    super(MAX_STATE_DEPTH);
+    this.#escapes = escapes;
+  }
+
+  protected override text(out: ByteWriter, text: string): void {
+    if (this.#escapes) writeText(out, escapeText(text));
+    else if (!writeText(out, text)) throw needsEscapes;
+  }
+
+  protected override number(out: ByteWriter, value: number): void {
+    if (value === 0 && Object.is(value, -0)) this.#escape(out, MINUS_ZERO);
+    else writeNumber(out, value);
+  }
+
+  protected override bigint(): void {
+    throw new Misfit(TypeError, 'a BigInt would come back as a number: use a string');
+  }
+
+  protected override nothing(out: ByteWriter): void {
+    this.#escape(out, UNDEFINED);
+  }
+
+  protected override get keepsUndefined(): boolean {
+    return true;
+  }
+
+  protected override check(object: object, prototype: object | null): void {
+    if (prototype === null || isPlainPrototype(prototype) || Array.isArray(object)) return;
+    if (isBytes(object) || isDate(object) || object instanceof ExtData) return;
+    const name = String((object.constructor as { name?: unknown } | undefined)?.name);
+    const fault = faultOfInstance(object) ?? `an instance of ${name} would come back as a plain object`;
+    throw new Misfit(TypeError, fault);
+  }
+
+  #escape(out: ByteWriter, escape: string): void {
+    if (!this.#escapes) throw needsEscapes;
+    writeText(out, escape);
+  }
+}
+
+/** Writes states that are saved without `save`. It also refuses values that would come back as another type. */
+class StateWriter extends SavedWriter {
+  readonly #visit = Visit.next();
+
+  protected override check(object: object, prototype: object | null): void {
+    if (prototype !== Object.prototype) {
+      super.check(object, prototype);
+      if (prototype === null)
+        throw new Misfit(TypeError, 'an object without a prototype would come back with one');
+      if (Array.isArray(object)) {
+        if (!holdsItemsOnly(object)) {
+          const fault = 'an array would come back without its holes, and without properties of its own';
+          throw new Misfit(TypeError, fault);
+        }
+      } else if (isBytes(object) && !Object.hasOwn(prototype, 'BYTES_PER_ELEMENT')) {
+        // `in` and `toString` would give other results, and a Buffer has methods of its own.
+        throw new Misfit(TypeError, `a ${object.constructor.name} would come back as a Uint8Array`);
+      }
+    }
+    if (Visit.isSecond(object, this.#visit))
+      throw new Misfit(TypeError, 'an object that can be reached on two ways would come back as two');
+  }
+}
+
+/** A constructor that returns its argument instead of a new object. */
+const Given = function (object: object): object {
+  return object;
+} as unknown as new (object: object) => object;
+
+/**
+ * Marks each object of a state with the writer that visited it last, in a private field that is invisible to all other
+ * code. A set of visited objects would do the same, but would take half of the time of every snapshot (measured: 300 ns
+ * an object; this takes 7 ns from the second snapshot on).
+ */
+class Visit extends Given {
+  static #last = 0;
+  #visit = 0;
+
+  static next(): number {
+    return ++Visit.#last;
+  }
+
+  /** Whether this `visit` has met `object` before. */
+  static isSecond(object: object, visit: number): boolean {
+    // This adds the field to `object`.
+    if (!(#visit in object)) new Visit(object);
+    const visited = object as Visit;
+    if (visited.#visit === visit) return true;
+    visited.#visit = visit;
+    return false;
+  }
+}
+
+/** Whether an array has an item at each index, and no other properties. */
+function holdsItemsOnly(array: readonly unknown[]): boolean {
+  if (array.length > MAX_LISTED_ITEMS && !array.includes(undefined)) {
+    // This compares the other properties first, then the items. The items are identical, so comparing them costs next
+    // to nothing.
+    if (isDeepStrictEqual(array, array.slice())) return true;
+  }
+  return Object.keys(array).length === array.length;
+}
+
+/*
+ * Escapes for parts of a state that msgpack cannot represent. In strings and keys, NUL and four hexadecimal digits
+ * stand for half of a surrogate pair, or for NUL itself. So no escaped string contains NUL and `z`, or NUL and `u`:
+ * these stand for −0 and undefined.
+ */
+
+const TO_ESCAPE = /\p{Surrogate}|\0/gu;
+const ESCAPE = /\0([0-9a-f]{4})/g;
+const MINUS_ZERO = '\0z';
+const UNDEFINED = '\0u';
+
+/** Removes the escapes from a decoded state. */
+function unescapeState(value: unknown): unknown {
+  if (value === UNDEFINED) return undefined;
+  if (value === MINUS_ZERO) return -0;
+  if (typeof value === 'string') return unescapeText(value);
+  if (Array.isArray(value)) return value.map(unescapeState);
+  if (!isPlainObject(value)) return value;
+  // Unlike an assignment, this makes an ordinary property of the key `__proto__`.
+  return Object.fromEntries(
+    Object.entries(value).map(([key, item]) => [unescapeText(key), unescapeState(item)]),
+  );
+}
+
+function escapeText(text: string): string {
+  return text.replaceAll(TO_ESCAPE, (unit) => `\0${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+}
+
+function unescapeText(text: string): string {
+  return text.replaceAll(ESCAPE, (_, hex: string) => String.fromCharCode(Number.parseInt(hex, 16)));
 }

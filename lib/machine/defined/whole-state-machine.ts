@@ -7,11 +7,10 @@ import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { encodeAnswer, encodeResult } from '../sessions/machine-answers.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 import { CommandError } from './command-error.ts';
-import { DueTime } from './due-time.ts';
+import { DueTime, synchronous } from './program-calls.ts';
 import { readInput } from './read-input.ts';
 import { assertValuesOnly, decodeState, encodeSaved, encodeState } from './saved-state.ts';
 import { StateMemory } from '../sessions/state-memory.ts';
-import { synchronous } from './synchronous.ts';
 import type { ApplyMeta, SnapshotView, StateMachine, TickMeta } from '../state-machine.ts';
 
 /**

@@ -3,8 +3,13 @@ import { Status } from '../../../protocol/constants.ts';
 import { LockOp, Locks } from '../../../protocol/machines/locks.ts';
 import type { KeyedCursor } from '../../bytes/keyed/keyed-cursor.ts';
 import { CommandReader, limitOf } from '../../bytes/command-reader.ts';
-import { writeArrayHeader, writeNil, writeStrBytes, writeUint } from '../../bytes/msgpack-in-place.ts';
-import { writeList } from '../../bytes/write-list.ts';
+import {
+  writeArrayHeader,
+  writeList,
+  writeNil,
+  writeStrBytes,
+  writeUint,
+} from '../../bytes/msgpack-in-place.ts';
 import { listNames } from '../shared/list-names.ts';
 import type { Claim } from './claim.ts';
 import { ClaimKey, ZERO_IN_NAME } from './claim-key.ts';

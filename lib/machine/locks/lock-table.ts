@@ -3,8 +3,7 @@ import { MAX_LOCK_NAME_BYTES, MAX_LOCK_OWNER_BYTES } from '../../../protocol/mac
 import type { KeyedCursor } from '../../bytes/keyed/keyed-cursor.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
-import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
-import type { KeyedView } from '../../bytes/keyed/keyed-view.ts';
+import { KeyedStore, type KeyedView } from '../../bytes/keyed/keyed-store.ts';
 import type { ChunkReader } from '../../bytes/chunk-reader.ts';
 import { Claim, CLAIM_BYTES } from './claim.ts';
 import { ClaimKey, TIME_BYTES } from './claim-key.ts';

@@ -1,8 +1,7 @@
 import { getU64, setU64 } from '../../../protocol/byte-writer.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
-import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
-import type { KeyedView } from '../../bytes/keyed/keyed-view.ts';
+import { KeyedStore, type KeyedView } from '../../bytes/keyed/keyed-store.ts';
 import type { ChunkReader } from '../../bytes/chunk-reader.ts';
 import { type EntryKey, TIME_BYTES, timeOf } from './entry-key.ts';
 

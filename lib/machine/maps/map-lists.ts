@@ -1,8 +1,13 @@
 import { type ByteWriter, getU64 } from '../../../protocol/byte-writer.ts';
 import type { KeyRange } from '../../bytes/keyed/keyed-cursor.ts';
-import { prefixRange } from '../../bytes/keyed/prefix-range.ts';
-import { writeArrayHeader, writeNil, writeStrBytes, writeUint } from '../../bytes/msgpack-in-place.ts';
-import { writePage } from '../../bytes/write-list.ts';
+import { prefixRange } from '../../bytes/keyed/keyed-cursor.ts';
+import {
+  writeArrayHeader,
+  writeNil,
+  writePage,
+  writeStrBytes,
+  writeUint,
+} from '../../bytes/msgpack-in-place.ts';
 import { type CommandReader, limitOf, type Slot } from '../../bytes/command-reader.ts';
 import { type EntryKey, TIME_BYTES } from './entry-key.ts';
 import type { MapEntries } from './map-entries.ts';

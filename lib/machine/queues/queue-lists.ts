@@ -1,15 +1,15 @@
 import { type ByteWriter, getU64 } from '../../../protocol/byte-writer.ts';
 import { JOB_STATES, QUEUE_SETTINGS } from '../../../protocol/machines/queues.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { prefixRange } from '../../bytes/keyed/prefix-range.ts';
+import { prefixRange } from '../../bytes/keyed/keyed-cursor.ts';
 import {
   writeArrayHeader,
   writeNil,
+  writePage,
   writeStrBytes,
   writeText,
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
-import { writePage } from '../../bytes/write-list.ts';
 import type { Slot } from '../../bytes/command-reader.ts';
 import { Group, Rule } from './job-groups.ts';
 import { get48, JOB_AT, KEY_END, QUEUE_RATE, UNGROUPED } from './job-key.ts';

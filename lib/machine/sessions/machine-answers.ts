@@ -1,7 +1,7 @@
 import { Encoder, type ExtData, ExtensionCodec } from '@msgpack/msgpack';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Misfit, ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
-import { writeText } from '../../../protocol/msgpack/msgpack-scalars.ts';
+import { writeText } from '../../../protocol/msgpack/msgpack-write.ts';
 
 /*
  * Encodes answers of defined machines as msgpack.

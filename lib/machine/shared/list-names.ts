@@ -1,10 +1,9 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { writeArrayHeader, writeStrBytes } from '../../bytes/msgpack-in-place.ts';
+import { writeArrayHeader, writeList, writeStrBytes } from '../../bytes/msgpack-in-place.ts';
 import type { KeyedEntry } from '../../bytes/keyed/keyed-entry.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
-import { prefixRange } from '../../bytes/keyed/prefix-range.ts';
-import { writeList } from '../../bytes/write-list.ts';
+import { prefixRange } from '../../bytes/keyed/keyed-cursor.ts';
 import { type CommandReader, limitOf } from '../../bytes/command-reader.ts';
 
 /**

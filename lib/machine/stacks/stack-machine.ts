@@ -7,13 +7,13 @@ import {
   patchWideArrayHeader,
   writeArrayHeader,
   writeBool,
+  writeList,
   writeNil,
   writeStrBytes,
   writeText,
   writeUint,
   writeWideArrayHeader,
 } from '../../bytes/msgpack-in-place.ts';
-import { writeList } from '../../bytes/write-list.ts';
 import { CommandReader, limitOf, type Slot } from '../../bytes/command-reader.ts';
 import { RELEASE_2 } from '../features.ts';
 import { refuseWith } from '../shared/refusals.ts';

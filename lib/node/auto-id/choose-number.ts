@@ -3,7 +3,7 @@ import { isSameAddress, normalAddress, parseAddress } from '../../../protocol/ad
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
 import type { NodeId } from '../../core/types.ts';
-import { fillDirectory, identityIn, type Newcomer } from '../../log/directory/fill-directory.ts';
+import { fillDirectory, identityIn, type Newcomer } from '../../log/directory/data-directory.ts';
 import { askByName } from '../../transport/ask-introduction.ts';
 import { createTcpTransport } from '../../transport/tcp-transport.ts';
 import type { PeerTls } from '../../transport/tls/peer-tls.ts';

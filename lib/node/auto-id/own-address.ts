@@ -1,8 +1,7 @@
 import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
-import { formatAddress, parseAddress } from '../../../protocol/address.ts';
-import { isLoopback } from '../../../protocol/loopback.ts';
+import { formatAddress, isLoopback, parseAddress } from '../../../protocol/address.ts';
 
 /** The properties of this machine that help to find its own address. */
 export interface OwnMachine {

@@ -1,6 +1,6 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane } from '../../../protocol/constants.ts';
-import { type ClockReading, encodeClock } from '../../../protocol/peer/peer-clock.ts';
+import { type ClockReading, encodeClock } from '../../../protocol/peer/peer-report.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';

@@ -2,7 +2,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { AppendAck, Message, NodeId } from '../../core/types.ts';
-import type { DiskSpace } from '../../log/disk/space.ts';
+import type { DiskSpace } from '../../log/disk/disk.ts';
 import type { LogDamage, LogStore, UnsyncedNames } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';

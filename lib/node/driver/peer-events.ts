@@ -2,10 +2,9 @@ import { readU32 } from '../../../protocol/byte-writer.ts';
 import { checkWriteFrame } from '../../../protocol/client/client-codec.ts';
 import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { decodeClock } from '../../../protocol/peer/peer-clock.ts';
+import { decodeClock, decodeReport } from '../../../protocol/peer/peer-report.ts';
 import { APPEND_HEADER_BYTES, decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
-import { decodeReport } from '../../../protocol/peer/peer-report.ts';
 import { decodeSummary, decodeWatch } from '../../../protocol/peer/peer-summary.ts';
 import {
   decodeForward,

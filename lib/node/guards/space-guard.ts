@@ -1,7 +1,7 @@
 import { canWrite, isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import { EntryKind, type Message, type NodeId } from '../../core/types.ts';
-import { type DiskSpace, fullMark, lowMark } from '../../log/disk/space.ts';
+import { type DiskSpace, fullMark, lowMark } from '../../log/disk/disk.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import type { Hibernation, Liveness } from '../peers/liveness.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';

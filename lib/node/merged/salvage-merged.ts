@@ -2,7 +2,7 @@ import type { Identity } from '../../log/directory/identity.ts';
 import type { Beginning } from '../../log/directory/new-directory.ts';
 import type { Disk } from '../../log/disk/disk.ts';
 import { ownerOf } from '../../log/engine/open-log-files.ts';
-import { type SalvagedJournal, salvageJournal } from '../../log/merged/salvage-journal.ts';
+import { type SalvagedJournal, salvageJournal } from '../../log/directory/salvage-log.ts';
 import { MergedData, replicaId } from '../../merge/index.ts';
 import { JOURNAL_TERM, recordsIn } from './journal.ts';
 import { loadMerged, type MergedState, saveMerged, snapshotMeta } from './merged-files.ts';

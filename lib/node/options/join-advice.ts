@@ -2,7 +2,7 @@ import { isSameAddress, parseAddress } from '../../../protocol/address.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { Member, NodeId } from '../../core/types.ts';
 import { isLoopbackHost } from './listen-place.ts';
-import { shellCommand } from '../../util/shell-command.ts';
+import { shellCommand } from '../../util/text.ts';
 
 /**
  * Builds the command that adds this node to the cluster it waits for, ready to be pasted. The command must name a

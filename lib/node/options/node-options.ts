@@ -1,7 +1,7 @@
 import type { Config, Index, NodeId } from '../../core/types.ts';
 import type { CertificateOptions } from '../../transport/certificates/certificate-store.ts';
 import type { PeerNames } from '../../transport/transport.ts';
-import type { RecoveryProgress } from '../../log/thread/recovery-progress.ts';
+import type { RecoveryProgress } from '../../log/log-store.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { Runtime } from '../../util/runtime.ts';

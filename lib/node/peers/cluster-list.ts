@@ -5,7 +5,7 @@ import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { Member } from '../../core/types.ts';
 import type { Identity } from '../../log/directory/identity.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { shellCommand } from '../../util/shell-command.ts';
+import { shellCommand } from '../../util/text.ts';
 
 type Begun = Pick<ResolvedOptions, 'clusterName' | 'members'>;
 

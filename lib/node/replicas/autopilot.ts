@@ -7,7 +7,7 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, Member, NodeId } from '../../core/types.ts';
 import type { Finding } from '../../util/finding.ts';
 import { pause } from '../../util/runtime.ts';
-import { shellCommand } from '../../util/shell-command.ts';
+import { shellCommand } from '../../util/text.ts';
 import { announce } from '../auto-id/announce.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
 import type { Liveness } from '../peers/liveness.ts';

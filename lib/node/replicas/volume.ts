@@ -7,9 +7,9 @@ import { MAX_MEMBERS } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Config, Index, NodeId } from '../../core/types.ts';
 import { type DirectoryLock, lockDirectory } from '../../log/directory-lock/directory-lock.ts';
-import { identityIn } from '../../log/directory/fill-directory.ts';
+import { identityIn } from '../../log/directory/data-directory.ts';
 import type { Identity } from '../../log/directory/identity.ts';
-import { makeDirectory } from '../../log/disk/make-directory.ts';
+import { makeDirectory } from '../../log/disk/node-disk.ts';
 import { ownMachine } from '../auto-id/own-address.ts';
 import { isLoopbackHost } from '../options/listen-place.ts';
 

@@ -1,5 +1,5 @@
 import type { LogDamage, LogEvents, UnsyncedNames } from '../../log/log-store.ts';
-import type { DiskSpace } from '../../log/disk/space.ts';
+import type { DiskSpace } from '../../log/disk/disk.ts';
 
 /** The log's reports while a node runs. */
 export type LogNews = Required<

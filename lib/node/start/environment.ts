@@ -1,9 +1,12 @@
 import { processMemory } from '../guards/process-memory.ts';
 import type { Recovery } from '../../log/log-store.ts';
 import type { LogEvents } from '../../log/log-store.ts';
-import { DataDirectory, hasMergedStore, NodeDisk, openLogStore, openMergedStore } from '../../log/index.ts';
+import { DataDirectory } from '../../log/directory/data-directory.ts';
+import { hasMergedStore } from '../../log/engine/open-log-files.ts';
+import { NodeDisk } from '../../log/disk/node-disk.ts';
+import { openLogStore, openMergedStore } from '../../log/thread/thread-log-store.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
-import { identityIn } from '../../log/directory/fill-directory.ts';
+import { identityIn } from '../../log/directory/data-directory.ts';
 import { askByName } from '../../transport/ask-introduction.ts';
 import type { Finding } from '../../util/finding.ts';
 import { aboutOpenPeerPort } from '../status/explain-open-ports.ts';

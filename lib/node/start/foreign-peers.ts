@@ -4,7 +4,7 @@ import type { Refusal } from '../../../protocol/peer/peer-handshake.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Introduce } from '../peers/introduce.ts';
 import { isSameList, listText } from '../peers/cluster-list.ts';
-import { shellCommand } from '../../util/shell-command.ts';
+import { shellCommand } from '../../util/text.ts';
 
 const ASK_TIMEOUT_MS = 2_000;
 

@@ -1,5 +1,4 @@
-import { formatAddress } from '../../../protocol/address.ts';
-import { isLoopback } from '../../../protocol/loopback.ts';
+import { formatAddress, isLoopback } from '../../../protocol/address.ts';
 import type { Finding } from '../../util/finding.ts';
 
 /** The address on which a port listens. */

@@ -1,7 +1,7 @@
 import { isVoter, votesNeeded } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
 import { faultText } from '../../transport/dial-fault.ts';
-import { counted } from '../../util/counted.ts';
+import { counted } from '../../util/text.ts';
 import type { Finding, FindingCode } from '../../util/finding.ts';
 import { JoinAdvice } from '../options/join-advice.ts';
 import type { DescribedNode } from './described-node.ts';

@@ -1,6 +1,6 @@
 import { isVoter, memberIds, zonesOf } from '../../core/quorum.ts';
 import type { Config, NodeId } from '../../core/types.ts';
-import { counted } from '../../util/counted.ts';
+import { counted } from '../../util/text.ts';
 import type { Finding, FindingCode } from '../../util/finding.ts';
 import { quorumOf } from '../members/quorum-view.ts';
 import type { DescribedNode } from './described-node.ts';

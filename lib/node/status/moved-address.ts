@@ -1,7 +1,7 @@
 import { formatAddress, isSameAddress, parseAddress } from '../../../protocol/address.ts';
 import type { Config } from '../../core/types.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { shellCommand } from '../../util/shell-command.ts';
+import { shellCommand } from '../../util/text.ts';
 
 /**
  * Says what to do if a node listens elsewhere than the members look for it, because it has moved or its command line

@@ -1,5 +1,5 @@
 import { performance } from 'node:perf_hooks';
-import { networkOf } from '../../../protocol/network-of.ts';
+import { networkOf } from '../../../protocol/address.ts';
 
 /** This many failures are answered at once; after that, one each second. */
 const FREE = 5;

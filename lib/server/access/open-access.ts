@@ -3,7 +3,7 @@ import type { Requests } from '../../node/api/requests.ts';
 import type { Logger } from '../../util/logger.ts';
 import { AuditLog } from '../audit/audit-log.ts';
 import { Access } from './access.ts';
-import { counted } from '../../util/counted.ts';
+import { counted } from '../../util/text.ts';
 
 /** Settings of the audit log. */
 export interface AuditSettings {

@@ -1,4 +1,4 @@
-import { oneLine } from '../../util/one-line.ts';
+import { oneLine } from '../../util/text.ts';
 import { type FileHandle, open, rename, stat } from 'node:fs/promises';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';

@@ -3,7 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { clearInterval, setInterval } from 'node:timers';
 import { closeLargest, type CutOff } from '../../node/requests/close-largest.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
-import { PIECE_BYTES } from '../../transport/write-in-pieces.ts';
+import { PIECE_BYTES } from '../../transport/tls/tls-socket.ts';
 import type { ServerLimits } from '../limits.ts';
 import { soon } from '../../util/runtime.ts';
 
@@ -152,7 +152,7 @@ export class UnsentOutput extends Share {
 
   override weigh(): number {
     const bytes = this.#socket.writableLength;
-    // Data that is being sent exists twice: as it was written, and encrypted (write-in-pieces.ts).
+    // Data that is being sent exists twice: as it was written, and encrypted (tls-socket.ts).
     this.set(isEncrypted(this.#socket) ? bytes + Math.min(bytes, PIECE_BYTES) : bytes);
     return this.bytes;
   }

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { clearTimeout, setTimeout } from 'node:timers';
-import { networkOf } from '../../../protocol/network-of.ts';
+import { networkOf } from '../../../protocol/address.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { DoorLog } from '../door-log.ts';
 import type { ServerLimits } from '../limits.ts';

@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
-import { isLoopback } from '../../../protocol/loopback.ts';
+import { isLoopback } from '../../../protocol/address.ts';
 import { NEEDS_TLS } from '../arrivals/sniff.ts';
 import { errorReply, type Reply } from '../http/http-reply.ts';
 import { leadToTls } from '../ui/page-routes.ts';

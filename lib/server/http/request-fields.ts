@@ -1,7 +1,7 @@
 import { type Field, MAX_INTEGER } from '../../../protocol/machines/fields.ts';
 import type { Operation } from '../../../protocol/machines/operation.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { nearName } from '../../util/near-name.ts';
+import { nearName } from '../../util/text.ts';
 import { textValue } from '../../operations/encoded-value.ts';
 import { malformed, parseField } from '../../operations/operation-request.ts';
 import { JsonFields } from './bodies/http-json.ts';

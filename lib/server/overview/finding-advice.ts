@@ -1,4 +1,4 @@
-import { shellCommand } from '../../util/shell-command.ts';
+import { shellCommand } from '../../util/text.ts';
 
 /** A finding for which steps are needed. */
 export interface AdvisedFinding {

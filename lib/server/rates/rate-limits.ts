@@ -1,6 +1,6 @@
 import type { Access } from '../access/access.ts';
 import { ANONYMOUS, type Caller } from '../access/caller.ts';
-import { networkOf } from '../../../protocol/network-of.ts';
+import { networkOf } from '../../../protocol/address.ts';
 import type { Rate } from '../access/rate.ts';
 import { performance } from 'node:perf_hooks';
 import { setTimeout } from 'node:timers';

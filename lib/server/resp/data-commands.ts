@@ -5,12 +5,12 @@ import { fieldsOf } from '../../../protocol/machines/fields.ts';
 import { Merged } from '../../../protocol/machines/merged.ts';
 import type { Datum, Operation, Result } from '../../../protocol/machines/operation.ts';
 import { Stacks } from '../../../protocol/machines/stacks.ts';
-import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-header.ts';
+import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-write.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Client } from '../../client/index.ts';
 import { machineError } from '../../machine/shared/answer-value.ts';
 import type { NamedCall } from '../../machine/state-machine.ts';
-import { nearName } from '../../util/near-name.ts';
+import { nearName } from '../../util/text.ts';
 import { arrayItems, arrayOf, scalarOf } from '../../operations/encoded-value.ts';
 import {
   malformed,

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { MAX_STACK_NAME_BYTES, StackOp } from '../../../protocol/machines/stacks.ts';
-import { writeBinary, writeTextHeader } from '../../../protocol/msgpack/msgpack-scalars.ts';
+import { writeBinary, writeTextHeader } from '../../../protocol/msgpack/msgpack-write.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/index.ts';
 import { decodeAnswerValue } from '../../machine/shared/answer-value.ts';

@@ -1,7 +1,7 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError, type Outcome } from '../../../protocol/errors.ts';
 import type { Datum } from '../../../protocol/machines/operation.ts';
-import { oneLine } from '../../util/one-line.ts';
+import { oneLine } from '../../util/text.ts';
 import { valueBytes } from '../../operations/encoded-value.ts';
 
 /** A reply of one line, with its first character: `+OK`, `-ERR …`. */

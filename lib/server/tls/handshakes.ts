@@ -3,11 +3,10 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import { TlsAcceptor } from '../../transport/tls/tls-acceptor.ts';
-import { writeInPieces } from '../../transport/write-in-pieces.ts';
-import { networkOf } from '../../../protocol/network-of.ts';
+import { readEarly, writeInPieces } from '../../transport/tls/tls-socket.ts';
+import { networkOf } from '../../../protocol/address.ts';
 import { remoteOf } from '../proxies/remote.ts';
 import { inputDeadline } from '../connections/input-deadline.ts';
-import { readEarly } from '../../transport/tls/read-early.ts';
 
 /** A handshake takes about 1 ms of the main thread, which also sends heartbeats. */
 const HANDSHAKES_PER_TURN = 8;

@@ -1,5 +1,5 @@
 import type { Socket } from 'node:net';
-import { isLoopback } from '../../../protocol/loopback.ts';
+import { isLoopback } from '../../../protocol/address.ts';
 import { checkOptions, filledText, type Rule, type Rules } from '../../util/check-options.ts';
 import { warnOfOldTls } from '../../node/peers/tls/old-tls.ts';
 import { type CertificateOptions, CertificateStore } from '../../transport/certificates/certificate-store.ts';

@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http';
 import { Rights } from '../../../protocol/constants.ts';
-import { isLoopback } from '../../../protocol/loopback.ts';
+import { isLoopback } from '../../../protocol/address.ts';
 import { rightsOf } from '../access/caller.ts';
 import { refuseLogin } from '../access/http-login.ts';
 import type { Pass } from '../access/pass.ts';

@@ -10,7 +10,7 @@ import { CheckedMachine, type AppliedLog } from './checked-machine.ts';
 import { SafetyViolation } from '../checks/core-checker.ts';
 import type { Operation } from '../checks/linearizability.ts';
 import { Nemesis, type FaultName } from './nemesis.ts';
-import { clientAddressOf } from './sim-addresses.ts';
+import { clientAddressOf } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import { type SimClientOptions, Simulation } from './simulation.ts';
 import {
@@ -22,7 +22,7 @@ import {
   pick,
   StoryFailure,
   type StoryOptions,
-} from '../faults/story.ts';
+} from '../story.ts';
 
 /** A simulated client, with everything it needs for its next step. */
 export interface Actor<I, O> {

@@ -2,12 +2,11 @@ import type { Random } from '../../core/random.ts';
 import type { NodeId } from '../../core/types.ts';
 import { PROTOCOL_VERSION, spokenVersions, type VersionRange } from '../../../protocol/constants.ts';
 import { Operator } from './operator.ts';
-import { partition, partitionKinds } from '../faults/partitions.ts';
+import { type Conditions, normalConditions, partition, partitionKinds } from '../faults.ts';
 import type { DiskFault, Rot } from './sim-storage.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
-import { diceFor, hasImpatience, hasQuorums, pick, pickWeighted, type FaultPlan } from '../faults/story.ts';
-import { normalConditions, type Conditions } from '../faults/conditions.ts';
+import { diceFor, hasImpatience, hasQuorums, pick, pickWeighted, type FaultPlan } from '../story.ts';
 
 /** Names of the faults that a simulation can inject. */
 export const faultNames = [

@@ -1,6 +1,7 @@
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, Index, NodeId, Term } from '../../core/types.ts';
-import { fail, type CheckedNode, type CoreChecker } from '../checks/core-checker.ts';
+import { type CheckedNode, type CoreChecker, fail } from '../checks/core-checker.ts';
+import type { SimLog } from './sim-log.ts';
 
 /**
  * Observes one process of a node after every event: its decisions must not be undone while it runs, and everything new
@@ -92,5 +93,32 @@ export class NodeWatch {
     this.#resting = resting;
     this.#installing = installing;
     this.#quarantined = quarantined;
+  }
+}
+
+/** Checks that the next process on a disk finds everything that the log had reported as durable. */
+export function checkRecovery(node: CheckedNode, before: SimLog, now: SimLog): void {
+  const { recovery } = now;
+  const damage = recovery.damage ?? recovery.doubt;
+  if (damage !== null) {
+    fail(node, `recovery finds damage after a crash: ${damage.file} at ${damage.offset}: ${damage.reason}`);
+  }
+  const { hardState } = before;
+  const found = recovery.hardState;
+  if (found.term < hardState.term) {
+    fail(node, `term ${hardState.term} was durable, found is ${found.term}`);
+  }
+  if (found.term === hardState.term && found.vote !== hardState.vote && hardState.vote !== 0) {
+    fail(node, `the vote of term ${found.term} is another one`);
+  }
+  const from = Math.max(before.durable.prevIndex, now.durable.prevIndex, recovery.snapshot?.index ?? 0);
+  for (const entry of before.durable.entries) {
+    if (entry.index <= from) continue;
+    const again = now.durable.get(entry.index);
+    if (again?.id === entry.id) continue;
+    // The entry was about to be replaced, and has been. The entries behind it were removed with it.
+    if (again && again.term > entry.term) break;
+    const what = `entry ${entry.index}/${entry.term} was durable and is gone`;
+    fail(node, `${what} (log ends at ${recovery.lastIndex})`);
   }
 }

@@ -2,10 +2,10 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Random } from '../../core/random.ts';
 import type { Config, NodeId } from '../../core/types.ts';
 import type { MembershipTarget } from '../../node/members/membership-plan.ts';
-import { memberOf } from './sim-addresses.ts';
+import { memberOf } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
-import { drawQuorum, pick, zoneOf } from '../faults/story.ts';
+import { drawQuorum, pick, zoneOf } from '../story.ts';
 
 /** The most machines in one story. */
 const MAX_NODES = 8;

@@ -1,7 +1,6 @@
 import type { Channel, ChannelEvents } from '../../client/link/channel.ts';
 import { LocalChannel } from '../../client/link/local-channel.ts';
-import { OVERWRITTEN, SimPipe, type Place, type SimNetwork } from './sim-network.ts';
-import { peerOf } from './sim-addresses.ts';
+import { OVERWRITTEN, peerOf, type Place, type SimNetwork, SimPipe } from './sim-network.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Requests } from '../../node/api/requests.ts';
 

@@ -2,22 +2,65 @@ import { isMessageKind, decodeMessage } from '../../../protocol/peer/peer-codec.
 import { PeerKind, PROTOCOL_VERSION, type VersionRange } from '../../../protocol/constants.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
-import type { NodeId } from '../../core/types.ts';
-import { DirectLogStore } from '../../log/engine/direct-log-store.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
+import type { Message, NodeId } from '../../core/types.ts';
+import { DirectLogStore, type DirectStep } from '../../log/engine/direct-log-store.ts';
 import type { Disk } from '../../log/disk/disk.ts';
-import { hasMergedStore, MERGED_DIRECTORY } from '../../log/merged/merged-directory.ts';
+import { hasMergedStore, MERGED_DIRECTORY } from '../../log/engine/open-log-files.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
 import type { Environment } from '../../node/start/bootstrap.ts';
 import { nobody } from '../../node/options/options.ts';
-import type { CoreChecker } from '../checks/core-checker.ts';
-import { clientAddressOf, memberOf, peerOf } from './sim-addresses.ts';
+import type { CheckedNode, CoreChecker } from '../checks/core-checker.ts';
+import type { Random } from '../../core/random.ts';
+import type { StateMachine } from '../../machine/state-machine.ts';
+import type { Logger } from '../../util/logger.ts';
+import type { NodeOptions } from '../../node/options/node-options.ts';
+import type { EventQueue } from '../event-queue.ts';
+import { clientAddressOf, memberOf, peerOf, type SimNetwork } from './sim-network.ts';
 import { SimLog } from './sim-log.ts';
 import type { SimRuntime } from './sim-runtime.ts';
 import { DATA_PATH, type SimStorage } from './sim-storage.ts';
-import { simIntroduce } from './sim-introduce.ts';
-import { SimTransport } from './sim-transport.ts';
-import type { SimNodeOptions, SimPeer, SimWorld } from './sim-world.ts';
+import { type Listener, SimTransport } from './sim-transport.ts';
+
+export interface SimNodeOptions extends Omit<NodeOptions, 'runtime' | 'machine' | 'dataDir' | 'id'> {
+  /** Set for a node of another cluster, which is not checked and has a state machine of its own. */
+  readonly stranger?: { readonly clusterId: string; readonly machine: StateMachine };
+}
+
+/** A node as its peers see it. */
+interface SimPeer extends CheckedNode {
+  /** Whether the node has ever been started; before that, it holds nothing. */
+  readonly hasStarted: boolean;
+  /** The transport on which it can be reached; undefined while it is down. */
+  readonly listening: SimTransport | undefined;
+}
+
+/** What a simulation provides to its nodes; `Simulation` implements it. */
+export interface SimWorld {
+  readonly events: EventQueue;
+  readonly random: Random;
+  readonly network: SimNetwork;
+  readonly checker: CoreChecker;
+  readonly clockDrift: number;
+  /** Whether logs send acks by themselves. */
+  readonly logsAck: boolean;
+  node(id: NodeId): SimPeer | undefined;
+  /** Returns the process that answers at the addresses of node `id`. */
+  processAt(id: NodeId): SimPeer | undefined;
+  makeMachine(id: NodeId): StateMachine;
+  loggerOf(id: NodeId): Logger;
+  /** Returns how long a step of the disk takes. */
+  diskMs(id: NodeId, step: DirectStep, bytes: number): number;
+  count(what: string): void;
+  trace(line: string): void;
+  traceMessage(from: NodeId, to: NodeId, message: Message): void;
+  /** Reports that a property did not hold. */
+  fail(error: Error): void;
+  /** Called when the process has ended, for any reason. */
+  onDown(node: SimPeer): void;
+}
 
 /** Small sizes, so that segments fill up and are recycled within a story. */
 const SIZES = { minSegmentBytes: 8 << 10, maxSegmentBytes: 32 << 10, fillBytes: 2 << 10, spareSegments: 1 };
@@ -155,3 +198,25 @@ function watchFrame({ node, simulation, checker }: SimStart, to: NodeId, frame: 
 }
 
 const frameNames = new Map<number, string>(Object.entries(PeerKind).map(([name, kind]) => [kind, name]));
+
+/** Asks the node at `peer` to introduce itself, as `Environment.introduce` does. */
+function simIntroduce(
+  network: SimNetwork,
+  from: NodeId,
+  peer: NodeId,
+  versions: VersionRange,
+  listener: Listener,
+  request?: IntroduceRequest,
+): Promise<Introduction> {
+  return new Promise((resolve, reject) => {
+    network.events.after(network.delayMs() * 2, () => {
+      const other = network.connects(from, peer) ? listener(peer) : undefined;
+      try {
+        if (!other) throw new CordwoodError('UNREACHABLE', `node ${peer} does not answer`);
+        resolve(other.introduction(versions, request));
+      } catch (error) {
+        reject(error instanceof Error ? error : new Error(String(error)));
+      }
+    });
+  });
+}

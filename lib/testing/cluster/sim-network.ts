@@ -1,6 +1,7 @@
 import type { Random } from '../../core/random.ts';
 import type { EventQueue } from '../event-queue.ts';
-import type { Conditions } from '../faults/conditions.ts';
+import type { Conditions } from '../faults.ts';
+import type { Member, NodeId } from '../../core/types.ts';
 
 /** A place in the network: that of a node or a client. For a node, it is the node's id. */
 export type Place = number;
@@ -170,4 +171,18 @@ export class SimPipe {
       }
     });
   }
+}
+
+/** The member entry of a simulated node. */
+export function memberOf(id: NodeId): Member {
+  return { id, peerAddress: `node-${id}:9000` };
+}
+
+export function clientAddressOf(id: NodeId): string {
+  return `node-${id}:8000`;
+}
+
+/** Returns the id of the node at a peer or client address. */
+export function peerOf(address: string): NodeId {
+  return Number(/^node-(\d+):/.exec(address)?.[1] ?? 0);
 }

@@ -9,14 +9,18 @@ import { RaftNode } from '../../node/node.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
 import { CoreChecker, SafetyViolation, type CheckedNode } from '../checks/core-checker.ts';
 import { ModelLog } from '../checks/model-log.ts';
-import { NodeWatch } from './node-watch.ts';
-import { checkRecovery } from './recovery-check.ts';
-import { openSimLog, simEnvironment, type SimStart } from './sim-environment.ts';
+import { checkRecovery, NodeWatch } from './node-watch.ts';
+import {
+  openSimLog,
+  simEnvironment,
+  type SimNodeOptions,
+  type SimStart,
+  type SimWorld,
+} from './sim-environment.ts';
 import type { SimLog } from './sim-log.ts';
 import { SimRuntime } from './sim-runtime.ts';
 import { DATA_PATH, SimStorage, type DiskFault } from './sim-storage.ts';
 import type { SimTransport } from './sim-transport.ts';
-import type { SimNodeOptions, SimWorld } from './sim-world.ts';
 
 /** How often a node checks its disk: the free space, and one piece of the data at rest. */
 const CARE_MS = 250;

@@ -10,15 +10,14 @@ import type { Logger } from '../../util/logger.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
 import { CoreChecker } from '../checks/core-checker.ts';
 import { EventQueue } from '../event-queue.ts';
-import { formatMessage } from '../cores/format-message.ts';
+import { formatMessage } from '../cores/packet.ts';
 import { SimChannel } from './sim-channel.ts';
-import { SimNetwork } from './sim-network.ts';
-import { clientAddressOf, memberOf } from './sim-addresses.ts';
+import { clientAddressOf, memberOf, SimNetwork } from './sim-network.ts';
 import { SimNode } from './sim-node.ts';
 import { SimRuntime } from './sim-runtime.ts';
-import type { SimNodeOptions } from './sim-world.ts';
-import { hasAckingLogs } from '../faults/story.ts';
-import { normalConditions, type Conditions } from '../faults/conditions.ts';
+import type { SimNodeOptions } from './sim-environment.ts';
+import { hasAckingLogs } from '../story.ts';
+import { normalConditions, type Conditions } from '../faults.ts';
 
 export interface SimulationOptions {
   /** Seed for all random choices: the same seed gives the same run. */

@@ -5,7 +5,7 @@ import { SafetyViolation } from '../checks/core-checker.ts';
 import { ClusterStory, tellStory, type Actor, type ClusterStoryResult } from './cluster-story.ts';
 import { checkLinearizable } from '../checks/linearizability.ts';
 import type { FaultName } from './nemesis.ts';
-import type { StoryOptions } from '../faults/story.ts';
+import type { StoryOptions } from '../story.ts';
 import { stackModel, type StackInput, type StackOutput } from '../checks/stack-model.ts';
 
 export type StackChaosResult = ClusterStoryResult;

@@ -5,8 +5,7 @@ import type { Config } from '../../core/types.ts';
 import { CoreCluster, describeNode } from './core-cluster.ts';
 import { SafetyViolation } from '../checks/core-checker.ts';
 import { CoreNemesis } from './core-nemesis.ts';
-import type { CoreNode } from './core-node.ts';
-import { takeSnapshot } from './core-snapshots.ts';
+import { type CoreNode, takeSnapshot } from './core-node.ts';
 import {
   drawQuorum,
   FaultPlan,
@@ -16,7 +15,7 @@ import {
   lullMs,
   StoryFailure,
   type StoryOptions,
-} from '../faults/story.ts';
+} from '../story.ts';
 
 export interface CoreChaosResult {
   readonly seed: number;

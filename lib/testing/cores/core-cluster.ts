@@ -3,12 +3,11 @@ import type { CoreOptions } from '../../core/state.ts';
 import type { AckOffer } from '../../core/effects.ts';
 import { ackOf, type Config, type Member, type NodeId } from '../../core/types.ts';
 import { CoreChecker } from '../checks/core-checker.ts';
-import { CoreNode } from './core-node.ts';
-import type { CoreWorld } from './core-world.ts';
+import { CoreNode, type CoreWorld } from './core-node.ts';
 import { EventQueue } from '../event-queue.ts';
 import { describePacket, isLossReport, laneOf, type Packet } from './packet.ts';
-import { hasAckingLogs, hasQuorums, zoneOf } from '../faults/story.ts';
-import { normalConditions, type Conditions } from '../faults/conditions.ts';
+import { hasAckingLogs, hasQuorums, zoneOf } from '../story.ts';
+import { normalConditions, type Conditions } from '../faults.ts';
 
 export interface CoreClusterOptions {
   readonly seed: number;

@@ -3,9 +3,8 @@ import type { Random } from '../../core/random.ts';
 import type { Config, NodeId } from '../../core/types.ts';
 import { memberOf, type CoreCluster } from './core-cluster.ts';
 import type { CoreNode } from './core-node.ts';
-import { partition, partitionKinds } from '../faults/partitions.ts';
-import { drawQuorum, hasImpatience, hasQuorums, pick, type FaultPlan } from '../faults/story.ts';
-import { normalConditions } from '../faults/conditions.ts';
+import { normalConditions, partition, partitionKinds } from '../faults.ts';
+import { drawQuorum, hasImpatience, hasQuorums, pick, type FaultPlan } from '../story.ts';
 
 /** How many further leaders an impatient operator asks for the same change. */
 const REPEATS = 3;

@@ -1,13 +1,34 @@
 import { RaftCore } from '../../core/raft-core.ts';
 import type { CoreOptions } from '../../core/state.ts';
-import { EntryKind, type Config, type Index, type NodeId, type Term } from '../../core/types.ts';
-import { CoreClock } from './core-clock.ts';
-import { CoreDisk, type ModelWrite } from './core-disk.ts';
-import { fail, isNothing } from '../checks/core-checker.ts';
-import { installSnapshot } from './core-snapshots.ts';
-import type { CoreWorld } from './core-world.ts';
+import {
+  type Config,
+  EntryKind,
+  type Index,
+  type NodeId,
+  type SnapshotMeta,
+  type Term,
+} from '../../core/types.ts';
+import { type CheckedNode, type CoreChecker, fail, isNothing } from '../checks/core-checker.ts';
 import { ModelLog, type ModelEntry } from '../checks/model-log.ts';
+import type { Random } from '../../core/random.ts';
+import type { EventQueue } from '../event-queue.ts';
+import { CoreDisk, type ModelWrite } from './core-disk.ts';
 import { metasOf, type Packet } from './packet.ts';
+
+/** What a cluster provides to its nodes, each a `CoreNode`; `CoreCluster` implements it. */
+export interface CoreWorld<Node> extends SnapshotCluster {
+  readonly nowMs: number;
+  readonly clockDrift: number;
+  readonly random: Random;
+  readonly events: EventQueue;
+  node(id: NodeId): Node | undefined;
+  nextEntryId(): number;
+  nextToken(): number;
+  send(from: Node, to: NodeId, packet: Packet): void;
+  sendSnapshot(from: Node, to: NodeId): void;
+  /** Called when a write is waiting for the disk of `node`. */
+  writeSubmitted(node: Node): void;
+}
 
 /** One core with a minimal driver: a simple model of its log, a disk, and a clock of its own. */
 export class CoreNode {
@@ -337,5 +358,101 @@ export class CoreNode {
         fail(this, `commit ${commitIndex}, verified is ${state.verifiedIndex}`);
       this.#lastCommit = core.commitIndex;
     }
+  }
+}
+
+/** Snapshots of simulated cores. Each step takes its time on the disk, and the node may crash in between. */
+
+/** A node that takes and installs snapshots. */
+interface SnapshotNode extends CheckedNode {
+  readonly disk: CoreDisk;
+  applied: Index;
+}
+
+/** The cluster to which the node belongs. */
+interface SnapshotCluster {
+  readonly checker: CoreChecker;
+  /** Runs `action` on `node` after some disk work, unless the node crashes first. */
+  later(node: SnapshotNode, action: () => void): void;
+  /** Called when `receiver` has finished processing the snapshot that `sender` has sent. */
+  snapshotDone(receiver: SnapshotNode, sender: NodeId): void;
+}
+
+/** Takes a snapshot of the applied and durable state. The log that it covers is removed, except for `trailing` entries. */
+export function takeSnapshot(cluster: SnapshotCluster, node: SnapshotNode, trailing: number): void {
+  const { core, disk, log, applied: index } = node;
+  if (core.installing || index > core.durableIndex || index <= (disk.snapshot?.index ?? 0)) return;
+  const at = core.configAt(index);
+  const meta = { index, term: core.termAt(index), config: at.config, configIndex: at.index };
+  cluster.checker.snapshotTaken(node, meta);
+  cluster.later(node, () => {
+    disk.storeSnapshot(meta);
+    const to = index - trailing;
+    if (to <= core.prevIndex) return;
+    core.compact(to);
+    log.compactTo(to);
+    if (disk.log.termAt(to) >= 0) disk.log.compactTo(to);
+  });
+}
+
+/** Installs a snapshot that was received completely. It is made durable first; installing takes time too. */
+function installSnapshot(
+  cluster: SnapshotCluster,
+  node: SnapshotNode,
+  from: NodeId,
+  meta: SnapshotMeta,
+): void {
+  const { core, disk, log } = node;
+  cluster.later(node, () => {
+    disk.storeSnapshot(meta);
+    if (!core.beginInstall(meta)) {
+      cluster.snapshotDone(node, from);
+      return;
+    }
+    cluster.later(node, () => {
+      core.snapshotInstalled();
+      node.applied = meta.index;
+      if (log.termAt(meta.index) === meta.term) log.compactTo(meta.index);
+      else log.reset(meta.index, meta.term);
+      cluster.snapshotDone(node, from);
+    });
+  });
+}
+
+/** A machine's monotonic clock: it starts anywhere, runs at its own speed, and stops while the machine is suspended. */
+class CoreClock {
+  readonly #rate: number;
+  readonly #atStartMs: number;
+  /** When the clock started, in the time of the story. Each suspension moves this later by its duration. */
+  #startMs: number;
+  /** When the clock was suspended. NaN while it is running. */
+  #suspendedMs = NaN;
+
+  /** `drift`: the largest share by which the clock's speed may differ from real time. */
+  constructor(random: Random, drift: number, nowMs: number) {
+    this.#startMs = nowMs;
+    this.#atStartMs = random.between(0, 1e6);
+    this.#rate = random.between(1 - drift, 1 + drift);
+  }
+
+  /** Returns the clock's time at `nowMs`. */
+  at(nowMs: number): number {
+    return this.#atStartMs + (nowMs - this.#startMs) * this.#rate;
+  }
+
+  /** When the clock will show `localMs`, seen from `nowMs`. */
+  when(localMs: number, nowMs: number): number {
+    const waitMs = localMs - this.at(nowMs);
+    // Because of rounding, a timer could otherwise fire too early again and again.
+    return nowMs + (waitMs > 0 ? Math.max(waitMs / this.#rate, 0.001) : 0);
+  }
+
+  suspend(nowMs: number): void {
+    this.#suspendedMs = nowMs;
+  }
+
+  resume(nowMs: number): void {
+    if (!Number.isNaN(this.#suspendedMs)) this.#startMs += nowMs - this.#suspendedMs;
+    this.#suspendedMs = NaN;
   }
 }

@@ -3,8 +3,13 @@ import { createSecureContext, type SecureContextOptions } from 'node:tls';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { textOf } from '../../bytes/marked-text.ts';
 import { PolledFiles, type PollOutcome, type Readings } from './polled-files.ts';
-import { dateFault, readCertificates, type Certificates, type PemSource } from './read-certificates.ts';
-import { secureOptions } from './secure-options.ts';
+import {
+  type Certificates,
+  dateFault,
+  type PemSource,
+  readCertificates,
+  secureOptions,
+} from './read-certificates.ts';
 
 /**
  * The sources of certificates. `cert`, `key` and `ca` are paths, or contents in PEM. Only files are read again when

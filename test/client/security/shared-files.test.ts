@@ -2,7 +2,7 @@ import { renameSync, rmSync, utimesSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t, { type Test } from 'tap';
 import { SharedFiles } from '../../../lib/client/security/shared-files.ts';
-import { readFile } from '../../../lib/transport/certificates/read-file.ts';
+import { readFile } from '../../../lib/transport/certificates/polled-files.ts';
 import { until } from '../../support/until.ts';
 
 function filesOf(): { files: SharedFiles; readings: string[]; textOf: (path: string) => Promise<string> } {

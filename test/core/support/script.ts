@@ -8,7 +8,7 @@ import {
   type SnapshotMeta,
 } from '../../../lib/core/types.ts';
 import { CoreDisk } from '../../../lib/testing/cores/core-disk.ts';
-import { formatMessage } from '../../../lib/testing/cores/format-message.ts';
+import { formatMessage } from '../../../lib/testing/cores/packet.ts';
 import { ModelLog, type ModelEntry } from '../../../lib/testing/checks/model-log.ts';
 
 /**

@@ -8,7 +8,7 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { lockDirectory } from '../../../lib/log/directory-lock/directory-lock.ts';
-import { claimAlone } from '../../../lib/log/directory-lock/exclusive-claim.ts';
+import { claimAlone } from '../../../lib/log/directory-lock/lock-claim.ts';
 import { listenAlone } from '../../../lib/log/directory-lock/live-socket.ts';
 import { until } from '../../support/until.ts';
 import type { Ending } from '../../support/ending.ts';

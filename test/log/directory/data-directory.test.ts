@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import fs from 'node:fs';
 import t from 'tap';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
-import { openLogStore } from '../../../lib/log/open-log-store.ts';
+import { openLogStore } from '../../../lib/log/thread/thread-log-store.ts';
 import { decodeIdentity, encodeIdentity } from '../../../lib/log/directory/identity.ts';
 
 const members = [{ id: 1, peerAddress: 'localhost:12379' }];

@@ -2,7 +2,7 @@ import fs, { existsSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 
-import { makeDirectory } from '../../../lib/log/disk/make-directory.ts';
+import { makeDirectory } from '../../../lib/log/disk/node-disk.ts';
 
 t.test('a directory and its parents are created for this user only, and the call can be repeated', (t) => {
   const directory = path.join(t.testdir(), 'a', 'b', 'c');

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { PeriodicTasks } from '../../../lib/log/engine/periodic-tasks.ts';
+import { PeriodicTasks } from '../../../lib/log/thread/log-worker.ts';
 
 /** A task every second that rests for nine more, and the times at which it was done up to `untilMs`. */
 function doneAt(followsWork: boolean, untilMs: number, workMs: readonly number[]): number[] {

@@ -1,9 +1,8 @@
 import t from 'tap';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
-import type { DiskCall } from '../../../lib/log/disk/memory-disk.ts';
-import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
+import { type DiskCall, MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { VoteFile } from '../../../lib/log/recovery/vote-file.ts';
-import type { DiskSpace } from '../../../lib/log/disk/space.ts';
+import type { DiskSpace } from '../../../lib/log/disk/disk.ts';
 import { entry, open, tinySizes, writeOf } from '../support/log-model.ts';
 
 /** Nothing in these stories needs a second segment: what finds no room is what is written beside the log. */

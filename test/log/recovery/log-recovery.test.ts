@@ -252,7 +252,7 @@ t.test('a start completes the installation of a snapshot whose log reset was los
 
 t.test('unknown record kinds, gaps and invalid numbers count as damage, and not as a torn end', async (t) => {
   const { encodeRecord } = await import('../../../lib/log/segments/log-record.ts');
-  const { BlockBuilder } = await import('../../../lib/log/segments/block-builder.ts');
+  const { BlockBuilder } = await import('../../../lib/log/engine/log-tail.ts');
   const { decodeSegmentHeader } = await import('../../../lib/log/segments/segment-format.ts');
   const body = new Uint8Array(4);
   const wrong = [

@@ -1,7 +1,6 @@
 import t from 'tap';
-import { BlockBuilder } from '../../../lib/log/segments/block-builder.ts';
-import { LaterBlockFinder } from '../../../lib/log/segments/find-later-block.ts';
-import { CrcShift, shiftBy } from '../../../lib/log/segments/crc-shift.ts';
+import { BlockBuilder } from '../../../lib/log/engine/log-tail.ts';
+import { CrcShift, LaterBlockFinder, shiftBy } from '../../../lib/log/segments/find-later-block.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
 import {

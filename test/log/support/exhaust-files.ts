@@ -1,5 +1,6 @@
 import fs from 'node:fs';
-import { DataDirectory, openLogStore } from '../../../lib/log/index.ts';
+import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
+import { openLogStore } from '../../../lib/log/thread/thread-log-store.ts';
 import { pause, until } from '../../support/until.ts';
 import { entry, tinySizes, writeOf } from './log-model.ts';
 

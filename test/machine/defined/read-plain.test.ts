@@ -2,7 +2,7 @@ import assert from 'node:assert';
 import { decode } from '@msgpack/msgpack';
 import fc from 'fast-check';
 import t from 'tap';
-import { readPlain } from '../../../lib/machine/defined/read-plain.ts';
+import { readPlain } from '../../../lib/machine/defined/read-input.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
 const SEEDED = { seed: 1, numRuns: 1000 };

@@ -20,8 +20,13 @@ import {
 } from '../../../protocol/peer/peer-codec.ts';
 import * as introductions from '../../../protocol/peer/introduction.ts';
 import * as handshake from '../../../protocol/peer/peer-handshake.ts';
-import { decodeReport, encodeReport, type PeerReport } from '../../../protocol/peer/peer-report.ts';
-import { decodeClock, encodeClock } from '../../../protocol/peer/peer-clock.ts';
+import {
+  decodeClock,
+  decodeReport,
+  encodeClock,
+  encodeReport,
+  type PeerReport,
+} from '../../../protocol/peer/peer-report.ts';
 import * as merged from '../../../protocol/peer/peer-merged.ts';
 import * as summaries from '../../../protocol/peer/peer-summary.ts';
 import * as transfer from '../../../protocol/peer/peer-transfer.ts';

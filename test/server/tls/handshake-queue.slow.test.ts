@@ -5,7 +5,7 @@ import t from 'tap';
 import { nameRemote, remoteOf } from '../../../lib/server/proxies/remote.ts';
 import { FairQueue, Handshakes } from '../../../lib/server/tls/handshakes.ts';
 import { TlsAcceptor } from '../../../lib/transport/tls/tls-acceptor.ts';
-import { readEarly } from '../../../lib/transport/tls/read-early.ts';
+import { readEarly } from '../../../lib/transport/tls/tls-socket.ts';
 import { socketPair } from '../../support/socket-pair.ts';
 
 t.test('parties take turns, and the newest item of each comes first', (t) => {

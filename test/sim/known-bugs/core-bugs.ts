@@ -1,4 +1,4 @@
-import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/faults/story.ts';
+import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/story.ts';
 import type { Bug } from './find-bugs.ts';
 
 /**

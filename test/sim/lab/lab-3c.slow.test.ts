@@ -1,7 +1,7 @@
 // MIT 6.5840, lab 3C: what survives a crash. Own words, own core.
 import t from 'tap';
 import { ELECTION_TIMEOUT_MS, Lab, unreliable, veryLate } from '../support/lab.ts';
-import type { Conditions } from '../../../lib/testing/faults/conditions.ts';
+import type { Conditions } from '../../../lib/testing/faults.ts';
 
 t.test('Persist1: committed entries survive crashes of all nodes, the leader or a follower', async (t) => {
   const lab = new Lab(3);

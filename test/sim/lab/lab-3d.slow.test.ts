@@ -1,8 +1,7 @@
 // MIT 6.5840, lab 3D: snapshots. Own words, own core.
 import t from 'tap';
-import type { CoreNode } from '../../../lib/testing/cores/core-node.ts';
-import { takeSnapshot } from '../../../lib/testing/cores/core-snapshots.ts';
-import type { Conditions } from '../../../lib/testing/faults/conditions.ts';
+import { type CoreNode, takeSnapshot } from '../../../lib/testing/cores/core-node.ts';
+import type { Conditions } from '../../../lib/testing/faults.ts';
 import { Lab, unreliable } from '../support/lab.ts';
 
 /** Every node takes a snapshot and drops the whole log behind it. */

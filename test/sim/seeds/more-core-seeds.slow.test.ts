@@ -1,5 +1,5 @@
 import t from 'tap';
-import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/faults/story.ts';
+import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/story.ts';
 import { runSeeds } from '../support/seeds.ts';
 
 t.test('further random runs of cores', async (t) => {

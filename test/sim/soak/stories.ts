@@ -6,7 +6,7 @@ import { timeStory } from '../support/time-story.ts';
 import { waitingStory } from '../support/waiting-story.ts';
 import { coreChaos } from '../../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
-import { StoryFailure, type StoryOptions } from '../../../lib/testing/faults/story.ts';
+import { StoryFailure, type StoryOptions } from '../../../lib/testing/story.ts';
 
 export const kinds = ['core', 'cluster', 'maps', 'queues', 'locks', 'merged', 'time', 'waits'] as const;
 export type Kind = (typeof kinds)[number];

@@ -2,7 +2,7 @@ import type { NodeId } from '../../../lib/core/types.ts';
 import { Random } from '../../../lib/core/random.ts';
 import { CoreCluster } from '../../../lib/testing/cores/core-cluster.ts';
 import type { CoreNode } from '../../../lib/testing/cores/core-node.ts';
-import type { Conditions } from '../../../lib/testing/faults/conditions.ts';
+import type { Conditions } from '../../../lib/testing/faults.ts';
 
 export const ELECTION_TIMEOUT_MS = 200;
 /** As much time as anything here may take. */

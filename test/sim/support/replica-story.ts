@@ -5,11 +5,11 @@ import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import { type Answer, findPlace } from '../../../lib/node/auto-id/find-place.ts';
 import type { ReplicaPlace } from '../../../lib/node/options/node-options.ts';
 import { nobody } from '../../../lib/node/options/options.ts';
-import { memberOf } from '../../../lib/testing/cluster/sim-addresses.ts';
+import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
-import { partition, partitionKinds } from '../../../lib/testing/faults/partitions.ts';
-import { pick } from '../../../lib/testing/faults/story.ts';
+import { partition, partitionKinds } from '../../../lib/testing/faults.ts';
+import { pick } from '../../../lib/testing/story.ts';
 import { spokenVersions } from '../../../protocol/constants.ts';
 
 const REPLACE_AFTER_MS = 300;

@@ -7,7 +7,7 @@ import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { EPOCH_MS } from '../../../lib/testing/cluster/sim-runtime.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
-import { pick } from '../../../lib/testing/faults/story.ts';
+import { pick } from '../../../lib/testing/story.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { QueueOp } from '../../../protocol/machines/queues.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';

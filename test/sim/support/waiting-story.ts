@@ -8,7 +8,7 @@ import { QueuePart } from '../../../lib/machine/queues/queue-part.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import { ClusterStory, tellStory, type Actor } from '../../../lib/testing/cluster/cluster-story.ts';
 import { faultNames } from '../../../lib/testing/cluster/nemesis.ts';
-import type { StoryOptions } from '../../../lib/testing/faults/story.ts';
+import type { StoryOptions } from '../../../lib/testing/story.ts';
 import { pause } from '../../../lib/util/runtime.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { LockOp } from '../../../protocol/machines/locks.ts';

@@ -7,8 +7,8 @@ import {
 import {
   type Certificates,
   readCertificates,
+  secureOptions,
 } from '../../../lib/transport/certificates/read-certificates.ts';
-import { secureOptions } from '../../../lib/transport/certificates/secure-options.ts';
 import type { PeerTlsOptions } from '../../../lib/transport/tls/peer-tls.ts';
 
 /** The certificates of one node, which a test can replace as new files would. */

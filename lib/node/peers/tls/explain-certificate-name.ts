@@ -1,8 +1,7 @@
-import { parseAddress } from '../../../../protocol/address.ts';
-import { isLoopback } from '../../../../protocol/loopback.ts';
+import { isLoopback, parseAddress } from '../../../../protocol/address.ts';
 import type { Certificates } from '../../../transport/certificates/read-certificates.ts';
-import { isFor } from '../../../transport/tls/peer-certificate.ts';
-import { shellCommand } from '../../../util/shell-command.ts';
+import { isFor } from '../../../transport/tls/peer-tls.ts';
+import { shellCommand } from '../../../util/text.ts';
 import type { Finding } from '../../../util/finding.ts';
 
 type Named = Pick<Certificates, 'leaf' | 'names' | 'origin'>;

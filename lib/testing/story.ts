@@ -1,5 +1,5 @@
-import { Random } from '../../core/random.ts';
-import { SafetyViolation } from '../checks/core-checker.ts';
+import { Random } from '../core/random.ts';
+import { SafetyViolation } from './checks/core-checker.ts';
 
 /** Options of a simulated run, for cores and for whole nodes alike. */
 export interface StoryOptions {

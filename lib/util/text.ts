@@ -1,3 +1,40 @@
+/** Returns a number with its noun, for a message: "1 entry", "2 entries". `many` is `one` with an s unless given. */
+export function counted(count: number, one: string, many = `${one}s`): string {
+  return `${count} ${count === 1 ? one : many}`;
+}
+
+/** Returns text from outside as one line, with those control characters escaped that a terminal would interpret. */
+export function oneLine(text: string): string {
+  return text.replace(/[\p{Cc}\u2028\u2029\u202a-\u202e\u2066-\u2069]/gu, (character) => {
+    if (character === '\n') return '\\n';
+    if (character === '\t') return '\\t';
+    return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`;
+  });
+}
+
+/** Text that a shell does not change. */
+const PLAIN = /^[\w@%+=:,./-]+$/;
+
+/** Makes a command line out of words, ready to be pasted into a shell: each word arrives unchanged. */
+export function shellCommand(...words: readonly (string | number)[]): string {
+  return words.map((word) => quoted(String(word))).join(' ');
+}
+
+function quoted(word: string): string {
+  return PLAIN.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
+}
+
+/**
+ * Removes spaces and quotes around the whole text. A shell does that, but `docker run --env-file`, lists in YAML (`-
+ * CORDWOOD_ID="1"`, `- --id="1"`), files of settings and `set` on Windows pass both to the program.
+ */
+export function unquoted(text: string): string {
+  return text
+    .trim()
+    .replace(/^(["'])(.*)\1$/s, '$2')
+    .trim();
+}
+
 /** Letters that are wrong, missing, too many or swapped in a name that was probably meant. */
 const MAX_MISTAKES = 2;
 

@@ -1,3 +1,12 @@
+import { types } from 'node:util';
+
+/** Refuses a promise, and handles its rejection: an unhandled one would end the process. */
+export function synchronous<T>(what: string, result: T): T {
+  if (!types.isPromise(result)) return result;
+  result.catch(() => undefined);
+  throw new TypeError(`${what} must answer at once, and not with a promise`);
+}
+
 /**
  * The time at which a machine's `tick` is due. The result of the program's function is kept until the next change,
  * because nodes ask often.

@@ -1,4 +1,44 @@
 import type { Socket } from 'node:net';
+import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
+
+/** More than any client sends before its first answer. */
+const MAX_BYTES = 64 << 10;
+
+/**
+ * Reads a connection while it is queued for its handshake, so that this node notices if the client closes it: a
+ * handshake without a client would cost as much as any other. Returns a function that stops reading, pauses the socket
+ * and puts everything back into it.
+ *
+ * @param head the bytes that have been read already
+ */
+export function readEarly(socket: Socket, head: Buffer): () => void {
+  const chunks = [head];
+  let bytes = head.length;
+  const onData = (chunk: Buffer): void => {
+    chunks.push(chunk);
+    bytes += chunk.length;
+    if (bytes > MAX_BYTES) socket.pause();
+  };
+  const onEnd = (): void => void socket.destroy();
+  socket.on('data', onData);
+  socket.on('end', onEnd);
+  socket.resume();
+  return () => {
+    socket.off('data', onData);
+    socket.off('end', onEnd);
+    socket.pause();
+    socket.unshift(Buffer.concat(chunks));
+  };
+}
+
+/**
+ * Prevents Node.js from converting the other side's whole certificate chain to objects at the end of a handshake. Node
+ * does this for `checkServerIdentity`, which this package does not use, and it takes a fifth of the CPU time of a
+ * handshake. That matters when thousands of clients reconnect at once. `getPeerX509Certificate` still works.
+ */
+export function spareChain(socket: TLSSocket): void {
+  socket.getPeerCertificate = (): DetailedPeerCertificate => ({}) as DetailedPeerCertificate;
+}
 
 type Done = (error?: Error | null) => void;
 interface Chunk {
