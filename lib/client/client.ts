@@ -1,9 +1,10 @@
-import { checkOptions, having, MAX_TIMER_MS, required } from '../util/check-options.ts';
-import type { Requests } from '../node/api/requests.ts';
-import type { OpenChannel } from './link/channel.ts';
 import { Counters } from '../../protocol/machines/counters.ts';
 import { Locks } from '../../protocol/machines/locks.ts';
 import { Maps } from '../../protocol/machines/maps.ts';
+import { Queues } from '../../protocol/machines/queues.ts';
+import { checkOptions, having, MAX_TIMER_MS, required } from '../util/check-options.ts';
+import type { Requests } from '../node/api/requests.ts';
+import type { OpenChannel } from './link/channel.ts';
 import type { MapInfo } from './maps/map-codec.ts';
 import type { LockInfo } from './locks/lock-codec.ts';
 import type { QueueInfo } from './queues/job-types.ts';
@@ -16,13 +17,13 @@ import { Election } from './locks/election.ts';
 import { Lock } from './locks/lock.ts';
 import { ReplicatedMap } from './maps/replicated-map.ts';
 import { type CronJob, type CronOptions, type CronWork, startCron } from './queues/cron-job.ts';
-import { JobQueue, listQueues } from './queues/job-queue.ts';
+import { JobQueue } from './queues/job-queue.ts';
 import { MachineClient } from './machine-client.ts';
 import { LocalChannel } from './link/local-channel.ts';
 import { closeWithNode } from './link/local-clients.ts';
 import { machineNameOf } from './calls/machine-name.ts';
 import type { ClientOptions } from './options.ts';
-import { listNamed, type PartCalls } from './part-calls.ts';
+import { listItems, type PartCalls } from './part-calls.ts';
 import { StackClient } from './stacks/stack-client.ts';
 import { TcpChannel } from './link/tcp-channel.ts';
 
@@ -107,7 +108,7 @@ export class Client extends StackClient {
 
   /** Lists the maps that have keys, sorted by name, with the number of their keys. */
   maps(prefix = '', options?: QueryOptions): AsyncGenerator<MapInfo, void, undefined> {
-    return listNamed(this.#calls, Maps.maps, prefix, options);
+    return listItems(this.#calls, Maps.maps, { prefix }, options);
   }
 
   /** Returns a handle for a cache that all replicas share, without sending a request. */
@@ -150,7 +151,7 @@ export class Client extends StackClient {
 
   /** Lists the locks that clients hold or wait for, sorted by name. */
   locks(prefix = '', options?: QueryOptions): AsyncGenerator<LockInfo, void, undefined> {
-    return listNamed(this.#calls, Locks.locks, prefix, options);
+    return listItems(this.#calls, Locks.locks, { prefix }, options);
   }
 
   /** Returns a handle for one counter, without sending a request. */
@@ -160,7 +161,7 @@ export class Client extends StackClient {
 
   /** Lists the counters, sorted by name, with their values. */
   counters(prefix = '', options?: QueryOptions): AsyncGenerator<CounterInfo, void, undefined> {
-    return listNamed(this.#calls, Counters.counters, prefix, options);
+    return listItems(this.#calls, Counters.counters, { prefix }, options);
   }
 
   /** Returns a handle for one queue, without sending a request. */
@@ -190,9 +191,9 @@ export class Client extends StackClient {
     prefix: string | QueryOptions = '',
     options?: QueryOptions,
   ): AsyncGenerator<QueueInfo, void, undefined> {
-    return typeof prefix === 'string'
-      ? listQueues(this.#calls, prefix, options)
-      : listQueues(this.#calls, '', prefix);
+    if (typeof prefix !== 'string') return this.queues('', prefix);
+    // Nodes of earlier versions do not accept an empty prefix.
+    return listItems(this.#calls, Queues.queues, prefix === '' ? {} : { prefix }, options);
   }
 
   override close(): Promise<void> {

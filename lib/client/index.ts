@@ -54,7 +54,7 @@ export type {
   Stock,
   TickMeta,
 } from '../machine/state-machine.ts';
-export type { StackInfo } from './stacks/stack-codec.ts';
+export type { StackInfo } from './stacks/stack-client.ts';
 export { Stack, type StackCalls } from './stacks/stack.ts';
 export type { ListOptions, StackClient } from './stacks/stack-client.ts';
 export type {
@@ -75,9 +75,9 @@ export {
 } from './maps/replicated-map.ts';
 export type { KeepOptions, KeptEntry } from './maps/kept-entry.ts';
 export { Merged, type MergedInfo } from './merged/merged.ts';
-export { MergedCounter } from './merged/merged-counter.ts';
-export { MergedMap } from './merged/merged-map.ts';
-export { MergedSet } from './merged/merged-set.ts';
+export { MergedCounter } from './merged/merged.ts';
+export { MergedMap } from './merged/merged.ts';
+export { MergedSet } from './merged/merged.ts';
 export type { WatchOptions } from './maps/watch-map.ts';
 export type { AddOptions, CounterInfo, ExpiringCount } from './counters/counter.ts';
 export { Counter } from './counters/counter.ts';

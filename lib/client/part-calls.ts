@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../../protocol/byte-writer.ts';
 import { Status } from '../../protocol/constants.ts';
-import { CordwoodError } from '../../protocol/errors.ts';
+import { badArgument, CordwoodError } from '../../protocol/errors.ts';
 import type { Fields, Operation, Result } from '../../protocol/machines/operation.ts';
 import { machineError } from '../machine/shared/answer-value.ts';
 import { AS_OBJECTS, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
@@ -28,6 +28,8 @@ export interface PartCalls {
   ) => Promise<T>;
 }
 
+export type Calls = Pick<PartCalls, 'write' | 'read'>;
+
 /**
  * Returns the error for a request to a machine that has only commands of its own: it would take the request for one of
  * them.
@@ -45,7 +47,7 @@ export function noParts(machine: string | undefined): CordwoodError {
  * `confirms` something resolves to whether it was done; any other to undefined if there was nothing to find or take.
  */
 export function call<T>(
-  calls: Pick<PartCalls, 'write' | 'read'>,
+  calls: Calls,
   operation: Operation,
   fields: Fields,
   options: TakeOptions | QueryOptions | undefined,
@@ -61,7 +63,7 @@ export function call<T>(
 
 /** Like `call`, for an operation that takes several commands or queries (`run`). */
 export function callInSteps<T>(
-  calls: Pick<PartCalls, 'write' | 'read'>,
+  calls: Calls,
   operation: Operation,
   fields: Fields,
   options: CommandOptions | QueryOptions | undefined,
@@ -117,17 +119,51 @@ function decoderOf(operation: Operation): Decode<unknown> {
   return decode;
 }
 
-/** Lists the items whose names begin with `prefix`, page by page. */
-export async function* listNamed<Info extends { readonly name: string }>(
-  calls: PartCalls,
+/** Yields the answers of an operation that lists something, page by page; none if there is nothing of that name. */
+export async function* listPages<Page>(
+  calls: Calls,
   operation: Operation,
-  prefix: string,
+  fields: Fields,
   options: QueryOptions | undefined,
-): AsyncGenerator<Info, void, undefined> {
-  for (let after: string | undefined; ;) {
-    const page = await call<Info[]>(calls, operation, { prefix, after }, options);
-    yield* page;
-    if (page.length === 0) return;
-    after = page.at(-1)!.name;
+): AsyncGenerator<Page, void, undefined> {
+  const { pagedBy = '' } = operation;
+  for (let { after } = fields; ;) {
+    const page = await call<Result | undefined>(calls, operation, { ...fields, after }, options).catch(
+      unlessNotFound,
+    );
+    if (page === undefined) return;
+    // Read first, because the caller may change its page.
+    const last = itemsIn(operation, page).at(-1);
+    after = pagedBy === '' ? last : (last as Result | undefined)?.[pagedBy];
+    // An answer that is only a list does not say whether more follows.
+    const isLast = last === undefined || (!Array.isArray(page) && page['more'] !== true);
+    yield page as Page;
+    if (isLast) return;
   }
+}
+
+/** Like `listPages`, item by item. */
+export async function* listItems<Item>(
+  calls: Calls,
+  operation: Operation,
+  fields: Fields,
+  options: QueryOptions | undefined,
+): AsyncGenerator<Item, void, undefined> {
+  for await (const page of listPages<Result>(calls, operation, fields, options))
+    yield* itemsIn(operation, page) as Item[];
+}
+
+function itemsIn({ lists }: Operation, page: Result): unknown[] {
+  return (Array.isArray(page) ? page : page[lists!]) as unknown[];
+}
+
+/** Returns the `limit` for the option `pageSize`. */
+export function limitOfPages({ pageSize = 1000 }: { readonly pageSize?: number | undefined }): number {
+  if (Number.isSafeInteger(pageSize) && pageSize >= 1) return pageSize;
+  throw badArgument(new RangeError(`pageSize must be a whole number from 1 up, not ${String(pageSize)}`));
+}
+
+/** For `catch`: lets a call resolve to undefined if there is nothing of that name. */
+export function unlessNotFound(error: unknown): undefined {
+  if (!CordwoodError.is(error) || error.code !== 'NOT_FOUND') throw error;
 }

@@ -1,5 +1,5 @@
 import { createHash, randomBytes } from 'node:crypto';
-import { ByteWriter } from '../../protocol/byte-writer.ts';
+import { ByteWriter, copyOf } from '../../protocol/byte-writer.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { type Field, fieldsOf, isOneField } from '../../protocol/machines/fields.ts';
@@ -123,7 +123,9 @@ async function send(client: Client, operation: Operation, given: Fields, call: C
   if (result === null) return null;
   if (pagedBy !== undefined) {
     const items = itemsOf(operation, result);
-    const last = (result['more'] ?? items.length === limit) === true ? items.at(-1) : undefined;
+    const last = (isOneField(operation.answers!) ? items.length === limit : result['more'] === true)
+      ? items.at(-1)
+      : undefined;
     delete result['more'];
     result['next'] = last === undefined ? null : pagedBy === '' ? last : (last as Result)[pagedBy];
   }
@@ -147,17 +149,18 @@ function ask(
   return client.command(body, { timeoutMs, idempotencyKey, signal, waitMs });
 }
 
-async function askMerged(
-  client: Client,
+function askMerged(
+  { merged: { calls } }: Client,
   operation: Operation,
   body: Uint8Array,
   { timeoutMs, idempotencyKey, signal, onCommand }: Call,
 ): Promise<Answer & { readonly unheard: readonly number[] }> {
-  // Only an addition would count twice. All other changes may be repeated.
-  const how = operation === Merged.add ? 'add' : operation.right === 'write' ? 'put' : 'ask';
-  if (how !== 'ask') onCommand?.(body);
-  const { value, unheard } = await client.merged.calls.pass(how, body, { timeoutMs, idempotencyKey, signal });
-  return { status: value === null ? Status.notFound : Status.ok, body: value ?? encodeValue(null), unheard };
+  if (operation.right === 'write') onCommand?.(body);
+  return calls.of(operation).write(
+    { timeoutMs, signal, idempotencyKey },
+    (status, bytes, start, end) => ({ status, body: copyOf(bytes, start, end), unheard: calls.unheard }),
+    (request) => request.bytes(body),
+  );
 }
 
 const FALSE = 0xc2;
@@ -260,7 +263,8 @@ const LATE_MS = 5_000;
 
 /** With a token, the answer waits until the newest holder has another one. */
 function holders(client: Client, fields: Fields, call: Call): Promise<Result | null> {
-  if (!('token' in fields)) return send(client, Locks.holders, fields, call);
+  // Only the first page waits.
+  if (!('token' in fields) || fields['after'] !== undefined) return send(client, Locks.holders, fields, call);
   const waitMs = Math.min(Math.max(0, call.timeoutMs - MARGIN_MS), MAX_WAIT_MS);
   const patient = { ...call, timeoutMs: call.timeoutMs + LATE_MS, level: 'local' } as const;
   return send(client, Locks.holders, { ...fields, waitMs }, patient);

@@ -13,6 +13,7 @@ export const LockOp = {
   holders: 51,
   locks: 52,
   waiting: 53,
+  waiters: 54,
 } as const;
 export type LockOp = (typeof LockOp)[keyof typeof LockOp];
 
@@ -56,6 +57,9 @@ const terms = [
 const token = optional(
   integer('token', { help: 'wait until the newest holder has another token; 0: nobody holds the lock' }),
 );
+const afterToken = optional(integer('after', { help: 'list only holders with a higher token' }));
+const limit = optional(integer('limit', { min: 1, help: 'list at most this many claims' }));
+const waiter = [text('owner'), integer('endMs'), value()];
 const waitMs = optional(time('waitMs', { max: MAX_WAIT_MS }));
 /** The token is the revision at which the claim got the lock, and nil while it waits. */
 const claim = [integer('token', { isNullable: true }), integer('endMs'), integer('revision')];
@@ -128,31 +132,41 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
       answers: claim,
       notFound,
     }),
-    holders: read([name, token, waitMs], {
+    holders: read([name, token, waitMs, afterToken], {
       summary: 'print who holds a lock',
       help: 'Prints one line for each holder: token, tab, owner.',
-      takes: [name, token],
+      takes: [name, token, afterToken],
       answers: [
         integer('revision'),
         integer('waiting'),
         list('holders', [text('owner'), integer('token'), integer('endMs'), value()]),
+        optional(flag('more')),
       ],
       lists: 'holders',
+      pagedBy: 'token',
       text: '{token}\t{owner}',
       http: 'GET /v1/locks/:name',
       command: 'locks holders <name>',
       line: 'holder <name>',
       at: { line: { shows: 'holders', reply: (result, isJson) => (isJson ? undefined : ownersOf(result)) } },
     }),
-    waiting: read([name, optional(integer('limit', { min: 1, help: 'list at most this many' }), 1_000_000)], {
-      summary: 'print who waits for a lock',
-      help: 'Prints the owners of the claims that wait, the next one first.',
-      answers: list('waiting', [text('owner'), integer('endMs'), value()]),
-      lists: 'waiting',
-      text: '{owner}',
-      http: 'GET /v1/locks/:name/waiting',
-      command: 'locks waiting <name>',
+    waiting: read([name, limit], {
+      summary: 'list the first claims that wait; all that version 0.1.0 has in place of `waiters`',
+      answers: list('waiting', waiter),
     }),
+    waiters: read(
+      [name, optional(integer('after', { help: 'list only claims made after this revision' })), limit],
+      {
+        summary: 'print who waits for a lock',
+        help: 'Prints the owners of the claims that wait, the next one first.',
+        answers: [flag('more'), list('waiting', [...waiter, integer('revision')])],
+        lists: 'waiting',
+        pagedBy: 'revision',
+        text: '{owner}',
+        http: 'GET /v1/locks/:name/waiting',
+        command: 'locks waiting <name>',
+      },
+    ),
     locks: read(pageFields('name', MAX_LOCK_NAME_BYTES), {
       summary: 'list the locks',
       help: 'Prints one line for each lock: holders, tab, clients that wait, tab, name.',

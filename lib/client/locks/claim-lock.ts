@@ -1,5 +1,10 @@
-import { LockOp, MAX_WAITING_LEASE_MS } from '../../../protocol/machines/locks.ts';
-import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { Locks, MAX_WAITING_LEASE_MS } from '../../../protocol/machines/locks.ts';
+import type { Fields } from '../../../protocol/machines/operation.ts';
+import { pause } from '../../util/runtime.ts';
+import { MAX_TIMER_MS } from '../../util/check-options.ts';
+import type { CallOptions } from '../options.ts';
+import { call, type PartCalls } from '../part-calls.ts';
+import { isPassing } from '../persist.ts';
 import {
   type ClaimState,
   decodeClaim,
@@ -8,11 +13,6 @@ import {
   writeAcquire,
   writeRelease,
 } from './lock-codec.ts';
-import { pause } from '../../util/runtime.ts';
-import { MAX_TIMER_MS } from '../../util/check-options.ts';
-import type { CallOptions } from '../options.ts';
-import type { PartCalls } from '../part-calls.ts';
-import { isPassing } from '../persist.ts';
 
 /**
  * The share of its lease that a client relies on. Under a leader of version 0.1.0, the cluster's clock may run twice as
@@ -151,21 +151,21 @@ function hasToken(claim: ClaimState | null | undefined): claim is ClaimState & {
 
 /** Waits until a claim gets the lock or has ended, or until `endMs`. */
 export async function follow(
-  { runtime, read }: PartCalls,
+  calls: PartCalls,
   { name, owner }: Pick<LockRequest, 'name' | 'owner'>,
   claim: ClaimState,
   endMs: number,
   signal: AbortSignal | undefined,
 ): Promise<ClaimState | null> {
+  const { runtime } = calls;
   let latest: ClaimState | null = claim;
   while (latest?.token === null) {
     const waitMs = Math.ceil(endMs - runtime.now());
     if (waitMs <= 0) break;
-    const query = [LockOp.claim, name, String(owner), latest.revision, waitMs];
-    const found: ClaimState | null | undefined = await unlessPassing(
-      read({ level: 'local', signal, timeoutMs: waitMs + PATIENCE_MS }, decodeClaim, (out) => {
-        writeValue(out, query);
-      }),
+    const fields: Fields = { name, owner: String(owner), revision: latest.revision, waitMs };
+    const patiently = { level: 'local', signal, timeoutMs: waitMs + PATIENCE_MS } as const;
+    const found = await unlessPassing(
+      call<ClaimState | undefined>(calls, Locks.claim, fields, patiently).then((still) => still ?? null),
     );
     if (found === undefined) await pause(runtime, PAUSE_MS);
     else latest = found;
@@ -174,9 +174,9 @@ export async function follow(
 }
 
 /** Resolves to undefined if a call fails with an error after which it may be repeated. */
-async function unlessPassing<T>(call: Promise<T>): Promise<T | undefined> {
+async function unlessPassing<T>(answer: Promise<T>): Promise<T | undefined> {
   try {
-    return await call;
+    return await answer;
   } catch (error) {
     if (isPassing(error)) return undefined;
     throw error;

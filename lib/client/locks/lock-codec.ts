@@ -6,6 +6,7 @@ import { writeNumber } from '../../../protocol/msgpack/msgpack-write.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { msgpackEnd, readUint, writeBool } from '../../bytes/msgpack-in-place.ts';
 import { machineError } from '../../machine/shared/answer-value.ts';
+import type { Runtime } from '../../util/runtime.ts';
 
 /* The types of locks, and the requests that are written and read by hand for speed. All others derive from `Locks`. */
 
@@ -13,17 +14,11 @@ import { machineError } from '../../machine/shared/answer-value.ts';
 const CLAIM_HEADER = 0x93;
 const NIL = 0xc0;
 
-/** A text that can write itself as msgpack. */
-export interface WrittenText {
-  write(out: ByteWriter): void;
-  toString(): string;
-}
-
 /** A client's request for a lock. */
 export interface LockRequest {
   readonly name: string;
   /** Names the claim. No other client may use the same text. */
-  readonly owner: string | WrittenText;
+  readonly owner: string | ClaimOwner;
   readonly ttlMs: number;
   readonly permits?: number | undefined;
   readonly delayMs?: number | undefined;
@@ -118,7 +113,8 @@ export function decodeClaim(
   const endMsAt = msgpackEnd(bytes, start + 1, end, 0);
   const revisionAt = msgpackEnd(bytes, endMsAt, end, 0);
   const revision = readUint(bytes, revisionAt, end);
-  if (bytes[start] !== CLAIM_HEADER || revision < 0) throw noAnswer();
+  if (bytes[start] !== CLAIM_HEADER || revision < 0)
+    throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not that of a lock');
   return { token, endMs: readUint(bytes, endMsAt, end), revision };
 }
 
@@ -129,6 +125,58 @@ export function decodeReleased(status: number, bytes: Uint8Array, start: number,
   throw machineError(status, bytes, start, end);
 }
 
-function noAnswer(): CordwoodError {
-  return new CordwoodError('PROTOCOL_ERROR', 'the answer is not that of a lock');
+/**
+ * Number of digits, of five bits each, in a claim's number. When the numbers are used up, the process takes a new
+ * random text.
+ */
+const DIGITS = 6;
+const MAX_NUMBER: number = 32 ** DIGITS - 1;
+const ZERO = 0x30;
+const LETTER_A = 0x61;
+
+interface Owners {
+  /** The beginning of all owners, as msgpack. It is random, so that no other process has it. */
+  readonly start: Buffer;
+  count: number;
+}
+
+const ofRuntime = new WeakMap<Runtime, Owners>();
+
+/**
+ * A text that identifies one claim to a lock: a random text for the process, and a number. The two are never joined to
+ * a string, because that would take V8 longer than all other work on them.
+ */
+export class ClaimOwner {
+  readonly #start: Buffer;
+  readonly #number: number;
+
+  constructor(runtime: Runtime) {
+    let owners = ofRuntime.get(runtime);
+    if (owners === undefined || owners.count === MAX_NUMBER) {
+      owners = { start: randomStart(runtime), count: 0 };
+      ofRuntime.set(runtime, owners);
+    }
+    this.#start = owners.start;
+    this.#number = ++owners.count;
+  }
+
+  write(out: ByteWriter): void {
+    out.bytes(this.#start).ensure(DIGITS);
+    const { buffer, position } = out;
+    out.position = position + DIGITS;
+    for (let at = out.position, rest = this.#number; at > position; rest >>>= 5) {
+      const digit = rest & 31;
+      buffer[--at] = digit < 10 ? ZERO + digit : LETTER_A - 10 + digit;
+    }
+  }
+
+  toString(): string {
+    return this.#start.toString('latin1', 1) + this.#number.toString(32).padStart(DIGITS, '0');
+  }
+}
+
+function randomStart(runtime: Runtime): Buffer {
+  const words = Array.from({ length: 2 }, () => runtime.random().toString(36).padStart(7, '0'));
+  const text = `${words.join('')}_`;
+  return Buffer.from([0xa0 | (text.length + DIGITS), ...Buffer.from(text)]);
 }

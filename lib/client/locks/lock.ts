@@ -5,13 +5,12 @@ import {
   MAX_LEASE_MS,
   MAX_LOCK_DELAY_MS,
 } from '../../../protocol/machines/locks.ts';
-import type { LockState, LockWaiter } from './lock-codec.ts';
 import { checkOptions, MAX_TIMER_MS, type Rules, signal, wholeNumber } from '../../util/check-options.ts';
 import { rejectWithCallerStack } from '../calls/call-errors.ts';
 import type { QueryOptions } from '../client-core.ts';
-import { call, type PartCalls } from '../part-calls.ts';
+import { call, listItems, listPages, type PartCalls } from '../part-calls.ts';
+import { ClaimOwner, type LockState, type LockWaiter } from './lock-codec.ts';
 import { claimLock, type ResultOf } from './claim-lock.ts';
-import { ClaimOwner } from './claim-owner.ts';
 import { HeldLock } from './held-lock.ts';
 
 /** A shorter lease would end while it is being renewed. */
@@ -91,13 +90,32 @@ export class Lock {
   }
 
   /** Resolves to the clients that hold the lock, and the number of waiting ones. */
-  state(options?: QueryOptions): Promise<LockState> {
-    return call(this.#calls, Locks.holders, { name: this.name }, options);
+  async state(options?: QueryOptions): Promise<LockState> {
+    const pages: LockState[] = [];
+    for await (const page of listPages<LockState>(this.#calls, Locks.holders, { name: this.name }, options))
+      pages.push(page);
+    const { revision, waiting } = pages[0]!;
+    return { revision, waiting, holders: pages.flatMap(({ holders }) => holders) };
   }
 
-  /** Resolves to the clients that wait, up to 1000 of them, in the order in which they will get the lock. */
-  waiting(options?: QueryOptions): Promise<LockWaiter[]> {
-    return call(this.#calls, Locks.waiting, { name: this.name }, options);
+  /** Resolves to the clients that wait, in the order in which they will get the lock. */
+  async waiting(options?: QueryOptions): Promise<LockWaiter[]> {
+    const fields = { name: this.name };
+    const all: LockWaiter[] = [];
+    try {
+      for await (const { owner, endMs, value } of listItems<LockWaiter>(
+        this.#calls,
+        Locks.waiters,
+        fields,
+        options,
+      ))
+        all.push({ owner, endMs, value });
+      return all;
+    } catch (error) {
+      if (!CordwoodError.is(error) || error.code !== 'BAD_COMMAND') throw error;
+      // A node of version 0.1.0 can list only the first ones.
+      return call(this.#calls, Locks.waiting, fields, options);
+    }
   }
 }
 

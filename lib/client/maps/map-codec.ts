@@ -87,37 +87,6 @@ export function writeKeyOp(out: ByteWriter, op: MapOp, map: string, key: string,
   writeKey(out, map, key);
 }
 
-/** Writes a put. `writeBody` writes the value. */
-export function writePut(
-  out: ByteWriter,
-  map: string,
-  key: string,
-  writeBody: (out: ByteWriter) => void,
-  ifRevision?: number,
-  ttlMs?: number,
-  ifLock?: LockCondition,
-): void {
-  const elements = ifLock !== undefined ? 7 : ttlMs !== undefined ? 6 : ifRevision !== undefined ? 5 : 4;
-  writeKeyOp(out, MapOp.put, map, key, elements);
-  writeBody(out);
-  if (elements > 4) writeValue(out, ifRevision ?? null);
-  if (elements > 5) writeValue(out, ttlMs ?? null);
-  if (elements > 6) writeLock(out, ifLock);
-}
-
-export function writeDelete(
-  out: ByteWriter,
-  map: string,
-  key: string,
-  ifRevision?: number,
-  ifLock?: LockCondition,
-): void {
-  const elements = ifLock !== undefined ? 5 : ifRevision !== undefined ? 4 : 3;
-  writeKeyOp(out, MapOp.delete, map, key, elements);
-  if (elements > 3) writeValue(out, ifRevision ?? null);
-  if (elements > 4) writeLock(out, ifLock);
-}
-
 /** Writes a transaction. `name` is the map for conditions and changes that do not name one. */
 export function writeTransaction(
   out: ByteWriter,
@@ -158,11 +127,6 @@ export function decodeRevision(status: number, bytes: Uint8Array, start: number,
   const revision = decodeOrKeep(bytes, start, end);
   if (typeof revision === 'number') return revision;
   throw unexpected('a revision');
-}
-
-/** Decodes the answer to a deletion: whether the key existed. */
-export function decodeDeleted(status: number, bytes: Uint8Array, start: number, end: number): boolean {
-  return status !== Status.notFound && decodeRevision(status, bytes, start, end) > 0;
 }
 
 /** Decodes the answer to a get: the value; undefined if there is no such key. */

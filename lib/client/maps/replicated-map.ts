@@ -1,8 +1,13 @@
-import { badArgument } from '../../../protocol/errors.ts';
 import { MapOp, Maps } from '../../../protocol/machines/maps.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { badArgument } from '../../../protocol/errors.ts';
+import { AS_OBJECTS, writeRequest } from '../../machine/shared/operation-codec.ts';
+import { assertKnown } from '../../util/check-options.ts';
+import type { Decode } from '../calls/call.ts';
+import { assertLastOptions } from '../calls/check-call.ts';
+import type { CommandOptions, QueryOptions } from '../client-core.ts';
+import { call, callInSteps, limitOfPages, listPages, type PartCalls } from '../part-calls.ts';
 import {
-  decodeDeleted,
   decodeEntryValue,
   decodeRevision,
   type LockCondition,
@@ -10,16 +15,9 @@ import {
   type MapEvent,
   type MapPage,
   type MapTransaction,
-  writeDelete,
   writeKeyOp,
-  writePut,
   writeTransaction,
 } from './map-codec.ts';
-import type { Decode } from '../calls/call.ts';
-import { assertLastOptions } from '../calls/check-call.ts';
-import type { CommandOptions, QueryOptions } from '../client-core.ts';
-import { call, callInSteps, type PartCalls } from '../part-calls.ts';
-import { checkTransaction } from './check-transaction.ts';
 import { type KeepOptions, KeptEntry } from './kept-entry.ts';
 import { watchMap, type WatchOptions } from './watch-map.ts';
 
@@ -45,6 +43,8 @@ export interface MapListOptions extends QueryOptions {
   /** Number of entries to fetch per request. Default 1000. */
   readonly pageSize?: number | undefined;
 }
+
+const NO_OPTIONS: PutOptions = {};
 
 /**
  * A handle for one map, made by `client.map(name)`. That sends no request. A map exists as soon as it has a key.
@@ -87,17 +87,13 @@ export class ReplicatedMap<Value = unknown> {
   put(key: string, value: Value, options?: PutOptions): Promise<number> {
     return this.#calls.write(options, decodeRevision, (out) => {
       assertLastOptions(options);
-      writePut(
-        out,
-        this.name,
-        key,
-        (body) => {
-          writeValue(body, value);
-        },
-        options?.ifRevision,
-        options?.ttlMs,
-        options?.ifLock,
-      );
+      const { ifRevision, ttlMs, ifLock } = options ?? NO_OPTIONS;
+      if (ifRevision === undefined && ttlMs === undefined && ifLock === undefined) {
+        // Written by hand, because most puts take this path.
+        writeKeyOp(out, MapOp.put, this.name, key, 4);
+        writeValue(out, value);
+      } else
+        writeRequest(out, Maps.put, { name: this.name, key, value, ifRevision, ttlMs, ifLock }, AS_OBJECTS);
     });
   }
 
@@ -118,9 +114,8 @@ export class ReplicatedMap<Value = unknown> {
    * @throws CordwoodError `CONFLICT` if the entry does not have the revision `ifRevision`
    */
   delete(key: string, options?: DeleteOptions): Promise<boolean> {
-    return this.#calls.write(options, decodeDeleted, (out) => {
-      writeDelete(out, this.name, key, options?.ifRevision, options?.ifLock);
-    });
+    const fields = { name: this.name, key, ifRevision: options?.ifRevision, ifLock: options?.ifLock };
+    return call(this.#calls, Maps.delete, fields, options);
   }
 
   /**
@@ -151,16 +146,8 @@ export class ReplicatedMap<Value = unknown> {
 
   /** Like `list`, page by page. Each page shows the state at one revision, and names it. */
   async *pages(prefix = '', options: MapListOptions = {}): AsyncGenerator<MapPage<Value>, void, undefined> {
-    const { pageSize = 1000 } = options;
-    if (!Number.isSafeInteger(pageSize) || pageSize < 1)
-      throw badArgument(new RangeError(`pageSize must be a whole number from 1 up, not ${String(pageSize)}`));
-    for (let after: string | null = options.after ?? null; ;) {
-      const fields = { name: this.name, prefix, after, limit: pageSize };
-      const page: MapPage<Value> = await call(this.#calls, Maps.list, fields, options);
-      yield page;
-      if (!page.more) return;
-      after = page.entries.at(-1)!.key;
-    }
+    const fields = { name: this.name, prefix, after: options.after, limit: limitOfPages(options) };
+    yield* listPages<MapPage<Value>>(this.#calls, Maps.list, fields, options);
   }
 
   /** Resolves to the number of keys, or of those that begin with `prefix`. */
@@ -192,4 +179,27 @@ export class ReplicatedMap<Value = unknown> {
   watch(prefix = '', options: WatchOptions = {}): AsyncGenerator<MapEvent<Value>, void, undefined> {
     return watchMap<Value>(this, this.#calls, prefix, options);
   }
+}
+
+const TRANSACTION = ['conditions', 'changes', 'ifLock'];
+/** Fields of entries and events have no effect in a change or a condition, but programs make these from such objects. */
+const OF_ENTRIES = ['map', 'key', 'value', 'revision', 'endMs', 'type'];
+const CHANGE = [...OF_ENTRIES, 'ttlMs', 'delete'];
+
+/**
+ * Refuses misspelt fields. Without this, a transaction with `condition` instead of `conditions` would change the data
+ * whatever is in it.
+ *
+ * @throws CordwoodError `BAD_OPTION`
+ */
+function checkTransaction(transaction: MapTransaction): void {
+  assertKnown(transaction, TRANSACTION);
+  transaction.conditions?.forEach((condition, i) => {
+    assertKnown(condition, OF_ENTRIES, `conditions[${i}].`);
+  });
+  const changes: unknown = transaction.changes;
+  if (!Array.isArray(changes)) throw badArgument(new TypeError('changes must be a list'));
+  transaction.changes.forEach((change, i) => {
+    assertKnown(change, CHANGE, `changes[${i}].`);
+  });
 }

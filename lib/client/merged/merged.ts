@@ -1,9 +1,6 @@
-import { MergedKind, MergedOp } from '../../../protocol/machines/merged.ts';
-import type { CallOptions } from '../options.ts';
+import { Merged as Table } from '../../../protocol/machines/merged.ts';
+import type { CallOptions, CommandOptions } from '../options.ts';
 import { MergedCalls, type MergedCarriers } from './merged-calls.ts';
-import { MergedCounter } from './merged-counter.ts';
-import { MergedMap } from './merged-map.ts';
-import { MergedSet } from './merged-set.ts';
 
 /** The name and size of a merged counter, set or map, for lists. */
 export interface MergedInfo {
@@ -50,27 +47,168 @@ export class Merged {
   }
 
   /** Lists the counters whose names begin with `prefix`, sorted by name. */
-  counters(prefix = '', options?: CallOptions): AsyncGenerator<MergedInfo, void, undefined> {
-    return this.#names(MergedKind.counter, prefix, options);
+  async *counters(prefix = '', options?: CallOptions): AsyncGenerator<MergedInfo, void, undefined> {
+    for await (const { name, value } of this.calls.list<{ name: string; value: number }>(
+      Table.counters,
+      { prefix },
+      options,
+    ))
+      yield { name, size: value };
   }
 
   /** Lists the sets that have members. */
   sets(prefix = '', options?: CallOptions): AsyncGenerator<MergedInfo, void, undefined> {
-    return this.#names(MergedKind.set, prefix, options);
+    return this.calls.list(Table.sets, { prefix }, options);
   }
 
   /** Lists the maps that have keys. */
   maps(prefix = '', options?: CallOptions): AsyncGenerator<MergedInfo, void, undefined> {
-    return this.#names(MergedKind.map, prefix, options);
+    return this.calls.list(Table.maps, { prefix }, options);
+  }
+}
+
+/**
+ * A handle for one merged counter, made by `client.merged.counter(name)`. That sends no request. A counter that was
+ * never used has the value 0.
+ *
+ * @example
+ * await client.merged.counter('likes').add();
+ */
+export class MergedCounter {
+  readonly name: string;
+  readonly #calls: MergedCalls;
+
+  /** @internal Use `client.merged.counter`. */
+  constructor(calls: MergedCalls, name: string) {
+    this.#calls = calls;
+    this.name = name;
   }
 
-  async *#names(
-    kind: MergedKind,
-    prefix: string,
-    options?: CallOptions,
-  ): AsyncGenerator<MergedInfo, void, undefined> {
-    const query = [MergedOp.names, kind, prefix];
-    for await (const [name, size] of this.calls.list<[string, number]>(query, ([text]) => text, options))
-      yield { name, size };
+  /**
+   * Adds a whole number, which may be negative. Resolves to the value that the asked node knows.
+   *
+   * The call is not repeated if its answer is lost, because the number might be added twice: the outcome is then
+   * `unknown`. With an `idempotencyKey` it can be repeated at the same node.
+   *
+   * @throws CordwoodError `LIMIT` if the sum would be beyond ±(2^53 − 1); the counter has not changed
+   */
+  add(by = 1, options?: CommandOptions): Promise<number> {
+    return this.#calls.call(Table.add, { name: this.name, by }, options);
+  }
+
+  /** Resolves to the value that the asked node knows. */
+  get(options?: CallOptions): Promise<number> {
+    return this.#calls.call(Table.get, { name: this.name }, options);
+  }
+
+  /**
+   * Removes the counter on all nodes, so that it begins at 0 again. This needs a leader. Whatever a node adds before it
+   * learns of the removal is removed, too.
+   */
+  drop(options?: CallOptions): Promise<void> {
+    return this.#calls.drop('counter', this.name, options);
+  }
+}
+
+/**
+ * A handle for one merged set of texts, made by `client.merged.set(name)`. That sends no request. A set exists as soon
+ * as it has a member. Members have 1 to 512 bytes.
+ *
+ * If one node removes a member while another one adds it, the member stays.
+ *
+ * @example
+ * const tags = client.merged.set('tags');
+ * await tags.add('new');
+ */
+export class MergedSet {
+  readonly name: string;
+  readonly #calls: MergedCalls;
+
+  /** @internal Use `client.merged.set`. */
+  constructor(calls: MergedCalls, name: string) {
+    this.#calls = calls;
+    this.name = name;
+  }
+
+  /** Adds a member. Resolves to false if the asked node had it already. */
+  add(member: string, options?: CallOptions): Promise<boolean> {
+    return this.#calls.call(Table.setAdd, { name: this.name, member }, options);
+  }
+
+  /** Removes a member. Resolves to false if the asked node did not have it. */
+  remove(member: string, options?: CallOptions): Promise<boolean> {
+    return this.#calls.call(Table.setRemove, { name: this.name, member }, options);
+  }
+
+  has(member: string, options?: CallOptions): Promise<boolean> {
+    return this.#calls.call(Table.setHas, { name: this.name, member }, options);
+  }
+
+  /** Lists the members that begin with `prefix`, sorted by their bytes. The client fetches them page by page. */
+  values(prefix = '', options?: CallOptions): AsyncGenerator<string, void, undefined> {
+    return this.#calls.list(Table.setValues, { name: this.name, prefix }, options);
+  }
+
+  /**
+   * Removes the set on all nodes. This needs a leader. Whatever a node adds before it learns of the removal is removed,
+   * too.
+   */
+  drop(options?: CallOptions): Promise<void> {
+    return this.#calls.drop('set', this.name, options);
+  }
+}
+
+/**
+ * A handle for one merged map, made by `client.merged.map(name)`. That sends no request. A map exists as soon as it has
+ * a key. `Value` is the type of the values; it is not checked at run time. Keys are text of 1 to 512 bytes.
+ *
+ * If two nodes put a value for the same key, the one whose writer had seen the other value wins. If neither had, the
+ * later one wins, by the clocks of the nodes.
+ *
+ * @example
+ * const settings = client.merged.map<string>('settings');
+ * await settings.put('theme', 'dark');
+ */
+export class MergedMap<Value = unknown> {
+  readonly name: string;
+  readonly #calls: MergedCalls;
+
+  /** @internal Use `client.merged.map`. */
+  constructor(calls: MergedCalls, name: string) {
+    this.#calls = calls;
+    this.name = name;
+  }
+
+  /** Resolves to the value of a key, or to undefined if the asked node has none. */
+  get(key: string, options?: CallOptions): Promise<Value | undefined> {
+    return this.#calls.call(Table.mapGet, { name: this.name, key }, options);
+  }
+
+  /** Sets the value of a key. */
+  put(key: string, value: Value, options?: CallOptions): Promise<void> {
+    return this.#calls.call(Table.mapPut, { name: this.name, key, value }, options);
+  }
+
+  /** Deletes a key. Resolves to false if the asked node had no such key. */
+  delete(key: string, options?: CallOptions): Promise<boolean> {
+    return this.#calls.call(Table.mapDelete, { name: this.name, key }, options);
+  }
+
+  /** Lists the keys that begin with `prefix`, with their values, sorted by bytes. The client fetches them page by page. */
+  async *entries(prefix = '', options?: CallOptions): AsyncGenerator<[string, Value], void, undefined> {
+    const entries = this.#calls.list<{ key: string; value: Value }>(
+      Table.mapEntries,
+      { name: this.name, prefix },
+      options,
+    );
+    for await (const { key, value } of entries) yield [key, value];
+  }
+
+  /**
+   * Removes the map on all nodes. This needs a leader. Whatever a node puts before it learns of the removal is removed,
+   * too.
+   */
+  drop(options?: CallOptions): Promise<void> {
+    return this.#calls.drop('map', this.name, options);
   }
 }

@@ -18,7 +18,7 @@ import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts
 import { assertKnown } from '../../util/check-options.ts';
 import { assertOptions } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../client-core.ts';
-import { call, callInSteps, type PartCalls, runSteps } from '../part-calls.ts';
+import { call, callInSteps, listItems, type PartCalls, runSteps, unlessNotFound } from '../part-calls.ts';
 import { isPassing, persist } from '../persist.ts';
 import { decodeNumber, Job, type TakenJob } from './job.ts';
 import type {
@@ -29,7 +29,6 @@ import type {
   JobOptions,
   JobState,
   PushOptions,
-  QueueInfo,
   QueueSettings,
   QueueStatus,
   ResultOptions,
@@ -127,7 +126,7 @@ export class JobQueue<Value = unknown, Result = unknown> {
           signal,
           timeoutMs: NEWS_MS + PATIENCE_MS,
         }).catch((error: unknown) => {
-          if (!isPassing(error) && !isNotFound(error)) throw error;
+          if (!isPassing(error)) unlessNotFound(error);
         });
       }
     } catch (error) {
@@ -231,28 +230,17 @@ export class JobQueue<Value = unknown, Result = unknown> {
 
   /** Lists the groups that have jobs or limits of their own, sorted by name. */
   groups(options?: QueryOptions): AsyncGenerator<GroupInfo, void, undefined> {
-    return listPages(this.#calls, Queues.groups, { name: this.name }, options);
+    return listItems(this.#calls, Queues.groups, { name: this.name }, options);
   }
 
   /** Lists the jobs in a state, the oldest first. */
-  async *list(
-    state: JobState,
-    options?: QueryOptions,
-  ): AsyncGenerator<JobInfo<Value, Result>, void, undefined> {
-    const fields = { name: this.name, state };
-    for await (const job of listPages<JobInfo<Value, Result>>(this.#calls, Queues.jobs, fields, options))
-      yield withStackApart(job);
+  list(state: JobState, options?: QueryOptions): AsyncGenerator<JobInfo<Value, Result>, void, undefined> {
+    return this.#jobs(Queues.jobs, { state }, options);
   }
 
   /** Lists the jobs that failed permanently, the oldest first. */
-  async *failed(options?: QueryOptions): AsyncGenerator<FailedJob<Value>, void, undefined> {
-    for await (const job of listPages<FailedJob<Value>>(
-      this.#calls,
-      Queues.failed,
-      { name: this.name },
-      options,
-    ))
-      yield withStackApart(job);
+  failed(options?: QueryOptions): AsyncGenerator<FailedJob<Value>, void, undefined> {
+    return this.#jobs(Queues.failed, {}, options);
   }
 
   /** Retries a failed job, or all of them. Resolves to the number of jobs that are retried. */
@@ -321,6 +309,20 @@ export class JobQueue<Value = unknown, Result = unknown> {
     return this.#call(operation, fields, others);
   }
 
+  async *#jobs<Listed extends { readonly reason?: string }>(
+    operation: Operation,
+    fields: Fields,
+    options: QueryOptions | undefined,
+  ): AsyncGenerator<Listed, void, undefined> {
+    for await (const job of listItems<Listed>(
+      this.#calls,
+      operation,
+      { ...fields, name: this.name },
+      options,
+    ))
+      yield withStackApart(job);
+  }
+
   async #move(
     operation: Operation,
     sum: string,
@@ -340,40 +342,4 @@ export class JobQueue<Value = unknown, Result = unknown> {
   ): Promise<T> {
     return call(this.#calls, operation, { ...fields, name: this.name }, options);
   }
-}
-
-/** Lists the queues, sorted by the bytes of their names. */
-export function listQueues(
-  calls: PartCalls,
-  prefix: string,
-  options: QueryOptions | undefined,
-): AsyncGenerator<QueueInfo, void, undefined> {
-  // Nodes of earlier versions do not accept an empty prefix.
-  return listPages(calls, Queues.queues, prefix === '' ? {} : { prefix }, options);
-}
-
-/** Yields the items of all pages of a list; none if there is no such queue. */
-async function* listPages<Item>(
-  calls: PartCalls,
-  operation: Operation,
-  fields: Fields,
-  options: QueryOptions | undefined,
-): AsyncGenerator<Item, void, undefined> {
-  for (let after: unknown; ;) {
-    const page = await call<Row | undefined>(calls, operation, { ...fields, after }, options).catch(
-      unlessNotFound,
-    );
-    const items = (page?.[operation.lists!] ?? []) as Row[];
-    yield* items as Item[];
-    if (page?.['more'] !== true || items.length === 0) return;
-    after = items.at(-1)![operation.pagedBy!];
-  }
-}
-
-function isNotFound(error: unknown): boolean {
-  return CordwoodError.is(error) && error.code === 'NOT_FOUND';
-}
-
-function unlessNotFound(error: unknown): undefined {
-  if (!isNotFound(error)) throw error;
 }

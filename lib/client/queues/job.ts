@@ -1,13 +1,13 @@
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
+import { inspect } from 'node:util';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { QueueOp } from '../../../protocol/machines/queues.ts';
+import { MAX_REASON_BYTES, QueueOp } from '../../../protocol/machines/queues.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts';
 import type { CommandOptions } from '../client-core.ts';
 import type { PartCalls } from '../part-calls.ts';
-import { reasonOf } from './failure.ts';
 
 /** The signal aborts this long before the lease ends, as a share of the lease. */
 const SAFETY = 0.1;
@@ -219,4 +219,56 @@ type JobEnd = 'settled' | 'lost' | 'stopped';
 export function decodeNumber(status: number, bytes: Uint8Array, start: number, end: number): number | null {
   if (status !== Status.ok) throw machineError(status, bytes, start, end);
   return decodeOrKeep(bytes, start, end) as number | null;
+}
+
+/** Longest description, in characters. Each takes up to three bytes. */
+const MAX_LENGTH = 1300;
+const MAX_DEPTH = 4;
+const MAX_ERRORS = 3;
+const MAX_FRAMES = 5;
+
+/**
+ * Describes whatever was thrown, with its causes. The message alone often says nothing: `fetch` fails with "fetch
+ * failed", and a refused connection to a host with two addresses is an `AggregateError` without any.
+ */
+export function describeFailure(thrown: unknown, depth = 0): string {
+  if (typeof thrown !== 'object' || thrown === null) return String(thrown);
+  try {
+    const { message, name, code, cause, errors } = thrown as Record<string, unknown>;
+    if (typeof message !== 'string') return inspect(thrown, { breakLength: Infinity, compact: true });
+    const own = message || [name, code].filter((part) => typeof part === 'string').join(' ');
+    if (depth === MAX_DEPTH) return own;
+    const inner = [...(Array.isArray(errors) ? (errors as unknown[]).slice(0, MAX_ERRORS) : []), cause]
+      .filter((one) => one !== undefined && one !== null)
+      .map((one) => describeFailure(one, depth + 1))
+      // Wrappers often quote their cause.
+      .filter((text) => !own.includes(text));
+    return inner.length === 0 ? own : `${own}: ${inner.join('; ')}`;
+  } catch {
+    return 'an error that cannot be read';
+  }
+}
+
+/** Returns what the cluster keeps of a failure: its description, and the first lines of its stack that fit. */
+export function reasonOf(thrown: unknown): string {
+  // This replaces half a surrogate pair, which cannot be sent.
+  const wellFormed = (text: string): string => Buffer.from(text).toString();
+  let reason = wellFormed(describeFailure(thrown).slice(0, MAX_LENGTH));
+  for (const frame of framesOf(thrown).slice(0, MAX_FRAMES)) {
+    const longer = `${reason}\n${wellFormed(frame)}`;
+    if (Buffer.byteLength(longer) > MAX_REASON_BYTES) break;
+    reason = longer;
+  }
+  return reason;
+}
+
+/** Node's own frames are left out, because they would crowd out those of the program. */
+function framesOf(thrown: unknown): string[] {
+  try {
+    const { stack } = thrown as { readonly stack?: unknown };
+    const frames = typeof stack === 'string' ? (stack.match(/^ {4}at .*$/gm) ?? []) : [];
+    return frames.filter((frame) => !/[( ]node:/.test(frame));
+  } catch {
+    return [];
+  }
 }

@@ -4,8 +4,7 @@ import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { assertOptions } from '../calls/check-call.ts';
 import { leavable, untilLeft } from '../leavable.ts';
 import { isPassing } from '../persist.ts';
-import { describeFailure } from './failure.ts';
-import type { Job } from './job.ts';
+import { describeFailure, type Job } from './job.ts';
 
 export interface JobsOptions {
   /** How many jobs this worker has at a time. Default 1. */

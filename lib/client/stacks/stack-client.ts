@@ -1,28 +1,18 @@
-import type { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { badArgument, type CordwoodError } from '../../../protocol/errors.ts';
+import { type ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
+import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { StackOp, Stacks } from '../../../protocol/machines/stacks.ts';
 import { isBytes } from '../../../protocol/msgpack/encodable.ts';
 import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-write.ts';
-import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import {
-  decodeCreated,
-  decodeFound,
-  decodePage,
-  decodeSize,
-  decodeTaken,
-  decodeTakenBytes,
-  decodeValues,
-  type StackInfo,
-  writeList,
-  writeStackOp,
-} from './stack-codec.ts';
+import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { Status } from '../../../protocol/constants.ts';
 import { AS_OBJECTS, writeRequest } from '../../machine/shared/operation-codec.ts';
+import { decodePlain, machineError } from '../../machine/shared/answer-value.ts';
 import type { Decode } from '../calls/call.ts';
 import { notBytes } from '../calls/request-body.ts';
 import type { CallOptions } from '../options.ts';
 import { ClientCore, type CommandOptions, type QueryOptions, type TakeOptions } from '../client-core.ts';
+import { call, type Calls, limitOfPages, listItems } from '../part-calls.ts';
 import { Stack } from './stack.ts';
-import { whyNoStacks } from './why-no-stacks.ts';
 
 export interface ListOptions extends QueryOptions {
   /** List only names that begin with this text. */
@@ -33,6 +23,11 @@ export interface ListOptions extends QueryOptions {
 
 /** The methods of a client for the stack machine. */
 export class StackClient extends ClientCore {
+  readonly #calls: Calls = {
+    write: (options, decode, writeBody) => this.#write(options, 64, decode, writeBody),
+    read: (options, decode, writeBody) => this.#read(options, decode, writeBody),
+  };
+
   /** Returns a handle for one stack, without sending a request. */
   stack<T = unknown>(name: string): Stack<T> {
     return new Stack<T>(this, name);
@@ -40,12 +35,12 @@ export class StackClient extends ClientCore {
 
   /** Creates an empty stack. Resolves to false if the stack exists already; it then stays as it is. */
   create(name: string, options?: CommandOptions): Promise<boolean> {
-    return this.#writeStack(StackOp.create, name, options, decodeCreated);
+    return call(this.#calls, Stacks.create, { name }, options);
   }
 
   /** Deletes a stack and all its values. Resolves to false if the stack did not exist. */
   drop(name: string, options?: CommandOptions): Promise<boolean> {
-    return this.#writeStack(StackOp.drop, name, options, decodeFound);
+    return call(this.#calls, Stacks.drop, { name }, options);
   }
 
   /**
@@ -165,7 +160,7 @@ export class StackClient extends ClientCore {
 
   /** Resolves to whether the stack exists. */
   exists(name: string, options?: QueryOptions): Promise<boolean> {
-    return this.#readStack(StackOp.exists, name, options, decodeFound);
+    return call(this.#calls, Stacks.exists, { name }, options);
   }
 
   /**
@@ -173,19 +168,14 @@ export class StackClient extends ClientCore {
    * deleted meanwhile may or may not be included.
    */
   async *list(options: ListOptions = {}): AsyncGenerator<StackInfo, void, undefined> {
-    const { prefix = '', pageSize = 1000 } = options;
+    const { prefix = '' } = options;
     if (typeof prefix !== 'string') throw badArgument(new TypeError('prefix must be a string'));
-    if (!Number.isSafeInteger(pageSize) || pageSize < 1)
-      throw badArgument(new RangeError(`pageSize must be a whole number from 1 up, not ${String(pageSize)}`));
-    for (let after = ''; ;) {
-      const from = after;
-      const page = await this.#read(options, 64, decodePage, (out) => {
-        writeList(out, prefix, from, pageSize);
-      });
-      if (page.length === 0) return;
-      yield* page;
-      after = page[page.length - 1]!.name;
-    }
+    yield* listItems<StackInfo>(
+      this.#calls,
+      Stacks.list,
+      { prefix, after: '', limit: limitOfPages(options) },
+      options,
+    );
   }
 
   /**
@@ -193,7 +183,12 @@ export class StackClient extends ClientCore {
    * machine, that machine would take such a request for one of its own.
    */
   whyNoStacks(): CordwoodError | null {
-    return whyNoStacks(this.machine);
+    const { machine } = this;
+    if (machine === undefined || machine === 'stack') return null;
+    return new CordwoodError(
+      'UNSUPPORTED',
+      `the cluster runs the machine "${machine}", which has no stacks: use client.send() and client.ask()`,
+    );
   }
 
   /** Like `write`, for commands that only the stack machine understands. */
@@ -210,12 +205,11 @@ export class StackClient extends ClientCore {
   /** Like `read`, for queries that only the stack machine understands. */
   #read<T>(
     options: QueryOptions | undefined,
-    bodyBytes: number,
     decode: Decode<T>,
     writeBody: (out: ByteWriter) => void,
   ): Promise<T> {
     const fault = this.whyNoStacks();
-    return fault === null ? this.read(options, bodyBytes, decode, writeBody) : Promise.reject(fault);
+    return fault === null ? this.read(options, 64, decode, writeBody) : Promise.reject(fault);
   }
 
   #writeStack<T>(op: StackOp, name: string, options: TakeOptions | undefined, decode: Decode<T>): Promise<T> {
@@ -225,7 +219,7 @@ export class StackClient extends ClientCore {
   }
 
   #readStack<T>(op: StackOp, name: string, options: QueryOptions | undefined, decode: Decode<T>): Promise<T> {
-    return this.#read(options, 64, decode, (out) => {
+    return this.#read(options, decode, (out) => {
       writeStackOp(out, op, name);
     });
   }
@@ -234,4 +228,57 @@ export class StackClient extends ClientCore {
 function writePush(out: ByteWriter, [name, value]: readonly [name: string, value: unknown]): void {
   writeStackOp(out, StackOp.push, name, 3);
   writeValue(out, value);
+}
+
+/* The requests for stacks that are written and read by hand, for speed. All others derive from `Stacks`. */
+
+/** A stack and the number of values on it. */
+export interface StackInfo {
+  readonly name: string;
+  readonly size: number;
+}
+
+/** Writes `[op, name]`, or the beginning of `[op, name, x]` if `elements` is 3. */
+function writeStackOp(out: ByteWriter, op: StackOp, name: string, elements = 2): void {
+  if (typeof name !== 'string') throw new TypeError('the name of a stack must be a string');
+  out.u8(0x90 | elements).u8(op);
+  writeValue(out, name);
+}
+
+function decodeSize(status: number, bytes: Uint8Array, start: number, end: number): number {
+  if (status !== Status.ok) throw stackError(status, bytes, start, end);
+  const size = decodeValue(bytes, start, end);
+  if (typeof size !== 'number') throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not a size');
+  return size;
+}
+
+/** Returns the value, or undefined if the stack is empty. */
+function decodeTaken(status: number, bytes: Uint8Array, start: number, end: number): unknown {
+  if (status === Status.ok) return decodePlain(bytes, start, end);
+  if (status === Status.empty) return undefined;
+  throw stackError(status, bytes, start, end);
+}
+
+/** Like `decodeTaken`, but returns the value as the msgpack bytes that were stored. */
+function decodeTakenBytes(
+  status: number,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+): Uint8Array | undefined {
+  if (status === Status.ok) return copyOf(bytes, start, end);
+  if (status === Status.empty) return undefined;
+  throw stackError(status, bytes, start, end);
+}
+
+function decodeValues(status: number, bytes: Uint8Array, start: number, end: number): unknown[] {
+  if (status === Status.empty) return [];
+  if (status !== Status.ok) throw stackError(status, bytes, start, end);
+  const values = decodePlain(bytes, start, end);
+  if (!Array.isArray(values)) throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not an array');
+  return values;
+}
+
+function stackError(status: number, bytes: Uint8Array, start: number, end: number): CordwoodError {
+  return machineError(status, bytes, start, end, 'the stack does not exist');
 }

@@ -1,6 +1,5 @@
 import { copyWords } from '../../bytes/short-copy.ts';
-import { type Claim, CLAIM_BYTES } from './claim.ts';
-import { type ClaimKey, TIME_BYTES } from './claim-key.ts';
+import { type Claim, CLAIM_BYTES, type ClaimKey, TIME_BYTES } from './claim.ts';
 
 /**
  * The hash of a lock's name selects a place. The claim is in that place or one of the next ones, `REACH` places in all.

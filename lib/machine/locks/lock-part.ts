@@ -7,14 +7,23 @@ import {
   MAX_LOCK_VALUE_BYTES,
   MAX_WAITING_LEASE_MS,
 } from '../../../protocol/machines/locks.ts';
-import type { MachinePart } from '../combined/machine-part.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
-import { writeBool, writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
+import {
+  writeArrayHeader,
+  writeBool,
+  writeNil,
+  writeStrBytes,
+  writeText,
+  writeUint,
+} from '../../bytes/msgpack-in-place.ts';
+import { CommandReader, limitOf } from '../../bytes/command-reader.ts';
+import { writeList, writePage } from '../../bytes/msgpack-in-place.ts';
+import type { KeyedCursor } from '../../bytes/keyed/keyed-cursor.ts';
+import type { MachinePart } from '../combined/machine-part.ts';
 import { RELEASE_2 } from '../features.ts';
-import { CommandReader } from '../../bytes/command-reader.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
-import { ClaimKey, ZERO_IN_NAME } from './claim-key.ts';
-import { LockQueries, writeClaim } from './lock-queries.ts';
+import { listNames } from '../shared/list-names.ts';
+import { ClaimKey, ZERO_IN_NAME } from './claim.ts';
 import { LockTable } from './lock-table.ts';
 
 /** Limit for the size of all claims. It affects results, so it must never change. */
@@ -64,9 +73,8 @@ export class LockPart implements MachinePart, LockHolders {
   readonly #delay = this.#reader.slot('delayMs');
   readonly #value = this.#reader.slot('value');
   readonly #endMs = this.#reader.slot('endMs');
-  /** Key of the waiting claim that is being given the lock. */
+  /** Key of another claim to the same lock: one that is being given the lock, or listed. */
   readonly #next = new ClaimKey();
-  readonly #queries = new LockQueries();
   #table = new LockTable();
   /** When the present leader took over. */
   #ledSinceMs = 0;
@@ -122,12 +130,48 @@ export class LockPart implements MachinePart, LockHolders {
     }
   }
 
-  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
-    return this.#queries.answer(this.#table, bytes, start, end, out, meta.revision);
+  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, { revision }: ChangeMeta): number {
+    const reader = this.#reader;
+    const table = this.#table;
+    const op = reader.query(bytes, start, end);
+    if (op < 0) return reader.refuse(out);
+    if (op === LockOp.locks) {
+      table.settleAll();
+      return listNames(reader, table.locks, out, 2, ({ page, headAt }) => {
+        writeUint(out, page.getUint32(headAt, true));
+        writeUint(out, page.getUint32(headAt + 4, true));
+      });
+    }
+    if (!this.#select(op)) return reader.refuse(out, ZERO_IN_NAME);
+    switch (op) {
+      case LockOp.claim:
+        return this.#findClaim() ? this.#answer(out, revision) : notFound(out);
+      case LockOp.holders:
+        return this.#listHolders(out, revision);
+      case LockOp.waiters:
+        return this.#listWaiters(out);
+      case LockOp.waiting:
+        writeList(out, limitOf(reader), this.#stepper(table.waitersOf(this.#key, 0)), () =>
+          this.#writeListed(out, 3),
+        );
+        return Status.ok;
+      default:
+        return reader.refuse(out);
+    }
   }
 
+  /** `claim` is answered as soon as the claim no longer waits, and `holders` as soon as the newest has another token. */
   waitMs(bytes: Uint8Array, start: number, end: number): number {
-    return this.#queries.waitMs(this.#table, bytes, start, end, this.#revision);
+    const reader = this.#reader;
+    const table = this.#table;
+    const op = reader.query(bytes, start, end);
+    const waitMs = reader.slot('waitMs').number;
+    if ((op !== LockOp.holders && op !== LockOp.claim) || waitMs === 0 || !this.#select(op)) return 0;
+    if (op === LockOp.holders)
+      return table.newestToken(this.#key) === reader.slot('token').number ? waitMs : 0;
+    // This node may not have applied the claim yet.
+    if (this.#revision < reader.slot('revision').number) return waitMs;
+    return table.findClaim(this.#key) && table.claim.token === 0 ? waitMs : 0;
   }
 
   dueMs(): number | null {
@@ -219,7 +263,7 @@ export class LockPart implements MachinePart, LockHolders {
     if (this.#value.isGiven) table.addWithValue(key, bytes, this.#value.start, this.#value.end);
     else table.add(key);
     if (isFree) this.#acquired++;
-    return this.#answer(out);
+    return this.#answer(out, revision);
   }
 
   #release(out: ByteWriter, meta: ChangeMeta): number {
@@ -238,12 +282,69 @@ export class LockPart implements MachinePart, LockHolders {
     claim.leaseMs = claim.token > 0 ? leaseMs : Math.min(leaseMs, MAX_WAITING_LEASE_MS);
     claim.extensions = 0;
     this.#table.setEnd(this.#key, timeMs + claim.leaseMs);
-    return this.#answer(out);
+    return this.#answer(out, this.#revision);
   }
 
-  #answer(out: ByteWriter): number {
-    writeClaim(out, this.#table.claim, this.#revision);
+  /** Writes the selected claim. */
+  #answer(out: ByteWriter, revision: number): number {
+    const { token, endMs } = this.#table.claim;
+    writeArrayHeader(out, 3);
+    if (token === 0) writeNil(out);
+    else writeUint(out, token);
+    writeUint(out, endMs);
+    writeUint(out, revision);
     return Status.ok;
+  }
+
+  /** Completes the key of a query for one lock. Returns false if it is not valid. */
+  #select(op: number): boolean {
+    const [name, owner] = this.#slots;
+    if (!this.#key.complete(name, op === LockOp.claim ? owner : null)) return false;
+    this.#table.settle(this.#key);
+    return true;
+  }
+
+  #listHolders(out: ByteWriter, revision: number): number {
+    const table = this.#table;
+    const header = out.position;
+    table.findLock(this.#key);
+    writeArrayHeader(out, 3);
+    writeUint(out, revision);
+    writeUint(out, table.waiting);
+    const cursor = table.holdersOf(this.#key, this.#reader.slot('after').number);
+    const hasMore = writeList(out, Infinity, this.#stepper(cursor), () => this.#writeListed(out, 4));
+    // Only a list that is cut off has a fourth element, so all others are as version 0.1.0 answered them.
+    if (hasMore) {
+      out.buffer[header]!++;
+      writeBool(out, true);
+    }
+    return Status.ok;
+  }
+
+  #listWaiters(out: ByteWriter): number {
+    const cursor = this.#table.waitersOf(this.#key, this.#reader.slot('after').number);
+    writeArrayHeader(out, 2);
+    writePage(out, limitOf(this.#reader), this.#stepper(cursor), () => {
+      this.#writeListed(out, 4);
+      writeUint(out, this.#table.claim.number);
+    });
+    return Status.ok;
+  }
+
+  /** Returns a function that selects the next claim of a cursor, and returns false if there is none. */
+  #stepper(cursor: KeyedCursor): () => boolean {
+    return () => cursor.next() && this.#table.findOwner(this.#key, cursor, this.#next);
+  }
+
+  /** Begins an array with the owner, token, end and value of the selected claim. One that waits has no token. */
+  #writeListed(out: ByteWriter, elements: number): void {
+    const { claim, claims } = this.#table;
+    const { bytes, nameEnd, end } = this.#next;
+    writeArrayHeader(out, elements);
+    writeStrBytes(out, bytes, nameEnd + 1, end);
+    if (claim.token > 0) writeUint(out, claim.token);
+    writeUint(out, claim.endMs);
+    claims.entry.copyValue(out);
   }
 
   /**

@@ -5,8 +5,7 @@ import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore, type KeyedView } from '../../bytes/keyed/keyed-store.ts';
 import type { ChunkReader } from '../../bytes/chunk-reader.ts';
-import { Claim, CLAIM_BYTES } from './claim.ts';
-import { ClaimKey, TIME_BYTES } from './claim-key.ts';
+import { Claim, CLAIM_BYTES, ClaimKey, TIME_BYTES } from './claim.ts';
 import { FreshClaims, MAX_FRESH_KEY_BYTES } from './fresh-claims.ts';
 
 /** The head of a lock: | number of holders u32 | number of waiting claims u32 | its newest token u64 |. */
@@ -113,7 +112,7 @@ export class LockTable {
 
   /** Selects the first claim that waits for the lock of `key`, and sets `next` to its key. */
   findNext(key: ClaimKey, next: ClaimKey): boolean {
-    const cursor = this.waitersOf(key);
+    const cursor = this.waitersOf(key, 0);
     return cursor.next() && this.findOwner(key, cursor, next);
   }
 
@@ -125,19 +124,19 @@ export class LockTable {
     return this.findClaim(target);
   }
 
-  /** Visits the claims that hold a lock, from the oldest to the newest, or in reverse. */
-  holdersOf(key: ClaimKey, reverse = false): KeyedCursor {
-    return this.#cursor(key, Place.holds, reverse);
+  /** Visits the claims that hold a lock, from the oldest to the newest, after a token. */
+  holdersOf(key: ClaimKey, after: number): KeyedCursor {
+    return this.#cursor(key, Place.holds, after);
   }
 
-  /** Visits the claims that wait for a lock, in the order in which they will get it. */
-  waitersOf(key: ClaimKey): KeyedCursor {
-    return this.#cursor(key, Place.waits);
+  /** Visits the claims that wait for a lock, in the order in which they will get it, after a `Claim.number`. */
+  waitersOf(key: ClaimKey, after: number): KeyedCursor {
+    return this.#cursor(key, Place.waits, after);
   }
 
   /** Returns the token of the newest holder of the lock in `key`; 0: there is none. */
   newestToken(key: ClaimKey): number {
-    const cursor = this.holdersOf(key, true);
+    const cursor = this.#cursor(key, Place.holds, 0, true);
     return cursor.next()
       ? cursor.key.view.getUint32(cursor.key.position - 8) * 2 ** 32 +
           cursor.key.view.getUint32(cursor.key.position - 4)
@@ -298,12 +297,12 @@ export class LockTable {
     setU64(page, headAt + 8, this.lastToken);
   }
 
-  #cursor({ bytes, nameEnd }: ClaimKey, place: Place, reverse = false): KeyedCursor {
-    const bound = (above: number): Buffer => {
-      const end = this.#placeOf(bytes, TIME_BYTES, nameEnd, above, 0);
+  #cursor({ bytes, nameEnd }: ClaimKey, place: Place, after: number, reverse = false): KeyedCursor {
+    const bound = (list: number, number: number): Buffer => {
+      const end = this.#placeOf(bytes, TIME_BYTES, nameEnd, list, number);
       return Buffer.from(this.#place.subarray(0, end));
     };
-    return this.#places.cursor({ from: bound(place), before: bound(place + 1), reverse });
+    return this.#places.cursor({ from: bound(place, after + 1), before: bound(place + 1, 0), reverse });
   }
 
   /** Writes the key of the claim's place to `#place`. Returns where it ends; 0: the claim has no place. */

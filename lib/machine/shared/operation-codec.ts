@@ -54,13 +54,18 @@ export function writeRequest(
   fields: Fields,
   codec: ValueCodec,
 ): void {
-  const given = sends.map(({ name, fallback }) => (fields[name] === undefined ? fallback : fields[name]));
-  while (given.length > 0 && given.at(-1) === undefined && sends[given.length - 1]!.isOptional === true)
-    given.pop();
-  writeArrayHeader(out, 1 + given.length);
+  let count = sends.length;
+  while (
+    count > 0 &&
+    sends[count - 1]!.isOptional === true &&
+    contentOf(sends[count - 1]!, fields) === undefined
+  )
+    count--;
+  writeArrayHeader(out, 1 + count);
   out.u8(op!);
-  for (const [i, one] of given.entries()) {
+  for (let i = 0; i < count; i++) {
     const { name, type, isOptional, help } = sends[i]!;
+    const one = contentOf(sends[i]!, fields);
     if (one === undefined && isOptional === true) writeNil(out);
     else if (type === 'value') codec.write(out, one);
     else if (type === 'values') codec.writeAll(out, one);
@@ -69,6 +74,11 @@ export function writeRequest(
       throw new TypeError(`the ${help?.startsWith('name of') === true ? help : name} must be a string`);
     else writeValue(out, one);
   }
+}
+
+function contentOf({ name, fallback }: Field, fields: Fields): unknown {
+  const given = fields[name];
+  return given === undefined ? fallback : given;
 }
 
 export function writeLock(out: ByteWriter, lock: unknown): void {

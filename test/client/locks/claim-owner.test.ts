@@ -1,6 +1,6 @@
 import { decode } from '@msgpack/msgpack';
 import t from 'tap';
-import { ClaimOwner } from '../../../lib/client/locks/claim-owner.ts';
+import { ClaimOwner } from '../../../lib/client/locks/lock-codec.ts';
 import { type Runtime, systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { SharedTimers } from '../../../lib/client/locks/shared-timers.ts';
+import { SharedTimers } from '../../../lib/client/locks/held-lock.ts';
 import { type Runtime, systemRuntime } from '../../../lib/util/runtime.ts';
 
 /** Timers that run when the test says so. */

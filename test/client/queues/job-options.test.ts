@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import t from 'tap';
 import { Client, type Job, type JobQueue } from '../../../lib/client/index.ts';
-import { describeFailure, reasonOf } from '../../../lib/client/queues/failure.ts';
+import { describeFailure, reasonOf } from '../../../lib/client/queues/job.ts';
 import { builtInMachine } from '../../../lib/machine/built-in.ts';
 import { NodeCluster } from '../../node/support/node-cluster.ts';
 import { startOneNode } from '../../node/support/one-node.ts';

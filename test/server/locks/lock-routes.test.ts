@@ -1,6 +1,7 @@
 import { connect } from 'node:net';
 import t from 'tap';
 import { Client } from '../../../lib/client/index.ts';
+import { LockOp } from '../../../protocol/machines/locks.ts';
 import { until } from '../../support/until.ts';
 import { ask, errorOf, type HttpAsk } from '../support/http.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
@@ -115,7 +116,7 @@ t.test('waiting clients and published values are shown with all digits', async (
   t.match(await client.lock('who').waiting(), [{ owner: 'b', value: { port: 1152921504606846977n } }]);
   await ask(port, '/v1/locks/who/a', { method: 'DELETE' });
   t.equal((await next).status, 200);
-  t.equal((await ask(port, '/v1/locks/who/waiting')).text, '{"waiting":[]}\n');
+  t.equal((await ask(port, '/v1/locks/who/waiting')).text, '{"waiting":[],"next":null}\n');
 });
 
 t.test('wrong requests are refused', async (t) => {
@@ -123,4 +124,36 @@ t.test('wrong requests are refused', async (t) => {
     t.equal((await ask(port, '/v1/locks/wrong', { body })).status, 400, body);
   t.equal((await ask(port, '/v1/locks/wrong?token=x')).status, 400);
   t.equal((await ask(port, '/v1/locks/wrong/a', { method: 'PUT', body: '{}x' })).status, 400);
+});
+
+t.test('the lists of a lock continue where an answer ends', async (t) => {
+  // 300 claims with such values are more than one answer holds.
+  const value = 'v'.repeat(4000);
+  const owners = Array.from({ length: 600 }, (_, i) => `owner-${i}`);
+  const claims = owners.map((owner) => [LockOp.acquire, 'crowd', owner, 600_000, true, 300, null, value]);
+  const waiters = owners.slice(300);
+  const claimAll = (): Promise<unknown> => Promise.all(claims.map((claim) => client.send(claim)));
+  const follow = async (path: string, list: string): Promise<string[]> => {
+    // A claim that waits lasts only 15 s.
+    await claimAll();
+    const { text, headers } = await ask(port, path);
+    const page = (JSON.parse(text) as Record<string, Claim[]>)[list]!.map(({ owner }) => owner);
+    const next = /^<(.*)>; rel="next"$/.exec(String(headers['link']))?.[1];
+    t.ok(page.length < 300, `a page of ${list}`);
+    return next === undefined ? page : [...page, ...(await follow(next, list))];
+  };
+  t.same(await follow('/v1/locks/crowd', 'holders'), owners.slice(0, 300));
+  t.same(await follow('/v1/locks/crowd/waiting?limit=1000', 'waiting'), waiters);
+
+  const lock = client.lock('crowd');
+  t.same((await lock.state()).holders.length, 300, 'the client fetches all pages');
+  t.same(
+    (await lock.waiting()).map(({ owner }) => owner),
+    waiters,
+  );
+
+  const { next } = JSON.parse((await ask(port, '/v1/locks/crowd/waiting?limit=2')).text) as { next: number };
+  await ask(port, `/v1/locks/crowd/${waiters[1]}`, { method: 'DELETE' });
+  const after = await ask(port, `/v1/locks/crowd/waiting?limit=1&after=${next}&format=text`);
+  t.equal(after.text, `${waiters[2]}\n`, 'also if the last claim of the page has ended');
 });
