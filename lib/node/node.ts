@@ -5,13 +5,12 @@ import type { ReplicatedState } from '../machine/sessions/replicated-state.ts';
 import type { NamedCall } from '../machine/state-machine.ts';
 import type { ReloadListener } from '../transport/certificates/certificate-store.ts';
 import type { PollOutcome } from '../transport/certificates/polled-files.ts';
-import { checkListener, EventSource } from '../util/listeners.ts';
 import type { Finding } from '../util/finding.ts';
+import { checkListener, EventSource } from '../util/listeners.ts';
 import type { Backup, BackupOptions } from './api/backup.ts';
 import { type ReadyOptions, waitUntilReady } from './api/ready.ts';
 import type { Requests } from './api/requests.ts';
 import { Driver } from './driver/driver.ts';
-import { EarlyPeerEvents } from './driver/early-peer-events.ts';
 import { PeerEvents } from './driver/peer-events.ts';
 import { Turn } from './driver/turn.ts';
 import type { Sink } from './loop/sink.ts';
@@ -20,18 +19,18 @@ import type { LeaderInfo } from './members/leader-watch.ts';
 import type { MembersView } from './members/members-view.ts';
 import type { ChangeOptions, ChangeResult } from './members/membership-change.ts';
 import type { MembershipTarget } from './members/membership-plan.ts';
-import type { MergedStatus } from './merged/merged-status.ts';
+import type { MergedStatus } from './merged/merged.ts';
 import type { NodeOptions } from './options/node-options.ts';
 import { resolveOptions } from './options/options.ts';
-import type { Telemetry } from './telemetry/telemetry.ts';
 import type { ReplicaOptions } from './replicas/replica-options.ts';
 import { startReplica } from './replicas/start-replica.ts';
 import { type OpenEnvironment, openParts } from './start/bootstrap.ts';
-import { EarlyLogEvents } from './start/early-log-events.ts';
+import { EarlyLogEvents, EarlyPeerEvents } from './start/early-events.ts';
 import { openSystemEnvironment } from './start/environment.ts';
 import type { Explanation } from './status/explain.ts';
 import { logOutages } from './status/log-outages.ts';
 import type { NodeMetrics, NodeStatus } from './status/status.ts';
+import type { Telemetry } from './telemetry/telemetry.ts';
 
 export interface NodeEvents {
   /** Emitted when this node learns of a new leader, or that there is none (null). `onLeader` reports the same. */

@@ -1,6 +1,10 @@
-import { aboutClientName } from '../node/peers/tls/explain-certificate-name.ts';
-import { aboutCertificates, logDaily } from '../node/peers/tls/explain-certificates.ts';
-import { aboutOpenClientPort, type ListeningPort } from '../node/status/explain-open-ports.ts';
+import {
+  aboutClientName,
+  aboutCertificates,
+  logDaily,
+  aboutOpenClientPort,
+  type ListeningPort,
+} from '../node/peers/security-findings.ts';
 import type { Finding } from '../util/finding.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { CertificateStore } from '../transport/certificates/certificate-store.ts';

@@ -1,8 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { uptime } from 'node:os';
-// Imported because the global `performance` is a getter, which would run at each use.
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
+import { CordwoodError } from '../../protocol/errors.ts';
+// Imported because the global `performance` is a getter, which would run at each use.
 
 /**
  * Clock, timers and random numbers of a node, so that the same node runs on the machine's clock and on a simulated one.
@@ -85,8 +86,26 @@ export function soon(callback: () => void): void {
   void resolved.then(callback);
 }
 
-export function pause(runtime: Runtime, ms: number): Promise<void> {
+/** Resolves after `ms`, or as soon as `signal` aborts. */
+export function pause(runtime: Runtime, ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
-    runtime.timer(ms, resolve);
+    const end = (): void => {
+      cancel();
+      signal?.removeEventListener('abort', end);
+      resolve();
+    };
+    const cancel = runtime.timer(ms, end);
+    if (signal?.aborted === true) end();
+    else signal?.addEventListener('abort', end);
   });
+}
+
+/** Resolves after the I/O that is ready now has been read. Long tasks await this between their pieces. */
+export function yieldToIo(runtime: Pick<Runtime, 'defer'>): Promise<void> {
+  return new Promise((resolve) => runtime.defer(resolve));
+}
+
+/** @throws CordwoodError `ABORTED` */
+export function throwIfAborted(signal: AbortSignal | undefined, message = 'the call was aborted'): void {
+  if (signal?.aborted === true) throw new CordwoodError('ABORTED', message, { cause: signal.reason });
 }

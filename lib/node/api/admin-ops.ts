@@ -1,41 +1,146 @@
-import { FRAME_HEADER_BYTES, type Right } from '../../../protocol/constants.ts';
-import { decodeFields } from '../../../protocol/msgpack/msgpack.ts';
+import { copyOf } from '../../../protocol/byte-writer.ts';
+import {
+  FRAME_HEADER_BYTES,
+  Limits,
+  MAX_ADDRESS_LENGTH,
+  MAX_MEMBERS,
+  type Right,
+} from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { MAX_MERGED_NAME_BYTES, MergedKind } from '../../../protocol/machines/merged.ts';
+import { decodeFields, type Fields } from '../../../protocol/msgpack/msgpack.ts';
+import type { RaftCore } from '../../core/raft-core.ts';
+import type { Config, Member, NodeId } from '../../core/types.ts';
+import { encodeDrop } from '../../merge/index.ts';
+import type { Transport } from '../../transport/transport.ts';
+import type { Newcomers } from '../auto-id/newcomers.ts';
+import type { Replies } from '../loop/replies.ts';
+import type { TurnLoop } from '../loop/turn-loop.ts';
+import type { Activation } from '../members/activation.ts';
+import type { Leadership } from '../members/leadership.ts';
+import type { ChangeOptions } from '../members/membership-change.ts';
+import type { MembershipTarget } from '../members/membership-plan.ts';
+import type { Membership } from '../members/membership.ts';
+import type { Merged } from '../merged/merged.ts';
+import type { Hibernation } from '../peers/liveness.ts';
+import type { Takers } from '../requests/takers.ts';
+import type { NodeView } from '../status/node-view.ts';
+
+/** The longest command for which a client can wait at the leader. */
+const MAX_COMMAND_BYTES = 4096;
+const MAX_TICKET_LENGTH = 64;
+const MAX_WAIT_MS = 86_400_000;
+
+/** The parts that carry out admin requests. */
+export interface AdminParts {
+  readonly core: RaftCore;
+  readonly loop: TurnLoop;
+  readonly transport: Transport;
+  readonly replies: Replies;
+  readonly hibernation: Hibernation;
+  readonly membership: Membership;
+  readonly newcomers: Newcomers;
+  readonly leadership: Leadership;
+  readonly merged: Pick<Merged, 'drop'>;
+  readonly activation: Activation;
+  readonly takers: Takers;
+  readonly view: NodeView;
+}
 
 interface AdminOp {
   /** The right that a client needs for the operation. */
   readonly right: Right;
-  /** The fields that the request may have. */
+  /** The fields that the request may have, besides `op`. */
   readonly fields: readonly string[];
   /** Any node answers the request by itself. */
   readonly isLocal?: boolean;
   /** The request is part of an ordinary command and administers nothing. */
   readonly isRoutine?: boolean;
+  /** Reads all fields before it returns, and carries the request out. `isGone` says whether the client has left. */
+  run(request: Fields, node: AdminParts, isGone: () => boolean): object | Promise<object>;
 }
 
-const OF_CHANGES = ['op', 'dryRun', 'force', 'expectedConfigIndex', 'timeoutMs'];
+const OF_CHANGES = ['dryRun', 'force', 'expectedConfigIndex', 'timeoutMs'];
+
+const OPS: Readonly<Record<string, AdminOp>> = {
+  members: { right: 'read', fields: [], isLocal: true, run: (_, { view }) => view.members() },
+  explain: { right: 'read', fields: [], isLocal: true, run: (_, { view }) => view.explain() },
+  waitToTake: {
+    right: 'write',
+    fields: ['command', 'waitMs', 'waitedMs', 'ticket', 'key'],
+    isRoutine: true,
+    run: waitToTake,
+  },
+  stopWaiting: {
+    right: 'write',
+    fields: ['ticket'],
+    isRoutine: true,
+    run(request, { takers }) {
+      takers.leave(request.string('ticket', MAX_TICKET_LENGTH));
+      return {};
+    },
+  },
+  mergedDrop: {
+    right: 'write',
+    fields: ['kind', 'name'],
+    run: (request, { merged }) => merged.drop(droppedName(request)).then(() => ({})),
+  },
+  transfer: {
+    right: 'admin',
+    fields: ['target', 'timeoutMs'],
+    run: (request, { leadership }) =>
+      leadership
+        .transfer(optional(request, 'target') ?? 0, timeoutOf(request))
+        .then((leader) => ({ leader })),
+  },
+  activate: {
+    right: 'admin',
+    fields: ['dryRun', 'timeoutMs'],
+    run: (request, { activation }) =>
+      activation.activateAll({ dryRun: request.flag('dryRun'), timeoutMs: timeoutOf(request) }),
+  },
+  set: change(['voters', 'learners', 'members', 'copies', 'zones'], (request, config) => ({
+    // Without `voters`, the members stay the same, and only their settings change.
+    ...(request.has('voters')
+      ? {
+          voters: idsOf(request.get('voters'), 'voters'),
+          learners: idsOf(request.get('learners') ?? [], 'learners'),
+        }
+      : { voters: config.voters, learners: config.learners }),
+    members: membersOf(request.get('members') ?? [], config),
+    ...(request.has('copies') ? { copies: request.get('copies') as number } : {}),
+    ...(request.has('zones') ? { zones: request.get('zones') as number } : {}),
+  })),
+  add: change(['id', 'address', 'learner', 'zone'], (request, { voters, learners }) => {
+    const id = request.integer('id');
+    const zone = request.has('zone') ? { zone: request.string('zone') } : {};
+    const members = [{ id, peerAddress: request.string('address', MAX_ADDRESS_LENGTH), ...zone }];
+    if (request.flag('learner'))
+      return { voters, learners: voters.includes(id) ? learners : withId(learners, id), members };
+    return { voters: withId(voters, id), learners: without(learners, id), members };
+  }),
+  promote: change(['id'], (request, { voters, learners }) => {
+    const id = request.integer('id');
+    if (!learners.includes(id) && !voters.includes(id)) throw bad(`node ${id} is not a learner`);
+    return { voters: withId(voters, id), learners: without(learners, id) };
+  }),
+  replace: {
+    right: 'admin',
+    fields: [...OF_CHANGES, 'id', 'by', 'address'],
+    run(request, { membership, newcomers }) {
+      const address = request.has('address') ? request.string('address', MAX_ADDRESS_LENGTH) : undefined;
+      const replacement = { id: request.integer('id'), by: optional(request, 'by'), address };
+      return membership.replace(replacement, newcomers, changeOptionsOf(request));
+    },
+  },
+  remove: change(['id'], (request, { voters, learners }) => {
+    const id = request.integer('id');
+    return { voters: without(voters, id), learners: without(learners, id) };
+  }),
+};
 
 /** The operations of `admin` frames, by the `op` in their body. */
-export const adminOps: ReadonlyMap<string, AdminOp> = new Map<string, AdminOp>([
-  ['members', { right: 'read', fields: ['op'], isLocal: true }],
-  ['explain', { right: 'read', fields: ['op'], isLocal: true }],
-  [
-    'waitToTake',
-    {
-      right: 'write',
-      fields: ['op', 'command', 'waitMs', 'waitedMs', 'ticket', 'key'],
-      isRoutine: true,
-    },
-  ],
-  ['stopWaiting', { right: 'write', fields: ['op', 'ticket'], isRoutine: true }],
-  ['mergedDrop', { right: 'write', fields: ['op', 'kind', 'name'] }],
-  ['transfer', { right: 'admin', fields: ['op', 'target', 'timeoutMs'] }],
-  ['activate', { right: 'admin', fields: ['op', 'dryRun', 'timeoutMs'] }],
-  ['set', { right: 'admin', fields: [...OF_CHANGES, 'voters', 'learners', 'members', 'copies', 'zones'] }],
-  ['add', { right: 'admin', fields: [...OF_CHANGES, 'id', 'address', 'learner', 'zone'] }],
-  ['promote', { right: 'admin', fields: [...OF_CHANGES, 'id'] }],
-  ['replace', { right: 'admin', fields: [...OF_CHANGES, 'id', 'by', 'address'] }],
-  ['remove', { right: 'admin', fields: [...OF_CHANGES, 'id'] }],
-]);
+export const adminOps: ReadonlyMap<string, AdminOp> = new Map(Object.entries(OPS));
 
 /** Returns the `op` of the admin frame `bytes[start, end)`; empty if it has none. */
 export function adminOpOf(bytes: Uint8Array, start: number, end: number): string {
@@ -49,4 +154,101 @@ export function adminOpOf(bytes: Uint8Array, start: number, end: number): string
 /** Returns the right that a request needs. Unknown operations need the right to do everything. */
 export function rightOfAdminOp(op: string): Right {
   return adminOps.get(op)?.right ?? 'admin';
+}
+
+/** Declares a change of the members. `targetOf` returns the new ones, given the configuration in force. */
+function change(
+  fields: readonly string[],
+  targetOf: (request: Fields, config: Config) => MembershipTarget,
+): AdminOp {
+  return {
+    right: 'admin',
+    fields: [...OF_CHANGES, ...fields],
+    run: (request, { core, membership }) =>
+      membership.reconfigure(targetOf(request, core.config), changeOptionsOf(request)),
+  };
+}
+
+function changeOptionsOf(request: Fields): ChangeOptions {
+  return {
+    dryRun: request.flag('dryRun'),
+    force: request.flag('force'),
+    expectedConfigIndex: optional(request, 'expectedConfigIndex'),
+    timeoutMs: timeoutOf(request),
+  };
+}
+
+function timeoutOf(request: Fields): number | undefined {
+  return optional(request, 'timeoutMs', MAX_WAIT_MS);
+}
+
+function optional(request: Fields, name: string, max?: number): number | undefined {
+  return request.has(name) ? request.integer(name, max) : undefined;
+}
+
+function waitToTake(
+  request: Fields,
+  { core, loop, replies, takers }: AdminParts,
+  isGone: () => boolean,
+): Promise<object> {
+  const ticket = request.string('ticket', MAX_TICKET_LENGTH);
+  const command = request.get('command');
+  if (!(command instanceof Uint8Array) || command.length > MAX_COMMAND_BYTES)
+    throw bad(`command must be bytes, at most ${MAX_COMMAND_BYTES}`);
+  const wait = {
+    command: copyOf(command, 0, command.length),
+    waitMs: request.integer('waitMs', MAX_WAIT_MS),
+    waitedMs: optional(request, 'waitedMs', MAX_WAIT_MS) ?? 0,
+    ticket,
+    key: request.has('key') ? request.string('key', Limits.maxIdempotencyKeyBytes) : '',
+    isGone,
+  };
+  const why = core.leader === 0 ? replies.reason() : null;
+  if (why !== null) throw new CordwoodError('NOT_LEADER', why);
+  return takers.wait(wait, loop.now).then((ready) => ({ ready }));
+}
+
+function droppedName(request: Fields): Uint8Array {
+  const kind = request.string('kind', 16);
+  const name = request.string('name');
+  if (!Object.hasOwn(MergedKind, kind)) throw bad('kind must be counter, set or map');
+  const bytes = Buffer.byteLength(name);
+  if (bytes === 0 || bytes > MAX_MERGED_NAME_BYTES)
+    throw bad(`name must have 1 to ${MAX_MERGED_NAME_BYTES} bytes`);
+  return encodeDrop(MergedKind[kind as keyof typeof MergedKind], name);
+}
+
+function idsOf(value: unknown, what: string): NodeId[] {
+  if (!Array.isArray(value) || value.length > MAX_MEMBERS || !value.every((id) => Number.isSafeInteger(id)))
+    throw bad(`${what} must be a list of node ids`);
+  return value as NodeId[];
+}
+
+function membersOf(value: unknown, config: Config): Member[] {
+  if (!Array.isArray(value) || value.length > MAX_MEMBERS) throw bad('members must be a list');
+  return value.map((member: unknown) => {
+    const { id, peerAddress, zone } = (member ?? {}) as Record<string, unknown>;
+    // For a member that stays at its address, the request may name only a zone.
+    const address = peerAddress ?? config.members.find((known) => known.id === id)?.peerAddress;
+    if (!Number.isSafeInteger(id) || typeof address !== 'string')
+      throw bad('members must be a list of {id, peerAddress}');
+    return {
+      id: id as NodeId,
+      peerAddress: address,
+      ...(zone === undefined ? {} : { zone: zone as string }),
+    };
+  });
+}
+
+function withId(ids: readonly NodeId[], id: NodeId): NodeId[] {
+  return ids.includes(id) ? [...ids] : [...ids, id];
+}
+
+function without(ids: readonly NodeId[], id: NodeId): NodeId[] {
+  return ids.filter((other) => other !== id);
+}
+
+/** The error for a request with a wrong value. */
+function bad(message: string): CordwoodError {
+  return new CordwoodError('BAD_OPTION', message);
 }

@@ -5,57 +5,17 @@ import {
   encodeResponse,
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
-import {
-  FRAME_HEADER_BYTES,
-  Limits,
-  MAX_ADDRESS_LENGTH,
-  MAX_MEMBERS,
-  Status,
-} from '../../../protocol/constants.ts';
+import { FRAME_HEADER_BYTES, Lane, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { MAX_MERGED_NAME_BYTES, MergedKind } from '../../../protocol/machines/merged.ts';
-import { decodeFields, encodeValue, type Fields } from '../../../protocol/msgpack/msgpack.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
-import type { Config, Member, NodeId } from '../../core/types.ts';
-import { encodeDrop } from '../../merge/index.ts';
+import { decodeFields, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { encodeAdmin, encodeAdminReply } from '../../../protocol/peer/peer-transfer.ts';
+import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Newcomers } from '../auto-id/newcomers.ts';
-import type { Hibernation } from '../peers/liveness.ts';
+import type { Runtime } from '../../util/runtime.ts';
 import type { Replies } from '../loop/replies.ts';
 import { recipientOf, type Sink } from '../loop/sink.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import type { Activation } from '../members/activation.ts';
-import type { Leadership } from '../members/leadership.ts';
-import type { ChangeOptions } from '../members/membership-change.ts';
-import type { MembershipTarget } from '../members/membership-plan.ts';
-import type { Membership } from '../members/membership.ts';
-import type { Replacement } from '../members/replacement.ts';
-import type { Merged } from '../merged/merged.ts';
-import type { Takers } from '../requests/takers.ts';
-import type { NodeView } from '../status/node-view.ts';
-import { adminOpOf, adminOps } from './admin-ops.ts';
-import { AdminRelay } from './admin-relay.ts';
-
-/** The longest command for which a client can wait at the leader. */
-const MAX_COMMAND_BYTES = 4096;
-const MAX_TICKET_LENGTH = 64;
-const MAX_WAIT_MS = 86_400_000;
-
-/** The parts that carry out admin requests. */
-export interface AdminParts {
-  readonly core: RaftCore;
-  readonly loop: TurnLoop;
-  readonly transport: Transport;
-  readonly replies: Replies;
-  readonly hibernation: Hibernation;
-  readonly membership: Membership;
-  readonly newcomers: Newcomers;
-  readonly leadership: Leadership;
-  readonly merged: Pick<Merged, 'drop'>;
-  readonly activation: Activation;
-  readonly takers: Takers;
-  readonly view: NodeView;
-}
+import { RequestIds } from '../requests/request-ids.ts';
+import { adminOpOf, adminOps, type AdminParts } from './admin-ops.ts';
 
 /**
  * Handles requests about the cluster itself: members, changes of membership, leadership transfers and explanations. The
@@ -107,10 +67,8 @@ export class Admin {
     const out = new ByteWriter(512);
     const requestId = frame.length < FRAME_HEADER_BYTES ? 0 : frameRequestId(frame, 0);
     try {
-      const carryOut = reading(() =>
-        this.#read(decodeFields(frame, FRAME_HEADER_BYTES, frame.length, 'admin'), isGone),
-      );
-      encodeResponse(out, requestId, Status.ok, encodeValue(await carryOut()));
+      const result = await reading(() => this.#run(frame, isGone));
+      encodeResponse(out, requestId, Status.ok, encodeValue(result));
     } catch (error) {
       const known = CordwoodError.is(error) ? error : internal(error);
       encodeErrorResponse(out, requestId, statusOfError(known), known.code, known.message);
@@ -118,71 +76,15 @@ export class Admin {
     return out.take();
   }
 
-  /** Returns the function that carries the request out. */
-  #read(request: Fields, isGone: () => boolean): () => object | Promise<object> {
-    const op = request.string('op', 32);
-    const known = adminOps.get(op)?.fields;
+  #run(frame: Uint8Array, isGone: () => boolean): object | Promise<object> {
+    const request = decodeFields(frame, FRAME_HEADER_BYTES, frame.length, 'admin');
+    const name = request.string('op', 32);
+    const op = adminOps.get(name);
+    if (op === undefined)
+      throw new CordwoodError('UNSUPPORTED', `admin: this node does not know ${JSON.stringify(name)}`);
     // If a misspelt `dryrun` were ignored, the change itself would be made.
-    if (known !== undefined) request.only(known);
-    if (op === 'members') return () => this.#parts.view.members();
-    if (op === 'explain') return () => this.#parts.view.explain();
-    if (op === 'mergedDrop') {
-      const what = droppedName(request);
-      return async () => {
-        await this.#parts.merged.drop(what);
-        return {};
-      };
-    }
-    if (op === 'waitToTake' || op === 'stopWaiting') return this.#readWait(op, request, isGone);
-    const timeoutMs = request.has('timeoutMs') ? request.integer('timeoutMs', 86_400_000) : undefined;
-    if (op === 'transfer') {
-      const target = request.has('target') ? request.integer('target') : 0;
-      return async () => ({ leader: await this.#parts.leadership.transfer(target, timeoutMs) });
-    }
-    if (op === 'activate') {
-      const dryRun = request.flag('dryRun');
-      return () => this.#parts.activation.activateAll({ dryRun, timeoutMs });
-    }
-    const replacement = op === 'replace' ? replacementOf(request) : null;
-    const target = replacement === null ? targetOf(op, request, this.#parts.core.config) : null;
-    const options: ChangeOptions = {
-      dryRun: request.flag('dryRun'),
-      force: request.flag('force'),
-      expectedConfigIndex: request.has('expectedConfigIndex')
-        ? request.integer('expectedConfigIndex')
-        : undefined,
-      timeoutMs,
-    };
-    return () =>
-      replacement === null
-        ? this.#parts.membership.reconfigure(target!, options)
-        : this.#parts.membership.replace(replacement, this.#parts.newcomers, options);
-  }
-
-  #readWait(op: string, request: Fields, isGone: () => boolean): () => object | Promise<object> {
-    const { core, loop, replies, takers } = this.#parts;
-    const ticket = request.string('ticket', MAX_TICKET_LENGTH);
-    if (op === 'stopWaiting')
-      return () => {
-        takers.leave(ticket);
-        return {};
-      };
-    const command = request.get('command');
-    if (!(command instanceof Uint8Array) || command.length > MAX_COMMAND_BYTES)
-      throw bad(`command must be bytes, at most ${MAX_COMMAND_BYTES}`);
-    const wait = {
-      command: copyOf(command, 0, command.length),
-      waitMs: request.integer('waitMs', MAX_WAIT_MS),
-      waitedMs: request.has('waitedMs') ? request.integer('waitedMs', MAX_WAIT_MS) : 0,
-      ticket,
-      key: request.has('key') ? request.string('key', Limits.maxIdempotencyKeyBytes) : '',
-      isGone,
-    };
-    return async () => {
-      const why = core.leader === 0 ? replies.reason() : null;
-      if (why !== null) throw new CordwoodError('NOT_LEADER', why);
-      return { ready: await takers.wait(wait, loop.now) };
-    };
+    request.only(['op', ...op.fields]);
+    return op.run(request, this.#parts, isGone);
   }
 }
 
@@ -208,24 +110,6 @@ function reading<T>(read: () => T): T {
   }
 }
 
-function droppedName(request: Fields): Uint8Array {
-  const kind = request.string('kind', 16);
-  const name = request.string('name');
-  if (!Object.hasOwn(MergedKind, kind)) throw bad('kind must be counter, set or map');
-  const bytes = Buffer.byteLength(name);
-  if (bytes === 0 || bytes > MAX_MERGED_NAME_BYTES)
-    throw bad(`name must have 1 to ${MAX_MERGED_NAME_BYTES} bytes`);
-  return encodeDrop(MergedKind[kind as keyof typeof MergedKind], name);
-}
-
-function replacementOf(request: Fields): Replacement {
-  return {
-    id: request.integer('id'),
-    by: request.has('by') ? request.integer('by') : undefined,
-    address: request.has('address') ? request.string('address', MAX_ADDRESS_LENGTH) : undefined,
-  };
-}
-
 /** Returns the status that makes a client do the right thing: try again, ask again, or report. */
 function statusOfError(error: CordwoodError): Status {
   if (error.outcome === 'unknown') return Status.unknown;
@@ -249,77 +133,104 @@ function internal(cause: unknown): CordwoodError {
   return new CordwoodError('OUTCOME_UNKNOWN', `admin: ${message}`, { cause });
 }
 
-/** Returns the members after the change that a request asks for. `config` is the configuration in force. */
-function targetOf(op: string, request: Fields, config: Config): MembershipTarget {
-  const { voters, learners } = config;
-  switch (op) {
-    case 'set':
-      return {
-        // Without `voters`, the members stay the same, and only their settings change.
-        ...(request.has('voters')
-          ? {
-              voters: idsOf(request.get('voters'), 'voters'),
-              learners: request.has('learners') ? idsOf(request.get('learners'), 'learners') : [],
-            }
-          : { voters, learners }),
-        members: request.has('members') ? membersOf(request.get('members'), config) : [],
-        ...(request.has('copies') ? { copies: request.get('copies') as number } : {}),
-        ...(request.has('zones') ? { zones: request.get('zones') as number } : {}),
-      };
-    case 'add': {
-      const id = request.integer('id');
-      const zone = request.has('zone') ? { zone: request.string('zone') } : {};
-      const members = [{ id, peerAddress: request.string('address', MAX_ADDRESS_LENGTH), ...zone }];
-      const asLearner = request.flag('learner');
-      if (asLearner)
-        return { voters, learners: voters.includes(id) ? learners : withId(learners, id), members };
-      return { voters: withId(voters, id), learners: without(learners, id), members };
-    }
-    case 'promote': {
-      const id = request.integer('id');
-      if (!learners.includes(id) && !voters.includes(id)) throw bad(`node ${id} is not a learner`);
-      return { voters: withId(voters, id), learners: without(learners, id) };
-    }
-    case 'remove': {
-      const id = request.integer('id');
-      return { voters: without(voters, id), learners: without(learners, id) };
-    }
-    default:
-      throw new CordwoodError('UNSUPPORTED', `admin: this node does not know ${JSON.stringify(op)}`);
+interface Passed {
+  readonly leader: NodeId;
+  readonly requestId: number;
+  readonly sink: Sink;
+  /**
+   * The frame that ends the request at the leader if its client disconnects; null if the request is carried out anyway.
+   */
+  readonly end: Uint8Array | null;
+}
+
+/**
+ * Passes clients' admin requests on to the leader, and its answers back. Unlike forwarded commands, they may take
+ * minutes, so only the loss of the leader ends the wait. The client has its own deadline.
+ */
+export class AdminRelay {
+  readonly #transport: Transport;
+  readonly #replies: Replies;
+  readonly #passed = new Map<number, Passed>();
+  /** The tokens of each client's requests. */
+  readonly #bySink = new Map<Sink, Set<number>>();
+  readonly #tokens: RequestIds;
+
+  constructor(transport: Transport, replies: Replies, runtime: Runtime) {
+    this.#transport = transport;
+    this.#replies = replies;
+    this.#tokens = new RequestIds(runtime);
   }
-}
 
-function idsOf(value: unknown, what: string): NodeId[] {
-  if (!Array.isArray(value) || value.length > MAX_MEMBERS || !value.every((id) => Number.isSafeInteger(id)))
-    throw bad(`${what} must be a list of node ids`);
-  return value as NodeId[];
-}
+  pass(leader: NodeId, frame: Uint8Array, sink: Sink, end: Uint8Array | null = null): void {
+    const token = this.#tokens.next();
+    const requestId = frameRequestId(frame, 0);
+    if (this.#send(leader, token, frame)) {
+      this.#passed.set(token, { leader, requestId, sink, end });
+      const tokens = this.#bySink.get(sink);
+      if (tokens === undefined) this.#bySink.set(sink, new Set([token]));
+      else tokens.add(token);
+    } else this.#refuse(sink, requestId, Status.noLeader, 'NO_LEADER', 'the leader cannot be reached');
+  }
 
-function membersOf(value: unknown, config: Config): Member[] {
-  if (!Array.isArray(value) || value.length > MAX_MEMBERS) throw bad('members must be a list');
-  return value.map((member: unknown) => {
-    const { id, peerAddress, zone } = (member ?? {}) as Record<string, unknown>;
-    // For a member that stays at its address, the request may name only a zone.
-    const address = peerAddress ?? config.members.find((known) => known.id === id)?.peerAddress;
-    if (!Number.isSafeInteger(id) || typeof address !== 'string')
-      throw bad('members must be a list of {id, peerAddress}');
-    return {
-      id: id as NodeId,
-      peerAddress: address,
-      ...(zone === undefined ? {} : { zone: zone as string }),
-    };
-  });
-}
+  /** Called with the leader's answer: a whole response frame in `bytes[start, end)`. */
+  replied(from: NodeId, token: number, bytes: Uint8Array, start: number, end: number): void {
+    const passed = this.#passed.get(token);
+    if (passed?.leader !== from) return;
+    this.#forget(token, passed.sink);
+    passed.sink.out.bytes(bytes, start, end);
+    this.#replies.touch(passed.sink);
+  }
 
-function withId(ids: readonly NodeId[], id: NodeId): NodeId[] {
-  return ids.includes(id) ? [...ids] : [...ids, id];
-}
+  /** Answers the request that came from `peer` under `token`. */
+  answer(peer: NodeId, token: number, frame: Uint8Array): void {
+    const out = new ByteWriter(frame.length + 64);
+    encodeAdminReply(out, token, frame);
+    this.#transport.send(peer, Lane.data, [out.take()]);
+    this.#transport.flush();
+  }
 
-function without(ids: readonly NodeId[], id: NodeId): NodeId[] {
-  return ids.filter((other) => other !== id);
-}
+  /** Called when the connection to `peer` is lost. It may have carried out the requests that were sent to it. */
+  lost(peer: NodeId): void {
+    for (const [token, { leader, sink, requestId }] of this.#passed) {
+      if (leader !== peer) continue;
+      this.#forget(token, sink);
+      this.#refuse(
+        sink,
+        requestId,
+        Status.unknown,
+        'OUTCOME_UNKNOWN',
+        'the leader was lost before it answered',
+      );
+    }
+  }
 
-/** The error for a request with a wrong value. */
-function bad(message: string): CordwoodError {
-  return new CordwoodError('BAD_OPTION', message);
+  detach(sink: Sink): void {
+    for (const token of this.#bySink.get(sink) ?? []) {
+      const { end, leader } = this.#passed.get(token)!;
+      this.#passed.delete(token);
+      // Nothing waits for the answer to this frame.
+      if (end !== null) this.#send(leader, this.#tokens.next(), end);
+    }
+    this.#bySink.delete(sink);
+  }
+
+  #send(leader: NodeId, token: number, frame: Uint8Array): boolean {
+    const out = new ByteWriter(frame.length + 64);
+    encodeAdmin(out, token, frame);
+    if (!this.#transport.send(leader, Lane.data, [out.take()])) return false;
+    this.#transport.flush();
+    return true;
+  }
+
+  #forget(token: number, sink: Sink): void {
+    this.#passed.delete(token);
+    const tokens = this.#bySink.get(sink);
+    tokens?.delete(token);
+    if (tokens?.size === 0) this.#bySink.delete(sink);
+  }
+
+  #refuse(sink: Sink, requestId: number, status: Status, code: string, message: string): void {
+    encodeErrorResponse(sink.out, requestId, status, code, message);
+    this.#replies.touch(sink);
+  }
 }

@@ -8,8 +8,9 @@ import type { SnapshotOrigin } from '../../log/snapshots/snapshot-format.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
+import { pause, throwIfAborted, yieldToIo } from '../../util/runtime.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
-import { type MergedView, snapshotMeta } from '../merged/merged-files.ts';
+import { snapshotMeta } from '../merged/merged-files.ts';
 import type { Merged } from '../merged/merged.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { type QueryTarget, readBarrier } from '../requests/read-barrier.ts';
@@ -100,7 +101,7 @@ export class Backups {
       // A caller that gave up may never ask for the next piece.
       options.signal?.addEventListener('abort', close);
       const check = (): void => {
-        checkSignal(options.signal);
+        throwIfAborted(options.signal);
         if (!open) throw new CordwoodError('CLOSED', 'the backup is closed');
         if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
       };
@@ -143,7 +144,7 @@ export class Backups {
     const { runtime } = loop;
     const deadlineMs = loop.now + timeoutMs;
     for (;;) {
-      checkSignal(stop);
+      throwIfAborted(stop);
       if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
       try {
         await readBarrier(requests, runtime, { deadlineMs, signal: stop });
@@ -155,9 +156,7 @@ export class Backups {
         const again = CordwoodError.is(error) && (error.code === 'NO_LEADER' || error.code === 'BUSY');
         if (!again || loop.now >= deadlineMs) throw error;
       }
-      await new Promise<void>((resolve) => {
-        runtime.timer(RETRY_MS, resolve);
-      });
+      await pause(runtime, RETRY_MS);
     }
   }
 
@@ -178,9 +177,7 @@ export class Backups {
         check();
       }
       // The view is immutable, so the node can continue meanwhile.
-      await new Promise<void>((resolve) => {
-        runtime.defer(resolve);
-      });
+      await yieldToIo(runtime);
       check();
     }
     for (const rest of encoder.finish().bytes) yield copyOf(rest);
@@ -191,7 +188,7 @@ export class Backups {
     meta: SnapshotMeta,
     origin: SnapshotOrigin,
     view: SnapshotView,
-    merged: MergedView | null,
+    merged: SnapshotView | null,
     check: () => void,
   ): AsyncGenerator<Uint8Array, void, undefined> {
     let start = 0;
@@ -203,11 +200,6 @@ export class Backups {
     yield* this.#bytes(snapshotMeta(1), origin, merged, check);
     yield encodeMergedEnd(start);
   }
-}
-
-function checkSignal(stop: AbortSignal | undefined): void {
-  if (stop?.aborted !== true) return;
-  throw new CordwoodError('ABORTED', 'the call was aborted', { cause: stop.reason });
 }
 
 /** Returns a view of the state. This fails if the machine holds something that it cannot save. */

@@ -1,6 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
+import { pause, throwIfAborted } from '../../util/runtime.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import { waitUntil } from '../loop/wait-until.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
@@ -34,8 +35,7 @@ export async function waitUntilReady(parts: ReadyParts, options: ReadyOptions): 
   const { timeoutMs = 30_000, signal } = options;
   const deadlineMs = loop.now + timeoutMs;
   for (;;) {
-    if (signal?.aborted === true)
-      throw new CordwoodError('ABORTED', 'the call was aborted', { cause: signal.reason });
+    throwIfAborted(signal);
     try {
       await waitUntil(loop, () => hasLeader(parts), { deadlineMs, signal }, '');
       await readBarrier(requests, loop.runtime, { deadlineMs, signal });
@@ -44,9 +44,7 @@ export async function waitUntilReady(parts: ReadyParts, options: ReadyOptions): 
       if (!CordwoodError.is(error) || !AGAIN.has(error.code)) throw error;
       if (loop.now >= deadlineMs) throw notReady(parts, timeoutMs);
     }
-    await new Promise<void>((resolve) => {
-      loop.runtime.timer(RETRY_MS, resolve);
-    });
+    await pause(loop.runtime, RETRY_MS);
   }
 }
 

@@ -4,10 +4,10 @@ import type { PollOutcome } from '../../transport/certificates/polled-files.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { Sink } from '../loop/sink.ts';
 import type { LeaderInfo } from '../members/leader-watch.ts';
-import type { MergedStatus } from '../merged/merged-status.ts';
-import type { Telemetry } from '../telemetry/telemetry.ts';
+import type { MergedStatus } from '../merged/merged.ts';
 import type { Explanation } from '../status/explain.ts';
 import type { NodeMetrics, NodeStatus } from '../status/status.ts';
+import type { Telemetry } from '../telemetry/telemetry.ts';
 import type { Backup, BackupOptions } from './backup.ts';
 
 /**

@@ -1,8 +1,9 @@
 import { isSameAddress } from '../../../protocol/address.ts';
-import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
 import { canElect, isVoter } from '../../core/quorum.ts';
 import type { Member, NodeId } from '../../core/types.ts';
+import { newestOf } from '../peers/introduce.ts';
 
 /** Asks a node who it is, and passes it a request. */
 export type Ask = (address: string, request: IntroduceRequest) => Promise<Introduction>;
@@ -36,7 +37,7 @@ export class NumberClaim {
 
   /** Tries to get a number from the members that have answered. May be called again for the same claim. */
   async attempt(members: readonly Introduction[]): Promise<Claim> {
-    const { config } = members.reduce((best, next) => (next.configIndex > best.configIndex ? next : best));
+    const { config } = newestOf(members);
     this.#wanted ||= 1 + Math.max(...members.map(highestOf));
     const voters = config.members.filter(({ id }) => isVoter(config, id)).sort((a, b) => a.id - b.id);
     const giving = new Set<NodeId>();
@@ -63,14 +64,20 @@ export class NumberClaim {
   }
 
   async #askOne({ id, peerAddress }: Member): Promise<Introduction | string> {
-    try {
-      const answer = await this.#ask(peerAddress, { claim: { id: this.#wanted, ...this.#claimant } });
-      return answer.nodeId === id ? answer : `node ${answer.nodeId} answers at the address of node ${id}`;
-    } catch (error) {
-      if (!CordwoodError.is(error) || error.code === 'ABORTED') throw error;
-      return error.message;
-    }
+    const answer = await answerOrReason(
+      this.#ask(peerAddress, { claim: { id: this.#wanted, ...this.#claimant } }),
+    );
+    if (typeof answer === 'string' || answer.nodeId === id) return answer;
+    return `node ${answer.nodeId} answers at the address of node ${id}`;
   }
+}
+
+/** Resolves to the answer of a node, or to the reason why there is none. */
+export function answerOrReason(asked: Promise<Introduction>): Promise<Introduction | string> {
+  return asked.catch((error: unknown) => {
+    if (!CordwoodError.is(error) || error.code === 'ABORTED') throw error;
+    return error.message;
+  });
 }
 
 function highestOf({ highestId = 0, config }: Introduction): NodeId {

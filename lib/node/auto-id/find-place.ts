@@ -2,6 +2,7 @@ import { isSameAddress } from '../../../protocol/address.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { NodeId } from '../../core/types.ts';
 import { mustBeOneCluster } from '../peers/cluster-list.ts';
+import { isFromMember } from '../peers/introduce.ts';
 
 /** An address of the list, and the answer of the node there, or the reason why it does not answer. */
 export interface Answer {
@@ -41,7 +42,7 @@ export function findPlace(own: OwnPlace, answers: readonly Answer[], isLate: boo
   const silent = answers.flatMap(({ address, said }) =>
     typeof said === 'string' ? [{ address, said }] : [],
   );
-  const members = heard.filter(({ config }) => config.voters.length > 0);
+  const members = heard.filter(isFromMember);
   mustBeOneCluster(members);
   const mayFound = own.place > 0 && heard.every((other) => isBeginning(other, own.clusterId));
   if (mayFound && silent.length === 0) return { kind: 'founder', id: own.place };

@@ -1,11 +1,16 @@
 import { isSameAddress } from '../../../protocol/address.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction, Newcomer } from '../../../protocol/peer/introduction.ts';
 import { isMember, isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
-import type { NodeId } from '../../core/types.ts';
-import { pause, type Runtime } from '../../util/runtime.ts';
-import type { PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
+import type { Config, NodeId } from '../../core/types.ts';
+import type { Finding } from '../../util/finding.ts';
 import type { Logger } from '../../util/logger.ts';
+import { pause, type Runtime } from '../../util/runtime.ts';
+import { shellCommand } from '../../util/text.ts';
+import { joinCommand } from '../options/join-advice.ts';
+import { ASK_TIMEOUT_MS, type Introduce, isFromMember } from '../peers/introduce.ts';
+import type { PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
 
 /** Remembers which numbers were given to new nodes. Survives restarts. */
 export interface NumberMemory {
@@ -15,7 +20,7 @@ export interface NumberMemory {
   give(id: NodeId, incarnation: string): boolean;
 }
 
-export interface NewcomersParts {
+interface NewcomersParts {
   readonly id: NodeId;
   readonly core: Pick<RaftCore, 'config' | 'commitIndex'>;
   readonly registry: Pick<PeerRegistry, 'barred' | 'incarnationOf'>;
@@ -160,4 +165,48 @@ export class Newcomers {
     const met = memory.known.map(([id]) => id);
     return Math.max(memory.highestGiven, ...members.map(({ id }) => id), ...retired, ...met);
   }
+}
+
+interface AnnounceParts {
+  readonly node: Newcomer;
+  /** The first addresses to ask; later, the node also asks the members that they name. */
+  readonly addresses: readonly string[];
+  readonly runtime: Runtime;
+  /** Aborts when the node is being closed. */
+  readonly signal: AbortSignal;
+  /** Whether the node still waits to be added. */
+  isWaiting(): boolean;
+  readonly introduce: Introduce;
+  /** Called after each round, with the members that have answered. */
+  onAnswers(members: readonly Introduction[]): void;
+}
+
+/** Repeatedly announces to the members that this node waits to be added, until it has been. */
+export async function announce(parts: AnnounceParts): Promise<void> {
+  const { node, runtime, signal } = parts;
+  let addresses = new Set(parts.addresses);
+  while (!signal.aborted && parts.isWaiting()) {
+    const asked = await Promise.allSettled(
+      [...addresses].map((address) => parts.introduce(address, ASK_TIMEOUT_MS, signal, { waits: node })),
+    );
+    const answers = asked.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
+    for (const answer of asked)
+      if (answer.status === 'rejected' && !CordwoodError.is(answer.reason)) throw answer.reason;
+    const members = answers.filter(isFromMember);
+    parts.onAnswers(members);
+    const known = members.flatMap(({ config }) => config.members.map(({ peerAddress }) => peerAddress));
+    addresses = new Set([...parts.addresses, ...known].filter((address) => address !== node.peerAddress));
+    await pause(runtime, ANNOUNCE_MS, signal);
+  }
+}
+
+/** Names the nodes that wait to be added, each with the command that adds it. */
+export function aboutNewcomers({ members }: Config, waiting: readonly Newcomer[]): Finding[] {
+  return waiting.map((node) => ({
+    topic: 'members',
+    code: 'WAITS_TO_JOIN',
+    severity: 'info',
+    message: `node ${node.id} waits to be added: ${shellCommand(...joinCommand(node, members))}`,
+    peer: node.id,
+  }));
 }

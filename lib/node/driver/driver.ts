@@ -15,7 +15,6 @@ import { ClientRequests } from '../api/client-requests.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
 import type { ClusterClock } from '../clock/cluster-clock.ts';
 import { WallClocks } from '../clock/wall-clocks.ts';
-import { WallTimer } from '../clock/wall-timer.ts';
 import { AnswerCheck } from '../guards/answer-check.ts';
 import { Health } from '../guards/health.ts';
 import { MemoryGuard } from '../guards/memory-guard.ts';
@@ -41,10 +40,9 @@ import type { MergedFiles } from '../merged/merged-files.ts';
 import { Merged } from '../merged/merged.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
-import { mustKnowFeatures } from '../peers/features.ts';
 import type { Introduce } from '../peers/introduce.ts';
 import { Hibernation, Liveness } from '../peers/liveness.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
+import { mustKnowFeatures, type PeerRegistry } from '../peers/peer-registry.ts';
 import { PeerReports } from '../peers/peer-reports.ts';
 import { Autopilot } from '../replicas/autopilot.ts';
 import { Admission } from '../requests/admission.ts';
@@ -57,11 +55,11 @@ import { Takers } from '../requests/takers.ts';
 import { WaitingQueries } from '../requests/waiting-queries.ts';
 import { Snapshots } from '../snapshots/snapshots.ts';
 import type { Environment, NodeParts, PeerCertificates } from '../start/bootstrap.ts';
-import type { LogNews } from '../start/early-log-events.ts';
+import type { LogNews } from '../start/early-events.ts';
 import { Shutdown } from '../start/shutdown.ts';
 import { NodeView } from '../status/node-view.ts';
 import { Telemetry } from '../telemetry/telemetry.ts';
-import { MachineTimer } from './machine-timer.ts';
+import { MachineTimer, WallTimer } from './machine-timer.ts';
 
 /** What a node has once its data is open, under the names by which its parts ask for it. */
 class Foundation {

@@ -1,3 +1,7 @@
+import { totalmem } from 'node:os';
+import { getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
+import { SlabPool } from '../../bytes/slab-pool.ts';
 import { isMember } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, NodeId } from '../../core/types.ts';
@@ -6,7 +10,6 @@ import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts
 import type { Finding } from '../../util/finding.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';
-import type { HeldMemory, ProcessMemory } from './process-memory.ts';
 
 const MIB = 1 << 20;
 /** What the runtime's figures lack (its code, the log thread, sockets), and requests that are in flight. */
@@ -219,5 +222,68 @@ export class MemoryGuard {
     this.#probe = null;
     // Another snapshot would show the same, and keep data in memory that clients remove meanwhile.
     if (dataBytes > held.heap + held.buffers) this.#probedFill = Infinity;
+  }
+}
+
+/** Memory that the JavaScript runtime has handed out and not yet taken back, in bytes. It includes garbage. */
+interface HeldMemory {
+  readonly heap: number;
+  /** Buffers, shared ones included. The data of this package's machines is here. */
+  readonly buffers: number;
+}
+
+/** The memory of the process in which a node runs. */
+export interface ProcessMemory {
+  /** What the process held before the node read its data. */
+  readonly atStart: HeldMemory;
+  /** The size beyond which the system ends the process: that of its container, or of the host. */
+  limitBytes(): number;
+  /** The size of the heap beyond which the runtime ends the process. */
+  readonly heapLimitBytes: number;
+  held(): HeldMemory;
+  /** Collects all garbage now, so that `held` is what is really in use. */
+  collect(): void;
+}
+
+type Collect = (options?: { type: 'minor' }) => void;
+
+/** The memory of this process. Its resident size would not do: that shrinks late or never when data is removed. */
+export function processMemory(): ProcessMemory {
+  let gc: Collect | undefined;
+  return {
+    atStart: held(),
+    // Without a container, the constraint is 0, undefined or huge, depending on the runtime.
+    limitBytes: () => Math.min(totalmem(), process.constrainedMemory() || Infinity),
+    heapLimitBytes: getHeapStatistics().heap_size_limit || Infinity,
+    held,
+    collect() {
+      SlabPool.settleAll();
+      gc ??= collector();
+      gc();
+      // Another thread frees the buffers, and the next collection waits for it.
+      gc({ type: 'minor' });
+    },
+  };
+}
+
+function held(): HeldMemory {
+  // `external` lacks shared buffers, and `arrayBuffers` lacks large strings that were read from buffers.
+  const { heapUsed, external, arrayBuffers } = process.memoryUsage();
+  return { heap: heapUsed, buffers: Math.max(external, arrayBuffers) };
+}
+
+/** Returns the runtime's garbage collector without leaving it in the program's global scope. */
+function collector(): Collect {
+  const { gc, Bun } = globalThis as { gc?: Collect; Bun?: { gc(now: boolean): void } };
+  if (gc !== undefined) return gc;
+  if (Bun !== undefined) return () => Bun.gc(true);
+  try {
+    setFlagsFromString('--expose-gc');
+    const exposed = runInNewContext('gc') as Collect;
+    setFlagsFromString('--no-expose-gc');
+    return exposed;
+  } catch {
+    // Garbage then counts as data until the runtime collects it by itself.
+    return () => undefined;
   }
 }

@@ -2,9 +2,9 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { ConfigRefusal, ConfigTarget } from '../../core/membership.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, Term } from '../../core/types.ts';
-import { sameIds } from './node-ids.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
-import { waitUntil, type WaitLimits } from '../loop/wait-until.ts';
+import { type WaitLimits, waitUntil } from '../loop/wait-until.ts';
+import { sameIds } from './membership-plan.ts';
 
 /**
  * Proposes `target` in place of the configuration at `expectedIndex`. Resolves when it is committed, whichever node

@@ -1,12 +1,12 @@
 import type { Newcomer } from '../../../protocol/peer/introduction.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
-import type { Index, NodeId } from '../../core/types.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
+import type { Config, Index, NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Liveness } from '../peers/liveness.ts';
-import type { ResolvedOptions } from '../options/options.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
+import type { ResolvedOptions } from '../options/options.ts';
+import type { Liveness } from '../peers/liveness.ts';
+import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { quorumOf, type QuorumView } from './quorum-view.ts';
 
 export interface MemberView {
@@ -47,7 +47,7 @@ export interface MembersView {
   readonly quorum: QuorumView;
 }
 
-export interface MembersViewParts {
+interface MembersViewParts {
   readonly core: RaftCore;
   readonly options: Pick<ResolvedOptions, 'id' | 'clientAddress' | 'features'>;
   readonly transport: Transport;
@@ -90,4 +90,14 @@ export function membersOf(
     features: config.features ?? [],
     quorum: quorumOf(config, { leader: core.leader, isUp: (id) => liveness.canVote(id) }),
   };
+}
+
+/**
+ * Returns a configuration for people and programs. It leaves out the decisions about merged data, which mean nothing to
+ * them.
+ */
+export function shownConfig(config: Config): Config {
+  if (config.decisions === undefined) return config;
+  const { decisions: _, ...shown } = config;
+  return shown;
 }

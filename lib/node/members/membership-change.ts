@@ -1,12 +1,16 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import { canWrite, votesNeeded } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, Index, Member, NodeId } from '../../core/types.ts';
 import { QUORUMS } from '../../machine/features.ts';
+import { namedNodes } from '../../util/text.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import { type WaitLimits, waitUntil } from '../loop/wait-until.ts';
+import type { Introduce } from '../peers/introduce.ts';
 import type { Hibernation, Liveness } from '../peers/liveness.ts';
+import { lacksFeatures, type PeerRegistry } from '../peers/peer-registry.ts';
 import type { PeerReports } from '../peers/peer-reports.ts';
 import type { Activation } from './activation.ts';
 import {
@@ -17,13 +21,15 @@ import {
   mustLead,
   unknownAfter,
 } from './config-change.ts';
-import { aboutMissingVoters } from './explain-quorum.ts';
-import { probeMembers, type ProbeParts } from './member-probe.ts';
-import { configOf, type MembershipPlan, type MembershipTarget, planMembership } from './membership-plan.ts';
-import { namedNodes, sameIds } from './node-ids.ts';
-import { quorumOf } from './quorum-view.ts';
-import { shownConfig } from './shown-config.ts';
-import { canReplace } from './spare-voters.ts';
+import { shownConfig } from './members-view.ts';
+import {
+  configOf,
+  type MembershipPlan,
+  type MembershipTarget,
+  planMembership,
+  sameIds,
+} from './membership-plan.ts';
+import { aboutMissingVoters, canReplace, quorumOf } from './quorum-view.ts';
 
 export interface ChangeOptions {
   /** Work out and check the plan, ask new nodes who they are, but change nothing. */
@@ -322,4 +328,91 @@ function checkRoom(plan: MembershipPlan, config: Config, hasRoom: (id: NodeId) =
     `of the ${plan.voters.length} voters ${quorumOf(next).copies} must have room, and ${disks} nearly full: no ` +
       'write would be taken any more',
   );
+}
+
+const PROBE_TIMEOUT_MS = 3_000;
+
+/** Advice for a node that `member add` does not accept. Its number may be one that other nodes already know. */
+const AS_NEWCOMER = 'start it with --join, an empty directory and a number that was never used';
+
+interface ProbeParts {
+  readonly id: NodeId;
+  readonly clusterId: string;
+  /** Identifies this node's data directory. */
+  readonly incarnation: string;
+  readonly registry: PeerRegistry;
+  readonly introduce: Introduce;
+}
+
+interface ProbeOptions {
+  readonly force?: boolean | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Asks the new and the moved nodes of a plan who they are. Returns the members, completed with the answers. */
+async function probeMembers(
+  parts: ProbeParts,
+  plan: MembershipPlan,
+  options: ProbeOptions,
+): Promise<Member[]> {
+  const incarnations = new Map<NodeId, string>();
+  await Promise.all(
+    plan.probe.map(async (member) => {
+      try {
+        incarnations.set(member.id, await probeOne(parts, member, plan, options.signal));
+      } catch (error) {
+        // A newcomer must identify its directory, so that no other node can use its number afterwards.
+        if (options.force !== true || plan.newcomers.includes(member.id)) throw error;
+        if (!CordwoodError.is(error) || error.code !== 'UNREACHABLE') throw error;
+      }
+    }),
+  );
+  return plan.members.map((member) => {
+    const incarnation = incarnations.get(member.id) ?? member.incarnation ?? incarnationOf(parts, member.id);
+    return incarnation === undefined ? member : { ...member, incarnation };
+  });
+}
+
+/**
+ * Returns the directory of a member that has been there since the cluster began. Newcomers have never met this member.
+ * If it loses its directory, they must be able to distinguish the new one from the one that voted.
+ */
+function incarnationOf({ id: own, registry, incarnation }: ProbeParts, id: NodeId): string | undefined {
+  return id === own ? incarnation : registry.incarnationOf(id);
+}
+
+async function probeOne(
+  parts: ProbeParts,
+  member: Member,
+  plan: MembershipPlan,
+  signal: AbortSignal | undefined,
+): Promise<string> {
+  const { clusterId, registry, introduce } = parts;
+  const where = `at ${member.peerAddress}`;
+  let who: Introduction;
+  try {
+    who = await introduce(member.peerAddress, PROBE_TIMEOUT_MS, signal);
+  } catch (error) {
+    if (!CordwoodError.is(error) || error.code !== 'PROTOCOL_ERROR') throw error;
+    const message = `node ${member.id} needs its peer address; ${error.message}`;
+    throw new CordwoodError('BAD_OPTION', message, { cause: error });
+  }
+  if (who.clusterId !== clusterId) {
+    const message = `the node ${where} belongs to cluster ${who.clusterId}, this is ${clusterId}`;
+    const advice = plan.newcomers.includes(member.id) ? `: ${AS_NEWCOMER}` : '';
+    throw new CordwoodError('WRONG_CLUSTER', message + advice);
+  }
+  if (who.nodeId !== member.id) {
+    throw new CordwoodError('WRONG_NODE', `node ${who.nodeId} answers ${where}, not node ${member.id}`);
+  }
+  const objection = registry.objectionTo(member.id, who.incarnation);
+  if (objection !== null) throw objection;
+  const refusal = lacksFeatures(registry.config, member.id, who.features ?? []);
+  if (refusal !== null) throw new CordwoodError(refusal.code, refusal.message);
+  // The node may have its data from a leader of this cluster that was lost before the node's addition was committed.
+  const isKnown = registry.incarnationOf(member.id) === who.incarnation;
+  if (plan.newcomers.includes(member.id) && !who.empty && !isKnown) {
+    throw new CordwoodError('NOT_EMPTY', `node ${member.id} ${where} has data: ${AS_NEWCOMER}`);
+  }
+  return who.incarnation;
 }

@@ -5,7 +5,7 @@ import { isWellFormed } from '../../../protocol/msgpack/msgpack.ts';
 import { majority } from '../../core/quorum.ts';
 import type { Config, Index, Member, NodeId } from '../../core/types.ts';
 import { checkOptions, required, type Rule, type Rules } from '../../util/check-options.ts';
-import { namedNodes, sameIds } from './node-ids.ts';
+import { namedNodes } from '../../util/text.ts';
 import {
   copiesRule,
   isZone,
@@ -247,4 +247,9 @@ function warningsOf(voters: readonly NodeId[], config: Config): string[] {
     );
   }
   return warnings;
+}
+
+/** Whether both lists hold the same ids, in any order. */
+export function sameIds(a: readonly NodeId[], b: readonly NodeId[]): boolean {
+  return a.length === b.length && a.every((id) => b.includes(id));
 }

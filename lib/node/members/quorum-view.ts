@@ -1,7 +1,17 @@
-import { answersNeeded, majority, votesNeeded } from '../../core/quorum.ts';
+import {
+  answersNeeded,
+  areSafeCopies,
+  canElect,
+  canWrite,
+  majority,
+  votesNeeded,
+  zonesOf,
+} from '../../core/quorum.ts';
+import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
-import { spareText, spareVoters } from './spare-voters.ts';
-import { namedNodes } from './node-ids.ts';
+import type { Finding } from '../../util/finding.ts';
+import { counted, namedNodes } from '../../util/text.ts';
+import type { Liveness } from '../peers/liveness.ts';
 
 /** How many voters in force are needed for each decision. The leader counts as one of them. */
 export interface QuorumView {
@@ -23,10 +33,8 @@ export interface QuorumView {
   readonly text: string;
 }
 
-type Voters = Pick<Config, 'voters' | 'members' | 'copies' | 'zones'>;
-
 /** Which voters work now. */
-export interface VotersNow {
+interface VotersNow {
   readonly isUp: (id: NodeId) => boolean;
   /** The leader; 0 if there is none. */
   readonly leader: NodeId;
@@ -48,8 +56,8 @@ export function quorumOf(config: Voters, now?: VotersNow): QuorumView {
   const mayFail = Math.max(0, spare.any);
   const inZones = zones === 1 ? '' : ` in ${zones} zones`;
   const needs =
-    `a write needs ${many(copies, 'copy', 'copies')}${inZones}, an election ${votes} of ${many(count, 'vote')}, ` +
-    `a read ${many(answers, 'answer')}`;
+    `a write needs ${counted(copies, 'copy', 'copies')}${inZones}, an election ${votes} of ${counted(count, 'vote')}, ` +
+    `a read ${counted(answers, 'answer')}`;
   const missing = now === undefined ? [] : voters.filter((id) => !now.isUp(id));
   const text =
     now === undefined || missing.length === 0
@@ -67,6 +75,159 @@ function whoMayFail(any: number, besidesLeader: number, unread: number): string 
   return unread > any ? `${whichever}; reads go on without ${unread} as long as the leader lives` : whichever;
 }
 
-function many(count: number, one: string, more = `${one}s`): string {
-  return `${count} ${count === 1 ? one : more}`;
+/** How many more voters may fail. If negative, at least that many must come back first. */
+export interface SpareVoters {
+  /** Everything still works if this many fail, even if the leader is among them. */
+  readonly any: number;
+  /** Writes continue if this many fail and the leader is not among them. */
+  readonly besidesLeader: number;
+  /** The number of additional zones that need a working voter before writes work. */
+  readonly missingZones: number;
+}
+
+type Voters = Pick<Config, 'voters' | 'members' | 'copies' | 'zones'> &
+  Partial<Pick<Config, 'outgoing' | 'outgoingCopies'>>;
+
+/**
+ * Counts how many more voters may fail, in the worst case.
+ *
+ * @param isUp whether a voter works now
+ * @param leader null: any voter may lead
+ */
+export function spareVoters(
+  config: Voters,
+  isUp: (id: NodeId) => boolean,
+  leader: NodeId | null = null,
+): SpareVoters {
+  const { voters, copies = majority(voters.length), outgoing = [], outgoingCopies } = config;
+  const up = voters.filter(isUp);
+  const { spare, spareBesidesLeader, missing } = spareInZones(config, up, leader);
+  const any = [up.length - Math.max(copies, votesNeeded(voters.length, copies)), spare - missing];
+  const besidesLeader = [up.length - copies, spareBesidesLeader - missing];
+  // While the voters are being changed, the old ones must also elect and confirm the leader.
+  if (outgoing.length > 0) {
+    const old = outgoing.filter(isUp).length;
+    any.push(old - votesNeeded(outgoing.length, outgoingCopies));
+    besidesLeader.push(old - answersNeeded(outgoing.length, outgoingCopies));
+  }
+  return { any: Math.min(...any), besidesLeader: Math.min(...besidesLeader), missingZones: missing };
+}
+
+/**
+ * Whether `next` can replace `config`: writes work, and a leader can be elected. If no leader could be elected before
+ * either, it is enough that writes work: only such a change helps a cluster whose writes wait for nodes that are gone.
+ */
+export function canReplace(config: Voters, next: Voters, isUp: (id: NodeId) => boolean): boolean {
+  const { any, besidesLeader } = spareVoters(next, isUp);
+  return besidesLeader >= 0 && any >= Math.min(0, spareVoters(config, isUp).any);
+}
+
+interface ZoneSpare {
+  readonly spare: number;
+  readonly spareBesidesLeader: number;
+  readonly missing: number;
+}
+
+/** Counts how many of the voters that are `up` may fail in the worst case before too few zones are left for a write. */
+function spareInZones(
+  { zones = 1, members }: Voters,
+  up: readonly NodeId[],
+  leader: NodeId | null,
+): ZoneSpare {
+  if (zones === 1) return { spare: Infinity, spareBesidesLeader: Infinity, missing: 0 };
+  const found = [...zonesOf(up, members).values()];
+  // In the worst case, the smallest zones fail, and this many must fail completely.
+  const most = found.length - zones + 1;
+  if (most < 1) return { spare: 0, spareBesidesLeader: 0, missing: 1 - most };
+  const spareOf = (ids: readonly (readonly NodeId[])[]): number => {
+    const sizes = ids.map(({ length }) => length).sort((a, b) => a - b);
+    return sizes.slice(0, most).reduce((sum, size) => sum + size, 0) - 1;
+  };
+  const others = found.filter((ids) => leader === null || !ids.includes(leader));
+  return { spare: spareOf(found), spareBesidesLeader: spareOf(others), missing: 0 };
+}
+
+/** Describes how many more voters may fail. @param leader 0 if there is none */
+export function spareText({ any, besidesLeader, missingZones }: SpareVoters, leader: NodeId): string {
+  const others = leader === 0 ? any : besidesLeader;
+  if (others < 0) return `${-any} more must come back${missingZones > 0 ? ', in another zone' : ''}`;
+  if (any < 0) return `the leader may not fail until ${-any} more ${any === -1 ? 'comes' : 'come'} back`;
+  const count = others === 1 ? 'one' : `${others}`;
+  if (any === 0) return others === 0 ? 'none may fail' : `${count} more may fail as long as the leader lives`;
+  const more = `${any === 1 ? 'one' : any} more may fail`;
+  return others > any ? `${more}, or ${count} as long as the leader lives` : more;
+}
+
+const READS_WAIT: Finding = {
+  topic: 'reads',
+  code: 'READS_WAIT',
+  severity: 'problem',
+  message: 'reads wait, too: a new leader learns with its first write what was written before',
+};
+
+/** The parts of a node that know its voters. */
+export interface CountingNode {
+  readonly core: Pick<RaftCore, 'config' | 'leader' | 'role' | 'termCommitted'>;
+  readonly liveness: Pick<Liveness, 'canVote'>;
+}
+
+/** Explains what decisions need now. */
+export function aboutQuorum({ core, liveness }: CountingNode): Finding[] {
+  const { config, leader } = core;
+  if (config.voters.length === 0) return [];
+  const now = { leader, isUp: (id: NodeId): boolean => liveness.canVote(id) };
+  const { text, copies, zones, votes, answers, mayFail } = quorumOf(config, now);
+  const data = { copies, zones, votes, answers, mayFail };
+  return [{ topic: 'members', code: 'QUORUM', severity: 'info', message: text, data }];
+}
+
+/** Explains what the leader cannot do any more, or could not recover from, because voters are missing. */
+export function aboutMissingVoters({ core, liveness }: CountingNode): Finding[] {
+  const { config } = core;
+  if (core.role !== 'leader') return [];
+  const isUp = (id: NodeId): boolean => liveness.canVote(id);
+  const up = config.voters.filter(isUp);
+  const missing = config.voters.filter((id) => !isUp(id));
+  const { copies, votes, zones } = quorumOf(config);
+  if (!canWrite(config, isUp)) {
+    const places = zones === 1 ? '' : ` in ${zones} zones`;
+    const where =
+      zones === 1 ? '' : `, in ${[...zonesOf(up, config.members).keys()].join(', ') || 'no zone'}`;
+    const message =
+      `writes wait: they need ${copies} copies${places}, and only ${namedNodes(up)} can make one${where}` +
+      adviceFor(config, up);
+    const copiesMissing: Finding = {
+      topic: 'writes',
+      code: 'COPIES_UNREACHABLE',
+      severity: 'problem',
+      message,
+      data: { missing },
+    };
+    return core.termCommitted ? [copiesMissing] : [copiesMissing, READS_WAIT];
+  }
+  if (canElect(config, isUp)) return [];
+  const message =
+    `if this leader stops, no node can be elected: that takes ${votes} votes, and only ${namedNodes(up)} can vote` +
+    adviceFor(config, up);
+  return [{ topic: 'leader', code: 'NO_SUCCESSOR', severity: 'warning', message, data: { missing } }];
+}
+
+/** Returns the command that changes the cluster so that the voters that are `up` suffice, if there is one. */
+function adviceFor(config: Config, up: readonly NodeId[]): string {
+  if (config.outgoing.length > 0) return '';
+  const most = majority(config.voters.length);
+  const { copies = most, zones = 1 } = config;
+  // With few copies, an election needs many votes; with a majority of copies, it needs the fewest.
+  const nextCopies = canWrite(config, (id) => up.includes(id)) ? most : Math.min(copies, up.length);
+  const nextZones = Math.min(zones, Math.max(1, zonesOf(up, config.members).size));
+  const next = { ...config, copies: nextCopies, zones: nextZones };
+  if (!areSafeCopies(config.voters.length, nextCopies) || !canReplace(config, next, (id) => up.includes(id)))
+    return '';
+  const options = [
+    ...(nextCopies === copies ? [] : [`--copies ${nextCopies === most ? 'majority' : nextCopies}`]),
+    ...(nextZones === zones ? [] : [`--zones ${nextZones}`]),
+  ];
+  return options.length === 0
+    ? ''
+    : `. To continue without the others: cordwood member set ${options.join(' ')}`;
 }

@@ -1,13 +1,13 @@
 import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { LogEvents, LogStore } from '../../log/log-store.ts';
-import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
-import type { MergedData } from '../../merge/index.ts';
+import type { MergedData, MergedView } from '../../merge/index.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { readAll } from '../snapshots/read-all.ts';
 import { nobody } from '../options/options.ts';
-import { JOURNAL_TERM } from './journal.ts';
+import { writeSnapshot } from '../snapshots/snapshot-files.ts';
+import { type Journal, JOURNAL_TERM } from './journal.ts';
 import type { RememberedKeys } from './remembered-keys.ts';
 
 /** `| "CWMD" | format u32 | noteBytes u32 | notes … | the data … |` */
@@ -30,13 +30,6 @@ export interface MergedState {
 /** Returns the metadata of a snapshot of merged data. It names no members. */
 export function snapshotMeta(index: Index): SnapshotMeta {
   return { index, term: JOURNAL_TERM, config: nobody, configIndex: 0 };
-}
-
-/** The merged data at one moment. */
-export interface MergedView {
-  /** Yields the content of a snapshot. */
-  chunks(): Iterable<Uint8Array>;
-  release(): void;
 }
 
 /** Returns a view of the current merged data, which can keep changing. */
@@ -89,27 +82,98 @@ export async function loadMerged(
   }
 }
 
-/** Reads the newest snapshot. Returns the index up to which it contains the journal. */
-export async function loadNewest(
-  state: MergedState,
-  { snapshots }: LogStore,
-  runtime: Runtime,
-): Promise<Index> {
-  const { latest } = snapshots;
-  if (latest === null) return 0;
-  const reader = await snapshots.open(latest);
-  try {
-    await loadMerged(state, readAll(reader, runtime));
-  } finally {
-    await reader.close();
-  }
-  return latest.meta.index;
-}
-
 async function* rest(reader: ChunkReader): AsyncGenerator<Uint8Array, void, undefined> {
   while (!(await reader.atEnd())) {
     const piece = reader.buffer.subarray(reader.at, reader.end);
     reader.at = reader.end;
     yield piece;
+  }
+}
+
+/** A snapshot replaces the journal when it has grown by this many bytes, or to a multiple of the last snapshot. */
+const MIN_JOURNAL_BYTES: number = 2 << 20;
+const SNAPSHOT_RATIO = 2;
+/**
+ * A snapshot also replaces a journal with more segments than this, because small records that arrive one by one take
+ * far more space than their bytes. The files that become free are overwritten, which is faster than creating new ones.
+ */
+const MAX_SEGMENTS = 2;
+const SEGMENT_BYTES: number = 4 << 20;
+
+interface CompactionParts {
+  readonly store: LogStore;
+  readonly journal: Journal;
+  readonly state: MergedState;
+  readonly runtime: Runtime;
+  /** Called if a snapshot could not be taken. The journal grows until the next one. */
+  failed(error: Error): void;
+}
+
+/** Keeps the journal of merged data short: a snapshot of the current data replaces it. */
+export class JournalCompaction {
+  /** Why the last snapshot could not be taken; null if it was. */
+  failure: Error | null = null;
+  readonly #parts: CompactionParts;
+  /** Bytes that the journal had before it was opened. */
+  #earlierBytes: number;
+  /** `journal.writtenBytes` when the last snapshot was begun. */
+  #coveredBytes = 0;
+  #running: Promise<void> | null = null;
+  #isClosed = false;
+
+  constructor(parts: CompactionParts) {
+    this.#parts = parts;
+    this.#earlierBytes = 0;
+    for (const size of parts.store.recovery.sizes) this.#earlierBytes += size;
+  }
+
+  /** Number of journal bytes that are not in any snapshot. */
+  get pendingBytes(): number {
+    return this.#earlierBytes + this.#parts.journal.writtenBytes - this.#coveredBytes;
+  }
+
+  /** Called when something has reached the disk. */
+  turn(): void {
+    const { journal, store } = this.#parts;
+    const { latest } = store.snapshots;
+    if (this.#running !== null || journal.lastIndex <= (latest?.meta.index ?? 0)) return;
+    const replacedBytes = SNAPSHOT_RATIO * (latest?.sizeBytes ?? 0);
+    const { segments } = store.stats;
+    const isLong = segments > MAX_SEGMENTS && segments * SEGMENT_BYTES >= replacedBytes;
+    if (isLong || this.pendingBytes >= Math.max(MIN_JOURNAL_BYTES, replacedBytes)) void this.take();
+  }
+
+  /**
+   * Takes a snapshot now, unless one is in progress, and drops the entries that it replaces. Resolves when that has
+   * ended.
+   */
+  take(): Promise<void> {
+    if (this.#isClosed) return Promise.resolve();
+    this.#running ??= this.#take().finally(() => {
+      this.#running = null;
+    });
+    return this.#running;
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await this.#running;
+  }
+
+  async #take(): Promise<void> {
+    const { journal, runtime, state, store } = this.#parts;
+    // The snapshot may also contain changes that are written after this. Reading them again has no effect.
+    const index = journal.lastIndex;
+    this.#earlierBytes = 0;
+    this.#coveredBytes = journal.writtenBytes;
+    try {
+      const view = saveMerged(state);
+      // Everything that the view shows must be on the disk before the snapshot is valid.
+      const writing = { runtime, isCancelled: () => this.#isClosed, after: journal.synced() };
+      if (await writeSnapshot(store.snapshots, snapshotMeta(index), view, writing)) store.compact(index);
+      this.failure = null;
+    } catch (error) {
+      if (!this.#isClosed) this.#parts.failed((this.failure = error as Error));
+    }
   }
 }

@@ -11,22 +11,42 @@ import type { Transport } from '../../transport/transport.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
+import { Replies } from '../loop/replies.ts';
+import { type Recipient, recipientOf, type Sink } from '../loop/sink.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import type { WaitLimits } from '../loop/wait-until.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
-import { Replies } from '../loop/replies.ts';
-import { recipientOf, type Recipient, type Sink } from '../loop/sink.ts';
-import type { ResolvedOptions } from '../options/options.ts';
 import type { Activation } from '../members/activation.ts';
-import { AnswersSoon } from './answers-soon.ts';
-import { aboutMerged } from './explain-merged.ts';
-import { LaneProbes } from './lane-probes.ts';
+import type { ResolvedOptions } from '../options/options.ts';
+import type { PeerRegistry } from '../peers/peer-registry.ts';
+import { AnswersSoon } from './held-answers.ts';
 import type { MergedFiles } from './merged-files.ts';
 import { answerWithout, type WriteRefusal } from './merged-requests.ts';
-import type { MergedStanding, MergedStatus } from './merged-status.ts';
+import { LaneProbes } from './merged-sync.ts';
 import { OpenMerged } from './open-merged.ts';
 
-export interface MergedParts {
+/** How the merged data of two nodes compares. */
+export type MergedStanding =
+  /** Both had the same data when they last compared it. */
+  | 'equal'
+  /** They are exchanging missing data, or have not compared it yet. */
+  | 'differs'
+  /** There is no connection. */
+  | 'away'
+  /** The other node has an older version without merged data. */
+  | 'older';
+
+/** The merged data of a node. Sizes in bytes. */
+export interface MergedStatus {
+  /** Why this node accepts no changes now; null if it does. */
+  readonly refusal: string | null;
+  /** Number of counters, sets and maps. */
+  readonly names: number;
+  readonly memoryBytes: number;
+  readonly diskBytes: number;
+  readonly peers: readonly { readonly id: NodeId; readonly standing: MergedStanding }[];
+}
+
+interface MergedParts {
   /** Undefined if this node cannot have merged data. */
   readonly mergedFiles: MergedFiles | undefined;
   readonly options: Pick<ResolvedOptions, 'id' | 'runtime' | 'logger' | 'electionTimeoutMs'>;
@@ -178,7 +198,7 @@ export class Merged {
   }
 
   findings(): readonly Finding[] {
-    return this.#open === null ? [] : aboutMerged(this.#open);
+    return this.#open?.findings() ?? [];
   }
 
   /** Called in each turn: carries out the cluster's decisions. */

@@ -4,23 +4,23 @@ import { decodeMerged } from '../../../protocol/peer/peer-merged.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, MergedDecision, NodeId } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
-import { MergedData, replicaId } from '../../merge/index.ts';
+import { MergedData, type MergedView, replicaId } from '../../merge/index.ts';
 import type { Transport } from '../../transport/transport.ts';
+import type { Finding } from '../../util/finding.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { describeDamage } from '../guards/quarantine.ts';
 import type { Replies } from '../loop/replies.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
-import type { AnswersSoon } from './answers-soon.ts';
-import { JournalCompaction } from './journal-compaction.ts';
+import { readNewest, writeSnapshot } from '../snapshots/snapshot-files.ts';
+import type { AnswersSoon } from './held-answers.ts';
 import { Journal, JOURNAL_TERM, readJournal } from './journal.ts';
-import type { LaneProbes } from './lane-probes.ts';
 import { LastChanges } from './last-changes.ts';
 import { MergedDecisions } from './merged-decisions.ts';
-import { loadNewest, type MergedState, type MergedView, saveMerged, snapshotMeta } from './merged-files.ts';
+import { JournalCompaction, loadMerged, type MergedState, saveMerged, snapshotMeta } from './merged-files.ts';
 import { MergedRequests, type WriteRefusal } from './merged-requests.ts';
-import { MergedSync } from './merged-sync.ts';
+import { type LaneProbes, MergedSync } from './merged-sync.ts';
 import { RememberedKeys } from './remembered-keys.ts';
 
 export interface OpenMergedParts {
@@ -44,7 +44,7 @@ export interface OpenMergedParts {
 }
 
 /** The message about a directory that was copied or restored. */
-export const olderCopy = 'the merged data comes from an older copy of the directory';
+const olderCopy = 'the merged data comes from an older copy of the directory';
 
 /** The merged data of a node that has some: in memory, in its journal, and its exchange with other nodes. */
 export class OpenMerged {
@@ -169,6 +169,29 @@ export class OpenMerged {
     return logBytes + snapshotBytes;
   }
 
+  /** Returns the problems with the merged data since the start of the node. */
+  findings(): Finding[] {
+    const { compaction, damage, differing, isOlderCopy } = this;
+    const findings: Finding[] = [];
+    if (damage !== null) {
+      const message = `a part of the merged data was damaged, and what only this node had of it is lost: ${damage}`;
+      findings.push({ topic: 'disk', code: 'MERGED_DAMAGED', severity: 'warning', message });
+    }
+    if (compaction.failure !== null) {
+      const message = `the journal of the merged data grows, because no snapshot of it could be taken: ${compaction.failure.message}`;
+      findings.push({ topic: 'disk', code: 'SNAPSHOT_FAILED', severity: 'warning', message });
+    }
+    if (isOlderCopy) {
+      const message = `${olderCopy}; the other nodes have sent what was missing`;
+      findings.push({ topic: 'disk', code: 'MERGED_OLDER', severity: 'info', message });
+    }
+    for (const peer of differing) {
+      const message = `merged data differs from that of node ${peer}, although both have seen the same changes`;
+      findings.push({ topic: 'peer', code: 'MERGED_DIFFERS', severity: 'problem', message, peer });
+    }
+    return findings;
+  }
+
   /** Returns a view of the current data, for a backup. */
   save(): MergedView {
     return saveMerged(this.#state);
@@ -216,11 +239,6 @@ export class OpenMerged {
     this.sync.changed();
   }
 
-  /** Resolves when all data of this node is on its disk. */
-  synced(): Promise<void> {
-    return this.#journal.synced();
-  }
-
   /** Called when nothing more reaches the disk: waiting clients learn that the outcome of their requests is unknown. */
   fail(): void {
     this.#journal.abandon(({ answers }) => {
@@ -246,13 +264,6 @@ export class OpenMerged {
   }
 }
 
-interface RecoveryOptions {
-  readonly runtime: Runtime;
-  readonly logger: Logger;
-  /** Whether no other node can have a copy of the data. */
-  readonly isAlone: boolean;
-}
-
 /**
  * Reads the merged data from the disk. If a part of it is damaged, the rest is kept, and other nodes send their copies
  * of the missing part.
@@ -262,7 +273,7 @@ interface RecoveryOptions {
 async function recoverMerged(
   store: LogStore,
   state: MergedState,
-  { runtime, logger, isAlone }: RecoveryOptions,
+  { runtime, logger, isAlone }: OpenMergedParts,
 ): Promise<{ readonly damage: string | null; readonly lastIndex: Index }> {
   const { damage, doubt, lastIndex, prevIndex } = store.recovery;
   if (damage !== null && isAlone) {
@@ -270,7 +281,7 @@ async function recoverMerged(
       'the merged data is damaged and no other node has a copy: cordwood recover keeps what can be read of it';
     throw new CordwoodError('LOG_DAMAGED', `${text}: ${describeDamage(damage)}`);
   }
-  const loaded = await loadNewest(state, store, runtime);
+  const loaded = await readNewest(store.snapshots, runtime, (pieces) => loadMerged(state, pieces));
   for await (const { changes, notes } of readJournal(store, Math.max(loaded, prevIndex) + 1, lastIndex)) {
     state.data.receive(changes, 0, changes.length);
     state.keys.read(notes);
@@ -282,21 +293,20 @@ async function recoverMerged(
     { reason: text },
     'a part of the merged data was damaged: the other nodes send what they have of it',
   );
-  const next = damage === null ? lastIndex : await startAnew(store, state, Math.max(loaded, lastIndex) + 1);
+  const next =
+    damage === null ? lastIndex : await startAnew(store, state, runtime, Math.max(loaded, lastIndex) + 1);
   await store.setQuarantine(null);
   return { damage: text, lastIndex: next };
 }
 
 /** Replaces a damaged journal with a snapshot of the data that could be read. */
-async function startAnew(store: LogStore, state: MergedState, index: Index): Promise<Index> {
-  const view = saveMerged(state);
-  try {
-    const writer = await store.snapshots.create(snapshotMeta(index));
-    for (const chunk of view.chunks()) await writer.write(chunk);
-    await writer.commit();
-  } finally {
-    view.release();
-  }
+async function startAnew(
+  store: LogStore,
+  state: MergedState,
+  runtime: Runtime,
+  index: Index,
+): Promise<Index> {
+  await writeSnapshot(store.snapshots, snapshotMeta(index), saveMerged(state), { runtime });
   store.append({
     ticket: 0,
     hardState: { term: JOURNAL_TERM, vote: 0 },

@@ -1,11 +1,12 @@
 import { createHash } from 'node:crypto';
-import { isSameAddress } from '../../../protocol/address.ts';
+import { formatAddress, isSameAddress, parseAddress } from '../../../protocol/address.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
-import type { Member } from '../../core/types.ts';
+import type { Config, Member } from '../../core/types.ts';
 import type { Identity } from '../../log/directory/identity.ts';
-import type { ResolvedOptions } from '../options/options.ts';
+import type { Recovery } from '../../log/log-store.ts';
 import { shellCommand } from '../../util/text.ts';
+import type { ResolvedOptions } from '../options/options.ts';
 
 type Begun = Pick<ResolvedOptions, 'clusterName' | 'members'>;
 
@@ -40,6 +41,32 @@ export function wouldSplit(members: readonly Member[], listed: readonly Member[]
     members.some(({ peerAddress }) => isSameAddress(peerAddress, one.peerAddress));
   const added = listed.filter((one) => !isKnown(one)).length;
   return listed.length > members.length && 2 * added > listed.length;
+}
+
+/** The entry in which a new cluster activates its features. */
+const FIRST_ACTIVATION = 2;
+
+/**
+ * Whether a node must be started with the list that its cluster began with. The rule: the list counts until the cluster
+ * has stored a configuration, and from then on that configuration does. A list that `wouldSplit` the first members is
+ * never ignored.
+ *
+ * The activation in a new cluster stores a configuration, too, so by that rule no list would ever be checked. So it does
+ * not count if `checksList` is set. That is an option, and not the rule, because programs whose machine has parts rely on
+ * coming back with another free port. A restored cluster has no such entry: its first configuration lies wherever the
+ * backup ended, and no list gives its id.
+ */
+export function isListBinding(identity: Identity, recovery: Recovery, options: ResolvedOptions): boolean {
+  const { configs, damage, doubt, snapshot } = recovery;
+  if (identity.joined === true || options.join !== null) return false;
+  // The present members may be part of the lost data, and then only the other nodes know them.
+  if (damage !== null || doubt !== null) return false;
+  const stored = configs.at(-1) ?? (snapshot && { index: snapshot.configIndex, config: snapshot.config });
+  if (stored === null || stored.index === 0) return true;
+  const { members } = stored.config;
+  const isOfActivation =
+    options.checksList && identity.origin === undefined && stored.index <= FIRST_ACTIVATION;
+  return isSameList(members, identity.members) && (isOfActivation || wouldSplit(members, options.members));
 }
 
 /**
@@ -88,5 +115,36 @@ function adviceOn(old: readonly Member[], { members, clientAddress }: ResolvedOp
   return (
     'to add nodes, start this one with the list as it was and each new one with --join and an empty directory ' +
     `(docs/members.md, “Add or remove a node”), and then run: ${commands.join(' && ')}`
+  );
+}
+
+/**
+ * Says what to do if a node listens elsewhere than the members look for it, because it has moved or its command line
+ * has a mistake. Null if the addresses agree.
+ */
+export function movedAddress(
+  { members, voters, learners }: Config,
+  { id, peerAddress, listenAddress }: Pick<ResolvedOptions, 'id' | 'peerAddress' | 'listenAddress'>,
+): string | null {
+  const known = members.find((member) => member.id === id)?.peerAddress;
+  if (known === undefined || isSameAddress(known, peerAddress) || isSameAddress(known, listenAddress))
+    return null;
+  const { host, port } = parseAddress(listenAddress);
+  // Peers cannot connect to "all addresses", so the host comes from the list.
+  const reached =
+    host === '0.0.0.0' || host === '::' ? formatAddress(parseAddress(peerAddress).host, port) : listenAddress;
+  const rest = learners.length === 0 ? [] : ['--learners', learners.join(',')];
+  const command = shellCommand(
+    'cordwood',
+    'member',
+    'set',
+    '--voters',
+    voters.join(','),
+    ...rest,
+    `${id}=${reached}`,
+  );
+  return (
+    `the members look for this node at ${known}, and it listens at ${listenAddress}: correct its command line, ` +
+    `or give them the new address: ${command}`
   );
 }

@@ -4,7 +4,6 @@ import { isMember } from '../../core/quorum.ts';
 import type { Config, Index, Member, NodeId } from '../../core/types.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { lacksFeatures } from './features.ts';
 import { PeerContacts } from './peer-contacts.ts';
 
 /** Remembers which data directory this node has met under each id. Survives restarts. */
@@ -19,13 +18,13 @@ export interface PeerMemory {
 }
 
 /** The facts that a peer states about itself and on which this node relies. */
-export interface PeerFacts {
+interface PeerFacts {
   readonly leaseMs: number;
   readonly priority: number;
   readonly features: readonly string[];
 }
 
-export interface RegistryOptions {
+interface RegistryOptions {
   readonly id: NodeId;
   readonly memory: PeerMemory;
   readonly logger: Logger;
@@ -46,7 +45,7 @@ export interface RegistryOptions {
 }
 
 /** Why this node must not take part any more. */
-export interface Barred {
+interface Barred {
   readonly code: ErrorCode;
   readonly message: string;
 }
@@ -341,4 +340,28 @@ function removedMessage(id: NodeId): string {
     `node ${id} was removed from the cluster and takes no part any more. Stop it; to use the machine again, start it ` +
     'with an empty directory, a number never used before, and --join'
   );
+}
+
+/** Returns why node `id` must not take part; null if it has all active features. */
+export function lacksFeatures(
+  { features = [] }: Config,
+  id: NodeId,
+  supported: readonly string[],
+): (Refusal & { readonly code: 'INCOMPATIBLE_VERSION' }) | null {
+  const missing = features.filter((feature) => !supported.includes(feature));
+  if (missing.length === 0) return null;
+  const message = `the cluster uses ${missing.join(', ')}, which node ${id} lacks: start node ${id} with the same version as the others`;
+  return { code: 'INCOMPATIBLE_VERSION', message };
+}
+
+/**
+ * Refuses data that this program would apply by other rules than the other replicas do.
+ *
+ * @throws CordwoodError `INCOMPATIBLE_VERSION`
+ */
+export function mustKnowFeatures({ features = [] }: Config, supported: readonly string[]): void {
+  const missing = features.filter((feature) => !supported.includes(feature));
+  if (missing.length === 0) return;
+  const message = `the cluster uses ${missing.join(', ')}, which this program lacks: start the node with the version that the other nodes run`;
+  throw new CordwoodError('INCOMPATIBLE_VERSION', message);
 }

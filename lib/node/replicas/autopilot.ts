@@ -8,13 +8,12 @@ import type { Index, Member, NodeId } from '../../core/types.ts';
 import type { Finding } from '../../util/finding.ts';
 import { pause } from '../../util/runtime.ts';
 import { shellCommand } from '../../util/text.ts';
-import { announce } from '../auto-id/announce.ts';
-import type { Newcomers } from '../auto-id/newcomers.ts';
-import type { Liveness } from '../peers/liveness.ts';
+import { announce, type Newcomers } from '../auto-id/newcomers.ts';
 import type { Membership } from '../members/membership.ts';
 import type { ReplicaPlace } from '../options/node-options.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import type { Introduce } from '../peers/introduce.ts';
+import type { Liveness } from '../peers/liveness.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { type Change, nextChanges, type Replica, type Situation } from './next-changes.ts';
 

@@ -18,14 +18,14 @@ import { chooseNumber, waitForOwn } from '../auto-id/choose-number.ts';
 import { placeOf } from '../auto-id/find-place.ts';
 import { findReplicaAddresses, ownMachine } from '../auto-id/own-address.ts';
 import type { NodeOptions, ReplicaPlace } from '../options/node-options.ts';
-import { openPeerTls } from '../peers/tls/open-peer-tls.ts';
+import { ASK_TIMEOUT_MS, isFromMember } from '../peers/introduce.ts';
+import { openPeerTls } from '../peers/open-peer-tls.ts';
 import { takeOver } from '../start/take-over.ts';
 import { checkReplicaOptions, type ReplicaOptions } from './replica-options.ts';
 import { listeningAt, MAX_PLACE, type Note, Volume, votersOf } from './volume.ts';
 
 const TAKEOVER_MS = 60_000;
 const REPLACE_AFTER_MS = 10_000;
-const ASK_TIMEOUT_MS = 2_000;
 /** A process that is killed lets go of its place, its directory and its port one after the other. */
 const DYING_MS = 2_000;
 
@@ -293,8 +293,7 @@ class PlaceSearch {
     const asking = { timeoutMs: ASK_TIMEOUT_MS, signal: done.signal, tls: secure?.tls, request };
     const ask = async (address: string): Promise<Introduction> => {
       const answer = await askByName(this.#names(), address, asking);
-      if (answer.config.voters.length === 0)
-        throw new CordwoodError('UNREACHABLE', `${address} is not a member`);
+      if (!isFromMember(answer)) throw new CordwoodError('UNREACHABLE', `${address} is not a member`);
       return answer;
     };
     try {

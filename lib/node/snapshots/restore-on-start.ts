@@ -2,8 +2,8 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { LogStore, SnapshotStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { readAll } from './read-all.ts';
 import type { NodeOptions } from '../options/node-options.ts';
+import { readNewest } from './snapshot-files.ts';
 
 /** Gives a starting node the state of its newest snapshot, if possible while its log is still being read. */
 export class RestoreOnStart {
@@ -52,17 +52,13 @@ export class RestoreOnStart {
   }
 
   async #restore(snapshots: SnapshotStore): Promise<void> {
-    const { latest } = snapshots;
-    if (latest === null) return;
+    if (snapshots.latest === null) return;
     this.#touched = true;
-    const reader = await snapshots.open(latest);
-    try {
-      await this.state.restore(this.#watched(readAll(reader, this.#runtime)));
-    } finally {
-      await reader.close();
-    }
-    if (this.state.appliedIndex !== latest.meta.index) {
-      const text = `it is named for index ${latest.meta.index} and holds the state at ${this.state.appliedIndex}`;
+    const index = await readNewest(snapshots, this.#runtime, (pieces) =>
+      this.state.restore(this.#watched(pieces)),
+    );
+    if (this.state.appliedIndex !== index) {
+      const text = `it is named for index ${index} and holds the state at ${this.state.appliedIndex}`;
       throw new CordwoodError('SNAPSHOT_DAMAGED', `snapshot: ${text}`);
     }
   }

@@ -1,9 +1,13 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { ResolvedOptions } from '../options/options.ts';
+import { writeSnapshot } from './snapshot-files.ts';
 
-export interface SnapshotTakerEvents {
+interface SnapshotTakerEvents {
   /** Called when the snapshot is durable and the newest one: the log can be compacted up to it. */
   taken(meta: SnapshotMeta): void;
   failed(error: Error): void;
@@ -22,28 +26,27 @@ export interface SnapshotCounts {
   readonly lastDurationMs: number;
 }
 
-/**
- * Writes snapshots of the machine, one at a time, piece by piece between turns. The view is immutable, so the node
- * continues meanwhile.
- */
+/** Writes snapshots of the machine, one at a time. */
 export class SnapshotTaker {
+  /** Index of the last snapshot taken or tried, so that a failed one is not repeated in every turn. */
+  lastIndex: Index;
+  /** Why the last snapshot failed; null if it succeeded, or if there was none. */
+  failure: Error | null = null;
+  failedInARow = 0;
+  /** How long the last attempt took, and when it ended, whether or not it succeeded. */
+  lastAttemptMs = 0;
+  endedMs: number = -Infinity;
   readonly #state: ReplicatedState;
   readonly #log: LogStore;
   readonly #runtime: Runtime;
   readonly #events: SnapshotTakerEvents;
   #running: Promise<void> | null = null;
   #cancelled = false;
-  /** Index of the last snapshot taken or tried, so that a failed one is not repeated in every turn. */
-  #lastIndex: Index;
   #taken = 0;
   #failed = 0;
   #lastDurationMs = 0;
-  #lastAttemptMs = 0;
-  #endedMs = -Infinity;
-  #failure: Error | null = null;
   /** A large state is reported again when it has doubled, not with each snapshot. */
   #reportFrom = LARGE_STATE_BYTES;
-  #failedInARow = 0;
 
   constructor(
     state: ReplicatedState,
@@ -55,7 +58,7 @@ export class SnapshotTaker {
     this.#state = state;
     this.#log = log;
     this.#runtime = runtime;
-    this.#lastIndex = lastIndex;
+    this.lastIndex = lastIndex;
     this.#events = events;
   }
 
@@ -68,47 +71,22 @@ export class SnapshotTaker {
     return { taken: this.#taken, failed: this.#failed, running, lastDurationMs: this.#lastDurationMs };
   }
 
-  /** Why the last snapshot failed; null if it succeeded, or if there was none. */
-  get failure(): Error | null {
-    return this.#failure;
-  }
-
-  /** How many snapshots have failed since the last successful one. */
-  get failedInARow(): number {
-    return this.#failedInARow;
-  }
-
-  /** How long the last attempt took, whether or not it succeeded. */
-  get lastAttemptMs(): number {
-    return this.#lastAttemptMs;
-  }
-
-  /** When the last attempt ended, on the node's clock. */
-  get endedMs(): number {
-    return this.#endedMs;
-  }
-
-  /** Index of the last snapshot taken or tried. */
-  get lastIndex(): Index {
-    return this.#lastIndex;
-  }
-
   /** Called when a leader's snapshot has replaced one of this node's own. */
   installed(index: Index): void {
-    this.#lastIndex = Math.max(this.#lastIndex, index);
+    this.lastIndex = Math.max(this.lastIndex, index);
   }
 
   /** Takes a snapshot of the state as it is now. `meta.index` must be the index that is applied, and durable. */
   start(meta: SnapshotMeta): void {
     if (this.#running !== null) return;
-    this.#lastIndex = meta.index;
+    this.lastIndex = meta.index;
     const startedMs = this.#runtime.now();
     this.#running = this.#write(meta).then(
       () => {
         this.#running = null;
         this.#taken++;
-        this.#failure = null;
-        this.#failedInARow = 0;
+        this.failure = null;
+        this.failedInARow = 0;
         this.#lastDurationMs = this.#noteEnd(startedMs);
         if (!this.#cancelled) this.#events.taken(meta);
       },
@@ -116,16 +94,16 @@ export class SnapshotTaker {
         this.#running = null;
         this.#noteEnd(startedMs);
         this.#failed++;
-        this.#failure = error as Error;
-        this.#failedInARow++;
+        this.failure = error as Error;
+        this.failedInARow++;
         if (!this.#cancelled) this.#events.failed(error as Error);
       },
     );
   }
 
   #noteEnd(startedMs: number): number {
-    this.#endedMs = this.#runtime.now();
-    return (this.#lastAttemptMs = this.#endedMs - startedMs);
+    this.endedMs = this.#runtime.now();
+    return (this.lastAttemptMs = this.endedMs - startedMs);
   }
 
   /** Cancels a running snapshot and waits for its end. */
@@ -143,26 +121,81 @@ export class SnapshotTaker {
       this.#reportFrom = 2 * bytesAtOnce;
       this.#events.stoodStill(bytesAtOnce, this.#runtime.now() - startedMs);
     }
-    try {
-      const writer = await this.#log.snapshots.create(meta);
-      try {
-        for (const chunk of view.chunks()) {
-          if (this.#cancelled) {
-            await writer.abort();
-            return;
-          }
-          await writer.write(chunk);
-          await new Promise<void>((resolve) => {
-            this.#runtime.defer(resolve);
-          });
-        }
-        await writer.commit();
-      } catch (error) {
-        await writer.abort();
-        throw error;
-      }
-    } finally {
-      view.release();
-    }
+    const isCancelled = (): boolean => this.#cancelled;
+    await writeSnapshot(this.#log.snapshots, meta, view, { runtime: this.#runtime, isCancelled });
+  }
+}
+
+/** Election timeouts between two snapshots. */
+const PAUSE = 5;
+/** Election timeouts before the first snapshot: clients that make room may send several commands. */
+const FIRST = 1;
+/** The most that the pause is multiplied by while snapshots fail. */
+const LONGEST = 8;
+/**
+ * Each snapshot is followed by a pause of this many times its duration, so that snapshots take only a small share of
+ * the disk's time.
+ */
+const SHARE = 20;
+
+/**
+ * Takes snapshots of a node whose disk is nearly full, or was full when a snapshot failed. Clients then remove data to
+ * make room, but the disk has that space back only after the next snapshot, and their few short commands would never make
+ * the log long enough for one.
+ */
+export class LowDiskSnapshots {
+  readonly #taker: SnapshotTaker;
+  readonly #space: Pick<SpaceGuard, 'low'>;
+  readonly #options: Pick<ResolvedOptions, 'electionTimeoutMs' | 'runtime'>;
+  readonly #ask: () => void;
+  #cancel: (() => void) | null = null;
+  /**
+   * How often this class has asked for a snapshot since the last success. Those that failed while the disk was being
+   * filled say nothing about the room that clients have made since.
+   */
+  #asked = 0;
+
+  /** @param ask takes a snapshot as soon as one can be taken */
+  constructor(
+    taker: SnapshotTaker,
+    space: Pick<SpaceGuard, 'low'>,
+    options: Pick<ResolvedOptions, 'electionTimeoutMs' | 'runtime'>,
+    ask: () => void,
+  ) {
+    this.#taker = taker;
+    this.#space = space;
+    this.#options = options;
+    this.#ask = ask;
+  }
+
+  /**
+   * Called in each turn in which no snapshot is due for other reasons. `applied` is the last entry that a snapshot
+   * would contain.
+   */
+  turn(applied: Index): void {
+    if (this.#cancel !== null || !this.#isDue(applied)) return;
+    const { electionTimeoutMs, runtime } = this.#options;
+    const { endedMs, failedInARow, lastAttemptMs } = this.#taker;
+    if (failedInARow === 0) this.#asked = 0;
+    const pauseMs = PAUSE * electionTimeoutMs * Math.min(LONGEST, 2 ** this.#asked);
+    const dueMs = endedMs + Math.max(pauseMs, SHARE * lastAttemptMs);
+    this.#cancel = runtime.timer(Math.max(FIRST * electionTimeoutMs, dueMs - runtime.now()), () => {
+      this.#cancel = null;
+      if (!this.#isDue(applied)) return;
+      this.#asked++;
+      this.#ask();
+    });
+  }
+
+  #isDue(applied: Index): boolean {
+    const { failure, lastIndex } = this.#taker;
+    // Without new commands, the same snapshot would find no room again.
+    return this.#space.low ? applied > lastIndex : CordwoodError.is(failure) && failure.code === 'DISK_FULL';
+  }
+
+  close(): void {
+    this.#cancel?.();
+    // A turn that comes after `close` must not start the timer again.
+    this.#cancel = () => undefined;
   }
 }

@@ -1,10 +1,14 @@
-import { Lane } from '../../../protocol/constants.ts';
-import type { SnapshotAck } from '../../../protocol/peer/peer-transfer.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Lane, SnapshotStatus } from '../../../protocol/constants.ts';
+import {
+  encodeSnapshotBegin,
+  encodeSnapshotChunk,
+  type SnapshotAck,
+} from '../../../protocol/peer/peer-transfer.ts';
 import type { Index, NodeId, Term } from '../../core/types.ts';
-import type { LogStore } from '../../log/log-store.ts';
+import type { LogStore, SnapshotReader } from '../../log/log-store.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { SnapshotSender } from './snapshot-sender.ts';
 
 /** Most transfers at a time. Each of them takes bandwidth from entries that clients are waiting for. */
 const MAX_TRANSFERS = 2;
@@ -119,5 +123,189 @@ export class SnapshotTransfers {
     );
     this.#senders.set(peer, sender);
     void sender.start(this.#log);
+  }
+}
+
+const CHUNK_BYTES = 256 << 10;
+/** Most bytes that are sent and not acknowledged. */
+const WINDOW_BYTES = 4 * CHUNK_BYTES;
+/**
+ * The highest rate of a transfer, because it shares the network, the disks and the event loops with entries that
+ * clients are waiting for.
+ */
+const BYTES_PER_MS = (64 << 20) / 1000;
+/** How far a transfer may be ahead of that rate, because timers are imprecise. */
+const AHEAD_MS = 20;
+
+/**
+ * Sends the newest snapshot to one follower on the bulk lane, a few chunks ahead of its acks. The follower reports how
+ * far it has got, so an interrupted transfer continues where it was.
+ */
+class SnapshotSender {
+  readonly #peer: NodeId;
+  readonly #term: Term;
+  readonly #transport: Transport;
+  readonly #runtime: Runtime;
+  readonly #onEnd: (installed: boolean) => void;
+  #reader: SnapshotReader | null = null;
+  #sent = 0;
+  #acked = 0;
+  #started = false;
+  #answered = false;
+  #pumping = false;
+  #ended = false;
+  /** When all bytes sent so far should have been sent, at the highest rate allowed. */
+  #paidUntilMs = 0;
+  #cancelPause: (() => void) | null = null;
+  /**
+   * When the transfer last made progress. It moves with every ack, and while this node waits for its own disk: a
+   * transfer is given up for lack of progress, never for taking long.
+   */
+  progressMs: number;
+
+  constructor(
+    peer: NodeId,
+    term: Term,
+    transport: Transport,
+    runtime: Runtime,
+    onEnd: (installed: boolean) => void,
+  ) {
+    this.#peer = peer;
+    this.#term = term;
+    this.#transport = transport;
+    this.#runtime = runtime;
+    this.progressMs = runtime.now();
+    this.#onEnd = onEnd;
+  }
+
+  /**
+   * Index of the snapshot that is being sent. Meanwhile, the log must not be compacted past it. 0 until the follower
+   * has answered, so that a follower that is gone does not prevent compaction.
+   */
+  get index(): number {
+    return this.#answered ? (this.#reader?.snapshot.meta.index ?? 0) : 0;
+  }
+
+  /**
+   * Whether the transfer waits for this node's own disk. It may be busy for a long time with a new snapshot of some GB,
+   * which is not the follower's fault.
+   */
+  get awaitsDisk(): boolean {
+    return this.#reader === null || this.#pumping;
+  }
+
+  async start({ snapshots }: LogStore): Promise<void> {
+    const { latest } = snapshots;
+    this.#reader = latest && (await snapshots.open(latest).catch(() => null));
+    if (this.#reader === null) {
+      this.end(false);
+      return;
+    }
+    if (this.#ended) {
+      await this.#reader.close();
+      return;
+    }
+    this.progressMs = this.#runtime.now();
+    this.#begin();
+  }
+
+  acked(ack: SnapshotAck, nowMs: number): void {
+    const reader = this.#reader;
+    if (this.#ended || reader === null) return;
+    const { meta } = reader.snapshot;
+    if (ack.index !== meta.index || ack.term !== meta.term) return;
+    this.progressMs = nowMs;
+    this.#answered = true;
+    if (ack.status === SnapshotStatus.installed) {
+      this.end(true);
+    } else if (ack.status === SnapshotStatus.more) {
+      this.#acked = ack.nextOffset;
+      if (!this.#started) {
+        this.#started = true;
+        this.#sent = ack.nextOffset;
+      }
+      void this.#pump();
+    } else {
+      this.end(false);
+    }
+  }
+
+  /** Called when the lane came up (again). */
+  laneUp(): void {
+    if (!this.#ended && this.#reader !== null) this.#begin();
+  }
+
+  end(installed: boolean): void {
+    if (this.#ended) return;
+    this.#ended = true;
+    this.#cancelPause?.();
+    // It no longer matters whether the file could be closed.
+    this.#reader?.close().catch(() => undefined);
+    this.#onEnd(installed);
+  }
+
+  /** Announces the snapshot. The follower's answer contains the offset at which to start. */
+  #begin(): void {
+    this.#started = false;
+    const { snapshot } = this.#reader!;
+    const out = new ByteWriter(1024);
+    encodeSnapshotBegin(out, {
+      leaderTerm: this.#term,
+      meta: snapshot.meta,
+      sizeBytes: snapshot.sizeBytes,
+      digest: snapshot.digest,
+    });
+    this.#transport.send(this.#peer, Lane.bulk, [out.buffer.subarray(0, out.position)]);
+    this.#transport.flush();
+  }
+
+  #mayGoOn(): boolean {
+    return !this.#ended && this.#started;
+  }
+
+  /** Whether to send nothing for a moment, to keep to the rate. */
+  #pauses(): boolean {
+    if (this.#cancelPause !== null) return true;
+    const aheadMs = this.#paidUntilMs - this.#runtime.now();
+    if (aheadMs <= AHEAD_MS) return false;
+    this.#cancelPause = this.#runtime.timer(aheadMs, () => {
+      this.#cancelPause = null;
+      void this.#pump();
+    });
+    return true;
+  }
+
+  async #pump(): Promise<void> {
+    if (this.#pumping) return;
+    this.#pumping = true;
+    const reader = this.#reader!;
+    const { meta, sizeBytes } = reader.snapshot;
+    try {
+      while (
+        this.#mayGoOn() &&
+        this.#sent < sizeBytes &&
+        this.#sent - this.#acked < WINDOW_BYTES &&
+        !this.#pauses()
+      ) {
+        const offset = this.#sent;
+        const askedMs = this.#runtime.now();
+        const content = await reader.read(offset, CHUNK_BYTES);
+        const nowMs = this.#runtime.now();
+        this.progressMs = Math.min(nowMs, this.progressMs + nowMs - askedMs);
+        // The transfer started again while the disk was read, and has another position now.
+        if (!this.#mayGoOn() || this.#sent !== offset) continue;
+        const out = new ByteWriter(content.length + 64);
+        const chunk = { leaderTerm: this.#term, index: meta.index, term: meta.term, offset };
+        encodeSnapshotChunk(out, chunk, content);
+        if (!this.#transport.send(this.#peer, Lane.bulk, [out.buffer.subarray(0, out.position)])) break;
+        this.#sent = offset + content.length;
+        this.#paidUntilMs = Math.max(this.#paidUntilMs, this.#runtime.now()) + content.length / BYTES_PER_MS;
+        this.#transport.flush();
+      }
+    } catch {
+      this.end(false);
+    } finally {
+      this.#pumping = false;
+    }
   }
 }

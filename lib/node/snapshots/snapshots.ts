@@ -6,10 +6,8 @@ import type { Transport } from '../../transport/transport.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { type InstallParts, installSnapshot } from './install-snapshot.ts';
-import { LowDiskSnapshots } from './low-disk-snapshots.ts';
-import { SnapshotReceiver } from './snapshot-receiver.ts';
-import { type SnapshotCounts, SnapshotTaker } from './snapshot-taker.ts';
+import { type InstallParts, installSnapshot, SnapshotReceiver } from './snapshot-receiver.ts';
+import { LowDiskSnapshots, type SnapshotCounts, SnapshotTaker } from './snapshot-taker.ts';
 import { SnapshotTransfers } from './snapshot-transfers.ts';
 
 const takenChannel = eventChannel('cordwood:snapshot:taken');

@@ -1,27 +1,27 @@
+import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import { isVoter } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
+import { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
 import type { LogEvents, LogStore, Recovery } from '../../log/log-store.ts';
 import { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
+import type { StateMachine } from '../../machine/state-machine.ts';
 import type { CertificateStore } from '../../transport/certificates/certificate-store.ts';
 import type { PeerPolicy, Transport, TransportEvents } from '../../transport/transport.ts';
+import { badOption } from '../../util/check-options.ts';
 import type { Finding } from '../../util/finding.ts';
 import { Newcomers, type NumberMemory } from '../auto-id/newcomers.ts';
 import { ClusterClock } from '../clock/cluster-clock.ts';
-import type { ProcessMemory } from '../guards/process-memory.ts';
+import type { ProcessMemory } from '../guards/memory-guard.ts';
 import { isAlone, newestConfig, quarantineReason } from '../guards/quarantine.ts';
 import { everyStep } from '../loop/every-step.ts';
 import type { MergedFiles } from '../merged/merged-files.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { mustKnowFeatures } from '../peers/features.ts';
+import { movedAddress } from '../peers/cluster-list.ts';
 import type { Introduce } from '../peers/introduce.ts';
-import { type PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
+import { mustKnowFeatures, type PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
 import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
-import { movedAddress } from '../status/moved-address.ts';
-import { claimMachine, releaseMachine } from './machine-claim.ts';
-import { openCore } from './open-core.ts';
 
 /** The part of a `CertificateStore` that a node uses itself. */
 export type PeerCertificates = Pick<CertificateStore, 'current' | 'reload' | 'onReload'>;
@@ -119,13 +119,14 @@ async function assemble(
   const { covered } = log.recovery;
   if (covered !== null)
     resolved.logger.error({ ...covered }, 'removing a damaged part of the log, which a snapshot covers');
-  const known = newestConfig(log.recovery, environment.bootstrap ?? resolved.bootstrap);
+  const bootstrap = environment.bootstrap ?? resolved.bootstrap;
+  const known = newestConfig(log.recovery, bootstrap);
   const alone = isAlone(resolved.id, known, environment.memory);
   const quarantine =
     quarantineReason(log.recovery, alone, resolved.logger) ??
-    (await forgotten(environment.memory, log, resolved.id, environment.bootstrap ?? resolved.bootstrap));
+    (await forgotten(environment.memory, log, resolved.id, bootstrap));
   await restoration.end(log);
-  const core = openCore(resolved, log, environment.bootstrap ?? resolved.bootstrap);
+  const core = openCore(resolved, log, bootstrap);
   mustKnowFeatures(core.config, resolved.features);
   // The last process may have ended before it recorded this.
   environment.useFeatures?.(core.config.features ?? []);
@@ -257,4 +258,81 @@ function introductionOf(
     lastIndex: core.lastIndex,
     features: options.features,
   };
+}
+
+/** Longest delay before the first pre-vote once the leader's process is known to be gone. */
+const LOST_LEADER_DELAY_MS = 8;
+
+/**
+ * Time between two heartbeats of an idle leader, as a share of the election timeout. A node asks for votes when a
+ * heartbeat is later than the rest of that timeout, so a single lost heartbeat often causes this. It does no harm: no
+ * request is waiting then, and voters that still receive heartbeats refuse.
+ */
+const IDLE_HEARTBEAT_SHARE = 0.7;
+
+/** Creates the core of a node with what its log has recovered. */
+function openCore(options: ResolvedOptions, log: LogStore, bootstrap: Config): RaftCore {
+  return new RaftCore(
+    {
+      id: options.id,
+      heartbeatMs: options.heartbeatMs,
+      // Heartbeats are the main cost of an idle cluster, because each of them wakes every node.
+      idleHeartbeatMs: Math.max(options.heartbeatMs, IDLE_HEARTBEAT_SHARE * options.electionTimeoutMs),
+      restMs: options.restMs,
+      electionTimeoutMs: options.electionTimeoutMs,
+      lostLeaderDelayMs: LOST_LEADER_DELAY_MS,
+      maxMessageBytes: options.maxBatchBytes,
+      maxInflightMessages: 64,
+      maxInflightBytes: 16 << 20,
+      emptyEntryBytes: RECORD_HEADER_BYTES,
+      leases: options.leaseReads,
+      seed: options.runtime.random(),
+    },
+    {
+      ...usable(log.recovery),
+      bootstrap,
+      nowMs: options.runtime.now(),
+    },
+  );
+}
+
+/**
+ * Returns the usable part of a recovery. For a damaged log, that is only the snapshot: its content is committed, and
+ * verified from end to end.
+ */
+function usable(recovery: Recovery): Recovery {
+  if (recovery.damage === null) return recovery;
+  const { index = 0, term = 0 } = recovery.snapshot ?? {};
+  return {
+    ...recovery,
+    prevIndex: index,
+    prevTerm: term,
+    lastIndex: index,
+    termRuns: [],
+    sizes: [],
+    configs: [],
+  };
+}
+
+const claimed = new WeakSet<StateMachine>();
+
+/**
+ * Prevents a machine from being used by two nodes, or by one node twice. It would mix the states of both, and log
+ * entries that are in no snapshot would be applied to a state that already contains them.
+ *
+ * @throws CordwoodError `BAD_OPTION`
+ */
+export function claimMachine(machine: StateMachine): void {
+  if (claimed.has(machine)) {
+    throw badOption(
+      'machine',
+      'holds the state of another node, or of an earlier start: make a new one for each start',
+    );
+  }
+  claimed.add(machine);
+}
+
+/** Frees a machine after a start that failed before the machine received any data. */
+function releaseMachine(machine: StateMachine): void {
+  claimed.delete(machine);
 }

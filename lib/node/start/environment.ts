@@ -1,26 +1,22 @@
-import { processMemory } from '../guards/process-memory.ts';
-import type { Recovery } from '../../log/log-store.ts';
-import type { LogEvents } from '../../log/log-store.ts';
-import { DataDirectory } from '../../log/directory/data-directory.ts';
-import { hasMergedStore } from '../../log/engine/open-log-files.ts';
+import { DataDirectory, identityIn } from '../../log/directory/data-directory.ts';
 import { NodeDisk } from '../../log/disk/node-disk.ts';
+import { hasMergedStore } from '../../log/engine/open-log-files.ts';
+import type { LogEvents } from '../../log/log-store.ts';
 import { openLogStore, openMergedStore } from '../../log/thread/thread-log-store.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
-import { identityIn } from '../../log/directory/data-directory.ts';
 import { askByName } from '../../transport/ask-introduction.ts';
 import type { Finding } from '../../util/finding.ts';
-import { aboutOpenPeerPort } from '../status/explain-open-ports.ts';
-import type { Environment } from './bootstrap.ts';
-import type { Introduce } from '../peers/introduce.ts';
-import { checkList, clusterIdOf, isSameList, wouldSplit } from '../peers/cluster-list.ts';
-import { connectPeers } from './connect-peers.ts';
-import { type OpenPeerTls, openPeerTls } from '../peers/tls/open-peer-tls.ts';
-import { takeOver } from './take-over.ts';
-import { joinCluster } from './join-cluster.ts';
-import { bootstrapOf, nobody, type ResolvedOptions } from '../options/options.ts';
+import { processMemory } from '../guards/memory-guard.ts';
 import type { NodeOptions } from '../options/node-options.ts';
-
-const TELL_MS = 2_000;
+import { bootstrapOf, nobody, type ResolvedOptions } from '../options/options.ts';
+import { checkList, clusterIdOf, isListBinding } from '../peers/cluster-list.ts';
+import { ASK_TIMEOUT_MS, type Introduce } from '../peers/introduce.ts';
+import { openPeerTls, type OpenPeerTls } from '../peers/open-peer-tls.ts';
+import { aboutOpenPeerPort } from '../peers/security-findings.ts';
+import type { Environment } from './bootstrap.ts';
+import { connectPeers } from './connect-peers.ts';
+import { joinCluster } from './join-cluster.ts';
+import { takeOver } from './take-over.ts';
 
 /** Opens the environment of a real node: files in `options.dataDir`, and peers over TCP. */
 export async function openSystemEnvironment(
@@ -58,7 +54,7 @@ async function openFiles(
     tellPredecessor: async () => {
       const succeeds = identityIn(options.dataDir)?.incarnation;
       if (succeeds !== undefined)
-        await introduce(resolved.peerAddress, TELL_MS, closing.signal, { succeeds });
+        await introduce(resolved.peerAddress, ASK_TIMEOUT_MS, closing.signal, { succeeds });
     },
   };
   const wanted = {
@@ -85,7 +81,8 @@ async function openFiles(
       onProgress: options.onProgress,
     });
     try {
-      if (isWhole(log.recovery)) checkCluster(directory, resolved, storedConfig(log.recovery));
+      if (!directory.isNew && isListBinding(identity, log.recovery, resolved))
+        checkList(directory.path, identity, resolved);
     } catch (error) {
       // Close the log, because its thread would keep the process alive.
       await log.close();
@@ -135,44 +132,4 @@ async function openFiles(
     await directory.close();
     throw error;
   }
-}
-
-type StoredConfig = Recovery['configs'][number];
-
-/** The entry in which a new cluster activates its features. */
-const FIRST_ACTIVATION = 2;
-
-/**
- * Checks the list in the options. As long as the members are those with which the cluster began, another list is a
- * mistake in the directory or in the list. Once the members have changed, the list of the command line is outdated, and
- * the configuration on disk is used.
- *
- * A configuration on disk does not mean that the members have changed: activating a feature stores one, too.
- */
-function checkCluster(
-  { identity, isNew, path }: DataDirectory,
-  options: ResolvedOptions,
-  stored: StoredConfig | null,
-): void {
-  if (isNew || identity.joined === true || options.join !== null) return;
-  const { index = 0, config: { members } = identity } = stored ?? {};
-  // A restored cluster has its first configuration wherever the backup ended, and an id that no list gives.
-  const isStrict = options.checksList && identity.origin === undefined;
-  const isAsBegun = index <= (isStrict ? FIRST_ACTIVATION : 0);
-  if (isSameList(members, identity.members) && (isAsBegun || wouldSplit(members, options.members)))
-    checkList(path, identity, options);
-}
-
-/**
- * Whether nothing is damaged. Otherwise the current members may be part of the lost data, and only the other nodes know
- * them.
- */
-function isWhole({ damage, doubt }: Recovery): boolean {
-  return damage === null && doubt === null;
-}
-
-/** The last configuration on disk; null if there is none. */
-function storedConfig({ configs, snapshot }: Recovery): StoredConfig | null {
-  if (snapshot === null || snapshot.configIndex === 0) return configs.at(-1) ?? null;
-  return configs.at(-1) ?? { index: snapshot.configIndex, config: snapshot.config };
 }

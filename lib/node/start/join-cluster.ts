@@ -1,12 +1,12 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { Member } from '../../core/types.ts';
-import type { Introduce } from '../peers/introduce.ts';
-import { mustKnowFeatures } from '../peers/features.ts';
-import { mustBeOneCluster } from '../peers/cluster-list.ts';
+import { pause, throwIfAborted } from '../../util/runtime.ts';
 import type { ResolvedOptions } from '../options/options.ts';
+import { mustBeOneCluster } from '../peers/cluster-list.ts';
+import { ASK_TIMEOUT_MS, type Introduce, isFromMember, newestOf } from '../peers/introduce.ts';
+import { mustKnowFeatures } from '../peers/peer-registry.ts';
 
-const ASK_TIMEOUT_MS = 2_000;
 const PAUSE_MS = 250;
 
 /**
@@ -29,12 +29,10 @@ export async function joinCluster(
     if (members.length > 0) return settle(options, members);
     if (runtime.now() >= deadlineMs)
       throw new CordwoodError('UNREACHABLE', `no member of the cluster answers: ${problems}`);
-    if (signal?.aborted === true) {
-      throw new CordwoodError('ABORTED', 'joining was given up', { cause: signal.reason });
-    }
+    throwIfAborted(signal, 'joining was given up');
     if (problems !== told) logger.info({}, `waiting for a member of the cluster to answer: ${problems}`);
     told = problems;
-    await new Promise<void>((resolve) => runtime.timer(PAUSE_MS, resolve));
+    await pause(runtime, PAUSE_MS);
   }
 }
 
@@ -49,13 +47,12 @@ async function askAll(
   const answers = asked.flatMap((a) => (a.status === 'fulfilled' ? [a.value] : []));
   const failures = asked.flatMap((a) => (a.status === 'rejected' ? [(a.reason as Error).message] : []));
   // Nodes that wait to be added themselves cannot answer for the cluster.
-  const [members, waiting] = [answers.filter(isMember), answers.filter((answer) => !isMember(answer))];
+  const [members, waiting] = [
+    answers.filter(isFromMember),
+    answers.filter((answer) => !isFromMember(answer)),
+  ];
   const idle = waiting.map(({ nodeId }) => `node ${nodeId} waits to be added itself`);
   return { members, problems: [...failures, ...idle].join('; ') };
-}
-
-function isMember({ config }: Introduction): boolean {
-  return config.voters.length > 0;
 }
 
 function settle(
@@ -64,8 +61,7 @@ function settle(
 ): { clusterId: string; members: readonly Member[] } {
   const { id, logger } = options;
   mustBeOneCluster(members);
-  const newest = members.reduce((best, next) => (next.configIndex > best.configIndex ? next : best));
-  const { config, clusterId } = newest;
+  const { config, clusterId } = newestOf(members);
   if (config.retired?.includes(id) === true) {
     const message = `node ${id} was removed from this cluster once: take a number that was never used`;
     throw new CordwoodError('ID_RETIRED', message);

@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Logger } from '../../util/logger.ts';
-import { pause, systemRuntime } from '../../util/runtime.ts';
+import { pause, systemRuntime, throwIfAborted } from '../../util/runtime.ts';
 
 export interface Takeover {
   /** How long to wait; 0: not at all. */
@@ -36,7 +36,6 @@ export async function takeOver<T>(takeover: Takeover, open: () => Promise<T>): P
       }
     }
     await pause(systemRuntime, RETRY_MS);
-    if (signal?.aborted === true)
-      throw new CordwoodError('ABORTED', 'the start was given up', { cause: signal.reason });
+    throwIfAborted(signal, 'the start was given up');
   }
 }

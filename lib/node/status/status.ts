@@ -3,7 +3,7 @@ import type { Config, Index, NodeId, Role, Term } from '../../core/types.ts';
 import type { ClockOffsets } from '../clock/wall-clocks.ts';
 import type { MemoryStatus } from '../guards/memory-guard.ts';
 import type { LatencyCounts } from '../loop/latency.ts';
-import type { MergedStatus } from '../merged/merged-status.ts';
+import type { MergedStatus } from '../merged/merged.ts';
 import type { SnapshotCounts } from '../snapshots/snapshot-taker.ts';
 
 export interface PeerStatus {

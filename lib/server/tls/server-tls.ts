@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { isLoopback } from '../../../protocol/address.ts';
 import { checkOptions, filledText, type Rule, type Rules } from '../../util/check-options.ts';
-import { warnOfOldTls } from '../../node/peers/tls/old-tls.ts';
+import { warnOfOldTls } from '../../node/peers/security-findings.ts';
 import { type CertificateOptions, CertificateStore } from '../../transport/certificates/certificate-store.ts';
 import { certificateNames } from '../../transport/certificates/certificate-names.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';

@@ -4,7 +4,7 @@ import { Random } from '../../core/random.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { givenOf } from '../../util/check-options.ts';
-import { claimMachine } from '../../node/start/machine-claim.ts';
+import { claimMachine } from '../../node/start/bootstrap.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
 import { CheckedMachine, type AppliedLog } from './checked-machine.ts';
 import { SafetyViolation } from '../checks/core-checker.ts';

@@ -3,8 +3,7 @@ import type { Config } from '../../../lib/core/types.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
-import { aboutNewcomers } from '../../../lib/node/auto-id/explain-newcomers.ts';
-import { ANNOUNCE_MS, Newcomers } from '../../../lib/node/auto-id/newcomers.ts';
+import { aboutNewcomers, ANNOUNCE_MS, Newcomers } from '../../../lib/node/auto-id/newcomers.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 
 const members = [1, 2, 3].map((id) => ({ id, peerAddress: `10.0.0.${id}:1` }));

@@ -3,7 +3,7 @@ import { Client } from '../../../lib/client/client.ts';
 import { builtInMachine } from '../../../lib/machine/built-in.ts';
 import { defineMachine, StackMachine } from '../../../lib/machine/index.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
-import { processMemory, type ProcessMemory } from '../../../lib/node/guards/process-memory.ts';
+import { processMemory, type ProcessMemory } from '../../../lib/node/guards/memory-guard.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';

@@ -1,10 +1,6 @@
 import t from 'tap';
 import type { Config } from '../../../lib/core/types.ts';
-import {
-  aboutMissingVoters,
-  aboutQuorum,
-  type CountingNode,
-} from '../../../lib/node/members/explain-quorum.ts';
+import { aboutMissingVoters, aboutQuorum, type CountingNode } from '../../../lib/node/members/quorum-view.ts';
 
 /** Node 1 leads five voters, which are in the zones a, b, c, a and b. */
 function nodeOf(

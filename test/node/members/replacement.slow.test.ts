@@ -4,7 +4,7 @@ import {
   replacementTarget,
   type Candidates,
   type Replacement,
-} from '../../../lib/node/members/replacement.ts';
+} from '../../../lib/node/members/membership.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import type { MembershipTarget } from '../../../lib/node/members/membership-plan.ts';
 

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { areSafeCopies, canElect, canRead, canWrite, majority, zonesOf } from '../../../lib/core/quorum.ts';
 import type { Config, NodeId } from '../../../lib/core/types.ts';
-import { spareVoters } from '../../../lib/node/members/spare-voters.ts';
+import { spareVoters } from '../../../lib/node/members/quorum-view.ts';
 
 const MOST_VOTERS = 5;
 const ZONES = [undefined, 'a', 'b', 'c'];

@@ -1,6 +1,5 @@
 import t from 'tap';
-import { LowDiskSnapshots } from '../../../lib/node/snapshots/low-disk-snapshots.ts';
-import type { SnapshotTaker } from '../../../lib/node/snapshots/snapshot-taker.ts';
+import { LowDiskSnapshots, type SnapshotTaker } from '../../../lib/node/snapshots/snapshot-taker.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 

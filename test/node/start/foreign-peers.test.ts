@@ -1,5 +1,5 @@
 import t from 'tap';
-import { compareClusters, ForeignPeers } from '../../../lib/node/start/foreign-peers.ts';
+import { compareClusters, ForeignPeers } from '../../../lib/node/start/connect-peers.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 

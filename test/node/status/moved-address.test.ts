@@ -1,6 +1,6 @@
 import t from 'tap';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
-import { movedAddress } from '../../../lib/node/status/moved-address.ts';
+import { movedAddress } from '../../../lib/node/peers/cluster-list.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
 
 t.test('the advice for a moved node contains the complete command', async (t) => {

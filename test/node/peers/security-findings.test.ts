@@ -1,15 +1,20 @@
 import t from 'tap';
-import { aboutClientName, aboutNodeName } from '../../../../lib/node/peers/tls/explain-certificate-name.ts';
-import { aboutCertificates, logDaily } from '../../../../lib/node/peers/tls/explain-certificates.ts';
-import { aboutOpenClientPort, aboutOpenPeerPort } from '../../../../lib/node/status/explain-open-ports.ts';
-import type { Finding } from '../../../../lib/util/finding.ts';
-import { oldTlsText } from '../../../../lib/node/peers/tls/old-tls.ts';
-import { createAuthority, type KeyPair } from '../../../../lib/transport/certificates/issue-certificate.ts';
+import {
+  aboutClientName,
+  aboutNodeName,
+  aboutCertificates,
+  logDaily,
+  aboutOpenClientPort,
+  aboutOpenPeerPort,
+  oldTlsText,
+} from '../../../lib/node/peers/security-findings.ts';
+import type { Finding } from '../../../lib/util/finding.ts';
+import { createAuthority, type KeyPair } from '../../../lib/transport/certificates/issue-certificate.ts';
 import {
   type Certificates,
   readCertificates,
-} from '../../../../lib/transport/certificates/read-certificates.ts';
-import { authority, nodeCertificate } from '../../../transport/certificates/support/certificate-files.ts';
+} from '../../../lib/transport/certificates/read-certificates.ts';
+import { authority, nodeCertificate } from '../../transport/certificates/support/certificate-files.ts';
 
 const DAY_MS = 86_400_000;
 const START = Date.UTC(2030, 0, 1);

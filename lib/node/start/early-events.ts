@@ -1,5 +1,9 @@
-import type { LogDamage, LogEvents, UnsyncedNames } from '../../log/log-store.ts';
+import type { Lane } from '../../../protocol/constants.ts';
+import type { NodeId } from '../../core/types.ts';
 import type { DiskSpace } from '../../log/disk/disk.ts';
+import type { LogDamage, LogEvents, UnsyncedNames } from '../../log/log-store.ts';
+import type { TransportEvents } from '../../transport/transport.ts';
+import type { Logger } from '../../util/logger.ts';
 
 /** The log's reports while a node runs. */
 export type LogNews = Required<
@@ -51,5 +55,52 @@ export class EarlyLogEvents implements LogNews {
   readonly onUnsynced = (where: UnsyncedNames): void => {
     if (this.#listener === null) this.#unsynced = where;
     else this.#listener.onUnsynced(where);
+  };
+}
+
+/**
+ * Reports what happens on the connections with peers. The transport needs this object before there is a node that could
+ * take a frame. No event is lost, because the transport learns only afterwards which peers to connect to.
+ */
+export class EarlyPeerEvents implements TransportEvents {
+  readonly #logger: Logger;
+  #listener: Required<TransportEvents> | null = null;
+
+  constructor(logger: Logger) {
+    this.#logger = logger;
+  }
+
+  /** Reports all further events to `listener`. */
+  open(listener: Required<TransportEvents>): void {
+    this.#listener = listener;
+  }
+
+  readonly onFrame = (peer: NodeId, lane: Lane, bytes: Uint8Array, start: number, end: number): void => {
+    this.#listener?.onFrame(peer, lane, bytes, start, end);
+  };
+
+  readonly onRedialled = (peer: NodeId, lane: Lane): void => {
+    this.#listener?.onRedialled(peer, lane);
+  };
+
+  readonly onUp = (peer: NodeId, lane: Lane): void => {
+    this.#listener?.onUp(peer, lane);
+  };
+
+  readonly onDown = (peer: NodeId, lane: Lane): void => {
+    this.#listener?.onDown(peer, lane);
+  };
+
+  readonly onRefused = (peer: NodeId): void => {
+    this.#listener?.onRefused(peer);
+  };
+
+  readonly onRejected = (peer: NodeId, code: string, message: string): void => {
+    this.#logger.warn({ peer, code }, message);
+    this.#listener?.onRejected(peer, code, message);
+  };
+
+  readonly onTurnedAway = (peer: NodeId, code: string, message: string): void => {
+    this.#listener?.onTurnedAway(peer, code, message);
   };
 }

@@ -1,11 +1,15 @@
-import { CertificateStore } from '../../../transport/certificates/certificate-store.ts';
-import { PeerTls } from '../../../transport/tls/peer-tls.ts';
-import { aboutNodeName } from './explain-certificate-name.ts';
-import { aboutCertificates, logDaily } from './explain-certificates.ts';
-import type { Finding } from '../../../util/finding.ts';
-import type { NodeTlsOptions } from '../../options/node-options.ts';
-import { aboutOldTls, warnOfOldTls } from './old-tls.ts';
-import type { ResolvedOptions } from '../../options/options.ts';
+import { CertificateStore } from '../../transport/certificates/certificate-store.ts';
+import { PeerTls } from '../../transport/tls/peer-tls.ts';
+import type { Finding } from '../../util/finding.ts';
+import type { NodeTlsOptions } from '../options/node-options.ts';
+import type { ResolvedOptions } from '../options/options.ts';
+import {
+  aboutCertificates,
+  aboutNodeName,
+  aboutOldTls,
+  logDaily,
+  warnOfOldTls,
+} from './security-findings.ts';
 
 export interface OpenPeerTls {
   readonly tls: PeerTls;

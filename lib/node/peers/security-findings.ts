@@ -1,0 +1,203 @@
+import { clearInterval, setInterval } from 'node:timers';
+import { formatAddress, isLoopback, parseAddress } from '../../../protocol/address.ts';
+import type { CertificateStore } from '../../transport/certificates/certificate-store.ts';
+import {
+  type Certificates,
+  dateFault,
+  type Expiry,
+  timeText,
+} from '../../transport/certificates/read-certificates.ts';
+import { isFor } from '../../transport/tls/peer-tls.ts';
+import type { Finding } from '../../util/finding.ts';
+import type { Logger } from '../../util/logger.ts';
+import { shellCommand } from '../../util/text.ts';
+
+const DAY_MS = 86_400_000;
+/** An overdue certificate is a warning, and a problem for this last part of the time until it ends: 7 of 30 days. */
+const PROBLEM_SHARE = 7 / 30;
+
+/** The part of a certificate store that findings are based on. */
+type ExplainedCertificates = Pick<CertificateStore, 'current' | 'filesFault'>;
+
+/** Reports certificates that end soon, and files that cannot be used. */
+export function aboutCertificates(
+  port: 'peer' | 'client',
+  { current, filesFault }: ExplainedCertificates,
+  now: number = Date.now(),
+): Finding[] {
+  const topic = port === 'peer' ? 'node' : 'clients';
+  const whose = port === 'peer' ? 'for other nodes' : 'for clients';
+  const findings: Finding[] = [];
+  if (filesFault !== null)
+    findings.push({
+      topic,
+      code: 'CERT_FILES',
+      severity: 'warning',
+      message: `the certificate ${whose} stays as it was: ${filesFault}`,
+      data: { port },
+    });
+  for (const message of current.warnings)
+    findings.push({ topic, code: 'SETUP', severity: 'warning', message, data: { port } });
+  if (now < current.validFrom)
+    findings.push({
+      topic,
+      code: 'CERT_EXPIRES',
+      severity: 'problem',
+      message: `the certificate ${whose} (${current.origin}) ${dateFault(current, now)}`,
+      data: { port, validFrom: timeText(current.validFrom) },
+    });
+  for (const expiry of current.expiries) {
+    const { name, isAuthority, overdueAt, validTo } = expiry;
+    if (now <= overdueAt) continue;
+    const daysLeft = Math.floor((validTo - now) / DAY_MS);
+    const isUrgent = validTo - now < PROBLEM_SHARE * (validTo - overdueAt);
+    const what = isAuthority ? `the authority ${name}, which is trusted` : `the certificate`;
+    findings.push({
+      topic,
+      code: 'CERT_EXPIRES',
+      severity: expiry.isNeeded && isUrgent ? 'problem' : 'warning',
+      message: `${what} ${whose}${isAuthority ? ',' : ` (${name})`} ${endText(expiry, daysLeft, now)}`,
+      data: { port, certificate: name, validTo: timeText(validTo), daysLeft },
+    });
+  }
+  return findings;
+}
+
+function endText({ isAuthority, isNeeded, validTo }: Expiry, daysLeft: number, now: number): string {
+  const isOver = now >= validTo;
+  const left = daysLeft === 0 ? 'in less than a day' : `in ${daysLeft} day${daysLeft === 1 ? '' : 's'}`;
+  const when = isOver
+    ? `expired on ${timeText(validTo)}, and this machine's clock says ${timeText(now)}`
+    : `expires on ${timeText(validTo)}, ${left}`;
+  if (!isAuthority) return `${when}: renew it (cordwood cert renew)`;
+  if (isOver && !isNeeded) return `${when}: remove it from ca.crt`;
+  return `${when}: add a new authority to ca.crt on all nodes, then issue new certificates from it`;
+}
+
+/**
+ * Logs findings now and once a day, for people who read the log but never ask a node for its state. The returned
+ * function stops this.
+ */
+export function logDaily(
+  findings: () => readonly Finding[],
+  log: (level: keyof Pick<Logger, 'info' | 'warn'>, finding: Finding) => void,
+  everyMs: number = DAY_MS,
+): () => void {
+  const tell = (): void => {
+    for (const finding of findings()) log(finding.severity === 'info' ? 'info' : 'warn', finding);
+  };
+  tell();
+  const timer = setInterval(tell, everyMs).unref();
+  return () => clearInterval(timer);
+}
+
+type Named = Pick<Certificates, 'leaf' | 'names' | 'origin'>;
+
+/** Reports a certificate that the other nodes do not accept from node `id`, or that lacks the address that they use. */
+export function aboutNodeName({ leaf, names, origin }: Named, id: number, peerAddress: string): Finding[] {
+  const { host } = parseAddress(peerAddress);
+  const remedy = newCertificate(names.hosts, id, host);
+  if (names.nodeId !== null && names.nodeId !== id) {
+    const text = `${origin} is the certificate of node ${names.nodeId}, and this is node ${id}: the other nodes refuse it`;
+    return [misfit('peer', 'warning', `${text}. Give each node its own, or make one: ${remedy}`, host)];
+  }
+  if (isFor(leaf, host)) return [];
+  const text = `${origin} does not name ${host}, where the other nodes reach this one`;
+  return names.nodeId === id
+    ? [misfit('peer', 'info', `${text}; they accept it for its node number. To add it: ${remedy}`, host)]
+    : [misfit('peer', 'warning', `${text}: they refuse it. Make one that does: ${remedy}`, host)];
+}
+
+/** Reports a certificate that does not name the address at which clients are told to reach node `id`. */
+export function aboutClientName(
+  { leaf, names, origin }: Named,
+  id: number,
+  clientAddress: string,
+): Finding[] {
+  // A program that embeds the node need not set its client address.
+  if (clientAddress === '') return [];
+  const { host } = parseAddress(clientAddress);
+  if (isFor(leaf, host, true)) return [];
+  const known = names.hosts.join(', ') || 'no address';
+  const message =
+    `${origin} does not name ${host}, where clients are told to reach this node, but ${known}: many of them refuse ` +
+    `it. Set --client-address to a name in it, or make one that fits: ${newCertificate(names.hosts, id, host)}`;
+  return [misfit('client', 'warning', message, host)];
+}
+
+function misfit(
+  port: 'peer' | 'client',
+  severity: Finding['severity'],
+  message: string,
+  host: string,
+): Finding {
+  const topic = port === 'peer' ? 'node' : 'clients';
+  return { topic, code: 'CERT_NAME', severity, message, data: { port, host } };
+}
+
+/** Returns the command for a certificate that also names `host`. The command itself adds the loopback addresses. */
+function newCertificate(hosts: readonly string[], id: number, host: string): string {
+  const others = hosts.filter((known) => !isLoopback(known) && !known.includes('*'));
+  return shellCommand('cordwood', 'cert', 'node', 'DIR', id, ...new Set([...others, host]));
+}
+
+/** The first release of each line of Node.js that checks the host names of certificates correctly. */
+const REPAIRED: Readonly<Record<number, number>> = { 22: 23, 24: 17 };
+const NEWEST_REPAIRED = 24;
+
+let hasWarned = false;
+
+/** Returns why TLS is not as safe as it should be in this version of Node.js; null if it is. */
+export function oldTlsText(version: string): string | null {
+  const [major = 0, minor = 0] = version.replace(/^v/, '').split('.').map(Number);
+  if (major > NEWEST_REPAIRED || minor >= (REPAIRED[major] ?? Infinity)) return null;
+  return `Node.js ${version} lacks security updates for TLS: run this node with 22.23, 24.17 or later`;
+}
+
+/** That text as a finding. It is only information, because such a node is no less available. */
+export function aboutOldTls(): Finding[] {
+  const message = oldTlsText(process.version);
+  return message === null ? [] : [{ topic: 'node', code: 'SETUP', severity: 'info', message }];
+}
+
+/** Logs that text, once in a process: all its nodes and servers have the same Node.js. */
+export function warnOfOldTls(logger: Pick<Logger, 'warn'>): void {
+  const text = oldTlsText(process.version);
+  if (text === null || hasWarned) return;
+  hasWarned = true;
+  logger.warn({}, text);
+}
+
+/** The address on which a port listens. */
+export interface ListeningPort {
+  readonly host: string;
+  readonly port: number;
+}
+
+/** Reports a port for other nodes that has no TLS and can be reached from other machines. */
+export function aboutOpenPeerPort({ host, port }: ListeningPort): Finding[] {
+  if (isLoopback(host)) return [];
+  const text =
+    'is open to the network without TLS: anyone who can reach it can pose as a node. Allow only the other nodes there, or ' +
+    'start all nodes with --certs (cordwood cert new)';
+  return [openPort('node', `the port for other nodes, ${formatAddress(host, port)}, ${text}`, 'peer')];
+}
+
+/** Reports a client port that lacks TLS or identities and can be reached from other machines. */
+export function aboutOpenClientPort(
+  { host, port }: ListeningPort,
+  { hasTls, hasAuth }: { readonly hasTls: boolean; readonly hasAuth: boolean },
+): Finding[] {
+  if (isLoopback(host) || (hasTls && hasAuth)) return [];
+  const where = `the client port, ${formatAddress(host, port)}, is open to the network without`;
+  if (hasAuth) return [openPort('clients', `${where} TLS: others on the way can read the data. Add --certs`)];
+  const missing = hasTls ? 'logins' : 'logins and TLS';
+  const remedy = hasTls ? 'Add --auth' : 'Add --auth and --certs';
+  const text = `${where} ${missing}: anyone who can reach this port can read and change all data. ${remedy}`;
+  return [openPort('clients', text)];
+}
+
+/** An update of Cordwood must not change whether a node counts as healthy, so this finding only informs. */
+function openPort(topic: Finding['topic'], message: string, port: 'peer' | 'client' = 'client'): Finding {
+  return { topic, code: 'OPEN_TO_NETWORK', severity: 'info', message, data: { port } };
+}

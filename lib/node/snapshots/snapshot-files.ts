@@ -1,0 +1,85 @@
+import type { Index, SnapshotMeta } from '../../core/types.ts';
+import type { SnapshotReader, SnapshotStore } from '../../log/log-store.ts';
+import type { SnapshotView } from '../../machine/state-machine.ts';
+import { type Runtime, yieldToIo } from '../../util/runtime.ts';
+
+/** Small, because a machine works on a whole piece at once. */
+const READ_BYTES = 1 << 18;
+
+/**
+ * Yields the content of a snapshot, piece by piece, and lets the node do other work after each. It is not enough to
+ * await the next piece: it has often arrived already, and as long as there are messages of the log thread, the event
+ * loop processes nothing else.
+ */
+export async function* readAll(reader: SnapshotReader, runtime: Runtime): AsyncGenerator<Uint8Array> {
+  const { sizeBytes } = reader.snapshot;
+  let next = reader.read(0, READ_BYTES);
+  for (let offset = 0; offset < sizeBytes;) {
+    const piece = await next;
+    offset += piece.length;
+    // Read ahead while the caller works on this piece. If the caller fails, nothing awaits the piece that was read
+    // ahead.
+    next = reader.read(offset, READ_BYTES);
+    next.catch(() => undefined);
+    yield piece;
+    await yieldToIo(runtime);
+  }
+}
+
+/** Passes the content of the newest snapshot to `restore`. Resolves to its index; to 0 if there is none. */
+export async function readNewest(
+  snapshots: SnapshotStore,
+  runtime: Runtime,
+  restore: (pieces: AsyncIterable<Uint8Array>) => Promise<void>,
+): Promise<Index> {
+  const { latest } = snapshots;
+  if (latest === null) return 0;
+  const reader = await snapshots.open(latest);
+  try {
+    await restore(readAll(reader, runtime));
+  } finally {
+    await reader.close();
+  }
+  return latest.meta.index;
+}
+
+interface Writing {
+  readonly runtime: Runtime;
+  /** Asked before each piece. */
+  readonly isCancelled?: () => boolean;
+  /** The snapshot becomes valid only after this has resolved. */
+  readonly after?: Promise<void>;
+}
+
+/**
+ * Writes `view` as a snapshot, and releases it. The view is immutable, so the node continues between the pieces.
+ * Resolves to false if the snapshot was cancelled.
+ */
+export async function writeSnapshot(
+  snapshots: SnapshotStore,
+  meta: SnapshotMeta,
+  view: SnapshotView,
+  { runtime, isCancelled, after }: Writing,
+): Promise<boolean> {
+  try {
+    const writer = await snapshots.create(meta);
+    try {
+      for (const chunk of view.chunks()) {
+        if (isCancelled?.() === true) {
+          await writer.abort();
+          return false;
+        }
+        await writer.write(chunk);
+        await yieldToIo(runtime);
+      }
+      await after;
+      await writer.commit();
+      return true;
+    } catch (error) {
+      await writer.abort();
+      throw error;
+    }
+  } finally {
+    view.release();
+  }
+}
