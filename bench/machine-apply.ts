@@ -10,9 +10,8 @@ import { Kind } from '../protocol/constants.ts';
 import { LockOp } from '../protocol/machines/locks.ts';
 import { StackOp } from '../protocol/machines/stacks.ts';
 import { writeValue } from '../protocol/msgpack/msgpack.ts';
-import { combine } from '../lib/machine/combined/combine.ts';
+import { builtInMachine } from '../lib/machine/built-in.ts';
 import { REVISIONS, TIMERS } from '../lib/machine/features.ts';
-import { LockPart } from '../lib/machine/locks/lock-part.ts';
 import type { ReplyRun } from '../lib/machine/sessions/response-frame.ts';
 import { ReplicatedState } from '../lib/machine/sessions/replicated-state.ts';
 import { StackMachine } from '../lib/machine/stacks/stack-machine.ts';
@@ -20,6 +19,9 @@ import { StackMachine } from '../lib/machine/stacks/stack-machine.ts';
 const BATCH = 500;
 const OUTSTANDING = 1000;
 const VALUE_BYTES = 64;
+/** Times and the numbers of sessions are as large as real ones: V8 keeps such numbers on the heap, unlike small ones. */
+const NOW_MS = Date.UTC(2030, 0, 1);
+const SESSION = NOW_MS;
 
 interface Result {
   readonly name: string;
@@ -83,28 +85,20 @@ function run(
     const runs: ReplyRun[] = leader ? [{ end: batch.position, out }] : [];
     out.clear();
     const before = process.hrtime.bigint();
-    state.applyBatch(batch.buffer, 0, batch.position, { index: ++index, timeMs: 1 }, runs);
+    state.applyBatch(batch.buffer, 0, batch.position, { index: ++index, timeMs: NOW_MS }, runs);
     spentNs.push(Number(process.hrtime.bigint() - before));
   }
   spentNs.sort((a, b) => a - b);
   return spentNs[Math.floor(spentNs.length / 10)]! / BATCH;
 }
 
+/** Returns the state of a new cluster of `cordwood start`, with all parts active and the session `SESSION` open. */
 function fresh(): ReplicatedState {
-  const state = new ReplicatedState(new StackMachine());
+  const machine = builtInMachine();
+  const state = new ReplicatedState(machine);
+  state.applyConfig({ index: 1, timeMs: NOW_MS }, [REVISIONS, TIMERS, ...machine.features!]);
   const frame = openFrame();
-  state.applyBatch(frame, 0, frame.length, { index: 1, timeMs: 1 }, []);
-  return state;
-}
-
-/** Returns a server's machine in which the part for locks is active. */
-function freshWithLocks(): ReplicatedState {
-  const state = new ReplicatedState(
-    combine({ name: 'stack', base: new StackMachine(), parts: [new LockPart()] }),
-  );
-  state.applyConfig({ index: 1, timeMs: 1 }, [REVISIONS, TIMERS, 'lock']);
-  const frame = openFrame();
-  state.applyBatch(frame, 0, frame.length, { index: 2, timeMs: 1 }, []);
+  state.applyBatch(frame, 0, frame.length, { index: 2, timeMs: NOW_MS }, []);
   return state;
 }
 
@@ -161,25 +155,25 @@ const { made: wide, bytes: stackBytes } = memoryOf(() => {
 report('memory for a stack with one item of 32 bytes', stackBytes / wide.stackCount, 'bytes');
 
 for (let pass = 0; pass < 3; pass++) {
-  run(fresh(), 1, pushes, 200_000, true);
-  run(fresh(), 1, pushes, 200_000, false);
+  run(fresh(), SESSION, pushes, 200_000, true);
+  run(fresh(), SESSION, pushes, 200_000, false);
 }
-report('push, leader', run(fresh(), 1, pushes, 1_000_000, true), 'ns');
-report('push, follower', run(fresh(), 1, pushes, 1_000_000, false), 'ns');
+report('push, leader', run(fresh(), SESSION, pushes, 1_000_000, true), 'ns');
+report('push, follower', run(fresh(), SESSION, pushes, 1_000_000, false), 'ns');
 report('push without session, leader', run(fresh(), 0, pushes, 1_000_000, true), 'ns');
-report('push over 10,000 stacks, leader', run(fresh(), 1, many, 1_000_000, true), 'ns');
+report('push over 10,000 stacks, leader', run(fresh(), SESSION, many, 1_000_000, true), 'ns');
 
 const both = fresh();
-run(both, 1, pushes, 1_000_000, false);
+run(both, SESSION, pushes, 1_000_000, false);
 const emptied = new ByteWriter(64);
 emptied.bytes(openFrame());
-both.applyBatch(emptied.buffer, 0, emptied.position, { index: both.appliedIndex + 1, timeMs: 1 }, []);
-report('pop, leader', run(both, 2, pops, 1_000_000, true), 'ns');
+both.applyBatch(emptied.buffer, 0, emptied.position, { index: both.appliedIndex + 1, timeMs: NOW_MS }, []);
+report('pop, leader', run(both, SESSION + 1, pops, 1_000_000, true), 'ns');
 
 for (const clients of [250, 10_000]) {
   const bodies = lockBodies(clients);
-  run(freshWithLocks(), 1, bodies, 200_000, true);
-  const ns = run(freshWithLocks(), 1, bodies, 1_000_000, true);
+  run(fresh(), SESSION, bodies, 200_000, true);
+  const ns = run(fresh(), SESSION, bodies, 1_000_000, true);
   report(`lock acquired and released, ${clients} at a time, leader`, 2 * ns, 'ns');
 }
 
@@ -204,7 +198,7 @@ report('reading it', performance.now() - reading, 'ms');
 report('longest step of reading it', longest, 'ms');
 report('its size', snapshotBytes / 2 ** 20, 'MiB');
 const restoring = performance.now();
-const copy = new ReplicatedState(new StackMachine());
+const copy = new ReplicatedState(builtInMachine());
 await copy.restore(
   (async function* () {
     yield* chunks;
