@@ -1,6 +1,5 @@
 import { BullPart } from './bullmq/bull-part.ts';
-import { combine } from './combined/combine.ts';
-import type { MachinePart } from './combined/machine-part.ts';
+import { combine, type MachinePart } from './combined/combine.ts';
 import { CounterPart } from './counters/counter-part.ts';
 import { LockPart } from './locks/lock-part.ts';
 import { MapPart } from './maps/map-part.ts';

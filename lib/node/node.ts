@@ -13,7 +13,7 @@ import type { Requests } from './api/requests.ts';
 import { Driver } from './driver/driver.ts';
 import { PeerEvents } from './driver/peer-events.ts';
 import { Turn } from './driver/turn.ts';
-import type { Sink } from './loop/sink.ts';
+import type { Sink } from './loop/replies.ts';
 import type { ActivationOptions, ActivationResult } from './members/activation.ts';
 import type { LeaderInfo } from './members/leader-watch.ts';
 import type { MembersView } from './members/members-view.ts';

@@ -51,7 +51,7 @@ export type { CallOptions } from '../client/options.ts';
 export { combine } from '../machine/combined/combine.ts';
 export type { CombineOptions } from '../machine/combined/combine.ts';
 export type { TypedCalls, TypedMachine } from '../machine/defined/machine-types.ts';
-export type { MachinePart } from '../machine/combined/machine-part.ts';
+export type { MachinePart } from '../machine/combined/combine.ts';
 export type {
   ApplyMeta,
   Calendar,

@@ -1,7 +1,7 @@
 import { Counters } from '../../protocol/machines/counters.ts';
 import { Locks } from '../../protocol/machines/locks.ts';
 import { Queues } from '../../protocol/machines/queues.ts';
-import type { MachineRoutes } from './http/machine-routes.ts';
+import type { MachineRoutes } from './http/http-routes.ts';
 import { operationRoutes } from './http/operation-routes.ts';
 import { mapRoutes } from './maps/map-routes.ts';
 import { stackRoutes } from './stacks/stack-routes.ts';

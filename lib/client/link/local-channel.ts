@@ -2,7 +2,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeErrorResponse, encodeLeader, encodeWelcome } from '../../../protocol/client/client-codec.ts';
 import { RequestReader } from '../../../protocol/client/request-reader.ts';
 import { Limits, PROTOCOL_VERSION } from '../../../protocol/constants.ts';
-import type { Sink } from '../../node/loop/sink.ts';
+import type { Sink } from '../../node/loop/replies.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import { machineNameOf } from '../calls/machine-name.ts';
 import { type Channel, type ChannelEvents, HIGH_WATER_BYTES } from './channel.ts';

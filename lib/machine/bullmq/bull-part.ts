@@ -1,4 +1,4 @@
-import type { MachinePart } from '../combined/machine-part.ts';
+import type { MachinePart } from '../combined/combine.ts';
 import type { CollectionDefinition } from '../defined/collection-machine.ts';
 import { CollectionPart } from '../combined/define-part.ts';
 import { collection } from '../defined/define-machine.ts';

@@ -3,19 +3,40 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { arrayLength, headerBytes, readUint, writeText } from '../../bytes/msgpack-in-place.ts';
 import { RELEASE_2 } from '../features.ts';
-import { askMachine, type NamedCall } from '../state-machine.ts';
-import type {
-  ApplyMeta,
-  Calendar,
-  ChangeMeta,
-  SnapshotView,
-  StateMachine,
-  Stock,
-  TickMeta,
+import {
+  type ApplyMeta,
+  askMachine,
+  type Calendar,
+  type ChangeMeta,
+  type NamedCall,
+  type SnapshotView,
+  type StateMachine,
+  type Stock,
+  type TickMeta,
 } from '../state-machine.ts';
 import type { TypedMachine } from '../defined/machine-types.ts';
 import { CombinedSnapshot, COMBINED_VERSION, readSections, unknownVersion } from './combined-snapshot.ts';
-import type { MachinePart } from './machine-part.ts';
+
+/**
+ * One of several machines in one log, see `combine`. A part is a state machine whose commands and queries are msgpack
+ * arrays `[op, …]`, and that gets only those whose op is in its range. Its methods are called only after it has been
+ * activated, so revisions and timers are always available.
+ */
+export interface MachinePart extends Omit<StateMachine, 'apply' | 'query'> {
+  /**
+   * Identifies the part in snapshots, and is the name of the feature that all members must have. At most 32 characters;
+   * must never change.
+   */
+  readonly name: string;
+  /** The first and the last op of this part. The meaning of an op must never change. */
+  readonly ops: readonly [first: number, last: number];
+
+  /** See `StateMachine.apply`. */
+  apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number;
+
+  /** See `StateMachine.query`. `meta` contains the revision and the time of the queried state. */
+  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number;
+}
 
 /** Highest op number: ops are looked up in a table. */
 const MAX_OP = 1023;

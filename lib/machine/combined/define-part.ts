@@ -17,7 +17,7 @@ import type {
   TypedCalls,
 } from '../defined/machine-types.ts';
 import { RELEASE_2 } from '../features.ts';
-import type { MachinePart } from './machine-part.ts';
+import type { MachinePart } from './combine.ts';
 
 /** The definition of a part, for `definePart`. */
 export interface PartDefinition<

@@ -13,7 +13,7 @@ import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { writeArrayHeader, writeUint } from '../../bytes/msgpack-in-place.ts';
 import { CommandReader } from '../../bytes/command-reader.ts';
-import type { MachinePart } from '../combined/machine-part.ts';
+import type { MachinePart } from '../combined/combine.ts';
 import { RELEASE_2 } from '../features.ts';
 import { listNames } from '../shared/list-names.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';

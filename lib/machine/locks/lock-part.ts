@@ -19,7 +19,7 @@ import {
 import { CommandReader, limitOf } from '../../bytes/command-reader.ts';
 import { writeList, writePage } from '../../bytes/msgpack-in-place.ts';
 import type { KeyedCursor } from '../../bytes/keyed/keyed-cursor.ts';
-import type { MachinePart } from '../combined/machine-part.ts';
+import type { MachinePart } from '../combined/combine.ts';
 import { RELEASE_2 } from '../features.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
 import { listNames } from '../shared/list-names.ts';

@@ -22,7 +22,7 @@ import {
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
 import { CommandReader, type Slot } from '../../bytes/command-reader.ts';
-import type { MachinePart } from '../combined/machine-part.ts';
+import type { MachinePart } from '../combined/combine.ts';
 import type { LockHolders } from '../locks/lock-part.ts';
 import { RELEASE_2 } from '../features.ts';
 import { listNames } from '../shared/list-names.ts';

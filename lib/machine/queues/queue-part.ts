@@ -1,7 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { JOB_STATES, QUEUE_OPS, QueueOp } from '../../../protocol/machines/queues.ts';
-import type { MachinePart } from '../combined/machine-part.ts';
+import type { MachinePart } from '../combined/combine.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { arrayLength, headerBytes, readUint, writeText } from '../../bytes/msgpack-in-place.ts';
 import { RELEASE_2 } from '../features.ts';

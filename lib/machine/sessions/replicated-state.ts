@@ -4,12 +4,17 @@ import { writeNil } from '../../bytes/msgpack-in-place.ts';
 import { LastView } from '../../bytes/short-copy.ts';
 import { hashSnapshot } from '../shared/snapshot-stream.ts';
 import type { ApplyMeta, ChangeMeta, SnapshotView, StateMachine, Stock } from '../state-machine.ts';
-import { answerQuery } from './answer-query.ts';
+import {
+  answerQuery,
+  answerRest,
+  finishResponse,
+  fold,
+  type ReplyRun,
+  writeTooLarge,
+} from './response-frame.ts';
 import { CommandRunner } from './command-runner.ts';
-import { MachineChanges } from './machine-changes.ts';
-import { answerRest, finishResponse, fold, type ReplyRun, writeTooLarge } from './response-frame.ts';
-import { defaultSessionLimits, type SessionLimits } from './session-limits.ts';
-import { StateFailure } from './state-failure.ts';
+import { MachineChanges, StateFailure } from './machine-changes.ts';
+import { defaultSessionLimits, type SessionLimits } from './session-table.ts';
 import { readState, StateSnapshot } from './state-snapshot.ts';
 
 /** An allowance for the objects of a session, or of an idempotency key. */

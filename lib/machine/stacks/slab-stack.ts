@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { Tracked } from '../shared/live-views.ts';
-import type { Named } from './name-bytes.ts';
+import type { Named } from './stack-names.ts';
 import { copyWords, LastView } from '../../bytes/short-copy.ts';
 import { MAX_SLAB_BYTES, type Slab, type SlabPool } from '../../bytes/slab-pool.ts';
 import { Limits } from '../../../protocol/constants.ts';

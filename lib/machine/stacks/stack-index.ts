@@ -1,5 +1,5 @@
 import { LastView } from '../../bytes/short-copy.ts';
-import type { NameBytes } from './name-bytes.ts';
+import type { NameBytes } from './stack-names.ts';
 import type { SlabStack } from './slab-stack.ts';
 import { randomFillSync } from 'node:crypto';
 import { MAX_STACK_NAME_BYTES } from '../../../protocol/machines/stacks.ts';

@@ -1,6 +1,5 @@
 import { type Items, type LiveView, LiveViews } from '../shared/live-views.ts';
-import { NameBytes } from './name-bytes.ts';
-import { NameOrder } from './name-order.ts';
+import { NameBytes, NameOrder } from './stack-names.ts';
 import { SlabPool } from '../../bytes/slab-pool.ts';
 import { SlabStack, type StackCapture } from './slab-stack.ts';
 import { StackIndex } from './stack-index.ts';

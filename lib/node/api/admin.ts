@@ -13,8 +13,8 @@ import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { Replies } from '../loop/replies.ts';
-import { recipientOf, type Sink } from '../loop/sink.ts';
-import { RequestIds } from '../requests/request-ids.ts';
+import { recipientOf, type Sink } from '../loop/replies.ts';
+import { RequestIds } from '../requests/forwarder.ts';
 import { adminOpOf, adminOps, type AdminParts } from './admin-ops.ts';
 
 /**

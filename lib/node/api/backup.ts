@@ -13,7 +13,7 @@ import type { TurnLoop } from '../loop/turn-loop.ts';
 import { snapshotMeta } from '../merged/merged-files.ts';
 import type { Merged } from '../merged/merged.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { type QueryTarget, readBarrier } from '../requests/read-barrier.ts';
+import { type QueryTarget, readBarrier } from '../requests/catch-up.ts';
 
 export interface BackupOptions {
   /**

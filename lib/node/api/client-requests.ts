@@ -4,14 +4,12 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Hibernation } from '../peers/liveness.ts';
 import type { GiveWay } from '../loop/give-way.ts';
-import type { Replies } from '../loop/replies.ts';
-import { dismiss, type Sink } from '../loop/sink.ts';
+import { dismiss, type Replies, type Sink } from '../loop/replies.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
 import type { Merged } from '../merged/merged.ts';
 import { type Admission, IN_QUARANTINE } from '../requests/admission.ts';
 import type { PendingReads } from '../requests/pending-reads.ts';
-import type { ReadLevels } from '../requests/read-levels.ts';
-import type { WaitingQueries } from '../requests/waiting-queries.ts';
+import type { ReadLevels, WaitingQueries } from '../requests/read-levels.ts';
 import type { NodeView } from '../status/node-view.ts';
 import type { Admin } from './admin.ts';
 

@@ -3,9 +3,9 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
 import { pause, throwIfAborted } from '../../util/runtime.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
-import { waitUntil } from '../loop/wait-until.ts';
+import { waitUntil } from '../loop/turn-loop.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
-import { type QueryTarget, readBarrier } from '../requests/read-barrier.ts';
+import { type QueryTarget, readBarrier } from '../requests/catch-up.ts';
 import type { NodeView } from '../status/node-view.ts';
 
 export interface ReadyOptions {

@@ -2,7 +2,7 @@ import type { NodeId } from '../../core/types.ts';
 import type { NamedCall } from '../../machine/state-machine.ts';
 import type { PollOutcome } from '../../transport/certificates/polled-files.ts';
 import type { Finding } from '../../util/finding.ts';
-import type { Sink } from '../loop/sink.ts';
+import type { Sink } from '../loop/replies.ts';
 import type { LeaderInfo } from '../members/leader-watch.ts';
 import type { MergedStatus } from '../merged/merged.ts';
 import type { Explanation } from '../status/explain.ts';

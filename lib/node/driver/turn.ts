@@ -2,9 +2,8 @@ import type { Effects, Persist } from '../../core/effects.ts';
 import type { AckChannel } from '../../log/log-store.ts';
 import type { Driver } from './driver.ts';
 import type { Unserved } from '../requests/pending-reads.ts';
-import { SendEpochs } from '../loop/send-epochs.ts';
-import type { TurnSteps } from '../loop/turn-loop.ts';
-import { TurnTimer } from '../loop/turn-timer.ts';
+import { SendEpochs } from '../loop/record-buffer.ts';
+import { type TurnSteps, TurnTimer } from '../loop/turn-loop.ts';
 
 /** Pause between two checks of clients that did not take their answers. */
 const STALLED_READS_MS = 5;

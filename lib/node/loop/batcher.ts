@@ -1,7 +1,7 @@
 import { copyBytes, readU32, type ByteWriter } from '../../../protocol/byte-writer.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { recordBytes } from '../../../protocol/record.ts';
-import { recipientOf, type Recipient, type Sink } from './sink.ts';
+import { recipientOf, type Recipient, type Sink } from './replies.ts';
 import type { Slab, SlabArena } from './slab-arena.ts';
 
 /** A part of a batch whose answers go to one sink. */

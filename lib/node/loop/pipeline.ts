@@ -5,8 +5,7 @@ import type { Index } from '../../core/types.ts';
 import { type Batch, Batcher, type BatchSize, type Run } from './batcher.ts';
 import type { RecordBuffer } from './record-buffer.ts';
 import { ReturningClients } from './returning-clients.ts';
-import type { Replies } from './replies.ts';
-import type { Sink } from './sink.ts';
+import type { Replies, Sink } from './replies.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { Latency } from './latency.ts';
 

@@ -1,6 +1,8 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import { MAX_TIMER_MS } from '../../util/check-options.ts';
 
 /** The steps of a turn. */
 export interface TurnSteps {
@@ -118,4 +120,108 @@ export class TurnLoop {
       this.#failed(error as Error);
     }
   };
+}
+
+/** The timer that starts a node's turns when nothing else does. */
+export class TurnTimer {
+  readonly #runtime: Runtime;
+  readonly #fired: (now: number) => boolean;
+  readonly #wake: () => void;
+  #cancelTimer: (() => void) | null = null;
+  /** When the timer fires; never later than a turn is due. */
+  #firesAtMs = Infinity;
+  /** When a turn is due if nothing happens first. */
+  #dueMs = Infinity;
+
+  /** `fired` gets the time at which the timer fires, and returns whether that alone is a reason for a turn. */
+  constructor(runtime: Runtime, fired: (now: number) => boolean, wake: () => void) {
+    this.#runtime = runtime;
+    this.#fired = fired;
+    this.#wake = wake;
+  }
+
+  /** Returns how late the timer is; negative if it is not late. It is late only if the process itself stalled. */
+  lateMs(now: number): number {
+    return now - this.#firesAtMs;
+  }
+
+  /**
+   * Sets when the next turn is due. A timer that fires earlier is left alone, because setting a new one in every turn
+   * would cost more. When it fires, it is set to the current due time, without a turn: otherwise, an idle follower
+   * would spend half of its turns on that.
+   */
+  arm(dueMs: number): void {
+    this.#dueMs = dueMs;
+    if (this.#firesAtMs <= dueMs) return;
+    this.#cancelTimer?.();
+    const nowMs = this.#runtime.now();
+    // The due time may be two of the longest election timeouts away. Timers cannot count that far: they would fire at
+    // once, forever.
+    const delayMs = Math.min(Math.max(Math.ceil(dueMs - nowMs), 0), MAX_TIMER_MS);
+    this.#firesAtMs = Math.min(dueMs, nowMs + delayMs);
+    this.#cancelTimer = this.#runtime.timer(delayMs, () => {
+      const now = this.#runtime.now();
+      const turnWanted = this.#fired(now);
+      this.#firesAtMs = Infinity;
+      if (!turnWanted && now < this.#dueMs) this.arm(this.#dueMs);
+      else this.#wake();
+    });
+  }
+
+  cancel(): void {
+    this.#cancelTimer?.();
+  }
+}
+
+export interface WaitLimits {
+  readonly deadlineMs: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/**
+ * Resolves when `done` returns true. It is called after every turn of the node. If `done` throws, the promise rejects
+ * with that error.
+ *
+ * @throws CordwoodError `TIMEOUT` with the message `late`, `ABORTED`, `SHUTTING_DOWN`
+ */
+export function waitUntil(
+  loop: TurnLoop,
+  done: () => boolean,
+  limits: WaitLimits,
+  late: string,
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    let cancelTimer: () => void = () => undefined;
+    const finish = (error?: Error): void => {
+      loop.unwatch(check);
+      limits.signal?.removeEventListener('abort', check);
+      cancelTimer();
+      if (error === undefined) resolve();
+      else reject(error);
+    };
+    const check = (): void => {
+      try {
+        if (done()) finish();
+        else if (limits.signal?.aborted === true) {
+          finish(new CordwoodError('ABORTED', 'the call was aborted', { cause: limits.signal.reason }));
+        } else if (loop.stopped) finish(new CordwoodError('SHUTTING_DOWN', 'the node is stopping'));
+        else if (loop.now >= limits.deadlineMs) finish(new CordwoodError('TIMEOUT', late));
+      } catch (error) {
+        finish(error as Error);
+      }
+    };
+    const arm = (): void => {
+      const leftMs = Math.min(Math.max(limits.deadlineMs - loop.now, 1), MAX_TIMER_MS);
+      cancelTimer = loop.runtime.timer(leftMs, () => {
+        check();
+        if (loop.isWatching(check)) arm();
+      });
+    };
+    // Do this first: it throws if `signal` is not an `AbortSignal`, and a turn in which a watcher throws is the node's
+    // last.
+    limits.signal?.addEventListener('abort', check);
+    loop.watch(check);
+    arm();
+    check();
+  });
 }

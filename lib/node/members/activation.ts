@@ -6,8 +6,7 @@ import { CLUSTER_FEATURES, isSinceRelease2, RELEASE_2, REVISIONS, TIMERS } from 
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { checkOptions, flag, signal, timeMs } from '../../util/check-options.ts';
 import type { Finding } from '../../util/finding.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import { waitUntil } from '../loop/wait-until.ts';
+import { type TurnLoop, waitUntil } from '../loop/turn-loop.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { mustLead, untilCommitted } from './config-change.ts';

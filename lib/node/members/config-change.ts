@@ -3,7 +3,7 @@ import type { ConfigRefusal, ConfigTarget } from '../../core/membership.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, Term } from '../../core/types.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
-import { type WaitLimits, waitUntil } from '../loop/wait-until.ts';
+import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 import { sameIds } from './membership-plan.ts';
 
 /**

@@ -2,8 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId, Term } from '../../core/types.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import { waitUntil } from '../loop/wait-until.ts';
+import { type TurnLoop, waitUntil } from '../loop/turn-loop.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import type { Hibernation, Liveness } from '../peers/liveness.ts';
 

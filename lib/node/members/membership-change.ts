@@ -7,7 +7,7 @@ import { QUORUMS } from '../../machine/features.ts';
 import { namedNodes } from '../../util/text.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { TurnLoop } from '../loop/turn-loop.ts';
-import { type WaitLimits, waitUntil } from '../loop/wait-until.ts';
+import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 import type { Introduce } from '../peers/introduce.ts';
 import type { Hibernation, Liveness } from '../peers/liveness.ts';
 import { lacksFeatures, type PeerRegistry } from '../peers/peer-registry.ts';

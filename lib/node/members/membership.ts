@@ -3,7 +3,7 @@ import type { Newcomer } from '../../../protocol/peer/introduction.ts';
 import type { Config, Member, NodeId } from '../../core/types.ts';
 import { checkOptions, flag, type Rules, signal, timeMs, wholeNumber } from '../../util/check-options.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
-import { waitUntil } from '../loop/wait-until.ts';
+import { waitUntil } from '../loop/turn-loop.ts';
 import { changePending, isChanging, mustLead, unknownAfter } from './config-change.ts';
 import {
   type ChangeOptions,

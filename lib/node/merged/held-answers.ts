@@ -2,7 +2,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { Status } from '../../../protocol/constants.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { Replies } from '../loop/replies.ts';
-import { type Recipient, recipientOf, type Sink } from '../loop/sink.ts';
+import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 
 interface Stretch {
   readonly recipient: Recipient;

@@ -5,8 +5,7 @@ import { encodeMergedClose } from '../../../protocol/peer/peer-merged.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { MergedData } from '../../merge/index.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import { waitUntil, type WaitLimits } from '../loop/wait-until.ts';
+import { type TurnLoop, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 
 /**
  * How long a member accepts no changes while it is being removed. If the removal takes longer, the request is repeated.

@@ -4,8 +4,7 @@ import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, MergedDecision, NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
 import { Census, type MergedData } from '../../merge/index.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import { waitUntil } from '../loop/wait-until.ts';
+import { type TurnLoop, waitUntil } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
 import { untilCommitted } from '../members/config-change.ts';
 

@@ -10,7 +10,7 @@ import type { NodeId } from '../../core/types.ts';
 import { finishResponse } from '../../machine/sessions/response-frame.ts';
 import { MergedData, replicaId } from '../../merge/index.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import type { Sink } from '../loop/sink.ts';
+import type { Sink } from '../loop/replies.ts';
 import type { HeldAnswers } from './held-answers.ts';
 import type { Journal } from './journal.ts';
 import type { MergedState } from './merged-files.ts';

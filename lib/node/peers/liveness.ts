@@ -1,8 +1,7 @@
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import { waitUntil } from '../loop/wait-until.ts';
+import { type TurnLoop, waitUntil } from '../loop/turn-loop.ts';
 import type { PeerReports } from './peer-reports.ts';
 
 interface LivenessParts {

@@ -8,11 +8,9 @@ import {
 } from '../../../protocol/peer/peer-transfer.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Replies } from '../loop/replies.ts';
+import { type Recipient, recipientOf, type Replies, type Sink } from '../loop/replies.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { recipientOf, type Recipient, type Sink } from '../loop/sink.ts';
 import type { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
-import { RequestIds } from './request-ids.ts';
 
 /** Most bytes of answers in one frame, unless a single answer is larger. All other frames on the lane wait for it. */
 const MAX_REPLY_BYTES = 1 << 20;
@@ -189,4 +187,27 @@ function tooLarge(answers: Uint8Array, at: number): Uint8Array {
   const text = 'it ran, and only the leader can answer: the answer is too large to be passed on';
   encodeErrorResponse(out, frameRequestId(answers, at), Status.unknown, 'TOO_LARGE', text);
   return out.take();
+}
+
+const MAX_TOKEN = 0xffffffff;
+
+/**
+ * Ids for requests to other nodes, by which their answers are recognised. The first id is random, because a node that
+ * has just started may receive answers to the process before it, and these must match none of its own requests. With
+ * ids counted from 1, a client could get the answer to another client's command, and a read could be served at an index
+ * from before it was sent (stack-chaos seed 89).
+ */
+export class RequestIds {
+  #next: number;
+
+  constructor(runtime: Runtime) {
+    this.#next = Math.max(1, runtime.random());
+  }
+
+  /** Returns a number from 1 to 2³² − 1. */
+  next(): number {
+    const token = this.#next;
+    this.#next = token === MAX_TOKEN ? 1 : token + 1;
+    return token;
+  }
 }

@@ -2,12 +2,10 @@ import { Status } from '../../../protocol/constants.ts';
 import type { Index } from '../../core/types.ts';
 import { ShortCopy } from '../../bytes/short-copy.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import { closeLargest } from './close-largest.ts';
+import { closeLargest, type Recipient, recipientOf, type Replies, type Sink } from '../loop/replies.ts';
 import type { Clock } from '../clock/clock.ts';
-import type { Replies } from '../loop/replies.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { type Recipient, recipientOf, type Sink } from '../loop/sink.ts';
-import { RequestIds } from './request-ids.ts';
+import { RequestIds } from './forwarder.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 
 /** Most bytes of answers in one turn, so that heartbeats and requests never wait long. */

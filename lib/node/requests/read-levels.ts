@@ -1,5 +1,6 @@
 import { frameFlags, queryStalenessMs } from '../../../protocol/client/client-codec.ts';
-import { ReadLevel } from '../../../protocol/constants.ts';
+import { ReadLevel, Status } from '../../../protocol/constants.ts';
+import { copyOf } from '../../../protocol/byte-writer.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index } from '../../core/types.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
@@ -7,7 +8,8 @@ import type { Applier } from '../loop/applier.ts';
 import { ClockGuard } from '../clock/clock-guard.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
-import type { Sink } from '../loop/sink.ts';
+import { type Recipient, recipientOf, type Replies, type Sink } from '../loop/replies.ts';
+import type { Clock } from '../clock/clock.ts';
 
 export interface ReadLevelsParts {
   readonly core: RaftCore;
@@ -115,4 +117,124 @@ export class ReadLevels {
   }
 
   readonly #promiseOf = (id: number): number => this.#parts.registry.factsOf(id)?.leaseMs ?? 0;
+}
+
+/** Most bytes of waiting queries. Each is small. Further clients are told to try again. */
+const MAX_BYTES = 16 << 20;
+/** Memory of a waiting query, besides its bytes. */
+const OVERHEAD_BYTES = 256;
+/** Pause between two checks of clients that do not read their answers. */
+const FULL_MS = 20;
+
+interface WaitingQuery {
+  readonly frame: Uint8Array;
+  readonly recipient: Recipient;
+  readonly dueMs: number;
+  /** The revision up to which the machine had nothing new. */
+  checked: number;
+}
+
+/**
+ * Queries whose answers wait for a change, because the machine requests that (`StateMachine.waitMs`). They are answered
+ * after the change, or when their time is over.
+ */
+export class WaitingQueries {
+  readonly #state: ReplicatedState;
+  readonly #replies: Replies;
+  readonly #core: Pick<RaftCore, 'leader'>;
+  #queries: WaitingQuery[] = [];
+  #bytes = 0;
+  #nextMs = Infinity;
+  #revision = -1;
+  #appliedIndex = -1;
+
+  constructor(core: Pick<RaftCore, 'leader'>, state: ReplicatedState, replies: Replies) {
+    this.#core = core;
+    this.#state = state;
+    this.#replies = replies;
+  }
+
+  /** When a waiting query needs the next turn. */
+  get nextMs(): number {
+    return this.#nextMs;
+  }
+
+  /** Accepts a query if its answer should wait. Returns whether it was accepted. */
+  take(bytes: Uint8Array, start: number, end: number, sink: Sink, clock: Clock): boolean {
+    if (frameFlags(bytes, start) !== ReadLevel.local) return false;
+    const waitMs = this.#state.waitMs(bytes, start, end, 0);
+    if (!(waitMs > 0)) return false;
+    if (this.#bytes > MAX_BYTES) {
+      this.#replies.refuseRun(bytes, start, end, sink, Status.busy, 'too many queries wait for changes');
+      return true;
+    }
+    const dueMs = clock.now + waitMs;
+    const { revision } = this.#state;
+    this.#queries.push({
+      frame: copyOf(bytes, start, end),
+      recipient: recipientOf(sink),
+      dueMs,
+      checked: revision,
+    });
+    this.#bytes += end - start + OVERHEAD_BYTES;
+    this.#nextMs = Math.min(this.#nextMs, dueMs);
+    return true;
+  }
+
+  /** Answers the queries that are due. Called in each turn, after entries were applied. */
+  turn(nowMs: number): void {
+    if (this.#queries.length === 0) return;
+    const { revision, appliedIndex } = this.#state;
+    // The revision alone would not do: it stays 0 for a machine that has neither features nor timers.
+    if (revision === this.#revision && appliedIndex === this.#appliedIndex && nowMs < this.#nextMs) return;
+    this.#revision = revision;
+    this.#appliedIndex = appliedIndex;
+    this.#nextMs = Infinity;
+    const waiting: WaitingQuery[] = [];
+    for (const query of this.#queries) {
+      const wakeMs = this.#serve(query, revision, nowMs);
+      if (wakeMs === 0) this.#bytes -= query.frame.length + OVERHEAD_BYTES;
+      else {
+        waiting.push(query);
+        this.#nextMs = Math.min(this.#nextMs, wakeMs);
+      }
+    }
+    this.#queries = waiting;
+  }
+
+  /** Refuses all queries, because the node stops. */
+  refuseAll(status: Status, message: string): void {
+    for (const { frame, recipient } of this.#queries) {
+      if (recipient.sink !== null)
+        this.#replies.refuseRun(frame, 0, frame.length, recipient.sink, status, message);
+    }
+    this.#queries = [];
+    this.#bytes = 0;
+  }
+
+  /** Answers a query if it is due. Returns when to check it again; 0 if it is done. */
+  #serve(query: WaitingQuery, revision: number, nowMs: number): number {
+    const { frame, recipient, dueMs, checked } = query;
+    const { sink } = recipient;
+    if (sink === null) return 0;
+    if (sink.mayRead === false) {
+      const message = 'the right to read was taken away while this query waited';
+      this.#replies.refuseRun(frame, 0, frame.length, sink, Status.unauthorized, message);
+      return 0;
+    }
+    if (nowMs < dueMs && this.#state.waitMs(frame, 0, frame.length, checked) > 0) {
+      query.checked = revision;
+      return dueMs;
+    }
+    // Answers that a slow client does not read must not pile up here.
+    if (sink.full === true) return nowMs + FULL_MS;
+    // "Nothing has changed" would be false on a node that is cut off: its clients must look for another one.
+    if (nowMs >= dueMs && this.#core.leader === 0) {
+      this.#replies.refuseRun(frame, 0, frame.length, sink, Status.noLeader, 'this node may miss changes');
+      return 0;
+    }
+    this.#state.query(frame, 0, frame.length, sink.out);
+    this.#replies.touch(sink);
+    return 0;
+  }
 }

@@ -6,7 +6,7 @@ import {
 } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
 import type { Requests } from '../../node/api/requests.ts';
-import type { Sink } from '../../node/loop/sink.ts';
+import type { Sink } from '../../node/loop/replies.ts';
 
 /**
  * The requests of one connection that wait until there is something to take. They have a sink of their own, so that they

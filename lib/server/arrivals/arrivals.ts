@@ -4,7 +4,7 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import type { ClientSockets } from '../connections/client-sockets.ts';
 import { FirstBytes } from './first-bytes.ts';
-import { discardInput, RoundQueue } from '../connections/rounds.ts';
+import { discardInput, RoundQueue } from '../connections/read-turns.ts';
 import { refusal, type Protocol } from './sniff.ts';
 import type { DoorLog } from '../door-log.ts';
 import type { ServerLimits } from '../limits.ts';

@@ -4,7 +4,7 @@ import { readFirst } from '../../transport/read-buffer.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { readProxyHeader } from '../proxies/proxy-header.ts';
 import { nameRemote } from '../proxies/remote.ts';
-import { inputDeadline } from '../connections/input-deadline.ts';
+import { inputDeadline } from '../connections/read-turns.ts';
 import { sniff, SNIFF_BYTES, type Protocol } from './sniff.ts';
 
 /** More than the first request of most clients. */

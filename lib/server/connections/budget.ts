@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { clearInterval, setInterval } from 'node:timers';
-import { closeLargest, type CutOff } from '../../node/requests/close-largest.ts';
+import { closeLargest, type CutOff } from '../../node/loop/replies.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { PIECE_BYTES } from '../../transport/tls/tls-socket.ts';
 import type { ServerLimits } from '../limits.ts';

@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { ErrorBody } from '../../../protocol/client/client-codec.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Recipient } from '../../node/loop/sink.ts';
+import type { Recipient } from '../../node/loop/replies.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import type { Pass } from '../access/pass.ts';
@@ -11,10 +11,9 @@ import type { DoorLog } from '../door-log.ts';
 import { listedCaller, type ListedCaller, type ListedConnection } from '../overview/client-table.ts';
 import { remoteOf, remoteText } from '../proxies/remote.ts';
 import { Flow, type FlowConnection, type FlowDoor, Hold } from './flow.ts';
-import { inputDeadline } from './input-deadline.ts';
+import { discardInput, inputDeadline, type RoundQueue } from './read-turns.ts';
 import { Intake, type IntakeConnection, type IntakeDoor } from './intake.ts';
 import { FULL } from './reserved-places.ts';
-import { discardInput, type RoundQueue } from './rounds.ts';
 
 /** Initial size of the buffer for answers: most connections never have many at once. */
 const FIRST_OUT_BYTES = 1 << 10;

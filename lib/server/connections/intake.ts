@@ -17,7 +17,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { adminOpOf, adminOps, rightOfAdminOp } from '../../node/api/admin-ops.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import { refusedChannel } from '../../util/diagnostics.ts';
-import type { Sink } from '../../node/loop/sink.ts';
+import type { Sink } from '../../node/loop/replies.ts';
 import { ALL_KINDS, allowedKinds, allowsKind, allowsWrites, rightsOf } from '../access/caller.ts';
 import { LAST_ANSWERS_MS, type Pass } from '../access/pass.ts';
 import { recordFailedLogin, refusalOf, REVOKED, UNKNOWN_TOKEN } from '../access/refusal.ts';

@@ -1,6 +1,6 @@
 import type { ChangeCallOptions, ClusterAdmin, MemberPlace } from '../../client/index.ts';
 import type { ReloadOutcome } from '../reload.ts';
-import { integerOf, JsonFields, textOf } from '../http/bodies/http-json.ts';
+import { integerOf, JsonFields, textOf } from '../http/http-json.ts';
 import { BYTES, contentTypeOf, JSON_TYPE } from '../http/content-types.ts';
 import { errorReply, jsonReply } from '../http/http-reply.ts';
 import { hasTimeout, type Request } from '../http/http-request.ts';

@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import type { Requests } from '../../node/api/requests.ts';
 import type { OutputBudget } from '../connections/budget.ts';
 import type { ReservedPlaces } from '../connections/reserved-places.ts';
-import type { MachineRoutes } from '../http/machine-routes.ts';
+import type { MachineRoutes } from '../http/http-routes.ts';
 import type { ServerLimits } from '../limits.ts';
 import type { ClientTable } from '../overview/client-table.ts';
 import type { Networks } from '../proxies/networks.ts';

@@ -1,12 +1,9 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { TrieRouter } from 'hono/router/trie-router';
-import type { CarryOut } from './http-pipeline.ts';
-import { errorReply } from '../http/http-reply.ts';
-import type { Reply } from '../http/http-reply.ts';
+import { errorReply, type Reply } from '../http/http-reply.ts';
 import { toOriginForm } from '../http/http-request.ts';
-import { METHODS, shownPath } from '../http/http-routes.ts';
-import { rememberLast } from '../http/remember-last.ts';
-import type { Route } from '../http/http-routes.ts';
+import { METHODS, type Route, shownPath } from '../http/http-routes.ts';
+import type { CarryOut } from './http-server.ts';
 
 export interface Bindings {
   readonly incoming: IncomingMessage;
@@ -83,3 +80,15 @@ export const isHost: (host: string) => boolean = rememberLast(
   (host) =>
     /^([\w.~!$&'()*+,;=-]+|\[[\da-f:.]+\])?(:\d*)?$/i.test(host) && URL.canParse(`http://${host || 'x'}`),
 );
+
+/**
+ * Returns `look` with a memory for its last result: most requests name the same host as the one before. Not for secrets,
+ * because the time that a call takes tells whether its argument was the last one.
+ */
+function rememberLast<Result>(look: (text: string) => Result): (text: string) => Result {
+  let last: { readonly text: string; readonly result: Result } | null = null;
+  return (text) => {
+    if (last?.text !== text) last = { text, result: look(text) };
+    return last.result;
+  };
+}

@@ -1,8 +1,7 @@
 import type { Requests } from '../../node/api/requests.ts';
 import { TEXT } from '../http/content-types.ts';
 import { errorReply, jsonReply, lineReply, type Reply } from '../http/http-reply.ts';
-import { type Route, shownPath } from '../http/http-routes.ts';
-import type { MachineRoutes } from '../http/machine-routes.ts';
+import { type MachineRoutes, type Route, shownPath } from '../http/http-routes.ts';
 import { toPage, wantsPage } from '../ui/page-routes.ts';
 
 /**

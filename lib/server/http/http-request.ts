@@ -2,12 +2,10 @@ import type { IncomingMessage } from 'node:http';
 import { isUtf8 } from 'node:buffer';
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { BodyRoom } from './bodies/body-budget.ts';
-import { readBody } from './bodies/http-body.ts';
-import { plainBody } from './bodies/http-content.ts';
+import { type BodyRoom, readBody } from './http-body.ts';
+import { plainBody } from './http-content.ts';
 import type { ServerLimits } from '../limits.ts';
-import { formOf } from './reply-form.ts';
-import type { Form } from './reply-form.ts';
+import { type Form, formOf } from './content-types.ts';
 
 /** The options for a command or query that a request contains. */
 export interface CallOptions {

@@ -17,12 +17,11 @@ import {
   shownOf,
   textLines,
 } from '../../operations/show-result.ts';
-import { JSON_TYPE, TEXT } from './content-types.ts';
+import { type Form, JSON_TYPE, TEXT } from './content-types.ts';
 import { giveWay } from './give-way.ts';
 import { emptyReply, errorReply, type Reply, valueReply } from './http-reply.ts';
 import type { Request } from './http-request.ts';
 import { METHODS, type Route } from './http-routes.ts';
-import type { Form } from './reply-form.ts';
 import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
 import { whileConnected } from './while-connected.ts';
 

@@ -4,7 +4,7 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { nearName } from '../../util/text.ts';
 import { textValue } from '../../operations/encoded-value.ts';
 import { malformed, parseField } from '../../operations/operation-request.ts';
-import { JsonFields } from './bodies/http-json.ts';
+import { JsonFields } from './http-json.ts';
 import { BYTES, contentTypeOf } from './content-types.ts';
 import type { Request } from './http-request.ts';
 

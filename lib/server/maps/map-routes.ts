@@ -2,7 +2,7 @@ import { Maps } from '../../../protocol/machines/maps.ts';
 import type { Result } from '../../../protocol/machines/operation.ts';
 import type { Reply } from '../http/http-reply.ts';
 import type { Request } from '../http/http-request.ts';
-import type { MachineRoutes } from '../http/machine-routes.ts';
+import type { MachineRoutes } from '../http/http-routes.ts';
 import { operationRoutes } from '../http/operation-routes.ts';
 import type { GivenFields } from '../http/request-fields.ts';
 import { malformed } from '../../operations/operation-request.ts';

@@ -3,7 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/index.ts';
 import type { Reply } from '../http/http-reply.ts';
 import type { Request } from '../http/http-request.ts';
-import type { LiveFeed } from '../http/live/live-feed.ts';
+import type { LiveFeed } from '../http/live-feed.ts';
 import { decoded, jsonBytes } from '../http/operation-routes.ts';
 import { refuseStray } from '../http/request-fields.ts';
 import { type Change, MapChanges, typeOf } from '../../operations/map-changes.ts';

@@ -6,7 +6,7 @@ import { TlsAcceptor } from '../../transport/tls/tls-acceptor.ts';
 import { readEarly, writeInPieces } from '../../transport/tls/tls-socket.ts';
 import { networkOf } from '../../../protocol/address.ts';
 import { remoteOf } from '../proxies/remote.ts';
-import { inputDeadline } from '../connections/input-deadline.ts';
+import { inputDeadline } from '../connections/read-turns.ts';
 
 /** A handshake takes about 1 ms of the main thread, which also sends heartbeats. */
 const HANDSHAKES_PER_TURN = 8;

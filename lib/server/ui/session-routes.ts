@@ -5,7 +5,7 @@ import { rightsOf } from '../access/caller.ts';
 import { refuseLogin } from '../access/http-login.ts';
 import type { Pass } from '../access/pass.ts';
 import { sessionCookie, sessionSecret } from '../access/browser-sessions.ts';
-import { JsonFields } from '../http/bodies/http-json.ts';
+import { JsonFields } from '../http/http-json.ts';
 import { errorReply, jsonReply, type Reply } from '../http/http-reply.ts';
 import type { Request } from '../http/http-request.ts';
 import type { Route } from '../http/http-routes.ts';

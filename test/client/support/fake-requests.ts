@@ -2,7 +2,7 @@ import { Client } from '../../../lib/client/index.ts';
 import type { Channel } from '../../../lib/client/link/channel.ts';
 import { LocalChannel } from '../../../lib/client/link/local-channel.ts';
 import type { ClientOptions } from '../../../lib/client/options.ts';
-import type { Sink } from '../../../lib/node/loop/sink.ts';
+import type { Sink } from '../../../lib/node/loop/replies.ts';
 import type { LeaderInfo } from '../../../lib/node/members/leader-watch.ts';
 import type { Requests } from '../../../lib/node/api/requests.ts';
 import type { NodeStatus } from '../../../lib/node/status/status.ts';

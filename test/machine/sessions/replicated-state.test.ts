@@ -3,7 +3,7 @@ import t from 'tap';
 import type { ReplyRun } from '../../../lib/machine/sessions/response-frame.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
-import type { SessionLimits } from '../../../lib/machine/sessions/session-limits.ts';
+import type { SessionLimits } from '../../../lib/machine/sessions/session-table.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';

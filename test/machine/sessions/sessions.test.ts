@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import fc from 'fast-check';
 import t from 'tap';
-import { MAX_SCATTERED_REFUSALS } from '../../../lib/machine/sessions/session-limits.ts';
+import { MAX_SCATTERED_REFUSALS } from '../../../lib/machine/sessions/session-table.ts';
 import { Kind, Limits, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';
 import type { Write } from '../support/run-machine.ts';

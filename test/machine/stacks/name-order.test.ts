@@ -1,6 +1,5 @@
 import t from 'tap';
-import { type Named, NameBytes } from '../../../lib/machine/stacks/name-bytes.ts';
-import { NameOrder } from '../../../lib/machine/stacks/name-order.ts';
+import { NameBytes, type Named, NameOrder } from '../../../lib/machine/stacks/stack-names.ts';
 import { randomFrom } from '../../support/random.ts';
 
 /** An order, what stands in it, and how often names were compared. */

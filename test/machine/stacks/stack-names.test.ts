@@ -1,5 +1,5 @@
 import t from 'tap';
-import { type Named, NameBytes } from '../../../lib/machine/stacks/name-bytes.ts';
+import { type Named, NameBytes } from '../../../lib/machine/stacks/stack-names.ts';
 import { NameHash } from '../../../lib/machine/stacks/stack-index.ts';
 import { StackTable } from '../../../lib/machine/stacks/stack-table.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';

@@ -1,5 +1,5 @@
 import { decode, encode } from '@msgpack/msgpack';
-import type { MachinePart } from '../../../lib/machine/combined/machine-part.ts';
+import type { MachinePart } from '../../../lib/machine/combined/combine.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 
 /** Runs a part as a node does: every change has the next revision, at a time that the test sets. */

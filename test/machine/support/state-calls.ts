@@ -1,7 +1,7 @@
 import { encode } from '@msgpack/msgpack';
 import assert from 'node:assert/strict';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import type { SessionLimits } from '../../../lib/machine/sessions/session-limits.ts';
+import type { SessionLimits } from '../../../lib/machine/sessions/session-table.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';

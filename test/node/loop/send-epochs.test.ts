@@ -1,5 +1,5 @@
 import t from 'tap';
-import { SendEpochs } from '../../../lib/node/loop/send-epochs.ts';
+import { SendEpochs } from '../../../lib/node/loop/record-buffer.ts';
 
 const members = [1, 2, 3].map((id) => ({ id, peerAddress: `127.0.0.1:${id}` }));
 

@@ -1,7 +1,7 @@
 import t from 'tap';
 import { MAX_TIMER_MS } from '../../../lib/util/check-options.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
-import { TurnTimer } from '../../../lib/node/loop/turn-timer.ts';
+import { TurnTimer } from '../../../lib/node/loop/turn-loop.ts';
 
 t.test('several timers replace one that is too long for Node.js', async (t) => {
   let nowMs = 0.5;

@@ -1,7 +1,6 @@
 import t from 'tap';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
-import { TurnLoop } from '../../../lib/node/loop/turn-loop.ts';
-import { waitUntil } from '../../../lib/node/loop/wait-until.ts';
+import { TurnLoop, waitUntil } from '../../../lib/node/loop/turn-loop.ts';
 
 t.test('an invalid signal fails the call, and leaves no watcher behind', async (t) => {
   const core = { clock: () => undefined };

@@ -4,9 +4,8 @@ import { encodeResponse, frameFlags, frameRequestId } from '../../../protocol/cl
 import { Status } from '../../../protocol/constants.ts';
 import { FORWARD_HEADER_BYTES, decodeForward } from '../../../protocol/peer/peer-transfer.ts';
 import { Forwarder, RemoteSink } from '../../../lib/node/requests/forwarder.ts';
-import type { Replies } from '../../../lib/node/loop/replies.ts';
+import type { Replies, Sink } from '../../../lib/node/loop/replies.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
-import type { Sink } from '../../../lib/node/loop/sink.ts';
 import type { Transport } from '../../../lib/transport/transport.ts';
 
 const LEADER = 2;

@@ -4,9 +4,8 @@ import { encodeQuery, encodeResponse, frameRequestId } from '../../../protocol/c
 import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { PendingReads } from '../../../lib/node/requests/pending-reads.ts';
-import { Replies } from '../../../lib/node/loop/replies.ts';
+import { dismiss, Replies, type Sink } from '../../../lib/node/loop/replies.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
-import { dismiss, type Sink } from '../../../lib/node/loop/sink.ts';
 
 const QUERY_BYTES = 100;
 const ANSWER_BYTES = 3 << 20;

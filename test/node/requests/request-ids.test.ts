@@ -1,11 +1,9 @@
 import t from 'tap';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { decodeForward } from '../../../protocol/peer/peer-transfer.ts';
-import { Forwarder } from '../../../lib/node/requests/forwarder.ts';
-import type { Replies } from '../../../lib/node/loop/replies.ts';
+import { Forwarder, RequestIds } from '../../../lib/node/requests/forwarder.ts';
+import type { Replies, Sink } from '../../../lib/node/loop/replies.ts';
 import { systemRuntime, type Runtime } from '../../../lib/util/runtime.ts';
-import type { Sink } from '../../../lib/node/loop/sink.ts';
-import { RequestIds } from '../../../lib/node/requests/request-ids.ts';
 import type { Transport } from '../../../lib/transport/transport.ts';
 
 const LEADER = 2;

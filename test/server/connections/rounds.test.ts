@@ -1,7 +1,7 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import t from 'tap';
-import { discardInput, RoundQueue, RoundSize } from '../../../lib/server/connections/rounds.ts';
+import { discardInput, RoundQueue, RoundSize } from '../../../lib/server/connections/read-turns.ts';
 import { socketPair } from '../../support/socket-pair.ts';
 
 const PIECE_BYTES = 32 << 10;

@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import t from 'tap';
 import { defencePolicy, refusalOf } from '../../../lib/server/gateway/http-defence.ts';
-import { formOf } from '../../../lib/server/http/reply-form.ts';
+import { formOf } from '../../../lib/server/http/content-types.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, errorOf, raw } from '../support/http.ts';

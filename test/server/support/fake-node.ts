@@ -11,7 +11,7 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { readU32 } from '../../../protocol/byte-writer.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
-import type { Sink } from '../../../lib/node/loop/sink.ts';
+import type { Sink } from '../../../lib/node/loop/replies.ts';
 import type { LeaderInfo } from '../../../lib/node/members/leader-watch.ts';
 import type { Requests } from '../../../lib/node/api/requests.ts';
 import type { NodeStatus, PeerStatus } from '../../../lib/node/status/status.ts';

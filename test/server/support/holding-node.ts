@@ -3,7 +3,7 @@ import { readU32 } from '../../../protocol/byte-writer.ts';
 import { frameKind } from '../../../protocol/client/client-codec.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import type { Requests } from '../../../lib/node/api/requests.ts';
-import type { Sink } from '../../../lib/node/loop/sink.ts';
+import type { Sink } from '../../../lib/node/loop/replies.ts';
 import { until } from '../../support/until.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 

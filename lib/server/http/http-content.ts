@@ -1,11 +1,11 @@
 import type { IncomingHttpHeaders } from 'node:http';
 import * as zlib from 'node:zlib';
 import type { Transform } from 'node:stream';
-import { CordwoodError } from '../../../../protocol/errors.ts';
-import type { BodyRoom } from './body-budget.ts';
-import { BYTES, JSON_TYPE } from '../content-types.ts';
-import { errorReply, RefusedRequest } from '../http-reply.ts';
-import { toUtf8 } from '../../json/json-thread.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { toUtf8 } from '../json/json-thread.ts';
+import type { BodyRoom } from './http-body.ts';
+import { BYTES, JSON_TYPE } from './content-types.ts';
+import { errorReply, RefusedRequest } from './http-reply.ts';
 
 /** With more nested content codings, a few bytes could keep a processor busy for long. */
 const MAX_CODINGS = 3;

@@ -1,5 +1,5 @@
 import type { WebSocket } from 'ws';
-import { CordwoodError } from '../../../../protocol/errors.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 
 /** Messages for one watcher, each in JSON. They are requested as fast as the watcher reads them. */
 export type Messages = (signal: AbortSignal) => AsyncIterable<Uint8Array>;
