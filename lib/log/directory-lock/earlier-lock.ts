@@ -89,13 +89,13 @@ const FIELD_BYTES = 108;
  *
  * @throws the system's error, `EADDRINUSE` if such a node is running
  */
-export async function holdAbstractNames(directory: string): Promise<LiveSocket> {
-  if (process.platform !== 'linux') return { close: () => Promise.resolve() };
+export async function holdAbstractNames(directory: string): Promise<LiveSocket | null> {
+  if (process.platform !== 'linux') return null;
   const { dev, ino } = fs.statSync(directory, { bigint: true });
   const name = `cordwood-data:${dev.toString()}:${ino.toString()}`;
   const long = await listenAlone(`\0${name}`.padEnd(FIELD_BYTES, '\0'));
   try {
-    if (fillsUp()) {
+    if (padsNames()) {
       if (isInUse(name)) throw Object.assign(new Error(`@${name} is in use`), { code: 'EADDRINUSE' });
       return long;
     }
@@ -111,7 +111,7 @@ export async function holdAbstractNames(directory: string): Promise<LiveSocket> 
   }
 }
 
-function fillsUp(): boolean {
+function padsNames(): boolean {
   const [major = 0, minor = 0] = process.versions.uv.split('.').map(Number);
   return major === 1 && minor < 48;
 }

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import fs from 'node:fs';
+import os from 'node:os';
 import { spawnSync } from 'node:child_process';
 import { performance } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -7,6 +8,7 @@ import { isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
 import { isShared } from '../disk/file-system.ts';
 import { isListening, listenAlone, type LiveSocket, shortPathTo } from './live-socket.ts';
 import { isAlive, markOf, type ProcessMark } from './process-mark.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 
 /**
  * How a claim shows that its process is alive. `socket`: the process listens on it; `flock`: the process holds a lock
@@ -185,7 +187,7 @@ function writeClaim(file: string, locked: boolean): number {
 /**
  * Whether the process that made a claim is alive; null: this process cannot determine it, so the claim counts as alive.
  */
-export async function isClaimAlive(directory: string, name: string): Promise<boolean | null> {
+async function isClaimAlive(directory: string, name: string): Promise<boolean | null> {
   const status = fs.lstatSync(`${directory}/${name}`, { throwIfNoEntry: false });
   if (status === undefined) return false;
   if (!status.isSocket() && !onWindows) return status.isFile() && isFileAlive(`${directory}/${name}`);
@@ -221,7 +223,7 @@ function isFileAlive(file: string): boolean | null {
 }
 
 /** Removes a file if possible. A failing disk often becomes read-only, but a claim left on it is dead anyway. */
-export function remove(file: string): void {
+function remove(file: string): void {
   try {
     fs.rmSync(file, { force: true });
   } catch {
@@ -254,18 +256,6 @@ const PATIENCE_MS = 5_000;
 /** Mode bit set on a claim whose process has the directory; without it, the process is still checking for others. */
 const HOLDS = 0o100;
 
-/** Thrown if the directory belongs to a living process or is being taken by one. */
-export class ClaimedByAnother extends Error {
-  readonly pid: number;
-  readonly file: string;
-
-  constructor(pid: number, file: string) {
-    super(`${file} is alive`);
-    this.pid = pid;
-    this.file = file;
-  }
-}
-
 /**
  * Makes the only living claim in a directory.
  *
@@ -276,7 +266,7 @@ export class ClaimedByAnother extends Error {
  * If several processes see each other, the one with the lowest rank stays, and the others withdraw and try again.
  *
  * @param kinds how the claim may show that this process is alive, see `makeClaim`
- * @throws ClaimedByAnother
+ * @throws CordwoodError `DIRECTORY_LOCKED` if the directory belongs to a living process or is being taken by one
  */
 export async function claimAlone(directory: string, kinds?: readonly ClaimKind[]): Promise<Claim> {
   const giveUpAt = performance.now() + PATIENCE_MS;
@@ -295,7 +285,7 @@ export async function claimAlone(directory: string, kinds?: readonly ClaimKind[]
           return claim;
         }
         const holder = rivals.find((name) => isHeld(`${directory}/${name}`));
-        if (holder !== undefined || performance.now() > giveUpAt) throw claimed(directory, holder ?? first);
+        if (holder !== undefined || performance.now() > giveUpAt) throw await inUse(directory, holder ?? first);
         if (rankOf(first) < rankOf(claim.name)) break;
         await pause(2);
       }
@@ -311,7 +301,7 @@ export async function claimAlone(directory: string, kinds?: readonly ClaimKind[]
 /** Throws as `claimAlone` does if a process has the directory, but makes no claim. */
 export async function refuseClaimed(directory: string): Promise<void> {
   const [first] = await livingClaims(directory, '');
-  if (first !== undefined) throw claimed(directory, first);
+  if (first !== undefined) throw await inUse(directory, first);
 }
 
 /** Returns the living claims, lowest rank first, and removes the dead ones. */
@@ -342,6 +332,67 @@ function isHeld(file: string): boolean {
   return status !== undefined && (status.mode & HOLDS) !== 0;
 }
 
-function claimed(directory: string, name: string): ClaimedByAnother {
-  return new ClaimedByAnother(claimantOf(name) ?? 0, `${directory}/${name}`);
+async function inUse(directory: string, name: string): Promise<CordwoodError> {
+  const pid = claimantOf(name)!;
+  // In containers, every node may have process id 1, so the host is needed as well.
+  const host = readLockNote(directory)?.host ?? os.hostname();
+  const user = host === os.hostname() ? nameOf(pid) : `process ${pid} on ${host.replace(/[^\w.-]/g, '?')}`;
+  const isCertain = (await isClaimAlive(directory, name)) !== null;
+  const advice = isCertain ? ': stop it first' : `; if that has ended, remove ${directory}/${name}`;
+  return new CordwoodError('DIRECTORY_LOCKED', `${directory} is in use by ${user}${advice}`);
+}
+
+export function nameOf(pid: number | undefined): string {
+  return pid === undefined ? 'another process' : pid === process.pid ? 'this process' : `process ${pid}`;
+}
+
+/** The content of `LOCK`: for people, and for the error message of a second process. */
+interface LockNote {
+  readonly pid: number;
+  /** Null: the note was written by version 0.1.0, which names no host. */
+  readonly host: string | null;
+  readonly writtenMs: number;
+}
+
+/** Names this process in `LOCK`. Returns a function that removes the note, unless it has been replaced. */
+export function writeLockNote(directory: string): () => void {
+  const file = `${directory}/LOCK`;
+  try {
+    fs.writeFileSync(file, `${process.pid}\n${os.hostname()}\n`, { mode: 0o600 });
+  } catch (error) {
+    if (!isDiskFull(error)) throw error;
+    // The note is not essential: the claim is the lock, and a start may be what frees space on the disk. The present
+    // file is incomplete or names an earlier process, so remove it.
+    remove(file);
+    return () => undefined;
+  }
+  const { ino } = fs.statSync(file, { bigint: true });
+  return () => {
+    // If the directory was moved, another node may have its own note there.
+    if (inodeOf(file) === ino) remove(file);
+  };
+}
+
+/** Returns null if there is no readable note. */
+export function readLockNote(directory: string): LockNote | null {
+  const file = `${directory}/LOCK`;
+  try {
+    const status = fs.lstatSync(file);
+    // Reading a device or a pipe might never end.
+    if (!status.isFile()) return null;
+    const [number = '', host = ''] = fs.readFileSync(file, 'utf8').split('\n');
+    const pid = Number.parseInt(number, 10);
+    if (!Number.isSafeInteger(pid) || pid <= 0) return null;
+    return { pid, host: host === '' ? null : host, writtenMs: status.mtimeMs };
+  } catch {
+    return null;
+  }
+}
+
+function inodeOf(file: string): bigint | undefined {
+  try {
+    return fs.statSync(file, { bigint: true }).ino;
+  } catch {
+    return undefined;
+  }
 }
