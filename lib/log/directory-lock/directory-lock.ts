@@ -2,7 +2,15 @@ import fs from 'node:fs';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { diskErrorCode, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
 import { holdAbstractNames, isUsedByEarlierVersion } from './earlier-lock.ts';
-import { type Claim, claimAlone, type ClaimKind, nameOf, readLockNote, refuseClaimed, writeLockNote } from './lock-claim.ts';
+import {
+  type Claim,
+  claimAlone,
+  type ClaimKind,
+  nameOf,
+  readLockNote,
+  refuseClaimed,
+  writeLockNote,
+} from './lock-claim.ts';
 import type { LiveSocket } from './live-socket.ts';
 
 export interface LockRemark {
@@ -137,4 +145,3 @@ function lockedBy(path: string, pid: number | undefined): CordwoodError {
   const advice = pid === process.pid ? '' : ': stop it first';
   return new CordwoodError('DIRECTORY_LOCKED', `${path} is in use by ${nameOf(pid)}${advice}`);
 }
-

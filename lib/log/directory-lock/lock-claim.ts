@@ -285,7 +285,8 @@ export async function claimAlone(directory: string, kinds?: readonly ClaimKind[]
           return claim;
         }
         const holder = rivals.find((name) => isHeld(`${directory}/${name}`));
-        if (holder !== undefined || performance.now() > giveUpAt) throw await inUse(directory, holder ?? first);
+        if (holder !== undefined || performance.now() > giveUpAt)
+          throw await inUse(directory, holder ?? first);
         if (rankOf(first) < rankOf(claim.name)) break;
         await pause(2);
       }

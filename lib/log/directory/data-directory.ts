@@ -1,4 +1,4 @@
-import { randomFillSync, randomUUID } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { readFile } from 'node:fs/promises';
 import { clearInterval, setInterval } from 'node:timers';
@@ -12,12 +12,13 @@ import { defaultLogSizes, type LogSizes } from '../log-options.ts';
 import { recoverLog } from '../recovery/log-recovery.ts';
 import { makeDirectory, NodeDisk } from '../disk/node-disk.ts';
 import { hasMergedStore, LOG_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
-import { SEGMENT_HEADER_BYTES, segmentSequence } from '../segments/segment-format.ts';
-import { SegmentReader } from '../segments/segment-reader.ts';
+import { ownerOfSegments, segmentsIn } from '../segments/segment-reader.ts';
 import { VoteFile } from '../recovery/vote-file.ts';
 import { decodeIdentity, type Identity, IDENTITY_FILE, readIdentity, writeIdentity } from './identity.ts';
 import { PEER_FILE, PeerFile } from './peer-file.ts';
 import { UNFINISHED } from './new-directory.ts';
+
+const WATCH_MS = 2_000;
 
 export interface DataDirectoryOptions {
   /** Created if it is missing, readable by its owner only. */
@@ -60,7 +61,8 @@ export class DataDirectory {
   /** A remark for the node's log if the directory could not be locked in the usual way; otherwise null. */
   readonly lockRemark: LockRemark | null;
   readonly #lock: DirectoryLock;
-  #stopWatch: () => void = () => undefined;
+  /** Null: the directory is not watched, or no longer. */
+  #watch: NodeJS.Timeout | null = null;
 
   /**
    * Locks and opens a directory. Fails with `DIRECTORY_LOCKED`, `WRONG_NODE`, `LOG_DAMAGED` (the identity is missing or
@@ -105,7 +107,7 @@ export class DataDirectory {
     this.peers = peers;
     this.path = directory;
     this.#identity = identity;
-    this.owner = ownerOf(identity.clusterId, identity.nodeId, identity.incarnation);
+    this.owner = ownerOf(identity);
     this.isNew = isNew;
     this.lockRemark = lock.remark;
     this.#lock = lock;
@@ -131,16 +133,60 @@ export class DataDirectory {
     this.#identity = next;
   }
 
-  /** Calls `onLost` if the directory is moved, removed or taken by another process while it is open. */
+  /**
+   * Checks at intervals whether the directory is still in its place and locked, and calls `onLost` once if not. If it were
+   * moved or removed, the node would continue to use files that no later start finds, and create new files in whatever is
+   * now at the path.
+   */
   watch(onLost: (error: CordwoodError) => void): void {
-    const { path, identity } = this;
-    this.#stopWatch = watchDirectory({ path, incarnation: identity.incarnation, lock: this.#lock }, onLost);
+    let busy = false;
+    this.#watch = setInterval(() => {
+      // On a disk that hangs, checks would otherwise pile up.
+      if (busy) return;
+      busy = true;
+      void this.#whyLost().then((lost) => {
+        busy = false;
+        if (lost === null || this.#watch === null) return;
+        this.#endWatch();
+        onLost(lost);
+      });
+    }, WATCH_MS).unref();
   }
 
   /** Releases the directory; the log must be closed first. Idempotent. */
   close(): Promise<void> {
-    this.#stopWatch();
+    this.#endWatch();
     return this.#lock.release();
+  }
+
+  #endWatch(): void {
+    if (this.#watch !== null) clearInterval(this.#watch);
+    this.#watch = null;
+  }
+
+  /** Null if the directory is not lost, or if the disk cannot tell. */
+  async #whyLost(): Promise<CordwoodError | null> {
+    try {
+      if (await this.#lock.isShown()) return null;
+      if ((await incarnationAt(this.path)) !== this.#identity.incarnation) {
+        const message = `${this.path} was moved, removed or replaced while its node ran; start the node where its data is`;
+        return new CordwoodError('LOG_FAILED', message);
+      }
+      await this.#lock.renew();
+      return null;
+    } catch (error) {
+      return CordwoodError.is(error) && error.code === 'DIRECTORY_LOCKED' ? error : null;
+    }
+  }
+}
+
+async function incarnationAt(path: string): Promise<string | null> {
+  const file = `${path}/${IDENTITY_FILE}`;
+  try {
+    return decodeIdentity(await readFile(file), file).incarnation;
+  } catch (error) {
+    if (diskErrorCode(error) === 'ENOENT') return null;
+    throw error;
   }
 }
 
@@ -169,18 +215,12 @@ export function createDirectory(
     ...(joined === undefined ? {} : { joined: true }),
   };
   disk.mkdir(`${directory}/${SNAPSHOT_DIRECTORY}`);
+  const owner = ownerOf(identity);
   LogEngine.format(disk, `${directory}/${LOG_DIRECTORY}`, {
     sizes: { ...defaultLogSizes, ...options.sizes },
-    owner: ownerOf(identity.clusterId, identity.nodeId, identity.incarnation),
-    random: (bytes) => {
-      randomFillSync(bytes);
-    },
+    owner,
   });
-  VoteFile.create(disk, directory, ownerOf(identity.clusterId, identity.nodeId, identity.incarnation), {
-    hardState: { term: 0, vote: 0 },
-    lastBlock: 0,
-    quarantine: null,
-  }).close();
+  VoteFile.create(disk, directory, owner).close();
   disk.syncDirectory(directory);
   writeIdentity(disk, directory, identity);
   syncNameOf(disk, directory);
@@ -212,9 +252,7 @@ function refuseForeign(disk: Disk, directory: string): void {
   }
   refuseWrongLevel(disk, directory);
   const snapshots = disk.exists(snapshotDirectory) ? disk.readdir(snapshotDirectory).length : 0;
-  const segments = disk.exists(logDirectory)
-    ? disk.readdir(logDirectory).filter((name) => segmentSequence(name) !== undefined)
-    : [];
+  const segments = disk.exists(logDirectory) ? segmentsIn(disk, logDirectory) : [];
   const untouched = segments.length === 0 || (segments.length === 1 && isPristine(disk, logDirectory));
   // A node meets no peers before it has an identity with which to introduce itself.
   if (snapshots === 0 && untouched && !disk.exists(`${directory}/${PEER_FILE}`)) return;
@@ -239,23 +277,10 @@ function refuseWrongLevel(disk: Disk, directory: string): void {
   );
 }
 
-function isPristine(disk: Disk, logDirectory: string): boolean {
-  const owner = ownerOfFirstSegment(disk, logDirectory);
-  const recovered = owner === undefined ? null : recoverLog(disk, logDirectory, owner);
-  if (recovered?.damage !== null) return false;
-  return recovered.image.lastIndex === 0 && recovered.hardState.term === 0;
-}
-
-function ownerOfFirstSegment(disk: Disk, logDirectory: string): number | undefined {
-  const name = disk.readdir(logDirectory).find((candidate) => segmentSequence(candidate) !== undefined);
-  if (name === undefined) return undefined;
-  const reader = new SegmentReader(disk, `${logDirectory}/${name}`, SEGMENT_HEADER_BYTES);
-  try {
-    const header = reader.readHeader();
-    return typeof header === 'string' ? undefined : header.owner;
-  } finally {
-    reader.close();
-  }
+/** Whether a log is whole, and has neither an entry nor a term. */
+function isPristine(disk: Disk, logDirectory: string, owner = ownerOfSegments(disk, logDirectory)): boolean {
+  const log = owner === undefined ? null : recoverLog(disk, logDirectory, owner);
+  return log?.damage === null && log.image.lastIndex === 0 && log.hardState.term === 0;
 }
 
 function check(identity: Identity, options: DataDirectoryOptions, directory: string): void {
@@ -298,15 +323,14 @@ function forgetUnused(disk: Disk, directory: string, clusterId: string): boolean
 function isUnused(disk: Disk, directory: string, identity: Identity): boolean {
   if (identity.joined === true || identity.origin !== undefined || hasMergedStore(disk, directory))
     return false;
-  const owner = ownerOf(identity.clusterId, identity.nodeId, identity.incarnation);
+  const owner = ownerOf(identity);
   const votes = VoteFile.open(disk, directory, owner);
   if (typeof votes === 'string' || votes.state.hardState.term > 0 || votes.state.quarantine !== null)
     return false;
   const peers = new PeerFile(disk, directory);
   if (peers.damage !== null || peers.known.length > 0) return false;
   if (disk.readdir(`${directory}/${SNAPSHOT_DIRECTORY}`).length > 0) return false;
-  const log = recoverLog(disk, `${directory}/${LOG_DIRECTORY}`, owner);
-  return log?.damage === null && log.image.lastIndex === 0 && log.hardState.term === 0;
+  return isPristine(disk, `${directory}/${LOG_DIRECTORY}`, owner);
 }
 
 /** The identity of a new directory whose node waits to be added to a running cluster. */
@@ -334,7 +358,7 @@ export async function fillDirectory(
     makeDirectory(directory);
     const lock = await lockDirectory(directory);
     try {
-      const disk: Disk = new NodeDisk();
+      const disk = new NodeDisk();
       // Check this first, so that the node does not get a number that it could not keep.
       refuseForeign(disk, directory);
       const chosen = await choose();
@@ -345,67 +369,5 @@ export async function fillDirectory(
     }
   } catch (error) {
     throw unusable(error, directory);
-  }
-}
-
-const WATCH_MS = 2_000;
-
-interface WatchedDirectory {
-  readonly path: string;
-  readonly incarnation: string;
-  readonly lock: DirectoryLock;
-}
-
-/**
- * Checks at intervals whether a directory is still in its place and locked. If it were moved or removed, the node would
- * continue to use files that no later start finds, and create new files in whatever is now at the path.
- *
- * @param onLost called once, with an error for the user
- * @returns a function that ends the watch
- */
-function watchDirectory(watched: WatchedDirectory, onLost: (error: CordwoodError) => void): () => void {
-  let busy = false;
-  const timer = setInterval(() => {
-    // On a disk that hangs, checks would otherwise pile up.
-    if (busy) return;
-    busy = true;
-    void look(watched).then((lost) => {
-      busy = false;
-      if (lost === null || stopped) return;
-      stop();
-      onLost(lost);
-    });
-  }, WATCH_MS);
-  timer.unref();
-  let stopped = false;
-  const stop = (): void => {
-    stopped = true;
-    clearInterval(timer);
-  };
-  return stop;
-}
-
-/** Returns why the directory is lost; null if it is not, or if the disk cannot tell. */
-async function look({ path, incarnation, lock }: WatchedDirectory): Promise<CordwoodError | null> {
-  try {
-    if (await lock.isShown()) return null;
-    if ((await incarnationAt(path)) !== incarnation) {
-      const message = `${path} was moved, removed or replaced while its node ran; start the node where its data is`;
-      return new CordwoodError('LOG_FAILED', message);
-    }
-    await lock.renew();
-    return null;
-  } catch (error) {
-    return CordwoodError.is(error) && error.code === 'DIRECTORY_LOCKED' ? error : null;
-  }
-}
-
-async function incarnationAt(path: string): Promise<string | null> {
-  const file = `${path}/${IDENTITY_FILE}`;
-  try {
-    return decodeIdentity(await readFile(file), file).incarnation;
-  } catch (error) {
-    if (diskErrorCode(error) === 'ENOENT') return null;
-    throw error;
   }
 }

@@ -27,15 +27,29 @@ export interface Identity {
 }
 
 export const IDENTITY_FILE = 'identity';
-export const IDENTITY_VERSION = 1;
+const IDENTITY_VERSION = 1;
 const MAX_IDENTITY_BYTES = 1 << 20;
 /** Begins the format of directories whose cluster uses features. */
 const WITH_FEATURES = '2 ';
 
-/** Encodes the file: one line of JSON, then the CRC-32 of that line in hex. */
+/** Encodes a small file of the directory: one line of JSON, then the CRC-32 of that line in hex. */
+export function encodeCheckedLine(value: object): Uint8Array {
+  const line = JSON.stringify(value);
+  return Buffer.from(`${line}\n${checksumOf(line)}\n`);
+}
+
+/** Decodes the output of `encodeCheckedLine`; undefined: it does not verify. */
+export function decodeCheckedLine(bytes: Uint8Array): unknown {
+  const [line = '', sum = '', ...rest] = Buffer.from(bytes).toString('utf8').split('\n');
+  return checksumOf(line) === sum && rest.join('') === '' ? JSON.parse(line) : undefined;
+}
+
+function checksumOf(line: string): string {
+  return crc32(line).toString(16).padStart(8, '0');
+}
+
 export function encodeIdentity(identity: Identity): Uint8Array {
-  const line = JSON.stringify({ format: formatOf(identity), ...identity });
-  return Buffer.from(`${line}\n${crc32(line).toString(16).padStart(8, '0')}\n`);
+  return encodeCheckedLine({ format: formatOf(identity), ...identity });
 }
 
 /**
@@ -49,11 +63,8 @@ function formatOf({ features = [] }: Identity): number | string {
 
 /** Decodes the output of `encodeIdentity`; throws `LOG_DAMAGED` or `INCOMPATIBLE_VERSION`. */
 export function decodeIdentity(bytes: Uint8Array, file: string): Identity {
-  const [line = '', sum = '', ...rest] = Buffer.from(bytes).toString('utf8').split('\n');
-  if (crc32(line).toString(16).padStart(8, '0') !== sum || rest.join('') !== '') {
-    throw new CordwoodError('LOG_DAMAGED', `${file} does not verify`);
-  }
-  const value = JSON.parse(line) as Identity & { readonly format: unknown };
+  const value = decodeCheckedLine(bytes) as (Identity & { readonly format: unknown }) | undefined;
+  if (value === undefined) throw new CordwoodError('LOG_DAMAGED', `${file} does not verify`);
   const { format } = value;
   if (format !== IDENTITY_VERSION && !(typeof format === 'string' && format.startsWith(WITH_FEATURES))) {
     throw new CordwoodError('INCOMPATIBLE_VERSION', `${file} has format ${String(format)}, not known here`);

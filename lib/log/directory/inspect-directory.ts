@@ -17,7 +17,7 @@ import {
 } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
-import { missingLog, recoverFromSnapshot, recoverLog } from '../recovery/log-recovery.ts';
+import { findLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import type { LogDamage, StoredSnapshot } from '../log-store.ts';
 import {
   hasMergedStore,
@@ -29,13 +29,14 @@ import {
 import { inspectSnapshots } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { HARD_STATE_KIND, decodeHardState, measureRecord } from '../segments/log-record.ts';
+import { BLOCK_HEADER_BYTES, type SegmentHeader } from '../segments/segment-format.ts';
 import {
-  BLOCK_HEADER_BYTES,
-  type SegmentHeader,
-  segmentName,
-  segmentSequence,
-} from '../segments/segment-format.ts';
-import { type Block, SegmentReader } from '../segments/segment-reader.ts';
+  type Block,
+  ownerOfSegments,
+  type SegmentFile,
+  SegmentReader,
+  segmentsIn,
+} from '../segments/segment-reader.ts';
 import { type Identity, IDENTITY_FILE, readIdentity } from './identity.ts';
 import { PeerFile } from './peer-file.ts';
 
@@ -99,9 +100,7 @@ export function inspectDirectory(
   const hasLog = disk.exists(logDirectory);
   // If the identity is missing, the files' own owner field is used, so that their checksums can still be verified.
   const owner =
-    identity === null
-      ? ((hasLog ? firstHeader(disk, logDirectory)?.owner : undefined) ?? 0)
-      : ownerOf(identity.clusterId, identity.nodeId, identity.incarnation);
+    identity === null ? ((hasLog ? ownerOfSegments(disk, logDirectory) : undefined) ?? 0) : ownerOf(identity);
 
   const files = inspectFiles(disk, path, owner, problems, visit);
   const merged = hasMergedStore(disk, path)
@@ -142,7 +141,7 @@ function inspectFiles(
   );
   const votes = attempt(problems, `${path}/${VOTE_FILE}`, () => VoteFile.open(disk, path, owner)) ?? '';
 
-  const found = (hasLog ? recoverLog(disk, logDirectory, owner) : null) ?? missingLog(logDirectory);
+  const found = findLog(disk, logDirectory, owner);
   const rest = recoverFromSnapshot(disk, logDirectory, owner, latest?.meta ?? null, found);
   const recovered = rest !== null && isWhole(rest, { latest, unreadable }, votes) ? rest : found;
   const { image, hardState, nextBlock, covered } = recovered;
@@ -270,34 +269,12 @@ export function inspectSegments(
   directory: string,
   visit?: (record: RecordReport) => void,
 ): SegmentReport[] {
-  return disk
-    .readdir(directory)
-    .map(segmentSequence)
-    .filter((sequence) => sequence !== undefined)
-    .map((sequence) => inspectSegment(disk, `${directory}/${segmentName(sequence)}`, sequence, visit));
-}
-
-/** Returns the header of the first segment that has a valid one; undefined: none has. */
-function firstHeader(disk: Disk, directory: string): SegmentHeader | undefined {
-  for (const name of disk.readdir(directory)) {
-    if (segmentSequence(name) === undefined) continue;
-    const reader = new SegmentReader(disk, `${directory}/${name}`, 4096);
-    try {
-      const header = reader.readHeader();
-      if (typeof header !== 'string') return header;
-    } catch {
-      // The disk cannot read this segment, but it may be able to read another.
-    } finally {
-      reader.close();
-    }
-  }
-  return undefined;
+  return segmentsIn(disk, directory).map((file) => inspectSegment(disk, file, visit));
 }
 
 function inspectSegment(
   disk: Disk,
-  path: string,
-  sequence: number,
+  { path, sequence }: SegmentFile,
   visit: ((record: RecordReport) => void) | undefined,
 ): SegmentReport {
   const reader = new SegmentReader(disk, path);

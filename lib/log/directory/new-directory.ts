@@ -1,4 +1,4 @@
-import { randomFillSync, randomUUID } from 'node:crypto';
+import { randomUUID } from 'node:crypto';
 import fs from 'node:fs';
 import path from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
@@ -65,7 +65,7 @@ export function writeNewDirectory(
     clear(directory);
     disk.mkdir(unfinished);
     disk.syncDirectory(directory);
-    const owner = ownerOf(identity.clusterId, identity.nodeId, identity.incarnation);
+    const owner = ownerOf(identity);
     writeSnapshot(disk, unfinished, owner, beginning);
     writeLog(disk, unfinished, owner, beginning);
     const { merged = null } = beginning;
@@ -139,22 +139,10 @@ function writeSnapshot(disk: Disk, directory: string, owner: number, { snapshot 
 function writeLog(disk: Disk, directory: string, owner: number, beginning: Beginning): void {
   const { hardState, snapshot } = beginning;
   const logDirectory = `${directory}/${LOG_DIRECTORY}`;
-  const options = {
-    sizes: defaultLogSizes,
-    owner,
-    random: (bytes: Uint8Array): void => {
-      randomFillSync(bytes);
-    },
-  };
+  const options = { sizes: defaultLogSizes, owner };
   LogEngine.format(disk, logDirectory, options);
   const { engine } = LogEngine.recover(disk, logDirectory, options, false);
-  engine.keepVotes(
-    VoteFile.create(disk, directory, owner, {
-      hardState: { term: 0, vote: 0 },
-      lastBlock: 0,
-      quarantine: null,
-    }),
-  );
+  engine.keepVotes(VoteFile.create(disk, directory, owner));
   const resetTo = snapshot === null ? null : { index: snapshot.meta.index, term: snapshot.meta.term };
   engine.write([{ ticket: 0, hardState, resetTo, first: 0, last: 0, records: [] }]);
   for (const { first, last, bytes } of beginning.entries()) {

@@ -1,9 +1,9 @@
-import { crc32 } from '../../../protocol/crc.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import { readSmallFile, replaceSmallFile } from '../disk/disk.ts';
+import { decodeCheckedLine, encodeCheckedLine } from './identity.ts';
 
 export const PEER_FILE = 'peers';
 const VERSION = 1;
@@ -15,6 +15,12 @@ interface Remembered {
   readonly peers: ReadonlyMap<NodeId, string>;
   /** Numbers that were assigned to new nodes, with the directory that each is for. */
   readonly given: ReadonlyMap<NodeId, string>;
+}
+
+interface Stored {
+  readonly format: unknown;
+  readonly peers: [NodeId, string][];
+  readonly given?: [NodeId, string][];
 }
 
 const NOTHING: Remembered = { peers: new Map(), given: new Map() };
@@ -85,8 +91,7 @@ export class PeerFile {
 
   #replace(next: Remembered): void {
     const given = next.given.size === 0 ? {} : { given: sorted(next.given) };
-    const line = JSON.stringify({ format: VERSION, peers: sorted(next.peers), ...given });
-    const bytes = Buffer.from(`${line}\n${checksum(line)}\n`);
+    const bytes = encodeCheckedLine({ format: VERSION, peers: sorted(next.peers), ...given });
     replaceSmallFile(this.#disk, this.#directory, PEER_FILE, bytes);
     this.#known = next;
   }
@@ -98,27 +103,19 @@ function sorted(numbers: ReadonlyMap<NodeId, string>): [id: NodeId, incarnation:
 
 function read(disk: Disk, directory: string): Remembered | string {
   const file = `${directory}/${PEER_FILE}`;
-  let text: string;
+  let bytes: Uint8Array;
   try {
     if (!disk.exists(file)) return NOTHING;
-    text = Buffer.from(readSmallFile(disk, file, MAX_BYTES)).toString('utf8');
+    bytes = readSmallFile(disk, file, MAX_BYTES);
   } catch (error) {
     const code = diskErrorCode(error);
     if (code !== 'EIO' && code !== 'EFBIG') throw error;
     return `${file} cannot be read (${code})`;
   }
-  const [line = '', sum = '', ...rest] = text.split('\n');
-  if (checksum(line) !== sum || rest.join('') !== '') return `${file} does not verify`;
-  const {
-    format,
-    peers,
-    given = [],
-  } = JSON.parse(line) as { format: unknown; peers: [NodeId, string][]; given?: [NodeId, string][] };
+  const stored = decodeCheckedLine(bytes) as Stored | undefined;
+  if (stored === undefined) return `${file} does not verify`;
+  const { format, peers, given = [] } = stored;
   if (format !== VERSION)
     throw new CordwoodError('INCOMPATIBLE_VERSION', `${file} has format ${String(format)}, not known here`);
   return { peers: new Map(peers), given: new Map(given) };
-}
-
-function checksum(line: string): string {
-  return crc32(line).toString(16).padStart(8, '0');
 }

@@ -3,7 +3,7 @@ import type { Config, HardState, Index, SnapshotMeta, Term } from '../../core/ty
 import type { Disk } from '../disk/disk.ts';
 import type { LogImage } from '../segments/log-image.ts';
 import { readEntries } from '../segments/log-reader.ts';
-import { followsOn, missingLog, recoverFromSnapshot, recoverLog } from '../recovery/log-recovery.ts';
+import { findLog, followsOn, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import type { LogSlice } from '../log-store.ts';
 import {
   hasMergedStore,
@@ -58,10 +58,9 @@ export class SalvagedLog {
     this.#snapshot = meta === null || newest === undefined ? null : { file: newest.file, meta };
     this.committedIndex = meta?.index ?? 0;
 
-    const owner = ownerOf(identity.clusterId, identity.nodeId, identity.incarnation);
+    const owner = ownerOf(identity);
     const logDirectory = `${path}/${LOG_DIRECTORY}`;
-    const found =
-      (disk.exists(logDirectory) ? recoverLog(disk, logDirectory, owner) : null) ?? missingLog(logDirectory);
+    const found = findLog(disk, logDirectory, owner);
     const recovered = recoverFromSnapshot(disk, logDirectory, owner, meta, found) ?? found;
     const { image } = recovered;
     const follows = followsOn(image, meta);
@@ -90,11 +89,7 @@ export class SalvagedLog {
       snapshot:
         snapshot === null ? null : { meta: snapshot.meta, content: () => contentOfFile(disk, snapshot.file) },
       *entries() {
-        for (let next = committedIndex + 1; next <= lastIndex;) {
-          const slice = readEntries(disk, image, next, lastIndex, READ_BYTES);
-          yield slice;
-          next = slice.last + 1;
-        }
+        yield* slicesOf(disk, image, committedIndex + 1, lastIndex);
         yield extra;
       },
     };
@@ -116,18 +111,18 @@ export function salvageJournal(disk: Disk, path: string, owner: number): Salvage
   const newest = inspectSnapshots(disk, `${directory}/${SNAPSHOT_DIRECTORY}`, owner).find(
     ({ snapshot }) => snapshot !== null,
   );
-  const logDirectory = `${directory}/${LOG_DIRECTORY}`;
-  const image = disk.exists(logDirectory) ? recoverLog(disk, logDirectory, owner)?.image : undefined;
+  const { image } = findLog(disk, `${directory}/${LOG_DIRECTORY}`, owner);
   const covered: Index = newest?.snapshot?.meta.index ?? 0;
   return {
     snapshot: newest === undefined ? null : () => contentOfFile(disk, newest.file),
-    *records() {
-      if (image === undefined) return;
-      for (let next = Math.max(covered, image.prevIndex) + 1; next <= image.lastIndex;) {
-        const slice = readEntries(disk, image, next, image.lastIndex, READ_BYTES);
-        yield slice;
-        next = slice.last + 1;
-      }
-    },
+    records: () => slicesOf(disk, image, Math.max(covered, image.prevIndex) + 1, image.lastIndex),
   };
+}
+
+function* slicesOf(disk: Disk, image: LogImage, from: Index, to: Index): Generator<LogSlice> {
+  for (let next = from; next <= to;) {
+    const slice = readEntries(disk, image, next, to, READ_BYTES);
+    yield slice;
+    next = slice.last + 1;
+  }
 }

@@ -68,3 +68,8 @@ export function diskErrorCode(error: unknown): string | undefined {
   if (typeof error !== 'object' || error === null || !('code' in error)) return undefined;
   return typeof error.code === 'string' ? error.code : undefined;
 }
+
+/** The error of a call on a log that has been closed. */
+export function logClosed(): CordwoodError {
+  return new CordwoodError('CLOSED', 'the log is closed');
+}

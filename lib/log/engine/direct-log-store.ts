@@ -1,9 +1,9 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
-import { diskError } from '../disk/disk-error.ts';
+import { diskError, logClosed } from '../disk/disk-error.ts';
 import type { LogEngine } from './log-engine.ts';
-import { LogScheduler } from './log-scheduler.ts';
+import { type Answer, LogScheduler } from './log-scheduler.ts';
 import type { LogStep } from './log-scheduler.ts';
 import { defaultLogSizes } from '../log-options.ts';
 import type { LogSizes } from '../log-options.ts';
@@ -46,10 +46,7 @@ export class DirectLogStore implements LogStore {
   readonly #options: DirectLogOptions;
   readonly #scheduler: LogScheduler;
   readonly #files: SnapshotFiles;
-  readonly #reads = new Map<number, { resolve(slice: LogSlice): void; reject(error: Error): void }>();
   readonly #scrubber: Scrubber;
-  readonly #marks = new Map<number, { resolve(): void; reject(error: Error): void }>();
-  #nextRead = 1;
   #announces = true;
   /** The last ticket that is durable but not reported yet; 0: none. */
   #unheard = 0;
@@ -94,15 +91,6 @@ export class DirectLogStore implements LogStore {
             events.onFailure(error);
           });
         },
-        slice: (id, result) => {
-          this.#settle(id, result);
-        },
-        done: (id, error) => {
-          const mark = this.#marks.get(id);
-          this.#marks.delete(id);
-          if (error === null) mark?.resolve();
-          else mark?.reject(error);
-        },
         changed: () => {},
       },
       sizes.maxGroupBytes,
@@ -134,12 +122,16 @@ export class DirectLogStore implements LogStore {
   }
 
   read(from: Index, to: Index, maxBytes: number, into: Uint8Array | null = null): Promise<LogSlice> {
-    if (this.#closed) return Promise.reject(new CordwoodError('CLOSED', 'the log is closed'));
-    const id = this.#nextRead++;
-    return new Promise((resolve, reject) => {
-      this.#reads.set(id, { resolve, reject });
-      this.#scheduler.read(id, from, to, maxBytes, into);
-      this.#kick();
+    return this.#request((answer) => {
+      this.#scheduler.read({ from, to, maxBytes, into }, (result) => {
+        answer(result);
+        if (CordwoodError.is(result) && result.code === 'LOG_DAMAGED')
+          this.#damaged({
+            file: `${this.#options.path}/${LOG_DIRECTORY}`,
+            offset: 0,
+            reason: result.message,
+          });
+      });
     });
   }
 
@@ -150,13 +142,7 @@ export class DirectLogStore implements LogStore {
   }
 
   setQuarantine(reason: string | null): Promise<void> {
-    if (this.#closed) return Promise.reject(new CordwoodError('CLOSED', 'the log is closed'));
-    const id = this.#nextRead++;
-    return new Promise((resolve, reject) => {
-      this.#marks.set(id, { resolve, reject });
-      this.#scheduler.setQuarantine(id, reason);
-      this.#kick();
-    });
+    return this.#request<undefined>((answer) => this.#scheduler.setQuarantine(reason, answer));
   }
 
   /** Checks the free space on the disk and reports it to `onSpace`, or a failure to `onFailure`. */
@@ -201,17 +187,12 @@ export class DirectLogStore implements LogStore {
     this.#options.schedule('deliver', 0, run);
   }
 
-  #settle(id: number, result: LogSlice | Error): void {
-    const read = this.#reads.get(id);
-    this.#reads.delete(id);
-    if (!(result instanceof Error)) {
-      read?.resolve(result);
-      return;
-    }
-    read?.reject(result);
-    if (CordwoodError.is(result) && result.code === 'LOG_DAMAGED') {
-      this.#damaged({ file: `${this.#options.path}/${LOG_DIRECTORY}`, offset: 0, reason: result.message });
-    }
+  #request<Result>(queue: (answer: Answer<Result>) => void): Promise<Result> {
+    if (this.#closed) return Promise.reject(logClosed());
+    return new Promise((resolve, reject) => {
+      queue((result) => (result instanceof Error ? reject(result) : resolve(result)));
+      this.#kick();
+    });
   }
 
   #damaged(damage: LogDamage): void {
@@ -221,7 +202,7 @@ export class DirectLogStore implements LogStore {
   }
 
   #snapshot(call: SnapshotCall): Promise<SnapshotReply> {
-    if (this.#closed) return Promise.reject(new CordwoodError('CLOSED', 'the log is closed'));
+    if (this.#closed) return Promise.reject(logClosed());
     // The caller may change the chunk after this returns, but the file gets it later.
     const kept: SnapshotCall =
       call.kind === 'write' ? { ...call, content: Uint8Array.from(call.content) } : call;

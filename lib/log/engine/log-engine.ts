@@ -1,3 +1,4 @@
+import { randomFillSync } from 'node:crypto';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { HardState, Index, Term } from '../../core/types.ts';
 import { diskError } from '../disk/disk-error.ts';
@@ -8,17 +9,17 @@ import type { LogSizes } from '../log-options.ts';
 import { LogImage } from '../segments/log-image.ts';
 import { NodeState, type VoteFile } from '../recovery/vote-file.ts';
 import type { LogDamage, LogSlice, LogStats, LogWrite } from '../log-store.ts';
-import { segmentSequence } from '../segments/segment-format.ts';
 import { SegmentWriter } from '../segments/segment-writer.ts';
 import { Preallocation, Reserve } from './preallocation.ts';
 import { LogTail } from './log-tail.ts';
+import { segmentsIn } from '../segments/segment-reader.ts';
 
 export interface EngineOptions {
   readonly sizes: LogSizes;
   /** The checksum stored in every segment, see `ownerOf`. */
   readonly owner: number;
-  /** Fills `bytes` with random numbers; passed in so that the simulator can repeat a run. */
-  readonly random: (bytes: Uint8Array) => void;
+  /** Fills `bytes` with random numbers; the simulator passes its own, so that it can repeat a run. */
+  readonly random?: (bytes: Uint8Array) => void;
   /** Waits a while for room on a full disk; false: there is no point in waiting any longer. Absent: never waits. */
   readonly waitForRoom?: () => boolean;
 }
@@ -50,11 +51,6 @@ export class LogEngine {
     engine.close();
   }
 
-  /** Opens the log that `recoverLog` found. */
-  static open(disk: Disk, directory: string, options: EngineOptions, recovered: RecoveredLog): LogEngine {
-    return new LogEngine(disk, directory, options, recovered);
-  }
-
   /**
    * Recovers and opens the log; creates it if there is none and `create` is set. For a damaged log, `mend` is called:
    * it returns the log without the segments that are not needed, or null if the rest is damaged too.
@@ -73,7 +69,7 @@ export class LogEngine {
     const found = recoverLog(disk, directory, options.owner) ?? missingLog(directory);
     const recovered = found.damage === null ? found : (mend(found) ?? found);
     if (recovered.damage === null) rewriteLastBlock(disk, directory, recovered);
-    return { engine: LogEngine.open(disk, directory, options, recovered), recovered };
+    return { engine: new LogEngine(disk, directory, options, recovered), recovered };
   }
 
   private constructor(disk: Disk, directory: string, options: EngineOptions, recovered: RecoveredLog | null) {
@@ -85,14 +81,18 @@ export class LogEngine {
     this.#preallocation = new Preallocation(disk, directory, options.sizes, options.waitForRoom);
     this.#image = recovered?.image ?? new LogImage();
     this.#state = new NodeState(recovered?.hardState ?? { term: 0, vote: 0 });
-    const { owner, random } = options;
-    const [image, writer, preallocation, state] = [
-      this.#image,
-      this.#writer,
-      this.#preallocation,
-      this.#state,
-    ];
-    this.#tail = new LogTail({ directory, owner, random, image, writer, preallocation, state }, recovered);
+    this.#tail = new LogTail(
+      {
+        directory,
+        owner: options.owner,
+        random: options.random ?? randomFillSync,
+        image: this.#image,
+        writer: this.#writer,
+        preallocation: this.#preallocation,
+        state: this.#state,
+      },
+      recovered,
+    );
     this.#damage = recovered?.damage ?? null;
     this.#obsolete = [...(recovered?.obsolete ?? [])];
     this.#removeObsolete();
@@ -299,8 +299,7 @@ export class LogEngine {
 
   #reset(write: LogWrite, to: { readonly index: Index; readonly term: Term }): void {
     // Includes all segments in the directory, even those that recovery of a damaged log never read.
-    const names = this.#disk.readdir(this.#directory).filter((name) => segmentSequence(name) !== undefined);
-    this.#obsolete = names.map((name) => `${this.#directory}/${name}`);
+    this.#obsolete = segmentsIn(this.#disk, this.#directory).map(({ path }) => path);
     if (this.#damage !== null) {
       // From here on the log looks whole, but the lost entries have not been restored yet.
       this.#state.doubt(this.#damage.reason);

@@ -3,7 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeMessage } from '../../../protocol/peer/peer-codec.ts';
 import { ackOf } from '../../core/types.ts';
 import type { Index } from '../../core/types.ts';
-import { diskError, readError } from '../disk/disk-error.ts';
+import { diskError, logClosed, readError } from '../disk/disk-error.ts';
 import type { LogEngine } from './log-engine.ts';
 import type { DurableAck, LogSlice, LogWrite } from '../log-store.ts';
 import { bytesOfWrite } from './log-tail.ts';
@@ -18,25 +18,26 @@ export interface LogSchedulerEvents {
   durable(ticket: number, acked: number, owed: boolean): void;
   /** Called once; nothing is durable after it. */
   failed(error: CordwoodError): void;
-  slice(id: number, result: LogSlice | Error): void;
-  /** A `setQuarantine` is durable, or has failed. */
-  done(id: number, error: Error | null): void;
   /** The number of segments or their size has changed. */
   changed(): void;
 }
 
+/** The arguments of `LogStore.read`. */
+export interface ReadRange {
+  readonly from: Index;
+  readonly to: Index;
+  readonly maxBytes: number;
+  readonly into: Uint8Array | null;
+}
+
+/** Called from within `step` with the result of a request. */
+export type Answer<Result> = (result: Result | Error) => void;
+
 type Operation =
   | { readonly kind: 'write'; readonly write: LogWrite; readonly bytes: number }
-  | {
-      readonly kind: 'read';
-      readonly id: number;
-      readonly from: Index;
-      readonly to: Index;
-      readonly maxBytes: number;
-      readonly into: Uint8Array | null;
-    }
+  | { readonly kind: 'read'; readonly range: ReadRange; readonly answer: Answer<LogSlice> }
   | { readonly kind: 'compact'; readonly through: Index }
-  | { readonly kind: 'quarantine'; readonly id: number; readonly reason: string | null };
+  | { readonly kind: 'quarantine'; readonly reason: string | null; readonly answer: Answer<undefined> };
 
 /**
  * Decides the order of a log's operations. Requests queue up; each `step` does the next short piece of work. All writes
@@ -83,16 +84,16 @@ export class LogScheduler {
     this.#queue.push({ kind: 'write', write, bytes: bytesOfWrite(write) });
   }
 
-  read(id: number, from: Index, to: Index, maxBytes: number, into: Uint8Array | null): void {
-    this.#queue.push({ kind: 'read', id, from, to, maxBytes, into });
+  read(range: ReadRange, answer: Answer<LogSlice>): void {
+    this.#queue.push({ kind: 'read', range, answer });
   }
 
   compact(through: Index): void {
     this.#queue.push({ kind: 'compact', through });
   }
 
-  setQuarantine(id: number, reason: string | null): void {
-    this.#queue.push({ kind: 'quarantine', id, reason });
+  setQuarantine(reason: string | null, answer: Answer<undefined>): void {
+    this.#queue.push({ kind: 'quarantine', reason, answer });
   }
 
   /** What `step` would do next; null: nothing. `prepare` is work ahead, which can wait for everything else. */
@@ -108,7 +109,7 @@ export class LogScheduler {
   /** Number of bytes the next step moves: a simulated disk takes time in proportion. */
   get nextBytes(): number {
     const operation = this.#queue[0];
-    if (this.next === 'read' && operation?.kind === 'read') return operation.maxBytes;
+    if (this.next === 'read' && operation?.kind === 'read') return operation.range.maxBytes;
     if (this.next !== 'write') return 0;
     let bytes = 0;
     for (const candidate of this.#queue) {
@@ -174,7 +175,7 @@ export class LogScheduler {
       } catch (error) {
         this.#events.failed(diskError(error));
       }
-      this.#failure = new CordwoodError('CLOSED', 'the log is closed');
+      this.#failure = logClosed();
     } else {
       this.#engine.close();
     }
@@ -227,15 +228,15 @@ export class LogScheduler {
   #read(): void {
     const operation = this.#queue.shift()!;
     if (operation.kind !== 'read') return;
+    const { from, to, maxBytes, into } = operation.range;
     let result: LogSlice | Error;
     try {
-      result = this.#engine.read(operation.from, operation.to, operation.maxBytes, operation.into);
+      result = this.#engine.read(from, to, maxBytes, into);
     } catch (error) {
       // A failed read only affects its caller: the log itself continues.
-      const { from, to } = operation;
       result = error instanceof RangeError ? error : readError(error, `entries ${from} to ${to}`);
     }
-    this.#events.slice(operation.id, result);
+    operation.answer(result);
   }
 
   #compact(): void {
@@ -253,14 +254,13 @@ export class LogScheduler {
     const operation = this.#queue.shift()!;
     if (operation.kind !== 'quarantine') return;
     this.#engine.setQuarantine(operation.reason);
-    this.#events.done(operation.id, null);
+    operation.answer(undefined);
   }
 
   /** After a failure, which was reported, waiting writes are dropped; other requests are answered with the error. */
   #refuse(failure: CordwoodError): void {
     const operation = this.#queue.shift()!;
-    if (operation.kind === 'read') this.#events.slice(operation.id, failure);
-    else if (operation.kind === 'quarantine') this.#events.done(operation.id, failure);
+    if ('answer' in operation) operation.answer(failure);
   }
 
   #reportChange(): void {

@@ -118,7 +118,7 @@ export class LogTail {
       prevTerm: prev.term,
       reset,
       capacityBytes: Math.max(
-        preallocation.capacityBehind(old),
+        preallocation.capacityAfter(old),
         SEGMENT_HEADER_BYTES + blockBytes + END_BYTES,
       ),
       owner,

@@ -8,13 +8,20 @@ import { type RecoveredLog, recoverFromSnapshot } from '../recovery/log-recovery
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { type EngineOptions, LogEngine } from './log-engine.ts';
 
-/** The two directories of a node's data directory that this layer fills. */
+/** The subdirectories of a node's data directory. */
 export const LOG_DIRECTORY = 'log';
 export const SNAPSHOT_DIRECTORY = 'snapshots';
+/** It has a log and snapshots of its own. A node without merged data has no such directory. */
+export const MERGED_DIRECTORY = 'merged';
+
+/** Whether a data directory holds merged data. */
+export function hasMergedStore(disk: Pick<Disk, 'exists'>, path: string): boolean {
+  return disk.exists(`${path}/${MERGED_DIRECTORY}`);
+}
 
 /** The checksum stored in every file of a node, so that files of another node are noticed. */
-export function ownerOf(clusterId: string, nodeId: NodeId, incarnation: string): number {
-  return crc32(`${clusterId}\n${nodeId}\n${incarnation}`);
+export function ownerOf(of: { clusterId: string; nodeId: NodeId; incarnation: string }): number {
+  return crc32(`${of.clusterId}\n${of.nodeId}\n${of.incarnation}`);
 }
 
 export interface OpenedLogFiles {
@@ -122,12 +129,4 @@ function describe(
     lastTimeMs: recovered.lastTimeMs,
     covered: recovered.covered,
   };
-}
-
-/** The directory for merged data in a node's data directory. A node without merged data has none. */
-export const MERGED_DIRECTORY = 'merged';
-
-/** Whether a data directory holds merged data. */
-export function hasMergedStore(disk: Pick<Disk, 'exists'>, path: string): boolean {
-  return disk.exists(`${path}/${MERGED_DIRECTORY}`);
 }

@@ -76,7 +76,7 @@ export class Preallocation {
       if (this.#reserve.prepare(writer.zeros)) return true;
       const { aheadBytes } = this.#sizes;
       if (writer.fillAhead(current, Math.max(aheadBytes, FILL_AHEAD * writer.zeros.length))) return true;
-      const capacityBytes = this.capacityBehind(current);
+      const capacityBytes = this.capacityAfter(current);
       const half = current.writeOffset * 2 > current.header.capacityBytes;
       const missingBytes = aheadBytes - (current.fileBytes - current.writeOffset);
       const wantedBytes = Math.max(missingBytes, half ? capacityBytes : 0);
@@ -96,7 +96,7 @@ export class Preallocation {
    * false if there is no room to record the removal; then nothing has changed.
    */
   recycle(dropped: Segment, current: Segment): boolean {
-    const wantedBytes = this.#isScarce ? 0 : this.capacityBehind(current);
+    const wantedBytes = this.#isScarce ? 0 : this.capacityAfter(current);
     return this.spares.recycle(dropped.path, dropped.fileBytes, wantedBytes);
   }
 
@@ -104,7 +104,7 @@ export class Preallocation {
    * Returns the capacity for the next segment: twice that of a full one, as long as the disk has room for many of that
    * size.
    */
-  capacityBehind(current: Segment | undefined): number {
+  capacityAfter(current: Segment | undefined): number {
     const share = this.#space === null ? Infinity : Math.floor(this.#space.totalBytes / DISK_SHARE);
     const maxSegmentBytes = Math.min(this.#sizes.maxSegmentBytes, share);
     const aheadBytes = Math.min(maxSegmentBytes, Math.floor(this.#sizes.aheadBytes / AHEAD_SEGMENTS));

@@ -53,20 +53,13 @@ export class Scrubber {
     const target = this.#target ?? this.#begin();
     if (target === null) return;
     this.#target = target;
-    let path = '';
-    let more = false;
     try {
-      more = target.next();
+      if (target.next()) return;
     } catch (error) {
-      if (error instanceof Rot) {
-        path = error.damage.file;
-        this.#tell(error.damage);
-      } else {
-        // The file has been removed meanwhile, or the disk has a problem of another kind, which the next regular access
-        // will report.
-      }
+      // After any other error, the file has been removed meanwhile, or the disk has a problem that the next regular
+      // access will report.
+      if (error instanceof Rot) this.#tell(error.damage);
     }
-    if (more && path === '') return;
     target.close();
     this.#target = null;
   }
@@ -150,12 +143,7 @@ export class Scrubber {
       reader.close();
       throw error;
     }
-    return {
-      next,
-      close: () => {
-        reader.close();
-      },
-    };
+    return { next, close: () => reader.close() };
   }
 
   #snapshot(path: string): Target | null {
@@ -170,9 +158,7 @@ export class Scrubber {
         offset += length;
         return length > 0;
       },
-      close: () => {
-        reader.close();
-      },
+      close: () => reader.close(),
     };
   }
 
@@ -181,7 +167,6 @@ export class Scrubber {
     try {
       return read();
     } catch (error) {
-      if (error instanceof Rot) throw error;
       if (CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED') {
         throw new Rot({ file, offset, reason: error.message });
       }

@@ -13,14 +13,14 @@ import type { Disk } from '../disk/disk.ts';
 import { LogImage, Segment } from '../segments/log-image.ts';
 import type { LogDamage } from '../log-store.ts';
 import { HARD_STATE_KIND, decodeHardState, measureRecord } from '../segments/log-record.ts';
+import { BLOCK_HEADER_BYTES, type SegmentHeader } from '../segments/segment-format.ts';
 import {
-  BLOCK_HEADER_BYTES,
-  SEGMENT_HEADER_BYTES,
-  type SegmentHeader,
-  segmentName,
-  segmentSequence,
-} from '../segments/segment-format.ts';
-import { type Block, SegmentReader } from '../segments/segment-reader.ts';
+  type Block,
+  readSegmentHeader,
+  type SegmentFile,
+  SegmentReader,
+  segmentsIn,
+} from '../segments/segment-reader.ts';
 
 /** What recovery found in the files of `log/`. */
 export interface RecoveredLog {
@@ -53,15 +53,17 @@ export function recoverLog(
   owner: number,
   from: number = 0,
 ): RecoveredLog | null {
-  const sequences = disk
-    .readdir(directory)
-    .map(segmentSequence)
-    .filter((sequence) => sequence !== undefined);
-  if (sequences.length === 0) return null;
-  const chain = readSegmentChain(disk, directory, sequences, owner, from);
+  const files = segmentsIn(disk, directory);
+  if (files.length === 0) return null;
+  const chain = readSegmentChain(disk, files, owner, from);
   const replay = new LogReplay(disk, directory);
   replay.run(chain);
-  return replay.result(chain, Math.max(...sequences) + 1);
+  return replay.result(chain, files.at(-1)!.sequence + 1);
+}
+
+/** Like `recoverLog`, for a stopped node's log, of which nothing at all may be left. */
+export function findLog(disk: Disk, directory: string, owner: number): RecoveredLog {
+  return (disk.exists(directory) ? recoverLog(disk, directory, owner) : null) ?? missingLog(directory);
 }
 
 /** Describes a log of which no segment is left. */
@@ -101,11 +103,11 @@ class LogReplay {
   }
 
   run({ segments, damage, stray }: SegmentChain): void {
-    const behindDamage = [...stray];
+    const afterDamage = [...stray];
     for (let i = 0; i < segments.length; i++) {
       const { path, header } = segments[i]!;
       if (i > 0 && !this.#followsOn(path, header)) {
-        behindDamage.push({ path, header });
+        afterDamage.push({ path, header });
         continue;
       }
       this.#nextBlock = header.firstBlock;
@@ -113,7 +115,7 @@ class LogReplay {
       const successor = segments[i + 1]?.header;
       this.#replaySegment(path, header, successor?.firstBlock ?? Infinity, damage === null);
     }
-    for (const segment of behindDamage) this.#salvageSegment(segment);
+    for (const segment of afterDamage) this.#salvageSegment(segment);
     this.#damage ??= damage;
     if (this.#damage === null && this.#image.lastIndex < this.#image.prevIndex) {
       this.#damaged(segments[0]!.path, 0, `the log ends at ${this.#image.lastIndex}, before it begins`);
@@ -260,7 +262,7 @@ class LogReplay {
 
   /** Looks for the highest term after the damage; nothing else there is used. A node must not vote twice in a term. */
   #salvageHardState(reader: SegmentReader, sequence: number): void {
-    for (const block of reader.blocksBehind(sequence)) {
+    for (const block of reader.blocksFrom(sequence)) {
       for (let at = block.start; at < block.end; at += measureRecord(block.bytes, at, block.end)) {
         if (recordKind(block.bytes, at) !== HARD_STATE_KIND) continue;
         const state = decodeHardState(block.bytes, at);
@@ -305,7 +307,7 @@ export function recoverFromSnapshot(
   damaged: RecoveredLog,
 ): RecoveredLog | null {
   if (snapshot === null || damaged.damage === null || !disk.exists(directory)) return null;
-  const from = lastSegmentBehind(disk, directory, owner, snapshot.index);
+  const from = lastSegmentAfter(disk, directory, owner, snapshot.index);
   const rest = from === undefined ? null : recoverLog(disk, directory, owner, from);
   // A log that ends before the snapshot, or has another entry there, does not contain the entries after it.
   if (rest === null || !followsOn(rest.image, snapshot)) return null;
@@ -322,16 +324,12 @@ export function followsOn(image: LogImage, snapshot: SnapshotMeta | null): boole
 }
 
 /** Sequence number of the last segment whose entries begin no later than directly after entry `index`. */
-function lastSegmentBehind(disk: Disk, directory: string, owner: number, index: Index): number | undefined {
-  return disk
-    .readdir(directory)
-    .map(segmentSequence)
-    .findLast((sequence) => {
-      if (sequence === undefined) return false;
-      const header = readSegmentHeader(disk, `${directory}/${segmentName(sequence)}`);
-      if (typeof header === 'string' || header.owner !== owner) return false;
-      return header.sequence === sequence && header.prevIndex <= index;
-    });
+function lastSegmentAfter(disk: Disk, directory: string, owner: number, index: Index): number | undefined {
+  return segmentsIn(disk, directory).findLast(({ sequence, path }) => {
+    const header = readSegmentHeader(disk, path);
+    if (typeof header === 'string' || header.owner !== owner) return false;
+    return header.sequence === sequence && header.prevIndex <= index;
+  })?.sequence;
 }
 
 /** A segment whose header is whole. */
@@ -352,23 +350,20 @@ interface SegmentChain {
   readonly obsolete: readonly string[];
 }
 
-/** Reads the headers of `sequences`, which ascend, from number `from` on, as if there were no earlier segments. */
+/** Reads the headers of `files`, which ascend, from number `from` on, as if there were no earlier segments. */
 function readSegmentChain(
   disk: Disk,
-  directory: string,
-  sequences: readonly number[],
+  files: readonly SegmentFile[],
   owner: number,
   from: number,
 ): SegmentChain {
-  const pathOf = (sequence: number): string => `${directory}/${segmentName(sequence)}`;
   let segments: FoundSegment[] = [];
   let stray: FoundSegment[] = [];
   let damage: LogDamage | null = null;
   let begin = from;
   let expected = -1;
-  for (const sequence of sequences) {
+  for (const { sequence, path } of files) {
     if (sequence < from) continue;
-    const path = pathOf(sequence);
     const header = readSegmentHeader(disk, path);
     if (
       typeof header !== 'string' &&
@@ -398,17 +393,6 @@ function readSegmentChain(
     else segments.push({ path, header });
     expected = sequence + 1;
   }
-  return { segments, damage, stray, obsolete: sequences.filter((other) => other < begin).map(pathOf) };
-}
-
-/** Returns a segment's header, or why it has none. */
-function readSegmentHeader(disk: Disk, path: string): SegmentHeader | string {
-  const reader = new SegmentReader(disk, path, SEGMENT_HEADER_BYTES);
-  try {
-    return reader.readHeader();
-  } catch (error) {
-    return unreadable(error);
-  } finally {
-    reader.close();
-  }
+  const obsolete = files.filter(({ sequence }) => sequence < begin).map(({ path }) => path);
+  return { segments, damage, stray, obsolete };
 }

@@ -15,6 +15,8 @@ export interface VoteState {
   readonly quarantine: string | null;
 }
 
+const NEW_STATE: VoteState = { hardState: { term: 0, vote: 0 }, lastBlock: 0, quarantine: null };
+
 /**
  * ```
  * 0       4     8         9       10         12            16           24     32     40          48      52
@@ -69,7 +71,7 @@ export class VoteFile {
   makeRoom: () => boolean = () => false;
 
   /** Creates the file, replacing an existing one. */
-  static create(disk: Disk, directory: string, owner: number, state: VoteState): VoteFile {
+  static create(disk: Disk, directory: string, owner: number, state: VoteState = NEW_STATE): VoteFile {
     const path = `${directory}/${VOTE_FILE}`;
     if (disk.exists(path)) disk.unlink(path);
     const fd = disk.open(path, 'create');

@@ -7,13 +7,15 @@ import {
   BLOCK_HEADER_BYTES,
   BLOCK_MAGIC,
   BlockChecksum,
-  END_MAGIC,
-  SEGMENT_HEADER_BYTES,
   blockCrc,
   decodeSegmentHeader,
+  END_MAGIC,
   readBlockHeader,
+  SEGMENT_HEADER_BYTES,
+  segmentSequence,
 } from './segment-format.ts';
 import type { BlockHeader, SegmentHeader } from './segment-format.ts';
+import { unreadable } from '../disk/disk-error.ts';
 
 /** Large enough for a disk to run at its sequential speed, and small enough for the processor's caches. */
 const WINDOW_BYTES = 1 << 20;
@@ -119,7 +121,7 @@ export class SegmentReader {
   }
 
   /** Yields every whole block from `position` on that was written no earlier than `sequence`, skipping all else. */
-  *blocksBehind(sequence: number): Generator<Block> {
+  *blocksFrom(sequence: number): Generator<Block> {
     // This makes the search include `position` itself.
     this.position -= 8;
     let at = this.findLater(sequence);
@@ -205,4 +207,38 @@ export class SegmentReader {
 
 function cutShort(): Error {
   return Object.assign(new Error('a segment ended while it was read'), { code: 'EIO' });
+}
+
+/** The segment files in a directory, in the order of the log. */
+export function segmentsIn(disk: Disk, directory: string): SegmentFile[] {
+  return disk.readdir(directory).flatMap((name) => {
+    const sequence = segmentSequence(name);
+    return sequence === undefined ? [] : [{ sequence, path: `${directory}/${name}` }];
+  });
+}
+
+export interface SegmentFile {
+  readonly sequence: number;
+  readonly path: string;
+}
+
+/** Returns a segment's header, or why it has none. */
+export function readSegmentHeader(disk: Disk, path: string): SegmentHeader | string {
+  const reader = new SegmentReader(disk, path, SEGMENT_HEADER_BYTES);
+  try {
+    return reader.readHeader();
+  } catch (error) {
+    return unreadable(error);
+  } finally {
+    reader.close();
+  }
+}
+
+/** Returns the owner in the first whole header, for a log whose identity is lost; undefined: there is none. */
+export function ownerOfSegments(disk: Disk, directory: string): number | undefined {
+  for (const { path } of segmentsIn(disk, directory)) {
+    const header = readSegmentHeader(disk, path);
+    if (typeof header !== 'string') return header.owner;
+  }
+  return undefined;
 }

@@ -1,9 +1,8 @@
-import { randomFillSync } from 'node:crypto';
 // Imported because the global is a getter that is called on each access.
 import { performance } from 'node:perf_hooks';
 import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { diskError } from '../disk/disk-error.ts';
-import { LogScheduler } from '../engine/log-scheduler.ts';
+import { LogScheduler, type LogSchedulerEvents } from '../engine/log-scheduler.ts';
 import type { LogSizes } from '../log-options.ts';
 import type { LogSlice } from '../log-store.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
@@ -19,6 +18,7 @@ import {
   toPlainError,
 } from './thread-messages.ts';
 import { RingReader } from './thread-ring.ts';
+import type { LogEngine } from '../engine/log-engine.ts';
 
 /**
  * The log thread: one task that lasts as long as the log is open. It sleeps on its ring. Once woken, it takes every
@@ -26,82 +26,27 @@ import { RingReader } from './thread-ring.ts';
  * arrive during an fdatasync therefore share one write and one fdatasync, however many they are.
  */
 export default function serveLog(task: LogThreadTask): Promise<void> {
-  const { port } = task;
-  const ring = new RingReader(task.ring);
-  const send = (message: FromLogThread): void => {
-    port.postMessage(message);
-  };
-  let thread: LogThread | null = null;
-  const options = {
-    sizes: task.sizes,
-    owner: task.owner,
-    random: (bytes: Uint8Array): void => {
-      randomFillSync(bytes);
-    },
-    waitForRoom: (): boolean => {
-      if (thread === null) return false;
-      const space = opened.engine.checkSpace();
-      if (space !== null) send({ kind: 'space', space });
-      return thread.waitForRoom();
-    },
-  };
-  let opened: OpenedLogFiles;
+  const send = (message: FromLogThread): void => task.port.postMessage(message);
   const disk = new CountingDisk(task.done);
   disk.patient = true;
-  disk.onUnsynced = (directory, { message }) => {
+  disk.onUnsynced = (directory, { message }) =>
     send({ kind: 'unsynced', where: { directory, reason: message } });
-  };
+  let thread: LogThread | null = null;
+  const options = { sizes: task.sizes, owner: task.owner, waitForRoom: () => thread?.waitForRoom() ?? false };
+  let opened: OpenedLogFiles;
   try {
     opened = openLogFiles(disk, task.path, options, task.create, ({ latest, bytes }) => {
       send({ kind: 'snapshots', latest, snapshotBytes: bytes });
     });
   } catch (error) {
     send({ kind: 'failed', error: toPlainError(diskError(error)) });
-    port.close();
+    task.port.close();
     return Promise.resolve();
   }
   const { engine, recovery } = opened;
-  const scheduler = new LogScheduler(
-    engine,
-    {
-      durable: (ticket, acked, owed) => {
-        ring.durable(ticket, acked, owed);
-      },
-      failed: (error) => {
-        send({ kind: 'failed', error: toPlainError(error) });
-      },
-      slice: (id, result) => {
-        answerRead(port, id, result);
-      },
-      done: (id, error) => {
-        send({ kind: 'done', id, error: error === null ? null : toPlainError(error) });
-      },
-      changed: () => {
-        send({ kind: 'stats', stats: engine.stats });
-      },
-    },
-    task.sizes.maxGroupBytes,
-  );
   send({ kind: 'opened', recovery, stats: engine.stats });
-  const scrubber = new Scrubber(new NodeDisk(), engine, `${task.path}/${SNAPSHOT_DIRECTORY}`, (damage) => {
-    send({ kind: 'damage', damage });
-  });
   return new Promise((resolve) => {
-    thread = new LogThread(port, ring, scheduler, scrubber, disk, task.sizes.fillBytes, resolve);
-    let toldBytes = Infinity;
-    thread.start(task.sizes, (nowMs) => {
-      const space = scheduler.checkSpace();
-      if (space === null) return 0;
-      // Each message wakes a node that may have nothing else to do.
-      if (Math.abs(space.freeBytes - toldBytes) >= SPACE_STEP_BYTES) {
-        toldBytes = space.freeBytes;
-        send({ kind: 'space', space });
-      }
-      const { lowSpaceBytes, spaceIntervalMs } = task.sizes;
-      // An idle log does not fill the disk; if another program does, that is noticed soon after the next write.
-      const resting = nowMs - thread!.workedMs > spaceIntervalMs;
-      return resting && space.freeBytes >= lowMark(space, lowSpaceBytes) ? SPACE_REST_MS : 0;
-    });
+    thread = new LogThread(task, disk, engine, resolve);
   });
 }
 
@@ -124,54 +69,53 @@ const STEP_BLOCKS = 32;
 class LogThread {
   readonly #port: MessagePort;
   readonly #ring: RingReader;
+  readonly #sizes: LogSizes;
+  readonly #disk: NodeDisk;
+  readonly #engine: LogEngine;
   readonly #scheduler: LogScheduler;
   readonly #scrubber: Scrubber;
-  readonly #disk: NodeDisk;
   readonly #done: () => void;
   readonly #shared = new Map<number, SharedArrayBuffer>();
   #loose: Uint8Array[] = [];
   #closing = false;
   readonly #tasks = new PeriodicTasks();
+  /** When there last was something to do. */
   #workedMs = 0;
-  readonly #smallBytes: number;
+  /** The free space that the node was last told of. */
+  #toldBytes = Infinity;
   #blocksBefore = 0;
   #bytesBefore = 0;
   readonly #never = new Int32Array(new SharedArrayBuffer(4));
 
+  /** Begins to work in the next turn, and calls `done` when the log is closed. */
   constructor(
-    port: MessagePort,
-    ring: RingReader,
-    scheduler: LogScheduler,
-    scrubber: Scrubber,
+    { port, ring, path, sizes }: LogThreadTask,
     disk: NodeDisk,
-    fillBytes: number,
+    engine: LogEngine,
     done: () => void,
   ) {
-    this.#smallBytes = fillBytes / SMALL_SHARE;
     this.#port = port;
-    this.#ring = ring;
-    this.#scheduler = scheduler;
-    this.#scrubber = scrubber;
+    this.#ring = new RingReader(ring);
+    this.#sizes = sizes;
     this.#disk = disk;
+    this.#engine = engine;
     this.#done = done;
-  }
-
-  /** When there last was something to do. */
-  get workedMs(): number {
-    return this.#workedMs;
-  }
-
-  start(sizes: LogSizes, checkSpace: (nowMs: number) => number): void {
-    const now = performance.now();
-    const scrub = (): number => {
-      const before = this.#scrubber.rounds;
-      this.#scrubber.step();
-      // A small log is read in no time: without a pause, scrubbing would cause most of an idle node's CPU use.
-      return this.#scrubber.rounds === before ? 0 : SCRUB_REST_MS;
+    const events: LogSchedulerEvents = {
+      durable: (ticket, acked, owed) => this.#ring.durable(ticket, acked, owed),
+      failed: (error) => this.#send({ kind: 'failed', error: toPlainError(error) }),
+      changed: () => this.#send({ kind: 'stats', stats: engine.stats }),
     };
+    this.#scheduler = new LogScheduler(engine, events, sizes.maxGroupBytes);
+    this.#scrubber = new Scrubber(new NodeDisk(), engine, `${path}/${SNAPSHOT_DIRECTORY}`, (damage) => {
+      this.#send({ kind: 'damage', damage });
+    });
+    const now = performance.now();
     const { scrubIntervalMs, spaceIntervalMs } = sizes;
-    this.#tasks.add({ intervalMs: scrubIntervalMs, followsWork: false, run: scrub }, now + scrubIntervalMs);
-    this.#tasks.add({ intervalMs: spaceIntervalMs, followsWork: true, run: checkSpace }, now);
+    this.#tasks.add(
+      { intervalMs: scrubIntervalMs, followsWork: false, run: this.#scrub },
+      now + scrubIntervalMs,
+    );
+    this.#tasks.add({ intervalMs: spaceIntervalMs, followsWork: true, run: this.#checkSpace }, now);
     // The node's thread ended without closing the log: its appends are kept, as they would be after a crash.
     this.#port.on('close', () => {
       this.#closing = true;
@@ -184,10 +128,33 @@ class LogThread {
    * when there is room or the log is closed.
    */
   waitForRoom(): boolean {
+    const space = this.#engine.checkSpace();
+    if (space !== null) this.#send({ kind: 'space', space });
     Atomics.wait(this.#never, 0, 0, ROOM_INTERVAL_MS);
     this.#drain();
     return this.#scheduler.compactForRoom() || !this.#closing;
   }
+
+  readonly #scrub = (): number => {
+    const before = this.#scrubber.rounds;
+    this.#scrubber.step();
+    // A small log is read in no time: without a pause, scrubbing would cause most of an idle node's CPU use.
+    return this.#scrubber.rounds === before ? 0 : SCRUB_REST_MS;
+  };
+
+  readonly #checkSpace = (nowMs: number): number => {
+    const space = this.#scheduler.checkSpace();
+    if (space === null) return 0;
+    // Each message wakes a node that may have nothing else to do.
+    if (Math.abs(space.freeBytes - this.#toldBytes) >= SPACE_STEP_BYTES) {
+      this.#toldBytes = space.freeBytes;
+      this.#send({ kind: 'space', space });
+    }
+    const { lowSpaceBytes, spaceIntervalMs } = this.#sizes;
+    // An idle log does not fill the disk; if another program does, that is noticed soon after the next write.
+    const isIdle = nowMs - this.#workedMs > spaceIntervalMs;
+    return isIdle && space.freeBytes >= lowMark(space, lowSpaceBytes) ? SPACE_REST_MS : 0;
+  };
 
   /** Works until there has been nothing to do for a while, then yields to the event loop. */
   readonly #run = (): void => {
@@ -229,7 +196,7 @@ class LogThread {
     const bytes = this.#scheduler.blockBytes - this.#bytesBefore;
     this.#blocksBefore += blocks;
     this.#bytesBefore += bytes;
-    return bytes <= blocks * this.#smallBytes;
+    return bytes <= blocks * (this.#sizes.fillBytes / SMALL_SHARE);
   }
 
   #takeOther(message: ToLogThread): void {
@@ -244,13 +211,13 @@ class LogThread {
         this.#loose.push(message.bytes);
         break;
       case 'read':
-        this.#scheduler.read(message.id, message.from, message.to, message.maxBytes, message.into);
+        this.#scheduler.read(message.range, (result) => this.#answer(message.id, result));
         break;
       case 'compact':
         this.#scheduler.compact(message.through);
         break;
       case 'quarantine':
-        this.#scheduler.setQuarantine(message.id, message.reason);
+        this.#scheduler.setQuarantine(message.reason, (result) => this.#answer(message.id, result));
         break;
       case 'close':
         this.#closing = true;
@@ -267,7 +234,7 @@ class LogThread {
       const received = receiveMessageOnPort(this.#port);
       if (received !== undefined) this.#takeOther(received.message as ToLogThread);
     }
-    if (this.#ring.starved) this.#port.postMessage({ kind: 'room' } satisfies FromLogThread);
+    if (this.#ring.starved) this.#send({ kind: 'room' });
   }
 
   /** Does all pending work. Returns whether any writes became durable. */
@@ -289,21 +256,22 @@ class LogThread {
     this.#scheduler.close();
     // Deno's ports have no such method.
     if ('removeAllListeners' in this.#port) this.#port.removeAllListeners();
-    this.#port.postMessage({ kind: 'closed' } satisfies FromLogThread);
     this.#port.close();
     this.#done();
   }
-}
 
-function answerRead(port: MessagePort, id: number, result: LogSlice | Error): void {
-  if (result instanceof Error) {
-    port.postMessage({ kind: 'unread', id, error: toPlainError(result) } satisfies FromLogThread);
-    return;
+  #answer(id: number, result: LogSlice | Error | undefined): void {
+    if (result instanceof Error) this.#send({ kind: 'error', id, error: toPlainError(result) });
+    else {
+      const buffer = result?.bytes.buffer;
+      const isOwn = buffer !== undefined && !(buffer instanceof SharedArrayBuffer);
+      this.#send({ kind: 'answer', id, slice: result }, isOwn ? [buffer] : []);
+    }
   }
-  const { first, last, bytes } = result;
-  const { buffer } = bytes;
-  const given = buffer instanceof SharedArrayBuffer ? [] : [buffer];
-  port.postMessage({ kind: 'slice', id, first, last, bytes } satisfies FromLogThread, given);
+
+  #send(message: FromLogThread, transfer: ArrayBuffer[] = []): void {
+    this.#port.postMessage(message, transfer);
+  }
 }
 
 /** A task that is repeated at intervals. */

@@ -1,9 +1,8 @@
 import { clearInterval, setInterval } from 'node:timers';
 import fs from 'node:fs';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';
-import { diskError } from '../disk/disk-error.ts';
+import { diskError, logClosed } from '../disk/disk-error.ts';
 import { defaultLogSizes, type LogSizes } from '../log-options.ts';
 import type {
   LogEvents,
@@ -16,7 +15,6 @@ import type {
 } from '../log-store.ts';
 import { LOG_DIRECTORY, MERGED_DIRECTORY, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
 import { RemoteSnapshots } from '../snapshots/snapshot-calls.ts';
-import type { DataDirectory } from '../directory/data-directory.ts';
 import { segmentSequence } from '../segments/segment-format.ts';
 import { parseSnapshotName } from '../snapshots/snapshot-format.ts';
 import {
@@ -30,23 +28,52 @@ import { RingWriter, ringMemory } from './thread-ring.ts';
 import { SnapshotThread } from './thread-snapshots.ts';
 import { WorkerThread } from './worker-thread.ts';
 
-export interface ThreadLogOptions {
+export interface LogStoreOptions {
   /** The node's data directory, which already has an identity. */
-  readonly path: string;
-  readonly owner: number;
-  readonly sizes: LogSizes;
+  readonly directory: { readonly path: string; readonly owner: number };
   readonly events: LogEvents;
-  /** Whether a directory without a log gets an empty one; otherwise that is an error. Default false. */
-  readonly create?: boolean;
+  readonly sizes?: Partial<LogSizes>;
   /** Called now and then while the directory is being read. */
   readonly onProgress?: ((progress: RecoveryProgress) => void) | undefined;
+}
+
+/**
+ * Starts the log thread and resolves when the directory has been recovered. Damage is not an error: see
+ * `recovery.damage`. Rejects with `LOG_DAMAGED` if the directory holds no log at all, or with the disk's error.
+ */
+export function openLogStore(options: LogStoreOptions): Promise<LogStore> {
+  return ThreadLogStore.open(options, false);
+}
+
+/**
+ * Merged data is small, and snapshots replace its journal all the time. So it takes about as much space after a million
+ * changes as after one.
+ */
+const MERGED_SIZES: Partial<LogSizes> = {
+  minSegmentBytes: 1 << 20,
+  maxSegmentBytes: 4 << 20,
+  spareSegments: 2,
+  reserveBytes: 1 << 20,
+};
+
+/**
+ * Opens the journal of a node's merged data, and makes an empty one if there is none. It has the format of the log, with
+ * a thread of its own.
+ */
+export function openMergedStore({
+  directory: { path, owner },
+  events,
+  sizes,
+}: LogStoreOptions): Promise<LogStore> {
+  const directory = { path: `${path}/${MERGED_DIRECTORY}`, owner };
+  return ThreadLogStore.open({ directory, events, sizes: { ...MERGED_SIZES, ...sizes } }, true);
 }
 
 /** Interval between two reports of the thread's progress. */
 const PROGRESS_MS = 100;
 
 interface Waiting {
-  resolve(slice: LogSlice): void;
+  resolve(slice: LogSlice | undefined): void;
   reject(error: Error): void;
 }
 
@@ -62,30 +89,34 @@ class ThreadLogStore implements LogStore {
   readonly #snapshotThread: SnapshotThread;
   readonly #events: LogEvents;
   readonly #shared: SharedBuffers;
-  readonly #reads = new Map<number, Waiting>();
-  readonly #marks = new Map<number, { resolve(): void; reject(error: Error): void }>();
+  /** Requests that the thread has not answered yet, by id. */
+  readonly #waiting = new Map<number, Waiting>();
   #stats: Pick<LogStats, 'segments' | 'logBytes'>;
-  #nextRead = 1;
+  #nextId = 1;
   #durable = 0;
   #announces = true;
   #failure: Error | null = null;
   #closing: Promise<void> | null = null;
   #closed = false;
 
-  /** Starts the thread; resolves when it has recovered the directory. */
-  static async open(options: ThreadLogOptions): Promise<ThreadLogStore> {
-    const { path, owner, sizes, create = false } = options;
-    const ring = ringMemory();
+  /** With `create`, a directory without a log gets an empty one. */
+  static async open(options: LogStoreOptions, create: boolean): Promise<ThreadLogStore> {
+    const { path, owner } = options.directory;
+    const sizes = { ...defaultLogSizes, ...options.sizes };
+    const memory = ringMemory();
+    const ring = new RingWriter(memory);
     const done = new SharedArrayBuffer(8);
-    const task: Omit<LogThreadTask, 'port'> = { path, owner, sizes, create, ring, done };
+    const task: Omit<LogThreadTask, 'port'> = { path, owner, sizes, create, ring: memory, done };
     const snapshots = new SnapshotThread(`${path}/${SNAPSHOT_DIRECTORY}`, owner);
     const expected = readableBytes(path);
     const thread = new WorkerThread('log-worker', task);
     const watch = watchProgress(options, new Float64Array(done), expected.log + 2 * expected.snapshot);
     const found: { snapshots: RemoteSnapshots | null } = { snapshots: null };
+    let hasFailed = false;
     let settle: (message: FromLogThread) => void = () => {};
     const opened = new Promise<FromLogThread>((resolve) => {
       settle = (message) => {
+        if (hasFailed) return;
         if (message.kind === 'unsynced') {
           options.events.onUnsynced?.(message.where);
           return;
@@ -111,13 +142,16 @@ class ThreadLogStore implements LogStore {
       if (message.kind === 'failed') throw fromPlainError(message.error);
       const remote = found.snapshots;
       if (message.kind !== 'opened' || remote === null) throw new TypeError('the log thread did not start');
-      const store = new ThreadLogStore(thread, snapshots, remote, new RingWriter(ring), message, options);
+      const store = new ThreadLogStore(thread, snapshots, remote, ring, message, options);
       thread.port.off('message', settle);
       snapshots.keepAvailable();
       return store;
     } catch (error) {
-      // Not `join`: if the other thread could not start, this one is working and has not been asked to end.
-      await Promise.all([thread.stop(), snapshots.close()]);
+      hasFailed = true;
+      // If it is the other thread that could not start, this one is working and must be asked to end.
+      thread.port.postMessage({ kind: 'close' } satisfies ToLogThread);
+      ring.write(null);
+      await Promise.all([thread.join(), snapshots.close()]);
       throw diskError(error);
     } finally {
       clearInterval(watch);
@@ -130,7 +164,7 @@ class ThreadLogStore implements LogStore {
     remote: RemoteSnapshots,
     ring: RingWriter,
     opened: Opened,
-    options: ThreadLogOptions,
+    options: LogStoreOptions,
   ) {
     this.recovery = opened.recovery;
     this.#stats = opened.stats;
@@ -138,16 +172,9 @@ class ThreadLogStore implements LogStore {
     this.#ring = ring;
     this.#events = options.events;
     this.#snapshotThread = snapshots;
-    this.#path = options.path;
+    this.#path = options.directory.path;
     this.snapshots = remote;
-    this.#shared = new SharedBuffers(
-      (id, buffer) => {
-        this.#post({ kind: 'share', id, buffer });
-      },
-      (id) => {
-        this.#post({ kind: 'forget', id });
-      },
-    );
+    this.#shared = new SharedBuffers((message) => this.#post(message));
     thread.port.on('message', (message: FromLogThread) => {
       this.#receive(message);
     });
@@ -201,27 +228,16 @@ class ThreadLogStore implements LogStore {
   }
 
   read(from: Index, to: Index, maxBytes: number, into: Uint8Array | null = null): Promise<LogSlice> {
-    if (this.#closing !== null) return Promise.reject(new CordwoodError('CLOSED', 'the log is closed'));
-    if (this.#failure !== null) return Promise.reject(this.#failure);
-    const id = this.#nextRead++;
-    return new Promise((resolve, reject) => {
-      this.#reads.set(id, { resolve, reject });
-      this.#post({ kind: 'read', id, from, to, maxBytes, into });
-    });
+    const range = { from, to, maxBytes, into };
+    return this.#request({ kind: 'read', id: this.#nextId++, range }) as Promise<LogSlice>;
   }
 
   compact(through: Index): void {
     if (this.#closing === null) this.#post({ kind: 'compact', through });
   }
 
-  setQuarantine(reason: string | null): Promise<void> {
-    if (this.#closing !== null) return Promise.reject(new CordwoodError('CLOSED', 'the log is closed'));
-    if (this.#failure !== null) return Promise.reject(this.#failure);
-    const id = this.#nextRead++;
-    return new Promise((resolve, reject) => {
-      this.#marks.set(id, { resolve, reject });
-      this.#post({ kind: 'quarantine', id, reason });
-    });
+  async setQuarantine(reason: string | null): Promise<void> {
+    await this.#request({ kind: 'quarantine', id: this.#nextId++, reason });
   }
 
   close(): Promise<void> {
@@ -235,14 +251,21 @@ class ThreadLogStore implements LogStore {
     this.poll();
     this.#closed = true;
     this.#ring.interrupt();
-    this.#refuseAll(new CordwoodError('CLOSED', 'the log is closed'));
+    this.#refuseAll(logClosed());
+  }
+
+  #request(message: Extract<ToLogThread, { kind: 'read' | 'quarantine' }>): Promise<LogSlice | undefined> {
+    if (this.#closing !== null) return Promise.reject(logClosed());
+    if (this.#failure !== null) return Promise.reject(this.#failure);
+    return new Promise((resolve, reject) => {
+      this.#waiting.set(message.id, { resolve, reject });
+      this.#post(message);
+    });
   }
 
   #refuseAll(error: Error): void {
-    for (const waiting of this.#reads.values()) waiting.reject(error);
-    for (const waiting of this.#marks.values()) waiting.reject(error);
-    this.#reads.clear();
-    this.#marks.clear();
+    for (const waiting of this.#waiting.values()) waiting.reject(error);
+    this.#waiting.clear();
   }
 
   /** The port carries the message; the ring marks its place among the others. */
@@ -263,21 +286,14 @@ class ThreadLogStore implements LogStore {
 
   #receive(message: FromLogThread): void {
     switch (message.kind) {
-      case 'slice':
-        this.#reads
-          .get(message.id)
-          ?.resolve({ first: message.first, last: message.last, bytes: message.bytes });
-        this.#reads.delete(message.id);
+      case 'answer':
+        this.#waiting.get(message.id)?.resolve(message.slice);
+        this.#waiting.delete(message.id);
         break;
-      case 'unread':
-        this.#reads.get(message.id)?.reject(fromPlainError(message.error));
+      case 'error':
+        this.#waiting.get(message.id)?.reject(fromPlainError(message.error));
+        this.#waiting.delete(message.id);
         if (message.error.code === 'LOG_DAMAGED') this.#foundUnreadable(message.error.message);
-        this.#reads.delete(message.id);
-        break;
-      case 'done':
-        if (message.error === null) this.#marks.get(message.id)?.resolve();
-        else this.#marks.get(message.id)?.reject(fromPlainError(message.error));
-        this.#marks.delete(message.id);
         break;
       case 'damage':
         this.#events.onDamage?.(message.damage);
@@ -299,7 +315,6 @@ class ThreadLogStore implements LogStore {
         break;
       case 'snapshots':
       case 'opened':
-      case 'closed':
         break;
     }
   }
@@ -321,7 +336,7 @@ class ThreadLogStore implements LogStore {
  * recovery, to restore the state.
  */
 function watchProgress(
-  { onProgress }: ThreadLogOptions,
+  { onProgress }: LogStoreOptions,
   done: Float64Array,
   totalBytes: number,
 ): NodeJS.Timeout | undefined {
@@ -329,62 +344,6 @@ function watchProgress(
   return setInterval(() => {
     onProgress({ doneBytes: Math.min(done[0]!, totalBytes), totalBytes });
   }, PROGRESS_MS);
-}
-
-export interface LogStoreOptions {
-  readonly directory: DataDirectory;
-  readonly events: LogEvents;
-  readonly sizes?: Partial<LogSizes>;
-  /** Called now and then while the directory is being read. */
-  readonly onProgress?: ((progress: RecoveryProgress) => void) | undefined;
-}
-
-/**
- * Starts the log thread and resolves when the directory has been recovered. Damage is not an error: see
- * `recovery.damage`. Rejects with `LOG_DAMAGED` if the directory holds no log at all, or with the disk's error.
- */
-export function openLogStore(options: LogStoreOptions): Promise<LogStore> {
-  return ThreadLogStore.open({
-    path: options.directory.path,
-    owner: options.directory.owner,
-    sizes: { ...defaultLogSizes, ...options.sizes },
-    events: options.events,
-    onProgress: options.onProgress,
-  });
-}
-
-/**
- * Merged data is small, and snapshots replace its journal all the time. So it takes about as much space after a million
- * changes as after one.
- */
-const mergedSizes: LogSizes = {
-  ...defaultLogSizes,
-  minSegmentBytes: 1 << 20,
-  maxSegmentBytes: 4 << 20,
-  spareSegments: 2,
-  reserveBytes: 1 << 20,
-};
-
-export interface MergedStoreOptions {
-  /** The node's data directory. */
-  readonly path: string;
-  readonly owner: number;
-  readonly events: LogEvents;
-  readonly sizes?: Partial<LogSizes>;
-}
-
-/**
- * Opens the journal of a node's merged data, and makes an empty one if there is none. It has the format of the log, with
- * a thread of its own.
- */
-export function openMergedStore({ path, owner, events, sizes }: MergedStoreOptions): Promise<LogStore> {
-  return ThreadLogStore.open({
-    path: `${path}/${MERGED_DIRECTORY}`,
-    owner,
-    sizes: { ...mergedSizes, ...sizes },
-    events,
-    create: true,
-  });
 }
 
 /** Beyond these limits, the least recently used buffers are forgotten: the thread must not keep unused memory alive. */
@@ -397,16 +356,14 @@ const MAX_BYTES: number = 64 << 20;
  */
 class SharedBuffers {
   readonly #ids = new Map<SharedArrayBuffer, number>();
-  readonly #announce: (id: number, buffer: SharedArrayBuffer) => void;
-  readonly #forget: (id: number) => void;
+  readonly #post: (message: ToLogThread) => void;
   #nextId = 1;
   #bytes = 0;
   #lastBuffer: SharedArrayBuffer | null = null;
   #lastId = 0;
 
-  constructor(announce: (id: number, buffer: SharedArrayBuffer) => void, forget: (id: number) => void) {
-    this.#announce = announce;
-    this.#forget = forget;
+  constructor(post: (message: ToLogThread) => void) {
+    this.#post = post;
   }
 
   /** Returns the buffer's number; announces the buffer if it is new. */
@@ -415,7 +372,7 @@ class SharedBuffers {
     let id = this.#ids.get(buffer);
     if (id === undefined) {
       id = this.#nextId++;
-      this.#announce(id, buffer);
+      this.#post({ kind: 'share', id, buffer });
       this.#bytes += buffer.byteLength;
     } else {
       this.#ids.delete(buffer);
@@ -436,7 +393,7 @@ class SharedBuffers {
       if (this.#ids.size <= 1 || (this.#ids.size <= MAX_BUFFERS && this.#bytes <= MAX_BYTES)) return;
       this.#ids.delete(buffer);
       this.#bytes -= buffer.byteLength;
-      this.#forget(id);
+      this.#post({ kind: 'forget', id });
     }
   }
 }

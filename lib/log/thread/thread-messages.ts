@@ -8,6 +8,7 @@ import type {
   AckChannel,
   DirectAckTarget,
   LogDamage,
+  LogSlice,
   LogStats,
   LogWrite,
   Recovery,
@@ -17,6 +18,7 @@ import type {
 import type { DiskSpace } from '../disk/disk.ts';
 import type { SnapshotCall, SnapshotReply } from '../snapshots/snapshot-calls.ts';
 import type { RingMemory } from './thread-ring.ts';
+import type { ReadRange } from '../engine/log-scheduler.ts';
 
 /** Parameters with which a log thread is started. */
 export interface LogThreadTask {
@@ -55,14 +57,7 @@ export type ToLogThread =
   | { readonly kind: 'share'; readonly id: number; readonly buffer: SharedArrayBuffer }
   | { readonly kind: 'forget'; readonly id: number }
   | { readonly kind: 'loose'; readonly bytes: Uint8Array }
-  | {
-      readonly kind: 'read';
-      readonly id: number;
-      readonly from: number;
-      readonly to: number;
-      readonly maxBytes: number;
-      readonly into: Uint8Array | null;
-    }
+  | { readonly kind: 'read'; readonly id: number; readonly range: ReadRange }
   | { readonly kind: 'compact'; readonly through: number }
   | { readonly kind: 'quarantine'; readonly id: number; readonly reason: string | null }
   | { readonly kind: 'close' };
@@ -77,22 +72,15 @@ export type FromLogThread =
       readonly stats: Pick<LogStats, 'segments' | 'logBytes'>;
     }
   | { readonly kind: 'failed'; readonly error: PlainError }
-  | {
-      readonly kind: 'slice';
-      readonly id: number;
-      readonly first: number;
-      readonly last: number;
-      readonly bytes: Uint8Array;
-    }
-  | { readonly kind: 'unread'; readonly id: number; readonly error: PlainError }
-  | { readonly kind: 'done'; readonly id: number; readonly error: PlainError | null }
+  /** The result of the `read` or `quarantine` with this id. */
+  | { readonly kind: 'answer'; readonly id: number; readonly slice: LogSlice | undefined }
+  | { readonly kind: 'error'; readonly id: number; readonly error: PlainError }
   | { readonly kind: 'damage'; readonly damage: LogDamage }
   | { readonly kind: 'space'; readonly space: DiskSpace }
   | { readonly kind: 'unsynced'; readonly where: UnsyncedNames }
   | { readonly kind: 'stats'; readonly stats: Pick<LogStats, 'segments' | 'logBytes'> }
   /** The ring was full and has room again. */
-  | { readonly kind: 'room' }
-  | { readonly kind: 'closed' };
+  | { readonly kind: 'room' };
 
 export type ToSnapshotThread =
   | { readonly kind: 'call'; readonly id: number; readonly call: SnapshotCall }

@@ -1,7 +1,6 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
-import { diskError } from '../disk/disk-error.ts';
+import { diskError, logClosed } from '../disk/disk-error.ts';
 import type { SnapshotCall, SnapshotReply } from '../snapshots/snapshot-calls.ts';
 import type { StoredSnapshot } from '../log-store.ts';
 import { fromPlainError } from './thread-messages.ts';
@@ -39,7 +38,6 @@ export class SnapshotThread {
   #ending: Promise<void> = Promise.resolve();
   #nextId = 1;
   #closed = false;
-  #isUsed = false;
   #latest: StoredSnapshot | null = null;
   #known = false;
   /** Memory of content that has been written, reused for the next piece. */
@@ -82,10 +80,9 @@ export class SnapshotThread {
   }
 
   readonly call = async (call: SnapshotCall): Promise<SnapshotReply> => {
-    if (this.#closed) throw new CordwoodError('CLOSED', 'the log is closed');
+    if (this.#closed) throw logClosed();
     const thread = this.#running();
     clearTimeout(this.#idle);
-    this.#isUsed = true;
     const id = this.#nextId++;
     return new Promise((resolve, reject) => {
       let sent = call;
@@ -106,13 +103,9 @@ export class SnapshotThread {
     await this.#ending;
     const thread = this.#thread;
     if (thread === null) return;
-    if (!this.#isUsed) {
-      await thread.stop();
-      return;
-    }
     thread.port.postMessage({ kind: 'close' } satisfies ToSnapshotThread);
     await thread.join();
-    this.#fail(new CordwoodError('CLOSED', 'the log is closed'));
+    this.#fail(logClosed());
   }
 
   /**

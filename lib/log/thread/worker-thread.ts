@@ -59,7 +59,10 @@ export class WorkerThread {
     this.ended.catch(() => {});
   }
 
-  /** Waits for the task to end, which the caller must have requested, and stops the thread. */
+  /**
+   * Waits for the task to end, which the caller must have requested, and stops the thread. There is no quicker way: Node
+   * may abort the whole process if a thread is stopped while it is loading its modules.
+   */
   async join(): Promise<void> {
     try {
       await this.ended;
@@ -69,12 +72,6 @@ export class WorkerThread {
       // The failure is reported where `ended` is awaited.
       this.port.close();
     }
-    await this.#thread.destroy();
-  }
-
-  /** Ends the thread at once, even if it is still loading its code. */
-  async stop(): Promise<void> {
-    this.port.close();
     await this.#thread.destroy();
   }
 }

@@ -32,7 +32,7 @@ export async function salvageMerged(
 ): Promise<Omit<Beginning, 'merged'> | null> {
   let whole: MergedState | null = null;
   for (const { identity, report } of survivors) {
-    const owner = ownerOf(identity.clusterId, identity.nodeId, identity.incarnation);
+    const owner = ownerOf(identity);
     const journal = salvageJournal(disk, report.path, owner);
     if (journal === null) continue;
     const state = await readJournalOf(journal);

@@ -115,8 +115,7 @@ async function openFiles(
         exists: () => hasMergedStore(new NodeDisk(), directory.path),
         open: (mergedEvents) =>
           openMergedStore({
-            path: directory.path,
-            owner: directory.owner,
+            directory,
             events: mergedEvents,
             sizes: { lowSpaceBytes: resolved.minFreeBytes },
           }),

@@ -105,7 +105,7 @@ t.test('an inspection and a start come to the same result', async (t) => {
   makeDirectory(dir);
   const whole = filesOf(dir);
   const { identity } = inspectDirectory(disk, dir);
-  const owner = ownerOf(identity!.clusterId, identity!.nodeId, identity!.incarnation);
+  const owner = ownerOf(identity!);
   const choose = randomFrom(2);
   const seen = { whole: 0, damaged: 0 };
   for (let round = 0; round < 60; round++) {

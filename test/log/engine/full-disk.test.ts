@@ -43,8 +43,6 @@ function rig(whileWaiting: (rig: Rig, waits: number) => void): Rig {
     {
       durable: (ticket) => durable.push(ticket),
       failed: (error) => failures.push(error),
-      slice: () => undefined,
-      done: () => undefined,
       changed: () => undefined,
     },
     tinySizes.maxGroupBytes,

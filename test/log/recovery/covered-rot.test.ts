@@ -12,7 +12,7 @@ import { randomFrom } from '../../support/random.ts';
 
 const ENTRIES = 24;
 const SNAPSHOT = 15;
-const OWNER = ownerOf('wood', 1, 'x');
+const OWNER = ownerOf({ clusterId: 'wood', nodeId: 1, incarnation: 'x' });
 
 function open(disk: MemoryDisk): OpenedLogFiles {
   const choose = randomFrom(9);

@@ -62,7 +62,7 @@ function start(disk: MemoryDisk): void {
   disk.mkdir('/home/d');
   if (!disk.exists(`/home/d/${IDENTITY_FILE}`)) createDirectory(disk, '/home/d', options);
   const { clusterId, nodeId, incarnation } = readIdentity(disk, '/home/d');
-  const owner = ownerOf(clusterId, nodeId, incarnation);
+  const owner = ownerOf({ clusterId, nodeId, incarnation });
   const random = (bytes: Uint8Array): void => void bytes.fill(3);
   const { recovery } = openLogFiles(disk, '/home/d', { sizes: tinySizes, owner, random }, false);
   if (recovery.damage !== null || recovery.doubt !== null || !recovery.hardStateKnown)

@@ -1,6 +1,6 @@
 import fs from 'node:fs';
 import { setTimeout } from 'node:timers/promises';
-import { MessagePort } from 'node:worker_threads';
+import { MessagePort, Worker } from 'node:worker_threads';
 import t from 'tap';
 import { snapshotProgram } from '../../../lib/log/thread/snapshot-program.ts';
 import { SnapshotThread } from '../../../lib/log/thread/thread-snapshots.ts';
@@ -44,6 +44,27 @@ t.test('if a snapshot thread dies, its calls fail, and the next call starts anot
   await thread.close();
   await t.rejects(thread.call({ kind: 'create', meta: metaOf(3) }), { code: 'CLOSED' });
 });
+
+// Node may abort the process if a thread is stopped while it is loading its modules.
+t.test(
+  'closing right after the start lets the thread load and end its task before it is stopped',
+  async (t) => {
+    const sent = t.captureFn(MessagePort.prototype.postMessage);
+    t.intercept(MessagePort.prototype, 'postMessage', { value: sent });
+    const stops = t.captureFn(Worker.prototype.terminate);
+    t.intercept(Worker.prototype, 'terminate', { value: stops });
+    const thread = new SnapshotThread(t.testdir(), 7);
+    thread.warmUp();
+    thread.recovered(null);
+    const port = sent.calls.find(({ args }) => args[0]?.kind === 'latest')?.receiver as MessagePort;
+    const stopsBeforeTheEnd = new Promise((resolve) => {
+      port.once('close', () => resolve(stops.calls.length));
+    });
+    await thread.close();
+    t.equal(await stopsBeforeTheEnd, 0);
+    t.equal(stops.calls.length, 1);
+  },
+);
 
 t.test(
   'an idle thread ends, and the next one still knows the newest snapshot',

@@ -50,7 +50,7 @@ export function memoryEnvironment(
       new DirectLogStore({
         disk,
         path,
-        owner: ownerOf('test', resolved.id, incarnation),
+        owner: ownerOf({ clusterId: 'test', nodeId: resolved.id, incarnation }),
         events: storeEvents,
         schedule: (_step, _bytes, run) => {
           gate.pass(run);
