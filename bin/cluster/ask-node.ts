@@ -6,7 +6,7 @@ import {
 } from 'node:http';
 import type { Socket } from 'node:net';
 import { clientSettings, type ClientSettings } from '../../lib/client/options.ts';
-import { tlsError } from '../../lib/client/security/tls-error.ts';
+import { tlsError } from '../../lib/client/security/client-tls.ts';
 import { dial } from '../../lib/transport/sockets.ts';
 import { type Address, isLoopback, parseAddress } from '../../protocol/address.ts';
 import { CordwoodError, type ErrorCode, ErrorCodes } from '../../protocol/errors.ts';

@@ -8,14 +8,14 @@ import type { NodeStatus } from '../node/status/status.ts';
 import { eventChannel } from '../util/diagnostics.ts';
 import { EventSource } from '../util/listeners.ts';
 import { type Runtime, systemRuntime } from '../util/runtime.ts';
-import type { Decode } from './calls/call.ts';
+import { type AbortListener, forgetAbort, listenForAbort } from './calls/abort-signals.ts';
 import { rejectWithCallerStack } from './calls/call-errors.ts';
+import type { Decode } from './calls/call.ts';
 import { notBytes } from './calls/request-body.ts';
 import { ClusterAdmin } from './cluster-admin.ts';
 import { Dispatcher } from './dispatch/dispatcher.ts';
 import { RequestWriter, type WriteBody } from './dispatch/request-writer.ts';
 import type { OpenChannel } from './link/channel.ts';
-import { FirstConnection } from './link/first-connection.ts';
 import { Merged } from './merged/merged.ts';
 import {
   type CallOptions,
@@ -65,7 +65,8 @@ export interface ClientEvents {
 export class ClientCore extends EventSource<ClientEvents> implements AsyncDisposable {
   readonly #dispatcher: Dispatcher;
   readonly #requests: RequestWriter;
-  readonly #firstConnection = new FirstConnection();
+  /** Ends the wait for the first connection: with null if there is one, or with the reason why there will be none. */
+  #endWait: (error: CordwoodError | null) => void = () => undefined;
   #merged: Merged | undefined;
 
   /** `openChannel` creates the channel to an address. The client does nothing until `start` is called. */
@@ -76,7 +77,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       throw badArgument(new TypeError('create a client with Client.connect() or Client.local()'));
     this.#dispatcher = new Dispatcher(clientSettings(options), openChannel, runtime, {
       onConnect: ({ address, welcome }) => {
-        this.#firstConnection.succeed();
+        this.#endWait(null);
         this.events.emit('connect', { nodeId: welcome!.nodeId, address });
         if (connectChannel.hasSubscribers) connectChannel.publish({ node: welcome!.nodeId, address });
       },
@@ -88,7 +89,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
         this.events.emit('leader', leader);
       },
       onUnreachable: (error) => {
-        this.#firstConnection.fail(error);
+        this.#endWait(error);
       },
     });
     this.#requests = new RequestWriter(this.#dispatcher);
@@ -148,7 +149,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
 
   /** @internal Like `close`, but calls reject with the message and cause of `reason`. */
   end(reason: CordwoodError): void {
-    this.#firstConnection.fail(reason);
+    this.#endWait(reason);
     this.#dispatcher.close(reason);
   }
 
@@ -291,14 +292,31 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     this.#dispatcher.link.pump();
   }
 
-  /** @internal */
+  /** @internal Begins to connect. Rejects, and closes the client, if no node is reached in time or the signal aborts. */
   protected async firstConnection(signal: AbortSignal | undefined): Promise<void> {
     const { link, runtime, settings } = this.#dispatcher;
+    const ended = new Promise<CordwoodError | null>((resolve) => (this.#endWait = resolve));
+    const listener: AbortListener = {
+      onAbort: () =>
+        this.#endWait(new CordwoodError('ABORTED', 'connecting was aborted', { cause: signal?.reason })),
+    };
+    const cancelTimer = runtime.timer(settings.connectTimeoutMs, () => {
+      this.#endWait(
+        new CordwoodError('CONNECTION_LOST', `no node could be reached: ${link.book.describe()}`),
+      );
+    });
     try {
-      await this.#firstConnection.wait(link, runtime, settings.connectTimeoutMs, signal);
+      if (signal !== undefined) listenForAbort(signal, listener);
+      if (signal?.aborted === true) listener.onAbort();
+      else link.pump();
+      const error = await ended;
+      if (error !== null) throw error;
     } catch (error) {
       await this.close();
       return await rejectWithCallerStack(error);
+    } finally {
+      cancelTimer();
+      if (signal !== undefined) forgetAbort(signal, listener);
     }
     if (this.#dispatcher.machine === undefined) await this.#askMachine(signal);
   }

@@ -7,7 +7,7 @@ import type { MembershipTarget } from '../node/members/membership-plan.ts';
 import type { QuorumSettings } from '../node/members/quorum-settings.ts';
 import type { MembersView } from '../node/members/members-view.ts';
 import type { CallOptions } from './options.ts';
-import type { Routes } from './calls/routes.ts';
+import type { AdminRoute } from './calls/routes.ts';
 
 export interface ChangeCallOptions extends CallOptions {
   /** Check and return the plan, but change nothing. */
@@ -48,7 +48,6 @@ export interface ReplacementNode {
   readonly address?: string | undefined;
 }
 
-type AdminRoute = Extract<keyof Routes, `admin${string}`>;
 type Send = (request: object, route: AdminRoute, options: CallOptions | undefined) => Promise<unknown>;
 
 /** How long a change may take before the client gives up, unless the call says otherwise. */
@@ -61,7 +60,7 @@ const MAX_NODE_TIMEOUT_MS = 86_400_000;
  * Manages the members and the leader of a cluster. It is safe to repeat a change: steps that are already done are skipped,
  * and the answer describes the final state.
  *
- * Errors beside those of every call: `CHANGE_PENDING`, `CONFIG_MISMATCH`, `WOULD_LOSE_QUORUM`, `ID_RETIRED`,
+ * Errors besides those of every call: `CHANGE_PENDING`, `CONFIG_MISMATCH`, `WOULD_LOSE_QUORUM`, `ID_RETIRED`,
  * `NOT_EMPTY`, `UNREACHABLE`, `WRONG_CLUSTER`, `WRONG_NODE`, `BAD_OPTION`.
  *
  * @example

@@ -12,9 +12,9 @@ import type { CommandOptions, QueryOptions, TakeOptions } from './options.ts';
 /** How the handles of maps, locks and counters send their requests. */
 export interface PartCalls {
   readonly runtime: Runtime;
-  /** The clock as it was lately in this turn of the event loop. To look at it takes longer than to write a small request. */
+  /** The clock as last read in this turn of the event loop. Reading it takes longer than writing a small request. */
   readonly turnNow: () => number;
-  /** When the answer came that was read last. */
+  /** When the latest answer arrived. */
   readonly answeredMs: () => number;
   readonly write: <T>(
     options: CommandOptions | undefined,

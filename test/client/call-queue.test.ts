@@ -1,7 +1,7 @@
 // Calls that wait for different things do not wait for each other.
 import t, { type Test } from 'tap';
 import { Client, Status } from '../../lib/client/index.ts';
-import { FrameStore } from '../../lib/client/calls/frame-store.ts';
+import { FrameStore } from '../../lib/client/calls/call-queue.ts';
 import { Kind, ReadLevel } from '../../protocol/constants.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { FakeCluster, type FakeLink, type FakeNode, type Frame } from './support/fake-cluster.ts';

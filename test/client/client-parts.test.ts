@@ -1,13 +1,11 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { AddressBook } from '../../lib/client/link/address-book.ts';
-import { Call, Retry } from '../../lib/client/calls/call.ts';
+import { Call, Retry, type Route } from '../../lib/client/calls/call.ts';
 import { Deadlines } from '../../lib/client/calls/deadlines.ts';
-import { Chunk, FrameStore } from '../../lib/client/calls/frame-store.ts';
-import { CallQueue } from '../../lib/client/calls/call-queue.ts';
+import { CallQueue, Chunk, FrameStore } from '../../lib/client/calls/call-queue.ts';
 import { normalAddress } from '../../lib/client/options.ts';
-import { RequestRing } from '../../lib/client/calls/request-ring.ts';
-import type { Route } from '../../lib/client/calls/routes.ts';
+import { RequestRing } from '../../lib/client/link/connection.ts';
 import { Session } from '../../lib/client/calls/session.ts';
 import { Kind, Status } from '../../protocol/constants.ts';
 
@@ -200,7 +198,7 @@ t.test('address book: addresses are tried in the right order', async (t) => {
   t.equal(book.next(null, new Set(['b:1', 'c:1']), 10), 'a:1');
   random = 0.999;
   for (let i = 0; i < 50; i++) book.failed('a:1', 0, 'refused');
-  t.ok(book.goOverAt('a:1') <= 500, 'backoff is bounded');
+  t.ok(book.switchAt('a:1') <= 500, 'backoff is bounded');
   book.failed('b:1', 0, 'is no node', 'PROTOCOL_ERROR');
   book.failed('a:1', 0, 'is no node', 'PROTOCOL_ERROR');
   t.notOk(book.hopeless, 'one has not been tried');

@@ -1,6 +1,6 @@
 // After which errors workers, waiting clients and watchers continue: all after the same ones.
 import t from 'tap';
-import { takeWhenReady } from '../../lib/client/calls/take-when-ready.ts';
+import { takeWhenReady } from '../../lib/client/calls/keyed-steps.ts';
 import { persist } from '../../lib/client/persist.ts';
 import type { Job } from '../../lib/client/queues/job.ts';
 import { work } from '../../lib/client/queues/work.ts';

@@ -3,15 +3,12 @@ import { beginFrame, beginWrite, endFrame, isWriteKind } from '../../../protocol
 import { type Kind, Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
-import { Burst, ManyResults, MAX_BURST } from './burst.ts';
-import { Gathering } from './gathering.ts';
+import { Burst, ManyResults, MAX_BURST, OwnResults } from './burst.ts';
 import { unwritable } from './call-errors.ts';
-import type { CallQueue } from './call-queue.ts';
+import type { CallQueue, Chunk, FrameStore } from './call-queue.ts';
 import type { CallRegistry } from './call-registry.ts';
-import { Call, type Decode } from './call.ts';
+import { Call, type Decode, type Route } from './call.ts';
 import { faultOfCall } from './check-call.ts';
-import type { Chunk, FrameStore } from './frame-store.ts';
-import type { Route } from './routes.ts';
 
 /** Writing a body may run code of the caller, such as a getter. The frame of a call made there would lie inside this one. */
 const NESTED = 'a call was made while the body of another was being written';
@@ -142,12 +139,12 @@ export class CallMaker {
     const promise = new Promise<T>(this.#takeResolve);
     // A call with options has its own signal or deadline, so it cannot join a burst.
     const deadline = options === undefined ? calls.sharedDeadline() : null;
-    if (deadline !== null) {
-      const joined = this.#gathering.join(route, deadline, decode, this.#resolve, chunk, start, bytes);
-      if (joined !== null) {
-        calls.count(route.queue, 1, bytes);
-        return promise;
-      }
+    if (
+      deadline !== null &&
+      this.#gathering.join(route, deadline, decode, this.#resolve, chunk, start, bytes)
+    ) {
+      calls.count(route.queue, 1, bytes);
+      return promise;
     }
     const call =
       options === undefined
@@ -266,4 +263,80 @@ function writeFrames<Item>(
 function discardFrames(frames: FrameStore, runs: readonly FrameRun[]): void {
   for (const { chunk, start } of runs.toReversed()) chunk.writer.position = start;
   frames.shed();
+}
+
+/** At most this many calls share one reading of the clock. */
+const MAX_GATHERED = 64;
+
+/**
+ * Combines calls that are made one right after the other into one burst. With thousands of calls in flight, this keeps
+ * only a tenth as many objects alive, and the work of the garbage collector depends on their number.
+ */
+class Gathering {
+  readonly #maxCommands: number;
+  readonly #maxBytes: number;
+  /** The call that was made last. */
+  #last: Call | null = null;
+  /** The results of `#last` if it is a burst; null if it is an ordinary call. */
+  #results: OwnResults | null = null;
+
+  /**
+   * If little is allowed on the wire, bursts are small, because a burst leaves only when there is room for all of it.
+   */
+  constructor({ maxOutstanding, maxOutstandingBytes }: ClientSettings) {
+    this.#maxCommands = Math.min(MAX_GATHERED, maxOutstanding / 4);
+    this.#maxBytes = maxOutstandingBytes / 4;
+  }
+
+  /**
+   * Adds a call without options to the last one. Returns false if they cannot share a burst: they
+   * need the same route and the same deadline, and their frames must be one after the other.
+   */
+  join(
+    route: Route,
+    deadline: number,
+    decode: Decode<unknown>,
+    resolve: (value: unknown) => void,
+    chunk: Chunk,
+    start: number,
+    bytes: number,
+  ): boolean {
+    const last = this.#last;
+    if (
+      last === null ||
+      this.#results === null ||
+      !last.queued ||
+      last.route !== route ||
+      last.chunk !== chunk ||
+      last.offset + last.bytes !== start ||
+      last.count >= this.#maxCommands ||
+      last.bytes + bytes > this.#maxBytes ||
+      last.deadline !== Math.ceil(deadline)
+    )
+      return false;
+    this.#results.add(decode, resolve);
+    last.burst!.add(start);
+    last.count++;
+    last.bytes += bytes;
+    return true;
+  }
+
+  /**
+   * Makes a call that later ones can join if another of its kind has just been made, and an ordinary call otherwise.
+   */
+  begin(
+    route: Route,
+    order: number,
+    decode: Decode<unknown>,
+    resolve: (value: unknown) => void,
+    chunk: Chunk,
+    start: number,
+    bytes: number,
+  ): Call {
+    const isOneOfMany = this.#last?.queued === true && this.#last.route === route;
+    this.#results = isOneOfMany ? new OwnResults() : null;
+    this.#results?.add(decode, resolve);
+    const burst = this.#results === null ? null : new Burst(this.#results, 0, [start]);
+    return (this.#last = new Call(route, order, decode, resolve, chunk, start, bytes, burst));
+  }
 }

@@ -2,7 +2,7 @@ import { readU32 } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
-import { Backpressure } from './backpressure.ts';
+import { Backpressure, Drains } from './waiters.ts';
 import type { Burst } from './burst.ts';
 import { rejectWithCallerStack, truthful } from './call-errors.ts';
 import type { CallQueue } from './call-queue.ts';
@@ -35,7 +35,10 @@ export interface CallHost {
   readonly idle: boolean;
 }
 
-/** The calls that have been made and have not settled, and what they hold: memory, deadlines, abort signals. */
+/**
+ * The calls that have been made and have not settled. A call is entered here when it is made, and gives up everything
+ * that it holds when it settles: its memory, its deadline and its abort signal.
+ */
 export class CallRegistry {
   /**
    * Number of callers' calls that have not settled. Keep-alives do not count: one may wait for minutes, and no caller
@@ -50,7 +53,7 @@ export class CallRegistry {
   readonly #settings: ClientSettings;
   readonly #runtime: Runtime;
   readonly #host: CallHost;
-  readonly #waiters = new Waiters();
+  readonly #drains = new Drains();
   readonly #backpressure = new Backpressure(() => this.closed || !this.saturated);
   readonly #deadlines: Deadlines;
   readonly #signals: AbortSignals<Call>;
@@ -126,11 +129,11 @@ export class CallRegistry {
     try {
       result = call.decode(status, bytes, start, end);
     } catch (error) {
-      this.#release(call);
+      this.release(call);
       resolve(rejectWithCallerStack(call.isWrite ? truthful(error) : error));
       return;
     }
-    this.#release(call);
+    this.release(call);
     resolve(result);
   }
 
@@ -138,7 +141,7 @@ export class CallRegistry {
   fail(call: Call, error: CordwoodError): void {
     const { resolve, burst } = call;
     burst?.fail(call.session, call.seq, error);
-    this.#release(call);
+    this.release(call);
     if (burst === null) resolve(rejectWithCallerStack(error));
   }
 
@@ -157,7 +160,7 @@ export class CallRegistry {
     call.session?.release(call.seq + place);
     call.count--;
     this.outstanding -= call.queue.weight;
-    if (this.#waiters.size > 0) this.#waiters.ended(call.order + place, 1);
+    if (this.#drains.size > 0) this.#drains.ended(call.order + place, 1);
     if (this.#backpressure.size > 0) this.#backpressure.look();
     let result: unknown;
     try {
@@ -171,7 +174,7 @@ export class CallRegistry {
 
   /** Turns a command that is neither queued nor on the wire into a separate call. */
   separate(call: Call, burst: Burst, place: number): Call {
-    const { nature, order, chunk, session } = call;
+    const { route, order, chunk, session } = call;
     const { results, first } = burst;
     const offset = burst.take(place);
     const bytes = readU32(chunk.writer.buffer, offset) + 4;
@@ -179,7 +182,7 @@ export class CallRegistry {
       results.settled(first + place, value);
     };
     const single = new Call(
-      nature,
+      route,
       order + place,
       results.decodeOf(first + place),
       settle,
@@ -195,11 +198,6 @@ export class CallRegistry {
     return single;
   }
 
-  /** Ends a burst that has no commands left. */
-  dismiss(call: Call): void {
-    this.#release(call);
-  }
-
   /**
    * Resolves when a new call would neither have to wait for the wire nor be refused because the client's memory is
    * full.
@@ -212,7 +210,7 @@ export class CallRegistry {
 
   /** Resolves when every call made so far has ended, and its caller has handled the result. */
   async drained(): Promise<void> {
-    if (this.outstanding > 0) await this.#waiters.forEnd(this.nextOrder, this.outstanding);
+    if (this.outstanding > 0) await this.#drains.forEnd(this.nextOrder, this.outstanding);
     // Callers handle their results before the next turn, however many promises lie between.
     await new Promise<void>((resolve) => {
       this.#runtime.defer(resolve);
@@ -231,8 +229,8 @@ export class CallRegistry {
     this.#cancelTick?.();
   }
 
-  /** Frees everything that a call holds. */
-  #release(call: Call): void {
+  /** Frees everything that a call holds. A burst that has no commands left needs nothing else to end. */
+  release(call: Call): void {
     this.#deadlines.remove(call);
     if (call.watch !== null) this.#signals.remove(call);
     if (call.burst === null) call.session?.release(call.seq);
@@ -240,7 +238,7 @@ export class CallRegistry {
     this.outstanding -= call.queue.weight * call.count;
     this.queuedBytes -= call.bytes;
     // No caller waits for the end of a keep-alive.
-    if (this.#waiters.size > 0 && call.queue.weight > 0) this.#waiters.ended(call.order, call.count);
+    if (this.#drains.size > 0 && call.queue.weight > 0) this.#drains.ended(call.order, call.count);
     if (this.#backpressure.size > 0) this.#backpressure.look();
     call.settled = true;
   }
@@ -263,35 +261,5 @@ export class CallRegistry {
         if (this.#deadlines.size > 0) this.#tick();
       });
     });
-  }
-}
-
-interface EndWaiter {
-  readonly beforeOrder: number;
-  left: number;
-  readonly resolve: () => void;
-}
-
-/** Callers that wait until the calls made so far have ended. */
-class Waiters {
-  #waiting: EndWaiter[] = [];
-
-  get size(): number {
-    return this.#waiting.length;
-  }
-
-  /** Waits until the `count` calls with an order below `beforeOrder` have ended. */
-  forEnd(beforeOrder: number, count: number): Promise<void> {
-    return new Promise((resolve) => this.#waiting.push({ beforeOrder, left: count, resolve }));
-  }
-
-  /** A call has ended, or several that were made together have. */
-  ended(order: number, count: number): void {
-    for (const waiter of this.#waiting) {
-      if (order >= waiter.beforeOrder) continue;
-      waiter.left -= count;
-      if (waiter.left === 0) waiter.resolve();
-    }
-    this.#waiting = this.#waiting.filter((waiter) => waiter.left > 0);
   }
 }

@@ -2,8 +2,7 @@ import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import type { Burst } from './burst.ts';
 import type { SignalWatch, Watched } from './abort-signals.ts';
-import type { Chunk } from './frame-store.ts';
-import type { CallQueue, Queued } from './call-queue.ts';
+import type { CallQueue, Chunk, Queued } from './call-queue.ts';
 import type { Session } from './session.ts';
 
 /**
@@ -23,11 +22,13 @@ export const Retry = {
 } as const;
 export type Retry = (typeof Retry)[keyof typeof Retry];
 
-/** How a call is sent. */
-export interface CallNature {
+/** How all calls of one kind are sent. */
+export interface Route {
   /** The queue in which the call waits until it is sent. */
   readonly queue: CallQueue<Call>;
   readonly kind: Kind;
+  /** Flags of the frames; commands have none. */
+  readonly flags: number;
   readonly retry: Retry;
   /** The call gets a number in the client's session, so that it runs only once however often it is sent. */
   readonly numbered: boolean;
@@ -44,8 +45,7 @@ export interface Carrier {
  * its queue, on the wire of one connection, or settled.
  */
 export class Call implements Queued<Call>, Watched<Call> {
-  readonly nature: CallNature;
-  /** Calls are sent in the order they were made: `order` counts them. */
+  readonly route: Route;
   readonly order: number;
   readonly decode: Decode<unknown>;
   readonly resolve: (value: unknown) => void;
@@ -90,7 +90,7 @@ export class Call implements Queued<Call>, Watched<Call> {
   watchNext: Call | null = null;
 
   constructor(
-    nature: CallNature,
+    route: Route,
     order: number,
     decode: Decode<unknown>,
     resolve: (value: unknown) => void,
@@ -99,7 +99,7 @@ export class Call implements Queued<Call>, Watched<Call> {
     bytes: number,
     burst: Burst | null = null,
   ) {
-    this.nature = nature;
+    this.route = route;
     this.order = order;
     this.decode = decode;
     this.resolve = resolve;
@@ -111,20 +111,20 @@ export class Call implements Queued<Call>, Watched<Call> {
   }
 
   get queue(): CallQueue<Call> {
-    return this.nature.queue;
+    return this.route.queue;
   }
 
   get kind(): Kind {
-    return this.nature.kind;
+    return this.route.kind;
   }
 
   get retry(): Retry {
-    return this.nature.retry;
+    return this.route.retry;
   }
 
   /** Whether the call needs a number in the client's session when it is first sent. */
   get wantsSession(): boolean {
-    return this.nature.numbered;
+    return this.route.numbered;
   }
 
   /** Whether the call changes anything. A read that failed always has the outcome `not_applied`. */

@@ -1,6 +1,9 @@
 import { createHash } from 'node:crypto';
 import { Limits, Status } from '../../../protocol/constants.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
+import { pause, type Runtime } from '../../util/runtime.ts';
+import type { CallOptions, CommandOptions, TakeOptions } from '../options.ts';
+import { isPassing } from '../persist.ts';
 import type { Decode } from './call.ts';
 
 /*
@@ -16,8 +19,8 @@ import type { Decode } from './call.ts';
 export const ENDED: unique symbol = Symbol('ended');
 
 /**
- * What the last step is answered with. A machine of somebody else's may run it instead of refusing it. If that did not end
- * the request, it would take last steps for ever.
+ * The answers to a last step. A custom machine may run it instead of refusing it. If that did not end
+ * the request, it would take last steps forever.
  */
 const GOT_NOTHING: readonly number[] = [Status.badCommand, Status.empty, Status.notFound];
 
@@ -75,4 +78,106 @@ export async function takeStep<T>(
 
 function isReused(error: unknown): boolean {
   return CordwoodError.is(error) && error.code === 'KEY_REUSED';
+}
+
+/** How a client sends the requests of a waiting call. */
+export interface TakeCalls {
+  readonly runtime: Runtime;
+  /** The default time limit of calls. */
+  readonly timeoutMs: number;
+  /** The command that ends a request with a key, see `endOf`. */
+  readonly end: Uint8Array;
+  /** Sends a question to the leader, once. */
+  ask(request: object, options: CallOptions): Promise<unknown>;
+  /** Sends a command. */
+  send<T>(command: Uint8Array, options: CommandOptions, decode: Decode<T>): Promise<T>;
+}
+
+const NIL = Uint8Array.of(0xc0);
+const PAUSE_MS = 20;
+
+/**
+ * Sends `command` when the leader reports that there is something for it to take. If nothing comes, the command is not
+ * sent, and the result is that of an empty answer. The command is sent like any other, so its answer cannot be lost,
+ * either.
+ *
+ * The signal ends only the wait. A value that the command takes exists nowhere else, so once the command has been sent, the
+ * call waits for its answer.
+ */
+export async function takeWhenReady<T>(
+  calls: TakeCalls,
+  command: Uint8Array,
+  decode: Decode<T>,
+  { waitMs = 0, idempotencyKey, ...options }: TakeOptions,
+): Promise<T> {
+  const { runtime, end } = calls;
+  if (!Number.isSafeInteger(waitMs) || waitMs < 0 || waitMs > MAX_WAIT_MS)
+    throw badArgument(new RangeError(`waitMs must be a whole number from 0 to ${MAX_WAIT_MS}`));
+  const sinceMs = runtime.now();
+  const place: Place = { command, sinceMs, untilMs: sinceMs + waitMs };
+  const send: SendStep = (key, body, read) => {
+    // With a signal that has fired meanwhile, the command is not sent.
+    const signal = options.signal?.aborted === true ? options.signal : undefined;
+    return calls.send(body, { ...options, signal, idempotencyKey: key }, read);
+  };
+  for (let step = 0; ; step++) {
+    const key = keyOfStep(idempotencyKey, step);
+    const mayWait = step === 0 || runtime.now() < place.untilMs;
+    const isReady = mayWait && (await waitForCall(calls, place, key ?? '', options));
+    const taken = await takeStep(
+      send,
+      key,
+      { command, end, givesUp: !isReady },
+      (status, bytes, start, stop) =>
+        status === Status.empty || status === Status.notFound
+          ? null
+          : { value: decode(status, bytes, start, stop) },
+    );
+    if (taken === ENDED) return decode(Status.empty, NIL, 0, 1);
+    if (taken !== null) return taken.value;
+    // Without a last step of its own, a repeat that gives up ends here. A further step would take a value that nobody gets.
+    if (end === command && key !== undefined) return decode(Status.empty, NIL, 0, 1);
+    // Another client that had not waited was faster. This one keeps its place in the queue.
+  }
+}
+
+/** The longest time that a client can wait. */
+const MAX_WAIT_MS = 86_400_000;
+
+interface Place {
+  readonly command: Uint8Array;
+  readonly sinceMs: number;
+  readonly untilMs: number;
+}
+
+/** Resolves to true when the leader calls this client, or to false when the time is over. */
+async function waitForCall(
+  calls: TakeCalls,
+  { command, sinceMs, untilMs }: Place,
+  key: string,
+  { signal, timeoutMs = calls.timeoutMs }: CallOptions,
+): Promise<boolean> {
+  const { runtime } = calls;
+  const ticket = [runtime.random(), runtime.random(), runtime.random()].join('-');
+  for (;;) {
+    const nowMs = runtime.now();
+    const waitMs = Math.max(0, Math.ceil(untilMs - nowMs));
+    const waitedMs = Math.floor(nowMs - sinceMs);
+    try {
+      const request = { op: 'waitToTake', command, waitMs, waitedMs, ticket, key };
+      const answer = await calls.ask(request, { signal, timeoutMs: waitMs + timeoutMs });
+      const { ready } = answer as { readonly ready: boolean };
+      if (ready || runtime.now() >= untilMs) return ready;
+      // Some node took the client for gone. If it may no longer wait, it is told so now.
+      await pause(runtime, PAUSE_MS);
+    } catch (error) {
+      if (isPassing(error) && runtime.now() < untilMs + timeoutMs) {
+        await pause(runtime, PAUSE_MS);
+        continue;
+      }
+      // The leader need not call a client that does not listen.
+      calls.ask({ op: 'stopWaiting', ticket }, {}).catch(() => undefined);
+      throw error;
+    }
+  }
 }

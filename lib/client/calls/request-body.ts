@@ -24,7 +24,7 @@ export function encodeBody(writeBody: (out: ByteWriter) => void): Uint8Array {
   return out.take();
 }
 
-/** Writes the key that stands before the body of a command which runs only once. */
+/** Writes the idempotency key, which precedes the body of a command. */
 export function writeKey(out: ByteWriter, key: string): void {
   if (typeof key !== 'string')
     throw badArgument(new TypeError(`an idempotency key must be a string, not ${typeof key}`));

@@ -1,82 +1,75 @@
 import { Kind, ReadLevel } from '../../../protocol/constants.ts';
-import { Retry, type Call, type CallNature } from './call.ts';
-import type { CallQueue } from './call-queue.ts';
+import { CallQueue } from './call-queue.ts';
+import { type Call, Retry, type Route } from './call.ts';
 
-/** The common properties of all calls of one kind. */
-export interface Route extends CallNature {
-  /** Flags of the frames; commands have none. */
-  readonly flags: number;
-}
+export type AdminRoute = Extract<keyof Routes, `admin${string}`>;
 
-/** The queues of a sender. */
-export interface CallQueues {
-  readonly control: CallQueue<Call>;
-  readonly writes: CallQueue<Call>;
-  readonly reads: CallQueue<Call>;
-  readonly boundedReads: CallQueue<Call>;
-  readonly localReads: CallQueue<Call>;
-  readonly changes: CallQueue<Call>;
-  readonly merged: CallQueue<Call>;
-}
-
-/** The routes of all kinds of calls. They are created once, so that a call costs no more than its promise. */
+/**
+ * The queues of a client, and the route of each kind of call into one of them. Routes are created once, so that a call
+ * costs no more than its promise.
+ */
 export class Routes {
-  readonly openSession: Route;
-  readonly keepAlive: Route;
+  /** Opens and keeps alive sessions. These calls go first, because commands wait for a session. */
+  readonly control: CallQueue<Call> = new CallQueue({ urgent: true });
+  readonly writes: CallQueue<Call> = new CallQueue({ needsLeader: true });
+  readonly #reads = new CallQueue<Call>({ needsLeader: true });
+  /** Reads that need no leader as long as there was one recently. */
+  readonly #boundedReads = new CallQueue<Call>();
+  /** Reads and questions that any node answers by itself. */
+  readonly #localReads = new CallQueue<Call>();
+  /**
+   * Changes of the cluster itself. There are few of them, and one may take minutes, so none waits for the answer to
+   * another.
+   */
+  readonly #changes = new CallQueue<Call>({ needsLeader: true, probes: false });
+  /** Changes and queries of merged data. They share a queue, so that a read that follows a change sees it. */
+  readonly #merged = new CallQueue<Call>();
+  /** All queues but `control`. */
+  readonly ofCallers: readonly CallQueue<Call>[] = [
+    this.writes,
+    this.#reads,
+    this.#boundedReads,
+    this.#localReads,
+    this.#changes,
+    this.#merged,
+  ];
+
+  readonly openSession: Route = route(this.control, Kind.openSession);
+  readonly keepAlive: Route = route(this.control, Kind.keepAlive);
   readonly command: Route;
   readonly keyedCommand: Route;
-  readonly status: Route;
-  readonly adminQuestion: Route;
+  readonly status: Route = route(this.#localReads, Kind.status);
+  readonly adminQuestion: Route = route(this.#localReads, Kind.admin);
   /** Admin changes that may be repeated whatever happened to the first try, and those that may not. */
-  readonly adminChange: Route;
-  readonly adminOnce: Route;
+  readonly adminChange: Route = route(this.#changes, Kind.admin);
+  readonly adminOnce: Route = route(this.#changes, Kind.admin, { retry: Retry.never });
   /** Questions that wait at the leader until there is an answer. */
-  readonly adminWait: Route;
+  readonly adminWait: Route = route(this.#changes, Kind.admin, { retry: Retry.byCaller });
   /** Changes of merged data that must not be applied twice, and those that may be. */
-  readonly mergedWrite: Route;
-  readonly mergedPut: Route;
-  readonly keyedMergedWrite: Route;
-  readonly mergedRead: Route;
-  readonly #queries: ReadonlyMap<ReadLevel, Route>;
+  readonly mergedWrite: Route = route(this.#merged, Kind.mergedWrite, { retry: Retry.never });
+  readonly mergedPut: Route = route(this.#merged, Kind.mergedWrite);
+  /** A node remembers only its own keys, and another node may answer the next try. */
+  readonly keyedMergedWrite: Route = route(this.#merged, Kind.keyedMergedWrite, { retry: Retry.never });
+  readonly mergedRead: Route = route(this.#merged, Kind.mergedRead);
+  readonly queries: Readonly<Record<ReadLevel, Route>> = {
+    [ReadLevel.linearizable]: route(this.#reads, Kind.query, { flags: ReadLevel.linearizable }),
+    [ReadLevel.lease]: route(this.#reads, Kind.query, { flags: ReadLevel.lease }),
+    [ReadLevel.bounded]: route(this.#boundedReads, Kind.query, { flags: ReadLevel.bounded }),
+    [ReadLevel.local]: route(this.#localReads, Kind.query, { flags: ReadLevel.local }),
+  };
 
-  /** `session`: whether commands have a session, and so may be sent again. */
-  constructor(queues: CallQueues, session: boolean) {
-    const { control, writes, reads, boundedReads, localReads, changes, merged } = queues;
-    this.openSession = route(control, Kind.openSession);
-    this.keepAlive = route(control, Kind.keepAlive);
-    this.command = {
-      ...route(writes, Kind.command),
-      retry: session ? Retry.always : Retry.never,
-      numbered: session,
-    };
-    this.keyedCommand = { ...route(writes, Kind.keyedCommand), numbered: session };
-    this.status = route(localReads, Kind.status);
-    this.adminQuestion = route(localReads, Kind.admin);
-    this.adminChange = route(changes, Kind.admin);
-    this.adminOnce = { ...this.adminChange, retry: Retry.never };
-    this.adminWait = { ...this.adminChange, retry: Retry.byCaller };
-    this.mergedPut = route(merged, Kind.mergedWrite);
-    this.mergedWrite = { ...this.mergedPut, retry: Retry.never };
-    // A node remembers only its own keys, and another node may answer the next try.
-    this.keyedMergedWrite = { ...route(merged, Kind.keyedMergedWrite), retry: Retry.never };
-    this.mergedRead = route(merged, Kind.mergedRead);
-    const query = (level: ReadLevel, queue: CallQueue<Call>): [ReadLevel, Route] => [
-      level,
-      { ...route(queue, Kind.query), flags: level },
-    ];
-    this.#queries = new Map([
-      query(ReadLevel.linearizable, reads),
-      query(ReadLevel.lease, reads),
-      query(ReadLevel.bounded, boundedReads),
-      query(ReadLevel.local, localReads),
-    ]);
-  }
-
-  query(level: ReadLevel): Route {
-    return this.#queries.get(level)!;
+  /** @param numbered whether commands have a session, and so may be sent again */
+  constructor(numbered: boolean) {
+    const retry = numbered ? Retry.always : Retry.never;
+    this.command = route(this.writes, Kind.command, { retry, numbered });
+    this.keyedCommand = route(this.writes, Kind.keyedCommand, { numbered });
   }
 }
 
-function route(queue: CallQueue<Call>, kind: Kind): Route {
-  return { queue, kind, flags: 0, retry: Retry.always, numbered: false };
+function route(
+  queue: CallQueue<Call>,
+  kind: Kind,
+  { flags = 0, retry = Retry.always, numbered = false }: Partial<Route> = {},
+): Route {
+  return { queue, kind, flags, retry, numbered };
 }

@@ -9,18 +9,19 @@ import {
 } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { ClusterLink } from '../link/cluster-link.ts';
-import type { AnswerListener } from '../link/connection.ts';
-import { UNSENT } from '../link/greeting.ts';
+import { type AnswerListener, UNSENT } from '../link/connection.ts';
 import { mayTellMore, Verdict, verdictOf } from '../calls/answer-policy.ts';
 import { type Call, Retry } from '../calls/call.ts';
 import type { CallRegistry } from '../calls/call-registry.ts';
 import type { Sender } from './sender.ts';
+import type { Routes } from '../calls/routes.ts';
 import type { Session } from '../calls/session.ts';
 
 /** The objects that carry and settle calls. */
 export interface CallCarriers {
   readonly runtime: Runtime;
   readonly link: ClusterLink;
+  readonly routes: Routes;
   readonly sender: Sender;
   readonly calls: CallRegistry;
   /** The cluster has forgotten the session. */
@@ -51,6 +52,12 @@ export class CallOutcomes {
     if (connection !== null) link.settleAll();
     // There is room now, or the call was blocking those after it.
     if (queue.head !== null) sender.flushSoon();
+  }
+
+  /** The call's time is over. */
+  expired(call: Call): void {
+    const { routes, link } = this.#carriers;
+    this.end(call, timeoutError(call, routes, link));
   }
 
   /** The call's connection ended before the answer came. */
@@ -166,4 +173,51 @@ export class CallOutcomes {
 /** Returns the error code of an answer, if this version knows it. */
 function knownCode(code: string): ErrorCode | undefined {
   return ErrorCodes.find((known) => known === code);
+}
+
+/** A node that does not know a leader says so at once. One that is silent for longer has accepted the call. */
+const ACCEPTED_MS = 2000;
+
+/** Returns the error for a call whose time is over. It says whether the call may have run, and what it waited for. */
+function timeoutError(call: Call, routes: Routes, link: ClusterLink): CordwoodError {
+  const kept = link.active === null ? link.book.refusal : null;
+  const latest = call.refusal ?? whyHeld(call, routes);
+  const refusal = kept ?? (latest === 'NO_LEADER' && hasLeaderNow(call) ? null : latest);
+  // "There is no leader" says more than "it took too long", but only if the call certainly did not run.
+  const code = refusal !== null && !call.mayHaveRun ? refusal : 'TIMEOUT';
+  return call.failure(code, whyExpired(call, refusal, link));
+}
+
+/**
+ * Whether there has been a leader since the call was refused for lack of one, and a node has the call. For example, a
+ * node that has just started finds no leader at first. Then it leads, and answers reads when it has applied its log.
+ *
+ * The queue's hold is 0 from when a leader is known again, and otherwise in the past.
+ */
+function hasLeaderNow({ connection, queue, deadline }: Call): boolean {
+  return connection !== null && deadline - queue.holdUntil >= ACCEPTED_MS;
+}
+
+/**
+ * Returns why a call was not sent that was not refused itself: the refusal that its session or its queue waited for.
+ */
+function whyHeld({ queue, wantsSession, session }: Call, routes: Routes): ErrorCode | null {
+  if (wantsSession && session === null && routes.control.lastRefusal !== null)
+    return routes.control.lastRefusal;
+  // Any other refusal concerns only the call that was refused: a full session, for example, does not affect a command
+  // with a key.
+  return queue.needsLeader && queue.lastRefusal === 'NO_LEADER' ? 'NO_LEADER' : null;
+}
+
+function whyExpired(call: Call, refusal: ErrorCode | null, link: ClusterLink): string {
+  const end = call.mayHaveRun ? 'it may still run' : 'it did not run';
+  if (link.active === null) return `no answer in time; ${end}; not connected to ${link.book.describe()}`;
+  if (refusal === 'NO_LEADER')
+    return `no leader was found in time; ${end}${link.whyNoLeader === '' ? '' : `; ${link.whyNoLeader}`}`;
+  if (refusal !== null) return `refused until the time limit (${refusal}); ${end}`;
+  if (call.connection !== null) return `no answer in time; ${end}`;
+  // The first command waits for a session, for which a majority must answer.
+  return call.wantsSession && call.session === null
+    ? `the cluster did not answer in time, so the command was not sent; ${end}`
+    : `not sent in time; ${end}`;
 }

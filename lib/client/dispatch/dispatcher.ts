@@ -1,6 +1,6 @@
 import type { LeaderHint } from '../../../protocol/client/client-codec.ts';
 import { Limits } from '../../../protocol/constants.ts';
-import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { Verdict, verdictOf } from '../calls/answer-policy.ts';
 import { CallMaker } from '../calls/call-maker.ts';
@@ -40,7 +40,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   machine: string | undefined;
   /** Whether that machine is known to have neither maps nor locks, queues or counters. */
   keepsNothing = false;
-  /** When the answer came that was read last. */
+  /** When the latest answer arrived. */
   answeredMs = 0;
   readonly #events: DispatcherEvents;
   readonly #sessions: SessionKeeper;
@@ -56,8 +56,8 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.runtime = runtime;
     this.#events = events;
     this.link = new ClusterLink(settings, openChannel, runtime, this);
-    this.sender = new Sender(settings, runtime, this);
-    this.routes = new Routes(this.sender, settings.session);
+    this.routes = new Routes(settings.session);
+    this.sender = new Sender(settings, runtime, this.routes, this);
     this.calls = new CallRegistry(settings, runtime, this);
     this.maker = new CallMaker(settings, this.calls);
     this.#sessions = new SessionKeeper(this);
@@ -96,13 +96,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     };
     for (const connection of this.link.connections())
       for (const call of connection.requests.calls()) end(call);
-    for (const queue of this.sender.queues) {
-      for (let call = queue.head; call !== null;) {
-        const next: Call | null = call.queueNext;
-        end(call);
-        call = next;
-      }
-    }
+    for (const queue of this.sender.queues) for (const call of queue) end(call);
   }
 
   // For the registry of calls.
@@ -120,7 +114,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   }
 
   onExpired(call: Call): void {
-    this.#outcomes.end(call, timeoutError(call, this.sender, this.link));
+    this.#outcomes.expired(call);
   }
 
   onAborted(call: Call, reason: unknown): void {
@@ -190,7 +184,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
       return;
     }
     for (const place of burst.places()) this.#outcomes.lost(this.calls.separate(call, burst, place), error);
-    this.calls.dismiss(call);
+    this.calls.release(call);
   }
 
   onLeader(leader: LeaderHint | null): void {
@@ -245,7 +239,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   #dismiss(call: Call): void {
     this.sender.offWire(call);
     call.connection = null;
-    this.calls.dismiss(call);
+    this.calls.release(call);
   }
 
   onTooLarge(largest: Call, bytes: number, place: number): void {
@@ -264,17 +258,13 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.sender.flushSoon();
   }
 
-  /** No session can be opened: commands that wait for one fail. */
   sessionRefused(error: CordwoodError): void {
     // A client without the right to write needs that message, not one about opening a session.
     const isRight = error.code === 'UNAUTHORIZED' || error.code === 'UNAUTHENTICATED';
     const message = isRight ? error.message : `no session: ${error.message}`;
-    for (let call = this.sender.writes.head; call !== null;) {
-      const next: Call | null = call.queueNext;
-      if (call.wantsSession && call.session === null) {
+    for (const call of this.routes.writes) {
+      if (call.wantsSession && call.session === null)
         this.#outcomes.end(call, call.failure(error.code, message, error));
-      }
-      call = next;
     }
   }
 
@@ -283,58 +273,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     if (session.ended) return;
     session.ended = true;
     this.#sessions.ended(session);
-    for (let call = this.sender.writes.head; call !== null;) {
-      const next: Call | null = call.queueNext;
-      if (call.session === session) this.#outcomes.leaveSession(call);
-      call = next;
-    }
+    for (const call of this.routes.writes) if (call.session === session) this.#outcomes.leaveSession(call);
     this.sender.flushSoon();
   }
-}
-
-/** A node that does not know a leader says so at once. One that is silent for longer has accepted the call. */
-const ACCEPTED_MS = 2000;
-
-/** Returns the error for a call whose time is over. It says whether the call may have run, and what it waited for. */
-function timeoutError(call: Call, sender: Sender, link: ClusterLink): CordwoodError {
-  const kept = link.active === null ? link.book.refusal : null;
-  const latest = call.refusal ?? whyHeld(call, sender);
-  const refusal = kept ?? (latest === 'NO_LEADER' && hasLeaderNow(call) ? null : latest);
-  // "There is no leader" says more than "it took too long", but only if the call certainly did not run.
-  const code = refusal !== null && !call.mayHaveRun ? refusal : 'TIMEOUT';
-  return call.failure(code, whyExpired(call, refusal, link));
-}
-
-/**
- * Whether there has been a leader since the call was refused for want of one, and a node has the call. For example, a
- * node that has just started finds no leader at first. Then it leads, and answers reads when it has applied its log.
- *
- * The queue's hold is 0 from when a leader is known again, and otherwise in the past.
- */
-function hasLeaderNow({ connection, queue, deadline }: Call): boolean {
-  return connection !== null && deadline - queue.holdUntil >= ACCEPTED_MS;
-}
-
-/**
- * Returns why a call was not sent that was not refused itself: the refusal that its session or its queue waited for.
- */
-function whyHeld({ queue, wantsSession, session }: Call, sender: Sender): ErrorCode | null {
-  if (wantsSession && session === null && sender.control.lastRefusal !== null)
-    return sender.control.lastRefusal;
-  // Any other refusal concerns only the call that was refused: a full session, for example, does not affect a command
-  // with a key.
-  return queue.needsLeader && queue.lastRefusal === 'NO_LEADER' ? 'NO_LEADER' : null;
-}
-
-function whyExpired(call: Call, refusal: ErrorCode | null, link: ClusterLink): string {
-  const end = call.mayHaveRun ? 'it may still run' : 'it did not run';
-  if (link.active === null) return `no answer in time; ${end}; not connected to ${link.book.describe()}`;
-  if (refusal === 'NO_LEADER')
-    return `no leader was found in time; ${end}${link.whyNoLeader === '' ? '' : `; ${link.whyNoLeader}`}`;
-  if (refusal !== null) return `refused until the time limit (${refusal}); ${end}`;
-  if (call.connection !== null) return `no answer in time; ${end}`;
-  // The first command waits for a session, for which a majority must answer.
-  return call.wantsSession && call.session === null
-    ? `the cluster did not answer in time, so the command was not sent; ${end}`
-    : `not sent in time; ${end}`;
 }

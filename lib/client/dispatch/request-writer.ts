@@ -5,12 +5,11 @@ import { badArgument } from '../../../protocol/errors.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { decodeAnswerValue } from '../../machine/shared/answer-value.ts';
 import type { Decode } from '../calls/call.ts';
-import { endOf } from '../calls/keyed-steps.ts';
+import { endOf, type TakeCalls, takeWhenReady } from '../calls/keyed-steps.ts';
 import { encodeBody, writeKey } from '../calls/request-body.ts';
-import type { Routes } from '../calls/routes.ts';
-import { type TakeCalls, takeWhenReady } from '../calls/take-when-ready.ts';
+import type { AdminRoute } from '../calls/routes.ts';
 import type { CallOptions, CommandOptions, QueryOptions, TakeOptions } from '../options.ts';
-import { Dispatcher } from './dispatcher.ts';
+import type { Dispatcher } from './dispatcher.ts';
 
 export type WriteBody = (out: ByteWriter) => void;
 
@@ -61,7 +60,7 @@ export class RequestWriter {
     const take: TakeCalls = {
       runtime,
       timeoutMs: settings.timeoutMs,
-      // A machine of somebody else's need not refuse what the parts refuse. It gets the command itself, as a last try.
+      // A custom machine need not refuse what the parts refuse. It gets the command itself, as a last try.
       end: keepsNothing ? command : endOf(command),
       ask: (request, how) => this.admin(request, 'adminWait', how),
       send: (body, how, read) => this.write(how, body.length, read, (out) => out.bytes(body)),
@@ -91,14 +90,10 @@ export class RequestWriter {
             writeStaleness(out, out.position - FRAME_HEADER_BYTES, maxStalenessMs);
             writeBody(out);
           };
-    return maker.make(routes.query(level), bodyBytes, write, decode, options);
+    return maker.make(routes.queries[level], bodyBytes, write, decode, options);
   }
 
-  admin(
-    request: object,
-    route: Extract<keyof Routes, `admin${string}`>,
-    options: CallOptions | undefined,
-  ): Promise<unknown> {
+  admin(request: object, route: AdminRoute, options: CallOptions | undefined): Promise<unknown> {
     const { maker, routes } = this.#dispatcher;
     const writeBody = (out: ByteWriter): void => {
       writeValue(out, request);

@@ -3,7 +3,8 @@ import { type Runtime, soon } from '../../util/runtime.ts';
 import type { Call } from '../calls/call.ts';
 import { HIGH_WATER_BYTES } from '../link/channel.ts';
 import type { Connection } from '../link/connection.ts';
-import { CallQueue } from '../calls/call-queue.ts';
+import type { CallQueue } from '../calls/call-queue.ts';
+import type { Routes } from '../calls/routes.ts';
 import type { ClientSettings } from '../options.ts';
 import type { Session } from '../calls/session.ts';
 
@@ -30,31 +31,8 @@ export interface SendHost {
  * order. No more are sent than fit on the wire, and after a refusal the next try waits until it has a chance.
  */
 export class Sender {
-  /** Opens and keeps alive sessions. These calls go first, because commands wait for a session. */
-  readonly control: CallQueue<Call> = new CallQueue({ urgent: true });
-  readonly writes: CallQueue<Call> = new CallQueue({ needsLeader: true });
-  readonly reads: CallQueue<Call> = new CallQueue({ needsLeader: true });
-  /** Reads that need no leader as long as there was one recently. */
-  readonly boundedReads: CallQueue<Call> = new CallQueue();
-  /** Reads and questions that any node answers by itself. */
-  readonly localReads: CallQueue<Call> = new CallQueue();
-  /**
-   * Changes of the cluster itself. There are few of them, and one may take minutes, so none waits for the answer to
-   * another.
-   */
-  readonly changes: CallQueue<Call> = new CallQueue({ needsLeader: true, probes: false });
-  /** Changes and queries of merged data. They share a queue, so that a read that follows a change sees it. */
-  readonly merged: CallQueue<Call> = new CallQueue();
   /** The connection that commands were last sent on. */
   #commandsOn: Connection | null = null;
-  readonly #queues: readonly CallQueue<Call>[] = [
-    this.writes,
-    this.reads,
-    this.boundedReads,
-    this.localReads,
-    this.changes,
-    this.merged,
-  ];
   #firstQueue = 0;
 
   /** Calls on the wire, and the bytes of their frames. */
@@ -66,6 +44,7 @@ export class Sender {
 
   readonly #settings: ClientSettings;
   readonly #runtime: Runtime;
+  readonly #routes: Routes;
   readonly #host: SendHost;
   #now: number;
   #flushScheduled = false;
@@ -78,7 +57,8 @@ export class Sender {
     this.flush();
   };
 
-  constructor(settings: ClientSettings, runtime: Runtime, host: SendHost) {
+  constructor(settings: ClientSettings, runtime: Runtime, routes: Routes, host: SendHost) {
+    this.#routes = routes;
     this.#settings = settings;
     this.#runtime = runtime;
     this.#host = host;
@@ -114,7 +94,7 @@ export class Sender {
 
   /** Every queue, to go through all waiting calls. */
   get queues(): readonly CallQueue<Call>[] {
-    return [this.control, ...this.#queues];
+    return [this.#routes.control, ...this.#routes.ofCallers];
   }
 
   /** A call is not on the wire any more. */
@@ -126,8 +106,7 @@ export class Sender {
 
   /** Something has changed that makes refusals unlikely, so waiting calls are sent at once. */
   clearHolds(): void {
-    this.control.clearHold();
-    for (const queue of this.#queues) queue.clearHold();
+    for (const queue of this.queues) queue.clearHold();
   }
 
   close(): void {
@@ -141,8 +120,8 @@ export class Sender {
     const { connection } = this.#host;
     if (this.#closed || connection === null || connection.bufferedBytes > HIGH_WATER_BYTES) return;
     this.#now = this.#runtime.now();
-    const queues = this.#queues;
-    let complete = this.#sendQueue(this.control, connection);
+    const { control, ofCallers: queues } = this.#routes;
+    let complete = this.#sendQueue(control, connection);
     for (let i = 0; i < queues.length; i++) {
       const queue = queues[(this.#firstQueue + i) % queues.length]!;
       complete = this.#sendQueue(queue, connection) && complete;
@@ -155,7 +134,7 @@ export class Sender {
   /** Sends the calls of a queue that may leave. Returns false if some are left because the wire is full. */
   #sendQueue(queue: CallQueue<Call>, connection: Connection): boolean {
     const { maxOutstanding, maxOutstandingBytes } = this.#settings;
-    if (queue === this.writes) {
+    if (queue === this.#routes.writes) {
       if (this.#wouldOvertake(connection)) return true;
       this.#commandsOn = connection;
     }

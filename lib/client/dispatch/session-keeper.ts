@@ -27,7 +27,7 @@ export const MAX_TTL_MS = 604_800_000;
 const MIN_OPEN_MS = 5000;
 
 /**
- * Whether another try to open a session may succeed, while commands wait for it. `DISK_FULL` passes, too, but it also ends
+ * Whether another try to open a session may succeed, while commands wait for it. `DISK_FULL` is temporary, too, but it also ends
  * a command that has its session: the caller decides whether to wait for room.
  */
 function mayOpenLater(error: CordwoodError): boolean {
@@ -90,7 +90,7 @@ export class SessionKeeper {
     if (this.#session === null || active === null || active.bufferedBytes > 0) return;
     const out = new ByteWriter(WRITE_HEADER_BYTES);
     encodeCloseSession(out, 0, this.#session.id);
-    active.writeLast(out.take());
+    active.writeNow(out.take());
     this.#session = null;
   }
 

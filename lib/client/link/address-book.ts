@@ -37,7 +37,7 @@ interface Entry {
   /** How often in a row the client switched to the leader there and had to leave again. */
   detours: number;
   /** The client does not switch to it again before this time. */
-  goOverAt: number;
+  switchAt: number;
   /** The error of the last try if another one would fail in the same way. */
   lasting: ErrorCode | null;
 }
@@ -101,7 +101,7 @@ export class AddressBook {
     const entry = this.#entries.get(address);
     if (entry === undefined) return;
     entry.failures = entry.detours = 0;
-    entry.retryAt = entry.goOverAt = 0;
+    entry.retryAt = entry.switchAt = 0;
   }
 
   /** `lasting`: the code of an error that another try would repeat. */
@@ -136,13 +136,13 @@ export class AddressBook {
   wasDetour(address: string, nowMs: number): void {
     const entry = this.#entries.get(address);
     if (entry === undefined) return;
-    entry.goOverAt = nowMs + Math.min(MAX_DETOUR_MS, FIRST_DETOUR_MS * 2 ** Math.min(entry.detours++, 10));
+    entry.switchAt = nowMs + Math.min(MAX_DETOUR_MS, FIRST_DETOUR_MS * 2 ** Math.min(entry.detours++, 10));
   }
 
   /** When a client that another node serves may switch to the leader at this address. */
-  goOverAt(address: string): number {
+  switchAt(address: string): number {
     const entry = this.#entries.get(address);
-    return entry === undefined ? Infinity : Math.max(entry.retryAt, entry.goOverAt);
+    return entry === undefined ? Infinity : Math.max(entry.retryAt, entry.switchAt);
   }
 
   /**
@@ -215,7 +215,7 @@ export class AddressBook {
       retryAt: 0,
       reason: '',
       detours: 0,
-      goOverAt: 0,
+      switchAt: 0,
       lasting: null,
     };
     this.#entries.set(address, entry);

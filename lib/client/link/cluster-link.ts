@@ -83,11 +83,11 @@ export class ClusterLink implements ConnectionEvents, DialState {
   /** Finds connections that are silent although requests wait on them. Called periodically. */
   watch(now: number): void {
     const stallMs = this.#settings.stallMs;
-    for (const connection of this.#using()) {
+    for (const connection of this.connections()) {
       if (connection.requests.size === 0) continue;
       const quietMs = now - connection.quietSince;
       // New commands wait for those on a retiring connection. A ping might be answered there although these commands
-      // are lost behind the node, so only their answers count.
+      // were lost between that node and the leader, so only their answers count.
       if (quietMs > stallMs / 2 && !connection.retiring) connection.ping();
       if (quietMs <= stallMs || connection.stalled) continue;
       connection.stalled = true;
@@ -111,7 +111,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
 
   /** All connections that may have calls on them. */
   connections(): Connection[] {
-    return this.#using();
+    return this.active === null ? [...this.#retiring] : [this.active, ...this.#retiring];
   }
 
   /** Whether no bytes of any request wait in this process. */
@@ -124,7 +124,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
   close(): void {
     this.#closed = true;
     this.#dialler.close();
-    for (const connection of this.#using()) connection.close();
+    for (const connection of this.connections()) connection.close();
     this.#retiring.clear();
     this.active = null;
   }
@@ -218,7 +218,9 @@ export class ClusterLink implements ConnectionEvents, DialState {
    */
   #maySwitch(welcome: Welcome): boolean {
     return (
-      !this.isBound && welcome.leader !== null && this.#using().every(({ requests }) => requests.size === 0)
+      !this.isBound &&
+      welcome.leader !== null &&
+      this.connections().every(({ requests }) => requests.size === 0)
     );
   }
 
@@ -231,10 +233,6 @@ export class ClusterLink implements ConnectionEvents, DialState {
     active.refusesSince = Math.min(active.refusesSince, now);
     const sinceMs = this.leader === null ? this.#leaderlessSince : active.refusesSince;
     if (now - sinceMs > LEADERLESS_MS) this.#dialler.scout(LEADERLESS_MS);
-  }
-
-  #using(): Connection[] {
-    return this.active === null ? [...this.#retiring] : [this.active, ...this.#retiring];
   }
 
   #isBetter(welcome: Welcome): boolean {

@@ -1,6 +1,10 @@
-import { readU32 } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
 import {
+  decodeErrorBody,
   decodeLeader,
+  decodeLoggedIn,
+  decodeWelcome,
+  encodeLogin,
   encodePing,
   frameFlags,
   frameKind,
@@ -10,16 +14,14 @@ import {
   setSession,
   type Welcome,
 } from '../../../protocol/client/client-codec.ts';
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { FRAME_HEADER_BYTES, Kind } from '../../../protocol/constants.ts';
+import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { FrameSplitter, nextFrameEnd } from '../../../protocol/frame-splitter.ts';
 import type { Call } from '../calls/call.ts';
+import type { ClientSettings } from '../options.ts';
+import type { TokenSource } from '../security/token-source.ts';
 import type { Channel } from './channel.ts';
 import { lostError, toldError, unreadableError } from './end-of-connection.ts';
-import { Greeting, type GreetingHost } from './greeting.ts';
-import type { ClientSettings } from '../options.ts';
-import { RequestRing } from '../calls/request-ring.ts';
 
 /**
  * Handles the answer to a call or to one of its commands. The call is off the wire. The body is `bytes[start, end)`,
@@ -55,7 +57,7 @@ const ANY_BYTES = 2 ** 32 + 3;
  * One connection to one node: the handshake, outgoing requests and incoming answers. It never throws, whatever bytes
  * arrive.
  */
-export class Connection implements GreetingHost {
+export class Connection {
   readonly address: string;
   readonly requests: RequestRing = new RequestRing();
   /** The node's welcome; null until it has come. */
@@ -91,9 +93,10 @@ export class Connection implements GreetingHost {
   #run: Buffer | null = null;
   #runStart = 0;
   #runEnd = 0;
-  readonly #greeting: Greeting;
+  /** The node's welcome, while the answer to a login is awaited. */
+  #beforeLogin: Welcome | null = null;
   /** Bytes still to come of a large answer that is skipped. */
-  #passOver = 0;
+  #toSkip = 0;
   readonly #consume = (bytes: Uint8Array, start: number, end: number): number =>
     this.#read(bytes, start, end);
 
@@ -110,7 +113,6 @@ export class Connection implements GreetingHost {
     this.#events = events;
     this.#now = now;
     this.#splitter = new FrameSplitter(settings.maxResponseBytes);
-    this.#greeting = new Greeting(this, settings.token);
   }
 
   open(): void {
@@ -134,10 +136,6 @@ export class Connection implements GreetingHost {
 
   get inHandshake(): boolean {
     return this.#channel.inHandshake ?? false;
-  }
-
-  get isPrivate(): boolean {
-    return this.#channel.isPrivate ?? false;
   }
 
   get bufferedBytes(): number {
@@ -181,12 +179,11 @@ export class Connection implements GreetingHost {
     this.pinged = true;
     const out = new ByteWriter(FRAME_HEADER_BYTES);
     encodePing(out, 0);
-    this.#channel.write(out.take());
-    this.#channel.flush();
+    this.writeNow(out.take());
   }
 
-  /** Writes one frame that needs no answer. */
-  writeLast(frame: Uint8Array): void {
+  /** Sends a frame that belongs to no call. */
+  writeNow(frame: Uint8Array): void {
     if (this.closed) return;
     this.#channel.write(frame);
     this.#channel.flush();
@@ -225,7 +222,7 @@ export class Connection implements GreetingHost {
     this.quietSince = this.#now();
     this.pinged = this.stalled = false;
     try {
-      if (this.#passOver > 0) chunk = this.#behindLarge(chunk);
+      if (this.#toSkip > 0) chunk = this.#skipLarge(chunk);
       this.#splitter.pushRuns(chunk, this.#consume);
     } catch (error) {
       this.fail(unreadableError(this.address, error, this.welcome === null ? chunk : null));
@@ -240,7 +237,7 @@ export class Connection implements GreetingHost {
       next !== -1;
       next = nextFrameEnd(bytes, at, end, ANY_BYTES)
     ) {
-      if (next - at > max) this.#leaveLarge(bytes, at);
+      if (next - at > max) this.#refuseLarge(bytes, at);
       else if (bytes[at + 4] === Kind.response && this.welcome !== null) {
         const call = this.requests.take(readU32(bytes, at + 8));
         // Null: the answer belongs to a call that has timed out, or to a ping.
@@ -267,7 +264,7 @@ export class Connection implements GreetingHost {
     // If less than a header has arrived, the request id is not known. The splitter then ends the connection, and the
     // call is sent again.
     if (end - at >= FRAME_HEADER_BYTES && readU32(bytes, at) + 4 > max) {
-      this.#passOver = this.#leaveLarge(bytes, at) - (end - at);
+      this.#toSkip = this.#refuseLarge(bytes, at) - (end - at);
       return end;
     }
     return at;
@@ -279,7 +276,7 @@ export class Connection implements GreetingHost {
    *
    * @throws CordwoodError `TOO_LARGE` if the frame is not an answer
    */
-  #leaveLarge(bytes: Uint8Array, at: number): number {
+  #refuseLarge(bytes: Uint8Array, at: number): number {
     const frameBytes = readU32(bytes, at) + 4;
     if (this.welcome === null || bytes[at + 4] !== Kind.response || frameBytes > LARGEST_ANSWER_BYTES)
       nextFrameEnd(bytes, at, at + 4, this.#splitter.maxFrameBytes);
@@ -291,19 +288,20 @@ export class Connection implements GreetingHost {
     return frameBytes;
   }
 
-  #behindLarge(chunk: Uint8Array): Uint8Array {
-    const passed = Math.min(this.#passOver, chunk.length);
-    this.#passOver -= passed;
-    return chunk.subarray(passed);
+  #skipLarge(chunk: Uint8Array): Uint8Array {
+    const skipped = Math.min(this.#toSkip, chunk.length);
+    this.#toSkip -= skipped;
+    return chunk.subarray(skipped);
   }
 
   #readOther(bytes: Uint8Array, at: number, end: number): void {
     const kind = frameKind(bytes, at);
     if (kind === Kind.error) throw toldError(this.address, bytes, at, end);
     if (this.welcome === null) {
-      const welcome = this.#greeting.read(bytes, at, end);
+      const before = this.#beforeLogin;
+      const welcome =
+        before === null ? this.#readWelcome(bytes, at, end) : this.#readLogin(before, bytes, at, end);
       if (welcome === null) return;
-      this.keptToken = this.#greeting.keptToken;
       this.welcome = welcome;
       this.#events.onWelcome(this, welcome);
     } else if (kind === Kind.leader) {
@@ -316,9 +314,155 @@ export class Connection implements GreetingHost {
       );
     }
   }
+
+  /**
+   * Reads the first frame. Returns the welcome if the node is ready for requests, and null if the client logs in first.
+   *
+   * @throws CordwoodError `UNAUTHENTICATED` if the node requires a login and the client cannot log in
+   */
+  #readWelcome(bytes: Uint8Array, at: number, end: number): Welcome | null {
+    if (frameKind(bytes, at) !== Kind.welcome)
+      throw new CordwoodError('PROTOCOL_ERROR', `${this.address} sent no welcome`);
+    const welcome = decodeWelcome(bytes, at, end);
+    const { token } = this.#settings;
+    if (welcome.auth === undefined) return welcome;
+    if (token !== null && this.#channel.isPrivate === true) {
+      this.#beforeLogin = welcome;
+      void this.#logIn(token);
+      return null;
+    }
+    this.keptToken = token !== null;
+    if (welcome.auth === 'optional') return welcome;
+    const advice = token === null ? ': give a token in tokenFile' : `, ${UNSENT}`;
+    throw new CordwoodError('UNAUTHENTICATED', `${this.address} requires a login${advice}`);
+  }
+
+  async #logIn(token: TokenSource): Promise<void> {
+    try {
+      const out = new ByteWriter(256);
+      encodeLogin(out, 0, await token());
+      this.writeNow(out.take());
+    } catch (error) {
+      const known = CordwoodError.is(error);
+      this.fail(
+        known ? error : new CordwoodError('BAD_OPTION', 'the token function failed', { cause: error }),
+      );
+    }
+  }
+
+  /**
+   * Returns the welcome with what the node tells only clients that have logged in; null if the frame is not the answer
+   * to the login.
+   *
+   * @throws CordwoodError `UNAUTHENTICATED` if the node refuses
+   */
+  #readLogin(welcome: Welcome, bytes: Uint8Array, at: number, end: number): Welcome | null {
+    if (frameKind(bytes, at) !== Kind.response) return null;
+    if (frameFlags(bytes, at) === Status.ok)
+      return { ...welcome, leader: decodeLoggedIn(bytes, at, end).leader };
+    const { message } = decodeErrorBody(bytes, at, end);
+    throw new CordwoodError('UNAUTHENTICATED', `${this.address} refuses the login: ${message}`);
+  }
 }
 
 /** The settings of a client that its connections use. */
 export type ConnectionSettings = Pick<ClientSettings, 'maxResponseBytes' | 'tls' | 'token'>;
 
 const KNOWN_KINDS: ReadonlySet<number> = new Set(Object.values(Kind));
+
+/** Why a token was not sent, and what to do about it. */
+export const UNSENT =
+  'and the token was not sent because the connection is not encrypted: use https:// or tls';
+
+const FIRST_SIZE = 256;
+
+/**
+ * The calls on one connection by request id. Ids count up and wrap at 2^32; the call of an id lies at `id & mask`.
+ * Answers come nearly in order, so the ring stays about as large as the number of requests on the wire.
+ */
+export class RequestRing {
+  #slots: (Call | null)[] = new Array<Call | null>(FIRST_SIZE).fill(null);
+  #ids = new Uint32Array(FIRST_SIZE);
+  /** The place in its burst of the command with this id. */
+  #places = new Uint16Array(FIRST_SIZE);
+  #mask = FIRST_SIZE - 1;
+  #nextId: number;
+  size = 0;
+  /** Number of requests that are commands. */
+  commands = 0;
+  /** The place in its burst of the command that `take` found last. */
+  takenPlace = 0;
+
+  constructor(firstId = 1) {
+    this.#nextId = firstId >>> 0;
+  }
+
+  /** Assigns an id to a call, or to one of its commands. */
+  add(call: Call, place = 0): number {
+    if (this.size > this.#mask >>> 1) this.#grow();
+    // A slot is still taken only if a call has waited for a whole turn of the ring. Its id is skipped, and so is 0, the
+    // id of pings.
+    while (this.#nextId === 0 || this.#slots[this.#nextId & this.#mask] !== null) {
+      this.#nextId = (this.#nextId + 1) >>> 0;
+    }
+    const id = this.#nextId;
+    const slot = id & this.#mask;
+    this.#slots[slot] = call;
+    this.#ids[slot] = id;
+    this.#places[slot] = place;
+    this.#nextId = (id + 1) >>> 0;
+    call.requestId = id;
+    this.size++;
+    if (call.isCommand) this.commands++;
+    return id;
+  }
+
+  /** Returns the call with this id and frees the id; null if no call has it. */
+  take(id: number): Call | null {
+    const slot = id & this.#mask;
+    const call = this.#slots[slot] ?? null;
+    if (call === null || this.#ids[slot] !== id) return null;
+    this.takenPlace = this.#places[slot]!;
+    this.#free(slot, call);
+    return call;
+  }
+
+  /** Frees all ids of a call. */
+  forget(call: Call): void {
+    if (call.burst === null) {
+      this.take(call.requestId);
+      return;
+    }
+    for (let slot = 0; slot <= this.#mask; slot++) if (this.#slots[slot] === call) this.#free(slot, call);
+  }
+
+  /** All calls, in the order they were made. */
+  calls(): Call[] {
+    const calls = new Set<Call>();
+    for (const call of this.#slots) if (call !== null) calls.add(call);
+    return [...calls].sort((a, b) => a.order - b.order);
+  }
+
+  #free(slot: number, call: Call): void {
+    this.#slots[slot] = null;
+    this.size--;
+    if (call.isCommand) this.commands--;
+  }
+
+  #grow(): void {
+    const [slots, ids, places] = [this.#slots, this.#ids, this.#places];
+    const size = slots.length * 2;
+    this.#slots = new Array<Call | null>(size).fill(null);
+    this.#ids = new Uint32Array(size);
+    this.#places = new Uint16Array(size);
+    this.#mask = size - 1;
+    // Ids whose low bits differed under the old mask also differ under the new one, so nothing collides.
+    for (const [from, call] of slots.entries()) {
+      const to = ids[from]! & this.#mask;
+      if (call === null) continue;
+      this.#slots[to] = call;
+      this.#ids[to] = ids[from]!;
+      this.#places[to] = places[from]!;
+    }
+  }
+}

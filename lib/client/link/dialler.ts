@@ -85,9 +85,9 @@ export class Dialler {
     if (this.#wantsAnother()) wakeAt = this.#dialAny(now);
     const leaderAddress = this.#leaderToDial();
     if (leaderAddress !== null) {
-      const goOverAt = this.#book.goOverAt(leaderAddress);
-      if (goOverAt <= now) this.#dial(leaderAddress);
-      else wakeAt = Math.min(wakeAt, goOverAt);
+      const switchAt = this.#book.switchAt(leaderAddress);
+      if (switchAt <= now) this.#dial(leaderAddress);
+      else wakeAt = Math.min(wakeAt, switchAt);
     }
     if (wakeAt !== Infinity) {
       this.#cancelTimer = this.#runtime.timer(Math.max(1, wakeAt - now), () => {
@@ -116,7 +116,7 @@ export class Dialler {
   end(connection: Connection): boolean {
     const dial = this.#dials.get(connection.address);
     if (dial?.connection !== connection) return false;
-    dial.end();
+    dial.cancelTimer();
     this.#dials.delete(connection.address);
     return true;
   }
@@ -125,7 +125,8 @@ export class Dialler {
   giveUpOthers(address: string | null): void {
     for (const [other, dial] of this.#dials) {
       if (other === address) continue;
-      dial.giveUp();
+      dial.cancelTimer();
+      dial.connection.close();
       this.#dials.delete(other);
     }
   }
@@ -195,45 +196,26 @@ export class Dialler {
       this.#settings.tls === null
         ? HANDSHAKE_MS
         : TLS_HANDSHAKE_MS * 2 ** Math.min(this.#book.failuresAt(address), MAX_DOUBLINGS);
-    this.#dials.set(address, new Dial(connection, this.#runtime, timeoutMs));
+    this.#dials.set(address, { connection, cancelTimer: this.#startTimer(connection, timeoutMs) });
     connection.open();
+  }
+
+  #startTimer(connection: Connection, timeoutMs: number): () => void {
+    // If the first name server is down, every look-up takes seconds. If each timeout started a new look-up, none would
+    // ever finish.
+    const { address, lookingUp } = connection;
+    return this.#runtime.timer(timeoutMs, () => {
+      if (lookingUp) this.#dials.get(address)!.cancelTimer = this.#startTimer(connection, timeoutMs);
+      else
+        connection.fail(
+          new CordwoodError('CONNECTION_LOST', `${address} did not answer within ${timeoutMs} ms`),
+        );
+    });
   }
 }
 
-/** A connection that waits for its welcome, with a timeout. */
-class Dial {
+/** A connection that waits for its welcome. */
+interface Dial {
   readonly connection: Connection;
-  readonly #runtime: Runtime;
-  readonly #timeoutMs: number;
-  #cancelTimer: () => void = () => undefined;
-
-  constructor(connection: Connection, runtime: Runtime, timeoutMs: number) {
-    this.connection = connection;
-    this.#runtime = runtime;
-    this.#timeoutMs = timeoutMs;
-    this.#giveTime();
-  }
-
-  /** The connection has been welcomed or has ended. */
-  end(): void {
-    this.#cancelTimer();
-  }
-
-  giveUp(): void {
-    this.end();
-    this.connection.close();
-  }
-
-  #giveTime(): void {
-    // If the first name server is down, every look-up takes seconds. If each timeout started a new look-up, none would
-    // ever finish.
-    const { address, lookingUp } = this.connection;
-    this.#cancelTimer = this.#runtime.timer(this.#timeoutMs, () => {
-      if (lookingUp) this.#giveTime();
-      else {
-        const message = `${address} did not answer within ${this.#timeoutMs} ms`;
-        this.connection.fail(new CordwoodError('CONNECTION_LOST', message));
-      }
-    });
-  }
+  cancelTimer: () => void;
 }

@@ -2,11 +2,11 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeErrorResponse, encodeLeader, encodeWelcome } from '../../../protocol/client/client-codec.ts';
 import { RequestReader } from '../../../protocol/client/request-reader.ts';
 import { Limits, PROTOCOL_VERSION } from '../../../protocol/constants.ts';
-import type { Sink } from '../../node/loop/replies.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Requests } from '../../node/api/requests.ts';
-import { machineNameOf } from '../calls/machine-name.ts';
-import { type Channel, type ChannelEvents, HIGH_WATER_BYTES } from './channel.ts';
+import type { Sink } from '../../node/loop/replies.ts';
 import { soon } from '../../util/runtime.ts';
+import { type Channel, type ChannelEvents, HIGH_WATER_BYTES } from './channel.ts';
 
 const KEPT_BUFFER_BYTES = 1 << 20;
 
@@ -154,4 +154,46 @@ export class LocalChannel implements Channel {
     this.close();
     soon(() => events?.onClose(error));
   }
+}
+
+interface Closable {
+  end(reason: CordwoodError): void;
+}
+
+/**
+ * The open clients of each node in this process. Callbacks on a node's promise are kept until the node ends. With one
+ * callback for each client, closed clients and their buffers would be kept, too.
+ */
+const clientsOf = new WeakMap<Requests, Set<Closable>>();
+
+/** Ends `client` when the node has closed. The returned function cancels this. */
+export function closeWithNode(node: Requests, client: Closable): () => void {
+  let clients = clientsOf.get(node);
+  if (clients === undefined) {
+    const all = new Set<Closable>();
+    clientsOf.set(node, (clients = all));
+    void node.closed?.then(() => {
+      // A client that comes later gets a new callback, which closes it at once.
+      clientsOf.delete(node);
+      const reason = whyClosed(node);
+      for (const open of all) open.end(reason);
+    });
+  }
+  clients.add(client);
+  return () => {
+    clients.delete(client);
+  };
+}
+
+function whyClosed({ failure }: Requests): CordwoodError {
+  if (failure === undefined || failure === null) return new CordwoodError('CLOSED', 'the node was closed');
+  return new CordwoodError('CLOSED', `the node has stopped: ${failure.message}`, { cause: failure });
+}
+
+const names = new WeakMap<Requests, string | undefined>();
+
+/** Returns the name of a node's machine, which never changes; undefined if a substitute for a node does not name it. */
+export function machineNameOf(node: Requests): string | undefined {
+  if (!names.has(node)) names.set(node, (node.status as Requests['status'] | undefined)?.call(node).machine);
+  return names.get(node);
 }

@@ -2,8 +2,7 @@ import { isIP, type Socket } from 'node:net';
 import { type Address, isLoopback, parseAddress } from '../../../protocol/address.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
 import { dial } from '../../transport/sockets.ts';
-import type { ClientTls } from '../security/client-tls.ts';
-import { tlsError } from '../security/tls-error.ts';
+import { type ClientTls, tlsError } from '../security/client-tls.ts';
 import type { Channel, ChannelEvents } from './channel.ts';
 
 /** A TCP connection to the client port of a node, encrypted or not. */

@@ -10,7 +10,7 @@ import {
 } from '../../../protocol/client/client-codec.ts';
 import { Kind, Limits, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { machineNameOf } from '../../client/calls/machine-name.ts';
+import { machineNameOf } from '../../client/link/local-channel.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { Connection } from './connection.ts';
 import { Hold } from './flow.ts';

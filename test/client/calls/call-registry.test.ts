@@ -1,9 +1,8 @@
 import t, { type Test } from 'tap';
-import { type Call, Retry } from '../../../lib/client/calls/call.ts';
+import { type Call, Retry, type Route } from '../../../lib/client/calls/call.ts';
 import { CallRegistry, type CallHost } from '../../../lib/client/calls/call-registry.ts';
 import { CallMaker } from '../../../lib/client/calls/call-maker.ts';
 import { CallQueue } from '../../../lib/client/calls/call-queue.ts';
-import type { Route } from '../../../lib/client/calls/routes.ts';
 import { clientSettings, type ClientOptions, type CallOptions } from '../../../lib/client/options.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { FrameStore } from '../../../lib/client/calls/frame-store.ts';
+import { FrameStore } from '../../../lib/client/calls/call-queue.ts';
 
 const LONG = new Uint8Array(1 << 20);
 
