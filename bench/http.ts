@@ -5,7 +5,7 @@
 import { writeFileSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
 import path from 'node:path';
-import { newToken } from '../lib/server/access/token.ts';
+import { newToken } from '../lib/server/access/identities.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster, COMMAND } from './support/cluster.ts';
 import { sumCpuMs, usageOf } from './support/process-usage.ts';

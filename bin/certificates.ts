@@ -12,7 +12,7 @@ import {
 import { isIP } from 'node:net';
 import path from 'node:path';
 import { textOf } from '../lib/bytes/marked-text.ts';
-import { isUserName, USER_NAME_FORM } from '../lib/server/access/token.ts';
+import { isUserName, USER_NAME_FORM } from '../lib/server/access/identities.ts';
 import { certificateNames, nodeUri, userUri } from '../lib/transport/certificates/certificate-names.ts';
 import {
   type CertificateRequest,

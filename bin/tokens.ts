@@ -1,8 +1,7 @@
 import { closeSync, fchmodSync, openSync, readFileSync, writeFileSync } from 'node:fs';
 import { textOf } from '../lib/bytes/marked-text.ts';
 import { ANONYMOUS } from '../lib/server/access/caller.ts';
-import { parseAuthFile, readIdentities } from '../lib/server/access/identities.ts';
-import { newToken } from '../lib/server/access/token.ts';
+import { newToken, parseAuthFile, readIdentities } from '../lib/server/access/identities.ts';
 import { type Right, Rights } from '../protocol/constants.ts';
 import { CordwoodError } from '../protocol/errors.ts';
 import { UsageError } from './command-line/exit-codes.ts';

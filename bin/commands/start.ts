@@ -1,6 +1,6 @@
 import { type Command, Option } from 'commander';
 import { startThreads } from '../../lib/log/thread/worker-thread.ts';
-import { networksOf } from '../../lib/server/proxies/networks.ts';
+import { networksOf } from '../../lib/server/proxies.ts';
 import { MAX_REST_MS } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { MAX_PRIORITY } from '../../protocol/peer/peer-handshake.ts';

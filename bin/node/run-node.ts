@@ -3,7 +3,7 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import { checkWorkingDirectory, useInstead } from '../../lib/log/working-directory.ts';
 import { RaftNode } from '../../lib/node/node.ts';
 import { shellCommand } from '../../lib/util/text.ts';
-import type { AuditSettings } from '../../lib/server/access/open-access.ts';
+import type { AuditSettings } from '../../lib/server/access/access.ts';
 import { checkStatsd, STATSD_PORT, type StatsdSettings } from '../../lib/server/metrics/statsd-settings.ts';
 import type { Server } from '../../lib/server/index.ts';
 import { oneAddress } from '../cluster/addresses.ts';

@@ -3,14 +3,22 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { Client } from '../client/index.ts';
 import type { Requests } from '../node/api/requests.ts';
+import {
+  aboutCertificates,
+  aboutClientName,
+  aboutOpenClientPort,
+  logDaily,
+} from '../node/peers/security-findings.ts';
 import { listenPatiently } from '../transport/listen-patiently.ts';
 import { isEncrypted } from '../transport/tls/tls-acceptor.ts';
 import { eventChannel } from '../util/diagnostics.ts';
-import type { Access } from './access/access.ts';
-import { openAccess } from './access/open-access.ts';
+import type { Finding } from '../util/finding.ts';
+import { type Access, openAccess } from './access/access.ts';
+import { rateOf } from './access/caller.ts';
 import type { Pass } from './access/pass.ts';
-import { rateOf } from './access/rate.ts';
+import { RateLimits } from './access/rate-limits.ts';
 import { Arrivals } from './arrivals/arrivals.ts';
+import { ServerTls } from './arrivals/server-tls.ts';
 import { withoutEmptyLine } from './arrivals/sniff.ts';
 import { BinaryConnection } from './connections/binary-connection.ts';
 import { Budget, OutputBudget } from './connections/budget.ts';
@@ -18,19 +26,14 @@ import { ClientSockets } from './connections/client-sockets.ts';
 import type { Connection, Door } from './connections/connection.ts';
 import { ReadTurns, RoundQueue } from './connections/read-turns.ts';
 import type { ReservedPlaces } from './connections/reserved-places.ts';
-import { reportDoor } from './door-findings.ts';
 import { DoorLog } from './door-log.ts';
 import { LazyGateway, loadResp, loadRestLater } from './gateway/lazy-gateway.ts';
 import { resolveLimits, type ServerLimits } from './limits.ts';
 import { FrameTotals, HttpTotals, reportClients } from './metrics/door-counts.ts';
 import type { Statsd } from './metrics/statsd.ts';
 import { ClientTable, type ListedConnection } from './overview/client-table.ts';
-import { networksOf } from './proxies/networks.ts';
-import { remoteOf, remoteText } from './proxies/remote.ts';
-import { RateLimits } from './rates/rate-limits.ts';
-import { reloadFiles, type ReloadOutcome } from './reload.ts';
-import { checkServerOptions, type ServerOptions } from './server-options.ts';
-import { ServerTls } from './tls/server-tls.ts';
+import { networksOf, remoteOf, remoteText } from './proxies.ts';
+import { checkServerOptions, type ReloadOutcome, type ServerOptions } from './server-options.ts';
 
 /** How long clients have to move to a new leader before a closing server ends their connections. */
 const DRAIN_MS = 100;
@@ -101,7 +104,7 @@ class FrontDoor implements Server, Door {
   readonly #sockets: ClientSockets;
   readonly #arrivals: Arrivals;
   readonly #gateway: LazyGateway;
-  /** Those of the binary protocol and of RESP. */
+  /** The connections of the binary protocol and of RESP. */
   readonly #connections = new Set<Connection>();
   #listener: NetServer | null = null;
   #http = 0;
@@ -109,8 +112,8 @@ class FrontDoor implements Server, Door {
   /** The client that all RESP connections share; null before the first. */
   #respClient: Client | null = null;
   #address: AddressInfo = { address: '', family: '', port: 0 };
-  #stopLeaderNews: () => void = () => {};
-  #stopReport: () => void = () => {};
+  /** Each of these ends something that the port listens to or reports. */
+  readonly #stops: ((() => void) | undefined)[] = [];
   /** Until when clients may be on their way to another leader. */
   #drainUntilMs = -Infinity;
   #onDrained: () => void = () => {};
@@ -209,21 +212,14 @@ class FrontDoor implements Server, Door {
       this.log.warn('accept', { error: error.message }, 'could not accept a connection'),
     );
     this.#address = listener.address() as AddressInfo;
-    this.#stopLeaderNews = this.node.onLeader((leader) => {
+    const stopLeaderNews = this.node.onLeader((leader) => {
       const isElsewhere = leader !== null && leader.id !== this.node.id;
       this.#drainUntilMs = isElsewhere ? performance.now() + DRAIN_MS : -Infinity;
       for (const connection of this.#connections) connection.tellLeader(leader);
     });
-    this.#stopReport = reportDoor({
-      node: this.node,
-      place: this,
-      certificates: this.#tls?.store,
-      hasAuth: this.#options.auth !== undefined,
-      known: this.#sockets.findings,
-      audit: this.access?.audit,
-      certs: this.#options.tls?.certs,
-      log: this.log,
-    });
+    this.#stops.push(stopLeaderNews);
+    this.#reportProblems();
+    this.#recordReloads();
     reportClients(this.node, this);
     // If the port of a failed node stayed open, its clients would be refused forever although other nodes could serve
     // them.
@@ -232,8 +228,15 @@ class FrontDoor implements Server, Door {
     if (Sender !== null) this.#statsd = new Sender(statsd!, { node: this.node, door: this, logger });
   }
 
-  reload(): Promise<readonly ReloadOutcome[]> {
-    return reloadFiles({ node: this.node, certificates: this.#tls?.store, identities: this.access });
+  async reload(): Promise<readonly ReloadOutcome[]> {
+    const kinds = ['peerCertificates', 'certificates', 'identities'] as const;
+    const outcomes = await Promise.all([
+      this.node.reloadCertificates?.(),
+      this.#tls?.store.reload(),
+      this.access?.reload(),
+    ]);
+    // Kinds that are not in use are left out.
+    return outcomes.flatMap((outcome, i) => (outcome ? [{ files: kinds[i]!, ...outcome }] : []));
   }
 
   close(): Promise<void> {
@@ -247,6 +250,50 @@ class FrontDoor implements Server, Door {
 
   isExposed(socket: Socket): boolean {
     return this.#arrivals.isExposed(socket);
+  }
+
+  /**
+   * Reports problems of the port in the node's explanations, and once a day in the log: its certificates, and that it is
+   * open to everybody.
+   */
+  #reportProblems(): void {
+    const { node, log } = this;
+    const store = this.#tls?.store;
+    const open = aboutOpenClientPort(this, {
+      hasTls: store !== undefined,
+      hasAuth: this.#options.auth !== undefined,
+    });
+    const ofCertificates = (): Finding[] =>
+      store === undefined
+        ? []
+        : [
+            ...aboutCertificates('client', store),
+            ...aboutClientName(store.current, node.id, node.status().clientAddress),
+          ];
+    for (const { code, message } of open) log.warn(message, { code }, message);
+    this.#stops.push(
+      logDaily(ofCertificates, (level, { code, message }) => {
+        if (level === 'info') log.info({ code }, message);
+        else log.warn(message, { code }, message);
+      }),
+      node.addFindings?.(() => [...this.#sockets.findings, ...open, ...ofCertificates()]),
+    );
+  }
+
+  /** Records in the audit log and in the overview when certificates are read again. */
+  #recordReloads(): void {
+    const { node } = this;
+    const recorder =
+      (action: string, whose: string, target?: string) =>
+      (outcome: 'ok' | 'failed'): void => {
+        this.access?.audit?.record({ actor: null, action, target, outcome });
+        const text = outcome === 'ok' ? 'has new certificates' : 'cannot use the new certificates';
+        node.telemetry?.events.add('reload', `node ${node.id} ${text} for ${whose}`);
+      };
+    this.#stops.push(
+      this.#tls?.store.onReload(recorder('reload.certificates', 'clients', this.#options.tls?.certs)),
+      node.onCertificates?.(recorder('reload.peerCertificates', 'the other nodes')),
+    );
   }
 
   #open(connection: Connection, head: Buffer): void {
@@ -332,8 +379,7 @@ class FrontDoor implements Server, Door {
   }
 
   async #close(): Promise<void> {
-    this.#stopLeaderNews();
-    this.#stopReport();
+    for (const stop of this.#stops) stop?.();
     const listener = this.#listener;
     const listenerClosed = new Promise<void>((resolve) =>
       listener ? listener.close(() => resolve()) : resolve(),

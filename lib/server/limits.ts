@@ -77,7 +77,7 @@ export interface ServerLimits {
   /** Bodies of all HTTP requests in progress. Beyond the limit, bodies above 64 KiB wait. Default 64 MiB. */
   readonly maxTotalBodyBytes: number;
   /**
-   * HTTP requests, on all connections, that wait behind earlier ones on the same connection. A connection that sends
+   * HTTP requests, on all connections, that wait for earlier ones on the same connection. A connection that sends
    * one more is closed. Default 32,768.
    */
   readonly maxWaitingRequests: number;

@@ -1,3 +1,5 @@
+import { CordwoodError } from '../../protocol/errors.ts';
+import type { Requests } from '../node/api/requests.ts';
 import {
   checkOptions,
   filledText,
@@ -7,16 +9,14 @@ import {
   logger,
   object,
   required,
+  type Rules,
   signal,
   wholeNumber,
-  type Rules,
 } from '../util/check-options.ts';
-import { CordwoodError } from '../../protocol/errors.ts';
-import type { Requests } from '../node/api/requests.ts';
 import type { Logger } from '../util/logger.ts';
-import type { AuditSettings } from './access/open-access.ts';
+import type { AuditSettings } from './access/access.ts';
+import type { ServerTlsOptions } from './arrivals/server-tls.ts';
 import type { GivenLimits } from './limits.ts';
-import type { ServerTlsOptions } from './tls/server-tls.ts';
 import { checkStatsd, type StatsdSettings } from './metrics/statsd-settings.ts';
 
 /** Options of `startServer`. */
@@ -94,4 +94,13 @@ export function checkServerOptions(options: ServerOptions): void {
   checkOptions(options.listen, LISTEN_RULES, 'listen.');
   if (options.statsd !== undefined) checkStatsd(options.statsd);
   if (typeof options.audit === 'object') checkOptions(options.audit, AUDIT_RULES, 'audit.');
+}
+
+/** The result of checking the files of one kind. */
+export interface ReloadOutcome {
+  /** `certificates` are those for clients, `peerCertificates` those for the other nodes. */
+  readonly files: 'certificates' | 'peerCertificates' | 'identities';
+  readonly changed: boolean;
+  /** Why the files on the disk are not in use, with the remedy; null if they are. */
+  readonly fault: string | null;
 }

@@ -4,7 +4,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { nodeCertificates } from '../../bench/support/node-certificates.ts';
-import { newToken } from '../../lib/server/access/token.ts';
+import { newToken } from '../../lib/server/access/identities.ts';
 import { PROGRAM, type Finished, type Running, run, start } from '../support/run-program.ts';
 import { until } from '../support/until.ts';
 import { NetworkHosts } from '../support/network-hosts.ts';

@@ -9,7 +9,7 @@ import { requestOf } from '../../lib/operations/operation-request.ts';
 import { runOperation, runWhole } from '../../lib/operations/run-operation.ts';
 import { jsonText } from '../../lib/operations/show-result.ts';
 import { COMMANDS, SHORT_LINES, type Syntax } from '../../lib/operations/words.ts';
-import { commandOf } from '../../lib/server/audit/named-command.ts';
+import { commandOf } from '../../lib/server/audit/audit-events.ts';
 import { type Address, addressesOf } from '../../lib/server/http/operation-routes.ts';
 import { jsonName } from '../../lib/server/http/request-fields.ts';
 import { Counters } from '../../protocol/machines/counters.ts';

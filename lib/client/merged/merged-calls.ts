@@ -6,7 +6,7 @@ import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import type { Fields, Operation } from '../../../protocol/machines/operation.ts';
 import { decodePlain } from '../../machine/shared/answer-value.ts';
 import type { CallMaker } from '../calls/call-maker.ts';
-import type { Decode, Route } from '../calls/call.ts';
+import type { Decode } from '../calls/call.ts';
 import { writeKey } from '../calls/request-body.ts';
 import type { Routes } from '../calls/routes.ts';
 import type { ClusterAdmin } from '../cluster-admin.ts';

@@ -1,7 +1,6 @@
 import { Kind, type Right, Rights, RightsOfKind } from '../../../protocol/constants.ts';
-import type { Rate } from './rate.ts';
 
-/** The client at the other end of a connection, or behind an HTTP request, as this node knows it. */
+/** The client at the other end of a connection, or the sender of an HTTP request, as this node knows it. */
 export interface Caller {
   /** A name from the `--auth` file, or `anonymous`. */
   readonly name: string;
@@ -64,4 +63,17 @@ export function allowsWrites(kinds: number): boolean {
 
 export function allowsKind(kinds: number, kind: number): boolean {
   return (kinds & (1 << (kind & 31))) !== 0;
+}
+
+/** Average limits per second. Infinity if there is no limit. */
+export interface Rate {
+  readonly requestsPerSecond: number;
+  readonly bytesPerSecond: number;
+}
+
+/** Returns null if neither is limited. */
+export function rateOf(requestsPerSecond: number, bytesPerSecond: number): Rate | null {
+  return requestsPerSecond === Infinity && bytesPerSecond === Infinity
+    ? null
+    : { requestsPerSecond, bytesPerSecond };
 }

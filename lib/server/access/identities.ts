@@ -1,13 +1,12 @@
-import { createHash } from 'node:crypto';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { createHash, randomBytes } from 'node:crypto';
 import { type Right, Rights } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeJsonText } from '../../../protocol/msgpack/json-reader.ts';
-import { ANONYMOUS, type Caller, maskOfRights } from './caller.ts';
-import { type Rate, RATE_KEYS, readRate } from './rate.ts';
-import { digestOf, isToken, isUserName, USER_NAME_FORM } from './token.ts';
+import { ANONYMOUS, type Caller, maskOfRights, type Rate, rateOf } from './caller.ts';
 
 /** With two tokens, a user can replace one while both are valid. */
 const MAX_TOKENS = 2;
+const RATE_KEYS = ['requestsPerSecond', 'bytesPerSecond'] as const;
 const DIGEST = /^sha256:[0-9a-f]{64}$/;
 
 /**
@@ -89,14 +88,7 @@ function identitiesOf(
   anonymousRate: Rate | null,
 ): Identities {
   const byName = new Map(users.map((user) => [user.name, user]));
-  const anonymous: Caller = {
-    name: ANONYMOUS,
-    rights: maskOfRights(anonymousRights),
-    via: 'none',
-    digest: null,
-    connections: Infinity,
-    rate: anonymousRate,
-  };
+  const anonymous: Caller = { ...anybody, rights: maskOfRights(anonymousRights), rate: anonymousRate };
   const ofDigest = (digest: string): Caller | null => callerOf(byDigest.get(digest), 'token', digest);
   const ofCertificate = (name: string): Caller | null => callerOf(byName.get(name), 'certificate', null);
   return {
@@ -165,6 +157,16 @@ function readUser(name: string, value: unknown): User {
   };
 }
 
+/** Reads the rate of an entry; null if it has none. */
+function readRate(entry: Readonly<Record<string, unknown>>, name: string): Rate | null {
+  const [requestsPerSecond, bytesPerSecond] = RATE_KEYS.map((key) => {
+    const value = entry[key] ?? Infinity;
+    if (value === Infinity || (Number.isSafeInteger(value) && (value as number) > 0)) return value as number;
+    throw bad(`"${key}" of ${name} must be a whole number from 1`);
+  }) as [number, number];
+  return rateOf(requestsPerSecond, bytesPerSecond);
+}
+
 function readRights(value: unknown, name: string): Right[] {
   if (!Array.isArray(value)) throw bad(`"rights" of ${name} must be a list`);
   const unknown = value.find((right) => !Rights.includes(right as Right)) as unknown;
@@ -185,7 +187,7 @@ export function parseAuthFile(text: string): unknown {
   }
 }
 
-/** Says where a text stops being JSON, so that a comma too many in a long file is found. */
+/** Says where a text stops being JSON, so that a stray comma in a long file can be found. */
 function jsonFault(text: string): string {
   try {
     encodeJsonText(Buffer.from(text));
@@ -208,4 +210,46 @@ function objectOf(value: unknown, what: string, known?: readonly string[]): Reco
 
 function bad(fault: string): CordwoodError {
   return new CordwoodError('BAD_OPTION', fault);
+}
+
+/** 192 random bits. Nobody can guess them, so a fast hash protects them as well as a slow one. */
+const RANDOM_BYTES = 24;
+const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
+/** Shorter secrets are refused even if their digest is in the file, because somebody may have made them up. */
+const TOKEN = /^cw_[A-Za-z0-9][A-Za-z0-9._-]{0,63}_[A-Za-z0-9]{32,128}$/;
+
+export interface NewToken {
+  readonly token: string;
+  /** The form that is stored in the `--auth` file. */
+  readonly digest: string;
+}
+
+export function isUserName(name: string): boolean {
+  return NAME.test(name);
+}
+
+export const USER_NAME_FORM =
+  'has 1 to 64 letters, digits, dots, underscores or hyphens and begins with a letter or digit';
+
+/**
+ * Creates a token: `cw_NAME_RANDOM`. The name helps people who find a token to see where it belongs, and the prefix
+ * helps programs that search for leaked secrets.
+ *
+ * @throws CordwoodError `BAD_OPTION`
+ */
+export function newToken(name: string): NewToken {
+  if (!isUserName(name)) throw new CordwoodError('BAD_OPTION', `a name ${USER_NAME_FORM}`);
+  // Hexadecimal digits have no characters that end a word in a terminal or a shell.
+  const token = `cw_${name}_${randomBytes(RANDOM_BYTES).toString('hex')}`;
+  return { token, digest: digestOf(token) };
+}
+
+/** Returns `sha256:…` for a token. */
+export function digestOf(token: string): string {
+  return `sha256:${createHash('sha256').update(token).digest('hex')}`;
+}
+
+/** Whether `text` could be a token of any cluster. */
+export function isToken(text: string): boolean {
+  return TOKEN.test(text);
 }

@@ -1,13 +1,14 @@
 import { timingSafeEqual } from 'node:crypto';
 import { setTimeout } from 'node:timers';
+import type { ErrorBody } from '../../../protocol/client/client-codec.ts';
 import { type Right, Rights } from '../../../protocol/constants.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
 import { forgetAbort, listenForAbort } from '../../client/calls/abort-signals.ts';
 import type { Actor, AuditLog } from '../audit/audit-log.ts';
 import type { BrowserSessions } from './browser-sessions.ts';
 import { type Caller, mayDo } from './caller.ts';
 import type { FailedLogins } from './failed-logins.ts';
-import type { Identities } from './identities.ts';
+import { type Identities, isToken } from './identities.ts';
 
 /**
  * How long a caller that has lost a right can still receive the answers to its changes: a value that it has popped exists
@@ -287,4 +288,51 @@ export class Pass {
     this.#caller = caller;
     this.#session = null;
   }
+}
+
+interface Refusal extends ErrorBody {
+  readonly code: ErrorCode;
+}
+
+/** The answer to a failed login. It does not reveal whether the name in the token exists. */
+export const UNKNOWN_TOKEN: Refusal = {
+  code: 'UNAUTHENTICATED',
+  message: 'the token is not valid: ask for a new one',
+};
+
+/** Sent when the file has changed and no longer contains the client. */
+export const REVOKED: Refusal = {
+  code: 'UNAUTHENTICATED',
+  message: 'the token or certificate of this connection is no longer valid',
+};
+
+/**
+ * Sent to a connection that had to log in and did not. Clients without support for logins report this code at once;
+ * after any other code, they connect again.
+ */
+export const NO_LOGIN: Refusal = {
+  code: 'UNAUTHORIZED',
+  message: 'this node serves only clients that log in: use a token',
+};
+
+/**
+ * Records a failed login. Only the name in the token is written, and only if it has the form of a token: it may be a
+ * password.
+ */
+export function recordFailedLogin({ audit, actor }: Pick<Pass, 'audit' | 'actor'>, token: string): void {
+  const claimed = isToken(token) ? token.slice('cw_'.length, token.lastIndexOf('_')) : undefined;
+  audit?.count({ actor, action: 'login', target: claimed, outcome: 'refused', code: 'UNAUTHENTICATED' }, 1);
+}
+
+/** Returns why `caller` may not do something that needs `right`. */
+export function refusalOf({ name, via }: Caller, right: Right | null): Refusal {
+  if (via === 'none')
+    return {
+      code: 'UNAUTHENTICATED',
+      message: `this needs the right "${right}": log in with a token that has it`,
+    };
+  return {
+    code: 'UNAUTHORIZED',
+    message: `${name} does not have the right "${right}": it can be added in the --auth file`,
+  };
 }

@@ -1,16 +1,19 @@
 import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
+import { PREAMBLE_BYTES } from '../../../protocol/constants.ts';
+import { readFirst } from '../../transport/read-buffer.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import type { ClientSockets } from '../connections/client-sockets.ts';
-import { FirstBytes } from './first-bytes.ts';
-import { discardInput, RoundQueue } from '../connections/read-turns.ts';
-import { refusal, type Protocol } from './sniff.ts';
+import { discardInput, inputDeadline, RoundQueue } from '../connections/read-turns.ts';
 import type { DoorLog } from '../door-log.ts';
 import type { ServerLimits } from '../limits.ts';
-import type { Networks } from '../proxies/networks.ts';
-import { remoteOf } from '../proxies/remote.ts';
-import type { ServerTls } from '../tls/server-tls.ts';
+import { nameRemote, type Networks, readProxyHeader, remoteOf } from '../proxies.ts';
+import type { ServerTls } from './server-tls.ts';
+import { type Protocol, refusal, sniff, SNIFF_BYTES } from './sniff.ts';
+
+/** More than the first request of most clients. */
+const FIRST_BYTES = 4 << 10;
 
 /** Serves connections whose protocol is known. */
 export interface Openers {
@@ -35,7 +38,8 @@ export interface ArrivalsParts {
 export class Arrivals {
   readonly #parts: ArrivalsParts;
   readonly #openers: Openers;
-  readonly #firstBytes = new FirstBytes();
+  /** Connections whose protocol is not known yet. */
+  readonly #silent = new Set<Socket>();
   readonly #waiting = new RoundQueue();
   #closed = false;
 
@@ -54,7 +58,7 @@ export class Arrivals {
       const isProxied = this.#isProxy(socket);
       if (!isProxied && !sockets.admitFrom(socket)) return;
       sockets.admit(socket);
-      this.#readFirstBytes(socket, performance.now() + limits.handshakeTimeoutMs, isProxied);
+      this.#serve(socket, performance.now() + limits.handshakeTimeoutMs, isProxied);
     }
   }
 
@@ -73,7 +77,7 @@ export class Arrivals {
   /** Closes the connections that have not sent anything yet, and all new ones. */
   close(): void {
     this.#closed = true;
-    this.#firstBytes.destroySilent();
+    for (const socket of this.#silent) socket.destroy();
     this.#parts.tls?.close();
   }
 
@@ -85,9 +89,9 @@ export class Arrivals {
    * Passes the socket to the protocol that the client uses. One deadline covers TLS and everything up to the first
    * request.
    */
-  #readFirstBytes(socket: Socket, deadline: number, isProxied: boolean): void {
+  #serve(socket: Socket, deadline: number, isProxied: boolean): void {
     const { sockets, tls } = this.#parts;
-    const serve = (protocol: Protocol, head: Buffer | null, leftMs: number): void => {
+    const open = (protocol: Protocol, head: Buffer | null, leftMs: number): void => {
       if (this.#closed) socket.destroy();
       if (socket.destroyed) return;
       if (protocol === 'http') this.#openers.openHttp(socket, head!);
@@ -95,7 +99,7 @@ export class Arrivals {
         tls.accept(socket, head!, leftMs, (encrypted, waitedMs) => {
           encrypted.on('error', () => {});
           sockets.places.encrypted(encrypted, socket);
-          this.#readFirstBytes(encrypted, deadline + waitedMs, false);
+          this.#serve(encrypted, deadline + waitedMs, false);
         });
       else if (protocol === 'binary' && !this.mustEncrypt(socket)) this.#openers.openBinary(socket, head!);
       else if (protocol === 'resp' && !this.mustEncrypt(socket)) this.#openers.openResp(socket, head!);
@@ -105,12 +109,87 @@ export class Arrivals {
     // for their handshakes.
     const onProtocol = (protocol: Protocol, head: Buffer | null): void => {
       const leftMs = Math.max(1, deadline - performance.now());
-      if (protocol === 'tls' || isEncrypted(socket)) serve(protocol, head, leftMs);
-      else this.#waiting.add(() => serve(protocol, head, leftMs));
+      if (protocol === 'tls' || isEncrypted(socket)) open(protocol, head, leftMs);
+      else this.#waiting.add(() => open(protocol, head, leftMs));
     };
     const onClient = (): void => void sockets.admitFrom(socket);
     const leftMs = Math.max(1, deadline - performance.now());
-    this.#firstBytes.read(socket, leftMs, onProtocol, isProxied ? onClient : undefined);
+    this.#readProtocol(socket, leftMs, onProtocol, isProxied ? onClient : undefined);
+  }
+
+  /**
+   * Calls `onProtocol` with the protocol and everything that was read; the socket is paused then. It is not called for a
+   * connection that closes without having sent anything.
+   *
+   * The binary protocol is reported with its whole preamble, unless the rest of that does not arrive.
+   *
+   * @param timeoutMs after this time an unknown protocol counts as `more`
+   * @param onClient set for connections from proxies: called when a PROXY header has named the client
+   */
+  #readProtocol(
+    socket: Socket,
+    timeoutMs: number,
+    onProtocol: (protocol: Protocol, head: Buffer | null) => void,
+    onClient?: () => void,
+  ): void {
+    let head: Buffer | null = null;
+    let mayBeProxied = onClient !== undefined;
+    let decided = false;
+    /** What the protocol counts as if nothing more arrives. */
+    let undecided: Protocol = 'more';
+    const decide = (protocol: Protocol): void => {
+      if (decided) return;
+      decided = true;
+      stopWaiting();
+      this.#silent.delete(socket);
+      stopReading?.();
+      socket.off('data', onData);
+      socket.off('end', onEnd);
+      socket.off('close', onClose);
+      socket.pause();
+      onProtocol(protocol, head);
+    };
+    const onData = (chunk: Buffer): void => {
+      head = head === null ? chunk : Buffer.concat([head, chunk]);
+      if (mayBeProxied) {
+        const header = readProxyHeader(head);
+        if (header === 'more') return;
+        if (header === 'bad') {
+          decide('bad-proxy');
+          return;
+        }
+        mayBeProxied = false;
+        if (header !== 'none') {
+          if (header.client !== null) {
+            nameRemote(socket, header.client);
+            onClient?.();
+            if (socket.destroyed) return;
+          }
+          head = header.length === head.length ? null : head.subarray(header.length);
+          if (head === null) return;
+        }
+      }
+      const protocol = sniff(head.subarray(0, SNIFF_BYTES));
+      if (protocol === 'binary' && head.length < PREAMBLE_BYTES) undecided = protocol;
+      else if (protocol !== 'more') decide(protocol);
+    };
+    // Port scanners and health checks connect and send nothing. They are not logged.
+    const onEnd = (): void => {
+      if (head === null) socket.destroy();
+      else decide(undecided === 'more' ? 'other' : undecided);
+    };
+    const onClose = (): void => {
+      decided = true;
+      stopWaiting();
+      this.#silent.delete(socket);
+    };
+    const stopWaiting = inputDeadline(timeoutMs, () => decide(undecided));
+    const stopReading = isEncrypted(socket) ? null : readFirst(socket, FIRST_BYTES, onData);
+    if (stopReading === null) socket.on('data', onData);
+    else socket.resume();
+    socket.on('end', onEnd);
+    socket.on('close', onClose);
+    this.#silent.add(socket);
   }
 
   #refuse(socket: Socket, protocol: Protocol, hasSent: boolean): void {

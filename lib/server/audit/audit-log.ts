@@ -51,7 +51,7 @@ export class AuditLog {
   constructor(options: AuditOptions) {
     this.#options = options;
     this.writes = options.writes;
-    this.#file = new AuditFile(options.path, options.maxFileBytes ?? 64 << 20, KEPT);
+    this.#file = new AuditFile(options.path, options.maxFileBytes ?? 64 << 20);
     this.record({ actor: null, action: 'start', outcome: 'ok' });
   }
 
@@ -72,7 +72,7 @@ export class AuditLog {
   }
 
   record(event: AuditEvent): void {
-    const { node, path } = this.#options;
+    const { node } = this.#options;
     const { actor, action, target, ...rest } = event;
     this.#lastId++;
     if (this.#isFull) {
@@ -83,7 +83,7 @@ export class AuditLog {
     const who = actor ?? { name: 'node', address: '', via: 'none', tls: false };
     const time = new Date().toISOString();
     this.#add({ time, node, id: this.#lastId, ...who, action, target: shortened(target), ...rest });
-    if (this.#writingSinceMs === null && this.#retry === null) this.#write(path);
+    if (this.#writingSinceMs === null && this.#retry === null) this.#write();
   }
 
   /**
@@ -96,9 +96,9 @@ export class AuditLog {
 
   /** Writes the waiting lines, if the disk allows it. */
   async close(): Promise<void> {
-    this.#counted.close();
+    this.#counted.flush();
     this.#endRetry();
-    if (this.#writingSinceMs === null) this.#write(this.#options.path);
+    if (this.#writingSinceMs === null) this.#write();
     await this.#writing;
     this.#endRetry();
     await this.#file.close().catch(() => undefined);
@@ -119,7 +119,7 @@ export class AuditLog {
     this.#waitingBytes += Buffer.byteLength(text);
   }
 
-  #write(path: string): void {
+  #write(): void {
     if (this.#waiting.length === 0) return;
     this.#writingSinceMs = performance.now();
     // All other events of this turn go into the same write.
@@ -132,18 +132,18 @@ export class AuditLog {
         this.#setFault(null);
       } catch (error) {
         this.#waiting = [...lines, ...this.#waiting];
-        this.#setFault(`${path}: ${error instanceof Error ? error.message : String(error)}`);
+        this.#setFault(`${this.#options.path}: ${error instanceof Error ? error.message : String(error)}`);
       }
       this.#writingSinceMs = null;
-      this.#writeOn(path);
+      this.#writeOn();
     });
   }
 
-  #writeOn(path: string): void {
+  #writeOn(): void {
     if (this.#fault !== null) {
       this.#retry = setTimeout(() => {
         this.#retry = null;
-        this.#write(path);
+        this.#write();
       }, this.#options.retryMs ?? RETRY_MS).unref();
       return;
     }
@@ -151,7 +151,7 @@ export class AuditLog {
       const lines = this.#lostSinceLine;
       this.#lostSinceLine = 0;
       this.record({ actor: null, action: 'audit.lost', target: { lines }, outcome: 'failed' });
-    } else this.#write(path);
+    } else this.#write();
   }
 
   #setFault(fault: string | null): void {
@@ -190,7 +190,7 @@ class CountedEvents {
     if (known !== undefined) known.count += count;
     else if (this.#counts.size < MAX_KINDS) this.#counts.set(key, { event, count });
     else this.#addOther(event, count);
-    this.#timer ??= setTimeout(() => this.#flush(), EVERY_MS).unref();
+    this.#timer ??= setTimeout(() => this.flush(), EVERY_MS).unref();
   }
 
   #addOther({ action, outcome, code }: AuditEvent, count: number): void {
@@ -200,11 +200,7 @@ class CountedEvents {
     this.#counts.set(key, { event, count: count + (known?.count ?? 0) });
   }
 
-  close(): void {
-    this.#flush();
-  }
-
-  #flush(): void {
+  flush(): void {
     if (this.#timer !== null) clearTimeout(this.#timer);
     this.#timer = null;
     const counts = [...this.#counts.values()];
@@ -220,14 +216,12 @@ class CountedEvents {
 class AuditFile {
   readonly #path: string;
   readonly #maxBytes: number;
-  readonly #kept: number;
   #file: FileHandle | null = null;
   #bytes = 0;
 
-  constructor(path: string, maxBytes: number, kept: number) {
+  constructor(path: string, maxBytes: number) {
     this.#path = path;
     this.#maxBytes = maxBytes;
-    this.#kept = kept;
   }
 
   /**
@@ -272,7 +266,7 @@ class AuditFile {
   }
 
   async #setAside(): Promise<void> {
-    for (let number = this.#kept - 1; number >= 0; number--) {
+    for (let number = KEPT - 1; number >= 0; number--) {
       const from = number === 0 ? this.#path : `${this.#path}.${number}`;
       await rename(from, `${this.#path}.${number + 1}`).catch((error: unknown) => {
         if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error;

@@ -5,7 +5,7 @@ import { networkOf } from '../../../protocol/address.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { DoorLog } from '../door-log.ts';
 import type { ServerLimits } from '../limits.ts';
-import { remoteOf } from '../proxies/remote.ts';
+import { remoteOf } from '../proxies.ts';
 import { ReservedPlaces } from './reserved-places.ts';
 
 /** Connections accepted beyond the limit, so that an operator can still reach the node. */

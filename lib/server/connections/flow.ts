@@ -6,7 +6,7 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { readShared } from '../../transport/read-buffer.ts';
 import type { Pass } from '../access/pass.ts';
 import type { ServerLimits } from '../limits.ts';
-import type { RateBucket, RateLimits } from '../rates/rate-limits.ts';
+import type { RateBucket, RateLimits } from '../access/rate-limits.ts';
 import { type Budget, type OutputBudget, UnfinishedInput, type UnsentOutput } from './budget.ts';
 import type { ReadTurns } from './read-turns.ts';
 

@@ -19,12 +19,23 @@ import type { Requests } from '../../node/api/requests.ts';
 import { refusedChannel } from '../../util/diagnostics.ts';
 import type { Sink } from '../../node/loop/replies.ts';
 import { ALL_KINDS, allowedKinds, allowsKind, allowsWrites, rightsOf } from '../access/caller.ts';
-import { LAST_ANSWERS_MS, type Pass } from '../access/pass.ts';
-import { recordFailedLogin, refusalOf, REVOKED, UNKNOWN_TOKEN } from '../access/refusal.ts';
+import {
+  LAST_ANSWERS_MS,
+  type Pass,
+  recordFailedLogin,
+  refusalOf,
+  REVOKED,
+  UNKNOWN_TOKEN,
+} from '../access/pass.ts';
 import { WaitingTakes } from '../access/waiting-takes.ts';
 import { type AuditLog, NOT_RECORDED } from '../audit/audit-log.ts';
-import { AuditedAdmin, fieldsOfAdminFrame } from '../audit/audited-admin.ts';
-import { commandOf, commandOfFrame, type NamedCommand } from '../audit/named-command.ts';
+import {
+  AuditedAdmin,
+  commandOf,
+  commandOfFrame,
+  fieldsOfAdminFrame,
+  type NamedCommand,
+} from '../audit/audit-events.ts';
 import type { FrameTotals } from '../metrics/door-counts.ts';
 import type { Flow } from './flow.ts';
 import { FULL, type ReservedPlaces } from './reserved-places.ts';

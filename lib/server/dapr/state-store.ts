@@ -1,11 +1,24 @@
-import { MAX_TRANSACTION_STEPS } from '../../../protocol/machines/maps.ts';
-import type { Client, MapEntry, ReplicatedMap } from '../../client/index.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { MAX_TRANSACTION_STEPS, MAX_TTL_MS } from '../../../protocol/machines/maps.ts';
+import type {
+  Client,
+  MapChange,
+  MapCondition,
+  MapEntry,
+  MapTransaction,
+  ReplicatedMap,
+} from '../../client/index.ts';
 import { CallError, etagError, toCallError } from './call-error.ts';
-import type { Entry, Operation, SetRequest, WriteRequest } from './messages.ts';
+import {
+  type Entry,
+  FIRST_WRITE,
+  fromStored,
+  type Operation,
+  type SetRequest,
+  toStored,
+  type WriteRequest,
+} from './messages.ts';
 import { type Leavable, RepeatedWrites } from './repeated-writes.ts';
-import { fromStored } from './stored-bytes.ts';
-import { revisionForSet, revisionOf, toTransaction, ttlOf, valueOf } from './write-request.ts';
 
 /** The features of the store, as Dapr names them. */
 export const STATE_FEATURES: readonly string[] = ['ETAG', 'TRANSACTIONAL', 'TTL'];
@@ -60,7 +73,7 @@ export class StateStore {
     const ifRevision = revisionForSet(request);
     const ttlMs = ttlOf(request);
     await this.#write(call, request, ifRevision !== undefined, () =>
-      this.#map.put(request.key, valueOf(request), { ifRevision, ttlMs }),
+      this.#map.put(request.key, toStored(request.value), { ifRevision, ttlMs }),
     );
   }
 
@@ -140,4 +153,63 @@ async function each<Item extends WriteRequest>(
   const count = ends.filter(({ status }) => status === 'rejected').length;
   const text = `${count} of ${items.length} failed, the first with the key ${JSON.stringify(items[failed]!.key)}: `;
   throw new CallError(status, `${text}${message}`, statusDetails);
+}
+
+/**
+ * Returns the revision that the entry must have for a set; 0 if there must be no entry, undefined if there is no
+ * condition.
+ */
+function revisionForSet(request: WriteRequest): number | undefined {
+  return revisionOf(request) ?? (request.options?.concurrency === FIRST_WRITE ? 0 : undefined);
+}
+
+/** Like `revisionForSet`, for a delete. The condition that there must be no entry would be useless here. */
+function revisionOf({ etag }: WriteRequest): number | undefined {
+  const text = etag?.value ?? '';
+  if (text === '') return undefined;
+  if (/^[1-9]\d{0,15}$/.test(text)) return Number(text);
+  throw etagError('invalid', `${JSON.stringify(text)} is not an ETag of this store`);
+}
+
+/** Returns the time after which an entry ends by itself; undefined if it does not. */
+function ttlOf({ metadata }: WriteRequest): number | undefined {
+  const text = metadata['ttlInSeconds'];
+  if (text === undefined || text === '') return undefined;
+  const seconds = /^-?\d+$/.test(text) ? Number(text) : NaN;
+  if (!(seconds >= -1 && seconds * 1000 <= MAX_TTL_MS))
+    throw new CallError(
+      'INVALID_ARGUMENT',
+      `ttlInSeconds must be a whole number from -1 to ${Math.floor(MAX_TTL_MS / 1000)}, not ${JSON.stringify(text)}`,
+    );
+  return seconds > 0 ? seconds * 1000 : undefined;
+}
+
+/**
+ * Returns operations as one transaction. A map checks all conditions first, but Dapr applies each condition to the
+ * state after the preceding operations. So a condition on a key that the transaction has already changed is checked
+ * here.
+ */
+function toTransaction(operations: readonly Operation[]): MapTransaction {
+  const conditions: MapCondition[] = [];
+  const changes: MapChange[] = [];
+  /** Whether each changed key exists after the operations so far. */
+  const isThere = new Map<string, boolean>();
+  for (const operation of operations) {
+    const isSet = operation.request === 'set';
+    const request = isSet ? operation.set : operation.delete;
+    const { key } = request;
+    const revision = isSet ? revisionForSet(request) : revisionOf(request);
+    const known = isThere.get(key);
+    if (revision !== undefined && known === undefined) conditions.push({ key, revision });
+    else if (revision !== undefined && (known === true || revision > 0))
+      throw etagError(
+        'mismatch',
+        `an earlier operation of the transaction has changed ${JSON.stringify(key)}`,
+      );
+    changes.push(
+      isSet ? { key, value: toStored(operation.set.value), ttlMs: ttlOf(request) } : { key, delete: true },
+    );
+    isThere.set(key, isSet);
+  }
+  return { conditions, changes };
 }

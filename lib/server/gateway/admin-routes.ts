@@ -1,5 +1,5 @@
 import type { ChangeCallOptions, ClusterAdmin, MemberPlace } from '../../client/index.ts';
-import type { ReloadOutcome } from '../reload.ts';
+import type { ReloadOutcome } from '../server-options.ts';
 import { integerOf, JsonFields, textOf } from '../http/http-json.ts';
 import { BYTES, contentTypeOf, JSON_TYPE } from '../http/content-types.ts';
 import { errorReply, jsonReply } from '../http/http-reply.ts';

@@ -5,9 +5,9 @@ import type { ReservedPlaces } from '../connections/reserved-places.ts';
 import type { MachineRoutes } from '../http/http-routes.ts';
 import type { ServerLimits } from '../limits.ts';
 import type { ClientTable } from '../overview/client-table.ts';
-import type { Networks } from '../proxies/networks.ts';
-import type { RateLimits } from '../rates/rate-limits.ts';
-import type { ReloadOutcome } from '../reload.ts';
+import type { Networks } from '../proxies.ts';
+import type { RateLimits } from '../access/rate-limits.ts';
+import type { ReloadOutcome } from '../server-options.ts';
 import type { PageFile } from '../ui/page-files.ts';
 import type { DoorCounts } from '../metrics/door-counts.ts';
 

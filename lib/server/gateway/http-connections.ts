@@ -3,7 +3,7 @@ import type { Duplex } from 'node:stream';
 import type { Pass } from '../access/pass.ts';
 import type { UnsentOutput } from '../connections/budget.ts';
 import { HttpClient } from '../overview/client-table.ts';
-import { remoteOf } from '../proxies/remote.ts';
+import { remoteOf } from '../proxies.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
 
 /** An open HTTP connection. */

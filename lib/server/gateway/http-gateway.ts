@@ -4,7 +4,7 @@ import type { Duplex } from 'node:stream';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { setImmediate } from 'node:timers/promises';
 import { Client } from '../../client/index.ts';
-import { refuseRequest } from '../access/http-login.ts';
+import { refuseRequest } from '../access/http-access.ts';
 import type { Pass } from '../access/pass.ts';
 import type { ReservedPlaces } from '../connections/reserved-places.ts';
 import { errorReply, failureReply, rawReply, type Reply } from '../http/http-reply.ts';

@@ -1,8 +1,8 @@
 import type { IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { refuseRequest, refuseWithout } from '../access/http-login.ts';
-import type { Pass } from '../access/pass.ts';
+import { refuseFast, refuseRequest, refuseWithout } from '../access/http-access.ts';
+import { type Pass, REVOKED } from '../access/pass.ts';
 import { FULL } from '../connections/reserved-places.ts';
 import { BodyBudget } from '../http/http-body.ts';
 import {
@@ -16,12 +16,9 @@ import {
 import { readRequest, type Request, timeoutOf } from '../http/http-request.ts';
 import { METHODS, type Route, titleOf } from '../http/http-routes.ts';
 import { waitingJsonBytes } from '../json/json-thread.ts';
-import { clientOf } from '../proxies/networks.ts';
-import { refuseFast } from '../rates/http-rate.ts';
-import { recordAdminReply } from '../audit/audited-admin.ts';
+import { clientOf } from '../proxies.ts';
+import { commandOf, recordAdminReply } from '../audit/audit-events.ts';
 import { NOT_RECORDED } from '../audit/audit-log.ts';
-import { commandOf } from '../audit/named-command.ts';
-import { REVOKED } from '../access/refusal.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
 import type { RefuseHead } from './http-defence.ts';
 import type { HttpConnection, HttpConnections } from './http-connections.ts';

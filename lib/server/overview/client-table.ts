@@ -3,7 +3,7 @@ import { performance } from 'node:perf_hooks';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import type { Caller } from '../access/caller.ts';
 import type { Pass } from '../access/pass.ts';
-import { remoteOf } from '../proxies/remote.ts';
+import { remoteOf } from '../proxies.ts';
 import type { OverviewClient, OverviewClients } from './overview.ts';
 
 export type ListedCaller = Pick<Caller, 'name' | 'via'>;

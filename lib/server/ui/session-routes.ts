@@ -2,7 +2,7 @@ import type { IncomingMessage } from 'node:http';
 import { Rights } from '../../../protocol/constants.ts';
 import { isLoopback } from '../../../protocol/address.ts';
 import { rightsOf } from '../access/caller.ts';
-import { refuseLogin } from '../access/http-login.ts';
+import { refuseLogin } from '../access/http-access.ts';
 import type { Pass } from '../access/pass.ts';
 import { sessionCookie, sessionSecret } from '../access/browser-sessions.ts';
 import { JsonFields } from '../http/http-json.ts';

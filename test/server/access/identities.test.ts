@@ -3,8 +3,7 @@ import path from 'node:path';
 import t from 'tap';
 import { Access } from '../../../lib/server/access/access.ts';
 import { allowedKinds, allowsKind, allowsWrites, mayDo } from '../../../lib/server/access/caller.ts';
-import { readIdentities } from '../../../lib/server/access/identities.ts';
-import { digestOf, newToken } from '../../../lib/server/access/token.ts';
+import { digestOf, newToken, readIdentities } from '../../../lib/server/access/identities.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import { savedText } from '../../support/saved-text.ts';
 

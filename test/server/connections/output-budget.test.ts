@@ -11,7 +11,7 @@ import { defaultLimits, type Server, type ServerLimits, startServer } from '../.
 import { machines } from '../../../lib/server/machines.ts';
 import { FrameTotals, HttpTotals } from '../../../lib/server/metrics/door-counts.ts';
 import { ClientTable } from '../../../lib/server/overview/client-table.ts';
-import { RateLimits } from '../../../lib/server/rates/rate-limits.ts';
+import { RateLimits } from '../../../lib/server/access/rate-limits.ts';
 import { until } from '../../support/until.ts';
 import { BinaryClient, pushFrame, topFrame } from '../support/binary.ts';
 import { FakeNode } from '../support/fake-node.ts';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { Initialisations } from '../../../lib/server/dapr/initialisations.ts';
+import { Initialisations } from '../../../lib/server/dapr/stores.ts';
 
 t.test('a new connection continues the one that has ended, and never guesses between apps', async (t) => {
   const known = new Initialisations();

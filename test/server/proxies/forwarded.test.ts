@@ -1,5 +1,5 @@
 import t from 'tap';
-import { clientOf, networksOf } from '../../../lib/server/proxies/networks.ts';
+import { clientOf, networksOf } from '../../../lib/server/proxies.ts';
 
 const proxies = networksOf(['10.0.0.0/8', 'fd00::/8', '192.0.2.1'], 'proxyFrom');
 const PROXY = '10.1.1.1';

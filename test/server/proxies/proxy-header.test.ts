@@ -1,5 +1,5 @@
 import t from 'tap';
-import { readProxyHeader } from '../../../lib/server/proxies/proxy-header.ts';
+import { readProxyHeader } from '../../../lib/server/proxies.ts';
 import { headerV2 } from '../support/proxy-header.ts';
 
 const V1 = Buffer.from('PROXY TCP4 192.0.2.7 10.0.0.1 4711 80\r\n');

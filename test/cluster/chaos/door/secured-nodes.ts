@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { nodeCertificates } from '../../../../bench/support/node-certificates.ts';
-import { newToken } from '../../../../lib/server/access/token.ts';
+import { newToken } from '../../../../lib/server/access/identities.ts';
 import type { Right } from '../../../../protocol/constants.ts';
 import { type ClusterOptions, TestCluster } from '../../../support/cluster/test-cluster.ts';
 

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { Right } from '../../../../protocol/constants.ts';
-import { newToken } from '../../../../lib/server/access/token.ts';
+import { newToken } from '../../../../lib/server/access/identities.ts';
 import type { Ending } from '../../../support/ending.ts';
 
 export interface UserEntry {

@@ -2,11 +2,11 @@ import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import type { SecureContextOptions, TLSSocket } from 'node:tls';
+import { networkOf } from '../../../protocol/address.ts';
 import { TlsAcceptor } from '../../transport/tls/tls-acceptor.ts';
 import { readEarly, writeInPieces } from '../../transport/tls/tls-socket.ts';
-import { networkOf } from '../../../protocol/address.ts';
-import { remoteOf } from '../proxies/remote.ts';
 import { inputDeadline } from '../connections/read-turns.ts';
+import { remoteOf } from '../proxies.ts';
 
 /** A handshake takes about 1 ms of the main thread, which also sends heartbeats. */
 const HANDSHAKES_PER_TURN = 8;

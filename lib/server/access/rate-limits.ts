@@ -1,9 +1,8 @@
-import type { Access } from '../access/access.ts';
-import { ANONYMOUS, type Caller } from '../access/caller.ts';
-import { networkOf } from '../../../protocol/address.ts';
-import type { Rate } from '../access/rate.ts';
 import { performance } from 'node:perf_hooks';
 import { setTimeout } from 'node:timers';
+import { networkOf } from '../../../protocol/address.ts';
+import type { Access } from './access.ts';
+import { ANONYMOUS, type Caller, type Rate } from './caller.ts';
 
 /** Above this number, full buckets are deleted, because a new one would be the same. */
 const KEPT_BUCKETS = 10_000;

@@ -1,10 +1,10 @@
 import type { Socket } from 'node:net';
 import { isLoopback } from '../../../protocol/address.ts';
-import { checkOptions, filledText, type Rule, type Rules } from '../../util/check-options.ts';
 import { warnOfOldTls } from '../../node/peers/security-findings.ts';
-import { type CertificateOptions, CertificateStore } from '../../transport/certificates/certificate-store.ts';
 import { certificateNames } from '../../transport/certificates/certificate-names.ts';
+import { type CertificateOptions, CertificateStore } from '../../transport/certificates/certificate-store.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
+import { checkOptions, filledText, type Rule, type Rules } from '../../util/check-options.ts';
 import type { DoorLog } from '../door-log.ts';
 import { Handshakes, type SecureListener } from './handshakes.ts';
 
