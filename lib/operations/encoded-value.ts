@@ -80,5 +80,7 @@ export function arrayOf(values: readonly Uint8Array[]): Uint8Array {
 }
 
 export function utf8Of(bytes: Uint8Array): string {
-  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('utf8');
+  return (
+    Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
+  ).toString();
 }

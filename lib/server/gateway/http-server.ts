@@ -3,6 +3,7 @@ import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { errorReply, rawReply, type Reply } from '../http/http-reply.ts';
+import { ArrivingRequest } from '../http/http-body.ts';
 import { METHODS } from '../http/http-routes.ts';
 import type { ServerLimits } from '../limits.ts';
 import { isLiveStream } from './live-stream.ts';
@@ -55,7 +56,7 @@ export function createHttpServer(limits: ServerLimits, maxBodyBytes: number, pip
  * that some clients offer with every request and expect to be ignored. So each request object decides itself whether it
  * is an upgrade.
  */
-class ClientRequest extends IncomingMessage {
+class ClientRequest extends ArrivingRequest {
   declare private asked: boolean | null;
 
   get upgrade(): boolean {
@@ -246,11 +247,11 @@ class Pipeline {
 
   #start(): void {
     const { incoming, outgoing } = this.#unanswered[0]!;
-    outgoing.once('close', () => this.#next());
+    outgoing.once('close', this.#next);
     this.#all.carryOut(incoming, outgoing);
   }
 
-  #next(): void {
+  readonly #next = (): void => {
     this.#unanswered.shift();
     this.#count();
     // The client has disconnected, or was told that this answer is the last one.
@@ -258,7 +259,7 @@ class Pipeline {
     else if (!this.#isIdle) this.#start();
     else if (this.#successor !== null) this.#successor();
     else if (this.#finalReply !== null) this.#end();
-  }
+  };
 
   #count(): void {
     const waiting = Math.max(0, this.#unanswered.length - 1);

@@ -4,7 +4,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { refuseFast, refuseRequest, refuseWithout } from '../access/http-access.ts';
 import { type Pass, REVOKED } from '../access/pass.ts';
 import { FULL } from '../connections/reserved-places.ts';
-import { BodyBudget } from '../http/http-body.ts';
+import { type ArrivingRequest, BodyBudget, readBody } from '../http/http-body.ts';
 import {
   errorReply,
   failureReply,
@@ -13,7 +13,8 @@ import {
   type ReplyStream,
   sendReply,
 } from '../http/http-reply.ts';
-import { readRequest, type Request, timeoutOf } from '../http/http-request.ts';
+import { isPlain, plainBody } from '../http/http-content.ts';
+import { Request } from '../http/http-request.ts';
 import { METHODS, type Route, titleOf } from '../http/http-routes.ts';
 import { waitingJsonBytes } from '../json/json-thread.ts';
 import { clientOf } from '../proxies.ts';
@@ -76,8 +77,8 @@ export class RequestAnswerer {
 
   /** All steps of a request, in order. An error that is thrown here becomes the reply, and the body is not read. */
   async #replyTo(exchange: Bindings, route: Route | Reply): Promise<Reply> {
-    const { incoming } = exchange;
-    const { places } = this.#options;
+    const { incoming, outgoing } = exchange;
+    const { limits, places } = this.#options;
     const connection = this.#parts.connections.of(incoming.socket);
     const { pass } = connection;
     const address = this.#addressOf(incoming, connection);
@@ -96,7 +97,18 @@ export class RequestAnswerer {
     refused = this.#refuseWithoutRoom(incoming, route);
     if (refused !== null) return refused;
     this.#charge(exchange, route, connection, address);
-    const request = await this.#read(exchange, route, pass);
+    const { maxBodyBytes, replies } = this.#parts;
+    const request = new Request(incoming, limits, replies.closing);
+    const room = this.#bodies.open(outgoing, request.call.timeoutMs);
+    if (pass !== null) endWithRight(exchange, route, pass);
+    const bodyLimits = { maxBytes: maxBodyBytes, silenceMs: limits.headersTimeoutMs };
+    const body = await readBody(incoming as ArrivingRequest, bodyLimits, room);
+    const { headers } = incoming;
+    request.body = isPlain(headers, body) ? body : await plainBody(headers, body, maxBodyBytes, room);
+    // A body can take minutes, and the caller may have lost the right in the meantime.
+    if (pass?.may(route.right) === false) return refuseWithout(pass, route.right, titleOf(route))!;
+    request.mayRead = pass?.may('read') ?? true;
+
     const reply = await (pass === null ? route.handle(request) : handleRecorded(route, request, pass));
     // Idle connections that have only fetched the dashboard's files must not use up the connections of their identity.
     if (route.right === null) pass?.logOut();
@@ -124,24 +136,6 @@ export class RequestAnswerer {
     throw new RefusedRequest(refused);
   }
 
-  /** Reads the body. Throws if it is refused, or if the caller has lost the right in the meantime. */
-  async #read({ incoming, outgoing }: Bindings, route: Route, pass: Pass | null): Promise<Request> {
-    const { limits } = this.#options;
-    const { right } = route;
-    const room = this.#bodies.open(outgoing, timeoutOf(incoming, limits));
-    if (pass !== null && route.lasts === true && right !== null)
-      outgoing.once(
-        'close',
-        pass.whileAllowed(right, () => incoming.socket.destroy()),
-      );
-    const { maxBodyBytes, replies } = this.#parts;
-    const request = await readRequest(incoming, maxBodyBytes, limits, room, replies.closing);
-    const refused = pass === null ? null : refuseWithout(pass, right, titleOf(route));
-    if (refused !== null) throw new RefusedRequest(refused);
-    if (pass !== null) request.mayRead = pass.may('read');
-    return request;
-  }
-
   /**
    * Returns the reply, or a refusal if there is no room for it: hundreds of replies may have been requested before any
    * could be counted. A request that only reads can be repeated.
@@ -156,6 +150,13 @@ export class RequestAnswerer {
   #isAboutData({ path, right }: Route): boolean {
     return (right === 'read' || right === 'write') && !this.#options.places.isOpenFor(path);
   }
+}
+
+/** Closes the connection if its caller loses the right to a reply that lasts. */
+function endWithRight({ incoming, outgoing }: Bindings, { lasts, right }: Route, pass: Pass): void {
+  if (lasts !== true || right === null) return;
+  const stopWatching = pass.whileAllowed(right, () => incoming.socket.destroy());
+  outgoing.once('close', stopWatching);
 }
 
 /** Returns the reply to a request with an expectation that this server cannot meet. */

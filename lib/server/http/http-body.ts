@@ -1,4 +1,4 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import { IncomingMessage, type ServerResponse } from 'node:http';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../../protocol/errors.ts';
 
@@ -12,26 +12,45 @@ const RECHECK_MS = 500;
 const NO_BODY = Buffer.alloc(0);
 
 /**
- * Reads a request's body, as far as there is room for it. Throws `CordwoodError`: `TOO_LARGE`, `BUSY`,
+ * A request that says when it has arrived as a whole. Node announces it as soon as it has parsed the headers, although a
+ * small body is nearly always in the same packet. To read that as a stream would take four listeners and several ticks.
+ */
+export class ArrivingRequest extends IncomingMessage {
+  onComplete: (() => void) | null = null;
+
+  override push(chunk: unknown, encoding?: BufferEncoding): boolean {
+    const hasRoom = super.push(chunk, encoding);
+    if (chunk === null) this.onComplete?.();
+    return hasRoom;
+  }
+}
+
+/**
+ * Reads a request's body, as far as there is room for it. Throws or rejects with `CordwoodError`: `TOO_LARGE`, `BUSY`,
  * `CONNECTION_LOST`, `MALFORMED`; the rest of the body is then not read.
  */
-export async function readBody(
-  incoming: IncomingMessage,
-  limits: BodyLimits,
-  room: BodyRoom,
-): Promise<Uint8Array> {
-  const { maxBytes } = limits;
+export function readBody(incoming: ArrivingRequest, limits: BodyLimits, room: BodyRoom): Promise<Uint8Array> {
+  const { headers } = incoming;
+  const announced = Number(headers['content-length'] ?? 0);
   // A body that is announced as too large is not read at all; one without an announced size is read up to the limit.
-  if (Number(incoming.headers['content-length'] ?? 0) > maxBytes) throw tooLarge(maxBytes);
-  // Node announces a request in the middle of parsing what it has read. By the next microtask, a small body is there.
-  if (!incoming.complete) await Promise.resolve();
+  if (announced > limits.maxBytes) throw tooLarge(limits.maxBytes);
   // Its 'close' event has already fired, so waiting for it would never end.
   if (incoming.destroyed) throw clientGone();
-  if (!incoming.complete || incoming.readableLength > Math.min(maxBytes, FREE_BYTES))
-    return streamBody(incoming, limits, room);
-  const body = (incoming.read() as Buffer | null) ?? NO_BODY;
-  void room.take(body.length);
-  return body;
+  // Node stops reading at its high-water mark, so only a body below that arrives without being asked for.
+  const isSmall = announced < Math.min(incoming.readableHighWaterMark, FREE_BYTES);
+  if (!isSmall || headers['transfer-encoding'] !== undefined) return streamBody(incoming, limits, room);
+  void room.take(announced);
+  return new Promise((resolve, reject) => {
+    const take = (): void => resolve((incoming.read() as Buffer | null) ?? NO_BODY);
+    if (incoming.complete) {
+      take();
+      return;
+    }
+    incoming.onComplete = take;
+    incoming.on('close', () => {
+      if (!incoming.complete) reject(clientGone());
+    });
+  });
 }
 
 function streamBody(incoming: IncomingMessage, limits: BodyLimits, room: BodyRoom): Promise<Uint8Array> {

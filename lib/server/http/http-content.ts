@@ -29,6 +29,14 @@ const CODINGS = [...DECODERS.keys()].filter((name) => !name.startsWith('x-')).jo
 /** Charsets that need no conversion. */
 const PLAIN_CHARSETS: ReadonlySet<string> = new Set(['utf-8', 'utf8', 'us-ascii', 'ascii']);
 
+/** Whether `plainBody` would return the body as it is. True for nearly all. */
+export function isPlain(headers: IncomingHttpHeaders, body: Uint8Array): boolean {
+  if (body.length === 0) return true;
+  const type = headers['content-type'] ?? '';
+  // Only a parameter names a charset or the parts of a form, and a byte order mark begins with one of these bytes.
+  return !type.includes(';') && body[0]! < 0xfe && codingsOf(headers).length === 0;
+}
+
 /**
  * Converts a body to the form that routes expect: without compression, and text in UTF-8. If it were stored as it
  * arrives, a stack would hold bytes that no client pushed.
@@ -42,7 +50,6 @@ export async function plainBody(
   maxBytes: number,
   room: BodyRoom,
 ): Promise<Uint8Array> {
-  if (body.length === 0) return body;
   let plain = body;
   const codings = codingsOf(headers);
   if (codings.length > MAX_CODINGS) throw unknownCoding(codings.join(', '));

@@ -2,8 +2,6 @@ import type { IncomingMessage } from 'node:http';
 import { isUtf8 } from 'node:buffer';
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { type BodyRoom, readBody } from './http-body.ts';
-import { plainBody } from './http-content.ts';
 import type { ServerLimits } from '../limits.ts';
 import { type Form, formOf } from './content-types.ts';
 
@@ -18,18 +16,18 @@ export interface CallOptions {
   onCommand?: (body: Uint8Array) => void;
 }
 
-/**
- * An HTTP request in the form that routes get: complete and within its limits. The gateway sets the mutable fields before a
- * route gets the request, because copies would cost more.
- */
-export interface Request {
+const NO_BODY = new Uint8Array(0);
+const NO_QUERY = new URLSearchParams();
+
+/** An HTTP request in the form that routes get. The gateway sets the mutable fields before it calls a route. */
+export class Request {
   readonly incoming: IncomingMessage;
-  /** For a request under `/v1/admin/`, its parameters are added before it is carried out and recorded. */
-  body: Uint8Array;
-  /** Path segments after the leading slash, still percent-encoded. */
-  readonly segments: readonly string[];
+  /**
+   * Complete, within its limits, and without compression. For a request under `/v1/admin/`, its parameters are added
+   * before it is carried out and recorded.
+   */
+  body: Uint8Array = NO_BODY;
   readonly query: URLSearchParams;
-  form(otherwise: Form): Form;
   /** Timeout and idempotency key from the headers. */
   readonly call: CallOptions;
   /** The longest time for which a command may wait until there is something to take. */
@@ -37,39 +35,34 @@ export interface Request {
   /** Aborts when the node stops: a request that only waits is then answered with the reason. */
   readonly closing: AbortSignal;
   /** Aborts when the caller loses the right to the request; null if rights are not checked. */
-  loss: AbortSignal | null;
+  loss: AbortSignal | null = null;
   /** Whether the caller may see the state of the cluster. Pages that are open to everybody show less otherwise. */
-  mayRead: boolean;
-}
+  mayRead = true;
+  readonly #path: string;
+  #segments: readonly string[] | undefined;
 
-const NO_QUERY = new URLSearchParams();
+  /** Reads the headers. Throws `MALFORMED`. */
+  constructor(incoming: IncomingMessage, limits: ServerLimits, closing: AbortSignal) {
+    const url = requestTarget(incoming);
+    const mark = url.indexOf('?');
+    this.incoming = incoming;
+    this.#path = mark === -1 ? url : url.slice(0, mark);
+    this.query = mark === -1 ? NO_QUERY : new URLSearchParams(url.slice(mark + 1));
+    this.call = callOptions(incoming, limits);
+    const { timeoutMs } = this.call;
+    this.maxWaitMs = hasTimeout(incoming) ? timeoutMs : limits.maxCommandTimeoutMs - timeoutMs;
+    this.closing = closing;
+  }
 
-/** Reads the request's body and headers. Throws `MALFORMED` and the errors of `readBody` and `plainBody`. */
-export async function readRequest(
-  incoming: IncomingMessage,
-  maxBodyBytes: number,
-  limits: ServerLimits,
-  room: BodyRoom,
-  closing: AbortSignal,
-): Promise<Request> {
-  const call = callOptions(incoming, limits);
-  const url = requestTarget(incoming);
-  const mark = url.indexOf('?');
-  const path = mark === -1 ? url : url.slice(0, mark);
-  const bodyLimits = { maxBytes: maxBodyBytes, silenceMs: limits.headersTimeoutMs };
-  const body = await readBody(incoming, bodyLimits, room);
-  return {
-    incoming,
-    body: await plainBody(incoming.headers, body, maxBodyBytes, room),
-    segments: path.slice(1).split('/'),
-    query: mark === -1 ? NO_QUERY : new URLSearchParams(url.slice(mark + 1)),
-    form: (otherwise) => formOf(incoming.headers.accept, otherwise),
-    call,
-    maxWaitMs: hasTimeout(incoming) ? call.timeoutMs : limits.maxCommandTimeoutMs - call.timeoutMs,
-    closing,
-    loss: null,
-    mayRead: true,
-  };
+  /** Path segments after the leading slash, still percent-encoded. */
+  get segments(): readonly string[] {
+    return (this.#segments ??= this.#path.slice(1).split('/'));
+  }
+
+  /** Returns the form that the request accepts. */
+  form(otherwise: Form): Form {
+    return formOf(this.incoming.headers.accept, otherwise);
+  }
 }
 
 /**
@@ -77,6 +70,7 @@ export async function readRequest(
  * the `Host` header (RFC 9112, 3.2.2).
  */
 export function toOriginForm(incoming: IncomingMessage): void {
+  if (incoming.url?.startsWith('/') === true) return;
   const host = /^https?:\/\/([^/?#]*)/i.exec(incoming.url ?? '')?.[1];
   if (host === undefined) return;
   incoming.headers.host = host;
@@ -114,7 +108,7 @@ export function hasTimeout({ headers }: IncomingMessage): boolean {
 }
 
 /** Returns how long the request may take. Throws `MALFORMED`. */
-export function timeoutOf(incoming: IncomingMessage, limits: ServerLimits): number {
+function timeoutOf(incoming: IncomingMessage, limits: ServerLimits): number {
   const milliseconds = incoming.headers['x-timeout-ms'];
   const seconds = incoming.headers['request-timeout'];
   const given = milliseconds ?? seconds;

@@ -83,7 +83,7 @@ function plainRoute(
       const { body } = request;
       const end = operation === Stacks.push ? body.indexOf(COMMA) : body.length;
       if (end === -1) throw malformed('sPush takes NAME,VALUE: the comma is missing');
-      const name = body.subarray(0, end);
+      const name = end === body.length ? body : body.subarray(0, end);
       if (!isUtf8(name)) throw malformed('the name of the stack is not UTF-8');
       const fields: GivenFields = { name: utf8Of(name) };
       if (operation === Stacks.push) fields['value'] = textValue(body.subarray(end + 1));

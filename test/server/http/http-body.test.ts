@@ -2,9 +2,9 @@ import { connect } from 'node:net';
 import type { Socket } from 'node:net';
 import t from 'tap';
 import type { Test } from 'tap';
-import { until } from '../../../support/until.ts';
-import { ask } from '../../support/http.ts';
-import { openServer } from '../../support/open-server.ts';
+import { until } from '../../support/until.ts';
+import { ask } from '../support/http.ts';
+import { openServer } from '../support/open-server.ts';
 
 const CHUNKED = { 'transfer-encoding': 'chunked', 'x-timeout-ms': '2000' };
 

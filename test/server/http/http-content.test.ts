@@ -1,8 +1,8 @@
 import { brotliCompressSync, deflateRawSync, deflateSync, gzipSync } from 'node:zlib';
 import * as zlib from 'node:zlib';
 import t from 'tap';
-import { ask, errorOf } from '../../support/http.ts';
-import { openServer } from '../../support/open-server.ts';
+import { ask, errorOf } from '../support/http.ts';
+import { openServer } from '../support/open-server.ts';
 
 const { port } = await openServer(t);
 const TEXT = 'text/plain';
