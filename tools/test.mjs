@@ -29,6 +29,8 @@ const env = { ...process.env, TAP_TIMEOUT: String(TIMEOUT_S) };
 // Tests read the output of programs, and it must not depend on where this command was called.
 delete env.FORCE_COLOR;
 delete env.TAP_FILE;
+// No test leaves this computer, and with further authorities each of the thousands of Node processes starts 70 ms later.
+delete env.NODE_EXTRA_CA_CERTS;
 
 const running = new Set();
 
@@ -85,6 +87,9 @@ async function report(file) {
     whole += isStuck
       ? '\nnot ok - all tests passed, but Node did not exit: see docs/internals/troubleshooting.md\n'
       : `\nnot ok - the file ended early, with ${ending}\n`;
+    // As the details of that line, so that a summary of failures shows an uncaught error.
+    if (errors !== '')
+      whole += `  ---\n  stderr: |\n${errors.slice(-4_000).trim().replace(/^/gm, '    ')}\n  ...\n`;
   }
   total.passed += passed;
   total.failed += failed;

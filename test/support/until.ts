@@ -2,7 +2,8 @@ import { awakeMs } from './awake-clock.ts';
 
 /** How long anything on a busy machine may take before a test gives up on it. */
 export const PATIENCE_MS = 90_000;
-const PAUSE_MS = 5;
+const MIN_PAUSE_MS = 5;
+const MAX_PAUSE_MS = 50;
 
 /**
  * Asks again and again until the answer is neither undefined, null nor false, and returns it.
@@ -16,13 +17,15 @@ export async function until<T>(
 ): Promise<T> {
   const deadline = awakeMs() + patienceMs;
   for (;;) {
+    const askedMs = performance.now();
     const answer = await ask();
     if (answer !== undefined && answer !== null && answer !== false) return answer;
     if (awakeMs() > deadline) {
       const text = typeof what === 'string' ? what : what();
       throw new Error(`waited ${patienceMs} ms in vain for: ${text}`);
     }
-    await pause(PAUSE_MS);
+    // A question to other processes takes the processor from them, and so delays what it waits for.
+    await pause(Math.min(MIN_PAUSE_MS + 4 * (performance.now() - askedMs), MAX_PAUSE_MS));
   }
 }
 

@@ -1,4 +1,4 @@
-import { copyFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Test } from 'tap';
@@ -65,7 +65,7 @@ async function loadWith(
   writeFileSync(join(directory, 'package.json'), '{"type":"module"}');
   for (const file of files) {
     mkdirSync(dirname(join(directory, file)), { recursive: true });
-    copyFileSync(join(build, file), join(directory, file));
+    writeFileSync(join(directory, file), compiled(file));
   }
   const changed = join(directory, folder, `${bug.file}.js`);
   let text = readFileSync(changed, 'utf8');
@@ -78,13 +78,16 @@ async function loadWith(
   return loaded[name]!;
 }
 
+/** Returns the code of a file as the compiler wrote it: a bug cannot be put into what tools/bundle-tests.mjs has made. */
+function compiled(file: string): string {
+  return readFileSync(join(build, file), 'utf8').replaceAll('../bundled/', '../');
+}
+
 /** Returns a compiled file and all files of the project that it imports. */
 function importedBy(first: string): Set<string> {
   const files = new Set([first]);
   for (const file of files)
-    for (const [, path] of readFileSync(join(build, file), 'utf8').matchAll(
-      /^(?:import|export) [^=\n]*["'](\.[^"']+)["'];$/gm,
-    ))
+    for (const [, path] of compiled(file).matchAll(/^(?:import|export) [^=\n]*["'](\.[^"']+)["'];$/gm))
       files.add(join(dirname(file), path!));
   return files;
 }

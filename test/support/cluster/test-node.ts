@@ -1,13 +1,14 @@
 import { spawn, type ChildProcess } from 'node:child_process';
 import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
-import { get } from 'node:http';
+import { type ClientRequest, get } from 'node:http';
 import path from 'node:path';
 import { SUPERVISED } from '../../../bin/command-line/environment.ts';
 import { killAtExit, PROGRAM } from '../run-program.ts';
 import type { NodeStatus } from '../../../lib/node/status/status.ts';
 
-const STATUS_TIMEOUT_MS = 500;
+/** Tests rely on the answer of a node that runs, and on a busy computer it may take seconds. */
+const STATUS_TIMEOUT_MS = 10_000;
 const LOG_TAIL_BYTES = 8192;
 
 export interface NodeSpec {
@@ -39,6 +40,7 @@ export class TestNode {
   /** It serves, and takes signals in an orderly way. */
   ready = false;
   readonly #spec: NodeSpec;
+  readonly #questions = new Set<ClientRequest>();
   #child: ChildProcess | null = null;
   #exited: Promise<Exit> = Promise.resolve({ code: null, signal: null });
 
@@ -115,6 +117,7 @@ export class TestNode {
   freeze(): void {
     this.frozen = true;
     this.#child?.kill('SIGSTOP');
+    for (const request of this.#questions) request.destroy();
   }
 
   thaw(): void {
@@ -141,6 +144,8 @@ export class TestNode {
           });
         },
       );
+      this.#questions.add(request);
+      request.on('close', () => this.#questions.delete(request));
       request.on('timeout', () => request.destroy());
       request.on('error', () => {
         resolve(null);

@@ -1,0 +1,105 @@
+// Makes the compiled tests start quickly, in place: node tools/bundle-tests.mjs
+//
+// Node needs 0.4 s to load the 300 files of tap and 0.7 s for those of lib/, which is longer than most tests take. So each
+// of the two becomes one script with V8's compiled code beside it, and the tests import them from build/bundled/. As
+// before, a module runs only when something imports it. Programs that tests start use the plain files, like users do.
+import { execFileSync } from 'node:child_process';
+import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { fileURLToPath, pathToFileURL } from 'node:url';
+import { build } from 'esbuild';
+import { openBundle } from './open-bundle.mjs';
+
+const root = fileURLToPath(new URL('..', import.meta.url));
+const at = (...names) => path.join(root, 'build', ...names);
+const relative = (from, to) => path.relative(from, to).replaceAll(path.sep, '/');
+const urlOf = (file) => JSON.stringify(pathToFileURL(file).href);
+
+const IMPORT = /^((?:import|export) (?:[^\n=]* from )?["'])(tap|\.[^"'\n]+)(?=["'];$)/gm;
+
+/** Points the imports of all tests to build/bundled/. Returns the modules of the project that they name. */
+function redirectImports() {
+  const modules = new Set();
+  for (const name of readdirSync(at('test'), { recursive: true }).filter((name) => name.endsWith('.js'))) {
+    const file = at('test', name);
+    const folder = path.dirname(file);
+    const code = readFileSync(file, 'utf8').replace(IMPORT, (whole, start, specifier) => {
+      const module = specifier === 'tap' ? 'tap.js' : relative(at(), path.resolve(folder, specifier));
+      if (/^(test|\.\.)\//.test(module)) return whole;
+      if (specifier !== 'tap') modules.add(module);
+      return start + relative(folder, at('bundled', module));
+    });
+    writeFileSync(file, code);
+  }
+  return [...modules];
+}
+
+/** Lets each module believe that it is where it was. The log thread is taken from the command, which has it as one file. */
+const places = {
+  name: 'places',
+  setup: (bundler) =>
+    bundler.onLoad({ filter: /\.js$/ }, ({ path: file }) => {
+      const place = path.dirname(file) === at('lib/log/thread') ? at('bin/parts', path.basename(file)) : file;
+      const contents = readFileSync(file, 'utf8')
+        .replaceAll('import.meta.url', () => urlOf(place))
+        .replaceAll('import.meta.dirname', () => JSON.stringify(path.dirname(place)));
+      return { contents };
+    }),
+};
+
+/** Writes a script that exports a function for each of `modules`, which runs that module and returns its exports. */
+async function writeScript(script, modules, packages) {
+  const loaders = modules.map(
+    ([name, from]) => `${JSON.stringify(name)}: () => require(${JSON.stringify(from)})`,
+  );
+  const { warnings } = await build({
+    stdin: { contents: `module.exports = { ${loaders.join(', ')} };`, resolveDir: at() },
+    outfile: script,
+    bundle: true,
+    packages,
+    platform: 'node',
+    format: 'cjs',
+    keepNames: true,
+    supported: { 'dynamic-import': false },
+    plugins: [places],
+  });
+  if (warnings.length > 0) throw new Error(`${script} would not do what its modules do`);
+}
+
+/** Writes a module that exports `names` of a module in the script. */
+function writeStandIn(script, module, names, first = '') {
+  const file = at('bundled', module);
+  const opener = urlOf(path.join(root, 'tools/open-bundle.mjs'));
+  const code = `${first}import { openBundle } from ${opener};
+const all = openBundle(${JSON.stringify(script)}).modules[${JSON.stringify(module)}]();
+${names.map((name, i) => `const _${i} = all.${name}; export { _${i} as ${name} };`).join('\n')}\n`;
+  mkdirSync(path.dirname(file), { recursive: true });
+  writeFileSync(file, code);
+}
+
+const modules = redirectImports();
+const project = at('bundled/project.cjs');
+await writeScript(
+  project,
+  modules.map((module) => [module, `./${module}`]),
+  'external',
+);
+for (const [module, load] of Object.entries(openBundle(project).modules))
+  writeStandIn(project, module, Object.keys(load()));
+openBundle(project).saveCode();
+
+// tap leaves what is in such a folder out of its stack traces.
+const tap = at('bundled/node_modules/@tapjs/all.cjs');
+await writeScript(tap, [['tap.js', fileURLToPath(import.meta.resolve('tap'))]], 'bundle');
+writeStandIn(
+  tap,
+  'tap.js',
+  ['default'],
+  `import ${urlOf(path.join(root, 'tools/without-async-hooks.mjs'))};\n`,
+);
+// Loading tap begins a test, so another process does that.
+const warmUp = `import t from ${urlOf(at('bundled/tap.js'))};
+import { openBundle } from ${urlOf(path.join(root, 'tools/open-bundle.mjs'))};
+await t.test('warm up', async (t) => t.match({ a: [1] }, { a: [1] }));
+openBundle(${JSON.stringify(tap)}).saveCode();`;
+execFileSync(process.execPath, ['--input-type=module', '--eval', warmUp]);

@@ -1,0 +1,29 @@
+// Loads a script of bundle-tests.mjs, with the code that V8 has compiled for it before.
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import * as timers from 'node:timers';
+import { Script } from 'node:vm';
+
+const opened = new Map();
+
+/** Returns the modules of a script, and `saveCode`, which keeps all that has been compiled so far for other processes. */
+export function openBundle(file) {
+  if (!opened.has(file)) {
+    const cache = `${file}.v8`;
+    const script = new Script(`(function (module, exports, require) {${readFileSync(file, 'utf8')}\n})`, {
+      filename: file,
+      // V8 ignores what another version or other flags have made.
+      cachedData: existsSync(cache) ? readFileSync(cache) : undefined,
+    });
+    const module = { exports: {} };
+    const require = createRequire(file);
+    // Fake timers replace what `require` gives, and leave alone what a module has imported.
+    const load = (name) => (name === 'node:timers' ? timers : require(name));
+    script.runInThisContext()(module, module.exports, load);
+    opened.set(file, {
+      modules: module.exports,
+      saveCode: () => writeFileSync(cache, script.createCachedData()),
+    });
+  }
+  return opened.get(file);
+}
