@@ -15,7 +15,7 @@ const at = (...names) => path.join(root, 'build', ...names);
 const relative = (from, to) => path.relative(from, to).replaceAll(path.sep, '/');
 const urlOf = (file) => JSON.stringify(pathToFileURL(file).href);
 
-const IMPORT = /^((?:import|export) (?:[^\n=]* from )?["'])(tap|\.[^"'\n]+)(?=["'];$)/gm;
+const IMPORT = /(^(?:import|export) (?:[^\n=]* from )?["']|\bimport\(["'])(tap|\.[^"'\n]+\.js)(?=["'])/gm;
 
 /** Points the imports of all tests to build/bundled/. Returns the modules of the project that they name. */
 function redirectImports() {

@@ -6,8 +6,9 @@ import { TestCluster } from '../support/cluster/test-cluster.ts';
 import type { TestNode } from '../support/cluster/test-node.ts';
 import { pause, until } from '../support/until.ts';
 
-const ELECTION_TIMEOUT_MS = 500;
-const args = ['--election-timeout-ms', String(ELECTION_TIMEOUT_MS), '--heartbeat-ms', '50'];
+/** Several cases count elections, and a pause of this process, which carries all messages, must not cause one. */
+const ELECTION_TIMEOUT_MS = 1_000;
+const args = ['--election-timeout-ms', String(ELECTION_TIMEOUT_MS), '--heartbeat-ms', '100'];
 
 t.test('three nodes', async (t) => {
   const cluster = await TestCluster.start(t, { proxied: true, args });
@@ -130,7 +131,8 @@ t.test('three nodes', async (t) => {
   await t.test('slow links', async (t) => {
     const leader = await cluster.settled();
     const term = (await leader.status())!.term;
-    for (const a of cluster.nodes) for (const b of others(a)) cluster.link(a, b).delayMs = 100;
+    for (const a of cluster.nodes)
+      for (const b of others(a)) cluster.link(a, b).delayMs = ELECTION_TIMEOUT_MS / 5;
     const before = size;
     await Promise.all(Array.from({ length: 500 }, (_, i) => client.push('s', i)));
     t.equal(await client.size('s'), before + 500);

@@ -82,7 +82,10 @@ t.test('a node that lost its directory is replaced by one command, under load', 
   three.start();
   await until('it keeps the number', async () => (await three.status())?.id === 4);
 
-  const { stdout } = await cordwood(['explain', '--addr', one.address]);
+  const stdout = await until('node 1 to hear of it', async () => {
+    const { stdout } = await cordwood(['explain', '--addr', one.address]);
+    return stdout.includes('node 4 waits') && stdout;
+  });
   t.match(stdout, /node 4 waits to be added: .*member replace 3 4/);
   const plan = await cordwood(['member', 'replace', '3', '--dry-run', '--addr', addr]);
   t.match(plan, { code: 0, stdout: /from 1, 2, 3 to 1, 2, 4.*remove node 3 for good.*nothing was changed/s });

@@ -194,7 +194,7 @@ t.test('three directories made one by one are one new cluster with the same stac
       writeFileSync(snapshot, rotten);
       two.start();
       await until('it follows', async () => (await two.status())?.leader);
-      t.match(two.logTail(), /in quarantine/);
+      t.ok(await until('it logs why', () => two.logTail().includes('in quarantine')));
       await until('the end of the quarantine', async () => (await two.status())?.quarantine === null);
     },
   );

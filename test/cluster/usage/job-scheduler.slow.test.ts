@@ -15,7 +15,8 @@ const CLOCKS_MS = [0, 3_600_000, -3_600_000];
 const WORK = `
 const say = (what, { id, value }) =>
   typeof value === 'number' && console.log([what, value, node.status().leader].join(' '));
-if (process.argv[3] === 'push') await jobs.pushMany([...Array(${JOBS}).keys()]);
+let freezes = process.argv[3] === 'first';
+if (freezes) await jobs.pushMany([...Array(${JOBS}).keys()]);
 setInterval(async () => {
   const counts = await jobs.status().catch(() => null);
   if (counts !== null) console.log('left ' + (counts.waiting + counts.delayed + counts.taken));
@@ -23,6 +24,10 @@ setInterval(async () => {
 await jobs.work(
   async (job) => {
     say('begins', job);
+    if (freezes && typeof job.value === 'number') {
+      freezes = false;
+      process.kill(process.pid, 'SIGSTOP');
+    }
     await new Promise((resolve) => setTimeout(resolve, 100));
     await job.ack();
     say('done', job);
@@ -69,17 +74,16 @@ t.test('no job is lost, and none is finished by two', async (t) => {
     for (const { child } of all) child.kill('SIGKILL');
     await Promise.all(all.map(({ finished }) => finished));
   });
-  const nodes = [start(1, 'push'), start(2), start(3)];
+  const nodes = [start(1, 'first'), start(2), start(3)];
   const said = (): Said[] => all.flatMap(saidBy);
-  const isAtWork = (process: Running): boolean => saidBy(process).at(-1)?.what === 'begins';
 
-  // Frozen in the middle of a job, which another worker gets when the lease is over.
-  const frozen = await until('a worker at work', () => nodes.find(isAtWork));
-  frozen.child.kill('SIGSTOP');
-  const { job } = saidBy(frozen).at(-1)!;
+  // Frozen in the middle of a job, which another worker gets when the lease is over. It stops itself:
+  // a signal from here might come after its acknowledgement.
+  const frozen = nodes[0]!;
+  const { job } = await until('a worker at work', () => saidBy(frozen)[0]);
   const times = (what: string): number =>
     said().filter((each) => each.what === what && each.job === job).length;
-  if (times('done') === 0) await until('another one to take its job', () => times('begins') > 1);
+  await until('another one to take its job', () => times('begins') > 1);
   frozen.child.kill('SIGCONT');
   const seen = said().length;
   await until('work to go on', () => said().length > seen + 6);

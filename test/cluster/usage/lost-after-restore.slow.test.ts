@@ -39,9 +39,10 @@ async function restore(t: Test, count: number, restored: number): Promise<TestNo
   return nodes;
 }
 
+/** Waits for all, since the loss of a directory is noticed only by nodes that have met its owner. */
 const serving = (nodes: readonly TestNode[]): Promise<unknown> =>
-  until('a leader', async () =>
-    (await Promise.all(nodes.map((node) => node.status()))).some((s) => s?.role === 'leader'),
+  until('all to know a leader', async () =>
+    (await Promise.all(nodes.map((node) => node.status()))).every((s) => typeof s?.leader === 'number'),
   );
 
 /** The directory is gone, the command line is the old one. Resolves when the node knows that it must keep quiet. */

@@ -29,6 +29,7 @@ t.test('a node on a shared folder', { skip: noFuse }, async (t) => {
   node.start();
   t.teardown(() => node.kill());
   await until('the node to serve', isReady);
+  await until('its warning', () => node.logTail().includes('cannot make file names durable'));
   t.match(
     node.logTail(),
     /^.* WARN {2}this file system cannot make file names durable.* directory=.*EINVAL: invalid argument, fsync '.*$/m,

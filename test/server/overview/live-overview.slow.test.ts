@@ -66,12 +66,12 @@ t.test('the overview does not wake an idle cluster', async (t) => {
   };
   await look('/v1/overview', '/v1/overview/history', '/v1/overview');
   t.same(
-    wakes.filter((stack) => /overview-feed|make-overview/.test(stack)),
+    wakes.filter((stack) => /overview-?feed|make-?overview/i.test(stack)),
     [],
   );
   await look('/v1/members');
   t.ok(
-    wakes.some((stack) => stack.includes('admin')),
+    wakes.some((stack) => /admin/i.test(stack)),
     'other questions do',
   );
 });

@@ -5,7 +5,7 @@ export const mergedBugs: readonly Bug[] = [
   {
     name: 'a node goes on as its former self',
     seenIn: 'actor-ts #955; Yjs, client ids that are used again',
-    file: 'merge/replica-id',
+    file: 'merge/replicas',
     change: [['id.set(random, 4);', '']],
     within: 20,
   },
