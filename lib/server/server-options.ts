@@ -53,7 +53,7 @@ export interface ServerOptions {
   readonly proxyFrom?: readonly string[] | undefined;
   /** Certificates that let the port also accept TLS. Without them, all connections are plain. */
   readonly tls?: ServerTlsOptions | undefined;
-  /** The dashboard at `/ui/` (docs/dashboard.md). Default: true. */
+  /** The dashboard at `/ui/` (docs/monitoring.md). Default: true. */
   readonly ui?: boolean | undefined;
   /** Send the metrics to a StatsD daemon: its `host:port`, or an object with more settings. Default: nowhere. */
   readonly statsd?: string | StatsdSettings | undefined;

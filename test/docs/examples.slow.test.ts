@@ -34,9 +34,9 @@ t.test('the list of examples names each of them', async (t) => {
     if (file !== 'README.md') t.match(list, `](${file})`);
 });
 
-t.test('the pages for other programs show their examples as they are', async (t) => {
-  const shown = ['docs/jest.md', 'docs/nextjs.md'].flatMap((file) => fences(file));
-  const files = ['tests/mails.vitest.js', 'tests/mails.jest.cjs', 'next/next.config.js', 'next/cordwood.js'];
+t.test('the page about other tools shows its examples as they are', async (t) => {
+  const shown = fences('docs/tools.md');
+  const files = ['next/next.config.js', 'next/cordwood.js', 'tests/mails.vitest.js', 'tests/mails.jest.cjs'];
   t.same(
     shown.map(({ code }) => code),
     files.map((file) => readDocument(`examples/${file}`).trimEnd()),

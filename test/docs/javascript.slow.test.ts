@@ -77,8 +77,8 @@ const FRAGMENTS = new Map([
 const blocks = documents()
   // Its program needs three nodes with TLS.
   .filter((file) => file !== 'docs/security.md')
-  // Theirs need other programs: see `test/cluster/usage/apps.ts`.
-  .filter((file) => !['docs/jest.md', 'docs/nextjs.md'].includes(file))
+  // Its programs need other tools: see `test/cluster/usage/apps.ts`.
+  .filter((file) => file !== 'docs/tools.md')
   // Its programs need BullMQ and Redis: see `test/bullmq/documented.slow.test.ts`.
   .filter((file) => file !== 'docs/bullmq.md')
   .flatMap((file) => fences(file))

@@ -5,7 +5,7 @@ import type { Config, Member, NodeId } from '../../core/types.ts';
 import type { Rule } from '../../util/check-options.ts';
 import { quorumOf } from './quorum-view.ts';
 
-/** The settings for what a write needs. All other quorums follow from them: see docs/quorums.md. */
+/** The settings for what a write needs. All other quorums follow from them: see docs/members.md. */
 export interface QuorumSettings {
   /** How many voters must have a write on disk. `majority` follows the number of voters. Default: as before. */
   readonly copies?: number | 'majority' | undefined;
