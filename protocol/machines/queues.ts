@@ -475,6 +475,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
         optional(text('tz', { help: 'time zone of --cron, such as Europe/Berlin; default: UTC' })),
       ],
       answers: integer('nextMs', { isNullable: true }),
+      yields: integer('nextMs'),
       shows: 'name nextMs',
       text: ({ nextMs }) => new Date(nextMs as number).toISOString(),
       http: 'PUT /v1/queues/:name/schedules/:schedule',

@@ -14,7 +14,7 @@ import {
 } from '../../bin/command-line/exit-codes.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
 import { humanLine } from '../../bin/node/logger.ts';
-import { LineSplitter } from '../../bin/nc/line-splitter.ts';
+import { LineSplitter } from '../../bin/nc/run-nc.ts';
 import { nodeSettings } from '../../bin/node/node-settings.ts';
 import type { NumberedOptions } from '../../bin/node/start-options.ts';
 import { joinLists } from '../../bin/command-line/arguments.ts';

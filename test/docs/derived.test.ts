@@ -1,4 +1,5 @@
-// docs/openapi.json and the tables of docs/http.md say what the tables of operations say. UPDATE_DOCS=1 writes them again.
+// docs/openapi.json and the tables of docs/http.md say what the tables of operations say, and the manual's tables of
+// methods what their docstrings say. UPDATE_DOCS=1 writes them again.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { format } from 'oxfmt';
@@ -31,4 +32,41 @@ t.test('http.md lists the requests of each table', async (t) => {
   }
   if (updates) writeFileSync(path.join(root, 'docs/http.md'), now);
   else t.equal(before, now, 'UPDATE_DOCS=1 writes the tables anew');
+});
+
+/** The pages that list the methods of a handle, with the file of its class. */
+const HANDLES = {
+  'docs/counters.md': 'lib/client/counters/counter.ts',
+  'docs/locks.md': 'lib/client/locks/lock.ts',
+  'docs/map.md': 'lib/client/maps/replicated-map.ts',
+  'docs/queue.md': 'lib/client/queues/job-queue.ts',
+};
+const METHODS_HEAD = '| method | what it does |\n|---|---|\n';
+const METHOD =
+  /^ {2}\/\*\*((?:(?!\*\/)[^])*)\*\/\n {2}(?!constructor)(?:async )?\*?(\w+)(?:<\w+>)?\(([^]*?)\): /gm;
+
+/** Returns a row for each public method: its parameters, and the first sentence of its docstring. */
+function methodRows(source: string): string[] {
+  return [...source.matchAll(METHOD)]
+    .filter(([, docstring]) => !docstring!.includes('@internal'))
+    .map(([, docstring, name, parameters]) => {
+      const names = [...parameters!.matchAll(/(?:^|,)\s*(\w+)(?:\??:| =)/g)].map(([, one]) => one!);
+      const [first = ''] = docstring!
+        .replace(/\s*\n\s*\*?\s*/g, ' ')
+        .trim()
+        .split(/\.(?: |$)/);
+      return `| \`${name}(${names.join(', ')})\` | ${first[0]!.toLowerCase()}${first.slice(1)} |\n`;
+    });
+}
+
+t.test('the manual lists the methods of each handle', async (t) => {
+  for (const [page, source] of Object.entries(HANDLES)) {
+    const before = readDocument(page);
+    const rowsAt = before.indexOf(METHODS_HEAD) + METHODS_HEAD.length;
+    t.ok(before.includes(METHODS_HEAD), page);
+    const rest = before.slice(rowsAt).replace(/^(\|.*\n)+/, '');
+    const now = before.slice(0, rowsAt) + methodRows(readDocument(source)).join('') + rest;
+    if (updates) writeFileSync(path.join(root, page), now);
+    else t.equal(before, now, 'UPDATE_DOCS=1 writes the table anew');
+  }
 });

@@ -1,32 +1,40 @@
 // Walks over the tables of operations, and holds every door to the same rules.
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import t from 'tap';
-import { converse } from '../../bin/nc/run-nc.ts';
-import { Client } from '../../lib/client/index.ts';
-import { textValue } from '../../lib/operations/encoded-value.ts';
-import { requestOf } from '../../lib/operations/operation-request.ts';
-import { runOperation, runWhole } from '../../lib/operations/run-operation.ts';
-import { jsonText } from '../../lib/operations/show-result.ts';
-import { COMMANDS, SHORT_LINES, type Syntax } from '../../lib/operations/words.ts';
-import { commandOf } from '../../lib/server/audit/audit-events.ts';
-import { type Address, addressesOf } from '../../lib/server/http/operation-routes.ts';
-import { jsonName } from '../../lib/server/http/request-fields.ts';
 import { Counters } from '../../protocol/machines/counters.ts';
 import type { Field } from '../../protocol/machines/fields.ts';
 import { Locks } from '../../protocol/machines/locks.ts';
 import { Maps } from '../../protocol/machines/maps.ts';
 import { Merged } from '../../protocol/machines/merged.ts';
-import type { Fields, Operation, Result } from '../../protocol/machines/operation.ts';
+import type { Operation } from '../../protocol/machines/operation.ts';
 import { Queues } from '../../protocol/machines/queues.ts';
 import { Stacks } from '../../protocol/machines/stacks.ts';
 import { OPERATIONS } from '../../protocol/machines/tables.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { converse } from '../../bin/nc/run-nc.ts';
+import { Client } from '../../lib/client/index.ts';
+import { requestOf } from '../../lib/operations/operation-request.ts';
+import { runOperation } from '../../lib/operations/run-operation.ts';
+import { COMMANDS, SHORT_LINES, type Syntax } from '../../lib/operations/words.ts';
+import { commandOf } from '../../lib/server/audit/audit-events.ts';
+import { addressesOf } from '../../lib/server/http/operation-routes.ts';
+import { jsonName } from '../../lib/server/http/request-fields.ts';
 import { CommandHost } from '../bin/support/run-command.ts';
 import { readDocument } from '../docs/support/fences.ts';
 import { encode, RespClient } from '../server/resp/support/resp-client.ts';
 import { ask, errorOf, type HttpAnswer } from '../server/support/http.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
+import {
+  CALL,
+  extrasOf,
+  type Given,
+  OFFERED,
+  pathOf,
+  prepare,
+  requestAt,
+  stateOf,
+} from './support/samples.ts';
+import t from 'tap';
 
 const { node, server, port } = await serveOneNode(t);
 const client = Client.local(node);
@@ -37,80 +45,14 @@ t.teardown(() => {
   return host.close();
 });
 
-const CALL = { timeoutMs: 30_000 };
-const run = (operation: Operation, fields: Fields): Promise<Result | null> =>
-  runWhole(client, requestOf(operation, fields), CALL);
-const value = textValue(Buffer.from('old'));
-
-/** Fields as a person writes them. */
-type Given = Readonly<Record<string, string | number | true>>;
-
-/** For each kind of data: what makes something with this name, and what shows its state. */
-const KINDS: Readonly<Record<string, { make(name: string): Promise<unknown>; look: readonly Operation[] }>> =
-  {
-    stacks: { make: (name) => client.pushMany(name, ['a', 'b', 'c']), look: [Stacks.size, Stacks.top] },
-    maps: {
-      make: (name) =>
-        client.map(name).transact({ changes: ['key', 'other'].map((key) => ({ key, value: 1 })) }),
-      look: [Maps.list],
-    },
-    locks: {
-      make: (name) => run(Locks.acquire, { name, owner: 'owner', ttlMs: 600_000 }),
-      look: [Locks.holders],
-    },
-    counters: { make: (name) => client.counter(name).add(5), look: [Counters.get] },
-    queues: {
-      make: async (name) => {
-        await Promise.all([1, 2].map(() => run(Queues.push, { name, value })));
-        const { id, token } = (await run(Queues.take, { name, leaseMs: 600_000 }))!;
-        return { id, token };
-      },
-      look: [Queues.info],
-    },
-    'merged data': {
-      make: (name) =>
-        Promise.all([
-          run(Merged.add, { name }),
-          run(Merged.setAdd, { name, member: 'member' }),
-          run(Merged.mapPut, { name, key: 'key', value }),
-        ]),
-      look: [Merged.get, Merged.setValues, Merged.mapEntries],
-    },
-  };
-
-function sampleOf({ name, type, choices, min }: Field, own: string): Given[string] {
-  if (name === 'name' || name === 'to') return name === 'to' ? `${own}-to` : own;
-  if (name === 'cron') return '@daily';
-  if (type === 'time') return name === 'waitMs' ? 1 : 600_000;
-  if (type === 'integer') return name === 'token' ? 0 : Math.max(2, min);
-  if (type === 'lock') return 'nobody:1';
-  if (type === 'data') return '[]';
-  return type === 'flag' || (choices?.[0] ?? name);
-}
-
 type Door = (operation: Operation, given: Given) => Promise<string | null>;
-
-function pathOf({ path, parts, segment }: Address, given: Given): string {
-  const segments = path.slice(1).split('/');
-  for (const { name, at } of parts) segments[at] = encodeURIComponent(given[name]!);
-  if (segment !== undefined) segments[segment.at] = segment.text;
-  return `/${segments.join('/')}`;
-}
 
 /** Returns null if the operation has no route for these fields. */
 function askHttp(operation: Operation, given: Given, inBody: boolean, more = ''): Promise<HttpAnswer> | null {
   const address = addressesOf(operation).find(({ parts }) => parts.every(({ name }) => name in given));
   if (address === undefined || (inBody && address.method === 'GET')) return null;
-  const fields = operation.takes.filter(
-    ({ name }) => name in given && !address.parts.some((part) => part.name === name),
-  );
-  const query = new URLSearchParams(
-    inBody ? [] : fields.map((field): [string, string] => [jsonName(field), String(given[field.name])]),
-  );
-  const json = fields.map((field) => [jsonName(field), field.type === 'data' ? [] : given[field.name]]);
-  const body = inBody && json.length > 0 ? { body: JSON.stringify(Object.fromEntries(json)) } : {};
-  const search = [address.parameter ?? '', query.toString(), more].filter((part) => part !== '').join('&');
-  return ask(port, `${pathOf(address, given)}?${search}`, { method: address.method, ...body });
+  const { path, ...request } = requestAt(operation, address, given, inBody);
+  return ask(port, `${path}&${more}`, request);
 }
 
 const overHttp =
@@ -187,41 +129,16 @@ const DOORS: Readonly<Record<string, Door>> = {
   },
 };
 
-let names = 0;
-
-/** Makes something new, and returns fields for it: those that the operation needs, and one more. */
-async function prepare(operation: Operation, more?: Field): Promise<[name: string, given: Given]> {
-  const name = `n${++names}`;
-  const made = (await KINDS[operation.table.keeps]!.make(name)) as Given;
-  const fields = operation.takes.filter(
-    (field) => field.isOptional !== true || field === more || field.name === 'changes',
-  );
-  const own = (field: Field): Given[string] | undefined =>
-    operation.table === Queues.push.table ? made[field.name] : undefined;
-  return [name, Object.fromEntries(fields.map((field) => [field.name, own(field) ?? sampleOf(field, name)]))];
-}
-
-/** Leaves out what differs from try to try. */
-async function stateOf({ table }: Operation, name: string): Promise<string> {
-  const results = KINDS[table.keeps]!.look.map((look) => run(look, { name }).then(jsonText, () => 'none'));
-  return (await Promise.all(results)).join().replace(/"(revision|endMs|token|name|owner)":"?\w+"?/g, '$1');
-}
-
-const OFFERED = OPERATIONS.filter(({ http, command: words }) => (http ?? words) !== undefined);
-
 t.test('a request has the same outcome and the same effect at every door', async (t) => {
   for (const operation of OFFERED) {
-    const optional = operation.takes.filter(
-      ({ isOptional, type }) => isOptional === true && type !== 'values',
-    );
-    for (const more of [undefined, ...optional]) {
+    for (const more of extrasOf(operation)) {
       const outcomes = new Map<string, string>();
       for (const [door, send] of Object.entries(DOORS)) {
-        const [name, given] = await prepare(operation, more);
+        const [name, given] = await prepare(client, operation, more);
         let outcome = await send(operation, given);
         if (outcome === NO_ERROR)
           outcome = /^(EMPTY|NOT_FOUND)/.exec([...outcomes.values()][0] ?? '')?.[0] ?? 'ok';
-        if (outcome !== null) outcomes.set(door, `${outcome} ${await stateOf(operation, name)}`);
+        if (outcome !== null) outcomes.set(door, `${outcome} ${await stateOf(client, operation, name)}`);
       }
       const different = new Set(outcomes.values());
       t.ok(different.size <= 1, `${operation.audit} ${more?.name ?? ''}`, { outcomes });
@@ -238,8 +155,8 @@ t.test('a request has the same outcome and the same effect at every door', async
 
 t.test('what a caller says is obeyed or refused, never ignored', async (t) => {
   for (const operation of OFFERED) {
-    const [name, given] = await prepare(operation);
-    const before = await stateOf(operation, name);
+    const [name, given] = await prepare(client, operation);
+    const before = await stateOf(client, operation, name);
     const misspelt = operation.takes
       .filter(({ isOptional }) => isOptional)
       .map((field) => jsonName(field).slice(0, -1))
@@ -272,7 +189,7 @@ t.test('what a caller says is obeyed or refused, never ignored', async (t) => {
       if (operation !== Stacks.push && operation !== Stacks.list)
         t.match((await nc(`${words.join(' ')} --dry-run`)).replies, /^ERR MALFORMED/, 'also in nc');
     }
-    t.equal(await stateOf(operation, name), before, 'and nothing has changed');
+    t.equal(await stateOf(client, operation, name), before, 'and nothing has changed');
   }
   t.equal(
     (await ask(port, '/v1/counters/c?_=123&utm_source=x')).status,
@@ -288,13 +205,13 @@ t.test('what a caller says is obeyed or refused, never ignored', async (t) => {
 
 t.test('a write that is repeated with its key runs once, and has its name in the audit log', async (t) => {
   for (const operation of OFFERED.filter(({ right, op }) => right === 'write' && op !== undefined)) {
-    const [name, given] = await prepare(operation);
+    const [name, given] = await prepare(client, operation);
     const words = wordsOf(syntaxOf(COMMANDS, operation), given);
     if (words === null || (operation.table === Merged.add.table && operation !== Merged.add)) continue;
     const first = await command([...words, '--key', name]);
-    const state = await stateOf(operation, name);
+    const state = await stateOf(client, operation, name);
     t.same(await command([...words, '--key', name]), first, words.join(' '));
-    t.equal(await stateOf(operation, name), state);
+    t.equal(await stateOf(client, operation, name), state);
   }
   for (const { op, audit, right } of OPERATIONS.filter(
     (one) => one.right === 'write' && one.op !== undefined,
@@ -347,6 +264,13 @@ t.test('no list ends without a word', async (t) => {
       'and a link to the rest',
     );
   }
+});
+
+t.test('every list can be continued', async (t) => {
+  // These answers always have all items: a queue has at most 1000 schedules, and a push names the jobs that it has added.
+  const whole = [Queues.schedules, Queues.pushMany];
+  for (const { audit, lists, pagedBy, takes } of OPERATIONS.filter((operation) => !whole.includes(operation)))
+    if (lists !== undefined) t.ok(pagedBy !== undefined && takes.some(({ name }) => name === 'after'), audit);
 });
 
 t.test('JSON without a content type is read alike, and a file is stored as it is', async (t) => {

@@ -37,7 +37,7 @@ export class Counter {
   }
 
   /**
-   * Adds a whole number, which may be negative, and resolves to the new value.
+   * Adds a whole number, 1 by default, and resolves to the new value. The number may be negative.
    *
    * @throws CordwoodError `LIMIT` if the sum would be beyond ±(2^53 − 1); the counter has not changed
    */
@@ -64,7 +64,7 @@ export class Counter {
     return call(this.#calls, Counters.get, { name: this.name }, options);
   }
 
-  /** Deletes the counter, so that it begins at 0 again. Resolves to false if it was never used. */
+  /** Resets the counter to 0; resolves to false if it was never used. */
   delete(options?: CommandOptions): Promise<boolean> {
     return call(this.#calls, Counters.delete, { name: this.name }, options);
   }

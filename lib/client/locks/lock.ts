@@ -59,7 +59,7 @@ export class Lock {
   }
 
   /**
-   * Waits until this client holds the lock.
+   * Waits for the lock, and resolves to a `HeldLock`.
    *
    * @throws CordwoodError `CONFLICT` if others hold it for longer than `waitMs`; `ABORTED`
    */
@@ -67,7 +67,7 @@ export class Lock {
     return acquireLock(this.#calls, this.name, this.permits, options, MAX_TIMER_MS, heldLock);
   }
 
-  /** Like `acquire`, but resolves to null if others hold the lock. It does not wait unless `waitMs` is set. */
+  /** Does not wait: resolves to null if others hold the lock. It waits only if `waitMs` is set. */
   tryAcquire(options?: AcquireOptions): Promise<HeldLock | null> {
     return acquireLock(this.#calls, this.name, this.permits, options, 0, heldLockOrNull);
   }

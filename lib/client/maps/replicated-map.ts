@@ -80,7 +80,7 @@ export class ReplicatedMap<Value = unknown> {
   }
 
   /**
-   * Sets the value of a key. Resolves to the revision of the change.
+   * Sets the value of a key, and resolves to the revision of the change.
    *
    * @throws CordwoodError `CONFLICT` if the entry does not have the revision `ifRevision`
    */
@@ -98,8 +98,8 @@ export class ReplicatedMap<Value = unknown> {
   }
 
   /**
-   * Puts an entry that lasts as long as this program: the client renews it, and the cluster deletes it `ttlMs` after it
-   * has last heard of this client. Give each program a key of its own.
+   * Puts an entry that lasts as long as this program. The client renews it, and the cluster deletes it `ttlMs` after it
+   * has last heard from this client. Give each program a key of its own.
    *
    * @example
    * await using self = await client.map('services').keep('web-1', '10.0.0.5:80');
@@ -109,7 +109,7 @@ export class ReplicatedMap<Value = unknown> {
   }
 
   /**
-   * Deletes a key. Resolves to false if there was no such key.
+   * Deletes a key; resolves to false if there was no such key.
    *
    * @throws CordwoodError `CONFLICT` if the entry does not have the revision `ifRevision`
    */
@@ -167,7 +167,7 @@ export class ReplicatedMap<Value = unknown> {
   }
 
   /**
-   * Follows the changes of the keys that begin with `prefix`: those that are made from now on, those after a revision,
+   * Follows the changes of the keys that begin with `prefix`. It yields those from now on, those after a revision,
    * or all entries first (`initial`). Each change comes once, in order, even when nodes fail; the watch continues at
    * another one until you leave the loop, `signal` aborts or the client closes.
    *

@@ -64,7 +64,7 @@ export class JobQueue<Value = unknown, Result = unknown> {
   }
 
   /**
-   * Adds a job at the end. Resolves to its number, or to that of the job that has the same key.
+   * Adds a job at the end, and resolves to its number. If a job has the same key, it resolves to the number of that one.
    *
    * @throws CordwoodError `LIMIT` if the queue is full
    */
@@ -137,7 +137,7 @@ export class JobQueue<Value = unknown, Result = unknown> {
     }
   }
 
-  /** Resolves to what is known about a job; to undefined if there is none, or it is done and no result is kept. */
+  /** Resolves to what is known about a job. That is undefined if there is none, or it is done and no result is kept. */
   async job(id: number, options?: QueryOptions): Promise<JobInfo<Value, Result> | undefined> {
     const job = await this.#call<JobInfo<Value, Result>>(Queues.job, { id }, options).catch(unlessNotFound);
     return job && withStackApart(job);
@@ -153,18 +153,18 @@ export class JobQueue<Value = unknown, Result = unknown> {
   }
 
   /**
-   * Takes the next job. Resolves to undefined if there is none. With `waitMs`, it waits for a job first, even if the
+   * Takes the next job; resolves to undefined if there is none. With `waitMs`, it waits for a job first, even if the
    * queue does not exist yet.
    */
-  async take(given?: TakeJobOptions): Promise<Job<Value> | undefined> {
-    assertOptions(given);
-    const { leaseMs, ...options } = given ?? {};
+  async take(options?: TakeJobOptions): Promise<Job<Value> | undefined> {
+    assertOptions(options);
+    const { leaseMs, ...others } = options ?? {};
     let sentMs = performance.now();
     const job = await this.#calls.write(
-      options,
+      others,
       (status, bytes, start, end) => {
         // The command was sent only when there was a job.
-        if (options.waitMs !== undefined) sentMs = performance.now();
+        if (others.waitMs !== undefined) sentMs = performance.now();
         if (status === Status.empty) return undefined;
         if (status !== Status.ok) throw machineError(status, bytes, start, end);
         return decodeOrKeep(bytes, start, end) as TakenJob;
@@ -179,8 +179,9 @@ export class JobQueue<Value = unknown, Result = unknown> {
   }
 
   /**
-   * Takes jobs one after the other, and renews their leases until they are acknowledged, given back or failed: do one of
-   * these with each, because only `concurrency` jobs are at hand at a time. The loop ends when `signal` aborts.
+   * Takes jobs one after the other, for you to settle. It renews their leases until they are acknowledged, given back or
+   * failed: do one of these with each,
+   * because only `concurrency` jobs are at hand at a time. The loop ends when `signal` aborts.
    *
    * @example
    * for await (const job of mails.jobs({ signal })) {
@@ -194,13 +195,14 @@ export class JobQueue<Value = unknown, Result = unknown> {
 
   /**
    * Calls `handler` for each job, up to `concurrency` at a time. A job is acknowledged when its handler has ended, and
-   * has failed if it threw. What the handler returns is the result of a job with `keepResultMs`. Resolves when `signal` has aborted and the last handler has ended.
+   * has failed if it threw. What the handler returns is the result of a job with `keepResultMs`. Resolves when `signal`
+   * has aborted and the last handler has ended.
    */
   work(handler: (job: Job<Value>) => unknown, options: WorkOptions<Value> = {}): Promise<void> {
     return work<Value>(this, handler, options);
   }
 
-  /** Resolves to the number of jobs in each state and the settings; to undefined if there is no such queue. */
+  /** Resolves to the number of jobs in each state and the settings. That is undefined if there is no such queue. */
   async status(options?: QueryOptions): Promise<QueueStatus | undefined> {
     const status = await this.#call<Omit<QueueStatus, 'name'> | undefined>(Queues.info, {}, options);
     // Nodes of the first version do not answer with `maxTaken`.

@@ -1,15 +1,73 @@
-import { getU64, setU64 } from '../../../protocol/byte-writer.ts';
+import { type ByteWriter, getU64, setU64, viewOf } from '../../../protocol/byte-writer.ts';
+import { MAX_MAP_KEY_BYTES, MAX_MAP_NAME_BYTES } from '../../../protocol/machines/maps.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore, type KeyedView } from '../../bytes/keyed/keyed-store.ts';
 import type { ChunkReader } from '../../bytes/chunk-reader.ts';
-import { type EntryKey, TIME_BYTES, timeOf } from './entry-key.ts';
+import { type KeyRange, prefixRange } from '../../bytes/keyed/keyed-cursor.ts';
+import {
+  writeArrayHeader,
+  writeNil,
+  writePage,
+  writeStrBytes,
+  writeUint,
+} from '../../bytes/msgpack-in-place.ts';
+import { type CommandReader, limitOf, type Slot } from '../../bytes/command-reader.ts';
 
 /** The head of an entry: | revision u64 | time of expiry u64, 0: never |. */
 const HEAD_BYTES = 16;
 /** The head of a map: | number of keys u64 |. */
 const COUNT_BYTES = 8;
 const NOTHING = new Uint8Array(0);
+
+/** Space before a key for the time at which its entry expires. */
+export const TIME_BYTES = 8;
+export const ZERO_IN_NAME = 'The name of a map must not have a zero character.';
+
+/**
+ * The key of an entry in the store, which contains the entries of all maps: the name of the map, a zero byte, and the
+ * key in the map. So the entries of a map are adjacent, and the maps are sorted by name. One instance is reused for all
+ * commands.
+ */
+export class EntryKey {
+  /** The buffer that contains the key, from `TIME_BYTES` to `end`. */
+  readonly bytes: Buffer = Buffer.alloc(TIME_BYTES + MAX_MAP_NAME_BYTES + 1 + MAX_MAP_KEY_BYTES);
+  readonly #view: DataView = viewOf(this.bytes);
+  end = 0;
+  /** Offset at which the name of the map ends. */
+  nameEnd = 0;
+
+  /**
+   * Completes a key whose name was copied to `TIME_BYTES`, and whose key follows one byte after it. If that key is
+   * empty, this one sorts before all keys of the map. Returns false if the name is not valid.
+   */
+  complete(nameEnd: number, end: number): boolean {
+    const { bytes } = this;
+    for (let i = TIME_BYTES; i < nameEnd; i++) if (bytes[i] === 0) return false;
+    bytes[nameEnd] = 0;
+    this.nameEnd = nameEnd;
+    this.end = end;
+    return true;
+  }
+
+  /** Copies the key of an entry from a cursor. */
+  set(source: Uint8Array, start: number, end: number): void {
+    this.bytes.set(source.subarray(start, end), TIME_BYTES);
+    this.end = TIME_BYTES + end - start;
+    this.nameEnd = this.bytes.indexOf(0, TIME_BYTES);
+  }
+
+  /** Writes a time before the key. Keys with times are sorted by time. */
+  setTime(timeMs: number): void {
+    this.#view.setUint32(0, Math.floor(timeMs / 4_294_967_296));
+    this.#view.setUint32(4, timeMs >>> 0);
+  }
+}
+
+/** Reads a time that `setTime` wrote. */
+function timeOf(key: Buffer): number {
+  return key.readUInt32BE(0) * 4_294_967_296 + key.readUInt32BE(4);
+}
 
 /** The entries of all maps, with their revisions and times of expiry. */
 export class MapEntries {
@@ -127,4 +185,71 @@ export class MapEntries {
     if (count === 0) names.delete(bytes, TIME_BYTES, nameEnd);
     else setU64(page, headAt, count);
   }
+}
+
+/** Maximum number of keys that one query counts, so that it takes only a few milliseconds. */
+const MAX_COUNTED = 20_000;
+
+/** Writes `[revision, more, [[key, revision, endMs or nil, value], …]]`. */
+export function listEntries(
+  maps: MapEntries,
+  prefix: EntryKey,
+  reader: CommandReader,
+  out: ByteWriter,
+  revision: number,
+): void {
+  const cursor = maps.entries.cursor(rangeOf(prefix, reader.slot('after')));
+  const { isGiven, number } = reader.slot('withValues');
+  const withValues = !isGiven || number === 1;
+  const { entry, key } = cursor;
+  const keyStart = prefix.nameEnd + 1 - TIME_BYTES;
+  writeArrayHeader(out, 3);
+  writeUint(out, revision);
+  writePage(
+    out,
+    limitOf(reader),
+    () => cursor.next(),
+    () => {
+      const { page, headAt } = entry;
+      writeArrayHeader(out, withValues ? 4 : 3);
+      writeStrBytes(out, key.buffer, keyStart, key.position);
+      writeUint(out, getU64(page, headAt));
+      writeEnd(out, getU64(page, headAt + 8));
+      if (withValues) entry.copyValue(out);
+    },
+  );
+}
+
+/**
+ * Writes `[keys, after]`: the number of keys up to `after`, where the next query continues; nil: all keys have been
+ * counted.
+ */
+export function countKeys(maps: MapEntries, key: EntryKey, after: Slot, out: ByteWriter): void {
+  writeArrayHeader(out, 2);
+  if (key.end === key.nameEnd + 1 && !after.isGiven) {
+    writeUint(out, maps.keysOf(key));
+    writeNil(out);
+    return;
+  }
+  const cursor = maps.entries.cursor(rangeOf(key, after));
+  let counted = 0;
+  while (counted < MAX_COUNTED && cursor.next()) counted++;
+  writeUint(out, counted);
+  if (counted < MAX_COUNTED) writeNil(out);
+  else writeStrBytes(out, cursor.key.buffer, key.nameEnd + 1 - TIME_BYTES, cursor.key.position);
+}
+
+/** Writes an entry's time of expiry; nil if it has none. */
+export function writeEnd(out: ByteWriter, endMs: number): void {
+  if (endMs === 0) writeNil(out);
+  else writeUint(out, endMs);
+}
+
+/** Returns the range of keys that begin with `prefix` and follow the key `after`. */
+export function rangeOf({ bytes, nameEnd, end }: EntryKey, after: Slot): KeyRange {
+  const map = bytes.subarray(TIME_BYTES, nameEnd + 1);
+  return prefixRange(
+    Buffer.from(bytes.subarray(TIME_BYTES, end)),
+    after.isGiven ? Buffer.concat([map, after.text]) : null,
+  );
 }

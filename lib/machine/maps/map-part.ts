@@ -27,9 +27,16 @@ import type { LockHolders } from '../locks/lock-part.ts';
 import { RELEASE_2 } from '../features.ts';
 import { listNames } from '../shared/list-names.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
-import { EntryKey, TIME_BYTES, ZERO_IN_NAME } from './entry-key.ts';
-import { MapEntries } from './map-entries.ts';
-import { countKeys, listEntries, rangeOf, writeEnd } from './map-lists.ts';
+import {
+  countKeys,
+  EntryKey,
+  listEntries,
+  MapEntries,
+  rangeOf,
+  TIME_BYTES,
+  writeEnd,
+  ZERO_IN_NAME,
+} from './map-entries.ts';
 import { RecentChanges } from './recent-changes.ts';
 
 /**

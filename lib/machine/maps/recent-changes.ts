@@ -7,8 +7,7 @@ import {
   writeWideArrayHeader,
 } from '../../bytes/msgpack-in-place.ts';
 import { copyWords, LastView } from '../../bytes/short-copy.ts';
-import { type EntryKey, TIME_BYTES } from './entry-key.ts';
-import { writeEnd } from './map-lists.ts';
+import { type EntryKey, TIME_BYTES, writeEnd } from './map-entries.ts';
 
 /**
  * The format of a stored change:

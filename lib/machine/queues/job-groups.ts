@@ -1,9 +1,19 @@
 import { ByteWriter, viewOf } from '../../../protocol/byte-writer.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import type { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
-import type { DueTimes } from './due-times.ts';
-import { get48, JOB_AT, JobKey, KEY_END, QUEUE_RATE, REVIEW, set48, UNGROUPED } from './job-key.ts';
-import { NameKey, type Text } from './name-key.ts';
+import {
+  type DueTimes,
+  get48,
+  JOB_AT,
+  JobKey,
+  KEY_END,
+  NameKey,
+  QUEUE_RATE,
+  REVIEW,
+  set48,
+  type Text,
+  UNGROUPED,
+} from './job-key.ts';
 import { type QueueHead, State } from './queue-head.ts';
 
 /** The numbers in the second head of a queue. Settings that are 0 do not apply. */

@@ -4,11 +4,9 @@ import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore, type KeyedView } from '../../bytes/keyed/keyed-store.ts';
 import type { ChunkReader } from '../../bytes/chunk-reader.ts';
-import { DueTimes } from './due-times.ts';
+import { DueTimes, get48, JOB_AT, JobKey, KEY_END, NameKey, type Text } from './job-key.ts';
 import { EXTRAS_HEAD_BYTES, JobExtras } from './job-extras.ts';
 import { JobGroups, Rule } from './job-groups.ts';
-import { get48, JOB_AT, JobKey, KEY_END } from './job-key.ts';
-import { NameKey, type Text } from './name-key.ts';
 import { QUEUE_HEAD_BYTES, QueueHead, State, STATES } from './queue-head.ts';
 
 /**

@@ -1,4 +1,4 @@
-import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, getU64 } from '../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../protocol/constants.ts';
 import { DEFAULT_KEEP_RESULT_MS, MOVED_AT_ONCE, QueueOp } from '../../../protocol/machines/queues.ts';
 import {
@@ -9,16 +9,15 @@ import {
   writeText,
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
+import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { refuseWith } from '../shared/refusals.ts';
 import type { ChangeMeta, TickMeta } from '../state-machine.ts';
-import { removeDropped } from './dropped-jobs.ts';
 import { Group, Rule } from './job-groups.ts';
 import { JOB_AT, QUEUE_RATE, REVIEW, UNGROUPED } from './job-key.ts';
 import { JobMoves } from './job-moves.ts';
 import type { JobStore } from './job-store.ts';
 import type { QueueCommand } from './queue-command.ts';
-import { DEFAULTS, State } from './queue-head.ts';
-import { readSettings, RULE_SETTINGS } from './queue-settings.ts';
+import { DEFAULTS, readSettings, RULE_SETTINGS, State, STATES } from './queue-head.ts';
 import { MAX_SCHEDULES, readRule, Schedules } from './schedules.ts';
 
 /** Limit for the size of all jobs and queues. It affects results, so it must never change. */
@@ -416,4 +415,35 @@ export class QueueChanges {
 function refuse(out: ByteWriter, status: Status, message: string): number {
   writeText(out, message);
   return status;
+}
+
+const FIRST = new Uint8Array(0);
+
+/** Removes up to `most` jobs, results, schedules, keys and groups that belong to the first of the dropped queues. */
+function removeDropped(jobs: JobStore, most: number): void {
+  const { dropped, key, schedules } = jobs;
+  if (!dropped.seek(FIRST)) return;
+  const queue = dropped.entry.page.getUint32(dropped.entry.keyAt);
+  key.queue = queue;
+  const found = new ByteWriter(512);
+  /** Empties a map. `timeAt`: where the heads contain a time that is due. */
+  const empty = (map: KeyedMap, timeAt?: number): void => {
+    for (; most > 0 && map.seek(key.bytes, JOB_AT, JOB_AT + 4); most--) {
+      const { page, keyAt, headAt } = map.entry;
+      if (page.getUint32(keyAt) !== queue) return;
+      found.clear();
+      map.entry.copyKey(found);
+      if (timeAt !== undefined) {
+        key.take(page, keyAt);
+        jobs.forgetTime(getU64(page, headAt + timeAt));
+      }
+      map.delete(found.buffer, 0, found.position);
+    }
+  };
+  for (const state of STATES)
+    empty(jobs.mapOf(state), state === State.delayed || state === State.taken ? 2 : undefined);
+  empty(schedules, 0);
+  empty(jobs.results, 2);
+  for (const map of [jobs.keys, jobs.ranked, jobs.extras.map, ...jobs.groups.maps]) empty(map);
+  if (most > 0) dropped.delete(key.bytes, JOB_AT, JOB_AT + 4);
 }

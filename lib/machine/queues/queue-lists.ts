@@ -12,13 +12,11 @@ import {
 } from '../../bytes/msgpack-in-place.ts';
 import type { Slot } from '../../bytes/command-reader.ts';
 import { Group, Rule } from './job-groups.ts';
-import { get48, JOB_AT, KEY_END, QUEUE_RATE, UNGROUPED } from './job-key.ts';
+import { get48, JOB_AT, KEY_END, QUEUE_RATE, type Text, UNGROUPED } from './job-key.ts';
 import type { JobStore } from './job-store.ts';
-import type { Text } from './name-key.ts';
 import type { PushTimes } from './push-times.ts';
 import type { QueueCommand } from './queue-command.ts';
-import { QueueHead, type QueueNumbers, State, STATES } from './queue-head.ts';
-import { RULE_SETTINGS } from './queue-settings.ts';
+import { QueueHead, type QueueNumbers, RULE_SETTINGS, State, STATES } from './queue-head.ts';
 
 const DEFAULT_PAGE_LENGTH = 100;
 const NOTHING = new Uint8Array(0);

@@ -1,17 +1,17 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { JOB_STATES, QUEUE_OPS, QueueOp } from '../../../protocol/machines/queues.ts';
-import type { MachinePart } from '../combined/combine.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { arrayLength, headerBytes, readUint, writeText } from '../../bytes/msgpack-in-place.ts';
+import type { MachinePart } from '../combined/combine.ts';
 import { RELEASE_2 } from '../features.ts';
 import { refuseWith } from '../shared/refusals.ts';
 import type { Calendar, ChangeMeta, SnapshotView, Stock, TickMeta } from '../state-machine.ts';
-import { CronCalendar } from './cron-calendar.ts';
+import { CronCalendar, listSchedules } from './schedules.ts';
 import { JobStore } from './job-store.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueCommand } from './queue-command.ts';
-import { State } from './queue-head.ts';
+import { featureOfSettings, MAX_TAKEN, State } from './queue-head.ts';
 import {
   listFailed,
   listGroups,
@@ -22,8 +22,6 @@ import {
   writeInfo,
   writeJob,
 } from './queue-lists.ts';
-import { featureOfSettings, MAX_TAKEN } from './queue-settings.ts';
-import { listSchedules } from './schedules.ts';
 
 /**
  * A snapshot:

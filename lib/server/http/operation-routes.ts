@@ -1,7 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Datum, Operation, Operations, Result } from '../../../protocol/machines/operation.ts';
 import type { Client } from '../../client/index.ts';
-import { writeJson } from '../json/json-thread.ts';
 import {
   malformed,
   type OperationRequest,
@@ -17,13 +16,14 @@ import {
   shownOf,
   textLines,
 } from '../../operations/show-result.ts';
+import { CALLER_LEFT, runWhileConnected } from '../../operations/while-connected.ts';
+import { writeJson } from '../json/json-thread.ts';
 import { type Form, JSON_TYPE, TEXT } from './content-types.ts';
 import { giveWay } from './give-way.ts';
 import { emptyReply, errorReply, type Reply, valueReply } from './http-reply.ts';
 import type { Request } from './http-request.ts';
 import { METHODS, type Route } from './http-routes.ts';
 import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
-import { whileConnected } from './while-connected.ts';
 
 /* The HTTP routes of a table of operations. */
 
@@ -174,9 +174,12 @@ export async function answer(
 async function waitFor(client: Client, request: Request, asked: OperationRequest): Promise<Result | null> {
   const waitMs = Math.min(asked.fields['waitMs'] as number, request.maxWaitMs);
   const waiting = { ...asked, fields: { ...asked.fields, waitMs } };
-  const result = await whileConnected(request, (signal) =>
-    runOperation(client, waiting, { ...request.call, signal }),
-  );
+  const { incoming, call, closing, loss } = request;
+  const waiter = { socket: incoming.socket, endings: loss === null ? [closing] : [closing, loss] };
+  const result = await runWhileConnected(client, waiting, call, waiter).catch((error: unknown) => {
+    if (error !== CALLER_LEFT) throw error;
+    return null;
+  });
   if (result === null && asked.operation.empty === undefined) throw conflictOf(asked);
   return result;
 }

@@ -4,24 +4,18 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { fieldsOf } from '../../../protocol/machines/fields.ts';
 import { Merged } from '../../../protocol/machines/merged.ts';
 import type { Datum, Operation, Result } from '../../../protocol/machines/operation.ts';
-import { Stacks } from '../../../protocol/machines/stacks.ts';
 import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-write.ts';
 import { decodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Client } from '../../client/index.ts';
 import { machineError } from '../../machine/shared/answer-value.ts';
 import type { NamedCall } from '../../machine/state-machine.ts';
 import { nearName } from '../../util/text.ts';
-import { arrayItems, arrayOf, scalarOf } from '../../operations/encoded-value.ts';
-import {
-  malformed,
-  type OperationRequest,
-  parseJson,
-  parseKey,
-  requestOf,
-} from '../../operations/operation-request.ts';
+import { arrayItems, scalarOf } from '../../operations/encoded-value.ts';
+import { malformed, type OperationRequest, parseJson, parseKey } from '../../operations/operation-request.ts';
 import { type Call, eachPage, itemsOf, runOperation } from '../../operations/run-operation.ts';
-import { bareValues, shownOf } from '../../operations/show-result.ts';
+import { shownOf } from '../../operations/show-result.ts';
 import { COMMANDS, findCommand, parseWords, type Syntax, usageOf } from '../../operations/words.ts';
+import { runWhileConnected, type Waiter } from '../../operations/while-connected.ts';
 import { Line, NO_LIST, OK, type Reply, writeReply } from './reply.ts';
 
 /** A command that has been understood. It holds nothing of the bytes that it came in. */
@@ -35,9 +29,9 @@ export interface Command {
   readonly way: 'write' | 'read' | 'merged' | 'alone';
   /** Whether its reply may have megabytes. */
   readonly mayBeLarge?: boolean;
-  /** Whether it waits until there is something to take. It gets a signal that ends the wait. */
+  /** Whether it waits until there is something to take. Its call has a `waiter` then. */
   readonly waits?: boolean;
-  run(client: Client, call: Call): Promise<Reply>;
+  run(client: Client, call: Call & { readonly waiter?: Waiter | undefined }): Promise<Reply>;
 }
 
 /**
@@ -79,11 +73,10 @@ function operationCommand(request: OperationRequest): Command {
     run: async (client, call) => {
       try {
         if (pagedBy !== undefined) return await wholeList(client, request, call);
-        const result = await runOperation(client, request, call);
-        if (result === null) return null;
-        if (waits && operation.removes === 'value' && call.signal?.aborted === true)
-          await giveBack(client, request, result, call);
-        return replyOf(request, result);
+        const result = await (call.waiter === undefined
+          ? runOperation(client, request, call)
+          : runWhileConnected(client, request, call, call.waiter));
+        return result === null ? null : replyOf(request, result);
       } catch (error) {
         if (!CordwoodError.is(error) || error.code !== 'NOT_FOUND') throw error;
         // As with Redis, a missing value is nil, and deleting what is not there deletes 0.
@@ -102,23 +95,6 @@ function isOneRequest({ run, op, sends, takes }: Operation): boolean {
     op !== undefined &&
     !takes.some((field) => field.name === 'waitMs' && sends.includes(field))
   );
-}
-
-/**
- * The client left while the command that takes its value was on its way. The value exists nowhere else, so it goes back.
- * With a key it does not, because the client gets it by repeating its command.
- */
-async function giveBack(
-  client: Client,
-  request: OperationRequest,
-  result: Result,
-  call: Call,
-): Promise<void> {
-  if (request.idempotencyKey !== undefined) return;
-  const values = arrayOf(bareValues(request, result)!.toReversed());
-  const push = requestOf(Stacks.pushMany, { name: request.fields['name'], values });
-  await runOperation(client, push, { ...call, signal: undefined });
-  throw new CordwoodError('ABORTED', 'the wait was ended');
 }
 
 /** What the `cordwood` command would print: one value, a list, or a record. */

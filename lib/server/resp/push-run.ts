@@ -5,7 +5,7 @@ import { writeBinary, writeTextHeader } from '../../../protocol/msgpack/msgpack-
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/index.ts';
 import { decodeAnswerValue } from '../../machine/shared/answer-value.ts';
-import type { CommandReader } from './command-reader.ts';
+import type { RespParser } from './resp-parser.ts';
 import { failureLine, type Reply } from './reply.ts';
 
 /** A command that is too large for the node would fail all others of its run. */
@@ -18,37 +18,37 @@ const ARRAY_OF_THREE = 0x93;
  * go from the connection's input straight into its frames. Each still is a command of its own, with its own reply.
  */
 export class PushRun {
-  readonly #reader: CommandReader;
-  /** For each push: where its name begins and ends in the reader's buffer, and the same for its value. */
+  readonly #parser: RespParser;
+  /** For each push: where its name begins and ends in the parser's buffer, and the same for its value. */
   readonly #bounds: number[] = [];
   /** For each push, its place in `#bounds`. */
   #places: number[] = [];
 
-  constructor(reader: CommandReader) {
-    this.#reader = reader;
+  constructor(parser: RespParser) {
+    this.#parser = parser;
   }
 
   get length(): number {
     return this.#places.length;
   }
 
-  /** Adds the reader's command if it is `push` or `LPUSH` with a name in ASCII and one small value. */
+  /** Adds the parser's command if it is `push` or `LPUSH` with a name in ASCII and one small value. */
   add(): boolean {
-    const reader = this.#reader;
-    if (reader.count !== 3 || reader.isTyped) return false;
-    const { buffer } = reader;
-    const name = reader.startOf(1);
-    const nameEnd = reader.endOf(1);
-    if (!isPush(buffer, reader.startOf(0), reader.endOf(0)) || !isAscii(buffer, name, nameEnd)) return false;
+    const parser = this.#parser;
+    if (parser.count !== 3 || parser.isTyped) return false;
+    const { buffer } = parser;
+    const name = parser.startOf(1);
+    const nameEnd = parser.endOf(1);
+    if (!isPush(buffer, parser.startOf(0), parser.endOf(0)) || !isAscii(buffer, name, nameEnd)) return false;
     // A name that begins with a dash may be an option.
     if (nameEnd === name || nameEnd - name > MAX_STACK_NAME_BYTES || buffer[name] === 0x2d) return false;
-    if (reader.endOf(2) - reader.startOf(2) > MAX_VALUE_BYTES) return false;
+    if (parser.endOf(2) - parser.startOf(2) > MAX_VALUE_BYTES) return false;
     const place = 4 * this.#places.length;
     this.#places.push(place);
     this.#bounds[place] = name;
     this.#bounds[place + 1] = nameEnd;
-    this.#bounds[place + 2] = reader.startOf(2);
-    this.#bounds[place + 3] = reader.endOf(2);
+    this.#bounds[place + 2] = parser.startOf(2);
+    this.#bounds[place + 3] = parser.endOf(2);
     return true;
   }
 
@@ -57,7 +57,7 @@ export class PushRun {
     this.#places = [];
   }
 
-  /** Sends the pushes, which must be before the reader gets more bytes. Resolves to their replies. */
+  /** Sends the pushes, which must be before the parser gets more bytes. Resolves to their replies. */
   send(client: Client, timeoutMs: number): Promise<readonly Reply[]> {
     const places = this.#places;
     this.clear();
@@ -74,7 +74,7 @@ export class PushRun {
   }
 
   readonly #writePush = (out: ByteWriter, place: number): void => {
-    const { buffer } = this.#reader;
+    const { buffer } = this.#parser;
     const bounds = this.#bounds;
     const value = bounds[place + 2]!;
     const valueEnd = bounds[place + 3]!;

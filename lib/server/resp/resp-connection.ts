@@ -9,13 +9,12 @@ import {
   frameFlags,
 } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/index.ts';
 import type { NamedCall } from '../../machine/state-machine.ts';
 import { type Pass, refusalOf } from '../access/pass.ts';
 import { Connection, type Door } from '../connections/connection.ts';
 import { Hold } from '../connections/flow.ts';
-import { CommandReader } from './command-reader.ts';
+import { RespParser } from './resp-parser.ts';
 import { type Commanded, ConnectionCommands } from './connection-commands.ts';
 import { type Command, dataCommand } from './data-commands.ts';
 import { PushRun } from './push-run.ts';
@@ -27,11 +26,6 @@ const MAX_COMMANDS = 1_024;
 const MAX_LARGE_COMMANDS = 32;
 /** With this many bytes of commands that have to wait for earlier ones, the connection is not read. */
 const MAX_WAITING_BYTES = 64 << 10;
-
-const CLIENT_LEFT: ErrorBody = {
-  code: 'ABORTED',
-  message: 'the wait has ended because the client has closed its side of the connection',
-};
 
 /** The replies to one command, or to a run of pushes; null until they are there. */
 interface Due {
@@ -50,7 +44,7 @@ export class RespConnection extends Connection implements Commanded {
   readonly protocol = 'resp';
   readonly calls: readonly NamedCall[];
   readonly #client: Client;
-  readonly #reader: CommandReader;
+  readonly #parser: RespParser;
   readonly #pushes: PushRun;
   readonly #own = new ConnectionCommands(this);
   /** Whether pushes may take the fast path, which records nothing and knows no other meaning of `push`. */
@@ -61,7 +55,7 @@ export class RespConnection extends Connection implements Commanded {
   #next: Command | null = null;
   #underWay = 0;
   #way: Command['way'] = 'alone';
-  /** Whether the reader may hold whole commands. */
+  /** Whether the parser may hold whole commands. */
   #hasInput = false;
   #isScheduled = false;
   /** Ends the wait of the command that is under way. */
@@ -74,25 +68,22 @@ export class RespConnection extends Connection implements Commanded {
     super(door, socket, pass);
     this.calls = door.node.calls ?? [];
     this.#client = client;
-    this.#reader = new CommandReader(door.node.maxFrameBytes);
-    this.#pushes = new PushRun(this.#reader);
+    this.#parser = new RespParser(door.node.maxFrameBytes);
+    this.#pushes = new PushRun(this.#parser);
     const isRenamed = this.calls.some(({ part, name }) => /^l?push$/i.test(part?.name ?? name));
     this.#mayRunPushes = pass?.audit?.writes !== true && client.whyNoStacks() === null && !isRenamed;
-    // A client that has finished sending looks like one that has died, and a value taken for that one would be lost.
-    socket.on('end', () => this.#endWaits(CLIENT_LEFT));
-    socket.on('close', () => this.#endWaits(CLIENT_LEFT));
     socket.on('drain', () => this.#schedule(setImmediate));
   }
 
   read(chunk: Buffer): number {
-    this.#reader.add(chunk);
+    this.#parser.add(chunk);
     this.#hasInput = true;
     this.#proceed();
     return chunk.length;
   }
 
   override get pendingBytes(): number {
-    return this.#reader.pendingBytes;
+    return this.#parser.pendingBytes;
   }
 
   protected override get isBusy(): boolean {
@@ -100,7 +91,10 @@ export class RespConnection extends Connection implements Commanded {
   }
 
   override end(reason?: ErrorBody): void {
-    if (reason !== undefined) this.#endWaits(reason);
+    if (reason !== undefined) {
+      this.#noWaits ??= reason;
+      this.#wait?.abort(reason);
+    }
     super.end(reason);
   }
 
@@ -122,7 +116,7 @@ export class RespConnection extends Connection implements Commanded {
   }
 
   quit(): void {
-    this.#reader.clear();
+    this.#parser.clear();
     this.end();
   }
 
@@ -139,11 +133,6 @@ export class RespConnection extends Connection implements Commanded {
   protected sendError(error: ErrorBody): void {
     writeReply(this.#replies, errorLine(error), this.#own.version);
     this.flow.send(this.#replies);
-  }
-
-  #endWaits(reason: ErrorBody): void {
-    this.#noWaits ??= reason;
-    this.#wait?.abort(reason);
   }
 
   #schedule(when: (callback: () => void) => unknown): void {
@@ -166,7 +155,7 @@ export class RespConnection extends Connection implements Commanded {
     const { flow } = this;
     this.#startCommands();
     this.#sendPushes();
-    this.#reader.trim();
+    this.#parser.trim();
     this.#sendReplies();
     const isStopped = this.#next !== null || this.#hasInput;
     // A paused socket would not tell that the client has left, so it is read for as long as a command waits.
@@ -210,12 +199,12 @@ export class RespConnection extends Connection implements Commanded {
 
   #findCommand(): boolean {
     try {
-      this.#hasInput &&= this.#reader.next();
+      this.#hasInput &&= this.#parser.next();
     } catch (error) {
       // The commands before the mistake are still answered, and in their order.
       this.#sendPushes();
       this.#hasInput = false;
-      this.#reader.clear();
+      this.#parser.clear();
       this.flow.hold(Hold.ending);
       this.#answer(failureLine(error));
     }
@@ -227,9 +216,9 @@ export class RespConnection extends Connection implements Commanded {
     return underWay === 0 || (way === this.#way && way !== 'alone' && underWay < max);
   }
 
-  /** Answers the reader's command, or makes it the next one. */
+  /** Answers the parser's command, or makes it the next one. */
   #understand(): void {
-    const words = this.#reader.words();
+    const words = this.#parser.words();
     const name = words[0]!.toString('utf8', 0, 64).toLowerCase();
     try {
       const found = this.#own.answer(name, words) ?? dataCommand(name, words, this.calls);
@@ -271,19 +260,17 @@ export class RespConnection extends Connection implements Commanded {
       return;
     }
     this.#wait = waits === true ? new AbortController() : null;
-    const signal = this.#wait?.signal;
+    const ending = this.#wait?.signal;
     const call = {
       timeoutMs: this.door.limits.commandTimeoutMs,
-      signal,
+      waiter: ending && { socket: this.socket, endings: [ending] },
       onCommand: this.intake.recordCommand,
     };
-    const onError = (error: unknown): Reply[] => {
-      const isAborted =
-        CordwoodError.is(error) && error.code === 'ABORTED' && error.outcome === 'not_applied';
-      return [
-        isAborted && signal?.aborted === true ? errorLine(signal.reason as ErrorBody) : failureLine(error),
-      ];
-    };
+    const onError = (error: unknown): Reply[] => [
+      ending?.aborted === true && error === ending.reason
+        ? errorLine(error as ErrorBody)
+        : failureLine(error),
+    ];
     const due = this.#expect(way, 1);
     void command
       .run(this.#client, call)

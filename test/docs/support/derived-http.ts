@@ -108,6 +108,7 @@ function objectOf(fields: readonly (Field | string)[]): Json {
 }
 
 const ref = (kind: string, name: string): Json => ({ $ref: `#/components/${kind}/${name}` });
+const LINK = { Link: { description: 'The next page, if there is one', schema: { type: 'string' } } };
 const AS_TEXT = { schema: { type: 'string' } };
 const PAGE_PARAMETERS = ['prefix', 'after', 'limit'];
 
@@ -119,7 +120,7 @@ function parametersOf(served: readonly Served[], isInAddress: boolean): Json[] {
   const fields = new Map(served.flatMap(requestFields).map((field) => [jsonName(field), field]));
   const own = [...(isInAddress ? fields : [])].flatMap(([name, field]): Json[] => {
     if (name === 'value') return [];
-    if (PAGE_PARAMETERS.includes(name) && (name === 'limit' || (field.type === 'text' && field.min === 0)))
+    if (PAGE_PARAMETERS.includes(name) && (name !== 'prefix' || field.min === 0))
       return [ref('parameters', name)];
     const schema = field.type === 'lock' ? { type: 'string' } : schemaOf(field, true);
     return [{ name, in: 'query', description: field.help, schema }];
@@ -173,6 +174,7 @@ function responsesOf(served: readonly Served[]): Json {
   const forms = unique(all.map((operation) => objectOf(replyFields(operation))));
   const done = {
     description: 'Done',
+    headers: some(({ pagedBy }) => pagedBy !== undefined) ? LINK : undefined,
     content: {
       'application/json': { schema: forms.length === 1 ? forms[0] : { anyOf: forms } },
       'text/plain': AS_TEXT,
@@ -308,18 +310,25 @@ export interface Description {
 
 /** Returns an OpenAPI description, as JSON text, in which all that follows from the tables is written again. */
 export function withDerived(before: Description): string {
-  // Generated clients name their types after these.
-  const named: Json = {
-    Value: objectOf(replyFields(Stacks.top)),
-    Size: objectOf(replyFields(Stacks.push)),
-    Created: objectOf(replyFields(Stacks.create)),
-    Revision: objectOf(replyFields(Maps.put)),
-    Queue: objectOf(replyFields(Queues.info)),
-    Schedule: schemaOf((Queues.schedules.yields as Field).of!),
+  const replyOf = (operation: Operation): Json => objectOf(replyFields(operation));
+  const itemOf = ({ answers, yields = answers, lists }: Operation): Json =>
+    schemaOf(fieldsOf(yields).find(({ name }) => name === lists)!.of!);
+  // Generated clients name their types after these. Each has the fields of its first form, and needs those of its last.
+  const forms: Readonly<Record<string, Json[]>> = {
+    Value: [replyOf(Stacks.top)],
+    Size: [replyOf(Stacks.push)],
+    Created: [replyOf(Stacks.create)],
+    Revision: [replyOf(Maps.put)],
+    Queue: [replyOf(Queues.info), itemOf(Queues.queues)],
+    Schedule: [itemOf(Queues.schedules), replyOf(Queues.schedule)],
   };
+  const named: Json = {};
   let paths = JSON.stringify(withDerivedPaths(before.paths));
-  for (const [name, schema] of Object.entries(named))
-    paths = paths.replaceAll(JSON.stringify(schema), JSON.stringify(ref('schemas', name)));
+  for (const [name, all] of Object.entries(forms)) {
+    named[name] = { ...all[0], required: all.at(-1)!['required'] };
+    for (const form of all)
+      paths = paths.replaceAll(JSON.stringify(form), JSON.stringify(ref('schemas', name)));
+  }
   const components = { ...before.components, schemas: { ...before.components.schemas, ...named } };
   return JSON.stringify({ ...before, paths: JSON.parse(paths) as Json, components });
 }

@@ -1,10 +1,12 @@
 // docs/openapi.json describes the routes that a node has, their rights, and what they answer.
-import t from 'tap';
+import t, { type Test } from 'tap';
 import { VERSION } from '../../../lib/version.ts';
+import { Client } from '../../../lib/client/index.ts';
 import { readDocument } from '../../docs/support/fences.ts';
+import { httpSamples, OFFERED } from '../../operations/support/samples.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
 import { AuthFile } from '../access/support/auth-file.ts';
-import { ask, errorOf } from '../support/http.ts';
+import { ask, errorOf, type HttpAnswer } from '../support/http.ts';
 
 interface Schema {
   readonly $ref?: string;
@@ -96,9 +98,39 @@ t.test('openapi.json has exactly the routes of a node, with their rights', async
   }
 });
 
-t.test('answers match openapi.json', async (t) => {
+/** Checks that openapi.json describes an answer: its status, its type and its JSON. */
+function checkAnswer(t: Test, route: string, { status, headers, text }: HttpAnswer): void {
+  const what = `${route}: ${status}`;
+  const described = operations.get(route)?.responses[status];
+  if (!t.ok(described, `${what} is described`)) return;
+  const { content = {} } = resolved(described!);
+  const type = String(headers['content-type'] ?? '').split(';')[0]!;
+  t.equal(type in content, status !== 204, `${what} ${type}`);
+  if (type === 'application/json') t.equal(misfit(content[type]!.schema, JSON.parse(text)), null, what);
+}
+
+t.test('the answers of all operations match openapi.json', async (t) => {
+  const { node, port } = await serveOneNode(t);
+  const tried = new Set<string>();
+  for await (const { operation, route, send } of httpSamples(Client.local(node), port, OFFERED)) {
+    const answer = await send();
+    checkAnswer(t, route, answer);
+    tried.add(route);
+    // A second request finds what the first has left: nothing to delete, or a name that is taken.
+    if (operation.right === 'write') checkAnswer(t, route, await send());
+  }
+  t.same(
+    [...operations.keys()].filter(
+      (route) => /\/(stacks|maps|locks|counters|queues|merged)/.test(route) && !tried.has(route),
+    ),
+    [],
+    'each was tried',
+  );
+});
+
+t.test('so do those of other routes, and of requests that no table has a sample for', async (t) => {
   const { server } = await serveOneNode(t);
-  const requests: readonly [route: string, status: number, body?: string | undefined, query?: string][] = [
+  const requests: readonly [route: string, status: number, body?: string][] = [
     ['GET /', 200],
     ['GET /healthz', 200],
     ['GET /readyz', 200],
@@ -118,92 +150,28 @@ t.test('answers match openapi.json', async (t) => {
     ['POST /sTop', 200, 'name'],
     ['POST /sSize', 200, 'name'],
     ['POST /sSize', 404, 'none'],
-    ['PUT /v1/stacks/{name}', 200],
     ['POST /v1/stacks/{name}/push', 200, '{"values":[1,{"a":null}]}'],
-    ['GET /v1/stacks', 200],
-    ['GET /v1/stacks/{name}', 200],
-    ['GET /v1/stacks/{name}/top', 200],
-    ['POST /v1/stacks/{name}/pop', 200],
-    ['POST /v1/stacks/{name}/pop', 200, '{"count":2}'],
     ['POST /v1/stacks/{name}/pop', 400, '{"many":2}'],
-    ['DELETE /v1/stacks/{name}', 200],
-    ['PUT /v1/maps/{name}/{key}', 200, '{"value":[1]}', '?ttlMs=3600000'],
-    ['GET /v1/maps/{name}/{key}', 200],
-    ['GET /v1/maps', 200],
-    ['GET /v1/maps/{name}', 200],
-    ['GET /v1/maps/{name}', 200, undefined, '?count'],
+    ['POST /v1/maps', 200, '{"changes":[{"map":"name","key":"key","value":1}]}'],
     ['POST /v1/maps', 412, '{"conditions":[{"map":"name","key":"key","revision":0}]}'],
-    ['POST /v1/maps', 200, '{"changes":[{"map":"name","key":"b","value":1}]}'],
-    ['DELETE /v1/maps/{name}/{key}', 200],
-    ['DELETE /v1/maps/{name}/{key}', 404],
-    ['POST /v1/locks/{name}', 200, '{"owner":"owner","value":{"port":1}}'],
-    ['POST /v1/locks/{name}', 409],
     ['POST /v1/locks/{name}', 400, '{"ttl":5}'],
-    ['GET /v1/locks', 200],
-    ['GET /v1/locks/{name}', 200],
-    ['GET /v1/locks/{name}/waiting', 200],
-    ['PUT /v1/locks/{name}/{owner}', 200, '{"ttlMs":60000}'],
-    ['DELETE /v1/locks/{name}/{owner}', 200],
-    ['DELETE /v1/locks/{name}/{owner}', 404],
-    ['POST /v1/counters/{name}', 200],
-    ['POST /v1/counters/{name}', 200, '{"add":-5}'],
     ['POST /v1/counters/{name}', 400, '{"add":"5"}'],
-    ['GET /v1/counters/{name}', 200],
-    ['GET /v1/counters', 200],
-    ['DELETE /v1/counters/{name}', 200],
-    ['DELETE /v1/counters/{name}', 404],
-    ['POST /v1/merged/counters/{name}', 200],
-    ['GET /v1/merged/counters/{name}', 200],
-    ['GET /v1/merged/counters', 200],
-    ['DELETE /v1/merged/counters/{name}', 200],
-    ['PUT /v1/merged/sets/{name}/{member}', 200],
-    ['GET /v1/merged/sets/{name}/{member}', 200],
-    ['GET /v1/merged/sets/{name}', 200],
-    ['GET /v1/merged/sets', 200],
-    ['DELETE /v1/merged/sets/{name}/{member}', 200],
-    ['DELETE /v1/merged/sets/{name}/{member}', 404],
-    ['DELETE /v1/merged/sets/{name}', 200],
-    ['PUT /v1/merged/maps/{name}/{key}', 200, '{"value":[1]}'],
-    ['GET /v1/merged/maps/{name}/{key}', 200],
-    ['GET /v1/merged/maps/{name}', 200],
-    ['GET /v1/merged/maps', 200],
-    ['DELETE /v1/merged/maps/{name}/{key}', 200],
     ['GET /v1/merged/maps/{name}/{key}', 404],
-    ['DELETE /v1/merged/maps/{name}', 200],
     ['GET /v1/queues/{name}', 404],
-    ['PUT /v1/queues/{name}', 200, '{"maxTries":1,"maxJobs":2}'],
-    ['POST /v1/queues/{name}/take', 204, '{"leaseMs":5000}'],
-    ['POST /v1/queues/{name}/push', 200, '{"value":{"a":1},"key":"k"}'],
+    ['PUT /v1/queues/{name}', 200, '{"maxJobs":1}'],
+    ['POST /v1/queues/{name}/take', 204],
     ['POST /v1/queues/{name}/push', 200, '{"values":[1]}'],
     ['POST /v1/queues/{name}/push', 409, '{"values":[1]}'],
-    ['POST /v1/queues/{name}/take', 200],
-    ['GET /v1/queues', 200],
-    ['GET /v1/queues/{name}', 200],
-    ['GET /v1/queues/{name}/failed', 200],
-    ['POST /v1/queues/{name}/failed/retry', 200],
-    ['DELETE /v1/queues/{name}/failed', 200],
     ['PUT /v1/queues/{name}/schedules/{schedule}', 200, '{"value":1,"cron":"@daily"}'],
     ['GET /v1/queues/{name}/schedules', 200],
     ['DELETE /v1/queues/{name}/schedules/{schedule}', 200],
-    ['DELETE /v1/queues/{name}', 200],
-    ['DELETE /v1/queues/{name}', 404],
   ];
-  for (const [route, status, body, query = ''] of requests) {
+  for (const [route, status, body] of requests) {
     const [method = '', path = ''] = route.split(' ');
     const headers = { accept: 'application/json', 'content-type': 'application/json' };
     const sent = body === undefined ? {} : { body };
-    const answer = await ask(server.port, path.replace(/[{}]/g, '') + query, { method, headers, ...sent });
-    const what = `${route}: ${status}`;
-    t.equal(answer.status, status, `${what} ${answer.text}`);
-    const described = operations.get(route)?.responses[status];
-    if (!described) {
-      t.fail(`${what} is not described`);
-      continue;
-    }
-    const { content = {} } = resolved(described);
-    const type = String(answer.headers['content-type'] ?? '').split(';')[0]!;
-    t.equal(type in content, status !== 204, `${what} ${type}`);
-    if (type === 'application/json')
-      t.equal(misfit(content[type]!.schema, JSON.parse(answer.text)), null, what);
+    const answer = await ask(server.port, path.replace(/[{}]/g, ''), { method, headers, ...sent });
+    t.equal(answer.status, status, `${route}: ${answer.text}`);
+    checkAnswer(t, route, answer);
   }
 });

@@ -1,105 +1,84 @@
 // What http.md promises of the Idempotency-Key, for every route that writes.
 import t from 'tap';
-import { readDocument } from '../../docs/support/fences.ts';
+import { Merged } from '../../../protocol/machines/merged.ts';
+import type { Operation } from '../../../protocol/machines/operation.ts';
+import { Client } from '../../../lib/client/index.ts';
+import { httpSamples, OFFERED, stateOf } from '../../operations/support/samples.ts';
 import { ask, errorOf, type HttpAnswer } from '../support/http.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
 
-const { port } = await serveOneNode(t);
+const { node, port } = await serveOneNode(t);
+const client = Client.local(node);
 
-/** Requests that change something, in an order in which each finds what it needs. */
-const requests: readonly [route: string, body?: string | undefined, path?: string][] = [
-  ['POST /sCreate', 'stack'],
-  ['POST /sPush', 'stack,1'],
-  ['POST /sPop', 'stack'],
-  ['PUT /v1/stacks/{name}'],
-  ['POST /v1/stacks/{name}/push', '{"values":[1,2,3]}'],
-  ['POST /v1/stacks/{name}/pop', '{"waitMs":5000}'],
-  ['POST /v1/stacks/{name}/pop', '{"count":2}'],
-  ['POST /v1/stacks/{name}/rename', '{"to":"renamed"}'],
-  ['DELETE /v1/stacks/{name}', undefined, '/v1/stacks/renamed'],
-  ['PUT /v1/maps/{name}/{key}', '{"value":1}'],
-  ['POST /v1/maps', '{"conditions":[{"map":"name","key":"key","revision":0}]}'],
-  ['DELETE /v1/maps/{name}/{key}'],
-  ['PUT /v1/maps/{name}/{key}', '{"value":2}'],
-  ['DELETE /v1/maps/{name}'],
-  ['POST /v1/locks/{name}', '{"owner":"owner"}'],
-  ['POST /v1/locks/{name}', '{"owner":"other"}'],
-  ['PUT /v1/locks/{name}/{owner}', '{"ttlMs":60000}'],
-  ['DELETE /v1/locks/{name}/{owner}'],
-  ['POST /v1/counters/{name}', '{"add":5}'],
-  ['DELETE /v1/counters/{name}'],
-  ['PUT /v1/queues/{name}', '{"maxTries":1}'],
-  ['POST /v1/queues/{name}/push', '{"values":[1,2,3,4]}'],
-  ['POST /v1/queues/{name}/take', '{"waitMs":5000}'],
-  [
-    'POST /v1/queues/{name}/jobs/{id}/{action}',
-    '{"token":TOKEN,"reason":"no"}',
-    '/v1/queues/name/jobs/1/fail',
-  ],
-  ['POST /v1/queues/{name}/failed/retry'],
-  ['POST /v1/queues/{name}/take'],
-  [
-    'POST /v1/queues/{name}/jobs/{id}/{action}',
-    '{"token":TOKEN,"reason":"no"}',
-    '/v1/queues/name/jobs/2/fail',
-  ],
-  ['DELETE /v1/queues/{name}/failed'],
-  ['DELETE /v1/queues/{name}/jobs/{id}', undefined, '/v1/queues/name/jobs/3'],
-  ['POST /v1/queues/{name}/push', '{"value":5,"key":"five"}'],
-  ['POST /v1/queues/{name}/cancel', '{"key":"five"}'],
-  ['PUT /v1/queues/{name}/groups/{group}', '{"maxTaken":1}'],
-  ['PUT /v1/queues/{name}/schedules/{schedule}', '{"value":1,"everyMs":60000}'],
-  ['DELETE /v1/queues/{name}/schedules/{schedule}'],
-  ['DELETE /v1/queues/{name}'],
-  ['POST /v1/merged/counters/{name}', '{"add":5}'],
-];
+type Send = (headers: Readonly<Record<string, string>>) => Promise<HttpAnswer>;
 
-t.test('a repeated request does not run again, and gets the first answer', async (t) => {
-  let token = '';
-  const answers: { what: string; send: () => Promise<HttpAnswer>; first: HttpAnswer }[] = [];
-  for (const [i, [route, body, path]] of requests.entries()) {
-    const [method = '', template = ''] = route.split(' ');
-    const type = template.startsWith('/v1') ? 'application/json' : 'text/plain';
-    const headers = {
-      'idempotency-key': `request ${i}`,
-      accept: 'application/json',
-      'content-type': type,
-    };
-    const sent = body === undefined ? {} : { body: body.replace('TOKEN', token) };
-    const send = (): Promise<HttpAnswer> =>
-      ask(port, path ?? template.replace(/[{}]/g, ''), { method, headers, ...sent });
-    const first = await send();
-    t.ok([200, 201, 409, 412].includes(first.status), `${route}: ${first.status} ${first.text}`);
-    if (route.endsWith('take')) token = String((JSON.parse(first.text) as { token: number }).token);
-    answers.push({ what: `${route} ${body ?? ''}`, send, first });
+const sent: { what: string; key: string; first: HttpAnswer; send: Send }[] = [];
+
+async function sendFirst(what: string, send: Send): Promise<HttpAnswer> {
+  const key = `request ${sent.length}`;
+  const first = await send({ 'idempotency-key': key });
+  // What is refused as malformed never reaches the cluster, so its key stays free.
+  if (first.status !== 400) sent.push({ what, key, first, send });
+  return first;
+}
+
+/** Merged sets and maps, and what is dropped there, come to the same state however often it is asked for. */
+const KEYED = OFFERED.filter(
+  (one) => one.right === 'write' && (one.table !== Merged.add.table || one === Merged.add),
+);
+
+t.test('a repeated request of any table does not run again', async (t) => {
+  const tried = new Set<Operation>();
+  for await (const { operation, route, name, send } of httpSamples(client, port, KEYED)) {
+    const { status } = await sendFirst(route, send);
+    t.ok(status < 500, `${route}: ${status}`);
+    if (status === 400) continue;
+    tried.add(operation);
+    const state = await stateOf(client, operation, name);
+    await send({ 'idempotency-key': sent.at(-1)!.key });
+    t.equal(await stateOf(client, operation, name), state, route);
   }
-  // Jobs that have failed since then are not among those that were discarded.
-  for (const { what, send, first } of answers) {
-    const { status, text } = await send();
-    t.same([status, text], [first.status, first.text], what);
-  }
-  for (const i of requests.keys()) {
-    const headers = { 'idempotency-key': `request ${i}` };
-    const [route] = requests[i]!;
-    const other = route.includes('merged') ? '/v1/merged/counters/other' : '/v1/counters/other';
-    const refused = await ask(port, other, { method: 'POST', headers });
-    t.equal(refused.status, 422, `another command with the key of ${route}`);
-    t.match(errorOf(refused), { code: 'KEY_REUSED', outcome: 'not_applied' });
-  }
+  for (const operation of KEYED) t.equal(tried.has(operation), operation.http !== undefined, operation.audit);
 });
 
-t.test('every route that writes has been tried', (t) => {
-  const { paths } = JSON.parse(readDocument('docs/openapi.json')) as {
-    readonly paths: Readonly<Record<string, Readonly<Record<string, { readonly security?: unknown }>>>>;
+t.test('plain commands, several values and failed jobs are sent with keys, too', async (t) => {
+  const request = async (route: string, body?: string): Promise<string> => {
+    const [method = '', path = ''] = route.split(' ');
+    const { status, text } = await sendFirst(route, (headers) =>
+      ask(port, path, { method, headers, ...(body === undefined ? {} : { body }) }),
+    );
+    t.ok(status === 200 || status === 201, `${route}: ${status} ${text}`);
+    return text;
   };
-  const tried = new Set(requests.map(([route]) => route));
-  for (const [path, item] of Object.entries(paths)) {
-    for (const [method, { security }] of Object.entries(item)) {
-      const route = `${method.toUpperCase()} ${path}`;
-      // Sets and maps that are merged, and what is dropped there, come to the same state however often it is asked for.
-      const isMerged = /^(PUT|DELETE) \/v1\/merged/.test(route);
-      if (JSON.stringify(security ?? []).includes('"write"') && !isMerged) t.ok(tried.has(route), route);
-    }
+  const failNext = async (): Promise<void> => {
+    const { id, token } = JSON.parse(await request('POST /v1/queues/q/take')) as {
+      id: number;
+      token: number;
+    };
+    await request(`POST /v1/queues/q/jobs/${id}/fail`, `{"token":${token}}`);
+  };
+  await request('POST /sCreate', 'stack');
+  await request('POST /sPush', 'stack,1');
+  await request('POST /sPop', 'stack');
+  await request('POST /v1/stacks/stack/push', '{"values":[1,2,3]}');
+  await request('PUT /v1/queues/q', '{"maxTries":1}');
+  await request('POST /v1/queues/q/push', '{"values":[1,2,3,4]}');
+  await failNext();
+  await request('POST /v1/queues/q/failed/retry');
+  await failNext();
+  await request('DELETE /v1/queues/q/failed');
+  // Jobs that have failed since then are not among those that were discarded.
+  await failNext();
+});
+
+t.test('each gets its first answer, and its key serves no other command', async (t) => {
+  for (const { what, key, first, send } of sent) {
+    const headers = { 'idempotency-key': key };
+    const { status, text } = await send(headers);
+    t.same([status, text], [first.status, first.text], what);
+    const other = what.includes('merged') ? '/v1/merged/counters/other' : '/v1/counters/other';
+    const refused = await ask(port, other, { method: 'POST', headers });
+    t.equal(refused.status, 422, `another command with the key of ${what}`);
+    t.match(errorOf(refused), { code: 'KEY_REUSED', outcome: 'not_applied' });
   }
-  t.end();
 });

@@ -1,10 +1,10 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { CommandReader, MAX_LINE_BYTES, MAX_WORDS } from '../../../lib/server/resp/command-reader.ts';
+import { RespParser, MAX_LINE_BYTES, MAX_WORDS } from '../../../lib/server/resp/resp-parser.ts';
 import { encode } from './support/resp-client.ts';
 
 function read(...chunks: (string | Uint8Array)[]): string[][] {
-  const reader = new CommandReader(1 << 20);
+  const reader = new RespParser(1 << 20);
   const commands: string[][] = [];
   for (const chunk of chunks) {
     reader.add(Buffer.from(chunk));

@@ -19,7 +19,7 @@ const INCOMPLETE = -1;
  * Cuts commands out of a client's bytes: arrays of bulk strings, which libraries send, and lines that a person types.
  * It holds the bytes of commands that are incomplete or have not been asked for yet, and looks at each byte once.
  */
-export class CommandReader {
+export class RespParser {
   /** Number of words of the command that `next` has found. */
   count = 0;
   /** That command, if it was typed. Otherwise its words are in `buffer`. */

@@ -1,0 +1,79 @@
+import type { Socket } from 'node:net';
+import { CordwoodError } from '../../protocol/errors.ts';
+import type { Result } from '../../protocol/machines/operation.ts';
+import { Queues } from '../../protocol/machines/queues.ts';
+import { Stacks } from '../../protocol/machines/stacks.ts';
+import { forgetAbort, listenForAbort } from '../client/calls/abort-signals.ts';
+import type { Client } from '../client/index.ts';
+import type { OperationRequest } from './operation-request.ts';
+import { type Call, runOperation } from './run-operation.ts';
+
+/** Thrown when a wait has ended because its caller is gone. Nothing was taken. */
+export const CALLER_LEFT: CordwoodError = new CordwoodError(
+  'ABORTED',
+  'the wait has ended because the client has closed its side of the connection',
+  { outcome: 'not_applied' },
+);
+
+/** The connection of a request that waits. */
+export interface Waiter {
+  readonly socket: Socket;
+  /** Each of these ends the wait with its reason: the node stops, or the caller loses its right. */
+  readonly endings: readonly AbortSignal[];
+}
+
+/**
+ * Like `runOperation`, for a request that waits, at any door with a connection. The wait ends when the caller leaves,
+ * because it could not receive what comes then. A caller that has only finished sending looks the same.
+ *
+ * @throws `CALLER_LEFT`, or the reason of an ending
+ */
+export async function runWhileConnected(
+  client: Client,
+  request: OperationRequest,
+  call: Call,
+  { socket, endings }: Waiter,
+): Promise<Result | null> {
+  const over = new AbortController();
+  const end = (): void => over.abort();
+  const listener = { onAbort: end };
+  const hasLeft = (): boolean => socket.readableEnded || socket.destroyed;
+  for (const ending of endings) listenForAbort(ending, listener);
+  for (const event of ['end', 'close']) socket.once(event, end);
+  if (hasLeft() || endings.some(({ aborted }) => aborted)) end();
+  try {
+    const result = await runOperation(client, request, { ...call, signal: over.signal });
+    if (result !== null && hasLeft() && (await giveBack(client, request, result, call))) throw CALLER_LEFT;
+    return result;
+  } catch (error) {
+    if (!CordwoodError.is(error) || error.code !== 'ABORTED' || error.outcome !== 'not_applied') throw error;
+    throw (endings.find(({ aborted }) => aborted)?.reason ?? CALLER_LEFT) as CordwoodError;
+  } finally {
+    for (const ending of endings) forgetAbort(ending, listener);
+    for (const event of ['end', 'close']) socket.off(event, end);
+  }
+}
+
+/**
+ * Returns what was taken while its caller left: a value exists nowhere else, and a job would lose a try. Resolves to false
+ * if it stays with the caller. So it does with an idempotency key, because the caller gets it by repeating its request.
+ */
+async function giveBack(
+  client: Client,
+  request: OperationRequest,
+  result: Result,
+  call: Call,
+): Promise<boolean> {
+  const { removes } = request.operation;
+  if (removes === undefined || (request.idempotencyKey ?? call.idempotencyKey) !== undefined) return false;
+  const operation = removes === 'job' ? Queues.giveBack : Stacks.push;
+  const fields = { ...result, name: request.fields['name'] };
+  try {
+    await runOperation(client, { operation, fields }, { ...call, signal: undefined });
+    return true;
+  } catch (error) {
+    // If it has certainly not gone back, the reply is its last chance: the caller may still be reading.
+    if (CordwoodError.is(error) && error.outcome === 'not_applied') return false;
+    throw error;
+  }
+}

@@ -1,0 +1,163 @@
+import { Counters } from '../../../protocol/machines/counters.ts';
+import type { Field } from '../../../protocol/machines/fields.ts';
+import { Locks } from '../../../protocol/machines/locks.ts';
+import { Maps } from '../../../protocol/machines/maps.ts';
+import { Merged } from '../../../protocol/machines/merged.ts';
+import type { Fields, Operation, Result } from '../../../protocol/machines/operation.ts';
+import { Queues } from '../../../protocol/machines/queues.ts';
+import { Stacks } from '../../../protocol/machines/stacks.ts';
+import { OPERATIONS } from '../../../protocol/machines/tables.ts';
+import { Client } from '../../../lib/client/index.ts';
+import { textValue } from '../../../lib/operations/encoded-value.ts';
+import { requestOf } from '../../../lib/operations/operation-request.ts';
+import { runWhole } from '../../../lib/operations/run-operation.ts';
+import { jsonText } from '../../../lib/operations/show-result.ts';
+import { type Address, addressesOf } from '../../../lib/server/http/operation-routes.ts';
+import { jsonName } from '../../../lib/server/http/request-fields.ts';
+import { ask, type HttpAnswer } from '../../server/support/http.ts';
+
+/* Makes a valid request for any operation from its table, so that tests try a new operation without naming it. */
+
+/** Fields as a person writes them. */
+export type Given = Readonly<Record<string, string | number | true>>;
+
+/** The operations that have a route or words. */
+export const OFFERED: readonly Operation[] = OPERATIONS.filter(
+  ({ http, command }) => (http ?? command) !== undefined,
+);
+
+export const CALL: { readonly timeoutMs: number } = { timeoutMs: 30_000 };
+const value = textValue(Buffer.from('old'));
+
+function run(client: Client, operation: Operation, fields: Fields): Promise<Result | null> {
+  return runWhole(client, requestOf(operation, fields), CALL);
+}
+
+/** For each kind of data: what makes something with this name, and what shows its state. */
+const KINDS: Readonly<
+  Record<string, { make(client: Client, name: string): Promise<unknown>; look: readonly Operation[] }>
+> = {
+  stacks: { make: (client, name) => client.pushMany(name, ['a', 'b', 'c']), look: [Stacks.size, Stacks.top] },
+  maps: {
+    make: (client, name) =>
+      client.map(name).transact({ changes: ['key', 'other'].map((key) => ({ key, value: 1 })) }),
+    look: [Maps.list],
+  },
+  locks: {
+    make: (client, name) => run(client, Locks.acquire, { name, owner: 'owner', ttlMs: 600_000 }),
+    look: [Locks.holders],
+  },
+  counters: { make: (client, name) => client.counter(name).add(5), look: [Counters.get] },
+  queues: {
+    make: async (client, name) => {
+      await Promise.all([1, 2].map(() => run(client, Queues.push, { name, value })));
+      const { id, token } = (await run(client, Queues.take, { name, leaseMs: 600_000 }))!;
+      return { id, token };
+    },
+    look: [Queues.info],
+  },
+  'merged data': {
+    make: (client, name) =>
+      Promise.all([
+        run(client, Merged.add, { name }),
+        run(client, Merged.setAdd, { name, member: 'member' }),
+        run(client, Merged.mapPut, { name, key: 'key', value }),
+      ]),
+    look: [Merged.get, Merged.setValues, Merged.mapEntries],
+  },
+};
+
+function sampleOf({ name, type, choices, min }: Field, own: string): Given[string] {
+  if (name === 'name' || name === 'to') return name === 'to' ? `${own}-to` : own;
+  if (name === 'cron') return '@daily';
+  if (type === 'time') return name === 'waitMs' ? 1 : 600_000;
+  if (type === 'integer') return name === 'token' ? 0 : Math.max(2, min);
+  if (type === 'lock') return 'nobody:1';
+  if (type === 'data') return '[]';
+  return type === 'flag' || (choices?.[0] ?? name);
+}
+
+/** Returns the fields to try in addition to those that an operation needs, one at a time. The first try has none. */
+export function extrasOf({ takes }: Operation): (Field | undefined)[] {
+  return [undefined, ...takes.filter(({ isOptional, type }) => isOptional === true && type !== 'values')];
+}
+
+let names = 0;
+
+/** Makes something new, and returns fields for it: those that the operation needs, and one more. */
+export async function prepare(
+  client: Client,
+  operation: Operation,
+  more?: Field,
+): Promise<[name: string, given: Given]> {
+  const name = `n${++names}`;
+  const made = (await KINDS[operation.table.keeps]!.make(client, name)) as Given;
+  const fields = operation.takes.filter(
+    (field) => field.isOptional !== true || field === more || field.name === 'changes',
+  );
+  const own = (field: Field): Given[string] | undefined =>
+    operation.table === Queues.push.table ? made[field.name] : undefined;
+  return [name, Object.fromEntries(fields.map((field) => [field.name, own(field) ?? sampleOf(field, name)]))];
+}
+
+/** Leaves out what differs from try to try. */
+export async function stateOf(client: Client, { table }: Operation, name: string): Promise<string> {
+  const results = KINDS[table.keeps]!.look.map((look) =>
+    run(client, look, { name }).then(jsonText, () => 'none'),
+  );
+  return (await Promise.all(results)).join().replace(/"(revision|endMs|token|name|owner)":"?\w+"?/g, '$1');
+}
+
+export function pathOf({ path, parts, segment }: Address, given: Given): string {
+  const segments = path.slice(1).split('/');
+  for (const { name, at } of parts) segments[at] = encodeURIComponent(given[name]!);
+  if (segment !== undefined) segments[segment.at] = segment.text;
+  return `/${segments.join('/')}`;
+}
+
+/** Returns the request that has these fields in its body, or else in its address. */
+export function requestAt(
+  operation: Operation,
+  address: Address,
+  given: Given,
+  inBody: boolean,
+): { path: string; method: string; body?: string } {
+  const fields = operation.takes.filter(
+    ({ name }) => name in given && !address.parts.some((part) => part.name === name),
+  );
+  const query = new URLSearchParams(
+    inBody ? [] : fields.map((field): [string, string] => [jsonName(field), String(given[field.name])]),
+  );
+  const json = fields.map((field) => [jsonName(field), field.type === 'data' ? [] : given[field.name]]);
+  const body = inBody && json.length > 0 ? { body: JSON.stringify(Object.fromEntries(json)) } : {};
+  const search = [address.parameter ?? '', query.toString()].filter((part) => part !== '').join('&');
+  return { path: `${pathOf(address, given)}?${search}`, method: address.method, ...body };
+}
+
+export interface Sample {
+  readonly operation: Operation;
+  /** As openapi.json names it: `POST /v1/counters/{name}`. */
+  readonly route: string;
+  /** Name of the data that was made for this request. */
+  readonly name: string;
+  send(headers?: Readonly<Record<string, string>>): Promise<HttpAnswer>;
+}
+
+/** Yields a request for each route of these operations, and one more for each of its optional fields. */
+export async function* httpSamples(
+  client: Client,
+  port: number,
+  operations: readonly Operation[],
+): AsyncGenerator<Sample, void, undefined> {
+  for (const operation of operations)
+    for (const address of addressesOf(operation))
+      for (const extra of extrasOf(operation)) {
+        const [name, given] = await prepare(client, operation, extra);
+        if (!address.parts.every((part) => part.name in given)) continue;
+        const { path, ...request } = requestAt(operation, address, given, address.method !== 'GET');
+        const route = `${address.method} ${address.path.replace(/:(\w+)(\{\.\+\})?/g, '{$1}')}`;
+        const send: Sample['send'] = (headers) =>
+          ask(port, path, { ...request, headers: { accept: 'application/json', ...headers } });
+        yield { operation, route, name, send };
+      }
+}
