@@ -8,6 +8,7 @@ import path from 'node:path';
 import { newToken } from '../lib/server/access/identities.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster, COMMAND } from './support/cluster.ts';
+import { median } from './support/medians.ts';
 import { sumCpuMs, usageOf } from './support/process-usage.ts';
 import { hardware, table } from './support/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
@@ -18,7 +19,7 @@ npm run bench:http -- [options]
   --path=/sTop         what is asked for, with POST
   --body=jobs          what is sent; the stack "jobs" has one value
   --requests=20000     for each figure
-  --rounds=5           turns; the table shows the lowest figures
+  --rounds=6           turns
   --conns=8            connections
   --beside=COMMAND     another cordwood.js, measured in turn with this one
   --profile=DIR        CPU profiles of the nodes
@@ -29,7 +30,7 @@ const args = new Arguments(USAGE, {
   path: '/sTop',
   body: 'jobs',
   requests: '20000',
-  rounds: '5',
+  rounds: '6',
   conns: '8',
   beside: '',
   profile: '',
@@ -66,10 +67,11 @@ try {
   }
   const rows = subjects.map(({ name, figures }) => [
     name,
+    median(figures).toFixed(1),
     Math.min(...figures).toFixed(1),
     Math.max(...figures).toFixed(1),
   ]);
-  process.stdout.write(`${table(['node µs/request', 'lowest', 'highest'], rows)}\n\n${hardware()}\n`);
+  process.stdout.write(`${table(['node µs/request', 'median', 'lowest', 'highest'], rows)}\n\n${hardware()}\n`);
 } finally {
   for (const { cluster } of subjects) await cluster.stop();
 }
