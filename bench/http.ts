@@ -71,7 +71,9 @@ try {
     Math.min(...figures).toFixed(1),
     Math.max(...figures).toFixed(1),
   ]);
-  process.stdout.write(`${table(['node µs/request', 'median', 'lowest', 'highest'], rows)}\n\n${hardware()}\n`);
+  process.stdout.write(
+    `${table(['node µs/request', 'median', 'lowest', 'highest'], rows)}\n\n${hardware()}\n`,
+  );
 } finally {
   for (const { cluster } of subjects) await cluster.stop();
 }

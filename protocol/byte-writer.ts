@@ -37,13 +37,8 @@ export class ByteWriter {
 
   /** Makes room for `bytes` more. Everything written so far keeps its position relative to the start. */
   ensure(bytes: number): void {
-    const needed = this.position + bytes;
-    if (needed <= this.#buffer.length) return;
-    let size = this.#buffer.length * 2;
-    while (size < needed) size *= 2;
-    const full = this.#buffer;
-    this.#renew(size);
-    full.copy(this.#buffer, 0, 0, this.position);
+    // Every write checks this, so it is kept short enough for V8 to inline it.
+    if (this.position + bytes > this.#buffer.length) this.#grow(this.position + bytes);
   }
 
   u8(value: number): this {
@@ -105,6 +100,14 @@ export class ByteWriter {
   /** Discards the written bytes and keeps the buffer. */
   clear(): void {
     this.position = 0;
+  }
+
+  #grow(needed: number): void {
+    let size = this.#buffer.length * 2;
+    while (size < needed) size *= 2;
+    const full = this.#buffer;
+    this.#renew(size);
+    full.copy(this.#buffer, 0, 0, this.position);
   }
 
   #renew(bytes: number): void {

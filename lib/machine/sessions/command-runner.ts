@@ -47,7 +47,7 @@ export class CommandRunner {
     const kind = bytes[at + 4]!;
     const sessionId = getU64(view, at + 16);
     if (sessionId !== 0 && isNumbered(kind)) {
-      const session = this.#find(sessionId);
+      const session = this.#session?.id === sessionId ? this.#session : this.#turnTo(sessionId);
       if (session === undefined) {
         if (this.sessions.wasNumberedFromOne(sessionId)) throw this.#failure.recordOldLog();
         writeNil(out);
@@ -71,10 +71,8 @@ export class CommandRunner {
     return this.#other(kind, bytes, at, end, out, meta);
   }
 
-  #find(id: number): Session | undefined {
-    let session = this.#session;
-    if (session !== undefined && session.id === id) return session;
-    session = this.sessions.get(id);
+  #turnTo(id: number): Session | undefined {
+    const session = this.sessions.get(id);
     if (session !== undefined) this.sessions.use(session, this.timeMs);
     this.#session = session;
     return session;
@@ -94,27 +92,8 @@ export class CommandRunner {
     if (seq === 0 || seq > Number.MAX_SAFE_INTEGER - 1) return malformed(out, 'seq is 1 to 2^53 − 2');
     const window = view.getUint32(at + 12, true);
     if (seq - window > session.low) session.acknowledge(seq - window);
-    if (seq < session.low) {
-      writeNil(out);
-      return Status.alreadyAcked;
-    }
-    const slot = session.find(seq);
-    if (slot >= 0) {
-      session.writeBody(slot, out);
-      return session.statusAt(slot);
-    }
-    if (slot === REFUSED || this.sessions.isFull(session, seq, this.#limits)) {
-      const body = out.position;
-      writeNil(out);
-      if (slot === ABSENT) {
-        // A sequence number has one outcome: a refused command must not run when a retry arrives later and there is
-        // room again.
-        if (seq <= session.next && seq - session.low < Limits.maxSessionWindow) {
-          session.record(seq, Status.sessionFull, out.buffer, body, out.position);
-        } else session.refuse(seq);
-      }
-      return Status.sessionFull;
-    }
+    if (seq < session.low || session.find(seq) !== ABSENT) return answerAgain(session, seq, out);
+    if (this.sessions.isFull(session, seq, this.#limits)) return refuseForGood(session, seq, out);
     const body = out.position;
     const kind = bytes[at + 4]!;
     // The key prevents a caller's second call from running. The sequence number prevents the same for copies that the
@@ -138,6 +117,27 @@ export class CommandRunner {
     };
     return otherFrame(state, kind, bytes, at, end, out);
   }
+}
+
+/** Answers a command that has had its outcome. */
+function answerAgain(session: Session, seq: number, out: ByteWriter): number {
+  const slot = seq < session.low ? ABSENT : session.find(seq);
+  if (slot >= 0) {
+    session.writeBody(slot, out);
+    return session.statusAt(slot);
+  }
+  writeNil(out);
+  return slot === REFUSED ? Status.sessionFull : Status.alreadyAcked;
+}
+
+/** A sequence number has one outcome: a refused command must not run when a retry arrives and there is room again. */
+function refuseForGood(session: Session, seq: number, out: ByteWriter): number {
+  const body = out.position;
+  writeNil(out);
+  if (seq <= session.next && seq - session.low < Limits.maxSessionWindow)
+    session.record(seq, Status.sessionFull, out.buffer, body, out.position);
+  else session.refuse(seq);
+  return Status.sessionFull;
 }
 
 /** Whether frames of this kind may have a sequence number in their session. */

@@ -58,23 +58,18 @@ export class MachineChanges {
 
   /** Runs one command and returns the status of its answer. */
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ApplyMeta): number {
-    const machine = this.#machine;
     // A new object for each change, because a machine may keep it.
     const change = this.#countsChanges
       ? { index: meta.index, timeMs: meta.timeMs, revision: ++this.revision }
       : meta;
+    if (this.#hasEarlyOps && this.#isEarly(bytes, start, end)) return unknownOperation(out);
     let status: number;
-    if (this.#hasEarlyOps && this.#isEarly(bytes, start, end)) {
-      writeText(out, 'Unknown operation.');
-      return Status.badCommand;
-    }
     try {
-      status = machine.apply(bytes, start, end, out, change);
+      status = this.#machine.apply(bytes, start, end, out, change);
     } catch (error) {
-      throw this.#failure.record(`machine "${machine.name}" threw in apply: ${String(error)}`, error);
+      throw this.#threw('apply', error);
     }
-    if (!isMachineStatus(status))
-      throw this.#failure.record(`machine "${machine.name}" answered with status ${status}`);
+    if (!isMachineStatus(status)) throw this.#fail(`answered with status ${status}`);
     return status;
   }
 
@@ -89,7 +84,7 @@ export class MachineChanges {
       if (!newLeader && (dueMs === null || dueMs > timeMs)) return;
       machine.tick!({ index, timeMs, revision: ++this.revision, newLeader });
     } catch (error) {
-      throw this.#failure.record(`machine "${machine.name}" threw in tick: ${String(error)}`, error);
+      throw this.#threw('tick', error);
     }
   }
 
@@ -112,9 +107,16 @@ export class MachineChanges {
     try {
       this.#machine.activate?.(feature);
     } catch (error) {
-      const { name } = this.#machine;
-      throw this.#failure.record(`machine "${name}" threw in activate: ${String(error)}`, error);
+      throw this.#threw('activate', error);
     }
+  }
+
+  #threw(method: string, error: unknown): CordwoodError {
+    return this.#fail(`threw in ${method}: ${String(error)}`, error);
+  }
+
+  #fail(what: string, cause?: unknown): CordwoodError {
+    return this.#failure.record(`machine "${this.#machine.name}" ${what}`, cause);
   }
 
   /**
@@ -137,6 +139,11 @@ export class MachineChanges {
     this.#hasTimers = features.includes(TIMERS) && this.#machine.tick !== undefined;
     this.#hasEarlyOps = this.#knowsRelease2 && !features.includes(RELEASE_2);
   }
+}
+
+function unknownOperation(out: ByteWriter): number {
+  writeText(out, 'Unknown operation.');
+  return Status.badCommand;
 }
 
 /** Remembers why a replicated state has become unusable. After a failure, only a restore makes it usable again. */

@@ -171,16 +171,10 @@ export class ReplicatedState {
 
         let status = runner.run(bytes, view, at, frameEnd, out, meta);
         hash = fold(hash, status, out.buffer, header + FRAME_HEADER_BYTES, out.position);
-        if (out.position > MAX_RUN_ANSWER_BYTES && reader !== null) {
-          const answerBytes = out.position - header;
-          out.position = header + FRAME_HEADER_BYTES;
-          // If the client asks again, the batch will probably contain fewer other answers, and the answer fits. An
-          // answer that is too large by itself can never be sent.
-          if (answerBytes > MAX_RUN_ANSWER_BYTES) writeTooLarge(out, answerBytes, MAX_RUN_ANSWER_BYTES);
-          else writeNil(out);
-          status = Status.unknown;
+        if (reader !== null) {
+          if (out.position > MAX_RUN_ANSWER_BYTES) status = withhold(out, header);
+          finishResponse(out, header, status, view.getUint32(at + 8, true));
         }
-        finishResponse(out, header, status, view.getUint32(at + 8, true));
         at = frameEnd;
         frames++;
       }
@@ -299,6 +293,18 @@ export class ReplicatedState {
     this.#appliedIndex = meta.index;
     this.#runner.enter(meta.timeMs);
   }
+}
+
+/**
+ * Takes back the answer that begins at `header`, and returns the status to send in its place. If the client asks again,
+ * the batch will probably contain fewer other answers, and the answer fits. One that is too large by itself never does.
+ */
+function withhold(out: ByteWriter, header: number): number {
+  const answerBytes = out.position - header;
+  out.position = header + FRAME_HEADER_BYTES;
+  if (answerBytes > MAX_RUN_ANSWER_BYTES) writeTooLarge(out, answerBytes, MAX_RUN_ANSWER_BYTES);
+  else writeNil(out);
+  return Status.unknown;
 }
 
 /** Facts about the state that a query reads. Most queries don't ask for the time, and looking at a clock takes some. */
