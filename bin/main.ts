@@ -14,7 +14,7 @@ const COMMANDS: Readonly<Record<string, () => Promise<CommandModule>>> = {
   local: () => import('./commands/local.ts'),
   ...DATA_COMMANDS,
   watch: () => import('./data/watch.ts'),
-  lock: () => import('./locks/lock.ts'),
+  lock: () => import('./data/lock.ts'),
   nc: () => import('./commands/nc.ts'),
   dapr: () => import('./commands/dapr.ts'),
   status: cluster,

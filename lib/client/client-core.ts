@@ -259,7 +259,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   }
 
   /** @internal How the handles of maps, locks and counters send their requests. */
-  protected get partCalls(): PartCalls {
+  get partCalls(): PartCalls {
     const refusal = (): Promise<never> | null =>
       this.#dispatcher.keepsNothing ? Promise.reject(noParts(this.machine)) : null;
     return {

@@ -10,10 +10,9 @@ import type { Datum, Fields, Operation, Result } from '../../protocol/machines/o
 import { jobFailed, Queues, withStackApart } from '../../protocol/machines/queues.ts';
 import { Stacks } from '../../protocol/machines/stacks.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import { encodeBody } from '../client/calls/request-body.ts';
 import type { Answer, Client, ReadLevelName } from '../client/index.ts';
 import { claimForOwner, type OwnerRequest } from '../client/locks/claim-for-owner.ts';
-import { type PartCalls, runSteps } from '../client/part-calls.ts';
+import { runSteps } from '../client/part-calls.ts';
 import { isPassing } from '../client/persist.ts';
 import { type MapTransaction, writeTransaction } from '../client/maps/map-codec.ts';
 import { nextTimeOf, ruleOf, type SentRule } from '../machine/queues/recurrence.ts';
@@ -223,7 +222,7 @@ async function acquire(client: Client, fields: Fields, call: Call): Promise<Resu
     value: value === undefined ? undefined : decodeValue(value as Uint8Array),
   } as OwnerRequest;
   onCommand?.(encodeValue([LockOp.acquire, wanted.name]));
-  const claim = await claimForOwner(partCallsOf(client), wanted, waitMs, options);
+  const claim = await claimForOwner(client.partCalls, wanted, waitMs, options);
   if (claim === null) throw conflictOf({ operation: Locks.acquire, fields });
   return { owner: wanted.owner, ...claim };
 }
@@ -232,28 +231,6 @@ async function acquire(client: Client, fields: Fields, call: Call): Promise<Resu
 function ownerOf(key: string | undefined): string | undefined {
   if (key === undefined || Buffer.byteLength(key) <= MAX_LOCK_OWNER_BYTES) return key;
   return createHash('sha256').update(key).digest('hex');
-}
-
-function partCallsOf(client: Client): PartCalls {
-  const sender =
-    (like: Operation): PartCalls['write'] =>
-    async (options, decode, writeBody) => {
-      const { status, body } = await ask(
-        client,
-        like,
-        encodeBody(writeBody),
-        (options as Call | undefined) ?? ({} as Call),
-      );
-      return decode(status, body, 0, body.length);
-    };
-  const now = (): number => systemRuntime.now();
-  return {
-    runtime: systemRuntime,
-    turnNow: now,
-    answeredMs: now,
-    write: sender(Locks.acquire),
-    read: sender(Locks.claim),
-  };
 }
 
 /** A query that waits is answered this long before the time of its call is over. */

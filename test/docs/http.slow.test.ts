@@ -4,10 +4,8 @@ import { Client } from '../../lib/client/index.ts';
 import { adminRoutes, backupRoute } from '../../lib/server/gateway/admin-routes.ts';
 import { nodeRoutes } from '../../lib/server/gateway/node-routes.ts';
 import { startServer } from '../../lib/server/index.ts';
-import { machines } from '../../lib/server/machines.ts';
+import { dataRoutes } from '../../lib/server/data/data-routes.ts';
 import { shownPath } from '../../lib/server/http/http-routes.ts';
-import { operationRoutes } from '../../lib/server/http/operation-routes.ts';
-import { Merged } from '../../protocol/machines/merged.ts';
 import { FakeNode } from '../server/support/fake-node.ts';
 import { readDocument } from './support/fences.ts';
 
@@ -16,9 +14,8 @@ t.test('every route is documented, and nothing else', async (t) => {
   const client = Client.local(node);
   t.teardown(() => client.close());
   const routes = [
-    ...nodeRoutes(node, machines),
-    ...machines.flatMap((machine) => machine.routes(client)),
-    ...operationRoutes(client, Merged),
+    ...nodeRoutes(node),
+    ...dataRoutes(node, client),
     ...adminRoutes(client.admin),
     backupRoute(node),
   ].map(({ method, path }) => `${method} ${shownPath(path)}`);

@@ -15,12 +15,16 @@ export interface MergedInfo {
  * `client.merged`.
  */
 export class Merged {
-  /** @internal For gateways. */
-  readonly calls: MergedCalls;
+  readonly #calls: MergedCalls;
 
   /** @internal Use `client.merged`. */
   constructor(carriers: MergedCarriers) {
-    this.calls = new MergedCalls(carriers);
+    this.#calls = new MergedCalls(carriers);
+  }
+
+  /** @internal For the doors, which pass values on without decoding them. */
+  get calls(): MergedCalls {
+    return this.#calls;
   }
 
   /**
@@ -28,27 +32,27 @@ export class Merged {
    * the answer.
    */
   get unheard(): readonly number[] {
-    return this.calls.unheard;
+    return this.#calls.unheard;
   }
 
   /** Returns a handle for one counter, without sending a request. */
   counter(name: string): MergedCounter {
-    return new MergedCounter(this.calls, name);
+    return new MergedCounter(this.#calls, name);
   }
 
   /** Returns a handle for one set of texts, without sending a request. */
   set(name: string): MergedSet {
-    return new MergedSet(this.calls, name);
+    return new MergedSet(this.#calls, name);
   }
 
   /** Returns a handle for one map, without sending a request. */
   map<Value = unknown>(name: string): MergedMap<Value> {
-    return new MergedMap<Value>(this.calls, name);
+    return new MergedMap<Value>(this.#calls, name);
   }
 
   /** Lists the counters whose names begin with `prefix`, sorted by name. */
   async *counters(prefix = '', options?: CallOptions): AsyncGenerator<MergedInfo, void, undefined> {
-    for await (const { name, value } of this.calls.list<{ name: string; value: number }>(
+    for await (const { name, value } of this.#calls.list<{ name: string; value: number }>(
       Table.counters,
       { prefix },
       options,
@@ -58,12 +62,12 @@ export class Merged {
 
   /** Lists the sets that have members. */
   sets(prefix = '', options?: CallOptions): AsyncGenerator<MergedInfo, void, undefined> {
-    return this.calls.list(Table.sets, { prefix }, options);
+    return this.#calls.list(Table.sets, { prefix }, options);
   }
 
   /** Lists the maps that have keys. */
   maps(prefix = '', options?: CallOptions): AsyncGenerator<MergedInfo, void, undefined> {
-    return this.calls.list(Table.maps, { prefix }, options);
+    return this.#calls.list(Table.maps, { prefix }, options);
   }
 }
 

@@ -7,15 +7,13 @@ import {
   MAX_COUNTER_NAME_BYTES,
 } from '../../../protocol/machines/counters.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
-import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { writeArrayHeader, writeUint } from '../../bytes/msgpack-in-place.ts';
 import { CommandReader } from '../../bytes/command-reader.ts';
 import type { MachinePart } from '../combined/combine.ts';
 import { RELEASE_2 } from '../features.ts';
-import { listNames } from '../shared/list-names.ts';
+import { listNames, readSnapshot, snapshotOf } from '../shared/keyed-part.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
 import { refuseWith } from '../shared/refusals.ts';
 
@@ -131,37 +129,19 @@ export class CounterPart implements MachinePart {
     }
   }
 
-  /** Takes constant time: pages are shared, and copied when they change while the view is open. */
   snapshot(): SnapshotView {
-    const view = this.#counters.store.view();
-    const hasTimes = this.#counters.ends.count > 0;
-    return {
-      *chunks() {
-        yield new ByteWriter(4).u32(hasTimes ? FORMAT : FORMAT_WITHOUT_TIMES).take();
-        for (const map of hasTimes ? view.maps : [view.maps[0]!]) yield* writeMap(map);
-      },
-      release() {
-        view.release();
-      },
-    };
+    const { store, ends } = this.#counters;
+    if (ends.count === 0) return snapshotOf(store, new ByteWriter(4).u32(FORMAT_WITHOUT_TIMES), 1);
+    return snapshotOf(store, new ByteWriter(4).u32(FORMAT));
   }
 
-  /** Keeps the old counters until the new ones are complete. Rejects with `SNAPSHOT_DAMAGED`. */
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    const reader = new ChunkReader(chunks);
     const counters = new CounterStore();
-    const { values, ends, times } = counters;
-    try {
-      const format = await reader.u32();
-      if (format !== FORMAT && format !== FORMAT_WITHOUT_TIMES)
-        throw damaged(`format ${format} of the counters is unknown`);
-      for (const map of format === FORMAT ? [values, ends, times] : [values]) await readMap(reader, map);
-      if (!(await reader.atEnd())) throw damaged('bytes after the last counter');
-      this.#counters = counters;
-      this.#dueMs = undefined;
-    } finally {
-      await reader.close();
-    }
+    await readSnapshot(chunks, 'counters', FORMAT, (_, format) =>
+      format === FORMAT ? counters.store.maps : [counters.values],
+    );
+    this.#counters = counters;
+    this.#dueMs = undefined;
   }
 
   #add(out: ByteWriter, nowMs: number): number {

@@ -7,22 +7,22 @@ import {
   MAX_LOCK_VALUE_BYTES,
   MAX_WAITING_LEASE_MS,
 } from '../../../protocol/machines/locks.ts';
-import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import {
   writeArrayHeader,
   writeBool,
+  writeList,
   writeNil,
+  writePage,
   writeStrBytes,
   writeText,
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf } from '../../bytes/command-reader.ts';
-import { writeList, writePage } from '../../bytes/msgpack-in-place.ts';
 import type { KeyedCursor } from '../../bytes/keyed/keyed-cursor.ts';
 import type { MachinePart } from '../combined/combine.ts';
 import { RELEASE_2 } from '../features.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
-import { listNames } from '../shared/list-names.ts';
+import { listNames, readSnapshot, snapshotOf } from '../shared/keyed-part.ts';
 import { ClaimKey, ZERO_IN_NAME } from './claim.ts';
 import { LockTable } from './lock-table.ts';
 
@@ -35,7 +35,7 @@ const MAX_STEPS = 500;
  * expire while leaders keep changing.
  */
 const MAX_EXTENSIONS = 3;
-/** A snapshot: `| format u32 | ledSinceMs u64 | revision u64 |`, followed by the output of `LockTable.write`. */
+/** A snapshot: `| format u32 | ledSinceMs u64 | revision u64 |`, followed by the maps of `LockTable`. */
 const FORMAT = 1;
 
 /** Lets other parts check who holds a lock, so that they can refuse commands of a former holder. */
@@ -191,38 +191,25 @@ export class LockPart implements MachinePart, LockHolders {
     }
   }
 
-  /** Takes constant time: pages are shared, and copied when they change while the view is open. */
   snapshot(): SnapshotView {
-    const view = this.#table.view();
-    const header = new ByteWriter(20).u32(FORMAT).u64(this.#ledSinceMs).u64(this.#revision).take();
-    return {
-      *chunks() {
-        yield header;
-        yield* LockTable.write(view);
-      },
-      release() {
-        view.release();
-      },
-    };
+    this.#table.settleAll();
+    return snapshotOf(
+      this.#table.store,
+      new ByteWriter(20).u32(FORMAT).u64(this.#ledSinceMs).u64(this.#revision),
+    );
   }
 
-  /** Keeps the old locks until the new ones are complete. Rejects with `SNAPSHOT_DAMAGED`. */
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    const reader = new ChunkReader(chunks);
     const table = new LockTable();
-    try {
-      const format = await reader.u32();
-      if (format !== FORMAT) throw damaged(`format ${format} of the locks is unknown`);
-      const ledSinceMs = await reader.u64();
-      const revision = await reader.u64();
-      await table.read(reader);
-      if (!(await reader.atEnd())) throw damaged('bytes after the last lock');
-      this.#table = table;
-      this.#ledSinceMs = ledSinceMs;
-      this.#revision = revision;
-    } finally {
-      await reader.close();
-    }
+    let [ledSinceMs, revision] = [0, 0];
+    await readSnapshot(chunks, 'locks', FORMAT, async (reader) => {
+      ledSinceMs = await reader.u64();
+      revision = await reader.u64();
+      return table.store.maps;
+    });
+    this.#table = table;
+    this.#ledSinceMs = ledSinceMs;
+    this.#revision = revision;
   }
 
   /** Selects the claim of the command. Returns false if it has ended. */

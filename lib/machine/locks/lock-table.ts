@@ -2,9 +2,7 @@ import { ByteWriter, getU64, setU64, viewOf } from '../../../protocol/byte-write
 import { MAX_LOCK_NAME_BYTES, MAX_LOCK_OWNER_BYTES } from '../../../protocol/machines/locks.ts';
 import type { KeyedCursor } from '../../bytes/keyed/keyed-cursor.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
-import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
-import { KeyedStore, type KeyedView } from '../../bytes/keyed/keyed-store.ts';
-import type { ChunkReader } from '../../bytes/chunk-reader.ts';
+import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { Claim, CLAIM_BYTES, ClaimKey, TIME_BYTES } from './claim.ts';
 import { FreshClaims, MAX_FRESH_KEY_BYTES } from './fresh-claims.ts';
 
@@ -24,17 +22,18 @@ const NIL = Uint8Array.of(0xc0);
  * maps are equal on all nodes.
  */
 export class LockTable {
-  readonly #store = new KeyedStore();
+  /** Snapshots contain the maps in the order in which they are created here. */
+  readonly store: KeyedStore = new KeyedStore();
   /** By name: all locks that have claims. */
-  readonly locks: KeyedMap = this.#store.map(LOCK_BYTES);
+  readonly locks: KeyedMap = this.store.map(LOCK_BYTES);
   /** By `ClaimKey`: all claims. The value is the text or data that the client shows to others. */
-  readonly claims: KeyedMap = this.#store.map(CLAIM_BYTES);
+  readonly claims: KeyedMap = this.store.map(CLAIM_BYTES);
   /** By name and place: the owners of the claims. */
-  readonly #places: KeyedMap = this.#store.map();
+  readonly #places: KeyedMap = this.store.map();
   /** By time and `ClaimKey`: when claims expire. Keys without an owner: when to check a lock again. */
-  readonly #times: KeyedMap = this.#store.map();
+  readonly #times: KeyedMap = this.store.map();
   /** The first of these times; null: there is none; undefined: it must be looked up. */
-  #firstDueMs: number | null | undefined = null;
+  #firstDueMs: number | null | undefined;
   readonly #fresh = new FreshClaims();
   /** Key of a fresh claim that is being moved to the maps, or of a lock that another client asks for. */
   readonly #freshKey = new ClaimKey();
@@ -48,10 +47,6 @@ export class LockTable {
   waiting = 0;
   /** The lock's newest token since it last had no claims. */
   lastToken = 0;
-
-  get allocatedBytes(): number {
-    return this.#store.allocatedBytes;
-  }
 
   get lockCount(): number {
     return this.locks.count + this.#fresh.count;
@@ -233,22 +228,6 @@ export class LockTable {
     key.set(cursor.key.buffer, cursor.key.position);
     if (!key.hasOwner) this.#deleteTime(key, dueMs);
     return true;
-  }
-
-  view(): KeyedView {
-    this.settleAll();
-    return this.#store.view();
-  }
-
-  /** Yields the state in `view`, in the format that `read` expects. */
-  static *write({ maps }: KeyedView): Generator<Uint8Array, void, undefined> {
-    for (const map of maps) yield* writeMap(map);
-  }
-
-  /** Reads a state into the empty table. Rejects with `SNAPSHOT_DAMAGED`. */
-  async read(reader: ChunkReader): Promise<void> {
-    for (const map of [this.locks, this.claims, this.#places, this.#times]) await readMap(reader, map);
-    this.#firstDueMs = undefined;
   }
 
   #save({ bytes, end }: ClaimKey): void {

@@ -1,9 +1,7 @@
 import { type ByteWriter, getU64, setU64, viewOf } from '../../../protocol/byte-writer.ts';
 import { MAX_MAP_KEY_BYTES, MAX_MAP_NAME_BYTES } from '../../../protocol/machines/maps.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
-import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
-import { KeyedStore, type KeyedView } from '../../bytes/keyed/keyed-store.ts';
-import type { ChunkReader } from '../../bytes/chunk-reader.ts';
+import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { type KeyRange, prefixRange } from '../../bytes/keyed/keyed-cursor.ts';
 import {
   writeArrayHeader,
@@ -71,19 +69,16 @@ function timeOf(key: Buffer): number {
 
 /** The entries of all maps, with their revisions and times of expiry. */
 export class MapEntries {
-  readonly #store = new KeyedStore();
+  /** Snapshots contain the maps in the order in which they are created here. */
+  readonly store: KeyedStore = new KeyedStore();
   /** By `EntryKey`: all entries. */
-  readonly entries: KeyedMap = this.#store.map(HEAD_BYTES);
+  readonly entries: KeyedMap = this.store.map(HEAD_BYTES);
   /** By time and key: the entries that expire. The values are empty. */
-  readonly #times: KeyedMap = this.#store.map();
+  readonly #times: KeyedMap = this.store.map();
   /** By name: the maps that have entries. */
-  readonly names: KeyedMap = this.#store.map(COUNT_BYTES);
+  readonly names: KeyedMap = this.store.map(COUNT_BYTES);
   /** When the first entry expires; null: none does; undefined: it must be looked up. */
-  #firstEndMs: number | null | undefined = null;
-
-  get allocatedBytes(): number {
-    return this.#store.allocatedBytes;
-  }
+  #firstEndMs: number | null | undefined;
 
   /** Returns the revision of an entry, and selects it in `entries.entry`; 0 if there is none. */
   revisionOf({ bytes, end }: EntryKey): number {
@@ -150,21 +145,6 @@ export class MapEntries {
       this.delete(key);
       ended();
     }
-  }
-
-  view(): KeyedView {
-    return this.#store.view();
-  }
-
-  /** Yields the state in `view`, in the format that `read` expects. */
-  static *write({ maps }: KeyedView): Generator<Uint8Array, void, undefined> {
-    for (const map of maps) yield* writeMap(map);
-  }
-
-  /** Reads a state into the empty store. Rejects with `SNAPSHOT_DAMAGED`. */
-  async read(reader: ChunkReader): Promise<void> {
-    for (const map of [this.entries, this.#times, this.names]) await readMap(reader, map);
-    this.#firstEndMs = undefined;
   }
 
   /** Removes the selected entry's time of expiry. */

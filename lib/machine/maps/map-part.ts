@@ -8,7 +8,6 @@ import {
   TRANSACTION_STEPS,
 } from '../../../protocol/machines/maps.ts';
 import { MAX_LOCK_NAME_BYTES } from '../../../protocol/machines/locks.ts';
-import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import {
   arrayLength,
   headerBytes,
@@ -25,7 +24,7 @@ import { CommandReader, type Slot } from '../../bytes/command-reader.ts';
 import type { MachinePart } from '../combined/combine.ts';
 import type { LockHolders } from '../locks/lock-part.ts';
 import { RELEASE_2 } from '../features.ts';
-import { listNames } from '../shared/list-names.ts';
+import { listNames, readSnapshot, snapshotOf } from '../shared/keyed-part.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
 import {
   countKeys,
@@ -148,12 +147,12 @@ export class MapPart implements MachinePart {
   }
 
   counts(): Readonly<Record<string, number>> {
-    const { entries, names, allocatedBytes } = this.#entries;
+    const { entries, names, store } = this.#entries;
     return {
       maps: names.count,
       map_keys: entries.count,
       map_bytes: entries.bytes,
-      map_allocated_bytes: allocatedBytes,
+      map_allocated_bytes: store.allocatedBytes,
       map_put_total: this.#puts,
       map_delete_total: this.#deletions,
       map_ended_total: this.#ended,
@@ -229,43 +228,23 @@ export class MapPart implements MachinePart {
     });
   }
 
-  /** Takes constant time: pages are shared, and copied when they change while the view is open. */
   snapshot(): SnapshotView {
-    const view = this.#entries.view();
-    const header = new ByteWriter(HEADER_BYTES)
-      .u32(FORMAT)
-      .u64(this.#graceEndMs)
-      .u64(this.#changes.last)
-      .take();
-    return {
-      *chunks() {
-        yield header;
-        yield* MapEntries.write(view);
-      },
-      release() {
-        view.release();
-      },
-    };
+    const header = new ByteWriter(HEADER_BYTES).u32(FORMAT).u64(this.#graceEndMs).u64(this.#changes.last);
+    return snapshotOf(this.#entries.store, header);
   }
 
-  /** Keeps the old entries until the new ones are complete. Rejects with `SNAPSHOT_DAMAGED`. */
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    const reader = new ChunkReader(chunks);
     const entries = new MapEntries();
-    try {
-      const format = await reader.u32();
-      if (format !== FORMAT) throw damaged(`format ${format} of the maps is unknown`);
-      const graceEndMs = await reader.u64();
-      const lastRevision = await reader.u64();
-      await entries.read(reader);
-      if (!(await reader.atEnd())) throw damaged('bytes after the last map');
-      this.#entries = entries;
-      this.#takesLock = false;
-      this.#graceEndMs = graceEndMs;
-      this.#changes.restart(lastRevision);
-    } finally {
-      await reader.close();
-    }
+    let [graceEndMs, lastRevision] = [0, 0];
+    await readSnapshot(chunks, 'maps', FORMAT, async (reader) => {
+      graceEndMs = await reader.u64();
+      lastRevision = await reader.u64();
+      return entries.store.maps;
+    });
+    this.#entries = entries;
+    this.#takesLock = false;
+    this.#graceEndMs = graceEndMs;
+    this.#changes.restart(lastRevision);
   }
 
   #get(out: ByteWriter): number {

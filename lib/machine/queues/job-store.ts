@@ -1,9 +1,7 @@
 import { ByteWriter, getU64, setU64 } from '../../../protocol/byte-writer.ts';
 import { MAX_TRIES } from '../../../protocol/machines/queues.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
-import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
-import { KeyedStore, type KeyedView } from '../../bytes/keyed/keyed-store.ts';
-import type { ChunkReader } from '../../bytes/chunk-reader.ts';
+import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { DueTimes, get48, JOB_AT, JobKey, KEY_END, NameKey, type Text } from './job-key.ts';
 import { EXTRAS_HEAD_BYTES, JobExtras } from './job-extras.ts';
 import { JobGroups, Rule } from './job-groups.ts';
@@ -43,37 +41,38 @@ export class JobStore {
   leaseMs = 0;
 
   /** Snapshots contain the maps in the order in which they are created here. */
-  readonly #store = new KeyedStore();
+  readonly store: KeyedStore = new KeyedStore();
   /** By name: the head of each queue. */
-  readonly queues: KeyedMap = this.#store.map(QUEUE_HEAD_BYTES);
+  readonly queues: KeyedMap = this.store.map(QUEUE_HEAD_BYTES);
   /** By number: the names of the queues. */
-  readonly names: KeyedMap = this.#store.map();
-  readonly #waiting = this.#store.map(TRIES_BYTES);
-  readonly #delayed = this.#store.map(TIME_BYTES);
-  readonly #taken = this.#store.map(LEASE_BYTES);
-  readonly #failed = this.#store.map(TIME_BYTES);
+  readonly names: KeyedMap = this.store.map();
+  readonly #waiting = this.store.map(TRIES_BYTES);
+  readonly #delayed = this.store.map(TIME_BYTES);
+  readonly #taken = this.store.map(LEASE_BYTES);
+  readonly #failed = this.store.map(TIME_BYTES);
   /** By `NameKey`: the numbers of jobs with keys, and of schedules. */
-  readonly keys: KeyedMap = this.#store.map();
-  readonly times: DueTimes = new DueTimes(this.#store.map());
+  readonly keys: KeyedMap = this.store.map();
+  readonly times: DueTimes = new DueTimes(this.store.map());
   /** By `JobKey`: | name | rule | value |, as received. The head is the time of the next job. */
-  readonly schedules: KeyedMap = this.#store.map(8);
+  readonly schedules: KeyedMap = this.store.map(8);
   /** Numbers of dropped queues whose jobs have not all been removed yet. */
-  readonly dropped: KeyedMap = this.#store.map();
+  readonly dropped: KeyedMap = this.store.map();
   /** Waiting jobs that have a group or a priority. They are kept apart, so that the first plain job is found at once. */
-  readonly ranked: KeyedMap = this.#store.map(TRIES_BYTES);
+  readonly ranked: KeyedMap = this.store.map(TRIES_BYTES);
   /** By `JobKey`: the results of jobs that are done. The time in the head is when the result is removed. */
-  readonly results: KeyedMap = this.#store.map(TIME_BYTES);
-  readonly extras: JobExtras = new JobExtras(this.#store.map(EXTRAS_HEAD_BYTES), this.key);
-  readonly groups: JobGroups = new JobGroups(this.#store, this.times);
+  readonly results: KeyedMap = this.store.map(TIME_BYTES);
+  readonly extras: JobExtras = new JobExtras(this.store.map(EXTRAS_HEAD_BYTES), this.key);
+  readonly groups: JobGroups = new JobGroups(this.store, this.times);
 
-  get allocatedBytes(): number {
-    return this.#store.allocatedBytes;
+  /** Number of maps that may have entries. */
+  get usedMaps(): number {
+    return this.isRelease2 ? this.store.maps.length : FIRST_MAPS;
   }
 
   /** Size of everything in the store. */
   get bytes(): number {
-    const { maps } = this.#store;
-    const used = this.isRelease2 ? maps.length : FIRST_MAPS;
+    const { maps } = this.store;
+    const used = this.usedMaps;
     let bytes = 0;
     for (let i = 0; i < used; i++) bytes += maps[i]!.bytes;
     return bytes;
@@ -295,21 +294,6 @@ export class JobStore {
 
   forgetTime(timeMs: number): void {
     this.times.forget(this.key, timeMs);
-  }
-
-  view(): KeyedView {
-    return this.#store.view();
-  }
-
-  /** Yields the state in `view`, in the format that `load` expects. */
-  static *write({ maps }: KeyedView, isRelease2: boolean): Generator<Uint8Array, void, undefined> {
-    for (const map of isRelease2 ? maps : maps.slice(0, FIRST_MAPS)) yield* writeMap(map);
-  }
-
-  /** Reads a state into the empty store. Rejects with `SNAPSHOT_DAMAGED`. */
-  async load(reader: ChunkReader): Promise<void> {
-    const { maps } = this.#store;
-    for (const map of this.isRelease2 ? maps : maps.slice(0, FIRST_MAPS)) await readMap(reader, map);
   }
 
   #mapOfJob(state: State): KeyedMap {

@@ -1,12 +1,12 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { JOB_STATES, QUEUE_OPS, QueueOp } from '../../../protocol/machines/queues.ts';
-import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { arrayLength, headerBytes, readUint, writeText } from '../../bytes/msgpack-in-place.ts';
 import type { MachinePart } from '../combined/combine.ts';
 import { RELEASE_2 } from '../features.ts';
 import { refuseWith } from '../shared/refusals.ts';
 import type { Calendar, ChangeMeta, SnapshotView, Stock, TickMeta } from '../state-machine.ts';
+import { readSnapshot, snapshotOf } from '../shared/keyed-part.ts';
 import { CronCalendar, listSchedules } from './schedules.ts';
 import { JobStore } from './job-store.ts';
 import { QueueChanges } from './queue-changes.ts';
@@ -76,7 +76,7 @@ export class QueuePart implements MachinePart {
   }
 
   counts(): Readonly<Record<string, number>> {
-    const { queues, bytes, allocatedBytes } = this.#jobs;
+    const { queues, bytes, store } = this.#jobs;
     return {
       queues: queues.count,
       queue_waiting_jobs: this.#jobs.mapOf(State.waiting).count + this.#jobs.ranked.count,
@@ -86,7 +86,7 @@ export class QueuePart implements MachinePart {
       queue_results: this.#jobs.results.count,
       queue_groups: this.#jobs.groups.numbers.count,
       queue_bytes: bytes,
-      queue_allocated_bytes: allocatedBytes,
+      queue_allocated_bytes: store.allocatedBytes,
       ...this.#changes.moves.totals,
     };
   }
@@ -177,39 +177,19 @@ export class QueuePart implements MachinePart {
     this.#changes.tick(meta);
   }
 
-  /** Takes constant time: pages are shared, and copied when they change while the view is open. */
   snapshot(): SnapshotView {
-    const view = this.#jobs.view();
     const { lastQueue, moves } = this.#changes;
-    const { groups, isRelease2 } = this.#jobs;
-    const out = new ByteWriter(256);
-    out
-      .u32(isRelease2 ? FORMAT : FIRST_FORMAT)
-      .u64(moves.lastId)
-      .u64(lastQueue)
-      .u64(moves.leaderMs);
-    if (isRelease2) moves.pushTimes.write(out.u64(groups.lastGroup));
-    const header = out.take();
-    return {
-      *chunks() {
-        yield header;
-        yield* JobStore.write(view, isRelease2);
-      },
-      release() {
-        view.release();
-      },
-    };
+    const { groups, isRelease2, store, usedMaps } = this.#jobs;
+    const header = new ByteWriter(256).u32(isRelease2 ? FORMAT : FIRST_FORMAT);
+    header.u64(moves.lastId).u64(lastQueue).u64(moves.leaderMs);
+    if (isRelease2) moves.pushTimes.write(header.u64(groups.lastGroup));
+    return snapshotOf(store, header, usedMaps);
   }
 
-  /** Keeps the old jobs until the new ones are complete. Rejects with `SNAPSHOT_DAMAGED`. */
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    const reader = new ChunkReader(chunks);
     const jobs = new JobStore();
     const changes = new QueueChanges(jobs);
-    try {
-      const format = await reader.u32();
-      if (format !== FORMAT && format !== FIRST_FORMAT)
-        throw damaged(`format ${format} of the queues is unknown`);
+    await readSnapshot(chunks, 'queues', FORMAT, async (reader, format) => {
       changes.moves.lastId = await reader.u64();
       changes.lastQueue = await reader.u64();
       changes.moves.leaderMs = await reader.u64();
@@ -218,12 +198,9 @@ export class QueuePart implements MachinePart {
         jobs.groups.lastGroup = await reader.u64();
         await changes.moves.pushTimes.load(reader);
       }
-      await jobs.load(reader);
-      if (!(await reader.atEnd())) throw damaged('bytes after the last job');
-      this.#jobs = jobs;
-      this.#changes = changes;
-    } finally {
-      await reader.close();
-    }
+      return jobs.store.maps.slice(0, jobs.usedMaps);
+    });
+    this.#jobs = jobs;
+    this.#changes = changes;
   }
 }

@@ -2,7 +2,6 @@ import type { Socket } from 'node:net';
 import type { Requests } from '../../node/api/requests.ts';
 import type { OutputBudget } from '../connections/budget.ts';
 import type { ReservedPlaces } from '../connections/reserved-places.ts';
-import type { MachineRoutes } from '../http/http-routes.ts';
 import type { ServerLimits } from '../limits.ts';
 import type { ClientTable } from '../overview/client-table.ts';
 import type { Networks } from '../proxies.ts';
@@ -14,7 +13,6 @@ import type { DoorCounts } from '../metrics/door-counts.ts';
 /** The options of the HTTP gateway, which the server sets. */
 export interface HttpGatewayOptions {
   readonly node: Requests;
-  readonly machines: readonly MachineRoutes[];
   readonly limits: ServerLimits;
   /** While this budget is exceeded, requests are refused before they are carried out. */
   readonly output: OutputBudget;

@@ -9,8 +9,11 @@ import type { Pass } from '../access/pass.ts';
 import type { ReservedPlaces } from '../connections/reserved-places.ts';
 import { errorReply, failureReply, rawReply, type Reply } from '../http/http-reply.ts';
 import { toOriginForm } from '../http/http-request.ts';
-import { feedsOfMachines, type Route, routesOfMachines } from '../http/http-routes.ts';
+import type { Route } from '../http/http-routes.ts';
 import { OverviewFeed, overviewRoutes } from '../overview/overview-feed.ts';
+import { pageFileRoutes } from '../ui/page-routes.ts';
+import { sessionRoutes } from '../ui/session-routes.ts';
+import { dataFeeds, dataRoutes } from '../data/data-routes.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
 import { headRefusal } from './http-defence.ts';
 import { HttpConnections } from './http-connections.ts';
@@ -19,10 +22,6 @@ import { createRouter } from './http-router.ts';
 import { LIVE_PATH, LiveStream, loadWebSockets } from './live-stream.ts';
 import { loadPrometheus, metricsRoute } from './metrics-route.ts';
 import { noPlace, ReplySender, RequestAnswerer } from './request-answerer.ts';
-import { Merged } from '../../../protocol/machines/merged.ts';
-import { operationRoutes } from '../http/operation-routes.ts';
-import { pageFileRoutes } from '../ui/page-routes.ts';
-import { sessionRoutes } from '../ui/session-routes.ts';
 import { adminRoutes, backupRoute, reloadRoute } from './admin-routes.ts';
 import { nodeRoutes } from './node-routes.ts';
 
@@ -58,7 +57,7 @@ const FRAME_OVERHEAD_BYTES = 2_048;
  * there to `RequestAnswerer`.
  */
 export function createHttpGateway(options: HttpGatewayOptions): HttpGateway {
-  const { node, machines, limits, places } = options;
+  const { node, limits, places } = options;
   const totals = options.door.httpTotals;
   // This client has a session of its own. So if the leader changes in the middle of a request, the command is retried
   // within the request's time and still runs only once.
@@ -75,7 +74,7 @@ export function createHttpGateway(options: HttpGatewayOptions): HttpGateway {
   const pipelines = new Pipelines(createRouter(routes, answer), limits);
   const server = createHttpServer(limits, maxBodyBytes, pipelines);
   const refuseWatcher = (incoming: IncomingMessage): Reply | null => refuseHead(incoming, LIVE_PATH);
-  const machineFeeds = feedsOfMachines(machines, node, client);
+  const machineFeeds = dataFeeds(node, client);
   const live = new LiveStream({ node, refuse: refuseWatcher, overview: feed, machineFeeds, totals });
   serveUpgrades(server, { connections, pipelines, places, live });
   return {
@@ -126,7 +125,7 @@ function serveUpgrades(server: Server, { connections, pipelines, places, live }:
   });
 }
 
-type RoutesOptions = Pick<HttpGatewayOptions, 'node' | 'machines' | 'page' | 'door' | 'reload' | 'onFault'>;
+type RoutesOptions = Pick<HttpGatewayOptions, 'node' | 'page' | 'door' | 'reload' | 'onFault'>;
 
 /**
  * Returns all routes of a node.
@@ -135,7 +134,7 @@ type RoutesOptions = Pick<HttpGatewayOptions, 'node' | 'machines' | 'page' | 'do
  * @param feed creates the overview; null if this node has none
  */
 function allRoutes(
-  { node, machines, page = null, door, reload, onFault }: RoutesOptions,
+  { node, page = null, door, reload, onFault }: RoutesOptions,
   client: Client,
   feed: OverviewFeed | null,
   connections: HttpConnections,
@@ -144,9 +143,9 @@ function allRoutes(
     page === null
       ? []
       : [...sessionRoutes(({ socket }) => connections.of(socket).pass ?? undefined), ...pageFileRoutes(page)];
-  const data = [...routesOfMachines(machines, node, client), ...operationRoutes(client, Merged)];
+  const data = dataRoutes(node, client);
   return [
-    ...nodeRoutes(node, machines, data, page !== null),
+    ...nodeRoutes(node, data, page !== null),
     ...dashboard,
     ...data,
     ...adminRoutes(client.admin),

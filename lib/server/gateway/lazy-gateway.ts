@@ -14,14 +14,14 @@ const LOAD_REST_MS = 2_000;
  * on a busy machine.
  */
 const loadGateway = loadOnce(async () => {
-  const { machines } = await import('../machines.ts');
+  await import('../data/data-routes.ts');
   await setImmediate();
   const { loadPageFiles } = await import('../ui/page-files.ts');
   const page = await loadPageFiles();
   await setImmediate();
   const gateway = await import('./http-gateway.ts');
   await setImmediate();
-  return { ...gateway, machines, page };
+  return { ...gateway, page };
 });
 
 /** RESP needs the client library and the tables of operations, as HTTP does. */
@@ -45,7 +45,7 @@ export function loadRestLater(): void {
 }
 
 /** The options that the server sets. The others are loaded. */
-interface GivenOptions extends Omit<HttpGatewayOptions, 'machines' | 'page'> {
+interface GivenOptions extends Omit<HttpGatewayOptions, 'page'> {
   /** Whether there is a dashboard. */
   readonly ui: boolean;
 }
@@ -64,9 +64,9 @@ export class LazyGateway {
   }
 
   get(): Promise<HttpGateway> {
-    this.#gateway ??= loadGateway().then(({ createHttpGateway, machines, page }) => {
+    this.#gateway ??= loadGateway().then(({ createHttpGateway, page }) => {
       const { ui, ...options } = this.#options();
-      return createHttpGateway({ ...options, machines, page: ui ? page : null });
+      return createHttpGateway({ ...options, page: ui ? page : null });
     });
     return this.#gateway;
   }

@@ -1,7 +1,7 @@
 import type { Requests } from '../../node/api/requests.ts';
 import { TEXT } from '../http/content-types.ts';
 import { errorReply, jsonReply, lineReply, type Reply } from '../http/http-reply.ts';
-import { type MachineRoutes, type Route, shownPath } from '../http/http-routes.ts';
+import { type Route, shownPath } from '../http/http-routes.ts';
 import { toPage, wantsPage } from '../ui/page-routes.ts';
 
 /**
@@ -10,12 +10,7 @@ import { toPage, wantsPage } from '../ui/page-routes.ts';
  * @param data the routes for data, which the help lists
  * @param hasDashboard whether browsers that request the help page are redirected to the dashboard
  */
-export function nodeRoutes(
-  node: Requests,
-  machines: readonly MachineRoutes[],
-  data: readonly Route[] = [],
-  hasDashboard = false,
-): Route[] {
+export function nodeRoutes(node: Requests, data: readonly Route[] = [], hasDashboard = false): Route[] {
   return [
     {
       method: 'GET',
@@ -27,7 +22,7 @@ export function nodeRoutes(
           : {
               status: 200,
               type: TEXT,
-              body: help(machines, data, headers.host ?? node.status().clientAddress),
+              body: help(data, headers.host ?? node.status().clientAddress),
             },
     },
     {
@@ -102,18 +97,37 @@ const PATHS = [
 ];
 const LINE_LENGTH = 110;
 
-function help(machines: readonly MachineRoutes[], data: readonly Route[], host: string): string {
+function help(data: readonly Route[], host: string): string {
   // The host comes from the caller, so it is returned only as text, and only if it looks like a host.
   const at = /^[\w.:[\]-]{1,255}$/.test(host) ? host : 'HOST:PORT';
-  return `Cordwood: replicated, fault-tolerant ${machines.map(({ keeps }) => keeps).join(', ')}. Any node takes any of these:
+  return `Cordwood: replicated, fault-tolerant stacks, maps, locks, counters, queues. Any node takes any of these:
 
-${machines.map((machine) => inLines(machine.examples(at))).join('\n')}
+  curl http://${at}/sCreate -d NAME        create a stack
+  curl http://${at}/sId     -d NAME        is there one?
+  curl http://${at}/sPush   -d NAME,VALUE  push; prints the new size
+  curl http://${at}/sPop    -d NAME        take the top off
+  curl http://${at}/sTop    -d NAME        look at the top
+  curl http://${at}/sSize   -d NAME        how many are on it?
+
+  curl http://${at}/v1/maps/users/ann -T -      put stdin into a map
+  curl http://${at}/v1/maps/users/ann           get it
+  curl -N "http://${at}/v1/maps/users?watch"    follow the changes
+
+  curl http://${at}/v1/locks/printer           who holds a lock?
+
+  curl -X POST http://${at}/v1/counters/visits    add 1 to a counter
+
+  curl http://${at}/v1/queues/mail/push -d '{"value":1}'   add a job
+  curl -X POST http://${at}/v1/queues/mail/take               take it
+
   -H 'Accept: application/json'            replies as JSON
   -H 'Accept: application/octet-stream'    exactly the value's bytes
   -H 'Idempotency-Key: ANYTHING'           a repeated request runs once
   -H 'X-Timeout-Ms: 2000'                  time limit (default 5000)
 
-${inLines(filled([...pathsOf(data), ...PATHS]))}
+${filled([...pathsOf(data), ...PATHS])
+  .map((line) => `  ${line}\n`)
+  .join('')}
 The binary protocol is spoken on the same port: see PROTOCOL.md.
 `;
 }
@@ -124,10 +138,6 @@ function pathsOf(routes: readonly Route[]): string[] {
   for (const { method, path } of routes)
     if (path.startsWith('/v1/')) methods.set(path, [...(methods.get(path) ?? []), method]);
   return [...methods].map(([path, all]) => `${all.join(' ')} ${shownPath(path)}`);
-}
-
-function inLines(lines: readonly string[]): string {
-  return lines.map((line) => `  ${line}\n`).join('');
 }
 
 /** Distributes `items` over lines, as many on each as fit. */

@@ -8,7 +8,6 @@ import { OutputBudget } from '../../../lib/server/connections/budget.ts';
 import { ReservedPlaces } from '../../../lib/server/connections/reserved-places.ts';
 import { createHttpGateway } from '../../../lib/server/gateway/http-gateway.ts';
 import { defaultLimits, type Server, type ServerLimits, startServer } from '../../../lib/server/index.ts';
-import { machines } from '../../../lib/server/machines.ts';
 import { FrameTotals, HttpTotals } from '../../../lib/server/metrics/door-counts.ts';
 import { ClientTable } from '../../../lib/server/overview/client-table.ts';
 import { RateLimits } from '../../../lib/server/access/rate-limits.ts';
@@ -181,7 +180,6 @@ t.test('replies that were all requested at once are counted before they are kept
   const rates = new RateLimits(() => null, null);
   const gateway = createHttpGateway({
     node,
-    machines,
     limits: { ...defaultLimits, closeGraceMs: 100 },
     output,
     door: {

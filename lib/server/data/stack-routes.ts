@@ -3,29 +3,19 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Operation, View } from '../../../protocol/machines/operation.ts';
 import { MAX_STACK_NAME_BYTES, Stacks } from '../../../protocol/machines/stacks.ts';
 import type { Client } from '../../client/index.ts';
-import type { Request } from '../http/http-request.ts';
-import type { MachineRoutes, Route } from '../http/http-routes.ts';
-import { answer, operationRoutes, type Refinement } from '../http/operation-routes.ts';
-import { type GivenFields, RequestFields } from '../http/request-fields.ts';
 import { textValue, utf8Of } from '../../operations/encoded-value.ts';
 import { malformed, requestOf } from '../../operations/operation-request.ts';
+import type { Request } from '../http/http-request.ts';
+import type { Route } from '../http/http-routes.ts';
+import { answer, operationRoutes, type Refinement } from '../http/operation-routes.ts';
+import { type GivenFields, RequestFields } from '../http/request-fields.ts';
 
 /** A million small values fit into one answer of the cluster, but writing them as JSON would take the node 0.2 s. */
 const MAX_POPPED = 100_000;
 const COMMA = 0x2c;
 
-export const stackRoutes: MachineRoutes = {
-  machine: 'stack',
-  keeps: 'stacks',
-  examples: (address) => [
-    `curl http://${address}/sCreate -d NAME        create a stack`,
-    `curl http://${address}/sId     -d NAME        is there one?`,
-    `curl http://${address}/sPush   -d NAME,VALUE  push; prints the new size`,
-    `curl http://${address}/sPop    -d NAME        take the top off`,
-    `curl http://${address}/sTop    -d NAME        look at the top`,
-    `curl http://${address}/sSize   -d NAME        how many are on it?`,
-  ],
-  routes: (client) => [
+export function stackRoutes(client: Client): Route[] {
+  return [
     plainRoute(client, '/sCreate', Stacks.create, { shows: 'name created', text: '{name}' }, created),
     plainRoute(client, '/sId', Stacks.exists, { text: '{name}' }, ({ body }, { exists }, reply) => {
       if (exists === true) return reply;
@@ -47,8 +37,8 @@ export const stackRoutes: MachineRoutes = {
         after: created,
       },
     }),
-  ],
-};
+  ];
+}
 
 const created: NonNullable<Refinement['after']> = (_request, result, reply) =>
   result['created'] === true ? { ...reply, status: 201 } : reply;

@@ -1,13 +1,64 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Maps } from '../../../protocol/machines/maps.ts';
+import type { Result } from '../../../protocol/machines/operation.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { malformed } from '../../operations/operation-request.ts';
 import type { Client } from '../../client/index.ts';
+import { type Change, MapChanges, typeOf } from '../../operations/map-changes.ts';
 import type { Reply } from '../http/http-reply.ts';
 import type { Request } from '../http/http-request.ts';
+import { decoded, jsonBytes, operationRoutes } from '../http/operation-routes.ts';
+import { type GivenFields, refuseStray } from '../http/request-fields.ts';
 import type { LiveFeed } from '../http/live-feed.ts';
-import { decoded, jsonBytes } from '../http/operation-routes.ts';
-import { refuseStray } from '../http/request-fields.ts';
-import { type Change, MapChanges, typeOf } from '../../operations/map-changes.ts';
-import { malformed } from '../../operations/operation-request.ts';
+import type { Route } from '../http/http-routes.ts';
+
+/** Maps over HTTP. The `ETag` of an entry is its revision. */
+export function mapRoutes(client: Client): Route[] {
+  return operationRoutes(client, Maps, {
+    get: { after: withTag },
+    put: { before: addCondition, after: withTag },
+    delete: { before: addCondition },
+    transact: {
+      before: ({ body }, fields) => {
+        if (body.length === 0 && !('changes' in fields)) throw malformed('the body needs "changes"');
+      },
+    },
+  }).map((route) =>
+    route.method === 'GET' && route.path === '/v1/maps/:name'
+      ? {
+          ...route,
+          lasts: true,
+          handle: (request) =>
+            request.query.has('watch') ? watchReply(client, request) : route.handle(request),
+        }
+      : route,
+  );
+}
+
+function withTag({ incoming }: Request, { revision }: Result, reply: Reply): Reply {
+  const headers = { etag: `"${revision as number}"` };
+  const isKnown = incoming.method !== 'PUT' && incoming.headers['if-none-match'] === headers.etag;
+  return isKnown ? { status: 304, headers } : { ...reply, headers };
+}
+
+/** `If-Match` names a revision, and `If-None-Match: *` stands for revision 0. */
+function addCondition({ incoming }: Request, fields: GivenFields): void {
+  const { 'if-match': match, 'if-none-match': none } = incoming.headers;
+  if (match === undefined && none === undefined) return;
+  if ('ifRevision' in fields)
+    throw malformed('ifRevision stands for If-Match and If-None-Match: send only one of them');
+  const revision =
+    none === undefined
+      ? /^"(\d{1,15})"$/.exec(match!)?.[1]
+      : none === '*' && match === undefined
+        ? 0
+        : undefined;
+  if (revision === undefined)
+    throw malformed(
+      'a change takes If-Match with the ETag of the entry, quotes included ("7"), or If-None-Match: *',
+    );
+  fields['ifRevision'] = Number(revision);
+}
 
 /* The changes of a map as server-sent events and over a WebSocket. A client that is too slow gets `COMPACTED`. */
 
@@ -20,10 +71,7 @@ const PARAMETERS = ['watch', 'prefix', 'after'];
  * Answers `GET /v1/maps/NAME?watch`. The `id` of each event is its revision, so a browser that reconnects continues where
  * it was, even at another node.
  */
-export async function watchReply(
-  client: Client,
-  { incoming, segments, query, call }: Request,
-): Promise<Reply> {
+async function watchReply(client: Client, { incoming, segments, query, call }: Request): Promise<Reply> {
   for (const name of query.keys()) if (!PARAMETERS.includes(name)) refuseStray(name, PARAMETERS);
   const last = incoming.headers['last-event-id'];
   const changes = new MapChanges(client, decoded(segments[2]!), query.get('prefix') ?? '');

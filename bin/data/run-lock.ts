@@ -3,7 +3,7 @@ import { constants } from 'node:os';
 import { Locks } from '../../protocol/machines/locks.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Client } from '../../lib/client/index.ts';
-import { runCommand } from '../data/run-command.ts';
+import { runCommand } from './run-command.ts';
 import { whileConnected, withClient } from '../cluster/with-client.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
 import { NegativeAnswer, oneLine } from '../command-line/exit-codes.ts';

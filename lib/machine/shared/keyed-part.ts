@@ -1,0 +1,83 @@
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { writeArrayHeader, writeList, writeStrBytes } from '../../bytes/msgpack-in-place.ts';
+import type { KeyedEntry } from '../../bytes/keyed/keyed-entry.ts';
+import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
+import { prefixRange } from '../../bytes/keyed/keyed-cursor.ts';
+import { type CommandReader, limitOf } from '../../bytes/command-reader.ts';
+import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
+import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
+import type { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
+import type { SnapshotView } from '../state-machine.ts';
+
+/* What the parts share that keep their data in a `KeyedStore`. */
+
+/**
+ * Returns a snapshot: `header`, which begins with the number of its format as a u32, and then the first `mapCount` maps in
+ * the format of `keyed-snapshot.ts`. This takes constant time: pages are shared, and copied when they change.
+ */
+export function snapshotOf(
+  store: KeyedStore,
+  header: ByteWriter,
+  mapCount: number = store.maps.length,
+): SnapshotView {
+  const view = store.view();
+  const head = header.take();
+  return {
+    *chunks() {
+      yield head;
+      for (const map of view.maps.slice(0, mapCount)) yield* writeMap(map);
+    },
+    release() {
+      view.release();
+    },
+  };
+}
+
+/**
+ * Reads such a snapshot, in a format from 1 to `newest`. `readHeader` reads the rest of the header, and returns the empty
+ * maps to fill. Rejects with `SNAPSHOT_DAMAGED`, so a part must keep its old data until this has resolved.
+ */
+export async function readSnapshot(
+  chunks: AsyncIterable<Uint8Array>,
+  what: string,
+  newest: number,
+  readHeader: (reader: ChunkReader, format: number) => Promise<readonly KeyedMap[]> | readonly KeyedMap[],
+): Promise<void> {
+  const reader = new ChunkReader(chunks);
+  try {
+    const format = await reader.u32();
+    if (format < 1 || format > newest) throw damaged(`format ${format} of the ${what} is unknown`);
+    for (const map of await readHeader(reader, format)) await readMap(reader, map);
+    if (!(await reader.atEnd())) throw damaged(`bytes after the end of the ${what}`);
+  } finally {
+    await reader.close();
+  }
+}
+
+/**
+ * Answers the query `[op, prefix?, after?, limit?]` that `reader` has read, for a map whose keys are names. The answer
+ * has an array `[name, …]` for each. `writeFacts` writes its `facts` further elements.
+ */
+export function listNames(
+  reader: CommandReader,
+  names: KeyedMap,
+  out: ByteWriter,
+  facts: number,
+  writeFacts: (entry: KeyedEntry) => void,
+): number {
+  const after = reader.slot('after');
+  const cursor = names.cursor(prefixRange(reader.slot('prefix').text, after.isGiven ? after.text : null));
+  const { entry, key } = cursor;
+  writeList(
+    out,
+    limitOf(reader),
+    () => cursor.next(),
+    () => {
+      writeArrayHeader(out, 1 + facts);
+      writeStrBytes(out, key.buffer, 0, key.position);
+      writeFacts(entry);
+    },
+  );
+  return Status.ok;
+}
