@@ -33,6 +33,10 @@ export const Counters: Operations<keyof typeof CounterOp> = operations(
     name: 'counter',
     keeps: 'counters',
     numbers: CounterOp,
+    refusals: {
+      counterOverflow: 'a counter holds whole numbers up to 2^53 - 1, and the sum would be beyond that',
+      tooManyCounters: 'there are too many counters: delete some, or give them a time to live',
+    },
     group: {
       word: 'counter',
       summary: 'count across the cluster',

@@ -122,6 +122,8 @@ export interface TableHead {
   /** What a machine must keep for these operations: `counters`. */
   readonly keeps: string;
   readonly numbers: Readonly<Record<string, number>>;
+  /** What `refuseWith` says, by code; {0} stands for the first detail. Codes never change, their sentences may. */
+  readonly refusals?: Readonly<Record<string, string>>;
   /** The command that has these operations as its subcommands; stacks have none. */
   readonly group?: { readonly word: string; readonly summary: string; readonly help: string };
 }

@@ -167,6 +167,11 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     name: 'queue',
     keeps: 'queues',
     numbers: QueueOp,
+    refusals: {
+      jobCancelled: 'job {0} was cancelled',
+      noJob: 'there is no job {0}: it was cancelled or discarded, or it is done and no result of it is kept',
+      noJobWithKey: 'no job with this key is waiting, delayed or taken',
+    },
     group: {
       word: 'queue',
       summary: 'push jobs to queues, take them and work on them',

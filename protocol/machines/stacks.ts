@@ -33,7 +33,12 @@ const notFound = 'stack {name} does not exist';
 const empty = 'stack {name} is empty';
 
 export const Stacks: Operations<keyof typeof StackOp> = operations(
-  { name: '', keeps: 'stacks', numbers: StackOp },
+  {
+    name: '',
+    keeps: 'stacks',
+    numbers: StackOp,
+    refusals: { stackExists: 'a stack with the new name exists already' },
+  },
   {
     create: write([name], {
       summary: 'create a stack',

@@ -1,25 +1,21 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { TABLES } from '../../../protocol/machines/tables.ts';
 import { writeArrayHeader, writeText, writeUint } from '../../bytes/msgpack-in-place.ts';
 
 /*
  * What people read when a machine refuses a command.
  *
  * Replicas compare their answers, also while a cluster is being upgraded, and a node that differs from a majority stops.
- * So a machine answers with bytes that never change, and the sentences are written here, where the answer is read. Only
+ * So a machine answers with bytes that never change, and the sentences are added where the answer is read. Only
  * the texts of `badCommand` and `limit` are not compared: those may be corrected where they are.
  */
 
-/** What refusals say, by their code; {0} stands for the first detail. Codes never change, their sentences may. */
-const SENTENCES: Readonly<Record<string, string>> = {
-  stackExists: 'a stack with the new name exists already',
-  counterOverflow: 'a counter holds whole numbers up to 2^53 - 1, and the sum would be beyond that',
-  tooManyCounters: 'there are too many counters: delete some, or give them a time to live',
-  jobCancelled: 'job {0} was cancelled',
-  noJob: 'there is no job {0}: it was cancelled or discarded, or it is done and no result of it is kept',
-  noJobWithKey: 'no job with this key is waiting, delayed or taken',
-};
+/** The sentences of all tables, by their codes. */
+const SENTENCES: ReadonlyMap<string, string> = new Map(
+  TABLES.flatMap(({ refusals = {} }) => Object.entries(refusals)),
+);
 
-/** Refuses a command: writes a code of `SENTENCES` with its details, and returns `status`. */
+/** Refuses a command: writes a code from the `refusals` of its table with its details, and returns `status`. */
 export function refuseWith(
   out: ByteWriter,
   status: number,
@@ -59,5 +55,5 @@ export function sentenceOf(body: unknown): string | undefined {
   if (!Array.isArray(body) || typeof body[0] !== 'string') return undefined;
   const [code, ...details] = body as [string, ...unknown[]];
   // A newer node may send a code that this client does not know.
-  return SENTENCES[code]?.replace(/\{(\d)\}/g, (_, place: string) => String(details[Number(place)]));
+  return SENTENCES.get(code)?.replace(/\{(\d)\}/g, (_, place: string) => String(details[Number(place)]));
 }
