@@ -1,5 +1,5 @@
 import type { ByteWriter } from '../../protocol/byte-writer.ts';
-import { writeArrayHeader } from '../../protocol/msgpack/msgpack-write.ts';
+import { writeArrayHeader, writeTextHeader } from '../../protocol/msgpack/msgpack-write.ts';
 import { bigEndian, INVALID, isOneByte, msgpackEnd, TRUNCATED } from '../../protocol/msgpack/msgpack-scan.ts';
 
 /**
@@ -140,18 +140,7 @@ function writeBigEndian32(b: Uint8Array, at: number, value: number): number {
 
 /** Writes a str of the UTF-8 bytes `source[start, end)`, with the shortest header. */
 export function writeStrBytes(out: ByteWriter, source: Uint8Array, start: number, end: number): void {
-  const length = end - start;
-  if (length < 32) out.u8(0xa0 | length);
-  else if (length < 0x100) out.u8(0xd9).u8(length);
-  else if (length < 0x10000)
-    out
-      .u8(0xda)
-      .u8(length >>> 8)
-      .u8(length);
-  else {
-    out.u8(0xdb).ensure(4);
-    out.position = writeBigEndian32(out.buffer, out.position, length);
-  }
+  writeTextHeader(out, end - start);
   out.bytes(source, start, end);
 }
 

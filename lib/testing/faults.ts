@@ -1,10 +1,11 @@
 import type { Random } from '../core/random.ts';
+import { below, pick } from './story.ts';
 
 /** Current conditions of the network and the disks; a nemesis may change them. Times in milliseconds. */
 export interface Conditions {
   minDelayMs: number;
   maxDelayMs: number;
-  /** Share of messages that are lost or, on a connection, must be resent, which delays those behind them. */
+  /** Share of messages that are lost or, on a connection, must be resent, which delays those after them. */
   lossRate: number;
   duplicateRate: number;
   /** Whether messages of one connection may overtake each other; only without real connections. */
@@ -37,8 +38,8 @@ export function partition(
   dice: Random,
 ): [from: number, to: number][] {
   const left = new Set(places.filter(() => dice.next() < 0.5));
-  const chosen = places[Math.floor(dice.next() * places.length)]!;
-  const start = Math.floor(dice.next() * places.length);
+  const chosen = pick(dice, places);
+  const start = below(dice, places.length);
   const cuts: [number, number][] = [];
   places.forEach((a, i) => {
     places.forEach((b, j) => {

@@ -6,9 +6,8 @@ import type { NodeId } from '../core/types.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
 import { callback, checkOptions, object, required, type Rules, wholeNumber } from '../util/check-options.ts';
 import type { NodeOptions } from '../node/options/node-options.ts';
-import { ClusterStory, tellStory, type Actor, type ClusterStoryResult } from './cluster/cluster-story.ts';
-import { SafetyViolation } from './checks/core-checker.ts';
-import { checkLinearizable, type SequentialModel } from './checks/linearizability.ts';
+import { ClusterStory, type Actor, type ClusterStoryResult } from './cluster/cluster-story.ts';
+import type { SequentialModel } from './checks/linearizability.ts';
 import { type FaultName, faultNames } from './cluster/nemesis.ts';
 
 /** A replica that has just applied a command. */
@@ -135,24 +134,10 @@ function assertOptions<I, O>(options: SimulateOptions<I, O>): void {
 }
 
 function runOne<I, O>(options: SimulateOptions<I, O>, seed: number): Promise<ClusterStoryResult> {
-  const { machine, step, invariant, last, model, nodes, clients, trace } = options;
-  const story = new ClusterStory<I, O>({
-    seed,
-    machine,
-    step,
-    last,
-    onApplied: invariant && ((own, node, index) => invariant(replicaOf(own, node, index))),
-    kinds: options.faults,
-    nodes,
-    clients,
-    options: options.options,
-    trace,
-  });
-  return tellStory(story, seed, () => {
-    if (model === undefined) return;
-    const verdict = checkLinearizable(model(), story.history);
-    if (!verdict.ok && !verdict.undecided) throw new SafetyViolation(verdict.explanation);
-  });
+  const { machine, step, invariant, last, model, nodes, clients, trace, faults: kinds } = options;
+  const onApplied = invariant && ((own: StateMachine, node: NodeId, index: number) => invariant(replicaOf(own, node, index)));
+  const story = { seed, machine, step, last, model, onApplied, kinds, nodes, clients, trace };
+  return new ClusterStory<I, O>({ ...story, options: options.options }).run();
 }
 
 function replicaOf(machine: StateMachine, node: NodeId, index: number): Replica {

@@ -77,6 +77,16 @@ export class StoryFailure extends SafetyViolation {
   }
 }
 
+/** Turns the error that ended a run into one that says how to repeat the run. */
+export function failureOf(error: unknown, seed: number, nowMs: number, plan: FaultPlan): StoryFailure {
+  const message = error instanceof Error ? error.message : String(error);
+  return new StoryFailure(`seed ${seed} at ${nowMs.toFixed(2)} ms: ${message}`, { cause: error, faults: plan.count });
+}
+
+export function traceLine(nowMs: number, line: string): string {
+  return `${nowMs.toFixed(2).padStart(10)}  ${line}`;
+}
+
 /**
  * The faults of a story, one after another at random times. Each fault has random numbers of its own, so that leaving
  * one out does not change what the others do. This makes it possible to shrink failures.
@@ -112,8 +122,13 @@ export function diceFor(seed: number, number: number): Random {
   return new Random(Math.imul(seed ^ 0x9e3779b9, 0x85ebca6b) ^ Math.imul(number, 0xc2b2ae35));
 }
 
+/** Draws a whole number from 0 to `limit` − 1. */
+export function below(dice: Random, limit: number): number {
+  return Math.floor(dice.next() * limit);
+}
+
 export function pick<T>(dice: Random, choices: readonly T[]): T {
-  return choices[Math.floor(dice.next() * choices.length)]!;
+  return choices[below(dice, choices.length)]!;
 }
 
 /** Chooses one item at random, according to the weights. */

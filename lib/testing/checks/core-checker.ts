@@ -50,9 +50,9 @@ export class CoreChecker {
   readonly committed: (ModelEntry | undefined)[] = [undefined];
   /** For each committed entry, the term of the leader that committed it. */
   readonly #committedIn: Term[] = [0];
-  /** Indexes of committed configurations. */
   /** Features of the newest committed configuration. */
   #features: readonly string[] = [];
+  /** Indexes of committed configurations. */
   readonly #configs: Index[] = [0];
   readonly #leaders = new Map<Term, NodeId>();
   readonly #votes = new Map<string, NodeId>();

@@ -10,7 +10,7 @@ export interface ModelEntry {
   readonly config: Config | null;
 }
 
-/** A log in its simplest form: an array of entries behind (prevIndex, prevTerm). */
+/** A log in its simplest form: an array of entries after (prevIndex, prevTerm). */
 export class ModelLog {
   prevIndex: Index = 0;
   prevTerm: Term = 0;

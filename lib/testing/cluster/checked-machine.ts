@@ -59,17 +59,11 @@ export class CheckedMachine implements StateMachine {
     if (inner.features !== undefined) this.features = inner.features;
     if (inner.featureOf !== undefined) this.featureOf = (...command) => inner.featureOf!(...command);
     if (inner.makesRoom !== undefined) this.makesRoom = (...command) => inner.makesRoom!(...command);
-    if (inner.activate !== undefined)
-      this.activate = (feature) => {
-        inner.activate!(feature);
-      };
+    if (inner.activate !== undefined) this.activate = (feature) => inner.activate!(feature);
     if (inner.dueMs !== undefined) this.dueMs = () => inner.dueMs!();
     if (inner.waitMs !== undefined) this.waitMs = (...query) => inner.waitMs!(...query);
     if (inner.stock !== undefined) this.stock = (...command) => inner.stock!(...command);
-    if (inner.tick !== undefined)
-      this.tick = (meta) => {
-        this.#tick(meta);
-      };
+    if (inner.tick !== undefined) this.tick = (meta) => this.#tick(meta);
   }
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ApplyMeta): number {

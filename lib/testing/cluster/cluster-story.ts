@@ -8,7 +8,7 @@ import { claimMachine } from '../../node/start/bootstrap.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
 import { CheckedMachine, type AppliedLog } from './checked-machine.ts';
 import { SafetyViolation } from '../checks/core-checker.ts';
-import type { Operation } from '../checks/linearizability.ts';
+import { checkLinearizable, type Operation, type SequentialModel } from '../checks/linearizability.ts';
 import { Nemesis, type FaultName } from './nemesis.ts';
 import { clientAddressOf } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
@@ -20,7 +20,7 @@ import {
   hasQuorums,
   lullMs,
   pick,
-  StoryFailure,
+  failureOf,
   type StoryOptions,
 } from '../story.ts';
 
@@ -49,6 +49,8 @@ export interface ClusterStoryOptions<I, O> extends StoryOptions {
   readonly last?: ((actor: Actor<I, O>) => Promise<unknown>) | undefined;
   /** Called by each replica after each command it has applied. Throws if something is wrong. */
   readonly onApplied?: ((machine: StateMachine, node: NodeId, index: number) => void) | undefined;
+  /** Creates the model against which the recorded calls are checked for linearizability. */
+  readonly model?: (() => SequentialModel<unknown, I, O>) | undefined;
   /** Faults to choose from. Default: all. */
   readonly kinds?: readonly FaultName[] | undefined;
   /** Number of nodes. Default: chosen by the seed. */
@@ -136,20 +138,25 @@ export class ClusterStory<I, O> {
     for (let i = 0; i < clients; i++) this.#plan(this.#actor(`${i}`, { timeoutMs: this.#timeoutMs }));
   }
 
-  async run(): Promise<ClusterStoryResult> {
+  /** Runs the story, and then `judge`. A failure reports the time and the seed, and traces the state of each node. */
+  async run(judge?: () => void): Promise<ClusterStoryResult> {
     const { simulation } = this;
-    if (hasQuorums(this.#options.seed) || this.#options.copies !== undefined) await this.#chooseQuorum();
-    this.nemesis.start();
-    await simulation.run(this.#chaosMs);
-    this.#calm = true;
-    this.nemesis.heal();
-    await this.#settle();
-    return this.#result();
-  }
-
-  /** Describes the state of each node, for traces of failures. */
-  describe(): string[] {
-    return this.simulation.nodes.map((node) => `${node.id}: ${describe(node)}`);
+    const { seed, copies } = this.#options;
+    try {
+      if (hasQuorums(seed) || copies !== undefined) await this.#chooseQuorum();
+      this.nemesis.start();
+      await simulation.run(this.#chaosMs);
+      this.#calm = true;
+      this.nemesis.heal();
+      await this.#settle();
+      this.#checkHistory();
+      judge?.();
+      return this.#result();
+    } catch (error) {
+      for (const node of simulation.nodes) simulation.trace(`${node.id}: ${describe(node)}`);
+      simulation.trace(`failed: ${error instanceof Error ? error.message : String(error)}`);
+      throw failureOf(error, seed, simulation.nowMs, this.plan);
+    }
   }
 
   // --- clients ------------------------------------------------------------------------------------------------------
@@ -220,9 +227,7 @@ export class ClusterStory<I, O> {
     const inner = machine(id);
     claimMachine(inner);
     return new CheckedMachine(inner, applied, {
-      onEntry: (index) => {
-        this.simulation.node(id)!.applied(index);
-      },
+      onEntry: (index) => this.simulation.node(id)!.applied(index),
       onApplied: (index) => onApplied?.(inner, id, index),
     });
   }
@@ -261,6 +266,13 @@ export class ClusterStory<I, O> {
     const digests = new Set(this.#members().map((n) => n.raft!.state.hash()));
     if (digests.size > 1) throw new SafetyViolation('the same entries were applied, the states differ');
     for (const client of this.#clients) await client.close();
+  }
+
+  #checkHistory(): void {
+    const { model } = this.#options;
+    if (model === undefined) return;
+    const verdict = checkLinearizable(model(), this.history);
+    if (!verdict.ok && !verdict.undecided) throw new SafetyViolation(verdict.explanation);
   }
 
   /** The members of the leader's configuration, except those that have lost their data permanently. */
@@ -307,28 +319,6 @@ export class ClusterStory<I, O> {
       ]),
       digest,
     };
-  }
-}
-
-/** Runs a story. A failure reports the time, the seed, and the state of each node. */
-export async function tellStory<I, O>(
-  story: ClusterStory<I, O>,
-  seed: number,
-  judge: () => void,
-): Promise<ClusterStoryResult> {
-  const { simulation } = story;
-  try {
-    const result = await story.run();
-    judge();
-    return result;
-  } catch (error) {
-    const message = error instanceof Error ? error.message : String(error);
-    for (const line of story.describe()) simulation.trace(line);
-    simulation.trace(`failed: ${message}`);
-    throw new StoryFailure(`seed ${seed} at ${simulation.nowMs.toFixed(2)} ms: ${message}`, {
-      cause: error,
-      faults: story.plan.count,
-    });
   }
 }
 

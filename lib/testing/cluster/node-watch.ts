@@ -116,7 +116,7 @@ export function checkRecovery(node: CheckedNode, before: SimLog, now: SimLog): v
     if (entry.index <= from) continue;
     const again = now.durable.get(entry.index);
     if (again?.id === entry.id) continue;
-    // The entry was about to be replaced, and has been. The entries behind it were removed with it.
+    // The entry was about to be replaced, and has been. The entries after it were removed with it.
     if (again && again.term > entry.term) break;
     const what = `entry ${entry.index}/${entry.term} was durable and is gone`;
     fail(node, `${what} (log ends at ${recovery.lastIndex})`);

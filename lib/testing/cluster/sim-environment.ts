@@ -23,6 +23,7 @@ import { SimLog } from './sim-log.ts';
 import type { SimRuntime } from './sim-runtime.ts';
 import { DATA_PATH, type SimStorage } from './sim-storage.ts';
 import { type Listener, SimTransport } from './sim-transport.ts';
+import { below } from '../story.ts';
 
 export interface SimNodeOptions extends Omit<NodeOptions, 'runtime' | 'machine' | 'dataDir' | 'id'> {
   /** Set for a node of another cluster, which is not checked and has a state machine of its own. */
@@ -91,7 +92,7 @@ function openStore(start: SimStart, path: string, events: LogEvents): DirectLogS
       });
     },
     random: (bytes) => {
-      for (let i = 0; i < bytes.length; i++) bytes[i] = Math.floor(simulation.random.next() * 256);
+      for (let i = 0; i < bytes.length; i++) bytes[i] = below(simulation.random, 256);
     },
     sizes: { ...SIZES, lowSpaceBytes: options.minFreeBytes ?? 0 },
   });
@@ -103,12 +104,7 @@ export function openSimLog(start: SimStart, events: LogEvents): { simLog: SimLog
   let store!: DirectLogStore;
   const simLog = new SimLog(
     (logEvents) => (store = openStore(start, DATA_PATH, logEvents)),
-    {
-      ...events,
-      onEntry: (entry, prevTerm) => {
-        checker.entryAppended(node, entry, prevTerm);
-      },
-    },
+    { ...events, onEntry: (entry, prevTerm) => checker.entryAppended(node, entry, prevTerm) },
     (index, term) => checker.idOf(index, term),
   );
   return { simLog, store };
@@ -162,12 +158,8 @@ export function simEnvironment(
         versions,
         listener,
         logsAck: simulation.logsAck,
-        onLogAck: () => {
-          simulation.count('acks of logs');
-        },
-        onSend: (to, frame) => {
-          watchFrame(start, to, frame);
-        },
+        onLogAck: () => simulation.count('acks of logs'),
+        onSend: (to, frame) => watchFrame(start, to, frame),
         onVersion: (version) => {
           if (version !== PROTOCOL_VERSION) simulation.count('connections of another version');
         },

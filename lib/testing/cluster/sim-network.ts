@@ -131,7 +131,7 @@ export class SimPipe {
     });
   }
 
-  /** Simulates a loss whose retransmission is lost too: nothing behind the lost data arrives before it does. */
+  /** Simulates a loss whose retransmission is lost too: nothing after the lost data arrives before it does. */
   mute(): void {
     if (this.#held.length > 0) return;
     this.#held.push(() => undefined);

@@ -1,6 +1,7 @@
 import type { Random } from '../../core/random.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { EventQueue } from '../event-queue.ts';
+import { below } from '../story.ts';
 
 /** 2026-01-01T00:00:00Z: the wall-clock time at which a simulation begins. */
 export const EPOCH_MS = 1_767_225_600_000;
@@ -95,7 +96,7 @@ export class SimRuntime implements Runtime {
   }
 
   random(): number {
-    return Math.floor(this.#random.next() * 4294967296);
+    return below(this.#random, 4294967296);
   }
 
   /** Runs `action` as the process would: at once, when the process resumes, or never. */

@@ -5,6 +5,7 @@ import { LOG_DIRECTORY } from '../../log/engine/open-log-files.ts';
 import { recoverLog } from '../../log/recovery/log-recovery.ts';
 import { MemoryDisk } from '../../log/disk/memory-disk.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
+import { below } from '../story.ts';
 
 /** How a disk call can fail: with an error, after a few bytes only, or by a power failure halfway through. */
 export type DiskFault = 'EIO' | 'ENOSPC' | 'short' | 'power';
@@ -65,7 +66,7 @@ export class SimStorage {
   /** Cuts the power: each write that was not synced is kept, lost or torn. */
   losePower(): void {
     this.#process?.end();
-    this.disk.crash((below) => Math.floor(this.#random.next() * below));
+    this.disk.crash((limit) => below(this.#random, limit));
   }
 
   /** Ends the process only; the machine keeps running. */
@@ -117,7 +118,7 @@ export class SimStorage {
     const { disk } = this;
     const from = offset - (offset % SECTOR_BYTES);
     if (rot === 'flip') {
-      disk.corrupt(path, offset, 1 << Math.floor(this.#random.next() * 8));
+      disk.corrupt(path, offset, 1 << below(this.#random, 8));
     } else {
       const old = disk.content(path);
       const source = rot === 'zeros' ? null : this.#anySector();
@@ -143,7 +144,7 @@ export class SimStorage {
       return null;
     }
     const files = view.files().filter((path) => this.disk.exists(path));
-    const path = files[Math.floor(this.#random.next() * files.length)];
+    const path = files[below(this.#random, files.length)];
     if (path === undefined) return null;
     // If directory entries are not durable yet, an older segment may come back at the end of the log.
     const isSegment = path.startsWith(`${DATA_PATH}/${LOG_DIRECTORY}/`);
@@ -158,11 +159,11 @@ export class SimStorage {
 
   #anySector(): Uint8Array | null {
     const files = this.disk.files();
-    const path = files[Math.floor(this.#random.next() * files.length)];
+    const path = files[below(this.#random, files.length)];
     if (path === undefined) return null;
     const bytes = this.disk.content(path);
     const sectors = Math.max(1, Math.floor(bytes.length / SECTOR_BYTES));
-    const at = Math.floor(this.#random.next() * sectors) * SECTOR_BYTES;
+    const at = below(this.#random, sectors) * SECTOR_BYTES;
     return bytes.subarray(at, at + SECTOR_BYTES);
   }
 
@@ -182,7 +183,7 @@ export class SimStorage {
   #called(): number | undefined {
     if (--this.#callsToFault > 0) return undefined;
     this.#callsToFault = Infinity;
-    if (this.#fault === 'short') return 1 + Math.floor(this.#random.next() * 64);
+    if (this.#fault === 'short') return 1 + below(this.#random, 64);
     if (this.#fault === 'power') {
       this.#onPowerLoss();
       throw failure('EIO', 'the power is gone');

@@ -16,7 +16,7 @@ import { clientAddressOf, memberOf, SimNetwork } from './sim-network.ts';
 import { SimNode } from './sim-node.ts';
 import { SimRuntime } from './sim-runtime.ts';
 import type { SimNodeOptions } from './sim-environment.ts';
-import { hasAckingLogs } from '../story.ts';
+import { hasAckingLogs, traceLine } from '../story.ts';
 import { normalConditions, type Conditions } from '../faults.ts';
 
 export interface SimulationOptions {
@@ -217,7 +217,7 @@ export class Simulation {
   }
 
   trace(line: string): void {
-    this.#options.trace?.(`${this.nowMs.toFixed(2).padStart(10)}  ${line}`);
+    this.#options.trace?.(traceLine(this.nowMs, line));
   }
 
   // --- asked by the nodes -------------------------------------------------------------------------------------------

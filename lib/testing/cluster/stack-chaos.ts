@@ -1,11 +1,9 @@
 import type { Client } from '../../client/client.ts';
 import { StackMachine } from '../../machine/stacks/stack-machine.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { SafetyViolation } from '../checks/core-checker.ts';
-import { ClusterStory, tellStory, type Actor, type ClusterStoryResult } from './cluster-story.ts';
-import { checkLinearizable } from '../checks/linearizability.ts';
+import { ClusterStory, type Actor, type ClusterStoryResult } from './cluster-story.ts';
 import type { FaultName } from './nemesis.ts';
-import type { StoryOptions } from '../story.ts';
+import { below, type StoryOptions } from '../story.ts';
 import { stackModel, type StackInput, type StackOutput } from '../checks/stack-model.ts';
 
 export type StackChaosResult = ClusterStoryResult;
@@ -40,16 +38,14 @@ export async function stackChaos(seed: number, options: StackChaosOptions = {}):
       await act(actor, { kind: 'push', stack: 's0', value: 'last' });
       for (let i = 0; i < stacks; i++) await act(actor, { kind: 'drain', stack: `s${i}` });
     },
+    model: stackModel,
   });
-  return tellStory(story, seed, () => {
-    const verdict = checkLinearizable(stackModel(), story.history);
-    if (!verdict.ok && !verdict.undecided) throw new SafetyViolation(verdict.explanation);
-  });
+  return story.run();
 }
 
 function choose({ dice }: Actor<StackInput, StackOutput>, stacks: number, value: () => string): StackInput {
   const kind = dice.next();
-  const stack = `s${Math.floor(dice.next() * stacks)}`;
+  const stack = `s${below(dice, stacks)}`;
   if (kind < 0.5) return { kind: 'push', stack, value: value() };
   return { kind: kind < 0.75 ? 'pop' : kind < 0.9 ? 'top' : 'size', stack };
 }

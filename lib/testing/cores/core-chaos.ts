@@ -5,17 +5,8 @@ import type { Config } from '../../core/types.ts';
 import { CoreCluster, describeNode } from './core-cluster.ts';
 import { SafetyViolation } from '../checks/core-checker.ts';
 import { CoreNemesis } from './core-nemesis.ts';
-import { type CoreNode, takeSnapshot } from './core-node.ts';
-import {
-  drawQuorum,
-  FaultPlan,
-  hasImpatience,
-  hasLulls,
-  hasQuorums,
-  lullMs,
-  StoryFailure,
-  type StoryOptions,
-} from '../story.ts';
+import type { CoreNode } from './core-node.ts';
+import { below, drawQuorum, failureOf, FaultPlan, hasImpatience, hasLulls, hasQuorums, lullMs, pick, type StoryOptions } from '../story.ts';
 
 export interface CoreChaosResult {
   readonly seed: number;
@@ -42,13 +33,9 @@ export function coreChaos(seed: number, options: StoryOptions = {}): CoreChaosRe
   try {
     return story.run();
   } catch (error) {
-    const message = error instanceof Error ? error.message : String(error);
-    for (const node of story.cluster.nodes)
-      story.cluster.trace(`${node.id}: ${node.up ? describeNode(node) : 'down'}`);
-    throw new StoryFailure(`seed ${seed} at ${story.cluster.nowMs.toFixed(2)} ms: ${message}`, {
-      cause: error,
-      faults: story.plan.count,
-    });
+    const { cluster } = story;
+    for (const node of cluster.nodes) cluster.trace(`${node.id}: ${node.up ? describeNode(node) : 'down'}`);
+    throw failureOf(error, seed, cluster.nowMs, story.plan);
   }
 }
 
@@ -69,40 +56,40 @@ class Story {
     this.#seed = seed;
     this.plan = new FaultPlan(seed, options.faults);
     const dice = (this.#dice = new Random(seed ^ 0x5bd1e995));
-    const voters = this.#pick([1, 2, 3, 3, 3, 3, 4, 5, 5]);
+    const voters = pick(dice, [1, 2, 3, 3, 3, 3, 4, 5, 5]);
     const core: Omit<CoreOptions, 'id' | 'seed'> = {
       heartbeatMs: 40,
       idleHeartbeatMs: seed % 2 === 0 ? 140 : 40,
       restMs: hasLulls(seed) ? 300 : 0,
       electionTimeoutMs: 200,
       lostLeaderDelayMs: 10,
-      maxMessageBytes: this.#pick([100, 400, 4000]),
-      maxInflightMessages: this.#pick([1, 2, 4, 16]),
-      maxInflightBytes: this.#pick([100, 1000, 100_000]),
+      maxMessageBytes: pick(dice, [100, 400, 4000]),
+      maxInflightMessages: pick(dice, [1, 2, 4, 16]),
+      maxInflightBytes: pick(dice, [100, 1000, 100_000]),
       emptyEntryBytes: 40,
-      leases: this.#pick([false, false, true]),
+      leases: pick(dice, [false, false, true]),
     };
     this.#chaosMs = dice.between(2000, 8000);
-    this.#loadMs = this.#pick([5, 20, 60]);
+    this.#loadMs = pick(dice, [5, 20, 60]);
     this.#snapshots = dice.next() < 0.7;
     const changes = dice.next() < 0.6 || hasImpatience(seed);
-    this.#readRate = this.#pick([0.1, 0.3, 1]);
-    const spares = changes ? this.#pick([0, 1, 2]) : 0;
+    this.#readRate = pick(dice, [0.1, 0.3, 1]);
+    const spares = changes ? pick(dice, [0, 1, 2]) : 0;
     this.cluster = new CoreCluster({
       seed,
       nodes: voters + spares,
       voters,
       quorum: hasQuorums(seed) ? this.#safeQuorum(voters) : undefined,
       core,
-      clockDrift: this.#pick([0, 0, 0.05]),
+      clockDrift: pick(dice, [0, 0, 0.05]),
       trace: options.trace,
     });
-    const maxDiskMs = this.#pick([1, 3, 20, 100]);
+    const maxDiskMs = pick(dice, [1, 3, 20, 100]);
     Object.assign(this.cluster.conditions, {
-      lossRate: this.#pick([0, 0, 0.02, 0.1]),
-      duplicateRate: this.#pick([0, 0.05, 0.2]),
+      lossRate: pick(dice, [0, 0, 0.02, 0.1]),
+      duplicateRate: pick(dice, [0, 0.05, 0.2]),
       reorder: dice.next() < 0.4,
-      maxDelayMs: this.#pick([2, 5, 20, 60]),
+      maxDelayMs: pick(dice, [2, 5, 20, 60]),
       maxDiskMs,
     });
     this.#nemesis = new CoreNemesis(this.cluster, { seed, plan: this.plan, changes, maxDiskMs });
@@ -144,13 +131,13 @@ class Story {
     }
     for (let node of running) {
       // A leader that has been replaced and does not know it yet is the most interesting node to ask.
-      if (node.core.role !== 'leader') node = this.#any(running)!;
+      if (node.core.role !== 'leader') node = pick(this.#dice, running);
       if (this.#dice.next() < this.#readRate) node.act(() => node.read());
     }
-    const saver = this.#any(running);
+    const saver = running[below(this.#dice, running.length)];
     if (saver && this.#snapshots && this.#dice.next() < 0.05) {
-      const trailing = this.#pick([0, 0, 3, 20]);
-      saver.act(() => takeSnapshot(this.cluster, saver, trailing));
+      const trailing = pick(this.#dice, [0, 0, 3, 20]);
+      saver.act(() => saver.takeSnapshot(trailing));
     }
   }
 
@@ -226,13 +213,5 @@ class Story {
       if (copies === 'majority') return { zones };
       if (areSafeCopies(voters, copies)) return { copies, zones };
     }
-  }
-
-  #pick<T>(choices: readonly T[]): T {
-    return choices[Math.floor(this.#dice.next() * choices.length)]!;
-  }
-
-  #any(nodes: readonly CoreNode[]): CoreNode | undefined {
-    return nodes[Math.floor(this.#dice.next() * nodes.length)];
   }
 }

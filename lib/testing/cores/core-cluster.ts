@@ -6,7 +6,7 @@ import { CoreChecker } from '../checks/core-checker.ts';
 import { CoreNode, type CoreWorld } from './core-node.ts';
 import { EventQueue } from '../event-queue.ts';
 import { describePacket, isLossReport, laneOf, type Packet } from './packet.ts';
-import { hasAckingLogs, hasQuorums, zoneOf } from '../story.ts';
+import { below, hasAckingLogs, hasQuorums, traceLine, zoneOf } from '../story.ts';
 import { normalConditions, type Conditions } from '../faults.ts';
 
 export interface CoreClusterOptions {
@@ -82,7 +82,7 @@ export class CoreCluster implements CoreWorld<CoreNode> {
   }
 
   trace(line: string): void {
-    this.#options.trace?.(`${this.nowMs.toFixed(2).padStart(10)}  ${line}`);
+    this.#options.trace?.(traceLine(this.nowMs, line));
   }
 
   get tracing(): boolean {
@@ -149,7 +149,7 @@ export class CoreCluster implements CoreWorld<CoreNode> {
     const snapshot = from.disk.snapshot!;
     const { term } = from.core;
     const { incarnation } = from;
-    const pieces = Math.floor(this.random.next() * 3);
+    const pieces = below(this.random, 3);
     for (let i = 0; i < pieces; i++) this.send(from, to, { kind: 'chunk', term });
     this.send(from, to, { kind: 'snapshot', term, snapshot });
     // Without progress for this long, the transfer ends.

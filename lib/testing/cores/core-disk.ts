@@ -4,6 +4,7 @@ import type { Random } from '../../core/random.ts';
 import type { CoreInit } from '../../core/state.ts';
 import type { Config, HardState, Index, SnapshotMeta, Term } from '../../core/types.ts';
 import { ModelLog, type ModelEntry } from '../checks/model-log.ts';
+import { below } from '../story.ts';
 
 export interface ModelWrite {
   readonly ticket: number;
@@ -45,14 +46,14 @@ export class CoreDisk {
   }
 
   crash(random: Random): void {
-    let keep = Math.floor(random.next() * (this.#writes.length + 1));
+    let keep = below(random, this.#writes.length + 1);
     for (const write of this.#writes) {
       if (keep-- > 0) {
         this.#apply(write, write.entries.length);
         continue;
       }
-      // This is the interrupted write. If its reset was lost, nothing behind it may count.
-      if (random.next() < 0.5) this.#apply(write, Math.floor(random.next() * write.entries.length));
+      // This is the interrupted write. If its reset was lost, nothing after it may count.
+      if (random.next() < 0.5) this.#apply(write, below(random, write.entries.length));
       break;
     }
     this.#writes = [];
@@ -66,7 +67,7 @@ export class CoreDisk {
   /** Destroys durable entries from a random one on. The node must be down. */
   rot(random: Random): void {
     const { log } = this;
-    const keep = Math.floor(random.next() * (log.entries.length + 1));
+    const keep = below(random, log.entries.length + 1);
     this.damage = random.next() < 0.5 ? 'hole' : 'short';
     if (this.damage === 'short') log.truncateFrom(log.prevIndex + keep + 1);
     else log.reset(this.snapshot?.index ?? 0, this.snapshot?.term ?? 0);

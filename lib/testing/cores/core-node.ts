@@ -8,15 +8,17 @@ import {
   type SnapshotMeta,
   type Term,
 } from '../../core/types.ts';
-import { type CheckedNode, type CoreChecker, fail, isNothing } from '../checks/core-checker.ts';
+import { type CoreChecker, fail, isNothing } from '../checks/core-checker.ts';
 import { ModelLog, type ModelEntry } from '../checks/model-log.ts';
 import type { Random } from '../../core/random.ts';
 import type { EventQueue } from '../event-queue.ts';
 import { CoreDisk, type ModelWrite } from './core-disk.ts';
 import { metasOf, type Packet } from './packet.ts';
+import { below } from '../story.ts';
 
 /** What a cluster provides to its nodes, each a `CoreNode`; `CoreCluster` implements it. */
-export interface CoreWorld<Node> extends SnapshotCluster {
+export interface CoreWorld<Node> {
+  readonly checker: CoreChecker;
   readonly nowMs: number;
   readonly clockDrift: number;
   readonly random: Random;
@@ -28,6 +30,10 @@ export interface CoreWorld<Node> extends SnapshotCluster {
   sendSnapshot(from: Node, to: NodeId): void;
   /** Called when a write is waiting for the disk of `node`. */
   writeSubmitted(node: Node): void;
+  /** Runs `action` on `node` after some disk work, unless the node crashes first. */
+  later(node: Node, action: () => void): void;
+  /** Called when `receiver` has finished processing the snapshot that `sender` has sent. */
+  snapshotDone(receiver: Node, sender: NodeId): void;
 }
 
 /** One core with a minimal driver: a simple model of its log, a disk, and a clock of its own. */
@@ -89,11 +95,8 @@ export class CoreNode {
     this.log.reset(disk.log.prevIndex, disk.log.prevTerm);
     this.log.entries = [...disk.log.entries];
     const before = this.incarnation === 0 ? 0 : disk.hardState.term;
-    this.core = new RaftCore({ ...options, id: this.id, seed: this.#cluster.random.next() * 2 ** 32 }, init);
-    if (disk.damage !== null) {
-      const nonce = Math.floor(this.#cluster.random.next() * 2 ** 32) + 1;
-      this.core.enterQuarantine(nonce, disk.damage === 'hole');
-    }
+    this.core = new RaftCore({ ...options, id: this.id, seed: random.next() * 2 ** 32 }, init);
+    if (disk.damage !== null) this.core.enterQuarantine(below(random, 2 ** 32) + 1, disk.damage === 'hole');
     this.#leavesQuarantine = false;
     this.incarnation++;
     this.up = true;
@@ -188,6 +191,43 @@ export class CoreNode {
     this.core.readIndex(token);
   }
 
+  /** Takes a snapshot of the applied and durable state. The log that it covers is removed, except for `trailing` entries. */
+  takeSnapshot(trailing: number): void {
+    const { core, disk, log, applied: index } = this;
+    if (core.installing || index > core.durableIndex || index <= (disk.snapshot?.index ?? 0)) return;
+    const at = core.configAt(index);
+    const meta = { index, term: core.termAt(index), config: at.config, configIndex: at.index };
+    this.#cluster.checker.snapshotTaken(this, meta);
+    this.#cluster.later(this, () => {
+      disk.storeSnapshot(meta);
+      const to = index - trailing;
+      if (to <= core.prevIndex) return;
+      core.compact(to);
+      log.compactTo(to);
+      if (disk.log.termAt(to) >= 0) disk.log.compactTo(to);
+    });
+  }
+
+  /** Makes a snapshot durable that was received completely, and installs it. The node may crash between the steps. */
+  #installSnapshot(from: NodeId, meta: SnapshotMeta): void {
+    const { core, disk, log } = this;
+    const cluster = this.#cluster;
+    cluster.later(this, () => {
+      disk.storeSnapshot(meta);
+      if (!core.beginInstall(meta)) {
+        cluster.snapshotDone(this, from);
+        return;
+      }
+      cluster.later(this, () => {
+        core.snapshotInstalled();
+        this.applied = meta.index;
+        if (log.termAt(meta.index) === meta.term) log.compactTo(meta.index);
+        else log.reset(meta.index, meta.term);
+        cluster.snapshotDone(this, from);
+      });
+    });
+  }
+
   // --- one turn -----------------------------------------------------------------------------------------------------
 
   #turn(): void {
@@ -260,7 +300,7 @@ export class CoreNode {
     }
     if (packet.kind === 'snapshot') {
       core.snapshotTraffic(from, packet.term);
-      installSnapshot(this.#cluster, this, from, packet.snapshot);
+      this.#installSnapshot(from, packet.snapshot);
       return;
     }
     const m = packet.message;
@@ -359,64 +399,6 @@ export class CoreNode {
       this.#lastCommit = core.commitIndex;
     }
   }
-}
-
-/** Snapshots of simulated cores. Each step takes its time on the disk, and the node may crash in between. */
-
-/** A node that takes and installs snapshots. */
-interface SnapshotNode extends CheckedNode {
-  readonly disk: CoreDisk;
-  applied: Index;
-}
-
-/** The cluster to which the node belongs. */
-interface SnapshotCluster {
-  readonly checker: CoreChecker;
-  /** Runs `action` on `node` after some disk work, unless the node crashes first. */
-  later(node: SnapshotNode, action: () => void): void;
-  /** Called when `receiver` has finished processing the snapshot that `sender` has sent. */
-  snapshotDone(receiver: SnapshotNode, sender: NodeId): void;
-}
-
-/** Takes a snapshot of the applied and durable state. The log that it covers is removed, except for `trailing` entries. */
-export function takeSnapshot(cluster: SnapshotCluster, node: SnapshotNode, trailing: number): void {
-  const { core, disk, log, applied: index } = node;
-  if (core.installing || index > core.durableIndex || index <= (disk.snapshot?.index ?? 0)) return;
-  const at = core.configAt(index);
-  const meta = { index, term: core.termAt(index), config: at.config, configIndex: at.index };
-  cluster.checker.snapshotTaken(node, meta);
-  cluster.later(node, () => {
-    disk.storeSnapshot(meta);
-    const to = index - trailing;
-    if (to <= core.prevIndex) return;
-    core.compact(to);
-    log.compactTo(to);
-    if (disk.log.termAt(to) >= 0) disk.log.compactTo(to);
-  });
-}
-
-/** Installs a snapshot that was received completely. It is made durable first; installing takes time too. */
-function installSnapshot(
-  cluster: SnapshotCluster,
-  node: SnapshotNode,
-  from: NodeId,
-  meta: SnapshotMeta,
-): void {
-  const { core, disk, log } = node;
-  cluster.later(node, () => {
-    disk.storeSnapshot(meta);
-    if (!core.beginInstall(meta)) {
-      cluster.snapshotDone(node, from);
-      return;
-    }
-    cluster.later(node, () => {
-      core.snapshotInstalled();
-      node.applied = meta.index;
-      if (log.termAt(meta.index) === meta.term) log.compactTo(meta.index);
-      else log.reset(meta.index, meta.term);
-      cluster.snapshotDone(node, from);
-    });
-  });
 }
 
 /** A machine's monotonic clock: it starts anywhere, runs at its own speed, and stops while the machine is suspended. */

@@ -1,12 +1,12 @@
 // MIT 6.5840, lab 3D: snapshots. Own words, own core.
 import t from 'tap';
-import { type CoreNode, takeSnapshot } from '../../../lib/testing/cores/core-node.ts';
+import type { CoreNode } from '../../../lib/testing/cores/core-node.ts';
 import type { Conditions } from '../../../lib/testing/faults.ts';
 import { Lab, unreliable } from '../support/lab.ts';
 
 /** Every node takes a snapshot and drops the whole log behind it. */
 function snapshotAll(lab: Lab): void {
-  for (const node of lab.nodes.filter((n) => n.up)) node.act(() => takeSnapshot(lab.cluster, node, 0));
+  for (const node of lab.nodes.filter((n) => n.up)) node.act(() => node.takeSnapshot(0));
   lab.run(50);
 }
 
@@ -29,7 +29,7 @@ function install(conditions: Partial<Conditions>, crashes: boolean): Lab {
     if (crashes) lab.crash(victim.id);
     else lab.isolate(victim.id);
     lab.agree(15);
-    for (const node of lab.connected) node.act(() => takeSnapshot(lab.cluster, node, 0));
+    for (const node of lab.connected) node.act(() => node.takeSnapshot(0));
     lab.run(50);
     const missing = lab.connected.every((n) => n.core.prevIndex > victim.core.lastIndex);
     if (!missing) throw new Error('the others still have everything: nothing is shown');

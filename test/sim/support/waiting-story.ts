@@ -6,7 +6,7 @@ import { combine } from '../../../lib/machine/combined/combine.ts';
 import { LockPart } from '../../../lib/machine/locks/lock-part.ts';
 import { QueuePart } from '../../../lib/machine/queues/queue-part.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
-import { ClusterStory, tellStory, type Actor } from '../../../lib/testing/cluster/cluster-story.ts';
+import { ClusterStory, type Actor } from '../../../lib/testing/cluster/cluster-story.ts';
 import { faultNames } from '../../../lib/testing/cluster/nemesis.ts';
 import type { StoryOptions } from '../../../lib/testing/story.ts';
 import { pause } from '../../../lib/util/runtime.ts';
@@ -147,7 +147,7 @@ export async function waitingStory(seed: number, options: StoryOptions = {}): Pr
         for (let value; (value = await take(client, {})) !== undefined;) got('the last client', value);
     },
   });
-  const { virtualMs } = await tellStory(story, seed, () => {
+  const { virtualMs } = await story.run(() => {
     const lost = [...pushed].filter((value) => !taken.has(value));
     if (lost.length > 0) throw new Error(`nobody has got ${lost.join(', ')}`);
   });
