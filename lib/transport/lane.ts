@@ -9,18 +9,23 @@ import { type DialHost, PeerDial } from './peer-dial.ts';
 import { RedialPace } from './redial-pace.ts';
 import { maxFrameBytesOf, type TransportContext } from './transport-options.ts';
 
-/** Callbacks from a lane to the link it belongs to. */
+/** Callbacks from a lane to the transport. */
 export interface LaneHost {
-  readonly encryption: LinkEncryption;
-  up(lane: Lane, welcome: PeerWelcome): void;
-  down(lane: Lane): void;
+  up(peer: number, lane: Lane, welcome: PeerWelcome): void;
+  down(peer: number, lane: Lane): void;
   /** The connection was lost and the port refuses a new one. */
-  refused(): void;
+  refused(peer: number): void;
   /** No peer could be reached at the peer's address. */
-  unreached(fault: DialFault): void;
-  rejected(code: string, message: string): void;
+  unreached(peer: number, fault: DialFault): void;
+  rejected(peer: number, code: string, message: string): void;
   /** The peer refused this node. */
-  turnedAway(code: string, message: string): void;
+  turnedAway(peer: number, code: string, message: string): void;
+}
+
+/** What the lanes to one peer share. */
+interface Link {
+  readonly peer: number;
+  readonly encryption: LinkEncryption;
 }
 
 /** `rejected`: a process answered, but the two do not work together. */
@@ -31,6 +36,7 @@ export class OutgoingLane implements DialHost {
   readonly #context: TransportContext;
   readonly #host: LaneHost;
   readonly #peer: number;
+  readonly #encryption: LinkEncryption;
   readonly #lane: Lane;
   #address: Address;
   #state: State = 'idle';
@@ -41,10 +47,11 @@ export class OutgoingLane implements DialHost {
   readonly #output: LaneOutput;
   readonly #pace: RedialPace;
 
-  constructor(context: TransportContext, host: LaneHost, peer: number, lane: Lane, address: Address) {
+  constructor(context: TransportContext, host: LaneHost, link: Link, lane: Lane, address: Address) {
     this.#context = context;
     this.#host = host;
-    this.#peer = peer;
+    this.#peer = link.peer;
+    this.#encryption = link.encryption;
     this.#lane = lane;
     this.#address = address;
     this.#pace = new RedialPace(context.limits, context.random);
@@ -82,7 +89,7 @@ export class OutgoingLane implements DialHost {
     const { maxFrameBytes } = this.#output;
     if (bytes <= maxFrameBytes) return this.#output.add(parts, bytes);
     const message = `a frame of ${bytes} bytes is more than node ${this.#peer} takes (${maxFrameBytes})`;
-    this.#host.rejected('TOO_LARGE', message);
+    this.#host.rejected(this.#peer, 'TOO_LARGE', message);
     return false;
   }
 
@@ -167,7 +174,7 @@ export class OutgoingLane implements DialHost {
   // — DialHost —
 
   welcomed(connection: PeerDial, welcome: PeerWelcome): void {
-    const { encryption } = this.#host;
+    const encryption = this.#encryption;
     encryption.heard(welcome.features);
     if (connection.target.encrypted) encryption.forgive();
     if (connection === this.#successor?.connection) this.#drain(this.#successor, welcome);
@@ -179,7 +186,7 @@ export class OutgoingLane implements DialHost {
   }
 
   refused(connection: PeerDial, { code, message }: Refusal, byPeer: boolean): void {
-    const { encryption } = this.#host;
+    const encryption = this.#encryption;
     const isSuccessor = connection === this.#successor?.connection;
     // Once the two nodes have refused each other, the old connection must not be used any longer.
     if (isSuccessor && this.#successor?.isRescue === true) {
@@ -197,8 +204,8 @@ export class OutgoingLane implements DialHost {
       if (mayWorkNext) this.#pace.hurry();
       this.#state = 'rejected';
     }
-    if (byPeer) this.#host.turnedAway(code, message);
-    else this.#host.rejected(code, message);
+    if (byPeer) this.#host.turnedAway(this.#peer, code, message);
+    else this.#host.rejected(this.#peer, code, message);
   }
 
   closed(connection: PeerDial, error: Error | null): void {
@@ -219,7 +226,7 @@ export class OutgoingLane implements DialHost {
     this.#connection?.abandon(wasUp);
     this.#output.drop();
     this.#dial();
-    if (wasUp) this.#host.down(this.#lane);
+    if (wasUp) this.#host.down(this.#peer, this.#lane);
   }
 
   #dial(): void {
@@ -227,7 +234,7 @@ export class OutgoingLane implements DialHost {
     this.#dropSuccessor();
     this.#state = 'dialling';
     this.#output.use(null);
-    this.#connection = this.#connect(this.#host.encryption.isWanted(this.#address.host), false);
+    this.#connection = this.#connect(this.#encryption.isWanted(this.#address.host), false);
   }
 
   #connect(encrypted: boolean, succeeds: boolean): PeerDial {
@@ -244,7 +251,7 @@ export class OutgoingLane implements DialHost {
     this.#output.maxFrameBytes = Math.min(ownMaxBytes, welcome.maxFrameBytes);
     if (this.#lane === Lane.bulk) this.#watchIdle();
     this.flush();
-    this.#host.up(this.#lane, welcome);
+    this.#host.up(this.#peer, this.#lane, welcome);
   }
 
   /** Ends the old connection after the frames that were sent on it. New frames wait in the queue. */
@@ -269,7 +276,7 @@ export class OutgoingLane implements DialHost {
     } else {
       this.#output.drop();
       this.#state = 'dialling';
-      this.#host.down(this.#lane);
+      this.#host.down(this.#peer, this.#lane);
       // The listener may have closed the lane, or have started another dial.
       if (!connection.socket.destroyed) this.#onUp(connection, welcome!);
     }
@@ -294,17 +301,17 @@ export class OutgoingLane implements DialHost {
     const errorCode = error === null ? undefined : faultCode(error);
     this.#state = 'waiting';
     const end = { connection, errorCode, wasUp, wasDialling };
-    const refused = learnFromEnd(end, this.#pace, this.#host.encryption);
+    const refused = learnFromEnd(end, this.#pace, this.#encryption);
     const delayMs = this.#pace.next();
     if (delayMs === 0) this.#dial();
     else this.#cancelTimer = this.#context.setTimer(delayMs, () => this.#dial());
     const fault = dialFault(this.#address, error);
-    if (wasDialling) this.#host.unreached(fault);
+    if (wasDialling) this.#host.unreached(this.#peer, fault);
     if (errorCode !== undefined && !PASSING_FAULTS.has(errorCode))
-      this.#host.rejected('UNREACHABLE', `node ${this.#peer} cannot be reached at ${faultText(fault)}`);
+      this.#host.rejected(this.#peer, 'UNREACHABLE', `node ${this.#peer} cannot be reached at ${faultText(fault)}`);
     // Called last, because the listener may close the lane or send on it.
-    if (wasUp || hadFrames) this.#host.down(this.#lane);
-    if (refused) this.#host.refused();
+    if (wasUp || hadFrames) this.#host.down(this.#peer, this.#lane);
+    if (refused) this.#host.refused(this.#peer);
   }
 
   #watchIdle(): void {

@@ -1,43 +1,27 @@
 import { type Address, parseAddress } from '../../protocol/address.ts';
 import { Lane } from '../../protocol/constants.ts';
-import type { PeerWelcome } from '../../protocol/peer/peer-handshake.ts';
-import type { DialFault } from './dial-fault.ts';
 import { type LaneHost, OutgoingLane } from './lane.ts';
 import { LinkEncryption } from './tls/link-encryption.ts';
 import type { TransportContext } from './transport-options.ts';
 
-/** Callbacks from a link to the transport. */
-export interface LinkHost {
-  up(peer: number, lane: Lane, welcome: PeerWelcome): void;
-  down(peer: number, lane: Lane): void;
-  refused(peer: number): void;
-  unreached(peer: number, fault: DialFault): void;
-  rejected(peer: number, code: string, message: string): void;
-  turnedAway(peer: number, code: string, message: string): void;
-}
-
 /** The outgoing connections to one peer, one for each lane. */
-export class PeerLink implements LaneHost {
+export class PeerLink {
   readonly peer: number;
   readonly encryption: LinkEncryption;
   readonly #context: TransportContext;
-  readonly #host: LinkHost;
   readonly #lanes: readonly [control: OutgoingLane, data: OutgoingLane, bulk: OutgoingLane];
   #address: Address;
-  /** Set once a refusal has been reported: one loss ends several connections but is reported only once. */
-  #refusalTold = false;
   /** Cancels the timer for the next attempt to encrypt connections that are plain because TLS has failed. */
   #cancelRetry: (() => void) | null = null;
   #isEncrypting = false;
   #isClosed = false;
 
-  constructor(context: TransportContext, host: LinkHost, peer: number, peerAddress: string) {
+  constructor(context: TransportContext, host: LaneHost, peer: number, peerAddress: string) {
     this.peer = peer;
     this.#context = context;
     this.encryption = new LinkEncryption(context.tls, () => this.#encryptLater());
-    this.#host = host;
     this.#address = parseAddress(peerAddress);
-    const lane = (kind: Lane): OutgoingLane => new OutgoingLane(context, this, peer, kind, this.#address);
+    const lane = (kind: Lane): OutgoingLane => new OutgoingLane(context, host, this, kind, this.#address);
     this.#lanes = [lane(Lane.control), lane(Lane.data), lane(Lane.bulk)];
   }
 
@@ -75,33 +59,6 @@ export class PeerLink implements LaneHost {
     this.#isClosed = true;
     this.#cancelRetry?.();
     await Promise.all(this.#lanes.map((lane) => lane.close(graceMs)));
-  }
-
-  up(lane: Lane, welcome: PeerWelcome): void {
-    this.#refusalTold = false;
-    this.#host.up(this.peer, lane, welcome);
-  }
-
-  down(lane: Lane): void {
-    this.#host.down(this.peer, lane);
-  }
-
-  refused(): void {
-    if (this.#refusalTold) return;
-    this.#refusalTold = true;
-    this.#host.refused(this.peer);
-  }
-
-  unreached(fault: DialFault): void {
-    this.#host.unreached(this.peer, fault);
-  }
-
-  rejected(code: string, message: string): void {
-    this.#host.rejected(this.peer, code, message);
-  }
-
-  turnedAway(code: string, message: string): void {
-    this.#host.turnedAway(this.peer, code, message);
   }
 
   #encryptLater(): void {

@@ -10,8 +10,8 @@ import { judgeIdentity, judgeTwin, unknownPeer } from './handshake.ts';
 import { type DialFault, UnreachedPeers } from './dial-fault.ts';
 import { listenPatiently } from './listen-patiently.ts';
 import { InboundConnection, type InboundHost, Strangers } from './inbound.ts';
-import type { OutgoingLane } from './lane.ts';
-import { type LinkHost, PeerLink } from './peer-link.ts';
+import type { LaneHost, OutgoingLane } from './lane.ts';
+import { PeerLink } from './peer-link.ts';
 import { sharesReadBuffer } from './sockets.ts';
 import type { Transport } from './transport.ts';
 import { type TcpTransportOptions, type TransportContext, transportContext } from './transport-options.ts';
@@ -46,7 +46,7 @@ export async function createTcpTransport(options: TcpTransportOptions): Promise<
   return new NetTransport(options, await listenPatiently('peer', options.listen, options.listenWait));
 }
 
-class NetTransport implements TcpTransport, LinkHost, InboundHost {
+class NetTransport implements TcpTransport, LaneHost, InboundHost {
   readonly host: string;
   readonly port: number;
   readonly sharesReadBuffer: boolean;
@@ -64,6 +64,8 @@ class NetTransport implements TcpTransport, LinkHost, InboundHost {
   readonly #answering = new Map<NodeId, string>();
   readonly #toldCauses = new Set<string>();
   readonly #refusals = new Map<NodeId, { readonly refusal: Refusal; readonly atMs: number }>();
+  /** Peers whose closed port has been reported: one loss ends several connections but is reported only once. */
+  readonly #closedPorts = new Set<NodeId>();
   readonly #unreached: UnreachedPeers;
   /** Lanes used since the last flush; a lane that alternates with another may be listed twice. */
   #unflushed: OutgoingLane[] = [];
@@ -109,6 +111,7 @@ class NetTransport implements TcpTransport, LinkHost, InboundHost {
       this.#links.delete(id);
       this.#answering.delete(id);
       this.#unreached.delete(id);
+      this.#closedPorts.delete(id);
       const leaving = link.close(CLOSE_GRACE_MS).finally(() => this.#leaving.delete(leaving));
       this.#leaving.add(leaving);
       for (const connection of this.#inbound) if (connection.peer === id) connection.destroy();
@@ -204,9 +207,10 @@ class NetTransport implements TcpTransport, LinkHost, InboundHost {
     return this.#unreached.faultOf(peer);
   }
 
-  // — LinkHost —
+  // — LaneHost —
 
   up(peer: NodeId, lane: Lane, welcome: PeerWelcome): void {
+    this.#closedPorts.delete(peer);
     this.#learn(welcome);
     this.#links.get(peer)?.nudge(false);
     this.#refusals.delete(peer);
@@ -230,7 +234,9 @@ class NetTransport implements TcpTransport, LinkHost, InboundHost {
   }
 
   refused(peer: NodeId): void {
-    if (this.#closing === null) this.#options.events.onRefused(peer);
+    if (this.#closing !== null || this.#closedPorts.has(peer)) return;
+    this.#closedPorts.add(peer);
+    this.#options.events.onRefused(peer);
   }
 
   // — InboundHost —

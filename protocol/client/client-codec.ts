@@ -3,6 +3,7 @@ import { readU16 } from '../byte-writer.ts';
 import { beginFrame, beginWrite, endFrame } from './client-frame.ts';
 import { Kind, Limits, ReadLevel, type Status } from '../constants.ts';
 import { writeValue } from '../msgpack/msgpack.ts';
+import { encodeValueFrame } from './client-control.ts';
 
 export * from './client-control.ts';
 export * from './client-frame.ts';
@@ -121,9 +122,7 @@ export function encodePing(out: ByteWriter, requestId: number): void {
 
 /** Writes a request about the cluster itself: a map with `op`, see PROTOCOL.md. */
 export function encodeAdminRequest(out: ByteWriter, requestId: number, request: object): void {
-  const frame = beginFrame(out, Kind.admin, 0, requestId);
-  writeValue(out, request);
-  endFrame(out, frame);
+  encodeValueFrame(out, Kind.admin, 0, requestId, request);
 }
 
 export function encodeStatusRequest(out: ByteWriter, requestId: number): void {
@@ -145,7 +144,5 @@ export function encodeErrorResponse(
   code: string,
   message: string,
 ): void {
-  const frame = beginFrame(out, Kind.response, status, requestId);
-  writeValue(out, { code, message });
-  endFrame(out, frame);
+  encodeValueFrame(out, Kind.response, status, requestId, { code, message });
 }

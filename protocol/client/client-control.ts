@@ -53,10 +53,15 @@ export interface LoggedIn {
   readonly leader: LeaderHint | null;
 }
 
-export function encodeWelcome(out: ByteWriter, welcome: Welcome): void {
-  const frame = beginFrame(out, Kind.welcome, 0, 0);
-  writeValue(out, welcome);
+/** Writes a frame whose body is one value. */
+export function encodeValueFrame(out: ByteWriter, kind: Kind, flags: number, requestId: number, body: unknown): void {
+  const frame = beginFrame(out, kind, flags, requestId);
+  writeValue(out, body);
   endFrame(out, frame);
+}
+
+export function encodeWelcome(out: ByteWriter, welcome: Welcome): void {
+  encodeValueFrame(out, Kind.welcome, 0, 0, welcome);
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
@@ -77,9 +82,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
 
 /** Writes the frame with which a client logs in. */
 export function encodeLogin(out: ByteWriter, requestId: number, token: string): void {
-  const frame = beginFrame(out, Kind.login, 0, requestId);
-  writeValue(out, { token });
-  endFrame(out, frame);
+  encodeValueFrame(out, Kind.login, 0, requestId, { token });
 }
 
 /**
@@ -93,9 +96,7 @@ export function decodeLogin(bytes: Uint8Array, start: number, end: number): stri
 
 /** Writes the answer to a `login` that succeeded. */
 export function encodeLoggedIn(out: ByteWriter, requestId: number, login: LoggedIn): void {
-  const frame = beginFrame(out, Kind.response, Status.ok, requestId);
-  writeValue(out, login);
-  endFrame(out, frame);
+  encodeValueFrame(out, Kind.response, Status.ok, requestId, login);
 }
 
 /**
@@ -113,9 +114,7 @@ export function decodeLoggedIn(bytes: Uint8Array, start: number, end: number): L
 }
 
 export function encodeLeader(out: ByteWriter, leader: LeaderHint | null): void {
-  const frame = beginFrame(out, Kind.leader, 0, 0);
-  writeValue(out, { leader });
-  endFrame(out, frame);
+  encodeValueFrame(out, Kind.leader, 0, 0, { leader });
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
@@ -131,9 +130,7 @@ export interface ErrorBody {
 
 /** Writes an error frame, the last frame before a node closes a connection. */
 export function encodeError(out: ByteWriter, code: string, message: string): void {
-  const frame = beginFrame(out, Kind.error, 0, 0);
-  writeValue(out, { code, message });
-  endFrame(out, frame);
+  encodeValueFrame(out, Kind.error, 0, 0, { code, message });
 }
 
 /**

@@ -10,9 +10,9 @@ import {
   PREAMBLE_BYTES,
   PROTOCOL_VERSION,
 } from '../constants.ts';
-import { decodeFields, type Fields, writeValue } from '../msgpack/msgpack.ts';
+import { type Fields, writeValue } from '../msgpack/msgpack.ts';
 import { configIn } from './peer-codec.ts';
-import { beginPeerFrame, checkPeerFrame, peerError, peerFrameKind, sealPeerFrame } from './peer-frame.ts';
+import { beginPeerFrame, decodeMap, encodeMap, peerError, peerFrameKind, sealPeerFrame } from './peer-frame.ts';
 
 /** Largest introduction accepted: many times the size of the largest cluster's configuration. */
 export const MAX_INTRODUCTION_BYTES: number = 256 << 10;
@@ -72,9 +72,7 @@ export interface IntroduceRequest {
 export function encodeIntroduce(request: IntroduceRequest = {}): Uint8Array {
   const out = new ByteWriter(64);
   out.bytes(encodePreamble(PEER_MAGIC, PROTOCOL_VERSION, PROTOCOL_VERSION));
-  const frame = beginPeerFrame(out, PeerKind.introduce);
-  writeValue(out, request);
-  sealPeerFrame(out, frame);
+  encodeMap(out, PeerKind.introduce, request);
   return out.take();
 }
 
@@ -84,8 +82,7 @@ export function encodeIntroduce(request: IntroduceRequest = {}): Uint8Array {
  * @throws CordwoodError `PROTOCOL_ERROR`
  */
 export function decodeIntroduce(bytes: Uint8Array): IntroduceRequest {
-  checkPeerFrame(bytes, PREAMBLE_BYTES, bytes.length, bytes.length);
-  const fields = decodeFields(bytes, PREAMBLE_BYTES + PEER_HEADER_BYTES, bytes.length, 'introduce');
+  const fields = decodeMap(bytes, PREAMBLE_BYTES, bytes.length, 'introduce');
   const claim = newcomerOf(fields.fields('claim'));
   const waits = newcomerOf(fields.fields('waits'));
   return {
@@ -127,8 +124,7 @@ export function encodeIntroduction(introduction: Introduction): Uint8Array {
 export function decodeIntroduction(bytes: Uint8Array, start: number, end: number): Introduction {
   if (end - start < PEER_HEADER_BYTES || peerFrameKind(bytes, start) !== PeerKind.introduction)
     throw peerError('no introduction');
-  checkPeerFrame(bytes, start, end, end);
-  const fields = decodeFields(bytes, start + PEER_HEADER_BYTES, end, 'introduction');
+  const fields = decodeMap(bytes, start, end, 'introduction');
   const config = fields.get('config');
   if (!(config instanceof Uint8Array)) throw peerError('introduction: no configuration');
   const active = fields.has('activeFeatures') ? featuresOf(fields.get('activeFeatures')) : [];

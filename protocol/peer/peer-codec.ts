@@ -49,84 +49,60 @@ const FRAME_BYTES = {
  * `encodeAppendHeader`.
  */
 export function encodeMessage(message: Message, out: ByteWriter): void {
+  if (message.kind === 'append') {
+    if (message.last !== message.prevIndex) throw new RangeError('records must be attached: encodeAppendHeader');
+    encodeAppendHeader(message, 0, 0, out);
+    return;
+  }
+  let start: number;
   switch (message.kind) {
-    case 'append':
-      if (message.last !== message.prevIndex)
-        throw new RangeError('records must be attached: encodeAppendHeader');
-      encodeAppendHeader(message, 0, 0, out);
-      return;
-    case 'appendAck': {
-      const start = beginPeerFrame(out, PeerKind.appendAck, message.rejected ? REJECTED : 0);
-      out
-        .u64(message.term)
-        .u64(message.match)
-        .u64(message.prevIndex)
-        .u64(message.hintIndex)
-        .u64(message.hintTerm);
-      sealPeerFrame(out, start);
-      return;
-    }
-    case 'heartbeat': {
-      const start = beginPeerFrame(out, PeerKind.heartbeat);
+    case 'appendAck':
+      start = beginPeerFrame(out, PeerKind.appendAck, message.rejected ? REJECTED : 0);
+      out.u64(message.term).u64(message.match).u64(message.prevIndex);
+      out.u64(message.hintIndex).u64(message.hintTerm);
+      break;
+    case 'heartbeat':
+      start = beginPeerFrame(out, PeerKind.heartbeat);
       out.u64(message.term).u64(message.commit).u64(message.readSeq);
       writeFloat(out, message.sentAtMs);
       out.u64(message.restMs);
-      sealPeerFrame(out, start);
-      return;
-    }
-    case 'heartbeatAck': {
-      const start = beginPeerFrame(out, PeerKind.heartbeatAck);
+      break;
+    case 'heartbeatAck':
+      start = beginPeerFrame(out, PeerKind.heartbeatAck);
       out.u64(message.term).u64(message.readSeq);
       writeFloat(out, message.sentAtMs);
-      sealPeerFrame(out, start);
-      return;
-    }
-    case 'voteRequest': {
-      const flags = (message.pre ? PRE : 0) | (message.transfer ? TRANSFER : 0);
-      const start = beginPeerFrame(out, PeerKind.voteRequest, flags);
+      break;
+    case 'voteRequest':
+      start = beginPeerFrame(out, PeerKind.voteRequest, (message.pre ? PRE : 0) | (message.transfer ? TRANSFER : 0));
       out.u64(message.term).u64(message.lastIndex).u64(message.lastTerm);
-      sealPeerFrame(out, start);
-      return;
-    }
-    case 'voteResponse': {
-      const flags = (message.pre ? PRE : 0) | (message.granted ? GRANTED : 0);
-      const start = beginPeerFrame(out, PeerKind.voteResponse, flags);
+      break;
+    case 'voteResponse':
+      start = beginPeerFrame(out, PeerKind.voteResponse, (message.pre ? PRE : 0) | (message.granted ? GRANTED : 0));
       out.u64(message.term);
-      sealPeerFrame(out, start);
-      return;
-    }
+      break;
     case 'timeoutNow':
-    case 'rouse': {
-      const start = beginPeerFrame(out, PeerKind[message.kind]);
+    case 'rouse':
+      start = beginPeerFrame(out, PeerKind[message.kind]);
       out.u64(message.term);
-      sealPeerFrame(out, start);
-      return;
-    }
-    case 'readRequest': {
-      const start = beginPeerFrame(out, PeerKind.readRequest);
+      break;
+    case 'readRequest':
+      start = beginPeerFrame(out, PeerKind.readRequest);
       out.u64(message.term).u64(message.token);
-      sealPeerFrame(out, start);
-      return;
-    }
-    case 'readResponse': {
-      const start = beginPeerFrame(out, PeerKind.readResponse, message.ok ? OK : 0);
+      break;
+    case 'readResponse':
+      start = beginPeerFrame(out, PeerKind.readResponse, message.ok ? OK : 0);
       out.u64(message.term).u64(message.token).u64(message.index);
-      sealPeerFrame(out, start);
-      return;
-    }
-    case 'lostLog': {
-      const start = beginPeerFrame(out, PeerKind.lostLog);
+      break;
+    case 'lostLog':
+      start = beginPeerFrame(out, PeerKind.lostLog);
       out.u64(message.term).u64(message.nonce);
-      sealPeerFrame(out, start);
-      return;
-    }
-    case 'refetch': {
-      const start = beginPeerFrame(out, PeerKind.refetch);
+      break;
+    case 'refetch':
+      start = beginPeerFrame(out, PeerKind.refetch);
       out.u64(message.term).u64(message.nonce).u64(message.index);
-      sealPeerFrame(out, start);
-      return;
-    }
+      break;
   }
+  sealPeerFrame(out, start);
 }
 
 /**

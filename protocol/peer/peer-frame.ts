@@ -3,6 +3,7 @@ import { readU32, readU64, writeU32 } from '../byte-writer.ts';
 import { PEER_HEADER_BYTES, type PeerKind } from '../constants.ts';
 import { crcOf } from '../crc.ts';
 import { CordwoodError } from '../errors.ts';
+import { decodeFields, type Fields, writeValue } from '../msgpack/msgpack.ts';
 
 /** Begins a frame to a peer and returns its start; `sealPeerFrame` completes it. */
 export function beginPeerFrame(out: ByteWriter, kind: PeerKind, flags = 0, extra = 0): number {
@@ -40,6 +41,19 @@ export function checkPeerFrame(bytes: Uint8Array, start: number, end: number, co
   if (bytes[start + 6] !== 0 || bytes[start + 7] !== 0) throw peerError('reserved bytes are not zero');
 }
 
+/** Writes a frame whose body is a map. */
+export function encodeMap(out: ByteWriter, kind: PeerKind, map: object): void {
+  const frame = beginPeerFrame(out, kind);
+  writeValue(out, map);
+  sealPeerFrame(out, frame);
+}
+
+/** Checks a frame whose body is a map, and returns its fields. `what` names the frame in errors. */
+export function decodeMap(bytes: Uint8Array, start: number, end: number, what: string): Fields {
+  checkPeerFrame(bytes, start, end, end);
+  return decodeFields(bytes, start + PEER_HEADER_BYTES, end, what);
+}
+
 export function peerFrameKind(bytes: Uint8Array, start: number): number {
   return bytes[start + 4]!;
 }
@@ -55,20 +69,18 @@ export function readField(bytes: Uint8Array, at: number): number {
   return value;
 }
 
-const float = new Float64Array(1);
-const floatBytes = new Uint8Array(float.buffer);
-const bigEndianHost = new Uint8Array(Uint16Array.of(1).buffer)[0] === 0;
-
 /** Writes milliseconds with fractions as a little-endian IEEE double. */
 export function writeFloat(out: ByteWriter, value: number): void {
-  float[0] = value;
   out.ensure(8);
-  for (let i = 0; i < 8; i++) out.buffer[out.position++] = floatBytes[bigEndianHost ? 7 - i : i]!;
+  out.view.setFloat64(out.position, value, true);
+  out.position += 8;
 }
 
+const float = new DataView(new ArrayBuffer(8));
+
 export function readFloat(bytes: Uint8Array, at: number): number {
-  for (let i = 0; i < 8; i++) floatBytes[bigEndianHost ? 7 - i : i] = bytes[at + i]!;
-  const value = float[0]!;
+  for (let i = 0; i < 8; i++) float.setUint8(i, bytes[at + i]!);
+  const value = float.getFloat64(0, true);
   if (!Number.isFinite(value)) throw peerError('a time is not a number');
   return value;
 }

@@ -10,10 +10,8 @@ import {
   type VersionRange,
   MAX_ADDRESS_LENGTH,
 } from '../constants.ts';
-import { decodeFields } from '../msgpack/msgpack.ts';
 import type { Fields } from '../msgpack/msgpack.ts';
-import { beginPeerFrame, checkPeerFrame, peerError, peerFrameKind, sealPeerFrame } from './peer-frame.ts';
-import { writeValue } from '../msgpack/msgpack.ts';
+import { decodeMap, encodeMap, peerError, peerFrameKind } from './peer-frame.ts';
 
 /** Largest frame of a handshake. No more than this is kept for a connection that has not identified itself. */
 export const MAX_HANDSHAKE_BYTES = 4096;
@@ -120,7 +118,7 @@ export function encodeRefused(refusal: Refusal): Uint8Array {
  * @throws CordwoodError `PROTOCOL_ERROR`
  */
 export function decodeHello(bytes: Uint8Array, start: number, end: number): Hello {
-  const fields = decodeMap(bytes, start, end, PeerKind.hello, 'hello');
+  const fields = fieldsOf(bytes, start, end, PeerKind.hello, 'hello');
   return {
     ...introductionOf(fields),
     lane: fields.integer('lane', Lane.bulk) as Lane,
@@ -130,30 +128,23 @@ export function decodeHello(bytes: Uint8Array, start: number, end: number): Hell
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodePeerWelcome(bytes: Uint8Array, start: number, end: number): PeerWelcome {
-  const fields = decodeMap(bytes, start, end, PeerKind.welcome, 'welcome');
+  const fields = fieldsOf(bytes, start, end, PeerKind.welcome, 'welcome');
   return { ...introductionOf(fields), version: fields.integer('version', 255) };
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeRefused(bytes: Uint8Array, start: number, end: number): Refusal {
-  const fields = decodeMap(bytes, start, end, PeerKind.refused, 'refused');
+  const fields = fieldsOf(bytes, start, end, PeerKind.refused, 'refused');
   return { code: fields.string('code', 64), message: fields.string('message', 2048) };
 }
 
 /** Offset of the hello from the first byte of the connection. */
 export const HELLO_OFFSET: number = PREAMBLE_BYTES;
 
-function encodeMap(out: ByteWriter, kind: PeerKind, map: Record<string, unknown>): void {
-  const frame = beginPeerFrame(out, kind);
-  writeValue(out, map);
-  sealPeerFrame(out, frame);
-}
-
-function decodeMap(bytes: Uint8Array, start: number, end: number, kind: PeerKind, what: string): Fields {
+function fieldsOf(bytes: Uint8Array, start: number, end: number, kind: PeerKind, what: string): Fields {
   if (end - start < PEER_HEADER_BYTES || peerFrameKind(bytes, start) !== kind)
     throw peerError(`no ${what} frame`);
-  checkPeerFrame(bytes, start, end, end);
-  return decodeFields(bytes, start + PEER_HEADER_BYTES, end, what);
+  return decodeMap(bytes, start, end, what);
 }
 
 function introductionOf(fields: Fields): PeerIntroduction {

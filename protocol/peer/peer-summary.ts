@@ -2,7 +2,7 @@ import type { Role } from '../../lib/core/types.ts';
 import type { ByteWriter } from '../byte-writer.ts';
 import { MAX_ADDRESS_LENGTH, MAX_MEMBERS, PEER_HEADER_BYTES, PeerKind } from '../constants.ts';
 import { decodeFields, type Fields, writeValue } from '../msgpack/msgpack.ts';
-import { beginPeerFrame, checkPeerFrame, peerError, readField, sealPeerFrame } from './peer-frame.ts';
+import { beginPeerFrame, checkPeerFrame, decodeMap, encodeMap, peerError, readField, sealPeerFrame } from './peer-frame.ts';
 
 /** Asks a node to send summaries of itself for a while, because a user is viewing the cluster through the sender. */
 export interface Watch {
@@ -92,15 +92,12 @@ const ROLES: readonly Role[] = ['follower', 'preCandidate', 'candidate', 'leader
 const SEVERITIES: readonly SummaryFinding['severity'][] = ['warning', 'problem', 'info'];
 
 export function encodeWatch(out: ByteWriter, { forMs, beyond }: Watch): void {
-  const start = beginPeerFrame(out, PeerKind.watch);
-  writeValue(out, { forMs, beyond });
-  sealPeerFrame(out, start);
+  encodeMap(out, PeerKind.watch, { forMs, beyond });
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeWatch(bytes: Uint8Array, start: number, end: number): Watch {
-  checkPeerFrame(bytes, start, end, end);
-  const fields = decodeFields(bytes, start + PEER_HEADER_BYTES, end, 'watch');
+  const fields = decodeMap(bytes, start, end, 'watch');
   return {
     forMs: fields.integer('forMs', MAX_WATCH_MS),
     ...(fields.has('beyond') ? { beyond: idsOf(fields, 'beyond') } : {}),
