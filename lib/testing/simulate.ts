@@ -135,7 +135,8 @@ function assertOptions<I, O>(options: SimulateOptions<I, O>): void {
 
 function runOne<I, O>(options: SimulateOptions<I, O>, seed: number): Promise<ClusterStoryResult> {
   const { machine, step, invariant, last, model, nodes, clients, trace, faults: kinds } = options;
-  const onApplied = invariant && ((own: StateMachine, node: NodeId, index: number) => invariant(replicaOf(own, node, index)));
+  const onApplied =
+    invariant && ((own: StateMachine, node: NodeId, index: number) => invariant(replicaOf(own, node, index)));
   const story = { seed, machine, step, last, model, onApplied, kinds, nodes, clients, trace };
   return new ClusterStory<I, O>({ ...story, options: options.options }).run();
 }

@@ -80,7 +80,10 @@ export class StoryFailure extends SafetyViolation {
 /** Turns the error that ended a run into one that says how to repeat the run. */
 export function failureOf(error: unknown, seed: number, nowMs: number, plan: FaultPlan): StoryFailure {
   const message = error instanceof Error ? error.message : String(error);
-  return new StoryFailure(`seed ${seed} at ${nowMs.toFixed(2)} ms: ${message}`, { cause: error, faults: plan.count });
+  return new StoryFailure(`seed ${seed} at ${nowMs.toFixed(2)} ms: ${message}`, {
+    cause: error,
+    faults: plan.count,
+  });
 }
 
 export function traceLine(nowMs: number, line: string): string {

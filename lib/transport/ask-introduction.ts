@@ -95,9 +95,7 @@ function ask(
       settle();
     };
     const fail = (error: Error): void => {
-      finish(() => {
-        reject(error);
-      });
+      finish(() => reject(error));
     };
     const refuse = ({ message }: Refusal): void => {
       fail(new CordwoodError('UNAUTHORIZED', `the node at ${address}: ${message}`));
@@ -111,9 +109,7 @@ function ask(
     const onAbort = (): void => {
       fail(new CordwoodError('ABORTED', 'the call was aborted', { cause: signal?.reason }));
     };
-    const cancelTimer = limitAnswer(raw, host, timeoutMs, systemTimer, () => {
-      notReached(noAnswer());
-    });
+    const cancelTimer = limitAnswer(raw, host, timeoutMs, systemTimer, () => notReached(noAnswer()));
     if (signal?.aborted === true) {
       onAbort();
       return;
@@ -136,10 +132,7 @@ function ask(
         const objection =
           secured === null ? null : tls!.judge(secured, { id: introduction.nodeId || null, host });
         if (objection !== null) refuse(objection);
-        else
-          finish(() => {
-            resolve(introduction);
-          });
+        else finish(() => resolve(introduction));
       } catch (error) {
         const why = foreignAnswer(bytes) ?? (error as Error).message;
         const message = `${address} is not the peer address of a node: ${why}`;
@@ -148,9 +141,7 @@ function ask(
     };
     const follow = (): void => {
       socket.on('error', notReached);
-      socket.on('close', () => {
-        notReached(null);
-      });
+      socket.on('close', () => notReached(null));
       socket.on('data', onData);
     };
     if (tls === null) {

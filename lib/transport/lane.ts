@@ -308,7 +308,11 @@ export class OutgoingLane implements DialHost {
     const fault = dialFault(this.#address, error);
     if (wasDialling) this.#host.unreached(this.#peer, fault);
     if (errorCode !== undefined && !PASSING_FAULTS.has(errorCode))
-      this.#host.rejected(this.#peer, 'UNREACHABLE', `node ${this.#peer} cannot be reached at ${faultText(fault)}`);
+      this.#host.rejected(
+        this.#peer,
+        'UNREACHABLE',
+        `node ${this.#peer} cannot be reached at ${faultText(fault)}`,
+      );
     // Called last, because the listener may close the lane or send on it.
     if (wasUp || hadFrames) this.#host.down(this.#peer, this.#lane);
     if (refused) this.#host.refused(this.#peer);

@@ -67,10 +67,7 @@ export interface EventChannel<Name extends keyof DiagnosticEvents> {
  * nothing while no program subscribes to them.
  */
 export function eventChannel<Name extends keyof DiagnosticEvents>(name: Name): EventChannel<Name> {
-  if (isDebugging)
-    subscribe(name, (message) => {
-      debugLine(message as object, name);
-    });
+  if (isDebugging) subscribe(name, (message) => debugLine(message as object, name));
   return channel(name);
 }
 

@@ -31,9 +31,7 @@ export function tell<Event>(listeners: ReadonlySet<(event: Event) => void>, even
   // Iterate over a copy: a listener that adds another in its place would otherwise keep this loop going forever.
   for (const listener of [...listeners]) {
     if (!listeners.has(listener)) continue;
-    isolated(() => {
-      listener(event);
-    });
+    isolated(() => listener(event));
   }
 }
 
@@ -46,9 +44,7 @@ export class Emitter<Events extends object> {
   /** Calls `listener` at each `name` event. The returned function removes it. */
   on<Name extends keyof Events>(name: Name, listener: Listener<Events[Name]>): () => void {
     this.#add(name, checkListener(listener), listener);
-    return () => {
-      this.off(name, listener);
-    };
+    return () => this.off(name, listener);
   }
 
   /** Calls `listener` at the next `name` event only. */
@@ -75,9 +71,7 @@ export class Emitter<Events extends object> {
     // Iterate over a copy: a listener that adds another in its place would otherwise keep this loop going forever.
     for (const [given, called] of [...listeners]) {
       if (listeners.get(given) !== called) continue;
-      isolated(() => {
-        called(event);
-      });
+      isolated(() => called(event));
     }
   }
 

@@ -39,9 +39,7 @@ function isolatedLogger(given: Logger): Logger {
   const line =
     (level: keyof Logger) =>
     (fields: object, message: string): void => {
-      isolated(() => {
-        given[level](fields, message);
-      });
+      isolated(() => given[level](fields, message));
     };
   return { debug: line('debug'), info: line('info'), warn: line('warn'), error: line('error') };
 }

@@ -72,9 +72,7 @@ export const systemRuntime: Runtime = {
   timer: (delayMs, callback, letsExit = false) => {
     const handle = setTimeout(callback, delayMs);
     if (letsExit) handle.unref();
-    return () => {
-      clearTimeout(handle);
-    };
+    return () => clearTimeout(handle);
   },
   random: () => Math.floor(Math.random() * 4294967296),
 };

@@ -1,5 +1,4 @@
-import type { ByteWriter } from '../byte-writer.ts';
-import { readU16 } from '../byte-writer.ts';
+import { type ByteWriter, readU16 } from '../byte-writer.ts';
 import { beginFrame, beginWrite, endFrame } from './client-frame.ts';
 import { Kind, Limits, ReadLevel, type Status } from '../constants.ts';
 import { writeValue } from '../msgpack/msgpack.ts';

@@ -1,5 +1,4 @@
-import type { ByteWriter } from '../byte-writer.ts';
-import { readU16 } from '../byte-writer.ts';
+import { type ByteWriter, readU16 } from '../byte-writer.ts';
 import { beginFrame, endFrame, frameFlags } from './client-frame.ts';
 import {
   CLIENT_MAGIC,
@@ -54,7 +53,13 @@ export interface LoggedIn {
 }
 
 /** Writes a frame whose body is one value. */
-export function encodeValueFrame(out: ByteWriter, kind: Kind, flags: number, requestId: number, body: unknown): void {
+export function encodeValueFrame(
+  out: ByteWriter,
+  kind: Kind,
+  flags: number,
+  requestId: number,
+  body: unknown,
+): void {
   const frame = beginFrame(out, kind, flags, requestId);
   writeValue(out, body);
   endFrame(out, frame);

@@ -1,5 +1,4 @@
-import type { ByteWriter } from '../byte-writer.ts';
-import { readU16, readU32, readU64, setU64 } from '../byte-writer.ts';
+import { type ByteWriter, readU16, readU32, readU64, setU64 } from '../byte-writer.ts';
 import { FRAME_HEADER_BYTES, Kind, Limits, ReadLevel, Status, WRITE_HEADER_BYTES } from '../constants.ts';
 
 /*

@@ -27,7 +27,7 @@ export function timeOf(date: Date): number {
 }
 
 /** Whether the value is a promise, from any realm or library. */
-export function isThenable(value: unknown): value is PromiseLike<unknown> {
+function isThenable(value: unknown): value is PromiseLike<unknown> {
   return (
     typeof value === 'object' && value !== null && typeof (value as { then?: unknown }).then === 'function'
   );

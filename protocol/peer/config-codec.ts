@@ -12,8 +12,8 @@ const MAX_ZONE_LENGTH = 64;
 /** Maximum number of decisions about merged data in a configuration, and maximum size of each. */
 const MAX_DECISIONS = 1024;
 const MAX_DECISION_BYTES = 4096;
-export const MAX_FEATURES = 64;
-export const MAX_FEATURE_LENGTH = 64;
+const MAX_FEATURES = 64;
+const MAX_FEATURE_LENGTH = 64;
 
 /**
  * Encodes a configuration as config entries and snapshots contain it: a msgpack array `[voters, outgoing, learners,

@@ -12,7 +12,14 @@ import {
 } from '../constants.ts';
 import { type Fields, writeValue } from '../msgpack/msgpack.ts';
 import { configIn } from './peer-codec.ts';
-import { beginPeerFrame, decodeMap, encodeMap, peerError, peerFrameKind, sealPeerFrame } from './peer-frame.ts';
+import {
+  beginPeerFrame,
+  decodeMap,
+  encodeMap,
+  peerError,
+  peerFrameKind,
+  sealPeerFrame,
+} from './peer-frame.ts';
 
 /** Largest introduction accepted: many times the size of the largest cluster's configuration. */
 export const MAX_INTRODUCTION_BYTES: number = 256 << 10;

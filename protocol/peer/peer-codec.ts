@@ -1,5 +1,5 @@
 import type { Append, Config, EntryKind, EntryMeta, Message } from '../../lib/core/types.ts';
-import type { ByteWriter } from '../byte-writer.ts';
+import { type ByteWriter, readU32 } from '../byte-writer.ts';
 import { decodeConfig } from './config-codec.ts';
 import { MAX_REST_MS, PeerKind, RECORD_HEADER_BYTES } from '../constants.ts';
 import { CordwoodError } from '../errors.ts';
@@ -15,7 +15,6 @@ import {
   writeFloat,
 } from './peer-frame.ts';
 import { bodyIsWhole, readRecordHeader, recordBytes } from '../record.ts';
-import { readU32 } from '../byte-writer.ts';
 
 /** Offset of the records in an append frame, from its length field. */
 export const APPEND_HEADER_BYTES = 56;
@@ -50,7 +49,8 @@ const FRAME_BYTES = {
  */
 export function encodeMessage(message: Message, out: ByteWriter): void {
   if (message.kind === 'append') {
-    if (message.last !== message.prevIndex) throw new RangeError('records must be attached: encodeAppendHeader');
+    if (message.last !== message.prevIndex)
+      throw new RangeError('records must be attached: encodeAppendHeader');
     encodeAppendHeader(message, 0, 0, out);
     return;
   }
@@ -73,11 +73,19 @@ export function encodeMessage(message: Message, out: ByteWriter): void {
       writeFloat(out, message.sentAtMs);
       break;
     case 'voteRequest':
-      start = beginPeerFrame(out, PeerKind.voteRequest, (message.pre ? PRE : 0) | (message.transfer ? TRANSFER : 0));
+      start = beginPeerFrame(
+        out,
+        PeerKind.voteRequest,
+        (message.pre ? PRE : 0) | (message.transfer ? TRANSFER : 0),
+      );
       out.u64(message.term).u64(message.lastIndex).u64(message.lastTerm);
       break;
     case 'voteResponse':
-      start = beginPeerFrame(out, PeerKind.voteResponse, (message.pre ? PRE : 0) | (message.granted ? GRANTED : 0));
+      start = beginPeerFrame(
+        out,
+        PeerKind.voteResponse,
+        (message.pre ? PRE : 0) | (message.granted ? GRANTED : 0),
+      );
       out.u64(message.term);
       break;
     case 'timeoutNow':

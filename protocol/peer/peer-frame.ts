@@ -1,5 +1,4 @@
-import type { ByteWriter } from '../byte-writer.ts';
-import { readU32, readU64, writeU32 } from '../byte-writer.ts';
+import { type ByteWriter, readU32, readU64, writeU32 } from '../byte-writer.ts';
 import { PEER_HEADER_BYTES, type PeerKind } from '../constants.ts';
 import { crcOf } from '../crc.ts';
 import { CordwoodError } from '../errors.ts';

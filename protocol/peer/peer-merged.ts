@@ -1,5 +1,4 @@
-import type { ByteWriter } from '../byte-writer.ts';
-import { readU32 } from '../byte-writer.ts';
+import { type ByteWriter, readU32 } from '../byte-writer.ts';
 import { Lane, PEER_HEADER_BYTES, PeerKind } from '../constants.ts';
 import { beginPeerFrame, checkPeerFrame, peerError, sealPeerFrame } from './peer-frame.ts';
 

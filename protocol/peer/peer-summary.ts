@@ -2,7 +2,15 @@ import type { Role } from '../../lib/core/types.ts';
 import type { ByteWriter } from '../byte-writer.ts';
 import { MAX_ADDRESS_LENGTH, MAX_MEMBERS, PEER_HEADER_BYTES, PeerKind } from '../constants.ts';
 import { decodeFields, type Fields, writeValue } from '../msgpack/msgpack.ts';
-import { beginPeerFrame, checkPeerFrame, decodeMap, encodeMap, peerError, readField, sealPeerFrame } from './peer-frame.ts';
+import {
+  beginPeerFrame,
+  checkPeerFrame,
+  decodeMap,
+  encodeMap,
+  peerError,
+  readField,
+  sealPeerFrame,
+} from './peer-frame.ts';
 
 /** Asks a node to send summaries of itself for a while, because a user is viewing the cluster through the sender. */
 export interface Watch {

@@ -1,6 +1,5 @@
 import type { SnapshotMeta } from '../../lib/core/types.ts';
-import type { ByteWriter } from '../byte-writer.ts';
-import { readU32 } from '../byte-writer.ts';
+import { type ByteWriter, readU32 } from '../byte-writer.ts';
 import { encodeConfig } from './config-codec.ts';
 import { PEER_HEADER_BYTES, PeerKind, SnapshotStatus } from '../constants.ts';
 import { decodeFields, writeValue } from '../msgpack/msgpack.ts';

@@ -285,7 +285,7 @@ export function splitPoint(page: DataView, base: number, index: number, bytes: n
  * Returns the index of the first cell of the second half of a page. The halves differ by at most one cell, and neither
  * is empty.
  */
-export function middleOf(page: DataView, base: number): number {
+function middleOf(page: DataView, base: number): number {
   const last = page.getUint16(base + COUNT, true) - 1;
   const half = usedBytes(page, base) / 2;
   let bytes = 0;

@@ -22,9 +22,7 @@ export async function listenAlone(address: string): Promise<LiveSocket> {
   return {
     close: () =>
       new Promise((resolve) => {
-        server.close(() => {
-          resolve();
-        });
+        server.close(() => resolve());
       }),
   };
 }
@@ -75,9 +73,7 @@ function byDescriptor(directory: string): ShortPath | null {
   if (process.platform !== 'linux') return null;
   const fd = fs.openSync(directory, 'r');
   const short = `/proc/self/fd/${fd}`;
-  const close = (): void => {
-    fs.closeSync(fd);
-  };
+  const close = (): void => fs.closeSync(fd);
   if (fs.existsSync(short)) return { path: short, close };
   close();
   return null;
@@ -90,8 +86,6 @@ function bySymlink(directory: string): ShortPath {
   fs.symlinkSync(directory, link);
   return {
     path: link,
-    close: () => {
-      fs.rmSync(link, { force: true });
-    },
+    close: () => fs.rmSync(link, { force: true }),
   };
 }

@@ -1,8 +1,7 @@
 import { crc32 } from '../../../protocol/crc.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Member, NodeId } from '../../core/types.ts';
-import type { Disk } from '../disk/disk.ts';
-import { readSmallFile, replaceSmallFile } from '../disk/disk.ts';
+import { type Disk, readSmallFile, replaceSmallFile } from '../disk/disk.ts';
 
 /**
  * The node and cluster a directory belongs to. Written when the directory is created, and again when the cluster

@@ -1,8 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
-import type { Disk } from '../disk/disk.ts';
-import { readSmallFile, replaceSmallFile } from '../disk/disk.ts';
+import { type Disk, readSmallFile, replaceSmallFile } from '../disk/disk.ts';
 import { decodeCheckedLine, encodeCheckedLine } from './identity.ts';
 
 export const PEER_FILE = 'peers';

@@ -3,15 +3,17 @@ import type { Index } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import type { LogEngine } from './log-engine.ts';
-import { type Answer, LogScheduler } from './log-scheduler.ts';
-import type { LogStep } from './log-scheduler.ts';
-import { defaultLogSizes } from '../log-options.ts';
-import type { LogSizes } from '../log-options.ts';
+import { type Answer, LogScheduler, type LogStep } from './log-scheduler.ts';
+import { defaultLogSizes, type LogSizes } from '../log-options.ts';
 import { Scrubber } from './scrubber.ts';
 import type { LogDamage, LogEvents, LogSlice, LogStats, LogStore, LogWrite, Recovery } from '../log-store.ts';
 import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY, openLogFiles } from './open-log-files.ts';
-import { RemoteSnapshots, performSnapshotCall } from '../snapshots/snapshot-calls.ts';
-import type { SnapshotCall, SnapshotReply } from '../snapshots/snapshot-calls.ts';
+import {
+  performSnapshotCall,
+  RemoteSnapshots,
+  type SnapshotCall,
+  type SnapshotReply,
+} from '../snapshots/snapshot-calls.ts';
 import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
 
 /** Work that can be scheduled: a step of the log, a call on snapshots, or the delivery of an answer. */
@@ -87,9 +89,7 @@ export class DirectLogStore implements LogStore {
           });
         },
         failed: (error) => {
-          this.#deliver(() => {
-            events.onFailure(error);
-          });
+          this.#deliver(() => events.onFailure(error));
         },
         changed: () => {},
       },
@@ -116,9 +116,7 @@ export class DirectLogStore implements LogStore {
   announce(wanted: boolean): void {
     this.#announces = wanted;
     if (!wanted || this.#unheard === 0) return;
-    this.#deliver(() => {
-      this.poll();
-    });
+    this.#deliver(() => this.poll());
   }
 
   read(from: Index, to: Index, maxBytes: number, into: Uint8Array | null = null): Promise<LogSlice> {
@@ -150,9 +148,7 @@ export class DirectLogStore implements LogStore {
     if (this.#closed) return;
     const space = this.#scheduler.checkSpace();
     if (space === null) return;
-    this.#deliver(() => {
-      this.#options.events.onSpace?.(space);
-    });
+    this.#deliver(() => this.#options.events.onSpace?.(space));
   }
 
   /** Checks the next piece of the data at rest; returns how often all of it has been read. Call it while idle. */
@@ -196,9 +192,7 @@ export class DirectLogStore implements LogStore {
   }
 
   #damaged(damage: LogDamage): void {
-    this.#deliver(() => {
-      this.#options.events.onDamage?.(damage);
-    });
+    this.#deliver(() => this.#options.events.onDamage?.(damage));
   }
 
   #snapshot(call: SnapshotCall): Promise<SnapshotReply> {

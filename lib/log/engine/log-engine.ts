@@ -126,16 +126,12 @@ export class LogEngine {
     if (this.#damage !== null) this.#tail.skipTo(votes.state.lastBlock);
     this.#state.keep(votes);
     votes.makeRoom = () => this.#preallocation.make();
-    this.#run(() => {
-      votes.settle();
-    });
+    this.#run(() => votes.settle());
   }
 
   /** Sets why the node is in quarantine; null: it is not, or no longer. Durable when this returns. */
   setQuarantine(reason: string | null): void {
-    this.#run(() => {
-      this.#state.setQuarantine(reason, this.#wholeUpTo());
-    });
+    this.#run(() => this.#state.setQuarantine(reason, this.#wholeUpTo()));
   }
 
   /** Number of segments, and their size including spares. */
@@ -162,9 +158,7 @@ export class LogEngine {
     const reason = votes.check(disk);
     if (reason === null) return;
     found(reason, votes.path);
-    this.#run(() => {
-      votes.store(votes.state);
-    });
+    this.#run(() => votes.store(votes.state));
   }
 
   /** Writes to the log, in order, as one block if they fit. Durable after `sync`. */

@@ -1,8 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeMessage } from '../../../protocol/peer/peer-codec.ts';
-import { ackOf } from '../../core/types.ts';
-import type { Index } from '../../core/types.ts';
+import { ackOf, type Index } from '../../core/types.ts';
 import { diskError, logClosed, readError } from '../disk/disk-error.ts';
 import type { LogEngine } from './log-engine.ts';
 import type { DurableAck, LogSlice, LogWrite } from '../log-store.ts';

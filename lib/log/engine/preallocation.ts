@@ -195,7 +195,7 @@ interface Spare {
  * Files for future segments: created ahead and filled with zeros, or taken over from segments that were compacted away.
  * Overwriting blocks that a file already has costs a disk half of what appending does, and no journal.
  */
-export class SpareSegments {
+class SpareSegments {
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #limit: number;

@@ -93,9 +93,7 @@ export class Scrubber {
     );
     for (const name of this.#snapshotNames()) plan.push(() => this.#snapshot(`${this.#snapshots}/${name}`));
     plan.push(() => {
-      this.#engine.checkVotes(this.#disk, (reason, file) => {
-        this.#tell({ file, offset: 0, reason });
-      });
+      this.#engine.checkVotes(this.#disk, (reason, file) => this.#tell({ file, offset: 0, reason }));
       return null;
     });
     return plan;

@@ -25,7 +25,7 @@ import type { HardState } from '../../core/types.ts';
 export const HARD_STATE_KIND = 0x80;
 
 /** A record that announces a longer body than this counts as damaged: no writer makes one. */
-export const MAX_RECORD_BODY_BYTES: number = 1 << 30;
+const MAX_RECORD_BODY_BYTES: number = 1 << 30;
 
 /** Size of the record at `at`, computed only from its announced length; 0 if it does not fit before `end`. */
 export function measureRecord(bytes: Uint8Array, at: number, end: number): number {

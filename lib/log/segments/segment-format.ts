@@ -11,7 +11,7 @@ import type { Index, Term } from '../../core/types.ts';
  * ```
  */
 export const SEGMENT_HEADER_BYTES = 64;
-export const SEGMENT_VERSION = 1;
+const SEGMENT_VERSION = 1;
 const SEGMENT_MAGIC = 0x47535743; // "CWSG"
 const FLAG_RESET = 1;
 

@@ -1,20 +1,20 @@
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { LaterBlockFinder } from './find-later-block.ts';
-import type { Disk } from '../disk/disk.ts';
-import { readFully } from '../disk/disk.ts';
+import { type Disk, readFully } from '../disk/disk.ts';
 import { measureRecord, verifyBody } from './log-record.ts';
 import {
   BLOCK_HEADER_BYTES,
   BLOCK_MAGIC,
   BlockChecksum,
   blockCrc,
+  type BlockHeader,
   decodeSegmentHeader,
   END_MAGIC,
   readBlockHeader,
   SEGMENT_HEADER_BYTES,
+  type SegmentHeader,
   segmentSequence,
 } from './segment-format.ts';
-import type { BlockHeader, SegmentHeader } from './segment-format.ts';
 import { unreadable } from '../disk/disk-error.ts';
 
 /** Large enough for a disk to run at its sequential speed, and small enough for the processor's caches. */

@@ -1,8 +1,12 @@
 import { NodeDisk } from '../disk/node-disk.ts';
 import { performSnapshotCall } from '../snapshots/snapshot-calls.ts';
 import { SnapshotFiles, removeUnfinished } from '../snapshots/snapshot-files.ts';
-import { toPlainError } from './thread-messages.ts';
-import type { FromSnapshotThread, SnapshotThreadTask, ToSnapshotThread } from './thread-messages.ts';
+import {
+  type FromSnapshotThread,
+  type SnapshotThreadTask,
+  toPlainError,
+  type ToSnapshotThread,
+} from './thread-messages.ts';
 
 /** The snapshot thread. It is separate because snapshots are large, and an append must never wait for one. */
 export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> {

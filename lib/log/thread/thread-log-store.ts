@@ -175,12 +175,8 @@ class ThreadLogStore implements LogStore {
     this.#path = options.directory.path;
     this.snapshots = remote;
     this.#shared = new SharedBuffers((message) => this.#post(message));
-    thread.port.on('message', (message: FromLogThread) => {
-      this.#receive(message);
-    });
-    thread.ended.catch((error: unknown) => {
-      this.#fail(diskError(error));
-    });
+    thread.port.on('message', (message: FromLogThread) => this.#receive(message));
+    thread.ended.catch((error: unknown) => this.#fail(diskError(error)));
     this.#awaitDurable();
   }
 
@@ -341,9 +337,10 @@ function watchProgress(
   totalBytes: number,
 ): NodeJS.Timeout | undefined {
   if (onProgress === undefined) return undefined;
-  return setInterval(() => {
-    onProgress({ doneBytes: Math.min(done[0]!, totalBytes), totalBytes });
-  }, PROGRESS_MS);
+  return setInterval(
+    () => onProgress({ doneBytes: Math.min(done[0]!, totalBytes), totalBytes }),
+    PROGRESS_MS,
+  );
 }
 
 /** Beyond these limits, the least recently used buffers are forgotten: the thread must not keep unused memory alive. */

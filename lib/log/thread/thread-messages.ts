@@ -1,6 +1,5 @@
 import type { MessagePort } from 'node:worker_threads';
-import { CordwoodError, ErrorCodes } from '../../../protocol/errors.ts';
-import type { ErrorCode } from '../../../protocol/errors.ts';
+import { CordwoodError, type ErrorCode, ErrorCodes } from '../../../protocol/errors.ts';
 import { diskError, diskErrorCode } from '../disk/disk-error.ts';
 import type { LogSizes } from '../log-options.ts';
 import { sendDirectAck } from './direct-ack-socket.ts';

@@ -3,8 +3,12 @@ import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import type { SnapshotCall, SnapshotReply } from '../snapshots/snapshot-calls.ts';
 import type { StoredSnapshot } from '../log-store.ts';
-import { fromPlainError } from './thread-messages.ts';
-import type { FromSnapshotThread, SnapshotThreadTask, ToSnapshotThread } from './thread-messages.ts';
+import {
+  fromPlainError,
+  type FromSnapshotThread,
+  type SnapshotThreadTask,
+  type ToSnapshotThread,
+} from './thread-messages.ts';
 import { WorkerThread, canStartSnapshotsLater } from './worker-thread.ts';
 
 /**

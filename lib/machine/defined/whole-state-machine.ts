@@ -169,9 +169,7 @@ export class WholeStateMachine<State, Command, Query, Result, Answer> implements
           yield bytes.subarray(at, at + SNAPSHOT_CHUNK_BYTES);
         }
       },
-      release: () => {
-        this.#memory.giveBack(bytes);
-      },
+      release: () => this.#memory.giveBack(bytes),
     };
   }
 

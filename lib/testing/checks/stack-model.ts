@@ -80,7 +80,7 @@ function valuesOf(state: StackState): string {
   return values.join(' ');
 }
 
-export function describeStackOperation({ input, output }: Operation<StackInput, StackOutput>): string {
+function describeStackOperation({ input, output }: Operation<StackInput, StackOutput>): string {
   const what = input.kind === 'push' ? `push ${input.stack} ${input.value}` : `${input.kind} ${input.stack}`;
   return `${what} → ${output === undefined ? 'unknown' : output === null ? 'nothing' : output}`;
 }

@@ -1,12 +1,12 @@
 import { crc32 } from '../../../protocol/crc.ts';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { askMachine } from '../../machine/state-machine.ts';
-import type {
-  ApplyMeta,
-  ChangeMeta,
-  SnapshotView,
-  StateMachine,
-  TickMeta,
+import {
+  type ApplyMeta,
+  askMachine,
+  type ChangeMeta,
+  type SnapshotView,
+  type StateMachine,
+  type TickMeta,
 } from '../../machine/state-machine.ts';
 
 const NO_CHANGE: ChangeMeta = { index: 0, timeMs: 0, revision: 0 };

@@ -109,9 +109,7 @@ export class Nemesis {
     this.#faults = faults.filter(({ name }) => options.faults?.includes(name) ?? true);
     const damages = this.#faults.some(({ name }) => damaging.has(name));
     this.operator = new Operator(simulation, damages ? 3 : 1, quorums);
-    simulation.onDown = (node) => {
-      this.#restartLater(node);
-    };
+    simulation.onDown = (node) => this.#restartLater(node);
   }
 
   start(): void {
@@ -169,9 +167,7 @@ export class Nemesis {
   pause(dice: Random, suspend: boolean): void {
     const node = this.#any(dice);
     node.pause(suspend);
-    this.#later(dice.between(10, 1000), () => {
-      node.resume();
-    });
+    this.#later(dice.between(10, 1000), () => node.resume());
   }
 
   /** Restarts a node sooner or later, unless another node has taken its address. */
@@ -239,9 +235,7 @@ export class Nemesis {
     const freeBytes = Math.floor(dice.between(0, 24 << 10));
     this.simulation.trace(`the disk of ${node.id} has room for ${freeBytes} bytes`);
     node.storage.fill(freeBytes);
-    this.#later(dice.between(100, 1500), () => {
-      node.storage.empty();
-    });
+    this.#later(dice.between(100, 1500), () => node.storage.empty());
   }
 
   damage(dice: Random, rot: Rot): void {

@@ -47,9 +47,7 @@ export class SimChannel implements Channel {
         this.#end(new Error('the connection is refused'));
         return;
       }
-      const lost = (): void => {
-        this.#end(new Error('the connection is lost'));
-      };
+      const lost = (): void => this.#end(new Error('the connection is lost'));
       this.#there = new SimPipe(network, this.#place, node.id, lost);
       this.#back = new SimPipe(network, node.id, this.#place, lost);
       events.onOpen();
@@ -120,9 +118,7 @@ export class SimChannel implements Channel {
     this.#server = null;
     if (server === null) return;
     this.#network.events.after(this.#network.delayMs(), () => {
-      this.#node?.run(() => {
-        server.close();
-      });
+      this.#node?.run(() => server.close());
     });
   }
 }

@@ -56,9 +56,7 @@ export class SimLog implements LogStore, CheckedDisk {
         this.#becameDurable(ticket);
         events.onDurable(ticket, forMs, acked);
       },
-      onFailure: (error) => {
-        events.onFailure(error);
-      },
+      onFailure: (error) => events.onFailure(error),
     });
     const { recovery } = this.#store;
     this.hardState = recovery.hardState;

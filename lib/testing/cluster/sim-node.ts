@@ -248,9 +248,7 @@ export class SimNode {
       simulation.fail(error instanceof Error ? error : new Error(String(error)));
     }
     // As with `cordwood start`, a node that cannot continue ends its process.
-    simulation.events.after(0, () => {
-      this.crash(false);
-    });
+    simulation.events.after(0, () => this.crash(false));
   }
 
   #environment(start: SimStart, events: LogEvents): Environment {

@@ -68,9 +68,7 @@ export class SimRuntime implements Runtime {
   }
 
   defer(callback: () => void): void {
-    this.#events.after(0, () => {
-      this.run(callback);
-    });
+    this.#events.after(0, () => this.run(callback));
   }
 
   timer(delayMs: number, callback: () => void): () => void {
@@ -85,9 +83,7 @@ export class SimRuntime implements Runtime {
     // Like a real system timer, it may fire late but never early.
     const arm = (): void => {
       const realMs = Math.max(dueMs - this.now(), 0.001) / this.#rate + this.#random.next() * 0.5;
-      this.#events.after(realMs, () => {
-        this.#enter(run, true);
-      });
+      this.#events.after(realMs, () => this.#enter(run, true));
     };
     arm();
     return () => {

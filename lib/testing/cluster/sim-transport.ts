@@ -135,9 +135,7 @@ export class SimTransport implements Transport {
   }
 
   #deliver(pipe: SimPipe, peer: NodeId, lane: Lane, frames: readonly Uint8Array[]): void {
-    pipe.deliver(() => {
-      this.#parts.listener(peer)?.arrived(this.id, lane, frames);
-    });
+    pipe.deliver(() => this.#parts.listener(peer)?.arrived(this.id, lane, frames));
   }
 
   renew(peer: NodeId, lane: Lane, minAgeMs = 0): void {
@@ -216,9 +214,7 @@ export class SimTransport implements Transport {
     runtime.timer(inMs, () => {
       const state = this.#peers.get(peer)?.[lane];
       if (this.#closed || !state || state.pipe) return;
-      network.events.after(network.delayMs(), () => {
-        this.#knock(peer, lane, state);
-      });
+      network.events.after(network.delayMs(), () => this.#knock(peer, lane, state));
     });
   }
 

@@ -6,7 +6,18 @@ import { CoreCluster, describeNode } from './core-cluster.ts';
 import { SafetyViolation } from '../checks/core-checker.ts';
 import { CoreNemesis } from './core-nemesis.ts';
 import type { CoreNode } from './core-node.ts';
-import { below, drawQuorum, failureOf, FaultPlan, hasImpatience, hasLulls, hasQuorums, lullMs, pick, type StoryOptions } from '../story.ts';
+import {
+  below,
+  drawQuorum,
+  failureOf,
+  FaultPlan,
+  hasImpatience,
+  hasLulls,
+  hasQuorums,
+  lullMs,
+  pick,
+  type StoryOptions,
+} from '../story.ts';
 
 export interface CoreChaosResult {
   readonly seed: number;
