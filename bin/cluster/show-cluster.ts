@@ -1,5 +1,5 @@
 import { REVISIONS } from '../../lib/machine/features.ts';
-import type { MembersView, MemberView } from '../../lib/node/members/members-view.ts';
+import type { MembersView, MemberView } from '../../lib/node/status/status.ts';
 import type { Explanation } from '../../lib/node/status/explain.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { PeerFeature } from '../../protocol/peer/peer-handshake.ts';

@@ -5,7 +5,7 @@ import type { ActivationResult } from '../node/members/activation.ts';
 import type { ChangeResult } from '../node/members/membership-change.ts';
 import type { MembershipTarget } from '../node/members/membership-plan.ts';
 import type { QuorumSettings } from '../node/members/quorum-settings.ts';
-import type { MembersView } from '../node/members/members-view.ts';
+import type { MembersView } from '../node/status/status.ts';
 import type { CallOptions } from './options.ts';
 import type { AdminRoute } from './calls/routes.ts';
 

@@ -16,7 +16,6 @@ import { Turn } from './driver/turn.ts';
 import type { Sink } from './loop/replies.ts';
 import type { ActivationOptions, ActivationResult } from './members/activation.ts';
 import type { LeaderInfo } from './members/leader-watch.ts';
-import type { MembersView } from './members/members-view.ts';
 import type { ChangeOptions, ChangeResult } from './members/membership-change.ts';
 import type { MembershipTarget } from './members/membership-plan.ts';
 import type { MergedStatus } from './merged/merged.ts';
@@ -29,7 +28,7 @@ import { EarlyLogEvents, EarlyPeerEvents } from './start/early-events.ts';
 import { openSystemEnvironment } from './start/environment.ts';
 import type { Explanation } from './status/explain.ts';
 import { logOutages } from './status/log-outages.ts';
-import type { NodeMetrics, NodeStatus } from './status/status.ts';
+import type { MembersView, NodeMetrics, NodeStatus } from './status/status.ts';
 import type { Telemetry } from './telemetry/telemetry.ts';
 
 export interface NodeEvents {
@@ -329,7 +328,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
   }
 
   /**
-   * Transfers leadership to `target` (0: to the voter that has most of the log) and waits until that node leads.
+   * Transfers leadership to `target` (0: to the live voter with most of the log) and waits until that node leads.
    * Resolves to the new leader's id. `client.admin.transferLeadership` and `cordwood transfer` do the same from
    * outside.
    *

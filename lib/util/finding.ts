@@ -86,3 +86,19 @@ export interface Finding {
   readonly peer?: NodeId | undefined;
   readonly data?: Readonly<Record<string, number | string | boolean | readonly NodeId[]>> | undefined;
 }
+
+type Details = Pick<Finding, 'peer' | 'data'>;
+type MakeFinding = (
+  topic: Finding['topic'],
+  code: Finding['code'],
+  message: string,
+  details?: Details,
+) => Finding;
+
+function withSeverity(severity: Finding['severity']): MakeFinding {
+  return (topic, code, message, details) => ({ topic, code, severity, message, ...details });
+}
+
+export const problem: MakeFinding = withSeverity('problem');
+export const warning: MakeFinding = withSeverity('warning');
+export const info: MakeFinding = withSeverity('info');

@@ -1,7 +1,7 @@
 // Commands that are about the whole cluster find all of it by one of its nodes.
 import t from 'tap';
 import type { Explanation } from '../../lib/node/status/explain.ts';
-import type { MembersView } from '../../lib/node/members/members-view.ts';
+import type { MembersView } from '../../lib/node/status/status.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
 import { CommandHost } from './support/run-command.ts';
 

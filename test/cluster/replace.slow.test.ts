@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import t, { type Test } from 'tap';
 import { Client } from '../../lib/client/client.ts';
-import type { MembersView } from '../../lib/node/members/members-view.ts';
+import type { MembersView } from '../../lib/node/status/status.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { TestNode } from '../support/cluster/test-node.ts';
 import { cordwood } from '../support/run-program.ts';

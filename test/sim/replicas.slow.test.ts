@@ -4,6 +4,7 @@ import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
 import { memberOf } from '../../lib/testing/cluster/sim-network.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { ReplicaStory, simulatedPlace } from './support/replica-story.ts';
+import { spokenVersions } from '../../protocol/constants.ts';
 
 const [first = 1, last = first] = (process.env['REPLICA_SEEDS'] ?? '1-10').split('-').map(Number);
 
@@ -38,4 +39,85 @@ t.test('a replica joins although the leader that added it was lost with that ent
     () => simulation.leader?.core.config.members.length === 4,
     10_000,
   );
+});
+
+// Random stories seldom get to where one rule alone saves the cluster, so each of the following stories goes there.
+
+/** Starts `voters` replicas that are in the list and `learners` that are not, each with a volume of its own. */
+async function replicas(voters: number, learners: number) {
+  const list = Array.from({ length: voters }, (_, i) => memberOf(i + 1).peerAddress);
+  const options = { place: simulatedPlace(list, list, false) };
+  const simulation = new Simulation({ seed: 1, nodes: voters, machine: () => new StackMachine(), options });
+  await simulation.run(1000);
+  simulation.leader!.run(() => simulation.leader!.raft!.transferLeadership(1));
+  for (let i = 0; i < learners; i++) simulation.add();
+  const leading = simulation.node(1)!;
+  const isSettled = (): boolean =>
+    leading.core.config.learners.length === learners && !leading.raft!.members().changing;
+  await simulation.until('node 1 leads all', () => simulation.leader === leading && isSettled(), 10_000);
+  /** Crashes nodes, and gives the leader time to act on that. */
+  const crash = async (...ids: number[]): Promise<void> => {
+    for (const id of ids) simulation.node(id)!.crash(false);
+    await simulation.run(1000);
+  };
+  /** Whether the nodes that run have a leader which has committed all that it has. */
+  const works = async (): Promise<boolean> => {
+    await simulation.run(2000);
+    const { leader } = simulation;
+    return leader !== undefined && leader.core.commitIndex === leader.core.lastIndex;
+  };
+  return { simulation, leading, crash, works };
+}
+
+t.test(
+  'replicas outside the list cannot go on without it, because it may begin a second cluster',
+  async (t) => {
+    const { leading, crash, works } = await replicas(3, 2);
+    await crash(3);
+    t.same(leading.core.config.voters, [1, 2, 4]);
+    await crash(2);
+    await crash(1);
+    t.notOk(await works());
+  },
+);
+
+t.test('nor can they after listed replicas have come back empty, one by one', async (t) => {
+  const { simulation, leading, crash, works } = await replicas(5, 2);
+  await crash(4, 5);
+  t.same(leading.core.config.voters, [1, 2, 3, 6, 7]);
+  for (const id of [3, 2]) {
+    simulation.node(id)!.crash(false);
+    // A new node at its address announces itself, so the leader removes the old one without the usual wait.
+    const waits = { id: 10 + id, incarnation: `empty-${id}`, peerAddress: memberOf(id).peerAddress };
+    leading.listening!.introduction(spokenVersions, { waits });
+    await simulation.run(1000);
+  }
+  t.notOk(
+    leading.core.config.members.some(({ id }) => id === 3),
+    'one was removed',
+  );
+  await crash(1);
+  t.notOk(await works());
+});
+
+t.test('a voter that no learner can replace keeps its vote, however long it is away', async (t) => {
+  const { simulation, leading, crash, works } = await replicas(3, 1);
+  await crash(3, 4);
+  const isRemoved = (): boolean => leading.core.config.learners.length === 0;
+  await simulation.until('the silent learner is removed', isRemoved, 20_000);
+  await crash(2);
+  simulation.node(3)!.start();
+  t.ok(await works());
+});
+
+t.test('a voter that stops keeps its vote if the others that answer are too few', async (t) => {
+  const { simulation, crash, works } = await replicas(5, 1);
+  const leaving = simulation.node(3)!;
+  await crash(6);
+  for (const id of [4, 5]) simulation.node(id)!.crash(false);
+  await simulation.run(10);
+  leaving.run(() => void leaving.raft!.close().then(() => leaving.crash(false)));
+  await simulation.until('it has stopped', () => !leaving.up, 2000);
+  leaving.start();
+  t.ok(await works());
 });

@@ -9,20 +9,16 @@ import {
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { MAX_MERGED_NAME_BYTES, MergedKind } from '../../../protocol/machines/merged.ts';
 import { decodeFields, type Fields } from '../../../protocol/msgpack/msgpack.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, Member, NodeId } from '../../core/types.ts';
 import { encodeDrop } from '../../merge/index.ts';
-import type { Transport } from '../../transport/transport.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
-import type { Replies } from '../loop/replies.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
+import type { CommonParts } from '../common-parts.ts';
 import type { Activation } from '../members/activation.ts';
 import type { Leadership } from '../members/leadership.ts';
 import type { ChangeOptions } from '../members/membership-change.ts';
 import type { MembershipTarget } from '../members/membership-plan.ts';
 import type { Membership } from '../members/membership.ts';
 import type { Merged } from '../merged/merged.ts';
-import type { Hibernation } from '../peers/liveness.ts';
 import type { Takers } from '../requests/takers.ts';
 import type { NodeView } from '../status/node-view.ts';
 
@@ -32,12 +28,10 @@ const MAX_TICKET_LENGTH = 64;
 const MAX_WAIT_MS = 86_400_000;
 
 /** The parts that carry out admin requests. */
-export interface AdminParts {
-  readonly core: RaftCore;
-  readonly loop: TurnLoop;
-  readonly transport: Transport;
-  readonly replies: Replies;
-  readonly hibernation: Hibernation;
+export interface AdminParts extends Pick<
+  CommonParts,
+  'core' | 'loop' | 'transport' | 'replies' | 'hibernation'
+> {
   readonly membership: Membership;
   readonly newcomers: Newcomers;
   readonly leadership: Leadership;

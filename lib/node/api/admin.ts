@@ -12,8 +12,7 @@ import { encodeAdmin, encodeAdminReply } from '../../../protocol/peer/peer-trans
 import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import type { Replies } from '../loop/replies.ts';
-import { recipientOf, type Sink } from '../loop/replies.ts';
+import { recipientOf, type Replies, type Sink } from '../loop/replies.ts';
 import { RequestIds } from '../requests/forwarder.ts';
 import { adminOpOf, adminOps, type AdminParts } from './admin-ops.ts';
 

@@ -1,6 +1,5 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { encodeMergedEnd } from '../../log/snapshots/backup-file.ts';
 import { SnapshotEncoder } from '../../log/snapshots/snapshot-file.ts';
@@ -9,10 +8,9 @@ import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
 import { pause, throwIfAborted, yieldToIo } from '../../util/runtime.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
+import type { CommonParts } from '../common-parts.ts';
 import { snapshotMeta } from '../merged/merged-files.ts';
 import type { Merged } from '../merged/merged.ts';
-import type { ResolvedOptions } from '../options/options.ts';
 import { type QueryTarget, readBarrier } from '../requests/catch-up.ts';
 
 export interface BackupOptions {
@@ -46,14 +44,9 @@ const NO_OWNER = 0;
 /** Pause between two tries while no leader confirms the position. */
 const RETRY_MS = 50;
 
-export interface BackupsParts {
-  readonly core: RaftCore;
-  readonly state: ReplicatedState;
-  readonly options: Pick<ResolvedOptions, 'id' | 'runtime'>;
-  readonly loop: TurnLoop;
+export interface BackupsParts extends Pick<CommonParts, 'core' | 'state' | 'options' | 'loop' | 'clusterId'> {
   /** Answers this node's own queries. */
   readonly requests: QueryTarget;
-  readonly clusterId: string;
   readonly merged: Pick<Merged, 'open'>;
 }
 

@@ -1,11 +1,9 @@
 import { encodeResponse, frameKind, frameRequestId } from '../../../protocol/client/client-codec.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
-import type { Hibernation } from '../peers/liveness.ts';
+import type { CommonParts } from '../common-parts.ts';
 import type { GiveWay } from '../loop/give-way.ts';
-import { dismiss, type Replies, type Sink } from '../loop/replies.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
+import { dismiss, type Sink } from '../loop/replies.ts';
 import type { Merged } from '../merged/merged.ts';
 import { type Admission, IN_QUARANTINE } from '../requests/admission.ts';
 import type { PendingReads } from '../requests/pending-reads.ts';
@@ -15,15 +13,11 @@ import type { Admin } from './admin.ts';
 
 export const STOPPING = 'the node is stopping';
 
-export interface ClientRequestsParts {
-  readonly core: RaftCore;
-  readonly loop: TurnLoop;
+export interface ClientRequestsParts extends Pick<CommonParts, 'core' | 'loop' | 'replies' | 'hibernation'> {
   readonly admission: Admission;
   readonly levels: ReadLevels;
   readonly reads: PendingReads;
   readonly waiting: WaitingQueries;
-  readonly replies: Replies;
-  readonly hibernation: Hibernation;
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly admin: Admin;
   readonly view: NodeView;

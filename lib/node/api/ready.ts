@@ -1,10 +1,8 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
 import { pause, throwIfAborted } from '../../util/runtime.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
+import type { CommonParts } from '../common-parts.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { type QueryTarget, readBarrier } from '../requests/catch-up.ts';
 import type { NodeView } from '../status/node-view.ts';
 
@@ -15,11 +13,8 @@ export interface ReadyOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface ReadyParts {
-  readonly loop: TurnLoop;
+export interface ReadyParts extends Pick<CommonParts, 'loop' | 'core' | 'registry'> {
   readonly requests: QueryTarget;
-  readonly core: RaftCore;
-  readonly registry: PeerRegistry;
   readonly view: NodeView;
 }
 

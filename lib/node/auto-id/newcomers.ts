@@ -4,7 +4,7 @@ import type { IntroduceRequest, Introduction, Newcomer } from '../../../protocol
 import { isMember, isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
-import type { Finding } from '../../util/finding.ts';
+import { type Finding, info } from '../../util/finding.ts';
 import type { Logger } from '../../util/logger.ts';
 import { pause, type Runtime } from '../../util/runtime.ts';
 import { shellCommand } from '../../util/text.ts';
@@ -202,11 +202,12 @@ export async function announce(parts: AnnounceParts): Promise<void> {
 
 /** Names the nodes that wait to be added, each with the command that adds it. */
 export function aboutNewcomers({ members }: Config, waiting: readonly Newcomer[]): Finding[] {
-  return waiting.map((node) => ({
-    topic: 'members',
-    code: 'WAITS_TO_JOIN',
-    severity: 'info',
-    message: `node ${node.id} waits to be added: ${shellCommand(...joinCommand(node, members))}`,
-    peer: node.id,
-  }));
+  return waiting.map((node) =>
+    info(
+      'members',
+      'WAITS_TO_JOIN',
+      `node ${node.id} waits to be added: ${shellCommand(...joinCommand(node, members))}`,
+      { peer: node.id },
+    ),
+  );
 }

@@ -1,11 +1,11 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane } from '../../../protocol/constants.ts';
-import { type ClockReading, encodeClock } from '../../../protocol/peer/peer-report.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import { type ClockReading, encodeClock } from '../../../protocol/peer/peer-report.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Finding } from '../../util/finding.ts';
+import { type Finding, info, warning } from '../../util/finding.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { ClusterClock } from './cluster-clock.ts';
 
@@ -22,7 +22,7 @@ export interface WallClocksParts {
   readonly clock: ClusterClock;
   readonly runtime: Runtime;
   readonly transport: Pick<Transport, 'send'>;
-  readonly registry: { factsOf(id: NodeId): { readonly features: readonly string[] } | undefined };
+  readonly registry: { supports(id: NodeId, feature: string): boolean };
   /** Peers whose control lane is up. */
   readonly connected: ReadonlySet<NodeId>;
 }
@@ -83,9 +83,7 @@ export class WallClocks {
 
   /** Compares clocks with a peer. */
   ask(peer: NodeId): void {
-    // A node of an earlier version would treat the frame as an error.
-    if (this.#parts.registry.factsOf(peer)?.features.includes(PeerFeature.clocks) === true)
-      this.#send(peer, true, 0);
+    if (this.#parts.registry.supports(peer, PeerFeature.clocks)) this.#send(peer, true, 0);
   }
 
   take(from: NodeId, { wallMs, clusterMs, question, answers }: ClockReading): void {
@@ -118,20 +116,20 @@ export class WallClocks {
       .filter(
         ([node, offsetMs]) => (node === id || connected.has(node)) && Math.abs(offsetMs) >= SAME_CLOCK_MS,
       )
-      .map(([node, offsetMs]): Finding => ({
-        topic: node === id ? 'node' : 'peer',
-        code: 'CLOCK_DIFFERS',
-        severity: 'warning',
-        message: `the clock of node ${node} is ${distance(offsetMs)} the time that the cluster goes by`,
-        ...(node === id ? {} : { peer: node }),
-        data: { offsetMs: Math.round(offsetMs) },
-      }));
+      .map(([node, offsetMs]): Finding =>
+        warning(
+          node === id ? 'node' : 'peer',
+          'CLOCK_DIFFERS',
+          `the clock of node ${node} is ${distance(offsetMs)} the time that the cluster goes by`,
+          { ...(node === id ? {} : { peer: node }), data: { offsetMs: Math.round(offsetMs) } },
+        ),
+      );
     if (Math.abs(clusterMs) < SAME_CLOCK_MS) return findings;
     const message =
       `the cluster's clock is ${distance(clusterMs)} the wall clocks, because these were set: ` +
       'durations are right, but the dates that the cluster reports are off by that much';
     const data = { offsetMs: clusterMs };
-    return [...findings, { topic: 'node', code: 'CLOCK_WAS_SET', severity: 'info', message, data }];
+    return [...findings, info('node', 'CLOCK_WAS_SET', message, { data })];
   }
 
   #agree(): void {

@@ -7,6 +7,7 @@ import type { LogDamage, LogStore, UnsyncedNames } from '../../log/log-store.ts'
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
+import { warning } from '../../util/finding.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { Admin } from '../api/admin.ts';
@@ -15,6 +16,7 @@ import { ClientRequests } from '../api/client-requests.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
 import type { ClusterClock } from '../clock/cluster-clock.ts';
 import { WallClocks } from '../clock/wall-clocks.ts';
+import type { CommonParts } from '../common-parts.ts';
 import { AnswerCheck } from '../guards/answer-check.ts';
 import { Health } from '../guards/health.ts';
 import { MemoryGuard } from '../guards/memory-guard.ts';
@@ -77,7 +79,7 @@ class Foundation {
  * A part is given this object, but knows it only by an interface of its own that names what it uses. Parts are built
  * from top to bottom: a constructor may use only those above it, and calls no callback.
  */
-export class Driver extends Foundation implements LogNews {
+export class Driver extends Foundation implements CommonParts, LogNews {
   readonly id: NodeId = this.options.id;
   readonly runtime: Runtime = this.options.runtime;
   readonly logger: Logger = this.options.logger;
@@ -100,15 +102,12 @@ export class Driver extends Foundation implements LogNews {
   readonly mergedFiles: MergedFiles | undefined = this.environment.merged;
   readonly introduce: Introduce = (...args) => this.environment.introduce(...args);
 
-  /** Stops the node, because its disk or its machine failed. */
   readonly failed = (error: Error): void => this.shutdown.fail(error);
-  /** Causes a turn. */
   readonly wake = (): void => this.loop.wake();
   readonly loop: TurnLoop = new TurnLoop(this.core, this.log, this.runtime, this.failed);
   readonly replies: Replies = new Replies(this.id);
 
   // The other nodes, and what guards this one.
-  /** Peers whose control lane is up. */
   readonly connected: Set<NodeId> = new Set();
   readonly reports: PeerReports = new PeerReports();
   readonly deadConnections: DeadConnectionDetector = new DeadConnectionDetector(
@@ -154,13 +153,7 @@ export class Driver extends Foundation implements LogNews {
     if (index > this.applier.applied) this.failed(error);
   });
   readonly snapshots: Snapshots = new Snapshots(this);
-  readonly quarantine: Quarantine = new Quarantine(
-    this.core,
-    this.log,
-    this.options,
-    this.opened.quarantine,
-    this,
-  );
+  readonly quarantine: Quarantine = new Quarantine(this, this.opened.quarantine);
 
   // Requests of clients, and those that the machine makes by itself.
   readonly forwarder: Forwarder = new Forwarder(
@@ -292,7 +285,7 @@ export class Driver extends Foundation implements LogNews {
       'this file system cannot make file names durable: after a power cut, files created shortly before it may ' +
       'be missing. Keep the data on a local disk';
     this.logger.warn({ ...where }, text);
-    this.view.addFindings(() => [{ topic: 'disk', code: 'SETUP', severity: 'warning', message: text }]);
+    this.view.addFindings(() => [warning('disk', 'SETUP', text)]);
   }
 
   /** Transfers leadership, if this node has it. A replica first leaves the cluster, if that is due. */

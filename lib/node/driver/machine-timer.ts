@@ -1,25 +1,18 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeCommand } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
-import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import type { StateMachine } from '../../machine/state-machine.ts';
-import type { ClusterClock } from '../clock/cluster-clock.ts';
 import type { WallClocks } from '../clock/wall-clocks.ts';
+import type { CommonParts } from '../common-parts.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
-import type { Hibernation } from '../peers/liveness.ts';
 import type { Admission } from '../requests/admission.ts';
 
-export interface MachineTimerParts {
-  readonly core: RaftCore;
-  readonly state: ReplicatedState;
-  readonly clock: ClusterClock;
+export interface MachineTimerParts extends Pick<
+  CommonParts,
+  'core' | 'state' | 'clock' | 'hibernation' | 'electionTimeoutMs'
+> {
   readonly pipeline: Pipeline;
-  readonly hibernation: Hibernation;
   readonly space: SpaceGuard;
-  /** How late an entry may be before a follower checks whether the leader is alive. */
-  readonly electionTimeoutMs: number;
 }
 
 /** Longest wait between two checks of the clocks, because they may be set, and timers stand still while the machine sleeps. */
@@ -87,9 +80,7 @@ const REFUSED_MS = 1_000;
 /** Offset of the status in a response frame. */
 const STATUS_AT = 5;
 
-interface WallTimerParts {
-  readonly core: Pick<RaftCore, 'role' | 'term' | 'termCommitted'>;
-  readonly machine: Pick<StateMachine, 'calendar'>;
+interface WallTimerParts extends Pick<CommonParts, 'core' | 'machine'> {
   readonly wallClocks: WallClocks;
   readonly admission: Pick<Admission, 'submit'>;
 }

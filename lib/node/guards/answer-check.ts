@@ -1,12 +1,9 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import { isVoter } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, NodeId } from '../../core/types.ts';
-import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import type { Finding } from '../../util/finding.ts';
-import type { Logger } from '../../util/logger.ts';
-import type { PeerReports } from '../peers/peer-reports.ts';
+import { type Finding, warning } from '../../util/finding.ts';
+import type { CommonParts } from '../common-parts.ts';
 
 /**
  * The sum of the answers is stored after each entry whose index is a multiple of this, and after the first entry of
@@ -17,14 +14,7 @@ const CHECK_EVERY = 256;
 /** How many of its own sums a node remembers, to compare them with those of nodes that are behind. */
 const MAX_CHECKS = 256;
 
-export interface AnswerCheckParts {
-  readonly core: RaftCore;
-  readonly state: ReplicatedState;
-  readonly reports: PeerReports;
-  readonly logger: Logger;
-  /** Called when this node differs from the majority. */
-  failed(error: Error): void;
-}
+export type AnswerCheckParts = Pick<CommonParts, 'core' | 'state' | 'reports' | 'logger' | 'failed'>;
 
 /**
  * Compares the sum of this node's answers to all commands so far with those of other nodes. Replicas that applied the
@@ -70,13 +60,14 @@ export class AnswerCheck {
   /** Names the members whose answers differ, as long as no majority has decided who is faulty. */
   findings(): Finding[] {
     const members = this.#parts.core.config.members.filter(({ id }) => this.#differing.has(id));
-    return members.map(({ id }) => ({
-      topic: 'peer',
-      code: 'ANSWERS_DIFFER',
-      severity: 'warning',
-      message: `the answers of this node and of node ${id} differ at entry ${this.#differing.get(id)}: one of the two is faulty`,
-      peer: id,
-    }));
+    return members.map(({ id }) =>
+      warning(
+        'peer',
+        'ANSWERS_DIFFER',
+        `the answers of this node and of node ${id} differ at entry ${this.#differing.get(id)}: one of the two is faulty`,
+        { peer: id },
+      ),
+    );
   }
 
   /** Compares this node's sum with what node `from` has reported. */

@@ -1,11 +1,7 @@
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
+import type { CommonParts } from '../common-parts.ts';
 import { Latency } from '../loop/latency.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { Hibernation, Liveness } from '../peers/liveness.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
-import type { PeerReports } from '../peers/peer-reports.ts';
 
 const slowSyncChannel = eventChannel('cordwood:log:slow-sync');
 
@@ -36,17 +32,10 @@ const PRIORITY_PAUSE = 10;
 /** A leader leads for this many election timeouts before it transfers leadership to a node of higher priority. */
 const MIN_TENURE = 2;
 
-export interface HealthParts {
-  readonly core: RaftCore;
-  readonly options: Pick<
-    ResolvedOptions,
-    'id' | 'priority' | 'heartbeatMs' | 'electionTimeoutMs' | 'logger' | 'runtime'
-  >;
-  readonly registry: PeerRegistry;
-  readonly reports: PeerReports;
-  readonly liveness: Liveness;
-  readonly hibernation: Hibernation;
-}
+export type HealthParts = Pick<
+  CommonParts,
+  'core' | 'options' | 'registry' | 'reports' | 'liveness' | 'hibernation'
+>;
 
 /**
  * Watches this node's own disk and event loop. A leader that cannot sync, or whose process keeps stalling, slows down

@@ -3,13 +3,9 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8';
 import { runInNewContext } from 'node:vm';
 import { SlabPool } from '../../bytes/slab-pool.ts';
 import { isMember } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
-import type { Index, NodeId } from '../../core/types.ts';
-import type { LogStore } from '../../log/log-store.ts';
-import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import type { Finding } from '../../util/finding.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { PeerReports } from '../peers/peer-reports.ts';
+import type { Index } from '../../core/types.ts';
+import { type Finding, problem, warning } from '../../util/finding.ts';
+import type { CommonParts } from '../common-parts.ts';
 
 const MIB = 1 << 20;
 /** What the runtime's figures lack (its code, the log thread, sockets), and requests that are in flight. */
@@ -47,13 +43,10 @@ export interface MemoryStatus {
   readonly full: boolean;
 }
 
-interface GuardedNode {
-  readonly core: RaftCore;
-  readonly log: LogStore;
-  readonly state: ReplicatedState;
-  readonly reports: PeerReports;
-  readonly connected: ReadonlySet<NodeId>;
-  readonly options: Pick<ResolvedOptions, 'maxMemoryBytes' | 'logger' | 'runtime'>;
+interface GuardedNode extends Pick<
+  CommonParts,
+  'core' | 'log' | 'state' | 'reports' | 'connected' | 'options'
+> {
   readonly snapshots: { ask(): void };
   readonly merged: { readonly open: { readonly data: { readonly bytes: number } } | null };
 }
@@ -117,14 +110,14 @@ export class MemoryGuard {
     const advice = 'remove data, or give all nodes more memory';
     if (refusal !== null) {
       const message = `${refusal}, so commands that add data are refused: ${advice}`;
-      return [{ topic: 'node', code: 'MEMORY_FULL', severity: 'problem', message }];
+      return [problem('node', 'MEMORY_FULL', message)];
     }
     if (this.#status === undefined || this.#status.fill < LOW_FILL) return [];
     const { fill, limitBytes } = this.#status;
     const message =
       `with room for snapshots, this node needs ${Math.floor(100 * fill)} % of its memory of ` +
       `${Math.round(limitBytes / MIB)} MiB, and refuses more data at 100 %: ${advice}`;
-    return [{ topic: 'node', code: 'MEMORY_LOW', severity: 'warning', message, data: { fill, limitBytes } }];
+    return [warning('node', 'MEMORY_LOW', message, { data: { fill, limitBytes } })];
   }
 
   #look(nowMs: number): void {

@@ -1,11 +1,10 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
-import type { LogDamage, LogStore, Recovery } from '../../log/log-store.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { PeerMemory } from '../peers/peer-registry.ts';
+import type { LogDamage, Recovery } from '../../log/log-store.ts';
 import type { Logger } from '../../util/logger.ts';
+import type { CommonParts } from '../common-parts.ts';
+import type { PeerMemory } from '../peers/peer-registry.ts';
 
 /** After this many election timeouts without a leader, the log explains to the operator what that may mean. */
 const LONELY_TIMEOUTS = 10;
@@ -71,12 +70,7 @@ export function newestConfig(recovery: Recovery, fallback: Config): Config {
   return snapshot?.config ?? fallback;
 }
 
-export interface QuarantineEvents {
-  wake(): void;
-  failed(error: Error): void;
-}
-
-type QuarantineOptions = Pick<ResolvedOptions, 'electionTimeoutMs' | 'logger' | 'runtime'>;
+type QuarantineParts = Pick<CommonParts, 'core' | 'log' | 'options' | 'wake' | 'failed'>;
 
 /**
  * The quarantine of a node that has lost something it had acknowledged. The core neither votes nor campaigns, requests
@@ -84,27 +78,16 @@ type QuarantineOptions = Pick<ResolvedOptions, 'electionTimeoutMs' | 'logger' | 
  * the core.
  */
 export class Quarantine {
-  readonly #core: RaftCore;
-  readonly #log: LogStore;
-  readonly #options: QuarantineOptions;
-  readonly #events: QuarantineEvents;
+  readonly #parts: QuarantineParts;
   #reason: string | null;
   #leaving = false;
   #sinceMs: number;
   #toldLonely = false;
 
   /** `reason` says why the node starts in quarantine; null if it does not. */
-  constructor(
-    core: RaftCore,
-    log: LogStore,
-    options: QuarantineOptions,
-    reason: string | null,
-    events: QuarantineEvents,
-  ) {
-    this.#core = core;
-    this.#log = log;
-    this.#options = options;
-    this.#events = events;
+  constructor(parts: QuarantineParts, reason: string | null) {
+    const { core, log, options } = parts;
+    this.#parts = parts;
     this.#reason = reason;
     this.#sinceMs = options.runtime.now();
     if (reason === null) return;
@@ -122,7 +105,7 @@ export class Quarantine {
 
   /** Called once in each turn. */
   turn(nowMs: number): void {
-    const core = this.#core;
+    const { core } = this.#parts;
     if (core.lossNoticed > 0 && this.#reason === null) void this.#lossNoticed(core.lossNoticed);
     if (this.#reason === null) return;
     if (core.leader !== 0) this.#sinceMs = nowMs;
@@ -136,16 +119,17 @@ export class Quarantine {
    * leader is told to forget the acks that revealed the loss. Until then, `lossNoticed` keeps the core quiet.
    */
   async #lossNoticed(index: number): Promise<void> {
+    const { core, failed, log, options } = this.#parts;
     this.#reason = `entry ${index}, which this node has acknowledged, is not in its log: the files are older than that`;
-    this.#sinceMs = this.#options.runtime.now();
-    this.#options.logger.error({ reason: this.#reason }, 'the node is in quarantine');
+    this.#sinceMs = options.runtime.now();
+    options.logger.error({ reason: this.#reason }, 'the node is in quarantine');
     try {
-      await this.#log.setQuarantine(this.#reason);
+      await log.setQuarantine(this.#reason);
     } catch (error) {
-      this.#events.failed(error as Error);
+      failed(error as Error);
       return;
     }
-    this.#core.enterQuarantine(this.#nonce(), false);
+    core.enterQuarantine(this.#nonce(), false);
   }
 
   /**
@@ -153,34 +137,36 @@ export class Quarantine {
    * and leaves it when its log is complete.
    */
   async #leave(): Promise<void> {
+    const { core, failed, log, options, wake } = this.#parts;
     this.#leaving = true;
     try {
-      await this.#log.setQuarantine(null);
+      await log.setQuarantine(null);
     } catch (error) {
-      this.#events.failed(error as Error);
+      failed(error as Error);
       return;
     }
     this.#leaving = false;
     this.#reason = null;
     this.#toldLonely = false;
-    this.#core.leaveQuarantine();
-    this.#options.logger.info(
-      { index: this.#core.durableIndex },
+    core.leaveQuarantine();
+    options.logger.info(
+      { index: core.durableIndex },
       'all data has been fetched again: the quarantine is over',
     );
-    this.#events.wake();
+    wake();
   }
 
   #tellLonely(nowMs: number): void {
-    if (this.#toldLonely || nowMs - this.#sinceMs < LONELY_TIMEOUTS * this.#options.electionTimeoutMs) return;
+    const { options } = this.#parts;
+    if (this.#toldLonely || nowMs - this.#sinceMs < LONELY_TIMEOUTS * options.electionTimeoutMs) return;
     this.#toldLonely = true;
     const text =
       'no leader has been heard of: this node can be repaired only if a majority of the nodes is undamaged. If ' +
       'they are lost for good, see "Quorum lost" in docs/recovery.md';
-    this.#options.logger.error({ reason: this.#reason }, text);
+    options.logger.error({ reason: this.#reason }, text);
   }
 
   #nonce(): number {
-    return this.#options.runtime.random() + 1;
+    return this.#parts.options.runtime.random() + 1;
   }
 }

@@ -1,16 +1,12 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane } from '../../../protocol/constants.ts';
-import { encodeReport } from '../../../protocol/peer/peer-report.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
-import type { Config, Index, NodeId } from '../../core/types.ts';
-import type { Transport } from '../../transport/transport.ts';
+import { encodeReport } from '../../../protocol/peer/peer-report.ts';
+import type { Config, Index } from '../../core/types.ts';
+import type { CommonParts } from '../common-parts.ts';
 import type { AnswerCheck } from './answer-check.ts';
 import type { Health } from './health.ts';
 import type { MemoryGuard } from './memory-guard.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
-import type { PeerReports } from '../peers/peer-reports.ts';
-import type { ResolvedOptions } from '../options/options.ts';
 import type { SpaceGuard } from './space-guard.ts';
 
 /**
@@ -20,18 +16,14 @@ const QUIET_TIMEOUTS = 60;
 /** A change of free disk space is reported in steps of this size. */
 const ROOM_STEP_BYTES = 64 << 20;
 
-export interface ReportSenderParts {
-  readonly core: Pick<RaftCore, 'config' | 'quarantined'>;
-  readonly transport: Pick<Transport, 'send'>;
-  readonly options: Pick<ResolvedOptions, 'id' | 'electionTimeoutMs' | 'runtime'>;
+export interface ReportSenderParts extends Pick<
+  CommonParts,
+  'core' | 'transport' | 'options' | 'registry' | 'reports' | 'connected'
+> {
   readonly space: Pick<SpaceGuard, 'low' | 'freeBytes'>;
   readonly memory: Pick<MemoryGuard, 'full'>;
-  readonly registry: Pick<PeerRegistry, 'factsOf'>;
   readonly health: Pick<Health, 'unwell'>;
   readonly answers: Pick<AnswerCheck, 'lastIndex' | 'lastSum'>;
-  readonly reports: Pick<PeerReports, 'ownIdentities'>;
-  /** Peers whose control lane is up. */
-  readonly connected: ReadonlySet<NodeId>;
 }
 
 /**
@@ -108,7 +100,7 @@ export class ReportSender {
     };
     for (const { id } of core.config.members) {
       if (id === options.id) continue;
-      const memoryFull = memory.full && registry.factsOf(id)?.features.includes(PeerFeature.memory);
+      const memoryFull = memory.full && registry.supports(id, PeerFeature.memory);
       const out = new ByteWriter(64);
       encodeReport(out, { ...report, memoryFull });
       if (transport.send(id, Lane.control, [out.buffer.subarray(0, out.position)])) continue;

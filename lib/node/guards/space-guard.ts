@@ -1,21 +1,12 @@
 import { canWrite, isVoter } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import { EntryKind, type Message, type NodeId } from '../../core/types.ts';
 import { type DiskSpace, fullMark, lowMark } from '../../log/disk/disk.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { Hibernation, Liveness } from '../peers/liveness.ts';
-import type { PeerReports } from '../peers/peer-reports.ts';
+import type { CommonParts } from '../common-parts.ts';
 
 /** Free space must exceed a mark by this factor before the node accepts anything again. */
 const HYSTERESIS = 1.25;
 
-export interface SpaceGuardParts {
-  readonly core: RaftCore;
-  readonly options: Pick<ResolvedOptions, 'id' | 'electionTimeoutMs' | 'minFreeBytes' | 'logger'>;
-  readonly reports: PeerReports;
-  readonly liveness: Liveness;
-  readonly hibernation: Hibernation;
-}
+export type SpaceGuardParts = Pick<CommonParts, 'core' | 'options' | 'reports' | 'liveness' | 'hibernation'>;
 
 /**
  * Protects a node whose disk fills up. Below the first mark, a leader accepts no more data and transfers leadership to

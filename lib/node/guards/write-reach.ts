@@ -1,24 +1,19 @@
 import type { NodeSummary } from '../../../protocol/peer/peer-summary.ts';
 import { canElect, canWrite } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { Logger } from '../../util/logger.ts';
-import type { Hibernation, Liveness } from '../peers/liveness.ts';
+import type { CommonParts } from '../common-parts.ts';
 
 /** Election timeouts between two transfers, so that the next leader has time to reach the others. */
 const PAUSE = 10;
 
-export interface WriteReachParts {
-  readonly id: NodeId;
-  readonly core: Pick<RaftCore, 'role' | 'config' | 'transferring' | 'transfer'>;
-  readonly liveness: Pick<Liveness, 'canVote'>;
-  readonly hibernation: Pick<Hibernation, 'knowsIfLive'>;
+export interface WriteReachParts extends Pick<
+  CommonParts,
+  'id' | 'core' | 'liveness' | 'hibernation' | 'electionTimeoutMs' | 'logger'
+> {
   /** What the other nodes say about their connections. */
   readonly telemetry: {
     readonly known: { look(): void; of(id: NodeId): { summary: NodeSummary; atMs: number } | undefined };
   };
-  readonly electionTimeoutMs: number;
-  readonly logger: Logger;
 }
 
 /**

@@ -3,12 +3,10 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
 import { CLUSTER_FEATURES, isSinceRelease2, RELEASE_2, REVISIONS, TIMERS } from '../../machine/features.ts';
-import type { StateMachine } from '../../machine/state-machine.ts';
 import { checkOptions, flag, signal, timeMs } from '../../util/check-options.ts';
-import type { Finding } from '../../util/finding.ts';
-import { type TurnLoop, waitUntil } from '../loop/turn-loop.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
+import { type Finding, info } from '../../util/finding.ts';
+import type { CommonParts } from '../common-parts.ts';
+import { waitUntil } from '../loop/turn-loop.ts';
 import { mustLead, untilCommitted } from './config-change.ts';
 
 export interface ActivationOptions {
@@ -33,16 +31,10 @@ export interface ActivationRefusal {
   readonly message: string;
 }
 
-interface ActivationParts {
-  readonly id: NodeId;
-  readonly core: RaftCore;
-  readonly loop: TurnLoop;
-  readonly machine: StateMachine;
-  readonly registry: PeerRegistry;
-  /** Peers whose control lane is up. */
-  readonly connected: ReadonlySet<NodeId>;
-  readonly options: Pick<ResolvedOptions, 'features' | 'electionTimeoutMs'>;
-}
+type ActivationParts = Pick<
+  CommonParts,
+  'id' | 'core' | 'loop' | 'machine' | 'registry' | 'connected' | 'options'
+>;
 
 /**
  * Activates features on the leader, by an entry that adds them to the configuration. From then on, every node refuses
@@ -116,7 +108,7 @@ export class Activation {
       const lacking = options.features.filter((feature) => this.#lacks(peer, feature));
       if (lacking.length === 0) return [];
       const message = `node ${peer} runs an older version, so ${lacking.join(', ')} cannot be used yet`;
-      return [{ topic: 'members', code: 'OLDER_MEMBER', severity: 'info', message, peer }];
+      return [info('members', 'OLDER_MEMBER', message, { peer })];
     });
     const inactive = this.#inactive(this.#useful);
     // A node that has not caught up may not have heard of the activation.
@@ -125,7 +117,7 @@ export class Activation {
     const message =
       `not active yet: ${inactive.join(', ')}. The nodes can still go back to the version before, but the first use of ` +
       'these is refused while a node is down. To end the upgrade for good, run: cordwood activate';
-    return [{ topic: 'members', code: 'FEATURES_INACTIVE', severity: 'info', message }];
+    return [info('members', 'FEATURES_INACTIVE', message)];
   }
 
   /**
@@ -240,10 +232,7 @@ export class Activation {
       const isNew = loop.now - this.#ledSinceMs < 3 * options.electionTimeoutMs;
       return { status: isNew ? Status.busy : Status.unsupported, message };
     }
-    const older = others.filter((id) => {
-      const supported = registry.factsOf(id)?.features ?? [];
-      return !features.every((feature) => supported.includes(feature));
-    });
+    const older = others.filter((id) => !features.every((feature) => registry.supports(id, feature)));
     if (older.length === 0) return null;
     const message = `"${name}" is not active yet, because ${nodes(older)} cannot do it: upgrade all nodes first`;
     return { status: Status.unsupported, message };

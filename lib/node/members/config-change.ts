@@ -1,9 +1,8 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { ConfigRefusal, ConfigTarget } from '../../core/membership.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
-import type { Index, Term } from '../../core/types.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
+import type { Config, Index, Term } from '../../core/types.ts';
+import { type TurnLoop, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 import { sameIds } from './membership-plan.ts';
 
 /**
@@ -104,4 +103,14 @@ function refusalError(refusal: ConfigRefusal): CordwoodError {
     return new CordwoodError('BAD_OPTION', 'these voters cannot make the copies that a write needs');
   if (refusal === 'indexMismatch') return new CordwoodError('CONFIG_MISMATCH', 'another change came first');
   return new CordwoodError('NOT_LEADER', 'leadership was lost before the change began');
+}
+
+/**
+ * Returns a configuration for people and programs. It leaves out the decisions about merged data, which mean nothing to
+ * them.
+ */
+export function shownConfig(config: Config): Config {
+  if (config.decisions === undefined) return config;
+  const { decisions: _, ...shown } = config;
+  return shown;
 }

@@ -1,8 +1,6 @@
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { Transport } from '../../transport/transport.ts';
-import type { ResolvedOptions } from '../options/options.ts';
 import { tell } from '../../util/listeners.ts';
+import type { CommonParts } from '../common-parts.ts';
 
 /** The node that leads. */
 export interface LeaderInfo {
@@ -11,11 +9,7 @@ export interface LeaderInfo {
   readonly address: string;
 }
 
-export interface LeaderWatchParts {
-  readonly core: RaftCore;
-  readonly transport: Transport;
-  readonly options: Pick<ResolvedOptions, 'id' | 'clientAddress' | 'logger'>;
-}
+export type LeaderWatchParts = Pick<CommonParts, 'core' | 'transport' | 'options'>;
 
 /** Tracks which node leads and where its clients connect, as far as this node knows. */
 export class LeaderWatch {

@@ -2,19 +2,13 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId, Term } from '../../core/types.ts';
-import { type TurnLoop, waitUntil } from '../loop/turn-loop.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { Hibernation, Liveness } from '../peers/liveness.ts';
+import type { CommonParts } from '../common-parts.ts';
+import { waitUntil } from '../loop/turn-loop.ts';
 
-interface LeadershipParts {
-  readonly core: RaftCore;
-  readonly options: Pick<ResolvedOptions, 'id' | 'electionTimeoutMs'>;
-  readonly loop: TurnLoop;
-  readonly liveness: Liveness;
-  readonly hibernation: Hibernation;
-  /** Peers whose control lane is up. */
-  readonly connected: ReadonlySet<NodeId>;
-}
+type LeadershipParts = Pick<
+  CommonParts,
+  'core' | 'options' | 'loop' | 'liveness' | 'hibernation' | 'connected'
+>;
 
 /** Writes wait during each try, so a cluster in which no voter can take over is not held up for long. */
 const MAKE_WAY_TRIES = 5;
@@ -34,7 +28,7 @@ export class Leadership {
   }
 
   /**
-   * Transfers leadership to `target`, or to the voter with most of the log if `target` is 0. Resolves to the new leader
+   * Transfers leadership to `target`, or to the live voter with most of the log if `target` is 0. Resolves to the new leader
    * once this node knows it. See `RaftNode.transferLeadershipTo` for the errors.
    */
   async transfer(
@@ -44,17 +38,18 @@ export class Leadership {
   ): Promise<NodeId> {
     const { core, options, loop, liveness, hibernation, connected } = this.#parts;
     await hibernation.confirmLiveness(signal);
+    const limits = { deadlineMs: loop.now + timeoutMs, signal };
+    if (target === 0 && !this.#canChoose())
+      await waitUntil(loop, () => this.#canChoose(), limits, `no voter answers; node ${options.id} leads on`);
     if (core.role !== 'leader') throw new CordwoodError('NOT_LEADER', 'this node does not lead');
     if (target === options.id) return target;
     if (target !== 0 && !isVoter(core.config, target))
       throw new CordwoodError('BAD_OPTION', `node ${target} is not a voter`);
-    // Proposals wait during a transfer, so do not start one to a node that will not answer.
-    const candidates = target === 0 ? core.config.voters : [target];
-    if (!candidates.some((id) => id !== options.id && liveness.isLive(id))) throw unreachable(target);
+    const to = target === 0 ? this.#successor() : target;
     loop.wake();
     const { term } = core;
-    const to = core.transfer(target);
-    if (to === 0) throw unreachable(target);
+    // Proposals wait during a transfer, so do not start one to a node that will not answer.
+    if (to === 0 || !liveness.isLive(to) || core.transfer(to) === 0) throw unreachable(target);
     const taken = (): boolean => {
       if (!leads(core, term)) {
         if (core.leader !== 0) return true;
@@ -70,9 +65,8 @@ export class Leadership {
         outcome: 'unknown',
       });
     };
-    const deadlineMs = loop.now + timeoutMs;
     try {
-      await waitUntil(loop, taken, { deadlineMs, signal }, 'no new leader is known in time');
+      await waitUntil(loop, taken, limits, 'no new leader is known in time');
     } catch (error) {
       if (!CordwoodError.is(error) || (leads(core, term) && !core.hasHandedOver)) throw error;
       throw new CordwoodError(error.code, error.message, { outcome: 'unknown', cause: error });
@@ -92,7 +86,7 @@ export class Leadership {
 
   /**
    * Like `resign`, for a node whose successor waits, and so has time for further tries. The successor asks only once,
-   * and a leader that was just elected may choose a voter that has not answered it yet.
+   * and any transfer fails if the disk or the process of its target stalls for an election timeout.
    */
   async makeWay(): Promise<void> {
     const { core, loop, options } = this.#parts;
@@ -105,6 +99,27 @@ export class Leadership {
       );
     }
   }
+
+  /** Returns the other voter that answers, can vote, and has most of the log; 0 if there is none. */
+  #successor(): NodeId {
+    const { core, liveness, options } = this.#parts;
+    const fit = core.config.voters.filter((id) => id !== options.id && liveness.canVote(id));
+    return fit.sort((a, b) => matchOf(core, b) - matchOf(core, a))[0] ?? 0;
+  }
+
+  /**
+   * Whether `#successor` is more than a guess. To a leader that was just elected, a frozen voter looks like the others
+   * until one of them has acknowledged an entry. Waiting for that costs nothing, because a transfer needs it anyway.
+   */
+  #canChoose(): boolean {
+    const { core } = this.#parts;
+    const id = this.#successor();
+    return core.role !== 'leader' || id === 0 || matchOf(core, id) > 0;
+  }
+}
+
+function matchOf(core: RaftCore, id: NodeId): number {
+  return core.progressOf(id)?.match ?? 0;
 }
 
 function leads(core: RaftCore, term: Term): boolean {

@@ -1,17 +1,13 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import { canWrite, votesNeeded } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, Index, Member, NodeId } from '../../core/types.ts';
 import { QUORUMS } from '../../machine/features.ts';
 import { namedNodes } from '../../util/text.ts';
+import type { CommonParts } from '../common-parts.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
 import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
-import type { Introduce } from '../peers/introduce.ts';
-import type { Hibernation, Liveness } from '../peers/liveness.ts';
-import { lacksFeatures, type PeerRegistry } from '../peers/peer-registry.ts';
-import type { PeerReports } from '../peers/peer-reports.ts';
+import { lacksFeatures } from '../peers/peer-registry.ts';
 import type { Activation } from './activation.ts';
 import {
   changeConfig,
@@ -19,9 +15,9 @@ import {
   isChanging,
   isInForce,
   mustLead,
+  shownConfig,
   unknownAfter,
 } from './config-change.ts';
-import { shownConfig } from './members-view.ts';
 import {
   configOf,
   type MembershipPlan,
@@ -60,17 +56,24 @@ export interface ChangeResult {
   readonly plan: { readonly steps: readonly string[]; readonly warnings: readonly string[] };
 }
 
-export interface ChangeParts extends ProbeParts {
-  readonly core: RaftCore;
-  readonly loop: TurnLoop;
-  readonly electionTimeoutMs: number;
-  readonly hibernation: Hibernation;
-  readonly liveness: Liveness;
+export interface ChangeParts extends Pick<
+  CommonParts,
+  | 'id'
+  | 'clusterId'
+  | 'incarnation'
+  | 'registry'
+  | 'introduce'
+  | 'core'
+  | 'loop'
+  | 'electionTimeoutMs'
+  | 'hibernation'
+  | 'liveness'
+  | 'reports'
+> {
   readonly activation: Pick<Activation, 'activate' | 'objectionTo'>;
   /** Makes sure that no merged data is lost with a member that is removed. */
   readonly merged: { collect(member: NodeId, waiting: WaitLimits): Promise<void> };
   readonly space: Pick<SpaceGuard, 'low'>;
-  readonly reports: PeerReports;
 }
 
 const DEFAULT_TIMEOUT_MS = 60_000;
@@ -335,25 +338,11 @@ const PROBE_TIMEOUT_MS = 3_000;
 /** Advice for a node that `member add` does not accept. Its number may be one that other nodes already know. */
 const AS_NEWCOMER = 'start it with --join, an empty directory and a number that was never used';
 
-interface ProbeParts {
-  readonly id: NodeId;
-  readonly clusterId: string;
-  /** Identifies this node's data directory. */
-  readonly incarnation: string;
-  readonly registry: PeerRegistry;
-  readonly introduce: Introduce;
-}
-
-interface ProbeOptions {
-  readonly force?: boolean | undefined;
-  readonly signal?: AbortSignal | undefined;
-}
-
 /** Asks the new and the moved nodes of a plan who they are. Returns the members, completed with the answers. */
 async function probeMembers(
-  parts: ProbeParts,
+  parts: ChangeParts,
   plan: MembershipPlan,
-  options: ProbeOptions,
+  options: ChangeOptions,
 ): Promise<Member[]> {
   const incarnations = new Map<NodeId, string>();
   await Promise.all(
@@ -377,12 +366,12 @@ async function probeMembers(
  * Returns the directory of a member that has been there since the cluster began. Newcomers have never met this member.
  * If it loses its directory, they must be able to distinguish the new one from the one that voted.
  */
-function incarnationOf({ id: own, registry, incarnation }: ProbeParts, id: NodeId): string | undefined {
+function incarnationOf({ id: own, registry, incarnation }: ChangeParts, id: NodeId): string | undefined {
   return id === own ? incarnation : registry.incarnationOf(id);
 }
 
 async function probeOne(
-  parts: ProbeParts,
+  parts: ChangeParts,
   member: Member,
   plan: MembershipPlan,
   signal: AbortSignal | undefined,

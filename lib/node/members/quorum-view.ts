@@ -9,7 +9,7 @@ import {
 } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
-import type { Finding } from '../../util/finding.ts';
+import { type Finding, info, problem, warning } from '../../util/finding.ts';
 import { counted, namedNodes } from '../../util/text.ts';
 import type { Liveness } from '../peers/liveness.ts';
 
@@ -158,12 +158,11 @@ export function spareText({ any, besidesLeader, missingZones }: SpareVoters, lea
   return others > any ? `${more}, or ${count} as long as the leader lives` : more;
 }
 
-const READS_WAIT: Finding = {
-  topic: 'reads',
-  code: 'READS_WAIT',
-  severity: 'problem',
-  message: 'reads wait, too: a new leader learns with its first write what was written before',
-};
+const READS_WAIT: Finding = problem(
+  'reads',
+  'READS_WAIT',
+  'reads wait, too: a new leader learns with its first write what was written before',
+);
 
 /** The parts of a node that know its voters. */
 export interface CountingNode {
@@ -178,7 +177,7 @@ export function aboutQuorum({ core, liveness }: CountingNode): Finding[] {
   const now = { leader, isUp: (id: NodeId): boolean => liveness.canVote(id) };
   const { text, copies, zones, votes, answers, mayFail } = quorumOf(config, now);
   const data = { copies, zones, votes, answers, mayFail };
-  return [{ topic: 'members', code: 'QUORUM', severity: 'info', message: text, data }];
+  return [info('members', 'QUORUM', text, { data })];
 }
 
 /** Explains what the leader cannot do any more, or could not recover from, because voters are missing. */
@@ -196,20 +195,14 @@ export function aboutMissingVoters({ core, liveness }: CountingNode): Finding[] 
     const message =
       `writes wait: they need ${copies} copies${places}, and only ${namedNodes(up)} can make one${where}` +
       adviceFor(config, up);
-    const copiesMissing: Finding = {
-      topic: 'writes',
-      code: 'COPIES_UNREACHABLE',
-      severity: 'problem',
-      message,
-      data: { missing },
-    };
+    const copiesMissing: Finding = problem('writes', 'COPIES_UNREACHABLE', message, { data: { missing } });
     return core.termCommitted ? [copiesMissing] : [copiesMissing, READS_WAIT];
   }
   if (canElect(config, isUp)) return [];
   const message =
     `if this leader stops, no node can be elected: that takes ${votes} votes, and only ${namedNodes(up)} can vote` +
     adviceFor(config, up);
-  return [{ topic: 'leader', code: 'NO_SUCCESSOR', severity: 'warning', message, data: { missing } }];
+  return [warning('leader', 'NO_SUCCESSOR', message, { data: { missing } })];
 }
 
 /** Returns the command that changes the cluster so that the voters that are `up` suffice, if there is one. */

@@ -1,8 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { Status } from '../../../protocol/constants.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import type { Replies } from '../loop/replies.ts';
-import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import { type Recipient, recipientOf, type Replies, type Sink } from '../loop/replies.ts';
 
 interface Stretch {
   readonly recipient: Recipient;

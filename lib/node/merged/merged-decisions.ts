@@ -1,10 +1,10 @@
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, MergedDecision, NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
 import { Census, type MergedData } from '../../merge/index.ts';
-import { type TurnLoop, waitUntil } from '../loop/turn-loop.ts';
+import type { CommonParts } from '../common-parts.ts';
+import { waitUntil } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
 import { untilCommitted } from '../members/config-change.ts';
 
@@ -13,9 +13,7 @@ const MAX_WAITING = 64;
 /** How long a request to drop a name waits for the cluster. */
 const DROP_TIMEOUT_MS = 10_000;
 
-export interface DecisionParts {
-  readonly core: RaftCore;
-  readonly loop: TurnLoop;
+export interface DecisionParts extends Pick<CommonParts, 'core' | 'loop'> {
   readonly activation: Pick<Activation, 'activate'>;
   readonly data: MergedData;
   /** Carries out a decision. */

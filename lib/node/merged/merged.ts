@@ -4,20 +4,15 @@ import { Kind, PeerKind, Status } from '../../../protocol/constants.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import { decodeMergedClose, decodeMergedProbe } from '../../../protocol/peer/peer-merged.ts';
 import { isMember } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
-import type { Transport } from '../../transport/transport.ts';
 import type { Finding } from '../../util/finding.ts';
+import type { CommonParts } from '../common-parts.ts';
 import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
-import { Replies } from '../loop/replies.ts';
-import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
+import { type Recipient, recipientOf, Replies, type Sink } from '../loop/replies.ts';
 import type { WaitLimits } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { AnswersSoon } from './held-answers.ts';
 import type { MergedFiles } from './merged-files.ts';
 import { answerWithout, type WriteRefusal } from './merged-requests.ts';
@@ -46,21 +41,15 @@ export interface MergedStatus {
   readonly peers: readonly { readonly id: NodeId; readonly standing: MergedStanding }[];
 }
 
-interface MergedParts {
+interface MergedParts extends Pick<
+  CommonParts,
+  'options' | 'core' | 'loop' | 'transport' | 'registry' | 'connected' | 'failed'
+> {
   /** Undefined if this node cannot have merged data. */
   readonly mergedFiles: MergedFiles | undefined;
-  readonly options: Pick<ResolvedOptions, 'id' | 'runtime' | 'logger' | 'electionTimeoutMs'>;
-  readonly core: RaftCore;
-  readonly loop: TurnLoop;
-  readonly transport: Transport;
-  readonly registry: Pick<PeerRegistry, 'barred' | 'factsOf'>;
   readonly space: Pick<SpaceGuard, 'low'>;
   readonly memory: Pick<MemoryGuard, 'refusal'>;
-  /** Peers whose control lane is up. */
-  readonly connected: ReadonlySet<NodeId>;
   readonly activation: Pick<Activation, 'activate'>;
-  /** Called when the node must stop. */
-  readonly failed: (error: Error) => void;
 }
 
 /** Requests that may wait while the journal is opened for the first time. */
@@ -101,7 +90,7 @@ export class Merged {
       transport: parts.transport,
       runtime: parts.options.runtime,
       patienceMs: 5 * parts.options.electionTimeoutMs,
-      answers: (peer) => parts.registry.factsOf(peer)?.features.includes(PeerFeature.probes) === true,
+      answers: (peer) => parts.registry.supports(peer, PeerFeature.probes),
     });
   }
 
@@ -334,7 +323,7 @@ export class Merged {
 
   #peers(): NodeId[] {
     const { connected, registry } = this.#parts;
-    return [...connected].filter((id) => registry.factsOf(id)?.features.includes(MERGED) === true);
+    return [...connected].filter((id) => registry.supports(id, MERGED));
   }
 
   /** Returns the same list object until the list changes. */

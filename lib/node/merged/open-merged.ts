@@ -6,7 +6,7 @@ import type { Index, MergedDecision, NodeId } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import { MergedData, type MergedView, replicaId } from '../../merge/index.ts';
 import type { Transport } from '../../transport/transport.ts';
-import type { Finding } from '../../util/finding.ts';
+import { type Finding, info, problem, warning } from '../../util/finding.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { describeDamage } from '../guards/quarantine.ts';
@@ -175,19 +175,19 @@ export class OpenMerged {
     const findings: Finding[] = [];
     if (damage !== null) {
       const message = `a part of the merged data was damaged, and what only this node had of it is lost: ${damage}`;
-      findings.push({ topic: 'disk', code: 'MERGED_DAMAGED', severity: 'warning', message });
+      findings.push(warning('disk', 'MERGED_DAMAGED', message));
     }
     if (compaction.failure !== null) {
       const message = `the journal of the merged data grows, because no snapshot of it could be taken: ${compaction.failure.message}`;
-      findings.push({ topic: 'disk', code: 'SNAPSHOT_FAILED', severity: 'warning', message });
+      findings.push(warning('disk', 'SNAPSHOT_FAILED', message));
     }
     if (isOlderCopy) {
       const message = `${olderCopy}; the other nodes have sent what was missing`;
-      findings.push({ topic: 'disk', code: 'MERGED_OLDER', severity: 'info', message });
+      findings.push(info('disk', 'MERGED_OLDER', message));
     }
     for (const peer of differing) {
       const message = `merged data differs from that of node ${peer}, although both have seen the same changes`;
-      findings.push({ topic: 'peer', code: 'MERGED_DIFFERS', severity: 'problem', message, peer });
+      findings.push(problem('peer', 'MERGED_DIFFERS', message, { peer }));
     }
     return findings;
   }

@@ -113,6 +113,11 @@ export class PeerRegistry {
     return this.#facts.get(id);
   }
 
+  /** Whether a peer has named `feature` in its handshake. One that has not would treat its frames as errors. */
+  supports(id: NodeId, feature: string): boolean {
+    return this.#facts.get(id)?.features.includes(feature) === true;
+  }
+
   /** Called when the configuration in force has changed (also back, when its entry was replaced). */
   follow(config: Config, configIndex: Index): void {
     this.#contacts.follow(config, configIndex);

@@ -8,7 +8,7 @@ import {
   timeText,
 } from '../../transport/certificates/read-certificates.ts';
 import { isFor } from '../../transport/tls/peer-tls.ts';
-import type { Finding } from '../../util/finding.ts';
+import { type Finding, info, problem, warning } from '../../util/finding.ts';
 import type { Logger } from '../../util/logger.ts';
 import { shellCommand } from '../../util/text.ts';
 
@@ -29,23 +29,21 @@ export function aboutCertificates(
   const whose = port === 'peer' ? 'for other nodes' : 'for clients';
   const findings: Finding[] = [];
   if (filesFault !== null)
-    findings.push({
-      topic,
-      code: 'CERT_FILES',
-      severity: 'warning',
-      message: `the certificate ${whose} stays as it was: ${filesFault}`,
-      data: { port },
-    });
-  for (const message of current.warnings)
-    findings.push({ topic, code: 'SETUP', severity: 'warning', message, data: { port } });
+    findings.push(
+      warning(topic, 'CERT_FILES', `the certificate ${whose} stays as it was: ${filesFault}`, {
+        data: { port },
+      }),
+    );
+  for (const message of current.warnings) findings.push(warning(topic, 'SETUP', message, { data: { port } }));
   if (now < current.validFrom)
-    findings.push({
-      topic,
-      code: 'CERT_EXPIRES',
-      severity: 'problem',
-      message: `the certificate ${whose} (${current.origin}) ${dateFault(current, now)}`,
-      data: { port, validFrom: timeText(current.validFrom) },
-    });
+    findings.push(
+      problem(
+        topic,
+        'CERT_EXPIRES',
+        `the certificate ${whose} (${current.origin}) ${dateFault(current, now)}`,
+        { data: { port, validFrom: timeText(current.validFrom) } },
+      ),
+    );
   for (const expiry of current.expiries) {
     const { name, isAuthority, overdueAt, validTo } = expiry;
     if (now <= overdueAt) continue;
@@ -157,7 +155,7 @@ export function oldTlsText(version: string): string | null {
 /** That text as a finding. It is only information, because such a node is no less available. */
 export function aboutOldTls(): Finding[] {
   const message = oldTlsText(process.version);
-  return message === null ? [] : [{ topic: 'node', code: 'SETUP', severity: 'info', message }];
+  return message === null ? [] : [info('node', 'SETUP', message)];
 }
 
 /** Logs that text, once in a process: all its nodes and servers have the same Node.js. */
@@ -199,5 +197,5 @@ export function aboutOpenClientPort(
 
 /** An update of Cordwood must not change whether a node counts as healthy, so this finding only informs. */
 function openPort(topic: Finding['topic'], message: string, port: 'peer' | 'client' = 'client'): Finding {
-  return { topic, code: 'OPEN_TO_NETWORK', severity: 'info', message, data: { port } };
+  return info(topic, 'OPEN_TO_NETWORK', message, { data: { port } });
 }

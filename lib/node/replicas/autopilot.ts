@@ -3,30 +3,22 @@ import { isSameAddress } from '../../../protocol/address.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
 import { isVoter } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, Member, NodeId } from '../../core/types.ts';
-import type { Finding } from '../../util/finding.ts';
+import { type Finding, warning } from '../../util/finding.ts';
 import { pause } from '../../util/runtime.ts';
 import { shellCommand } from '../../util/text.ts';
 import { announce, type Newcomers } from '../auto-id/newcomers.ts';
+import type { CommonParts } from '../common-parts.ts';
 import type { Membership } from '../members/membership.ts';
 import type { ReplicaPlace } from '../options/node-options.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { Introduce } from '../peers/introduce.ts';
-import type { Liveness } from '../peers/liveness.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { type Change, nextChanges, type Replica, type Situation } from './next-changes.ts';
 
-export interface AutopilotParts {
-  readonly options: ResolvedOptions;
-  readonly incarnation: string;
-  readonly core: RaftCore;
-  readonly liveness: Liveness;
+export interface AutopilotParts extends Pick<
+  CommonParts,
+  'options' | 'incarnation' | 'core' | 'liveness' | 'registry' | 'introduce' | 'failed'
+> {
   readonly membership: Membership;
   readonly newcomers: Newcomers;
-  readonly registry: Pick<PeerRegistry, 'barred'>;
-  readonly introduce: Introduce;
-  readonly failed: (error: Error) => void;
 }
 
 /** The times below are counted in election timeouts. */
@@ -121,7 +113,7 @@ export class Autopilot {
           `${restart}. If that data is lost, stop all replicas and run cordwood recover (docs/recovery.md, “Quorum lost”)`,
       );
     }
-    return messages.map((message) => ({ topic: 'members', code: 'REPLICAS', severity: 'warning', message }));
+    return messages.map((message) => warning('members', 'REPLICAS', message));
   }
 
   #member(id: NodeId): Member | undefined {

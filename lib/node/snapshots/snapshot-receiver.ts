@@ -7,16 +7,13 @@ import {
   type SnapshotChunk,
   type SnapshotManifest,
 } from '../../../protocol/peer/peer-transfer.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, NodeId, SnapshotMeta, Term } from '../../core/types.ts';
 import type { LogStore, SnapshotWriter } from '../../log/log-store.ts';
-import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { Transport } from '../../transport/transport.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
-import type { ClusterClock } from '../clock/cluster-clock.ts';
+import type { CommonParts } from '../common-parts.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
-import type { ResolvedOptions } from '../options/options.ts';
 import { readAll } from './snapshot-files.ts';
 
 interface SnapshotReceiverEvents {
@@ -180,18 +177,12 @@ export class SnapshotReceiver {
 const installedChannel = eventChannel('cordwood:snapshot:installed');
 
 /** The parts of a node that a snapshot changes. */
-export interface InstallParts {
-  readonly core: RaftCore;
-  readonly log: LogStore;
-  readonly state: ReplicatedState;
+export interface InstallParts extends Pick<
+  CommonParts,
+  'core' | 'log' | 'state' | 'transport' | 'clock' | 'options' | 'wake' | 'failed'
+> {
   readonly cache: EntryCache;
   readonly applier: Applier;
-  readonly clock: ClusterClock;
-  readonly options: Pick<ResolvedOptions, 'id' | 'logger' | 'runtime'>;
-  /** Called when the next turn has something to do. */
-  wake(): void;
-  /** Called when the state is lost and the node cannot continue. */
-  failed(error: Error): void;
 }
 
 /**

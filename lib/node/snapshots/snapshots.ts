@@ -2,10 +2,9 @@ import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
 import type { SnapshotAck, SnapshotChunk, SnapshotManifest } from '../../../protocol/peer/peer-transfer.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { LogDamage, LogStore } from '../../log/log-store.ts';
-import type { Transport } from '../../transport/transport.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
+import { type Finding, problem, warning } from '../../util/finding.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
-import type { ResolvedOptions } from '../options/options.ts';
 import { type InstallParts, installSnapshot, SnapshotReceiver } from './snapshot-receiver.ts';
 import { LowDiskSnapshots, type SnapshotCounts, SnapshotTaker } from './snapshot-taker.ts';
 import { SnapshotTransfers } from './snapshot-transfers.ts';
@@ -26,12 +25,7 @@ const RENEWAL_PAUSE = 5;
 const SPREAD = 0.5;
 
 export interface SnapshotsParts extends InstallParts {
-  readonly transport: Transport;
   readonly space: SpaceGuard;
-  readonly options: Pick<
-    ResolvedOptions,
-    'id' | 'electionTimeoutMs' | 'snapshotLogBytes' | 'logger' | 'runtime'
-  >;
 }
 
 /**
@@ -187,10 +181,10 @@ export class Snapshots {
   }
 
   /** The reason why the log cannot be shortened; null if it can. */
-  get trouble(): SnapshotTrouble | null {
+  get trouble(): Finding | null {
     const { failure, failedInARow, running } = this.#taker;
     if (failure !== null) return failedSnapshots(failure, failedInARow);
-    return running && this.#isGrown() ? slowSnapshot : null;
+    return running && this.#isGrown() ? slowSnapshot() : null;
   }
 
   #take(): void {
@@ -303,15 +297,6 @@ function isScattered(log: LogStore, snapshotLogBytes: number): boolean {
   return log.stats.segments > MANY_SEGMENTS + expectedBytes / SMALL_SEGMENT_BYTES;
 }
 
-/** The reason why the log cannot be shortened. */
-interface SnapshotTrouble {
-  readonly code: 'SNAPSHOT_FAILED' | 'SNAPSHOT_SLOW';
-  /** Whether the problem will not go away by itself, as far as can be told. */
-  readonly isLasting: boolean;
-  /** Describes the problem, its consequences and the next step. */
-  readonly message: string;
-}
-
 /** The next step after a failed snapshot, by the code of the error. */
 const NEXT_STEPS: ReadonlyMap<ErrorCode, string> = new Map<ErrorCode, string>([
   ['DISK_FULL', 'make room on the disk of this node'],
@@ -328,17 +313,18 @@ function nextStep(failure: Error): string {
 }
 
 /** Describes failed snapshots. `inARow` is how many have failed since the last successful one. */
-function failedSnapshots(failure: Error, inARow: number): SnapshotTrouble {
+function failedSnapshots(failure: Error, inARow: number): Finding {
   const what = inARow === 1 ? 'the last snapshot' : `the last ${inARow} snapshots`;
   const message = `${what} could not be taken: ${failure.message}. The log grows until one can: ${nextStep(failure)}`;
-  return { code: 'SNAPSHOT_FAILED', isLasting: inARow > 1, message };
+  // A single failure may go away by itself.
+  return (inARow > 1 ? problem : warning)('node', 'SNAPSHOT_FAILED', message);
 }
 
 /** The problem if a snapshot is due while the last one has not ended. */
-const slowSnapshot: SnapshotTrouble = {
-  code: 'SNAPSHOT_SLOW',
-  isLasting: false,
-  message:
+const slowSnapshot = (): Finding =>
+  warning(
+    'node',
+    'SNAPSHOT_SLOW',
     'the log grows faster than a snapshot is written: look at the disk of this node, and at what else uses it; ' +
-    'or send less',
-};
+      'or send less',
+  );

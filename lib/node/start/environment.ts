@@ -5,7 +5,7 @@ import type { LogEvents } from '../../log/log-store.ts';
 import { openLogStore, openMergedStore } from '../../log/thread/thread-log-store.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
 import { askByName } from '../../transport/ask-introduction.ts';
-import type { Finding } from '../../util/finding.ts';
+import { type Finding, warning } from '../../util/finding.ts';
 import { processMemory } from '../guards/memory-guard.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import { bootstrapOf, nobody, type ResolvedOptions } from '../options/options.ts';
@@ -69,10 +69,7 @@ async function openFiles(
   const directory = await takeOver(takeover, () => DataDirectory.open(wanted));
   const { identity, lockRemark } = directory;
   if (lockRemark !== null) resolved.logger[lockRemark.level]({ data: directory.path }, lockRemark.text);
-  const setup: Finding[] =
-    lockRemark?.level === 'warn'
-      ? [{ topic: 'disk', code: 'SETUP', severity: 'warning', message: lockRemark.text }]
-      : [];
+  const setup: Finding[] = lockRemark?.level === 'warn' ? [warning('disk', 'SETUP', lockRemark.text)] : [];
   try {
     const log = await openLogStore({
       directory,

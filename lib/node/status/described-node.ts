@@ -1,26 +1,17 @@
-import type { RaftCore } from '../../core/raft-core.ts';
-import type { NodeId } from '../../core/types.ts';
-import type { LogStore } from '../../log/log-store.ts';
-import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { CertificateStore } from '../../transport/certificates/certificate-store.ts';
-import type { Transport } from '../../transport/transport.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
 import type { WallClocks } from '../clock/wall-clocks.ts';
+import type { CommonParts } from '../common-parts.ts';
 import type { Health } from '../guards/health.ts';
 import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { Quarantine } from '../guards/quarantine.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
 import type { LeaderWatch } from '../members/leader-watch.ts';
 import type { Membership } from '../members/membership.ts';
 import type { MergedStatus } from '../merged/merged.ts';
-import type { ResolvedOptions } from '../options/options.ts';
-import type { Liveness } from '../peers/liveness.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
-import type { PeerReports } from '../peers/peer-reports.ts';
 import type { Admission } from '../requests/admission.ts';
 import type { Forwarder } from '../requests/forwarder.ts';
 import type { PendingReads } from '../requests/pending-reads.ts';
@@ -33,14 +24,8 @@ interface Reporter {
 }
 
 /** The parts of a node from which its status, metrics, explanation and summary are made. They are only read. */
-export interface DescribedNode {
-  readonly clusterId: string;
+export interface DescribedNode extends CommonParts {
   readonly startedMs: number;
-  readonly options: ResolvedOptions;
-  readonly core: RaftCore;
-  readonly log: LogStore;
-  readonly state: ReplicatedState;
-  readonly loop: TurnLoop;
   readonly environment: Partial<Reporter>;
   readonly shutdown: { readonly failure: Error | null };
 
@@ -52,15 +37,8 @@ export interface DescribedNode {
   readonly takers: Takers;
   readonly snapshots: Snapshots;
   readonly merged: Reporter & { status(): MergedStatus | null };
-
-  readonly transport: Transport;
-  /** Peers whose control lane is up. */
-  readonly connected: ReadonlySet<NodeId>;
   /** The certificates for connections with other nodes, if there are any. */
   readonly certificates: Pick<CertificateStore, 'current'> | undefined;
-  readonly registry: PeerRegistry;
-  readonly reports: PeerReports;
-  readonly liveness: Liveness;
   readonly leaderWatch: LeaderWatch;
   readonly membership: Membership;
   readonly newcomers: Pick<Newcomers, 'waiting'>;

@@ -2,7 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { isVoter, memberIds, votesNeeded, zonesOf } from '../../core/quorum.ts';
 import type { Config, NodeId } from '../../core/types.ts';
 import { faultText } from '../../transport/dial-fault.ts';
-import type { Finding, FindingCode } from '../../util/finding.ts';
+import { type Finding, info, problem, warning } from '../../util/finding.ts';
 import { counted } from '../../util/text.ts';
 import { aboutNewcomers } from '../auto-id/newcomers.ts';
 import { aboutMissingVoters, aboutQuorum, quorumOf } from '../members/quorum-view.ts';
@@ -26,11 +26,11 @@ export function explain(node: DescribedNode, added: readonly Finding[]): Explana
   // Once a node has stopped, everything else is out of date.
   const findings =
     node.shutdown.failure !== null || node.loop.stopped ? aboutNode(node) : [...aboutAll(node), ...added];
-  const problem = findings.find(({ severity }) => severity === 'problem');
+  const worst = findings.find(({ severity }) => severity === 'problem');
   return {
     id: node.options.id,
-    healthy: problem === undefined,
-    summary: problem?.message ?? inShort(node, findings),
+    healthy: worst === undefined,
+    summary: worst?.message ?? inShort(node, findings),
     findings,
   };
 }
@@ -39,12 +39,12 @@ function aboutAll(node: DescribedNode): Finding[] {
   node.loop.pollLog();
   return [
     ...aboutNode(node),
-    ...aboutLeader(node),
+    aboutLeader(node),
     ...aboutMissingVoters(node),
     ...aboutDiskAndProcess(node),
     ...node.memory.findings(),
     ...aboutWrites(node),
-    ...aboutPeers(node),
+    ...node.core.config.members.flatMap(({ id }) => [...aboutPeer(node, id)]),
     ...aboutIdentities(node),
     ...aboutMembers(node),
     ...aboutQuorum(node),
@@ -64,16 +64,15 @@ function aboutNode(node: DescribedNode): Finding[] {
   if (failure !== null) {
     const code = CordwoodError.is(failure) ? failure.code : 'STOPPED';
     const message = `the node has stopped: ${failure.message}`;
-    return [{ topic: 'node', code, severity: 'problem', message }];
+    return [problem('node', code, message)];
   }
-  if (node.loop.stopped)
-    return [{ topic: 'node', code: 'STOPPED', severity: 'problem', message: 'the node has been closed' }];
+  if (node.loop.stopped) return [problem('node', 'STOPPED', 'the node has been closed')];
   if (barred !== null) {
-    return [{ topic: 'node', code: barred.code, severity: 'problem', message: barred.message }];
+    return [problem('node', barred.code, barred.message)];
   }
   const { reason } = node.quarantine;
   if (reason === null) return [];
-  return [{ topic: 'node', code: 'QUARANTINED', severity: 'problem', message: reason }];
+  return [problem('node', 'QUARANTINED', reason)];
 }
 
 function aboutMembers({ core, membership }: DescribedNode): Finding[] {
@@ -84,7 +83,7 @@ function aboutMembers({ core, membership }: DescribedNode): Finding[] {
     outgoing.length > 0
       ? `the voters are being changed from ${outgoing.join(', ')} to ${voters.join(', ')}`
       : 'a change of the members is under way';
-  return [{ topic: 'members', code: 'CHANGING', severity: 'info', message, data: { voters, outgoing } }];
+  return [info('members', 'CHANGING', message, { data: { voters, outgoing } })];
 }
 
 function inShort(node: DescribedNode, findings: readonly Finding[]): string {
@@ -107,11 +106,13 @@ const MAX_PEERS = 2;
 export function whyNoLeader(node: DescribedNode): string | null {
   const ownFault = node.registry.barred?.message ?? node.quarantine.reason;
   if (ownFault !== null) return ownFault;
-  const finding = aboutLeader(node).find(({ severity }) => severity === 'problem');
-  if (finding === undefined) return null;
+  const finding = aboutLeader(node);
+  if (finding.severity !== 'problem') return null;
   const missing = finding.data?.['missing'];
   if (!Array.isArray(missing)) return finding.message;
-  const peers = aboutPeers(node).filter(({ code, peer }) => code === 'PEER_DOWN' && missing.includes(peer));
+  const peers = node.core.config.members.flatMap(({ id }) =>
+    missing.includes(id) ? [unreachedPeer(node, id)] : [],
+  );
   return [finding, ...peers.slice(0, MAX_PEERS)].map(({ message }) => message).join('; ');
 }
 
@@ -126,42 +127,30 @@ function aboutIdentities({ core, options, connected, reports }: DescribedNode): 
       (report.identities ?? 0) !== reports.ownIdentities
     );
   });
-  return others.map(({ id }) => ({
-    topic: 'clients',
-    code: 'AUTH_DIFFERS',
-    severity: 'warning',
-    message: `node ${id} has a different --auth file from this node, or none: clients may do more or less there`,
-    peer: id,
-  }));
+  return others.map(({ id: peer }) => {
+    const message = `node ${peer} has a different --auth file from this node, or none: clients may do more or less there`;
+    return warning('clients', 'AUTH_DIFFERS', message, { peer });
+  });
 }
 
 /** Explains who leads, or why there is no leader. */
-function aboutLeader(node: DescribedNode): Finding[] {
+function aboutLeader(node: DescribedNode): Finding {
   const { core, options } = node;
-  const { config } = core;
-  if (core.leader === options.id) {
-    const message = `this node leads, in term ${core.term}`;
-    return [{ topic: 'leader', code: 'LEADS', severity: 'info', message, data: { term: core.term } }];
+  const { config, leader, role, term } = core;
+  if (leader === options.id)
+    return info('leader', 'LEADS', `this node leads, in term ${term}`, { data: { term } });
+  if (leader !== 0) {
+    const data = { term, leader };
+    if (node.connected.has(leader))
+      return info('leader', 'FOLLOWS', `node ${leader} leads, in term ${term}`, { data });
+    const message = `node ${leader} was the last leader, but this node is not connected to it`;
+    return problem('leader', 'LEADER_UNREACHABLE', message, { data });
   }
-  if (core.leader !== 0) {
-    const connected = node.connected.has(core.leader);
-    const message = connected
-      ? `node ${core.leader} leads, in term ${core.term}`
-      : `node ${core.leader} was the last leader, but this node is not connected to it`;
-    const code = connected ? 'FOLLOWS' : 'LEADER_UNREACHABLE';
-    const severity = connected ? 'info' : 'problem';
-    return [{ topic: 'leader', code, severity, message, data: { term: core.term, leader: core.leader } }];
-  }
-  const finding = (code: FindingCode, message: string, data?: Finding['data']): Finding[] => [
-    { topic: 'leader', code, severity: 'problem', message, ...(data === undefined ? {} : { data }) },
-  ];
   if (config.voters.length === 0) {
-    return finding(
-      'NOT_ADDED',
-      `this node waits to be added: ${(options.join?.advice ?? new JoinAdvice(options.id, options.peerAddress)).text}`,
-    );
+    const advice = options.join?.advice ?? new JoinAdvice(options.id, options.peerAddress);
+    return problem('leader', 'NOT_ADDED', `this node waits to be added: ${advice.text}`);
   }
-  if (core.installing) return finding('INSTALLING', 'a snapshot is being installed');
+  if (core.installing) return problem('leader', 'INSTALLING', 'a snapshot is being installed');
   const reachable = (id: NodeId): boolean => id === options.id || node.connected.has(id);
   // While the voters are being changed, enough votes of each set are needed.
   const halves = [
@@ -175,13 +164,11 @@ function aboutLeader(node: DescribedNode): Finding[] {
     const message =
       `no leader: of ${voters.length} voters${config.outgoing.length === 0 ? '' : ` (${voters.join(', ')})`} ${needed} ` +
       `are needed, and this node reaches ${voters.length - missing.length}; not reached: ${missing.join(', ')}`;
-    return finding('QUORUM_UNREACHABLE', message, { missing, needed });
+    return problem('leader', 'QUORUM_UNREACHABLE', message, { data: { missing, needed } });
   }
   if (isVoter(config, options.id) && node.health.diskStalled) {
-    return finding(
-      'DISK_STALLED',
-      'no leader is known, and this node does not ask to lead: its disk does not answer',
-    );
+    const message = 'no leader is known, and this node does not ask to lead: its disk does not answer';
+    return problem('leader', 'DISK_STALLED', message);
   }
   // Nodes send only on connections that they have dialled, so a node that nobody can dial hears nothing.
   if (node.connected.size > 0 && node.transport.isReached?.() === false) {
@@ -189,143 +176,95 @@ function aboutLeader(node: DescribedNode): Finding[] {
     const why =
       movedAddress(config, options) ??
       `they look for it at ${known}, and it listens at ${options.listenAddress}: check the name and the firewall`;
-    return finding(
-      'NOT_REACHED',
-      `no leader: this node reaches other nodes, but none of them reaches it: ${why}`,
-    );
+    const message = `no leader: this node reaches other nodes, but none of them reaches it: ${why}`;
+    return problem('leader', 'NOT_REACHED', message);
   }
-  const message = `no leader yet: an election is under way (${core.role}, term ${core.term})`;
-  return finding('ELECTING', message, { term: core.term, role: core.role });
+  const message = `no leader yet: an election is under way (${role}, term ${term})`;
+  return problem('leader', 'ELECTING', message, { data: { term, role } });
 }
 
-/** Explains which peers are down, silent or behind. */
-function aboutPeers(node: DescribedNode): Finding[] {
+/** Explains whether a peer is down, silent or behind. */
+function* aboutPeer(node: DescribedNode, peer: NodeId): Generator<Finding> {
   const { core, options } = node;
-  const findings: Finding[] = [];
-  for (const { id } of core.config.members) {
-    if (id === options.id) continue;
-    const add = (
-      code: FindingCode,
-      severity: Finding['severity'],
-      text: string,
-      data?: Finding['data'],
-    ): void => {
-      const message = `node ${id} ${text}`;
-      findings.push({
-        topic: 'peer',
-        code,
-        severity,
-        message,
-        peer: id,
-        ...(data === undefined ? {} : { data }),
-      });
-    };
-    if (!node.connected.has(id)) {
-      const refusal = node.transport.refusalOf?.(id);
-      const fault = node.transport.faultOf?.(id);
-      if (refusal === undefined && fault !== undefined) {
-        const { address, code } = fault;
-        add('PEER_DOWN', 'warning', `cannot be reached at ${faultText(fault)}`, { address, fault: code });
-      } else if (refusal === undefined) add('PEER_DOWN', 'warning', 'cannot be reached');
-      else {
-        const { code, message } = refusal;
-        add('PEER_DOWN', 'warning', `and this node do not work together: ${message}`, { refusal: code });
-      }
-      continue;
-    }
-    if (node.transport.isPlain?.(id) === true)
-      add(
-        'PEER_PLAIN',
-        'warning',
-        'and this node are connected without TLS, although this node has a certificate',
-      );
-    const progress = core.progressOf(id);
-    if (progress === undefined) continue;
-    const behind = core.lastIndex - progress.match;
-    const silentMs = Math.round(node.loop.now - progress.lastActiveMs);
-    if (!node.liveness.isLive(id))
-      add('PEER_SILENT', 'warning', `has been silent for ${silentMs} ms`, { silentMs });
-    else if (progress.state === 'snapshot') {
-      add('PEER_SNAPSHOT', 'info', `gets a snapshot: it is ${counted(behind, 'entry', 'entries')} behind`, {
-        behind,
-      });
-    } else if (progress.match < core.commitIndex) {
-      const why =
-        progress.state === 'probe'
-          ? 'the leader is finding out where their logs agree'
-          : 'entries are on their way';
-      add('PEER_LAGS', 'info', `is ${counted(behind, 'entry', 'entries')} behind: ${why}`, {
-        behind,
-        match: progress.match,
-      });
-    }
+  if (peer === options.id) return;
+  if (!node.connected.has(peer)) {
+    yield unreachedPeer(node, peer);
+    return;
   }
-  return findings;
+  if (node.transport.isPlain?.(peer) === true) {
+    const message = `node ${peer} and this node are connected without TLS, although this node has a certificate`;
+    yield warning('peer', 'PEER_PLAIN', message, { peer });
+  }
+  const progress = core.progressOf(peer);
+  if (progress === undefined) return;
+  const { match, state } = progress;
+  const behind = core.lastIndex - match;
+  const isBehind = `is ${counted(behind, 'entry', 'entries')} behind`;
+  if (!node.liveness.isLive(peer)) {
+    const silentMs = Math.round(node.loop.now - progress.lastActiveMs);
+    const message = `node ${peer} has been silent for ${silentMs} ms`;
+    yield warning('peer', 'PEER_SILENT', message, { peer, data: { silentMs } });
+  } else if (state === 'snapshot') {
+    yield info('peer', 'PEER_SNAPSHOT', `node ${peer} gets a snapshot: it ${isBehind}`, {
+      peer,
+      data: { behind },
+    });
+  } else if (match < core.commitIndex) {
+    const why =
+      state === 'probe' ? 'the leader is finding out where their logs agree' : 'entries are on their way';
+    yield info('peer', 'PEER_LAGS', `node ${peer} ${isBehind}: ${why}`, { peer, data: { behind, match } });
+  }
+}
+
+/** Explains why there is no connection to a peer. */
+function unreachedPeer({ transport }: DescribedNode, peer: NodeId): Finding {
+  const refusal = transport.refusalOf?.(peer);
+  if (refusal !== undefined) {
+    const message = `node ${peer} and this node do not work together: ${refusal.message}`;
+    return warning('peer', 'PEER_DOWN', message, { peer, data: { refusal: refusal.code } });
+  }
+  const fault = transport.faultOf?.(peer);
+  const message = `node ${peer} cannot be reached`;
+  if (fault === undefined) return warning('peer', 'PEER_DOWN', message, { peer });
+  const data = { address: fault.address, fault: fault.code };
+  return warning('peer', 'PEER_DOWN', `${message} at ${faultText(fault)}`, { peer, data });
 }
 
 /** Explains what is wrong with the disk and the process. */
-function aboutDiskAndProcess(node: DescribedNode): Finding[] {
-  const { health, space } = node;
-  const findings: Finding[] = [];
+function* aboutDiskAndProcess({ health, snapshots, space }: DescribedNode): Generator<Finding> {
   if (space.low) {
-    const { full, freeBytes } = space;
-    const effect = full
-      ? 'it takes no more entries, and requests to it may wait until there is room'
-      : 'it takes no writes as a leader';
-    findings.push({
-      topic: 'disk',
-      code: full ? 'DISK_FULL' : 'DISK_LOW',
-      severity: full ? 'problem' : 'warning',
-      message: `the disk of this node is nearly full, ${freeBytes} bytes are left: ${effect}`,
-      data: { freeBytes },
-    });
+    const data = { freeBytes: space.freeBytes };
+    const low = `the disk of this node is nearly full, ${data.freeBytes} bytes are left`;
+    const takesNothing = 'it takes no more entries, and requests to it may wait until there is room';
+    if (space.full) yield problem('disk', 'DISK_FULL', `${low}: ${takesNothing}`, { data });
+    else yield warning('disk', 'DISK_LOW', `${low}: it takes no writes as a leader`, { data });
   }
   if (health.diskStalled) {
     const ms = Math.round(health.oldestWriteMs);
-    const message = `the disk has not answered a sync for ${ms} ms`;
-    findings.push({ topic: 'disk', code: 'DISK_STALLED', severity: 'problem', message, data: { ms } });
+    yield problem('disk', 'DISK_STALLED', `the disk has not answered a sync for ${ms} ms`, { data: { ms } });
   }
-  const { trouble } = node.snapshots;
-  if (trouble !== null) {
-    const { code, isLasting, message } = trouble;
-    const severity = isLasting ? 'problem' : 'warning';
-    findings.push({ topic: 'node', code, severity, message });
+  const { trouble } = snapshots;
+  if (trouble !== null) yield trouble;
+  const { stalls } = health;
+  if (stalls > 0) {
+    const message = `the process stood still ${counted(stalls, 'time')} lately`;
+    yield warning('node', 'PROCESS_STALLS', message, { data: { stalls } });
   }
-  if (health.stalls > 0) {
-    const message = `the process stood still ${counted(health.stalls, 'time')} lately`;
-    findings.push({
-      topic: 'node',
-      code: 'PROCESS_STALLS',
-      severity: 'warning',
-      message,
-      data: { stalls: health.stalls },
-    });
-  }
-  return findings;
 }
 
 /** Explains why writes wait. */
-function aboutWrites(node: DescribedNode): Finding[] {
+function* aboutWrites(node: DescribedNode): Generator<Finding> {
   const { core, forwarder, options, applier } = node;
   const { now } = node.loop;
   const { proposals, batcher } = node.pipeline;
-  const findings: Finding[] = [];
-  const add = (
-    code: FindingCode,
-    severity: Finding['severity'],
-    message: string,
-    data: Finding['data'],
-  ): void => {
-    findings.push({ topic: 'writes', code, severity, message, ...(data === undefined ? {} : { data }) });
-  };
   if (node.admission.saturated) {
     const bytes = node.admission.uncommittedBytes;
     const message = `${bytes} bytes wait to be committed: this node reads no more requests`;
-    add('SATURATED', 'warning', message, { bytes });
+    yield warning('writes', 'SATURATED', message, { data: { bytes } });
   }
   const { refusal } = node.space;
   if (core.role === 'leader' && refusal !== null)
-    add('DISK_LOW', 'problem', `this node leads and takes no writes: ${refusal}`, undefined);
+    yield problem('writes', 'DISK_LOW', `this node leads and takes no writes: ${refusal}`);
   if (core.role === 'leader') {
     const waitedMs = proposals.inFlight === 0 ? 0 : Math.round(now - proposals.oldestMs);
     if (waitedMs > options.electionTimeoutMs / 4) {
@@ -341,23 +280,24 @@ function aboutWrites(node: DescribedNode): Finding[] {
       const message =
         `the oldest write waits for ${waitedMs} ms: entry ${oldest} is not yet durable on ${where}; ` +
         `it is missing on node${behind.length === 1 ? '' : 's'} ${behind.join(', ')}${zoned}`;
-      add('COMMIT_WAITS', 'problem', message, { waitedMs, index: oldest, behind });
+      yield problem('writes', 'COMMIT_WAITS', message, { data: { waitedMs, index: oldest, behind } });
     }
     if (core.transferring) {
       const bytes = batcher.queuedBytes;
-      add('TRANSFERRING', 'info', 'writes wait while leadership is handed over', { bytes });
+      yield info('writes', 'TRANSFERRING', 'writes wait while leadership is handed over', {
+        data: { bytes },
+      });
     }
   } else if (forwarder.bytes > 0) {
     const bytes = forwarder.bytes;
-    add('FORWARDED', 'info', `${bytes} bytes of requests are with the leader`, { bytes });
+    yield info('writes', 'FORWARDED', `${bytes} bytes of requests are with the leader`, { data: { bytes } });
   }
   const unapplied = core.commitIndex - applier.applied;
   if (unapplied > 0) {
     const verb = unapplied === 1 ? 'is' : 'are';
     const message = `${counted(unapplied, 'committed entry', 'committed entries')} ${verb} not applied yet`;
-    add('APPLYING', 'info', message, { entries: unapplied });
+    yield info('writes', 'APPLYING', message, { data: { entries: unapplied } });
   }
-  return findings;
 }
 
 /** Names the zones in which no voter has the entry. */

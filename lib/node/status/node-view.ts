@@ -2,10 +2,11 @@ import { isVoter } from '../../core/quorum.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Finding } from '../../util/finding.ts';
 import { VERSION } from '../../version.ts';
-import { membersOf, type MembersView, shownConfig } from '../members/members-view.ts';
+import { isChanging, shownConfig } from '../members/config-change.ts';
+import { quorumOf } from '../members/quorum-view.ts';
 import type { DescribedNode } from './described-node.ts';
 import { explain, type Explanation, whyNoLeader } from './explain.ts';
-import type { NodeMetrics, NodeStatus } from './status.ts';
+import type { MembersView, MemberView, NodeMetrics, NodeStatus } from './status.ts';
 
 /** Reports the state of a node: to the program that embeds it, to clients and to the `cordwood` command. */
 export class NodeView {
@@ -17,27 +18,13 @@ export class NodeView {
   }
 
   status(): NodeStatus {
-    const {
-      core,
-      options,
-      transport,
-      state,
-      applier,
-      log,
-      quarantine,
-      space,
-      connected,
-      clusterId,
-      loop,
-      registry,
-      snapshots,
-    } = this.#node;
-    const { barred } = registry;
+    const { applier, core, log, loop, options, quarantine, snapshots, space, state, transport } = this.#node;
+    const { barred } = this.#node.registry;
     const { leader } = this.#node.leaderWatch;
     loop.pollLog();
     return {
       id: options.id,
-      clusterId,
+      clusterId: this.#node.clusterId,
       role: core.role,
       term: core.term,
       leader: leader?.id ?? null,
@@ -58,7 +45,7 @@ export class NodeView {
           id: m.id,
           peerAddress: m.peerAddress,
           clientAddress: transport.clientAddress(m.id) ?? null,
-          connected: connected.has(m.id),
+          connected: this.#node.connected.has(m.id),
           match: core.progressOf(m.id)?.match ?? null,
           voter: isVoter(core.config, m.id),
         })),
@@ -104,8 +91,36 @@ export class NodeView {
     };
   }
 
+  /** Returns the members, as this node knows them. The leader's information is the most current. */
   members(): MembersView {
-    return membersOf(this.#node, this.#node.clusterId, this.#node.newcomers.waiting);
+    const { clusterId, core, liveness, loop, newcomers, options, registry, transport } = this.#node;
+    loop.pollLog();
+    const { config } = core;
+    return {
+      clusterId,
+      leader: core.leader === 0 ? null : core.leader,
+      configIndex: core.configIndex,
+      changing: isChanging(core),
+      members: config.members.map(({ id, peerAddress, incarnation, zone }): MemberView => {
+        const own = id === options.id;
+        return {
+          id,
+          kind: isVoter(config, id) ? 'voter' : 'learner',
+          peerAddress,
+          clientAddress: own ? options.clientAddress || null : (transport.clientAddress(id) ?? null),
+          incarnation: incarnation ?? null,
+          zone: zone ?? null,
+          leader: id === core.leader,
+          live: liveness.isLive(id),
+          features: own ? options.features : (registry.factsOf(id)?.features ?? null),
+          match: own ? core.durableIndex : (core.progressOf(id)?.match ?? null),
+        };
+      }),
+      waiting: newcomers.waiting.map(({ id, peerAddress }) => ({ id, peerAddress })),
+      retired: config.retired ?? [],
+      features: config.features ?? [],
+      quorum: quorumOf(config, { leader: core.leader, isUp: (id) => liveness.canVote(id) }),
+    };
   }
 
   explain(): Explanation {

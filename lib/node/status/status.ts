@@ -3,6 +3,7 @@ import type { Config, Index, NodeId, Role, Term } from '../../core/types.ts';
 import type { ClockOffsets } from '../clock/wall-clocks.ts';
 import type { MemoryStatus } from '../guards/memory-guard.ts';
 import type { LatencyCounts } from '../loop/latency.ts';
+import type { QuorumView } from '../members/quorum-view.ts';
 import type { MergedStatus } from '../merged/merged.ts';
 import type { SnapshotCounts } from '../snapshots/snapshot-taker.ts';
 
@@ -106,4 +107,42 @@ export interface NodeMetrics {
   readonly certificateValidTo?: number;
   /** When it should have been renewed: for the last sixth of its lifetime, and 30 days at most. */
   readonly certificateOverdueAt?: number;
+}
+
+export interface MemberView {
+  readonly id: NodeId;
+  readonly kind: 'voter' | 'learner';
+  readonly peerAddress: string;
+  /** The address that the member has announced; null if this node does not know it yet. */
+  readonly clientAddress: string | null;
+  /** Identifies the member's data directory; null if the configuration does not name it. */
+  readonly incarnation: string | null;
+  /** The zone, whose members may all fail together; null if it is not known. */
+  readonly zone: string | null;
+  readonly leader: boolean;
+  /** Whether the member answers, as seen by the node that was asked. */
+  readonly live: boolean;
+  /** Highest index that is durable on the member. For other members than itself, only the leader knows it. */
+  readonly match: Index | null;
+  /** Features that the member supports; null if this node does not know them yet. */
+  readonly features: readonly string[] | null;
+}
+
+/** The configuration in force on the node that was asked. */
+export interface MembersView {
+  readonly clusterId: string;
+  readonly leader: NodeId | null;
+  /** Index of this configuration, for `expectedConfigIndex`. */
+  readonly configIndex: Index;
+  /** Whether a change is in progress. */
+  readonly changing: boolean;
+  readonly members: readonly MemberView[];
+  /** Nodes that wait to be added. */
+  readonly waiting: readonly { readonly id: NodeId; readonly peerAddress: string }[];
+  /** Ids of former members. */
+  readonly retired: readonly NodeId[];
+  /** Features that are active for good: only nodes that support them can be members. */
+  readonly features: readonly string[];
+  /** How many voters a write, an election and a read need. */
+  readonly quorum: QuorumView;
 }

@@ -9,12 +9,11 @@ import {
   type NodeSummary,
   type Watch,
 } from '../../../protocol/peer/peer-summary.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { SAME_CLOCK_MS } from '../clock/wall-clocks.ts';
-import type { PeerRegistry } from '../peers/peer-registry.ts';
+import type { CommonParts } from '../common-parts.ts';
 
 /** A summary is sent at most this often, and only if something has changed. */
 export const SUMMARY_EVERY_MS = 1_000;
@@ -123,15 +122,10 @@ const WATCH_MS = 60_000;
 /** The request is renewed before that time is over, but so rarely that an idle cluster hardly notices. */
 const RENEW_MS = 45_000;
 
-export interface KnownNodesParts {
-  readonly id: NodeId;
-  readonly core: Pick<RaftCore, 'config' | 'commitIndex'>;
-  readonly runtime: Runtime;
-  readonly transport: Pick<Transport, 'send' | 'flush'>;
-  readonly registry: Pick<PeerRegistry, 'factsOf'>;
-  /** Peers whose control lane is up. */
-  readonly connected: ReadonlySet<NodeId>;
-}
+export type KnownNodesParts = Pick<
+  CommonParts,
+  'id' | 'core' | 'runtime' | 'transport' | 'registry' | 'connected'
+>;
 
 /** A node's description of itself, and when it arrived. */
 export interface KnownSummary {
@@ -206,8 +200,7 @@ export class KnownNodes {
 
   #mayAsk(id: NodeId): boolean {
     const { connected, registry } = this.#parts;
-    // A node of an earlier version would treat the request as an error.
-    return connected.has(id) && registry.factsOf(id)?.features.includes(PeerFeature.summaries) === true;
+    return connected.has(id) && registry.supports(id, PeerFeature.summaries);
   }
 
   #ask(id: NodeId, beyond?: readonly NodeId[]): boolean {

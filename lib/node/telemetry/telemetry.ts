@@ -2,9 +2,9 @@ import type { EventKind, NodeEvent, NodeSummary } from '../../../protocol/peer/p
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import type { MembersView } from '../members/members-view.ts';
 import type { DescribedNode } from '../status/described-node.ts';
 import type { NodeView } from '../status/node-view.ts';
+import type { MembersView } from '../status/status.ts';
 import { type Measured, Recorder } from './recorder.ts';
 import {
   KnownNodes,

@@ -4,6 +4,7 @@ import { performance } from 'node:perf_hooks';
 import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import { parseAddress } from '../../../protocol/address.ts';
 import type { Requests } from '../../node/api/requests.ts';
+import { info } from '../../util/finding.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { Logger } from '../../util/logger.ts';
 import { describeDoor, describeMachine, describeNode } from './describe-metrics.ts';
@@ -48,16 +49,7 @@ export class Statsd {
     this.#format = { prefix, tags: tags ? { node: source.node.id } : null };
     this.#timer = setInterval(() => void this.flush(), intervalMs).unref();
     this.#stopFindings = source.node.addFindings?.(() =>
-      this.#fault === null
-        ? []
-        : [
-            {
-              topic: 'node',
-              code: 'SETUP',
-              severity: 'info',
-              message: `metrics do not reach StatsD: ${this.#fault}`,
-            },
-          ],
+      this.#fault === null ? [] : [info('node', 'SETUP', `metrics do not reach StatsD: ${this.#fault}`)],
     );
   }
 

@@ -81,6 +81,10 @@ t.test('nodes of two versions agree, whoever of them leads', async (t) => {
     await cluster.stop(id);
     await cluster.boot(id);
   }
+  await until('the leader to meet the upgraded nodes', async () => {
+    const { members } = (await cluster.leader()).members();
+    return members.every(({ features }) => features?.includes(RELEASE_2));
+  });
   t.match(await command(cluster, GREET, 's'), { status: Status.ok, value: /^hello/ });
   t.equal((await cluster.leader()).members().features.at(-1), RELEASE_2);
   for (const node of cluster.nodes.values()) {

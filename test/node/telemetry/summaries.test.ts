@@ -118,7 +118,7 @@ t.test('summaries are requested only from nodes that support them, and rarely', 
     connected,
     core: { config: { members }, commitIndex: 0 },
     // Node 3 runs an earlier version.
-    registry: { factsOf: (id: number) => ({ features: id === 3 ? ['tls'] : [PeerFeature.summaries] }) },
+    registry: { supports: (id: number, feature: string) => id !== 3 && feature === PeerFeature.summaries },
   } as unknown as KnownNodesParts);
   nodes.look();
   t.strictSame(questions(), [[2, { forMs: 60_000, beyond: [4] }]]);

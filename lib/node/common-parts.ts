@@ -1,0 +1,52 @@
+import type { RaftCore } from '../core/raft-core.ts';
+import type { NodeId } from '../core/types.ts';
+import type { LogStore } from '../log/log-store.ts';
+import type { ReplicatedState } from '../machine/sessions/replicated-state.ts';
+import type { StateMachine } from '../machine/state-machine.ts';
+import type { Transport } from '../transport/transport.ts';
+import type { Logger } from '../util/logger.ts';
+import type { Runtime } from '../util/runtime.ts';
+import type { ClusterClock } from './clock/cluster-clock.ts';
+import type { Replies } from './loop/replies.ts';
+import type { TurnLoop } from './loop/turn-loop.ts';
+import type { ResolvedOptions } from './options/options.ts';
+import type { Introduce } from './peers/introduce.ts';
+import type { Hibernation, Liveness } from './peers/liveness.ts';
+import type { PeerRegistry } from './peers/peer-registry.ts';
+import type { PeerReports } from './peers/peer-reports.ts';
+
+/**
+ * The parts of a node that many others use. A part picks from here those that it needs, and names any further ones
+ * itself. `Driver` builds them all.
+ */
+export interface CommonParts {
+  readonly id: NodeId;
+  readonly clusterId: string;
+  /** Identifies this node's data directory. */
+  readonly incarnation: string;
+  readonly options: ResolvedOptions;
+  readonly electionTimeoutMs: number;
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+
+  readonly core: RaftCore;
+  readonly log: LogStore;
+  readonly state: ReplicatedState;
+  readonly machine: StateMachine;
+  readonly clock: ClusterClock;
+  readonly loop: TurnLoop;
+  readonly replies: Replies;
+  /** Causes a turn. */
+  readonly wake: () => void;
+  /** Stops the node, because its disk or its machine failed. */
+  readonly failed: (error: Error) => void;
+
+  readonly transport: Transport;
+  /** Peers whose control lane is up. */
+  readonly connected: ReadonlySet<NodeId>;
+  readonly registry: PeerRegistry;
+  readonly reports: PeerReports;
+  readonly liveness: Liveness;
+  readonly hibernation: Hibernation;
+  readonly introduce: Introduce;
+}
