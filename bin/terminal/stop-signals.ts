@@ -99,8 +99,8 @@ const LOOK_MS = 500;
 
 /**
  * Calls `onStop` when npm or npx, which started this command, was told to stop. npm passes SIGTERM on only to the shell
- * in which it runs the command. Some shells, such as the one of Debian, end without passing it on. The command would run
- * on unnoticed, and a node would keep its ports.
+ * in which it runs the command. Some shells, such as the one of Debian, end without passing it on. The command would keep
+ * running unnoticed, and a node would keep its ports.
  *
  * Any other parent may end while its children continue: that is what `cordwood local up &` at the end of a script is for.
  *

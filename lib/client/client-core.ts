@@ -1,4 +1,4 @@
-import { type ByteWriter, copyOf } from '../../protocol/byte-writer.ts';
+import { copyOf } from '../../protocol/byte-writer.ts';
 import type { LeaderHint } from '../../protocol/client/client-codec.ts';
 import { badArgument, CordwoodError } from '../../protocol/errors.ts';
 import { isBytes } from '../../protocol/msgpack/encodable.ts';
@@ -14,7 +14,7 @@ import type { Decode } from './calls/call.ts';
 import { notBytes } from './calls/request-body.ts';
 import { ClusterAdmin } from './cluster-admin.ts';
 import { Dispatcher } from './dispatch/dispatcher.ts';
-import { RequestWriter, type WriteBody } from './dispatch/request-writer.ts';
+import { RequestWriter } from './dispatch/request-writer.ts';
 import type { OpenChannel } from './link/channel.ts';
 import { Merged } from './merged/merged.ts';
 import {
@@ -72,7 +72,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   /** `openChannel` creates the channel to an address. The client does nothing until `start` is called. */
   constructor(options: ClientOptions, openChannel: OpenChannel, runtime: Runtime = systemRuntime) {
     super();
-    // Other libraries begin with `new Client({ addresses })`. Here, such a client would never connect.
+    // Users of other libraries expect `new Client({ addresses })` to work. Such a client would never connect.
     if (typeof openChannel !== 'function')
       throw badArgument(new TypeError('create a client with Client.connect() or Client.local()'));
     this.#dispatcher = new Dispatcher(clientSettings(options), openChannel, runtime, {
@@ -166,13 +166,13 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   /** Sends a command as bytes, and resolves to the answer once the machine has applied it. `send` does so with values. */
   command(body: Uint8Array, options?: TakeOptions): Promise<Answer> {
     if (!isBytes(body)) return Promise.reject(notBytes('command', body));
-    return this.write(options, body.length, decodeAnswer, (out) => out.bytes(body));
+    return this.#requests.write(options, body.length, decodeAnswer, (out) => out.bytes(body));
   }
 
   /** Sends a query as bytes, and resolves to the answer of the machine. `ask` does so with values. */
   query(body: Uint8Array, options?: QueryOptions): Promise<Answer> {
     if (!isBytes(body)) return Promise.reject(notBytes('query', body));
-    return this.read(options, body.length, decodeAnswer, (out) => out.bytes(body));
+    return this.#requests.read(options, body.length, decodeAnswer, (out) => out.bytes(body));
   }
 
   /**
@@ -183,7 +183,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
    * const total = await client.send<number>({ name: 'visits', by: 1 });
    */
   send<Result = unknown>(command: unknown, options?: TakeOptions): Promise<Result> {
-    return this.write(options, 64, decodeAnswerValue as Decode<Result>, (out) => {
+    return this.#requests.write(options, 64, decodeAnswerValue as Decode<Result>, (out) => {
       writeValue(out, command);
     });
   }
@@ -200,21 +200,19 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
    * const totals = await client.sendMany<number>(visits.map((name) => ({ name, by: 1 })));
    */
   sendMany<Result = unknown>(commands: readonly unknown[], options?: CallOptions): Promise<Result[]> {
-    return this.writeMany(commands, options, decodeAnswerValue as Decode<Result>, writeValue);
+    return this.#requests.writeMany(commands, options, decodeAnswerValue as Decode<Result>, writeValue);
   }
 
   /** Reads: the machine answers `query` and changes nothing. `query` does the same with bytes. */
   ask<Answer = unknown>(query: unknown, options?: QueryOptions): Promise<Answer> {
-    return this.read(options, 64, decodeAnswerValue as Decode<Answer>, (out) => {
+    return this.#requests.read(options, 64, decodeAnswerValue as Decode<Answer>, (out) => {
       writeValue(out, query);
     });
   }
 
   /** Resolves to the status of the connected node. */
   status(options?: CallOptions): Promise<NodeStatus> {
-    const { maker, routes } = this.#dispatcher;
-    const decode = decodeAnswerValue as Decode<NodeStatus>;
-    return maker.make(routes.status, 0, writeNothing, decode, options);
+    return this.#requests.status(options) as Promise<NodeStatus>;
   }
 
   /** Administration: membership, leadership and diagnosis. */
@@ -228,34 +226,9 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     return (this.#merged ??= new Merged({ maker, routes, admin: this.admin }));
   }
 
-  /** @internal See `RequestWriter.write`. */
-  protected write<T>(
-    options: TakeOptions | undefined,
-    bodyBytes: number,
-    decode: Decode<T>,
-    writeBody: WriteBody,
-  ): Promise<T> {
-    return this.#requests.write(options, bodyBytes, decode, writeBody);
-  }
-
-  /** @internal See `RequestWriter.writeMany`. */
-  writeMany<Item, T>(
-    items: readonly Item[],
-    options: CallOptions | undefined,
-    decode: Decode<T>,
-    writeBody: (out: ByteWriter, item: Item) => void,
-  ): Promise<T[]> {
-    return this.#requests.writeMany(items, options, decode, writeBody);
-  }
-
-  /** @internal See `RequestWriter.read`. */
-  protected read<T>(
-    options: QueryOptions | undefined,
-    bodyBytes: number,
-    decode: Decode<T>,
-    writeBody: WriteBody,
-  ): Promise<T> {
-    return this.#requests.read(options, bodyBytes, decode, writeBody);
+  /** @internal Makes commands and queries from their bytes. */
+  get requestWriter(): RequestWriter {
+    return this.#requests;
   }
 
   /** @internal How the handles of maps, locks and counters send their requests. */
@@ -266,8 +239,9 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       runtime: this.#dispatcher.runtime,
       turnNow: () => this.#dispatcher.turnNow(false),
       answeredMs: () => this.#dispatcher.answeredMs,
-      write: (options, decode, writeBody) => refusal() ?? this.write(options, 64, decode, writeBody),
-      read: (options, decode, writeBody) => refusal() ?? this.read(options, 64, decode, writeBody),
+      write: (options, decode, writeBody) =>
+        refusal() ?? this.#requests.write(options, 64, decode, writeBody),
+      read: (options, decode, writeBody) => refusal() ?? this.#requests.read(options, 64, decode, writeBody),
     };
   }
 
@@ -329,5 +303,3 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     if (typeof status?.machine === 'string') this.#dispatcher.machine = status.machine;
   }
 }
-
-function writeNothing(): void {}

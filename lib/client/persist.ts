@@ -4,7 +4,7 @@ import { pause, type Runtime } from '../util/runtime.ts';
 const PAUSE_MS = 100;
 /**
  * Errors after which a request that may be repeated is sent again: another node can answer it, or the same one later.
- * If such an error ended the caller's work, that would be for no good reason:
+ * None of them is a reason to end the caller's work:
  *
  * - `CONNECTION_LOST`, `NO_LEADER`, `NOT_LEADER`, `SHUTTING_DOWN`, `BUSY`, `TIMEOUT`: a node was restarted while a
  *   worker waited for its next job.

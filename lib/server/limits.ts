@@ -117,28 +117,13 @@ export const defaultLimits: ServerLimits = {
   closeGraceMs: 2_000,
 };
 
-const RULES: Rules<ServerLimits> = {
-  maxConnections: positiveOrInfinite,
-  maxConnectionsPerAddress: positiveOrInfinite,
-  requestsPerSecondPerAddress: positiveOrInfinite,
-  bytesPerSecondPerAddress: positiveOrInfinite,
-  handshakeTimeoutMs: timeMs,
-  maxTotalInputBytes: positiveOrInfinite,
-  maxUnansweredRequests: positiveOrInfinite,
-  pauseOutputBytes: positiveOrInfinite,
-  stallTimeoutMs: timeMs,
-  maxOutputBytes: positiveOrInfinite,
-  maxTotalOutputBytes: positiveOrInfinite,
-  headersTimeoutMs: timeMs,
-  requestTimeoutMs: timeMs,
-  keepAliveTimeoutMs: timeMs,
+/** A time must suit a timer. Other limits may be infinite, except for one that Node's HTTP parser gets. */
+const RULES = {
+  ...Object.fromEntries(
+    Object.keys(defaultLimits).map((name) => [name, name.endsWith('Ms') ? timeMs : positiveOrInfinite]),
+  ),
   maxHeaderBytes: positive,
-  maxTotalBodyBytes: positiveOrInfinite,
-  maxWaitingRequests: positiveOrInfinite,
-  commandTimeoutMs: timeMs,
-  maxCommandTimeoutMs: timeMs,
-  closeGraceMs: timeMs,
-};
+} as Rules<ServerLimits>;
 
 /**
  * Returns the defaults, overridden by `given`.

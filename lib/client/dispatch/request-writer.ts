@@ -93,6 +93,11 @@ export class RequestWriter {
     return maker.make(routes.queries[level], bodyBytes, write, decode, options);
   }
 
+  status(options: CallOptions | undefined): Promise<unknown> {
+    const { maker, routes } = this.#dispatcher;
+    return maker.make(routes.status, 0, () => {}, decodeAnswerValue, options);
+  }
+
   admin(request: object, route: AdminRoute, options: CallOptions | undefined): Promise<unknown> {
     const { maker, routes } = this.#dispatcher;
     const writeBody = (out: ByteWriter): void => {

@@ -92,7 +92,7 @@ export class StackClient extends ClientCore {
     if (typeof to === 'string') return this.#pushAll(to, values as readonly unknown[], options);
     const fault = this.whyNoStacks();
     if (fault !== null) return Promise.reject(fault);
-    return this.writeMany(to, values as CallOptions | undefined, decodeSize, writePush);
+    return this.requestWriter.writeMany(to, values as CallOptions | undefined, decodeSize, writePush);
   }
 
   #pushAll(name: string, values: readonly unknown[], options?: CommandOptions): Promise<number> {
@@ -199,7 +199,9 @@ export class StackClient extends ClientCore {
     writeBody: (out: ByteWriter) => void,
   ): Promise<T> {
     const fault = this.whyNoStacks();
-    return fault === null ? this.write(options, bodyBytes, decode, writeBody) : Promise.reject(fault);
+    return fault === null
+      ? this.requestWriter.write(options, bodyBytes, decode, writeBody)
+      : Promise.reject(fault);
   }
 
   /** Like `read`, for queries that only the stack machine understands. */
@@ -209,7 +211,7 @@ export class StackClient extends ClientCore {
     writeBody: (out: ByteWriter) => void,
   ): Promise<T> {
     const fault = this.whyNoStacks();
-    return fault === null ? this.read(options, 64, decode, writeBody) : Promise.reject(fault);
+    return fault === null ? this.requestWriter.read(options, 64, decode, writeBody) : Promise.reject(fault);
   }
 
   #writeStack<T>(op: StackOp, name: string, options: TakeOptions | undefined, decode: Decode<T>): Promise<T> {

@@ -135,11 +135,11 @@ export class AuditLog {
         this.#setFault(`${this.#options.path}: ${error instanceof Error ? error.message : String(error)}`);
       }
       this.#writingSinceMs = null;
-      this.#writeOn();
+      this.#writeMore();
     });
   }
 
-  #writeOn(): void {
+  #writeMore(): void {
     if (this.#fault !== null) {
       this.#retry = setTimeout(() => {
         this.#retry = null;

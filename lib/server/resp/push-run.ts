@@ -61,9 +61,12 @@ export class PushRun {
   send(client: Client, timeoutMs: number): Promise<readonly Reply[]> {
     const places = this.#places;
     this.clear();
-    const sizes = client.writeMany(places, { timeoutMs }, decodeAnswerValue, this.#writePush) as Promise<
-      Reply[]
-    >;
+    const sizes = client.requestWriter.writeMany(
+      places,
+      { timeoutMs },
+      decodeAnswerValue,
+      this.#writePush,
+    ) as Promise<Reply[]>;
     return sizes.catch((error: unknown) => {
       const results = CordwoodError.is(error) ? error.results : undefined;
       if (results === undefined) return new Array<Reply>(places.length).fill(failureLine(error));
