@@ -4,7 +4,7 @@ import { startServer } from '../../../lib/server/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeLogin, encodePing } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { AuthFile } from '../access/support/auth-file.ts';
+import { AuthFile } from './support/auth-file.ts';
 import { BinaryClient, pushFrame } from '../support/binary.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, errorOf } from '../support/http.ts';
