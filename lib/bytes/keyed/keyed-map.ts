@@ -31,7 +31,7 @@ const values = new LastView();
  * The head of a new entry is all zeros, and it is kept when the value is replaced. Change it through `entry` after
  * `set` or `touch`.
  */
-export class KeyedMap implements JournaledMap {
+export class KeyedMap {
   /** Number of entries. */
   count = 0;
   /** Total size of all keys, heads and values. */
@@ -173,24 +173,10 @@ const KEPT_BYTES = 1 << 20;
 /** Numbers per change: the offsets at which its key, head and value begin, and the offset at which it ends. */
 const FIELDS = 4;
 
-/** The parts of a map that the journal uses. */
-interface JournaledMap {
-  readonly entry: KeyedEntry;
-  set(
-    key: Uint8Array,
-    keyStart: number,
-    keyEnd: number,
-    value: Uint8Array,
-    start: number,
-    end: number,
-  ): boolean;
-  delete(bytes: Uint8Array, start: number, end: number): boolean;
-}
-
 /** Copies of entries from before they changed. To restore them, the changes are undone in reverse order. */
 export class Journal {
   #bytes = new ByteWriter(4096);
-  readonly #maps: JournaledMap[] = [];
+  readonly #maps: KeyedMap[] = [];
   /** If there was no entry before, its head begins at −1. */
   readonly #places: number[] = [];
 
@@ -212,14 +198,14 @@ export class Journal {
   }
 
   /** Records that a map has no entry with the key `bytes[start, end)`. */
-  keepAbsence(map: JournaledMap, bytes: Uint8Array, start: number, end: number): void {
+  keepAbsence(map: KeyedMap, bytes: Uint8Array, start: number, end: number): void {
     const key = this.#bytes.position;
     this.#bytes.bytes(bytes, start, end);
     this.#add(map, key, -1, this.#bytes.position);
   }
 
   /** Records the entry that `map.entry` points to. */
-  keepEntry(map: JournaledMap): void {
+  keepEntry(map: KeyedMap): void {
     const out = this.#bytes;
     const key = out.position;
     map.entry.copyKey(out);
@@ -254,7 +240,7 @@ export class Journal {
     this.#clear();
   }
 
-  #add(map: JournaledMap, key: number, head: number, value: number): void {
+  #add(map: KeyedMap, key: number, head: number, value: number): void {
     this.#maps.push(map);
     this.#places.push(key, head, value, this.#bytes.position);
   }

@@ -1,12 +1,14 @@
 // Imported because the global `Buffer` is a getter, which would run at each use.
 import { Buffer } from 'node:buffer';
+import { Decoder, ExtensionCodec } from '@msgpack/msgpack';
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { lastScan, Scan } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { ownBytes } from '../../../protocol/msgpack/msgpack-decode.ts';
 import { msgpackEnd } from '../../bytes/msgpack-in-place.ts';
 import { CommandError } from './command-error.ts';
-import { decodeInput, InexactError } from './saved-state.ts';
+import { isDate, timeOf } from '../../../protocol/msgpack/encodable.ts';
+import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
 /**
  * Decodes a command or query for a defined machine, which may keep any part of it.
@@ -21,11 +23,34 @@ export function readInput(bytes: Uint8Array, start: number, end: number): unknow
     if (msgpackEnd(bytes, start, end, Limits.maxValueDepth) !== end) throw new RangeError();
     const scan = lastScan();
     // A copy, because decoded binary values are views, and the machine may keep them.
-    const input = decodeInput(copyOf(bytes, start, end), (scan & Scan.wideInteger) !== 0);
-    return (scan & Scan.binary) === 0 ? input : ownBytes(input);
-  } catch (error) {
-    throw new CommandError(error instanceof InexactError ? error.message : 'Not one msgpack value.');
+    const copy = copyOf(bytes, start, end);
+    if ((scan & Scan.wideInteger) === 0 || !holdsInexact(decodeValue(copy))) {
+      const input = inputs.decode(copy);
+      return (scan & Scan.binary) === 0 ? input : ownBytes(input);
+    }
+  } catch {
+    throw new CommandError('Not one msgpack value.');
   }
+  throw new CommandError('A whole number in it is too large for a JavaScript number: send it as text.');
+}
+
+/** Refuses timestamps that a Date cannot hold, because they could be neither returned nor stored in a state. */
+class InputCodec extends ExtensionCodec {
+  override decode(data: Uint8Array, type: number, context: undefined): unknown {
+    const value = super.decode(data, type, context);
+    if (isDate(value) && Number.isNaN(timeOf(value))) throw new RangeError('no Date can hold this time');
+    return value;
+  }
+}
+
+const inputs = new Decoder({ extensionCodec: new InputCodec() });
+
+/** Whether a decoded value contains an integer that no number represents exactly. Two ids could then become equal. */
+function holdsInexact(value: unknown): boolean {
+  if (typeof value === 'bigint') return BigInt(Number(value)) !== value;
+  if (Array.isArray(value)) return value.some(holdsInexact);
+  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return false;
+  return Object.values(value).some(holdsInexact);
 }
 
 /*

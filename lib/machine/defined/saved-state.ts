@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util';
-import { Decoder, ExtData, ExtensionCodec } from '@msgpack/msgpack';
+import { ExtData } from '@msgpack/msgpack';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import {
   faultOfInstance,
@@ -7,7 +7,6 @@ import {
   isDate,
   isPlainObject,
   isPlainPrototype,
-  timeOf,
 } from '../../../protocol/msgpack/encodable.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { writeExtension, writeNumber, writeText } from '../../../protocol/msgpack/msgpack-write.ts';
@@ -16,43 +15,6 @@ import type { StateMemory } from '../sessions/state-memory.ts';
 
 /** Type of the msgpack extension that contains a state with escapes. Types from 0 on belong to applications. */
 const ESCAPED = -100;
-
-/**
- * Decodes commands and queries. Refuses timestamps that a Date cannot hold, because they could be neither returned nor
- * stored in a state.
- */
-class InputCodec extends ExtensionCodec {
-  override decode(data: Uint8Array, type: number, context: undefined): unknown {
-    const value = super.decode(data, type, context);
-    if (isDate(value) && Number.isNaN(timeOf(value))) throw new RangeError('no Date can hold this time');
-    return value;
-  }
-}
-
-const inputs = new Decoder({ extensionCodec: new InputCodec() });
-
-export class InexactError extends RangeError {}
-
-/**
- * Decodes a command or query for a defined machine: the one msgpack value that `bytes` hold. `isWide` means that it
- * contains integers beyond ±(2^53 − 1).
- *
- * @throws InexactError for an integer that has no exact representation as a number: otherwise two ids could become
- * equal
- */
-export function decodeInput(bytes: Uint8Array, isWide: boolean): unknown {
-  if (isWide && holdsInexact(decodeValue(bytes)))
-    throw new InexactError('A whole number in it is too large for a JavaScript number: send it as text.');
-  return inputs.decode(bytes);
-}
-
-/** Whether a decoded value contains an integer that has no exact representation as a number. */
-function holdsInexact(value: unknown): boolean {
-  if (typeof value === 'bigint') return BigInt(Number(value)) !== value;
-  if (Array.isArray(value)) return value.some(holdsInexact);
-  if (typeof value !== 'object' || value === null || ArrayBuffer.isView(value)) return false;
-  return Object.values(value).some(holdsInexact);
-}
 
 /**
  * Encodes a state that goes into a snapshot unchanged, without `save`.
