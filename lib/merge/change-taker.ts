@@ -1,31 +1,23 @@
 import { MergedKind } from '../../protocol/machines/merged.ts';
-import type { Comparison } from './comparison.ts';
-import type { Decisions } from './decisions.ts';
-import type { MergedStore } from './merged-store.ts';
+import type { ComparedState, Comparison } from './comparison.ts';
 import type { Position } from './position.ts';
-import type { RecentChanges } from './recent-changes.ts';
 import { ChangeOp, type ChangeReader } from './record.ts';
 import type { Replica } from './replicas.ts';
-import type { SeenChanges } from './seen-changes.ts';
 import type { Version } from './versions.ts';
 
 /** The result of applying a change. */
 export type Taken = 'new' | 'known' /** Earlier changes, or decisions, are missing. */ | 'early';
 
 /** The state to which changes are applied. */
-export interface MergedState {
-  readonly store: MergedStore;
-  readonly seen: SeenChanges;
-  readonly decisions: Decisions;
-  readonly recent: RecentChanges;
+export interface WholeState extends ComparedState {
   readonly comparison: Comparison;
 }
 
 /** Applies changes, both this replica's own and those of others. */
 export class ChangeTaker {
-  readonly #state: MergedState;
+  readonly #state: WholeState;
 
-  constructor(state: MergedState) {
+  constructor(state: WholeState) {
     this.#state = state;
   }
 

@@ -10,7 +10,7 @@ import {
 import { writeValue } from '../../protocol/msgpack/msgpack.ts';
 import { CommandReader, type Slot } from '../bytes/command-reader.ts';
 import { writeBool, writeNil, writeText } from '../bytes/msgpack-in-place.ts';
-import type { ChangeTaker, MergedState } from './change-taker.ts';
+import type { ChangeTaker, WholeState } from './change-taker.ts';
 import { CONTAINER_BYTES } from './merged-store.ts';
 import { beginChange, ChangeOp, ChangeReader, endChange, writeKeyChange } from './record.ts';
 import type { Replica } from './replicas.ts';
@@ -24,7 +24,7 @@ const NO_VALUE = new Uint8Array(0);
  * another node.
  */
 export class LocalChanges {
-  readonly #state: MergedState;
+  readonly #state: WholeState;
   readonly #taker: ChangeTaker;
   readonly #replica: () => Replica;
   readonly #maxBytes: number;
@@ -51,7 +51,7 @@ export class LocalChanges {
   #conceded: Uint8Array | undefined;
 
   /** `replica` returns the replica on whose behalf changes are made. */
-  constructor(state: MergedState, taker: ChangeTaker, replica: () => Replica, maxBytes: number) {
+  constructor(state: WholeState, taker: ChangeTaker, replica: () => Replica, maxBytes: number) {
     this.#state = state;
     this.#taker = taker;
     this.#replica = replica;

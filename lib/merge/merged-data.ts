@@ -1,7 +1,7 @@
 import { ByteWriter, viewOf } from '../../protocol/byte-writer.ts';
 import { ChunkReader, damaged } from '../bytes/chunk-reader.ts';
 import { readMap, writeMap } from '../bytes/keyed/keyed-snapshot.ts';
-import { ChangeTaker, type MergedState } from './change-taker.ts';
+import { ChangeTaker, type WholeState } from './change-taker.ts';
 import { Comparison } from './comparison.ts';
 import { Decisions, writeDecisions } from './decisions.ts';
 import { LocalChanges } from './local-changes.ts';
@@ -62,7 +62,7 @@ export interface Relation {
 export class MergedData {
   readonly #replicas = new Replicas();
   readonly #store = new MergedStore(this.#replicas);
-  readonly #state: MergedState;
+  readonly #state: WholeState;
   readonly #taker: ChangeTaker;
   readonly #local: LocalChanges;
   readonly #queries = new MergedQueries(this.#store);

@@ -23,7 +23,7 @@ import type { NodeOptions } from './options/node-options.ts';
 import { resolveOptions } from './options/options.ts';
 import type { ReplicaOptions } from './replicas/replica-options.ts';
 import { startReplica } from './replicas/start-replica.ts';
-import { type OpenEnvironment, openParts } from './start/bootstrap.ts';
+import { type OpenEnvironment, openNode } from './start/bootstrap.ts';
 import { EarlyLogEvents, EarlyPeerEvents } from './start/early-events.ts';
 import { openSystemEnvironment } from './start/environment.ts';
 import type { Explanation } from './status/explain.ts';
@@ -126,7 +126,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     const resolved = resolveOptions(options);
     const logEvents = new EarlyLogEvents();
     const peerEvents = new EarlyPeerEvents(resolved.logger);
-    const opened = await openParts(options, resolved, logEvents, peerEvents, open);
+    const opened = await openNode(options, resolved, logEvents, peerEvents, open);
     const driver = new Driver(resolved, opened);
     driver.loop.open(new Turn(driver));
     const node = new RaftNode(driver);
@@ -137,9 +137,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
       throw error;
     }
     peerEvents.open(new PeerEvents(driver));
-    opened.registry.open((members) => {
-      opened.transport.setPeers(members);
-    });
+    opened.registry.open((members) => opened.transport.setPeers(members));
     driver.core.campaignSoon();
     logEvents.open(driver);
     if (node.failure !== null) {

@@ -107,3 +107,11 @@ export function yieldToIo(runtime: Pick<Runtime, 'defer'>): Promise<void> {
 export function throwIfAborted(signal: AbortSignal | undefined, message = 'the call was aborted'): void {
   if (signal?.aborted === true) throw new CordwoodError('ABORTED', message, { cause: signal.reason });
 }
+
+/**
+ * A clock that is read only when the time is needed. Hundreds of thousands of queries arrive in a second, and few of
+ * them need the time.
+ */
+export interface Clock {
+  readonly now: number;
+}

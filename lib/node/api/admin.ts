@@ -146,7 +146,7 @@ interface Passed {
  * Passes clients' admin requests on to the leader, and its answers back. Unlike forwarded commands, they may take
  * minutes, so only the loss of the leader ends the wait. The client has its own deadline.
  */
-export class AdminRelay {
+class AdminRelay {
   readonly #transport: Transport;
   readonly #replies: Replies;
   readonly #passed = new Map<number, Passed>();

@@ -55,7 +55,7 @@ import { ReadLevels, WaitingQueries } from '../requests/read-levels.ts';
 import { RoleWatcher } from '../requests/role-watcher.ts';
 import { Takers } from '../requests/takers.ts';
 import { Snapshots } from '../snapshots/snapshots.ts';
-import type { Environment, NodeParts, PeerCertificates } from '../start/bootstrap.ts';
+import type { Environment, OpenedNode, PeerCertificates } from '../start/bootstrap.ts';
 import type { LogNews } from '../start/early-events.ts';
 import { Shutdown } from '../start/shutdown.ts';
 import { NodeView } from '../status/node-view.ts';
@@ -65,9 +65,9 @@ import { MachineTimer, WallTimer } from './machine-timer.ts';
 /** What a node has once its data is open, under the names by which its parts ask for it. */
 class Foundation {
   readonly options: ResolvedOptions;
-  readonly opened: NodeParts;
+  readonly opened: OpenedNode;
 
-  constructor(options: ResolvedOptions, opened: NodeParts) {
+  constructor(options: ResolvedOptions, opened: OpenedNode) {
     this.options = options;
     this.opened = opened;
   }
@@ -201,7 +201,7 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   readonly backups: Backups = new Backups(this);
   readonly shutdown: Shutdown = new Shutdown(this);
 
-  constructor(options: ResolvedOptions, opened: NodeParts) {
+  constructor(options: ResolvedOptions, opened: OpenedNode) {
     super(options, opened);
     this.replies.whyNoLeader = () => this.view.whyNoLeader();
     this.newcomers.listen(({ succeeds }) => {

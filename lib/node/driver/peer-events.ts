@@ -2,9 +2,9 @@ import { readU32 } from '../../../protocol/byte-writer.ts';
 import { checkWriteFrame } from '../../../protocol/client/client-codec.ts';
 import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { decodeClock, decodeReport } from '../../../protocol/peer/peer-report.ts';
 import { APPEND_HEADER_BYTES, decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
+import { decodeClock, decodeReport } from '../../../protocol/peer/peer-report.ts';
 import { decodeSummary, decodeWatch } from '../../../protocol/peer/peer-summary.ts';
 import {
   decodeForward,
@@ -69,7 +69,7 @@ export class PeerEvents implements TransportEvents {
       core.campaignSoon();
       core.peerReached(peer);
     }
-    if (lane === Lane.bulk) snapshots.laneUp(peer);
+    if (lane === Lane.bulk) snapshots.transfers.laneUp(peer);
     // Messages sent before are certainly lost, so there is no need to wait for the next heartbeat's answer to find out.
     // The peer may also be another process with older files, while its old data lane has not been found broken yet.
     if (lane !== Lane.bulk && core.role === 'leader') core.peerLost(peer);
@@ -193,7 +193,7 @@ export class PeerEvents implements TransportEvents {
         snapshots.chunk(from, decodeSnapshotChunk(bytes, start, end), bytes, start, end);
         break;
       case PeerKind.snapshotAck:
-        snapshots.acked(from, decodeSnapshotAck(bytes, start, end));
+        snapshots.transfers.acked(from, decodeSnapshotAck(bytes, start, end));
         break;
       case PeerKind.mergedQuestion:
       case PeerKind.mergedChanges:

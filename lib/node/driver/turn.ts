@@ -1,9 +1,9 @@
 import type { Effects, Persist } from '../../core/effects.ts';
 import type { AckChannel } from '../../log/log-store.ts';
-import type { Driver } from './driver.ts';
-import type { Unserved } from '../requests/pending-reads.ts';
 import { SendEpochs } from '../loop/record-buffer.ts';
 import { type TurnSteps, TurnTimer } from '../loop/turn-loop.ts';
+import type { Unserved } from '../requests/pending-reads.ts';
+import type { Driver } from './driver.ts';
 
 /** Pause between two checks of clients that did not take their answers. */
 const STALLED_READS_MS = 5;
@@ -29,9 +29,7 @@ export class Turn implements TurnSteps {
         driver.core.clock(now);
         return this.#noticeStall(now);
       },
-      () => {
-        driver.loop.wake();
-      },
+      () => driver.loop.wake(),
     );
   }
 

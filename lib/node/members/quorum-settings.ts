@@ -38,7 +38,7 @@ export function settingsAfter(
   target: QuorumSettings,
   voters: readonly NodeId[],
   members: readonly Member[],
-): Required<QuorumSettings> & { readonly copies: number | 'majority'; readonly zones: number } {
+): { readonly copies: number | 'majority'; readonly zones: number } {
   const copies = target.copies ?? config.copies ?? 'majority';
   const zones = target.zones ?? config.zones ?? 1;
   const count = voters.length;

@@ -3,8 +3,8 @@ import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { crcOf, recordBodyBytes, recordBytes, writeRecordHeader } from '../../../protocol/record.ts';
 import { EntryKind, type Index } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
-import { type Slab, SlabArena } from '../loop/slab-arena.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import { type Slab, SlabArena } from '../loop/slab-arena.ts';
 import { HeldAnswers } from './held-answers.ts';
 
 /** The term of all records in the journal. They need no others, because only this node writes them. */
@@ -22,7 +22,7 @@ const MAX_HEARD_BYTES: number = 256 << 10;
 const READ_BYTES = 1 << 20;
 
 /** Changes that reach the disk together, and the answers that wait for that. */
-export class JournalBatch {
+class JournalBatch {
   /** Changes of the data, one after another, in the order in which they were made. */
   readonly changes: ByteWriter = new ByteWriter(4096);
   /** Data that only this node needs after a restart. */

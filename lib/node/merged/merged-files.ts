@@ -45,9 +45,7 @@ export function saveMerged({ data, keys }: MergedState): MergedView {
       yield head;
       yield* view.chunks();
     },
-    release: () => {
-      view.release();
-    },
+    release: () => view.release(),
   };
 }
 

@@ -39,6 +39,8 @@ interface SyncParts {
   readonly heard: (from: NodeId, question: Uint8Array) => void;
   /** Called when another node has seen the same changes but has another state. */
   differs(peer: NodeId): void;
+  /** Called periodically after changes. Returns whether there is more to do. */
+  keepHouse(): boolean;
   readonly id: NodeId;
 }
 
@@ -50,7 +52,6 @@ interface SyncParts {
 export class MergedSync {
   readonly #parts: SyncParts;
   readonly #standings = new Map<NodeId, Standing>();
-  readonly #housekeeping: () => boolean;
   readonly #frame = new ByteWriter(4096);
   /** Changes that wait for the next message. */
   readonly #unsent = new ByteWriter(1024);
@@ -59,10 +60,8 @@ export class MergedSync {
   #cancelTimer: (() => void) | null = null;
   #isClosed = false;
 
-  /** `housekeeping` is called periodically after changes. It returns whether there is more to do. */
-  constructor(parts: SyncParts, housekeeping: () => boolean) {
+  constructor(parts: SyncParts) {
     this.#parts = parts;
-    this.#housekeeping = housekeeping;
   }
 
   /** Whether `peer` had the same data as this node when they last compared it, and nothing has changed since. */
@@ -162,7 +161,7 @@ export class MergedSync {
   readonly #compare = (): void => {
     this.#cancelTimer = null;
     if (this.#isClosed) return;
-    const hasMore = this.#housekeeping();
+    const hasMore = this.#parts.keepHouse();
     const apart = this.#parts.peers().filter((peer) => !this.isEqual(peer));
     for (const peer of apart) this.ask(peer);
     if (hasMore || apart.length > 0) this.#wait();

@@ -110,8 +110,7 @@ export class Merged {
     if (stranger !== null) {
       // Others might never get the changes that this node accepts, and it may not have their data: after the loss of
       // its directory, it would answer that every counter is 0. With this status, clients look for another node.
-      this.#replies.refuseRun(bytes, start, end, sink, Status.noLeader, stranger);
-      this.#replies.flush();
+      this.#refuse(bytes, start, end, sink, { status: Status.noLeader, message: stranger });
       return;
     }
     if (this.#open !== null) {
@@ -127,8 +126,7 @@ export class Merged {
     }
     const refusal = this.#refusalToWait();
     if (refusal !== null) {
-      this.#replies.refuseRun(bytes, start, end, sink, refusal.status, refusal.message);
-      this.#replies.flush();
+      this.#refuse(bytes, start, end, sink, refusal);
       return;
     }
     this.#waiting.push({ frame: copyOf(bytes, start, end), recipient: recipientOf(sink) });
@@ -225,7 +223,8 @@ export class Merged {
     this.#open = null;
     await open?.close();
     this.#probes.close();
-    this.#refuseWaiting();
+    for (const { frame, recipient } of this.#waiting.splice(0))
+      if (recipient.sink !== null) this.#refuse(frame, 0, frame.length, recipient.sink, STOPPING);
   }
 
   /** Returns why this node does not belong to the cluster; null if it does. */
@@ -298,10 +297,14 @@ export class Merged {
     for (const peer of this.#peers()) opened.sync.reached(peer);
   }
 
-  #refuseWaiting(): void {
-    for (const { frame, recipient } of this.#waiting.splice(0))
-      if (recipient.sink !== null)
-        this.#replies.refuseRun(frame, 0, frame.length, recipient.sink, STOPPING.status, STOPPING.message);
+  #refuse(
+    bytes: Uint8Array,
+    start: number,
+    end: number,
+    sink: Sink,
+    { status, message }: WriteRefusal,
+  ): void {
+    this.#replies.refuseRun(bytes, start, end, sink, status, message);
     this.#replies.flush();
   }
 

@@ -1,17 +1,14 @@
 import { PeerKind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { decodeMerged } from '../../../protocol/peer/peer-merged.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index, MergedDecision, NodeId } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import { MergedData, type MergedView, replicaId } from '../../merge/index.ts';
-import type { Transport } from '../../transport/transport.ts';
 import { type Finding, info, problem, warning } from '../../util/finding.ts';
-import type { Logger } from '../../util/logger.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import type { CommonParts } from '../common-parts.ts';
 import { describeDamage } from '../guards/quarantine.ts';
 import type { Replies } from '../loop/replies.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
 import { readNewest, writeSnapshot } from '../snapshots/snapshot-files.ts';
 import type { AnswersSoon } from './held-answers.ts';
@@ -23,23 +20,20 @@ import { MergedRequests, type WriteRefusal } from './merged-requests.ts';
 import { type LaneProbes, MergedSync } from './merged-sync.ts';
 import { RememberedKeys } from './remembered-keys.ts';
 
-export interface OpenMergedParts {
-  readonly id: NodeId;
-  readonly runtime: Runtime;
-  readonly logger: Logger;
-  readonly transport: Pick<Transport, 'send' | 'flush'>;
+interface OpenMergedParts extends Pick<
+  CommonParts,
+  'id' | 'runtime' | 'logger' | 'transport' | 'core' | 'loop'
+> {
   readonly probes: LaneProbes;
   readonly replies: Replies;
   readonly answersSoon: AnswersSoon;
   /** Whether no other node can have a copy of the data. */
   readonly isAlone: boolean;
   /** Nodes that are connected and understand merged data. */
-  peers(): readonly NodeId[];
+  readonly peers: () => readonly NodeId[];
   /** Members whose latest changes may be missing here. */
-  unheard(): readonly NodeId[];
-  refusal(removes: boolean): WriteRefusal | null;
-  readonly core: RaftCore;
-  readonly loop: TurnLoop;
+  readonly unheard: () => readonly NodeId[];
+  readonly refusal: (removes: boolean) => WriteRefusal | null;
   readonly activation: Pick<Activation, 'activate'>;
 }
 
@@ -85,11 +79,12 @@ export class OpenMerged {
     damage: string | null,
     lastIndex: number,
   ) {
-    const { id, logger, runtime, transport } = parts;
+    const { id, logger, runtime } = parts;
+    const { data } = state;
     this.#parts = parts;
     this.#store = store;
     this.#state = state;
-    this.data = state.data;
+    this.data = data;
     this.damage = damage;
     const journal = new Journal(store, runtime, lastIndex, {
       durable: (batch) => {
@@ -102,63 +97,36 @@ export class OpenMerged {
       },
     });
     this.#journal = journal;
-    this.sync = new MergedSync(
-      {
-        id,
-        data: state.data,
-        journal,
-        transport,
-        runtime,
-        probes: parts.probes,
-        peers: () => parts.peers(),
-        heard: (member, question) => {
-          if (member !== id) this.#lookForOlderCopy(member, question);
-          this.decisions.heard(member, question);
-          this.lastChanges.heard(member, question);
-        },
-        differs: (peer) => {
-          if (!this.differing.has(peer))
-            logger.error({ peer }, `merged data differs from that of node ${peer}`);
-          this.differing.add(peer);
-        },
+    this.sync = new MergedSync({
+      ...parts,
+      data,
+      journal,
+      heard: (member, question) => {
+        if (member !== id) this.#lookForOlderCopy(member, question);
+        this.decisions.heard(member, question);
+        this.lastChanges.heard(member, question);
       },
-      () => this.#keepHouse(),
-    );
-    const { activation, core, loop } = parts;
-    this.decisions = new MergedDecisions({
-      core,
-      loop,
-      activation,
-      data: state.data,
-      decide: (decision) => {
-        this.#decide(decision);
+      differs: (peer) => {
+        if (!this.differing.has(peer))
+          logger.error({ peer }, `merged data differs from that of node ${peer}`);
+        this.differing.add(peer);
       },
+      keepHouse: () => this.#keepHouse(),
     });
-    this.lastChanges = new LastChanges({
-      data: state.data,
-      loop,
-      transport,
-      peers: () => parts.peers(),
-      isEqual: (peer) => this.sync.isEqual(peer),
-    });
+    this.decisions = new MergedDecisions({ ...parts, data, decide: (decision) => this.#decide(decision) });
+    this.lastChanges = new LastChanges({ ...parts, data, isEqual: (peer) => this.sync.isEqual(peer) });
     this.compaction = new JournalCompaction({
       store,
       journal,
       state,
       runtime,
-      failed: (error) => {
-        logger.error({ err: error }, 'the journal of the merged data could not be shortened');
-      },
+      failed: (err) => logger.error({ err }, 'the journal of the merged data could not be shortened'),
     });
     this.requests = new MergedRequests({
+      ...parts,
       state,
       journal,
-      runtime,
-      refusal: (removes) => parts.refusal(removes),
-      unheard: () => parts.unheard(),
-      changed: () => {
-        this.sync.changed();
-      },
+      changed: () => this.sync.changed(),
       answers: () => parts.answersSoon.take(),
     });
   }

@@ -1,7 +1,6 @@
-import { isSameAddress, parseAddress } from '../../../protocol/address.ts';
+import { isLoopback, isSameAddress, parseAddress } from '../../../protocol/address.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { Member, NodeId } from '../../core/types.ts';
-import { isLoopbackHost } from './listen-place.ts';
 import { shellCommand } from '../../util/text.ts';
 
 /**
@@ -53,5 +52,5 @@ export function joinCommand(
 }
 
 function servesItsMachineOnly({ clientAddress, peerAddress }: Introduction): boolean {
-  return isLoopbackHost(parseAddress(clientAddress).host) && !isLoopbackHost(parseAddress(peerAddress).host);
+  return isLoopback(parseAddress(clientAddress).host) && !isLoopback(parseAddress(peerAddress).host);
 }

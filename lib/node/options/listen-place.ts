@@ -1,7 +1,7 @@
 import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import { setTimeout } from 'node:timers';
-import { type Address, parseAddress } from '../../../protocol/address.ts';
+import { type Address, isLoopback, parseAddress } from '../../../protocol/address.ts';
 
 /** Longest wait for a name server. A server that does not answer must not prevent a node from starting. */
 const LOOKUP_MS = 3_000;
@@ -26,7 +26,7 @@ export async function listenEverywhere(
   addressesOf: AddressesOf = systemAddresses,
 ): Promise<Address | null> {
   const { host, port } = parseAddress(own);
-  if (isIP(host) !== 0 || isLoopbackHost(host) || !(await isHere(host, addressesOf))) return null;
+  if (isIP(host) !== 0 || isLoopback(host) || !(await isHere(host, addressesOf))) return null;
   const others = peers.map((peer) => parseAddress(peer).host).filter((other) => other !== host);
   const here = await Promise.all(others.map((other) => isHere(other, addressesOf)));
   return here.every(Boolean) ? null : { host: '', port };
@@ -37,18 +37,8 @@ export async function listenEverywhere(
  * machine.
  */
 async function isHere(host: string, addressesOf: AddressesOf): Promise<boolean> {
-  if (isLoopbackHost(host)) return true;
+  if (isLoopback(host)) return true;
   const late = new Promise<null>((resolve) => setTimeout(resolve, LOOKUP_MS, null).unref());
   const found = await Promise.race([addressesOf(host).catch(() => null), late]);
-  return found?.every(isLoopbackHost) ?? false;
-}
-
-/** Whether `host`, a name or an address, always means the machine that uses it. */
-export function isLoopbackHost(host: string): boolean {
-  return (
-    host === 'localhost' ||
-    host.endsWith('.localhost') ||
-    host === '::1' ||
-    (isIP(host) === 4 && host.startsWith('127.'))
-  );
+  return found?.every(isLoopback) ?? false;
 }

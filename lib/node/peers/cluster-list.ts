@@ -36,7 +36,7 @@ export function isSameList(a: readonly Member[], b: readonly Member[]): boolean 
  * list. This happens if somebody changes the list of a single node to three: the other two would not take part in its
  * cluster, and clients would find other data there.
  */
-export function wouldSplit(members: readonly Member[], listed: readonly Member[]): boolean {
+function wouldSplit(members: readonly Member[], listed: readonly Member[]): boolean {
   const isKnown = (one: Member): boolean =>
     members.some(({ peerAddress }) => isSameAddress(peerAddress, one.peerAddress));
   const added = listed.filter((one) => !isKnown(one)).length;

@@ -11,7 +11,7 @@ import { announce, type Newcomers } from '../auto-id/newcomers.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { Membership } from '../members/membership.ts';
 import type { ReplicaPlace } from '../options/node-options.ts';
-import { type Change, nextChanges, type Replica, type Situation } from './next-changes.ts';
+import { type Change, nextChanges, type SeenMember, type Situation } from './next-changes.ts';
 
 export interface AutopilotParts extends Pick<
   CommonParts,
@@ -197,7 +197,7 @@ export class Autopilot {
     };
   }
 
-  #replicaOf({ id, peerAddress }: Member, nowMs: number): Replica {
+  #replicaOf({ id, peerAddress }: Member, nowMs: number): SeenMember {
     const { core, liveness } = this.#parts;
     if (liveness.isLive(id)) this.#silentSinceMs.delete(id);
     else if (!this.#silentSinceMs.has(id)) this.#silentSinceMs.set(id, nowMs);

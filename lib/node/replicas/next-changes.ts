@@ -5,7 +5,7 @@ import type { Member, NodeId } from '../../core/types.ts';
 import type { MembershipTarget } from '../members/membership-plan.ts';
 
 /** A member, as its leader sees it. */
-export interface Replica extends Member {
+export interface SeenMember extends Member {
   readonly votes: boolean;
   /** For how long it has not answered; null if it answers. */
   readonly silentMs: number | null;
@@ -20,7 +20,7 @@ export interface Replica extends Member {
 }
 
 export interface Situation {
-  readonly members: readonly Replica[];
+  readonly members: readonly SeenMember[];
   /** Nodes that ask to be added, and members that have a new address. */
   readonly announced: readonly Member[];
   /** How many voters the settings ask for. */
@@ -37,7 +37,7 @@ export interface Change {
 }
 
 /** A silent learner is removed after so many times `replaceAfterMs`. Until then it can come back with its data. */
-export const REMOVAL_FACTOR = 30;
+const REMOVAL_FACTOR = 30;
 /** Fewer voters tolerate no failure either, and could not elect a leader with the help of one that comes back. */
 const LEAST_VOTERS = 3;
 
@@ -59,8 +59,9 @@ function* voterChanges({ members, voters: wanted, replaceAfterMs }: Situation): 
     .filter((one) => !one.votes && one.isReady && !one.leaves)
     .sort((a, b) => Number(b.isListed) - Number(a.isListed) || a.id - b.id);
   const gone = voters.filter(({ leaves, silentMs }) => leaves || (silentMs ?? -1) >= replaceAfterMs);
-  const whyGone = ({ id, leaves }: Replica): string => `node ${id} ${leaves ? 'stops' : 'does not answer'}`;
-  function* change(text: string, out: Replica | null, into: Replica | null, mayWeaken = false) {
+  const whyGone = ({ id, leaves }: SeenMember): string =>
+    `node ${id} ${leaves ? 'stops' : 'does not answer'}`;
+  function* change(text: string, out: SeenMember | null, into: SeenMember | null, mayWeaken = false) {
     const next = [...voters.filter((one) => one !== out), ...(into === null ? [] : [into])];
     const answering = next.filter(({ silentMs }) => silentMs === null);
     const isNoWeaker = spareOf(next) >= (mayWeaken ? 0 : spareOf(voters));
@@ -123,20 +124,20 @@ function* arrivals({ members, announced }: Situation): Generator<Change> {
 }
 
 /** Returns the target in which all other `members` are learners. */
-function targetOf(voters: readonly Replica[], members: readonly Replica[]): MembershipTarget {
+function targetOf(voters: readonly SeenMember[], members: readonly SeenMember[]): MembershipTarget {
   const learners = members.filter((one) => !voters.includes(one));
   return { voters: voters.map(({ id }) => id), learners: learners.map(({ id }) => id) };
 }
 
-function isUp({ silentMs, leaves }: Replica): boolean {
+function isUp({ silentMs, leaves }: SeenMember): boolean {
   return silentMs === null && !leaves;
 }
 
 /** How many more of these voters may fail. */
-function spareOf(voters: readonly Replica[]): number {
+function spareOf(voters: readonly SeenMember[]): number {
   return voters.filter(isUp).length - majority(voters.length);
 }
 
-function isAnchored(voters: readonly Replica[]): boolean {
+function isAnchored(voters: readonly SeenMember[]): boolean {
   return voters.filter(({ isNoticed }) => !isNoticed).length < majority(voters.length);
 }

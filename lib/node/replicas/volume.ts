@@ -1,8 +1,8 @@
-import { randomBytes, randomUUID } from 'node:crypto';
 import fs from 'node:fs/promises';
-import { hostname } from 'node:os';
 import path from 'node:path';
-import { type Address, formatAddress, parseAddress } from '../../../protocol/address.ts';
+import { randomBytes, randomUUID } from 'node:crypto';
+import { hostname } from 'node:os';
+import { type Address, formatAddress, isLoopback, parseAddress } from '../../../protocol/address.ts';
 import { MAX_MEMBERS } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Config, Index, NodeId } from '../../core/types.ts';
@@ -11,7 +11,6 @@ import { identityIn } from '../../log/directory/data-directory.ts';
 import type { Identity } from '../../log/directory/identity.ts';
 import { makeDirectory } from '../../log/disk/node-disk.ts';
 import { ownMachine } from '../auto-id/own-address.ts';
-import { isLoopbackHost } from '../options/listen-place.ts';
 
 /** What the replica in a place tells the others on its volume. It is a hint, and no guarantee depends on it. */
 export interface Note {
@@ -180,7 +179,7 @@ export class Volume {
     const { listens, machine } = this.#noteFor(name) ?? {};
     if (listens === undefined)
       throw new CordwoodError('UNREACHABLE', `${name} is not running on ${this.path}`);
-    if (machine === hostname() || !isLoopbackHost(parseAddress(listens).host)) return listens;
+    if (machine === hostname() || !isLoopback(parseAddress(listens).host)) return listens;
     throw new CordwoodError(
       'UNREACHABLE',
       `${name} listens on the loopback of ${machine}: give all replicas a peerListen that the others can reach`,
@@ -217,7 +216,7 @@ export function listeningAt({ host, port }: Address): Note {
 
 /** Returns the first address at which others reach a process that listens on all: in a container, its only one. */
 function outerAddress(all: string): string {
-  const outer = ownMachine.addresses.filter((one) => !isLoopbackHost(one) && !one.startsWith('fe80:'));
+  const outer = ownMachine.addresses.filter((one) => !isLoopback(one) && !one.startsWith('fe80:'));
   return outer.find((one) => all === '::' || !one.includes(':')) ?? '127.0.0.1';
 }
 

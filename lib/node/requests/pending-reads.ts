@@ -3,8 +3,7 @@ import type { Index } from '../../core/types.ts';
 import { ShortCopy } from '../../bytes/short-copy.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import { closeLargest, type Recipient, recipientOf, type Replies, type Sink } from '../loop/replies.ts';
-import type { Clock } from '../clock/clock.ts';
-import type { Runtime } from '../../util/runtime.ts';
+import type { Clock, Runtime } from '../../util/runtime.ts';
 import { RequestIds } from './forwarder.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 

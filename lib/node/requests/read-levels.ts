@@ -9,7 +9,7 @@ import { ClockGuard } from '../clock/clock-guard.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { type Recipient, recipientOf, type Replies, type Sink } from '../loop/replies.ts';
-import type { Clock } from '../clock/clock.ts';
+import type { Clock } from '../../util/runtime.ts';
 
 export interface ReadLevelsParts {
   readonly core: RaftCore;

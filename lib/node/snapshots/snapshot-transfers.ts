@@ -6,21 +6,20 @@ import {
   type SnapshotAck,
 } from '../../../protocol/peer/peer-transfer.ts';
 import type { Index, NodeId, Term } from '../../core/types.ts';
-import type { LogStore, SnapshotReader } from '../../log/log-store.ts';
-import type { Transport } from '../../transport/transport.ts';
-import type { Runtime } from '../../util/runtime.ts';
+import type { SnapshotReader } from '../../log/log-store.ts';
+import type { CommonParts } from '../common-parts.ts';
 
 /** Most transfers at a time. Each of them takes bandwidth from entries that clients are waiting for. */
 const MAX_TRANSFERS = 2;
+
+type SendingParts = Pick<CommonParts, 'log' | 'transport' | 'runtime'>;
 
 /**
  * The snapshots that a leader is sending to its followers. Only a few are sent at a time, each is given up only for
  * lack of progress, and one that failed is not started again at once.
  */
 export class SnapshotTransfers {
-  readonly #log: LogStore;
-  readonly #transport: Transport;
-  readonly #runtime: Runtime;
+  readonly #parts: SendingParts;
   readonly #pauseMs: number;
   readonly #ended: (peer: NodeId) => void;
   readonly #senders = new Map<NodeId, SnapshotSender>();
@@ -33,16 +32,8 @@ export class SnapshotTransfers {
    * @param pauseMs how long nothing is sent to a follower after a transfer to it has failed
    * @param ended called when a transfer has succeeded or failed: the follower must then be asked for its position
    */
-  constructor(
-    log: LogStore,
-    transport: Transport,
-    runtime: Runtime,
-    pauseMs: number,
-    ended: (peer: NodeId) => void,
-  ) {
-    this.#log = log;
-    this.#transport = transport;
-    this.#runtime = runtime;
+  constructor(parts: SendingParts, pauseMs: number, ended: (peer: NodeId) => void) {
+    this.#parts = parts;
     this.#pauseMs = pauseMs;
     this.#ended = ended;
   }
@@ -68,7 +59,7 @@ export class SnapshotTransfers {
   }
 
   acked(from: NodeId, ack: SnapshotAck): void {
-    this.#senders.get(from)?.acked(ack, this.#runtime.now());
+    this.#senders.get(from)?.acked(ack, this.#parts.runtime.now());
   }
 
   laneUp(peer: NodeId): void {
@@ -87,18 +78,18 @@ export class SnapshotTransfers {
    * waited long enough.
    */
   sweep(patienceMs: number): void {
-    const now = this.#runtime.now();
+    const now = this.#parts.runtime.now();
     for (const [peer, sender] of [...this.#senders]) {
       if (sender.awaitsDisk || now - sender.progressMs <= patienceMs) continue;
       sender.end(false);
       // Perhaps the connection itself no longer works.
-      this.#transport.renew(peer, Lane.bulk);
+      this.#parts.transport.renew(peer, Lane.bulk);
     }
     this.#startDue();
   }
 
   #startDue(): void {
-    const now = this.#runtime.now();
+    const now = this.#parts.runtime.now();
     for (const [peer, term] of this.#waiting) {
       if (this.#senders.size >= MAX_TRANSFERS) return;
       if (now - (this.#failedMs.get(peer) ?? -Infinity) < this.#pauseMs) continue;
@@ -108,21 +99,15 @@ export class SnapshotTransfers {
   }
 
   #start(peer: NodeId, term: Term): void {
-    const sender: SnapshotSender = new SnapshotSender(
-      peer,
-      term,
-      this.#transport,
-      this.#runtime,
-      (installed) => {
-        if (this.#senders.get(peer) === sender) this.#senders.delete(peer);
-        if (installed) this.#failedMs.delete(peer);
-        else this.#failedMs.set(peer, this.#runtime.now());
-        this.#ended(peer);
-        this.#startDue();
-      },
-    );
+    const sender: SnapshotSender = new SnapshotSender(this.#parts, peer, term, (installed) => {
+      if (this.#senders.get(peer) === sender) this.#senders.delete(peer);
+      if (installed) this.#failedMs.delete(peer);
+      else this.#failedMs.set(peer, this.#parts.runtime.now());
+      this.#ended(peer);
+      this.#startDue();
+    });
     this.#senders.set(peer, sender);
-    void sender.start(this.#log);
+    void sender.start();
   }
 }
 
@@ -144,8 +129,7 @@ const AHEAD_MS = 20;
 class SnapshotSender {
   readonly #peer: NodeId;
   readonly #term: Term;
-  readonly #transport: Transport;
-  readonly #runtime: Runtime;
+  readonly #parts: SendingParts;
   readonly #onEnd: (installed: boolean) => void;
   #reader: SnapshotReader | null = null;
   #sent = 0;
@@ -163,18 +147,11 @@ class SnapshotSender {
    */
   progressMs: number;
 
-  constructor(
-    peer: NodeId,
-    term: Term,
-    transport: Transport,
-    runtime: Runtime,
-    onEnd: (installed: boolean) => void,
-  ) {
+  constructor(parts: SendingParts, peer: NodeId, term: Term, onEnd: (installed: boolean) => void) {
     this.#peer = peer;
     this.#term = term;
-    this.#transport = transport;
-    this.#runtime = runtime;
-    this.progressMs = runtime.now();
+    this.#parts = parts;
+    this.progressMs = parts.runtime.now();
     this.#onEnd = onEnd;
   }
 
@@ -194,7 +171,8 @@ class SnapshotSender {
     return this.#reader === null || this.#pumping;
   }
 
-  async start({ snapshots }: LogStore): Promise<void> {
+  async start(): Promise<void> {
+    const { snapshots } = this.#parts.log;
     const { latest } = snapshots;
     this.#reader = latest && (await snapshots.open(latest).catch(() => null));
     if (this.#reader === null) {
@@ -205,7 +183,7 @@ class SnapshotSender {
       await this.#reader.close();
       return;
     }
-    this.progressMs = this.#runtime.now();
+    this.progressMs = this.#parts.runtime.now();
     this.#begin();
   }
 
@@ -255,8 +233,8 @@ class SnapshotSender {
       sizeBytes: snapshot.sizeBytes,
       digest: snapshot.digest,
     });
-    this.#transport.send(this.#peer, Lane.bulk, [out.buffer.subarray(0, out.position)]);
-    this.#transport.flush();
+    this.#parts.transport.send(this.#peer, Lane.bulk, [out.buffer.subarray(0, out.position)]);
+    this.#parts.transport.flush();
   }
 
   #mayGoOn(): boolean {
@@ -266,9 +244,9 @@ class SnapshotSender {
   /** Whether to send nothing for a moment, to keep to the rate. */
   #pauses(): boolean {
     if (this.#cancelPause !== null) return true;
-    const aheadMs = this.#paidUntilMs - this.#runtime.now();
+    const aheadMs = this.#paidUntilMs - this.#parts.runtime.now();
     if (aheadMs <= AHEAD_MS) return false;
-    this.#cancelPause = this.#runtime.timer(aheadMs, () => {
+    this.#cancelPause = this.#parts.runtime.timer(aheadMs, () => {
       this.#cancelPause = null;
       void this.#pump();
     });
@@ -278,6 +256,7 @@ class SnapshotSender {
   async #pump(): Promise<void> {
     if (this.#pumping) return;
     this.#pumping = true;
+    const { runtime, transport } = this.#parts;
     const reader = this.#reader!;
     const { meta, sizeBytes } = reader.snapshot;
     try {
@@ -288,19 +267,19 @@ class SnapshotSender {
         !this.#pauses()
       ) {
         const offset = this.#sent;
-        const askedMs = this.#runtime.now();
+        const askedMs = runtime.now();
         const content = await reader.read(offset, CHUNK_BYTES);
-        const nowMs = this.#runtime.now();
+        const nowMs = runtime.now();
         this.progressMs = Math.min(nowMs, this.progressMs + nowMs - askedMs);
         // The transfer started again while the disk was read, and has another position now.
         if (!this.#mayGoOn() || this.#sent !== offset) continue;
         const out = new ByteWriter(content.length + 64);
         const chunk = { leaderTerm: this.#term, index: meta.index, term: meta.term, offset };
         encodeSnapshotChunk(out, chunk, content);
-        if (!this.#transport.send(this.#peer, Lane.bulk, [out.buffer.subarray(0, out.position)])) break;
+        if (!transport.send(this.#peer, Lane.bulk, [out.buffer.subarray(0, out.position)])) break;
         this.#sent = offset + content.length;
-        this.#paidUntilMs = Math.max(this.#paidUntilMs, this.#runtime.now()) + content.length / BYTES_PER_MS;
-        this.#transport.flush();
+        this.#paidUntilMs = Math.max(this.#paidUntilMs, runtime.now()) + content.length / BYTES_PER_MS;
+        transport.flush();
       }
     } catch {
       this.end(false);

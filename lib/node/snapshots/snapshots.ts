@@ -1,5 +1,5 @@
 import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
-import type { SnapshotAck, SnapshotChunk, SnapshotManifest } from '../../../protocol/peer/peer-transfer.ts';
+import type { SnapshotChunk, SnapshotManifest } from '../../../protocol/peer/peer-transfer.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import type { LogDamage, LogStore } from '../../log/log-store.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
@@ -33,11 +33,11 @@ export interface SnapshotsParts extends InstallParts {
  * installs those of leaders.
  */
 export class Snapshots {
+  readonly transfers: SnapshotTransfers;
   readonly #parts: SnapshotsParts;
   readonly #taker: SnapshotTaker;
   readonly #onLowDisk: LowDiskSnapshots;
   readonly #receiver: SnapshotReceiver;
-  readonly #transfers: SnapshotTransfers;
   /** `applier.appliedBytes` when the last snapshot was begun. */
   #bytesAtLast = 0;
   #spread: number;
@@ -86,13 +86,9 @@ export class Snapshots {
         );
       },
     });
-    this.#onLowDisk = new LowDiskSnapshots(this.#taker, parts.space, options, () => {
-      this.ask();
-    });
-    this.#transfers = new SnapshotTransfers(
-      log,
-      transport,
-      options.runtime,
+    this.#onLowDisk = new LowDiskSnapshots(this.#taker, parts.space, options, () => this.ask());
+    this.transfers = new SnapshotTransfers(
+      { log, transport, runtime: options.runtime },
       options.electionTimeoutMs,
       (peer) => {
         parts.wake();
@@ -103,10 +99,7 @@ export class Snapshots {
       get term() {
         return core.term;
       },
-      received: (meta) =>
-        installSnapshot(meta, parts, () => {
-          this.#taker.installed(meta.index);
-        }),
+      received: (meta) => installSnapshot(meta, parts, () => this.#taker.installed(meta.index)),
     });
   }
 
@@ -114,7 +107,7 @@ export class Snapshots {
   maybeTake(): void {
     const { core, applier, log } = this.#parts;
     if (this.#taker.running || core.installing) return;
-    if (this.#heldBack && this.#transfers.pinned === Infinity) this.#compact(true);
+    if (this.#heldBack && this.transfers.pinned === Infinity) this.#compact(true);
     const index = applier.applied;
     // Entries that are applied but not durable here must not come back as a snapshot that is ahead of the log. The term
     // in which they were known to be committed must be durable, too: without it, the node would follow an older leader
@@ -198,15 +191,7 @@ export class Snapshots {
 
   /** Called when the follower `peer` needs entries that are compacted away. */
   send(peer: NodeId): void {
-    this.#transfers.send(peer, this.#parts.core.term);
-  }
-
-  acked(from: NodeId, ack: SnapshotAck): void {
-    this.#transfers.acked(from, ack);
-  }
-
-  laneUp(peer: NodeId): void {
-    this.#transfers.laneUp(peer);
+    this.transfers.send(peer, this.#parts.core.term);
   }
 
   begin(from: NodeId, manifest: SnapshotManifest): void {
@@ -225,11 +210,11 @@ export class Snapshots {
 
   /** Called when this node no longer leads. */
   stopSending(): void {
-    this.#transfers.stop();
+    this.transfers.stop();
   }
 
   sweep(patienceMs: number): void {
-    this.#transfers.sweep(patienceMs);
+    this.transfers.sweep(patienceMs);
     const { core } = this.#parts;
     // The log of a node in quarantine may lack entries that the node knows to be committed.
     this.#receiver.sweep(core.quarantined ? 0 : core.commitIndex);
@@ -272,8 +257,8 @@ export class Snapshots {
     const keepBytes = whole ? 0 : Math.min(options.snapshotLogBytes, this.#roomForLog()) / 4;
     while (through > core.prevIndex && kept < keepBytes) kept += core.sizeAt(through--);
     // A snapshot that is being sent is useless without the entries after it.
-    if (whole) this.#heldBack = this.#transfers.pinned < through;
-    through = Math.min(through, this.#transfers.pinned);
+    if (whole) this.#heldBack = this.transfers.pinned < through;
+    through = Math.min(through, this.transfers.pinned);
     // The core may have been compacted to this index already, while the segment that ends there was still being
     // written.
     if (through <= core.prevIndex && !whole) return;

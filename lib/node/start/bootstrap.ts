@@ -60,7 +60,8 @@ export type OpenEnvironment = (
   events: LogEvents,
 ) => Promise<Environment>;
 
-export interface NodeParts {
+/** What a node has once its data is recovered and it listens. */
+export interface OpenedNode {
   readonly clusterId: string;
   readonly environment: Environment;
   readonly registry: PeerRegistry;
@@ -77,13 +78,13 @@ export interface NodeParts {
 }
 
 /** Recovers the state of a node and connects its parts. If that fails, everything that was opened is closed again. */
-export async function openParts(
+export async function openNode(
   options: NodeOptions,
   resolved: ResolvedOptions,
   logEvents: LogEvents,
   transportEvents: TransportEvents,
   open: OpenEnvironment,
-): Promise<NodeParts> {
+): Promise<OpenedNode> {
   const { machine } = options;
   claimMachine(machine);
   const restoration = new RestoreOnStart(new ReplicatedState(machine), resolved.runtime, options.onProgress);
@@ -91,9 +92,7 @@ export async function openParts(
   try {
     environment = await open({ ...options, onProgress: restoration.readLog }, resolved, {
       ...logEvents,
-      onSnapshots: (snapshots) => {
-        restoration.begin(snapshots);
-      },
+      onSnapshots: (snapshots) => restoration.begin(snapshots),
     });
     const parts = await assemble(environment, restoration, resolved, transportEvents);
     const moved = movedAddress(parts.core.config, resolved);
@@ -114,7 +113,7 @@ async function assemble(
   restoration: RestoreOnStart,
   resolved: ResolvedOptions,
   transportEvents: TransportEvents,
-): Promise<NodeParts> {
+): Promise<OpenedNode> {
   const { clusterId, log } = environment;
   const { covered } = log.recovery;
   if (covered !== null)

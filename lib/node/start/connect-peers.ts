@@ -38,9 +38,7 @@ export async function connectPeers(
   const foreign = new ForeignPeers({
     introduce,
     own: () => policy.introduction(),
-    tell: (peer, code, message) => {
-      events.onRejected(peer, code, message);
-    },
+    tell: (peer, code, message) => events.onRejected(peer, code, message),
   });
   const hasBegunWithout = (peer: NodeId): boolean =>
     directory.isNew &&
@@ -173,7 +171,7 @@ interface ForeignPeersOptions {
 
 /**
  * Finds out why a node at the address of a member belongs to another cluster. The two ids that the handshake compares
- * are hashes and mean nothing to people, but the lists behind them do. So the peer is asked who it is. Nodes of every
+ * are hashes and mean nothing to people, but the lists from which they are made do. So the peer is asked who it is. Nodes of every
  * version answer that.
  */
 export class ForeignPeers {

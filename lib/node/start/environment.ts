@@ -85,17 +85,13 @@ async function openFiles(
       await log.close();
       throw error;
     }
-    directory.watch((error) => {
-      events.onFailure(error);
-    });
+    directory.watch((error) => events.onFailure(error));
     return {
       clusterId: identity.clusterId,
       incarnation: identity.incarnation,
       bootstrap: identity.joined === true ? nobody : bootstrapOf(identity.members),
       memory: directory.peers,
-      useFeatures: (features) => {
-        directory.useFeatures(features);
-      },
+      useFeatures: (features) => directory.useFeatures(features),
       log,
       introduce,
       connect: async (transportEvents, policy) => {

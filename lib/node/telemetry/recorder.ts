@@ -42,7 +42,7 @@ export interface ServedClients {
   readonly connections: number;
 }
 
-const STEP_MS = 1_000;
+export const STEP_MS = 1_000;
 /** Number of seconds that are kept. */
 export const KEPT_SECONDS = 900;
 /**

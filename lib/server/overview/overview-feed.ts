@@ -2,7 +2,7 @@ import { performance } from 'node:perf_hooks';
 import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Requests } from '../../node/api/requests.ts';
-import { type Figure, FIGURES, KEPT_SECONDS, type Recorder } from '../../node/telemetry/recorder.ts';
+import { type Figure, FIGURES, KEPT_SECONDS, type Recorder, STEP_MS } from '../../node/telemetry/recorder.ts';
 import type { Telemetry } from '../../node/telemetry/telemetry.ts';
 import { JSON_TYPE } from '../http/content-types.ts';
 import { errorReply, jsonReply, type Reply } from '../http/http-reply.ts';
@@ -142,7 +142,6 @@ export class OverviewFeed {
   }
 }
 
-const STEP_MS = 1_000;
 /** Events that explain why the figures change. */
 const MARKS: readonly OverviewEvent['kind'][] = ['leader', 'restart', 'members'];
 const SHARES: readonly Figure[] = ['busy'];

@@ -1,20 +1,21 @@
 import fc from 'fast-check';
 import t from 'tap';
-import { nextChanges, type Replica, type Situation } from '../../../lib/node/replicas/next-changes.ts';
+import { nextChanges, type SeenMember, type Situation } from '../../../lib/node/replicas/next-changes.ts';
 
 const up = { silentMs: null, isReady: true, leaves: false, isListed: true, isNoticed: true };
 const gone = { silentMs: 10, isReady: false };
 const away = { isListed: false, isNoticed: false };
-const voter = (id: number, more: Partial<Replica> = {}): Replica => ({
+const voter = (id: number, more: Partial<SeenMember> = {}): SeenMember => ({
   id,
   peerAddress: `n${id}:1`,
   votes: true,
   ...up,
   ...more,
 });
-const learner = (id: number, more: Partial<Replica> = {}): Replica => voter(id, { votes: false, ...more });
+const learner = (id: number, more: Partial<SeenMember> = {}): SeenMember =>
+  voter(id, { votes: false, ...more });
 
-function next(members: readonly Replica[], more: Partial<Situation> = {}): string {
+function next(members: readonly SeenMember[], more: Partial<Situation> = {}): string {
   const [change] = nextChanges({ members, announced: [], voters: 3, replaceAfterMs: 10, ...more });
   return change === undefined
     ? 'nothing'
@@ -51,7 +52,7 @@ t.test('no change costs a majority, removes a node that answers, or lets the lis
     leaves: fc.constantFrom(false, false, false, true),
     isListed: fc.boolean(),
   });
-  const isMost = (voters: readonly Replica[], fits: (one: Replica) => boolean): boolean =>
+  const isMost = (voters: readonly SeenMember[], fits: (one: SeenMember) => boolean): boolean =>
     2 * voters.filter(fits).length > voters.length;
   let changes = 0;
   const property = fc.property(

@@ -159,7 +159,7 @@ t.test('damaged data that a running transfer needs is removed when the transfer 
   const snapshots = new Snapshots(parts);
   snapshots.send(2);
   await settle();
-  snapshots.acked(2, {
+  snapshots.transfers.acked(2, {
     index: 40,
     term: OWN.term,
     status: SnapshotStatus.more,

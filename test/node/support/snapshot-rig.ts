@@ -115,9 +115,7 @@ export class SnapshotRig {
       this.offsets.set(id, []);
     }
     this.transfers = new SnapshotTransfers(
-      this.leaderLog,
-      this.#transport(LEADER),
-      this.runtime,
+      { log: this.leaderLog, transport: this.#transport(LEADER), runtime: this.runtime },
       PAUSE_MS,
       (peer) => this.ended.push(peer),
     );
