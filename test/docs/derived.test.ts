@@ -1,4 +1,4 @@
-// docs/openapi.json and the tables of docs/http.md say what the tables of operations say, and the manual's tables of
+// docs/openapi.json and the tables of docs/http.md say what the tables of operations say, and the manual's lists of
 // methods what their docstrings say. UPDATE_DOCS=1 writes them again.
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
@@ -41,12 +41,13 @@ const HANDLES = {
   'docs/map.md': 'lib/client/maps/replicated-map.ts',
   'docs/queue.md': 'lib/client/queues/job-queue.ts',
 };
-const METHODS_HEAD = '| method | what it does |\n|---|---|\n';
+/** The first list of a page whose items begin with a call. */
+const METHOD_LIST = /^(?:- `\w+\(.*\)`: .*\n(?: {2}.*\n)*)+/m;
 const METHOD =
   /^ {2}\/\*\*((?:(?!\*\/)[^])*)\*\/\n {2}(?!constructor)(?:async )?\*?(\w+)(?:<\w+>)?\(([^]*?)\): /gm;
 
-/** Returns a row for each public method: its parameters, and the first sentence of its docstring. */
-function methodRows(source: string): string[] {
+/** Returns an item for each public method: its parameters, and the first sentence of its docstring. */
+function methodItems(source: string): string[] {
   return [...source.matchAll(METHOD)]
     .filter(([, docstring]) => !docstring!.includes('@internal'))
     .map(([, docstring, name, parameters]) => {
@@ -55,18 +56,17 @@ function methodRows(source: string): string[] {
         .replace(/\s*\n\s*\*?\s*/g, ' ')
         .trim()
         .split(/\.(?: |$)/);
-      return `| \`${name}(${names.join(', ')})\` | ${first[0]!.toLowerCase()}${first.slice(1)} |\n`;
+      const item = `- \`${name}(${names.join(', ')})\`: ${first[0]!.toLowerCase()}${first.slice(1)}`;
+      return `${item.replace(/^(?=.{101})(.{1,100}) /, '$1\n  ')}\n`;
     });
 }
 
 t.test('the manual lists the methods of each handle', async (t) => {
   for (const [page, source] of Object.entries(HANDLES)) {
     const before = readDocument(page);
-    const rowsAt = before.indexOf(METHODS_HEAD) + METHODS_HEAD.length;
-    t.ok(before.includes(METHODS_HEAD), page);
-    const rest = before.slice(rowsAt).replace(/^(\|.*\n)+/, '');
-    const now = before.slice(0, rowsAt) + methodRows(readDocument(source)).join('') + rest;
+    t.match(before, METHOD_LIST, page);
+    const now = before.replace(METHOD_LIST, () => methodItems(readDocument(source)).join(''));
     if (updates) writeFileSync(path.join(root, page), now);
-    else t.equal(before, now, 'UPDATE_DOCS=1 writes the table anew');
+    else t.equal(before, now, 'UPDATE_DOCS=1 writes the list anew');
   }
 });

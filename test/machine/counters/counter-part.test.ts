@@ -26,7 +26,11 @@ t.test('a counter can be increased and decreased', async (t) => {
 t.test('an addition beyond 2^53 - 1 is answered with limit and changes nothing', async (t) => {
   const counters = new PartRun(new CounterPart());
   t.same(counters.run(CounterOp.add, 'a', MOST), [Status.ok, MOST]);
-  t.equal(counters.run(CounterOp.add, 'a')[0], Status.limit);
+  t.same(counters.run(CounterOp.add, 'a'), [
+    Status.limit,
+    'A counter holds whole numbers up to 2^53 - 1, and the sum would be beyond that.',
+  ]);
+  t.same(counters.run(CounterOp.addExpiring, 'a', 1, 1000), [Status.limit, ['counterOverflow']]);
   t.same(counters.ask(CounterOp.get, 'a'), [Status.ok, MOST]);
   t.same(counters.run(CounterOp.add, 'a', -MOST), [Status.ok, 0]);
   t.same(counters.run(CounterOp.add, 'a', -MOST), [Status.ok, -MOST]);
