@@ -18,8 +18,8 @@ import { countTap } from './count-tap.mjs';
 const MIN_JOBS = Math.max(2, availableParallelism());
 const MAX_JOBS = 3 * MIN_JOBS;
 const LOOK_MS = 200;
-/** Only what hangs is ended: on a busy computer, five nodes take twice their time. */
-const TIMEOUT_S = Number(process.env.TAP_TIMEOUT || 240);
+/** Only what hangs is ended: on a busy computer, five nodes take several times as long. */
+const TIMEOUT_S = Number(process.env.TAP_TIMEOUT || 480);
 /** Time for a file to say what it was waiting for, after its timeout. */
 const REPORT_GRACE_MS = 10_000;
 
@@ -79,9 +79,10 @@ async function report(file) {
   const { passed, ...counted } = countTap(tap);
   let { failed } = counted;
   let whole = tap;
-  // A crash leaves no failed assertion behind, and neither does a file that ends before its first.
-  if (failed === 0 && (ending !== 0 || !/^1\.\.\d/m.test(tap))) {
-    failed = 1;
+  // A crash leaves no failed assertion behind, or only one that says "unfinished". Neither does a file that ends early.
+  const hasCrashed = errors !== '' && /^ *not ok \d+ - test unfinished/m.test(tap);
+  if (hasCrashed || (failed === 0 && (ending !== 0 || !/^1\.\.\d/m.test(tap)))) {
+    failed++;
     // tap's last line. If something is still open, tap has reported that before.
     const isStuck = ending === 'SIGALRM' && /^# time=/m.test(tap);
     whole += isStuck
