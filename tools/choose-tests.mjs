@@ -3,8 +3,8 @@
 import { existsSync, readdirSync } from 'node:fs';
 import path from 'node:path';
 
-/** Whole clusters and programs take longest, so they start first: at the end, no core waits for one of them. */
-const FIRST = ['cluster', 'sim', 'docs', 'bin'];
+/** Whole clusters, programs and browsers take longest, so they start first: at the end, no core waits for one of them. */
+const FIRST = ['docs', 'cluster', 'node/replicas', 'server/ui/browser', 'sim', 'node/guards', 'bin'];
 
 /** Returns the names of all compiled tests, for example `core/log-view`. */
 function allTests(root) {

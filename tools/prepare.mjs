@@ -78,7 +78,11 @@ async function build(directory) {
   return true;
 }
 
-if (compiler !== undefined && !(command === 'exec' && existsSync(at('dist/bin/cordwood.js')))) {
+/** npm 10 prepares a package even for `npm pack --ignore-scripts`, and would replace dist/ while another pack reads it. */
+const usesLastBuild =
+  command === 'exec' || (command === 'pack' && process.env.npm_config_ignore_scripts === 'true');
+
+if (compiler !== undefined && !(usesLastBuild && existsSync(at('dist/bin/cordwood.js')))) {
   const [made, old] = [`dist.${process.pid}.new`, `dist.${process.pid}.old`];
   try {
     if (await build(made)) {

@@ -1,6 +1,6 @@
 // Runs compiled tests, several files at a time. Without arguments the quick ones, which show within minutes whether a change
 // broke something; with `--all` every test; with `--rest` those that the first leaves out; with names only these:
-// `node tools/test.mjs core/quorum sim/lab-3a`.
+// `node tools/test.mjs core/quorum sim/lab`.
 //
 // Each file is a program that prints TAP, and is started as such: tap's own runner needs a second more for each file.
 // TAP_TIMEOUT is the number of seconds that a file may take. If TAP_FILE is set, the TAP of all files is written there.

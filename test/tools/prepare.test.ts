@@ -29,8 +29,8 @@ function checkout(t: Test, built = true): string {
   return directory;
 }
 
-function prepare(directory: string, npmCommand: string, compilerStatus = 0): number | null {
-  const env = { ...process.env, npm_command: npmCommand, COMPILER_STATUS: String(compilerStatus) };
+function prepare(directory: string, npmCommand: string, compilerStatus = 0, more = {}): number | null {
+  const env = { ...process.env, npm_command: npmCommand, COMPILER_STATUS: String(compilerStatus), ...more };
   return spawnSync(process.execPath, ['tools/prepare.mjs'], { cwd: directory, env, stdio: 'inherit' }).status;
 }
 
@@ -65,4 +65,12 @@ t.test('npx runs the command that is there, and builds it only where there is no
   const fresh = checkout(t, false);
   t.equal(prepare(fresh, 'exec'), 0);
   t.equal(readFileSync(command(fresh), 'utf8'), '');
+});
+
+t.test('npm pack builds, unless it is to ignore scripts', async (t) => {
+  const directory = checkout(t);
+  t.equal(prepare(directory, 'pack', 0, { npm_config_ignore_scripts: 'true' }), 0);
+  t.equal(readFileSync(command(directory), 'utf8'), 'old');
+  t.equal(prepare(directory, 'pack', 0, { npm_config_ignore_scripts: '' }), 0);
+  t.equal(readFileSync(command(directory), 'utf8'), 'bin,lib');
 });

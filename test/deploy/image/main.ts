@@ -26,7 +26,7 @@ try {
       containers,
       place,
     ],
-    { stdio: 'inherit', env: { ...process.env, TAP_TIMEOUT: '240' } },
+    { stdio: 'inherit', env: { ...process.env, TAP_TIMEOUT: '480' } },
   );
   process.exitCode = status ?? 1;
 } finally {

@@ -34,11 +34,11 @@ const build = join(import.meta.dirname, '..', '..', '..');
 
 /** Puts each bug into a copy of the compiled code, and lets the story look for it. */
 export function findBugs(t: Test, story: Story, bugs: readonly Bug[]): void {
-  t.setTimeout(240_000);
+  t.setTimeout(480_000);
   const files = importedBy(`${story.module}.js`);
   for (const bug of bugs) {
     t.test(bug.name, async (t) => {
-      t.setTimeout(240_000);
+      t.setTimeout(480_000);
       // Below the package, so that its dependencies are found.
       const tell = await loadWith(bug, story, files, t.testdir());
       const { from = 1, within, foundBy } = bug;

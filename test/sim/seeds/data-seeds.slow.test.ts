@@ -6,7 +6,7 @@ import { queueStory } from '../support/queue-story.ts';
 import { mergedChaos } from '../support/merged-chaos.ts';
 import { waitingStory } from '../support/waiting-story.ts';
 
-t.setTimeout(240_000);
+t.setTimeout(480_000);
 
 t.test('histories of maps are linearizable, and watches have no gaps', async (t) => {
   let operations = 0;

@@ -13,7 +13,7 @@ export type Tally = Map<string, number>;
  */
 export async function runSeeds(t: Test, kind: Kind, first: number, count: number): Promise<Tally> {
   // On its own too the file may take longer than tap gives it, where others use the machine as well.
-  for (let test: Test | undefined = t; test; test = test.parent as Test | undefined) test.setTimeout(240_000);
+  for (let test: Test | undefined = t; test; test = test.parent as Test | undefined) test.setTimeout(480_000);
   const tally: Tally = new Map();
   const failures: string[] = [];
   for (let seed = first; seed < first + count; seed++) {

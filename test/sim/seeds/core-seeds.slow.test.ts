@@ -2,13 +2,14 @@ import t from 'tap';
 import { IMPATIENCE_FROM, QUORUMS_FROM } from '../../../lib/testing/story.ts';
 import { runSeeds } from '../support/seeds.ts';
 
-t.test('further random runs of cores', async (t) => {
-  const happened = await runSeeds(t, 'core', 801, 800);
-  t.ok(happened.get('committed')! > 800 * 20, `${happened.get('committed')} entries committed`);
-  t.ok(happened.get('terms')! > 800 * 3, `in ${happened.get('terms')} terms`);
-  t.ok(happened.get('damages')! > 800 / 50, `${happened.get('damages')} damaged logs`);
-  t.ok(happened.get('leasesHeld')! > 800, `${happened.get('leasesHeld')} looks at a lease that was held`);
-});
+for (const first of [1, 801])
+  t.test(`random runs of cores, from seed ${first}`, async (t) => {
+    const happened = await runSeeds(t, 'core', first, 800);
+    t.ok(happened.get('committed')! > 800 * 20, `${happened.get('committed')} entries committed`);
+    t.ok(happened.get('terms')! > 800 * 3, `in ${happened.get('terms')} terms`);
+    t.ok(happened.get('damages')! > 800 / 50, `${happened.get('damages')} damaged logs`);
+    t.ok(happened.get('leasesHeld')! > 800, `${happened.get('leasesHeld')} looks at a lease that was held`);
+  });
 
 t.test('logs acknowledge writes themselves, as in production', async (t) => {
   const happened = await runSeeds(t, 'core', 1_000_000_000, 600);

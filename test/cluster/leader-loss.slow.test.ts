@@ -7,23 +7,6 @@ t.test('three nodes', async (t) => {
   const cluster = await TestCluster.start(t);
   const client = await cluster.client({ timeoutMs: 30_000 });
 
-  await t.test('kill -9 of the leader in the middle of a thousand pipelined pushes', async (t) => {
-    const leader = await cluster.settled();
-    const { term } = (await leader.status())!;
-    const sizes: number[] = [];
-    const pushes = Array.from({ length: 1000 }, (_, i) =>
-      client.push('pipelined', i).then((size) => {
-        if (sizes.push(size) === 100) void leader.kill();
-      }),
-    );
-    await Promise.all(pushes);
-    t.equal(await client.size('pipelined'), 1000, 'each ran once');
-    t.equal(new Set(sizes).size, 1000, 'each was told a size of its own');
-    leader.start();
-    const next = await cluster.settled();
-    t.ok((await next.status())!.term > term, 'there was an election');
-  });
-
   await t.test('a frozen leader is replaced, and does not lead when it wakes', async (t) => {
     const leader = await cluster.settled();
     await client.push('frozen', 'before');

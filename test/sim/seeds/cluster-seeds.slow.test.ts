@@ -7,13 +7,15 @@ import { runSeeds } from '../support/seeds.ts';
 
 const COUNT = 60;
 
-for (const first of [61, 121, 181])
-  t.test(`further random runs of clusters, from seed ${first}`, async (t) => {
+for (const first of [1, 61, 121, 181])
+  t.test(`random runs of clusters, from seed ${first}`, async (t) => {
     const happened = await runSeeds(t, 'cluster', first, COUNT);
     t.ok(happened.get('operations')! > COUNT * 40, `${happened.get('operations')} operations`);
     for (const name of faultNames) t.ok(happened.get(name)! > 0, `fault: ${name}`);
     for (const name of ['terms led', 'starts', 'quarantines', 'snapshots installed', 'changes of members'])
       t.ok(happened.get(name)! > 0, `${happened.get(name)} ${name}`);
+    if (first === 1)
+      t.ok(happened.get('connections of another version')! > 0, 'connections of another version');
   });
 
 t.test('logs acknowledge writes themselves, as in production', async (t) => {

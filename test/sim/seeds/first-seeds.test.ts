@@ -1,0 +1,13 @@
+// A few stories for every run of the tests. The slow tests beside this one have thousands.
+import t from 'tap';
+import { runSeeds } from '../support/seeds.ts';
+
+t.test('random runs of cores', async (t) => {
+  const happened = await runSeeds(t, 'core', 1, 40);
+  t.ok(happened.get('committed')! > 40 * 20, `${happened.get('committed')} entries committed`);
+});
+
+t.test('random runs of whole clusters', async (t) => {
+  const happened = await runSeeds(t, 'cluster', 1, 4);
+  t.ok(happened.get('operations')! > 4 * 40, `${happened.get('operations')} operations`);
+});
