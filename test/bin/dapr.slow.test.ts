@@ -10,7 +10,6 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
-import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import t from 'tap';
@@ -18,6 +17,7 @@ import { defaultSocket } from '../../bin/dapr.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { start } from '../support/run-program.ts';
+import { freePorts } from '../support/free-ports.ts';
 import { until } from '../support/until.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 import { root } from '../support/root.ts';
@@ -100,10 +100,7 @@ t.test('the current message of a killed process comes first in the next one', as
 });
 
 t.test('the command can start before the cluster', async (t) => {
-  const ports = createServer();
-  await new Promise<void>((resolve) => ports.listen(0, '127.0.0.1', resolve));
-  const { port } = ports.address() as { port: number };
-  await new Promise((resolve) => ports.close(resolve));
+  const [port] = (await freePorts(1)) as [number];
   const env = { ...process.env, DAPR_COMPONENTS_SOCKETS_FOLDER: directory };
   const component = start(process.execPath, [PROGRAM, 'dapr', '--addr', `127.0.0.1:${port}`], { env });
   t.teardown(() => component.child.kill('SIGKILL'));

@@ -3,7 +3,8 @@ import { Client } from '../../lib/client/index.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { encodeWelcome } from '../../protocol/client/client-codec.ts';
 import { Kind } from '../../protocol/constants.ts';
-import { FakeCluster, freePort } from './support/fake-cluster.ts';
+import { freePorts } from '../support/free-ports.ts';
+import { FakeCluster } from './support/fake-cluster.ts';
 
 t.test('all stack operations work', async (t) => {
   const cluster = await FakeCluster.start();
@@ -147,13 +148,13 @@ t.test('connecting', async (t) => {
   });
 
   t.test('the client skips addresses without a node', async (t) => {
-    const dead = `127.0.0.1:${await freePort()}`;
+    const dead = `127.0.0.1:${(await freePorts(1))[0]!}`;
     await using client = await Client.connect({ addresses: [dead, cluster.node(1).address] });
     t.ok(client.node);
   });
 
   t.test('the error lists the addresses that could not be reached', async (t) => {
-    const dead = `127.0.0.1:${await freePort()}`;
+    const dead = `127.0.0.1:${(await freePorts(1))[0]!}`;
     await t.rejects(Client.connect({ addresses: [dead], connectTimeoutMs: 60 }), {
       code: 'CONNECTION_LOST',
       outcome: 'not_applied',
@@ -207,7 +208,7 @@ t.test('connecting', async (t) => {
 
   t.test('connecting can be aborted', async (t) => {
     const controller = new AbortController();
-    const dead = `127.0.0.1:${await freePort()}`;
+    const dead = `127.0.0.1:${(await freePorts(1))[0]!}`;
     const connecting = Client.connect({ addresses: [dead], signal: controller.signal });
     controller.abort();
     await t.rejects(connecting, { code: 'ABORTED' });

@@ -99,11 +99,7 @@ t.test('connections that end as soon as they are up are not redialled forever wi
 });
 
 t.test('a peer that was never up is not reported as gone', async (t) => {
-  const closed = createServer().listen(0, '127.0.0.1');
-  await once(closed, 'listening');
-  const { port } = closed.address() as AddressInfo;
-  closed.close();
-  await once(closed, 'close');
+  const [port] = (await freePorts(1)) as [number];
   let dials = 0;
   const attempts = new Listener();
   const one = await start(t, 1, {
@@ -131,9 +127,9 @@ t.test('a node that is waiting to redial does so at once when the peer connects 
       return () => frozen.delete(callback);
     },
   });
-  const probe = createServer().listen(0, '127.0.0.1');
+  const [port] = (await freePorts(1)) as [number];
+  const probe = createServer().listen(port, '127.0.0.1');
   await once(probe, 'listening');
-  const { port } = probe.address() as AddressInfo;
   const failed = new Listener();
   probe.on('connection', (socket) => {
     socket.destroy();

@@ -1,5 +1,5 @@
 import { once } from 'node:events';
-import { createServer, type AddressInfo, type Server, type Socket } from 'node:net';
+import { createServer, type Server, type Socket } from 'node:net';
 import { createServer as createTlsServer, type TlsOptions } from 'node:tls';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import {
@@ -26,6 +26,7 @@ import {
 import { FrameSplitter } from '../../../protocol/frame-splitter.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
+import { freePorts } from '../../support/free-ports.ts';
 
 /** One frame of a client, taken apart. */
 export interface Frame {
@@ -319,6 +320,7 @@ export class FakeNode {
   }
 
   async listen(): Promise<void> {
+    this.port ||= (await freePorts(1))[0]!;
     const accept = (socket: Socket): void => {
       this.#accept(socket);
     };
@@ -329,7 +331,6 @@ export class FakeNode {
     this.stopped = false;
     server.listen(this.port, '127.0.0.1');
     await once(server, 'listening');
-    this.port = (server.address() as AddressInfo).port;
   }
 
   /** As a killed process: connections end, new ones are refused. */
@@ -408,15 +409,4 @@ function parseFrame(bytes: Uint8Array, start: number, end: number): Frame {
     seq: write ? frameSeq(bytes, start) : 0,
     body: Buffer.from(bytes.slice(start + (write ? WRITE_HEADER_BYTES : FRAME_HEADER_BYTES), end)),
   };
-}
-
-/** A port nobody listens on. */
-export async function freePort(): Promise<number> {
-  const server = createServer();
-  server.listen(0, '127.0.0.1');
-  await once(server, 'listening');
-  const { port } = server.address() as AddressInfo;
-  server.close();
-  await once(server, 'close');
-  return port;
 }

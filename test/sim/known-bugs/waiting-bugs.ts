@@ -5,7 +5,7 @@ export const waitingBugs: readonly Bug[] = [
   {
     name: 'a wait that ends in vain leaves its key without an outcome',
     seenIn: 'here',
-    file: 'client/calls/take-when-ready',
+    file: 'client/calls/keyed-steps',
     change: [
       ['const taken = await', 'if (!isReady) return decode(Status.empty, NIL, 0, 1); const taken = await'],
     ],

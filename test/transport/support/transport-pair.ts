@@ -7,6 +7,7 @@ import { PeerTls, type PeerTlsOptions } from '../../../lib/transport/tls/peer-tl
 import type { TcpTransportOptions } from '../../../lib/transport/transport-options.ts';
 import type { Member } from '../../../lib/core/types.ts';
 import type { Ending } from '../../support/ending.ts';
+import { freePorts } from '../../support/free-ports.ts';
 
 export interface Told {
   what: string;
@@ -64,10 +65,11 @@ export type Overrides = Omit<Partial<TcpTransportOptions>, 'tls'> & {
 
 export async function start(test: Ending, id: number, overrides: Overrides = {}): Promise<Node> {
   const events = new Listener();
-  const { clusterId = 'wood', incarnation = `data-${id}`, port = 0, tls, ...options } = overrides;
+  const { clusterId = 'wood', incarnation = `data-${id}`, port, tls, ...options } = overrides;
   const transport = await createTcpTransport({
     identity: { clusterId, nodeId: id, incarnation, clientAddress: `127.0.0.1:${id}` },
-    listen: { host: '127.0.0.1', port },
+    // Not one that the system chooses: it may give that to another process while this node restarts.
+    listen: { host: '127.0.0.1', port: port ?? (await freePorts(1))[0]! },
     events,
     ...(tls === undefined ? {} : { tls: new PeerTls(tls, id, '127.0.0.1:1') }),
     ...options,

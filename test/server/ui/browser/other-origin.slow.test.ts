@@ -1,10 +1,10 @@
 // What a page of somebody else can do, in a real browser, with a node that its visitor can reach: nothing.
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import t from 'tap';
 import { startServer } from '../../../../lib/server/index.ts';
 import type { Ending } from '../../../support/ending.ts';
+import { freePorts } from '../../../support/free-ports.ts';
 import { AuthFile } from '../../access/support/auth-file.ts';
 import { FakeNode } from '../../support/fake-node.ts';
 import { REBOUND_HOST, TestBrowser } from '../support/browser.ts';
@@ -20,8 +20,8 @@ async function serveStrangePage(t: Ending): Promise<{ port: number; close: () =>
     response.setHeader('content-type', 'text/html');
     response.end('<!doctype html><title>A page of somebody else</title>');
   });
-  await once(server.listen(0, '127.0.0.1'), 'listening');
-  const { port } = server.address() as AddressInfo;
+  const [port] = (await freePorts(1)) as [number];
+  await once(server.listen(port, '127.0.0.1'), 'listening');
   const close = async (): Promise<void> => {
     if (!server.listening) return;
     const closed = once(server, 'close');
