@@ -7,10 +7,10 @@ const MADE_DIRECTORY = 'directory that "cordwood cert new" has written';
 export function register(program: Command): void {
   const cert = program
     .command('cert')
-    .summary('make certificates, so that connections are encrypted')
+    .summary('make certificates for encrypted connections')
     .description(
       'Makes a private authority and all certificates that nodes and clients need. Keep the directory on a machine ' +
-        'that runs no node, because its ca/ca.key can issue certificates for anybody. Nodes read new files by themselves.',
+        'that runs no node, because its ca/ca.key can issue certificates for anybody. Nodes pick up new files automatically.',
     );
   const days = (): Option =>
     new Option('--days <n>', 'how long the certificates are valid')

@@ -2,7 +2,7 @@ import type { Command } from 'commander';
 import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
 import { integer } from '../command-line/numbers.ts';
 
-/** Adds the commands that look at a running cluster, or tell it one thing. */
+/** Adds the commands that look at a running cluster, or give it a single order. */
 export function register(program: Command): void {
   registerStatus(program);
   registerMembers(program);

@@ -17,7 +17,7 @@ export function register(program: Command): void {
       'socket to listen on; its name, without the extension, is the type of the component (default: cordwood.sock in $DAPR_COMPONENTS_SOCKETS_FOLDER, or in /tmp/dapr-components-sockets)',
     )
     .addOption(
-      new Option('--socket-mode <octal>', 'rights on the socket: who may write to it can connect')
+      new Option('--socket-mode <octal>', 'file mode of the socket: whoever may write to it can connect')
         .argParser(modeOf)
         .default(0o660, '660'),
     );

@@ -31,7 +31,7 @@ export function register(program: Command): void {
     )
     .requiredOption(
       '--id <n>',
-      'this node\'s number: its place in --cluster; "auto": as its data says, and an empty directory gets the next unused one',
+      'this node\'s number: its place in --cluster; "auto": the one in its data directory, or the next unused one if that is empty',
       numberOrAuto,
     )
     .requiredOption(
@@ -94,7 +94,7 @@ export function register(program: Command): void {
     )
     .option(
       '--auth <file>',
-      'let clients do only what this file allows them; cordwood token new makes its entries (default: every client may do everything)',
+      'let clients do only what this file allows; cordwood token new makes its entries (default: every client may do everything)',
     )
     .option(
       '--address-requests <n>',
@@ -103,7 +103,7 @@ export function register(program: Command): void {
     )
     .option(
       '--address-kb <n>',
-      'KiB that they may send from one IP address in a second (default: no limit)',
+      'KiB that clients without a login may send from one IP address in a second (default: no limit)',
       integer('--address-kb', 1, 1_000_000_000),
     )
     .option(
@@ -154,7 +154,7 @@ export function register(program: Command): void {
     )
     .option(
       '--max-memory-mb <n>',
-      'MiB of memory that the process may take; data is refused before that (default: the limit of the container or host)',
+      'MiB of memory that the process may use; new data is refused before it gets there (default: the limit of the container or host)',
       integer('--max-memory-mb', 128, 16_777_216),
     )
     .option(

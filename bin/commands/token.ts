@@ -5,13 +5,13 @@ export function register(program: Command): void {
   const token = program
     .command('token')
     .summary('make tokens for clients, and change what they may do')
-    .description('Tokens by which nodes that were started with --auth recognise their clients.');
+    .description('Manages the tokens with which clients log in to nodes that run with --auth.');
   token
     .command('new')
     .summary('make a token for a client')
     .description(
       'Makes a token for a client. It prints the token on stdout, for the client, and on stderr the line for the ' +
-        '--auth file, which has only its digest. The token is shown this once.',
+        '--auth file, which has only its digest. The token is shown only once.',
     )
     .argument('<name>', 'name of the client, as it appears in logs')
     .option(
@@ -32,7 +32,7 @@ export function register(program: Command): void {
     .summary('change what a client may do')
     .description('Changes what a client may do. The name anonymous stands for all clients without a login.')
     .argument('<name>', 'name of the client, or anonymous')
-    .argument('<list>', 'metrics, read, write, backup, admin, with commas between them, or none')
+    .argument('<list>', 'metrics, read, write, backup, admin, separated by commas, or none')
     .requiredOption('--auth <file>', 'the file to change')
     .action(async (name: string, list: string, options: { auth: string }) => {
       const { changeRights } = await import('../tokens.ts');
