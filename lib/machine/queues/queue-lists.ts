@@ -14,7 +14,7 @@ import type { Slot } from '../../bytes/command-reader.ts';
 import { Group, Rule } from './job-groups.ts';
 import { get48, JOB_AT, KEY_END, QUEUE_RATE, type Text, UNGROUPED } from './job-key.ts';
 import type { JobStore } from './job-store.ts';
-import type { PushTimes } from './push-times.ts';
+import type { PushTimes } from './job-moves.ts';
 import type { QueueCommand } from './queue-command.ts';
 import { QueueHead, type QueueNumbers, RULE_SETTINGS, State, STATES } from './queue-head.ts';
 

@@ -20,10 +20,9 @@ import { HttpConnections } from './http-connections.ts';
 import { createHttpServer, Pipelines } from './http-server.ts';
 import { createRouter } from './http-router.ts';
 import { LIVE_PATH, LiveStream, loadWebSockets } from './live-stream.ts';
-import { loadPrometheus, metricsRoute } from './metrics-route.ts';
+import { loadPrometheus, metricsRoute, nodeRoutes } from './node-routes.ts';
 import { noPlace, ReplySender, RequestAnswerer } from './request-answerer.ts';
 import { adminRoutes, backupRoute, reloadRoute } from './admin-routes.ts';
-import { nodeRoutes } from './node-routes.ts';
 
 /**
  * Loads the modules that only some requests need. Each of them blocks the node for some 40 ms, so other work gets its

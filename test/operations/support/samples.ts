@@ -68,7 +68,8 @@ const KINDS: Readonly<
 };
 
 function sampleOf({ name, type, choices, min }: Field, own: string): Given[string] {
-  if (name === 'name' || name === 'to') return name === 'to' ? `${own}-to` : own;
+  if (name === 'name') return own;
+  if (name === 'to' && type === 'text') return `${own}-to`;
   if (name === 'cron') return '@daily';
   if (type === 'time') return name === 'waitMs' ? 1 : 600_000;
   if (type === 'integer') return name === 'token' ? 0 : Math.max(2, min);
