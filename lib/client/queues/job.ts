@@ -181,7 +181,7 @@ export class Job<Value = unknown> {
       });
     } catch (error) {
       if (CordwoodError.is(error) && error.code === 'NOT_FOUND') this.lose('stopped', error);
-      if (CordwoodError.is(error) && error.code === 'CONFLICT') this.lose();
+      if (CordwoodError.is(error) && error.code === 'CONFLICT') this.#expire();
       throw error;
     }
   }
@@ -198,7 +198,15 @@ export class Job<Value = unknown> {
         },
         Math.min(leftMs + 1, 2 ** 31 - 1),
       ).unref();
-    else if (this.#endMs < this.#limitMs) this.lose();
+    else this.#expire();
+  }
+
+  /**
+   * Ends the job because its lease or its time limit is over. The cluster may find that before this process's clock does,
+   * and calls both a lease that has ended.
+   */
+  #expire(): void {
+    if (this.#endMs < this.#limitMs) this.lose();
     else this.lose('stopped', new CordwoodError('TIMEOUT', 'the job took longer than its time limit'));
   }
 

@@ -93,6 +93,15 @@ t.test('a wait for a result outlasts the leader, in a cluster that was upgraded'
   t.equal(await result, 'after the election');
 });
 
+t.test('the time limit is the reason also if the cluster reaches it first', async (t) => {
+  const queue = client.queue('late');
+  const id = await queue.push('slow', { timeLimitMs: 20, maxTries: 1 });
+  const job = (await queue.take())!;
+  await until('it has failed', async () => (await queue.job(id))?.state === 'failed');
+  await t.rejects(job.extend(), { code: 'CONFLICT' });
+  t.match(job.signal.reason, { code: 'TIMEOUT' });
+});
+
 t.test('a worker is told to stop at the time limit, and when its job is cancelled', async (t) => {
   const queue = client.queue<string>('stopped');
   const errors = working(
