@@ -52,6 +52,9 @@ export interface MembershipPlan {
   readonly warnings: readonly string[];
 }
 
+/** A plan without its texts. */
+type Effects = Omit<MembershipPlan, 'steps' | 'warnings'>;
+
 const ids: Rule = { form: 'an array of node ids', fits: Array.isArray };
 const members: Rule = {
   form: 'an array of { id, peerAddress, zone }',
@@ -139,7 +142,7 @@ export function planMembership(config: Config, configIndex: Index, target: Membe
 }
 
 /** Returns the configuration that the plan leads to, with the fields that determine quorums. */
-export function configOf(plan: Omit<MembershipPlan, 'steps' | 'warnings'>): Config {
+export function configOf(plan: Effects): Config {
   const { voters, learners, members, copies, zones } = plan;
   const settings = copies === 'majority' ? { zones } : { copies, zones };
   return { voters, outgoing: [], learners, learnersNext: [], members, ...settings };
@@ -196,20 +199,8 @@ function bad(message: string): CordwoodError {
   return new CordwoodError('BAD_OPTION', message);
 }
 
-/** The fields of a `MembershipPlan` that its description needs. */
-interface DescribedChange {
-  readonly voters: readonly NodeId[];
-  readonly learners: readonly NodeId[];
-  readonly probe: readonly Member[];
-  readonly newcomers: readonly NodeId[];
-  readonly promoted: readonly NodeId[];
-  readonly needsQuorums: boolean;
-}
-
-/**
- * Describes the steps that lead from `config` to the configuration `next` of a plan, as text for people.
- */
-function stepsOf(plan: DescribedChange, config: Config, next: Config): string[] {
+/** Describes the steps that lead from `config` to the configuration `next` of a plan, as text for people. */
+function stepsOf(plan: Effects, config: Config, next: Config): string[] {
   const { probe, newcomers, promoted, voters, learners } = plan;
   const steps = probe.map(({ id, peerAddress }) => `ask node ${id} at ${peerAddress} who it is`);
   for (const { id, peerAddress } of probe)
