@@ -1,5 +1,4 @@
 /** A process with one embedded node and, on request, also the load: the way in which an application uses the engine. */
-import { tuneV8 } from '../../bin/node/tune-v8.ts';
 import { Client, RaftNode, StackMachine } from '../../lib/index.ts';
 import { runLoad } from './load.ts';
 import type { LoadJob, LoadResult } from './load-job.ts';
@@ -32,8 +31,6 @@ async function obey(message: ToEmbedded): Promise<void> {
       const { id, cluster, dataDir, logAheadBytes } = message;
       node = await RaftNode.start({ id, cluster, dataDir, logAheadBytes, machine: new StackMachine() });
       node.onLeader((leader) => tell({ type: 'leads', leads: leader?.id === id }));
-      // `cordwood start` does the same.
-      tuneV8();
       tell({ type: 'started' });
       tell({ type: 'leads', leads: node.leader?.id === id });
       return;
