@@ -1,12 +1,13 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import { TrieRouter } from 'hono/router/trie-router';
 import { errorReply, type Reply } from '../http/http-reply.ts';
+import type { ArrivingRequest } from '../http/http-body.ts';
 import { toOriginForm } from '../http/http-request.ts';
 import { METHODS, type Route, shownPath } from '../http/http-routes.ts';
 import type { CarryOut } from './http-server.ts';
 
 export interface Bindings {
-  readonly incoming: IncomingMessage;
+  readonly incoming: ArrivingRequest;
   readonly outgoing: ServerResponse;
 }
 

@@ -1,4 +1,4 @@
-import { createServer, IncomingMessage, type Server, type ServerResponse } from 'node:http';
+import { createServer, type Server, type ServerResponse } from 'node:http';
 import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 import { clearTimeout, setTimeout } from 'node:timers';
@@ -41,7 +41,7 @@ export function createHttpServer(limits: ServerLimits, maxBodyBytes: number, pip
   const serve = pipelines.add.bind(pipelines);
   server.on('request', serve);
   server.on('checkExpectation', serve);
-  server.on('checkContinue', (incoming: IncomingMessage, outgoing) => {
+  server.on('checkContinue', (incoming: ArrivingRequest, outgoing) => {
     // A body that will be refused for its size need not be sent at all.
     if (Number(incoming.headers['content-length'] ?? 0) <= maxBodyBytes) outgoing.writeContinue();
     serve(incoming, outgoing);
@@ -108,10 +108,10 @@ const NO_TUNNEL = errorReply(405, 'UNSUPPORTED', 'this server is not a proxy', '
 /** At this many unanswered requests, a connection is no longer read from. */
 const MAX_UNANSWERED = 16;
 
-export type CarryOut = (incoming: IncomingMessage, outgoing: ServerResponse) => void;
+export type CarryOut = (incoming: ArrivingRequest, outgoing: ServerResponse) => void;
 
 interface Exchange {
-  readonly incoming: IncomingMessage;
+  readonly incoming: ArrivingRequest;
   readonly outgoing: ServerResponse;
 }
 
@@ -131,7 +131,7 @@ export class Pipelines {
     this.limits = limits;
   }
 
-  add(incoming: IncomingMessage, outgoing: ServerResponse): void {
+  add(incoming: ArrivingRequest, outgoing: ServerResponse): void {
     this.of(incoming.socket).add(incoming, outgoing);
   }
 
@@ -165,7 +165,7 @@ class Pipeline {
    * headers of the next.
    */
   #seen = 0;
-  #latest: IncomingMessage | null = null;
+  #latest: ArrivingRequest | null = null;
   #finalReply: string | null = null;
   /** Takes over the connection after the last answer. */
   #successor: (() => void) | null = null;
@@ -197,7 +197,7 @@ class Pipeline {
     return this.#unanswered.length === 0;
   }
 
-  add(incoming: IncomingMessage, outgoing: ServerResponse): void {
+  add(incoming: ArrivingRequest, outgoing: ServerResponse): void {
     this.#seen++;
     this.#latest = incoming;
     if (this.#finalReply !== null) return;

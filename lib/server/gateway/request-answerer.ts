@@ -4,7 +4,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { refuseFast, refuseRequest, refuseWithout } from '../access/http-access.ts';
 import { type Pass, REVOKED } from '../access/pass.ts';
 import { FULL } from '../connections/reserved-places.ts';
-import { type ArrivingRequest, BodyBudget, readBody } from '../http/http-body.ts';
+import { BodyBudget, readBody } from '../http/http-body.ts';
 import {
   errorReply,
   failureReply,
@@ -102,7 +102,7 @@ export class RequestAnswerer {
     const room = this.#bodies.open(outgoing, request.call.timeoutMs);
     if (pass !== null) endWithRight(exchange, route, pass);
     const bodyLimits = { maxBytes: maxBodyBytes, silenceMs: limits.headersTimeoutMs };
-    const body = await readBody(incoming as ArrivingRequest, bodyLimits, room);
+    const body = await readBody(incoming, bodyLimits, room);
     const { headers } = incoming;
     request.body = isPlain(headers, body) ? body : await plainBody(headers, body, maxBodyBytes, room);
     // A body can take minutes, and the caller may have lost the right in the meantime.
