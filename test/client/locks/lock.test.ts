@@ -1,6 +1,11 @@
 import t from 'tap';
-import { Client, type HeldLock } from '../../../lib/client/index.ts';
 import { LockOp } from '../../../protocol/machines/locks.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { Client, type HeldLock } from '../../../lib/client/index.ts';
+import type { PartCalls } from '../../../lib/client/part-calls.ts';
+import { Lock } from '../../../lib/client/locks/lock.ts';
 import { until } from '../../support/until.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 
@@ -163,4 +168,17 @@ t.test('changes of a map can be limited to the holder of a lock', async (t) => {
   t.same([await map.get('a'), await map.get('b')], [2, 1]);
   t.equal(await map.delete('a', { ifLock: second }), true);
   await t.rejects(map.put('a', 1, { ifLock: {} as never }), TypeError);
+});
+
+t.test('a node that cannot page the claims that wait is asked for the first ones', async (t) => {
+  const read: PartCalls['read'] = async (_, decode, writeBody) => {
+    const request = new ByteWriter(64);
+    writeBody(request);
+    const isKnown = request.buffer[1] === LockOp.waiting;
+    const answer = encodeValue(isKnown ? [['owner', 5, null]] : 'Unknown operation.');
+    return decode(isKnown ? Status.ok : Status.badCommand, answer, 0, answer.length);
+  };
+  t.same(await new Lock({ read } as PartCalls, 'old', 1).waiting(), [
+    { owner: 'owner', endMs: 5, value: null },
+  ]);
 });

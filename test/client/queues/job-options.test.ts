@@ -94,7 +94,7 @@ t.test('a wait for a result outlasts the leader, in a cluster that was upgraded'
 });
 
 t.test('the time limit is the reason also if the cluster reaches it first', async (t) => {
-  const queue = client.queue('late');
+  const queue = client.queue('overtaken');
   const id = await queue.push('slow', { timeLimitMs: 20, maxTries: 1 });
   const job = (await queue.take())!;
   await until('it has failed', async () => (await queue.job(id))?.state === 'failed');
