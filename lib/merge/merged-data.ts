@@ -88,11 +88,6 @@ export class MergedData {
     );
   }
 
-  /** Whether there has never been a change or a decision. */
-  get isEmpty(): boolean {
-    return this.lastDecision === 0 && this.#replicas.list.every(({ seen }) => seen === 0);
-  }
-
   /** Size of all names, keys and values with their metadata, in bytes. */
   get bytes(): number {
     return this.#store.bytes;
@@ -106,11 +101,6 @@ export class MergedData {
   /** Number of the last decision that was carried out. */
   get lastDecision(): number {
     return this.#state.decisions.latest;
-  }
-
-  /** Id of the replica that this process writes as. */
-  get replica(): Uint8Array {
-    return this.#replica;
   }
 
   /** @internal For `Census`. */

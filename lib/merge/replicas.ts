@@ -81,11 +81,6 @@ export class Replicas {
     return (this.#last = this.#byId.get(key) ?? this.#enter(key, copyReplica(bytes, at)));
   }
 
-  /** Returns the replica with the id at `bytes[at]`; undefined if it is unknown. */
-  find(bytes: Uint8Array, at = 0): Replica | undefined {
-    return this.#byId.get(replicaKey(bytes, at));
-  }
-
   /** Whether a replica is retired and all of its changes are here. */
   isClosed(replica: Replica): boolean {
     return replica.retiredBy > 0 && replica.seen >= replica.last;

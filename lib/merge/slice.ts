@@ -160,7 +160,6 @@ export interface Removed {
 
 /** Decodes a slice in place. */
 export class SliceReader {
-  readonly isLast: boolean;
   readonly settled: number;
   readonly vector: Vector;
   readonly start: Vector;
@@ -175,7 +174,6 @@ export class SliceReader {
 
   constructor(bytes: Uint8Array, at: number, end: number, replicas: Replicas) {
     const view = viewOf(bytes);
-    this.isLast = (bytes[at + 5]! & LAST) !== 0;
     this.settled = getU64(view, at + 8);
     this.vector = new Vector(bytes, at + HEADER_BYTES, replicas);
     this.start = new Vector(bytes, this.vector.end + REPLICA_BYTES, replicas);

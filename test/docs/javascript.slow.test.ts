@@ -83,7 +83,7 @@ const blocks = documents()
   .filter((file) => file !== 'docs/bullmq.md')
   .flatMap((file) => fences(file))
   .filter(({ language }) => ['js', 'mjs', 'javascript', 'ts', 'typescript'].includes(language))
-  // It runs in three processes: see `examples.test.ts`.
+  // It runs in three processes: see `examples.slow.test.ts`.
   .filter(({ code }) => !readDocument('examples/job-scheduler.js').trimEnd().endsWith(code));
 const programs = blocks.filter(({ name }) => !FRAGMENTS.has(name));
 const fragments = blocks.filter(({ name }) => FRAGMENTS.has(name));

@@ -1,4 +1,4 @@
-// As shell.test.ts, for the document with the most commands.
+// As shell.slow.test.ts, for the document with the most commands.
 import t from 'tap';
 import { runDocument } from './support/shell-blocks.ts';
 

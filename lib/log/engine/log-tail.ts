@@ -192,7 +192,6 @@ export class BlockBuilder {
   /** Total size of the records. */
   bytes = 0;
   count = 0;
-  lastIndex: Index = 0;
   readonly #checksum = new BlockChecksum();
 
   /** Current size of the block. */

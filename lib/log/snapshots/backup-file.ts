@@ -10,8 +10,6 @@ import type { SnapshotOrigin } from './snapshot-format.ts';
 export class BackupFile {
   readonly meta: SnapshotMeta;
   readonly origin: SnapshotOrigin;
-  /** Size of the content. */
-  readonly sizeBytes: number;
   readonly fileBytes: number;
   /** The snapshot's digest in hex (SHA-256 over the headers of its chunks). It identifies the backup. */
   readonly digest: string;
@@ -46,10 +44,9 @@ export class BackupFile {
   }
 
   private constructor(reader: SnapshotFileReader, merged: SnapshotFileReader | null, origin: SnapshotOrigin) {
-    const { meta, sizeBytes, digest } = reader.snapshot;
+    const { meta, digest } = reader.snapshot;
     this.meta = meta;
     this.origin = origin;
-    this.sizeBytes = sizeBytes;
     this.digest = digest;
     this.fileBytes = reader.fileBytes + (merged?.fileBytes ?? 0);
     this.mergedBytes = merged?.snapshot.sizeBytes ?? 0;

@@ -62,6 +62,7 @@ function holdsInexact(value: unknown): boolean {
 /** Shorter texts are made by a loop, longer ones by the runtime. */
 const NATIVE_TEXT = 13;
 
+// The state of the one input that is being read.
 let bytes: Buffer = Buffer.alloc(0);
 let at = 0;
 let end = 0;

@@ -42,11 +42,6 @@ export class KeyedAnswers {
     return this.#byKey.size;
   }
 
-  /** The `mark` for answers that are created by other code. */
-  get mark(): number {
-    return this.#views.lastId;
-  }
-
   get(key: string): KeyedAnswer | undefined {
     return this.#byKey.get(key);
   }

@@ -32,11 +32,6 @@ export class MachineChanges {
     return this.#features;
   }
 
-  /** Whether the machine's `tick` is called. */
-  get hasTimers(): boolean {
-    return this.#hasTimers;
-  }
-
   /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
   get dueMs(): number | null {
     if (!this.#hasTimers) return null;

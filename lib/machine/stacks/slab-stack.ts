@@ -16,8 +16,8 @@ const trailerView = new DataView(trailer.buffer);
 const pushing = new LastView();
 const popping = new LastView();
 /**
- * Lengths of a top value and of its trailer, set by `#locate`. They are not stored in each stack, because there may be
- * a million stacks.
+ * The two results of `#locate`: the lengths of the top value and of its trailer. Returning a pair would allocate an
+ * object for each pop, and fields would take room in each of a million stacks. Every caller reads them at once.
  */
 const located = { length: 0, trailer: 0 };
 

@@ -52,7 +52,6 @@ export function commandOf(bytes: Uint8Array, at: number, end: number): NamedComm
 interface AdminResult {
   readonly configIndex?: number;
   readonly plan?: { readonly steps?: readonly string[] };
-  readonly leader?: number;
 }
 
 /**

@@ -29,6 +29,7 @@ export class ReadTurns {
   readonly #node: Pick<Requests, 'saturated' | 'onRoom'>;
   readonly #maxUnanswered: number;
   readonly #size: RoundSize;
+  /** Number of unanswered requests, except those of clients that do not read their answers. */
   #unanswered = 0;
   /** Connections that have unanswered requests. */
   readonly #busy = new Set<Resume>();
@@ -48,11 +49,6 @@ export class ReadTurns {
     this.#node = node;
     this.#maxUnanswered = maxUnanswered;
     this.#size = size;
-  }
-
-  /** Number of unanswered requests, except those of clients that do not read their answers. */
-  get unanswered(): number {
-    return this.#unanswered;
   }
 
   /** Number of connections waiting for their turn. */
@@ -198,11 +194,6 @@ export class RoundQueue {
 
   constructor(size: RoundSize = new RoundSize()) {
     this.#size = size;
-  }
-
-  /** Number of connections that wait. */
-  get waiting(): number {
-    return this.#waiting.length;
   }
 
   /** Calls `serve` when it is the connection's turn: before the next I/O, if no others wait. */

@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Datum, Operation, Operations, Result } from '../../../protocol/machines/operation.ts';
 import type { Client } from '../../client/index.ts';
@@ -19,13 +20,15 @@ import {
 import { CALLER_LEFT, runWhileConnected } from '../../operations/while-connected.ts';
 import { writeJson } from '../json/json-thread.ts';
 import { type Form, JSON_TYPE, TEXT } from './content-types.ts';
-import { giveWay } from './give-way.ts';
 import { emptyReply, errorReply, type Reply, valueReply } from './http-reply.ts';
 import type { Request } from './http-request.ts';
 import { METHODS, type Route } from './http-routes.ts';
 import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
 
 /* The HTTP routes of a table of operations. */
+
+/** Copying more takes milliseconds, especially if new memory is needed. */
+const LARGE_BYTES = 256 << 10;
 
 /** What only HTTP does for an operation, such as `ETag` and `If-Match`. */
 export interface Refinement {
@@ -152,7 +155,8 @@ export async function answer(
   const { operation, fields } = asked;
   const form = formOf(request, asked, usual);
   const stored = (fields['value'] ?? fields['values']) as Uint8Array | undefined;
-  if (stored !== undefined) await giveWay(stored.length);
+  // A large value is converted, sent, checked and stored. The node does other work in between, or these steps add up.
+  if (stored !== undefined && stored.length > LARGE_BYTES) await setImmediate();
   let result: Result | null;
   try {
     result = await ('waitMs' in fields

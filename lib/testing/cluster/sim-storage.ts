@@ -45,10 +45,6 @@ export class SimStorage {
     this.#renew();
   }
 
-  get full(): boolean {
-    return this.#full;
-  }
-
   /** Makes the `calls`-th call from now fail with `fault`. With `Infinity`, no call fails. */
   failAfter(calls: number, fault: DiskFault): void {
     this.#callsToFault = calls;
