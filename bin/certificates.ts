@@ -41,14 +41,14 @@ const CLUSTER_NAME = /^[a-z\d][a-z\d.-]{0,39}$/i;
 const HOST_NAME =
   /^(?=.{1,253}$)([a-z\d_]([a-z\d_-]{0,61}[a-z\d_])?)(\.[a-z\d_]([a-z\d_-]{0,61}[a-z\d_])?)*$/i;
 
-export interface NewClusterOptions {
+export interface NewCertificatesOptions {
   readonly nodes: string;
   readonly name?: string;
   readonly days: number;
 }
 
 /** `cordwood cert new` */
-export function newCluster(dir: string, { nodes, name, days }: NewClusterOptions): void {
+export function newCluster(dir: string, { nodes, name, days }: NewCertificatesOptions): void {
   const cluster = name ?? `c-${randomBytes(4).toString('hex')}`;
   if (!CLUSTER_NAME.test(cluster))
     throw new UsageError(`--name ${cluster}: use up to 40 letters, digits, dots and dashes`);

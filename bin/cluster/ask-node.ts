@@ -81,7 +81,7 @@ const MAX_ANSWER_BYTES = 1 << 20;
 const NO_NODE = 'is not a Cordwood node: use the client port of a node';
 
 /** A node's answer; null if there was no usable answer, and `problem` contains the reason. */
-export interface Answer<T> {
+export interface NodeAnswer<T> {
   readonly answer: T | null;
   readonly problem: string;
   /** Set if the node is there, and gives this client no answer: it needs a login, for example. */
@@ -98,8 +98,8 @@ export async function askNode<T>(
   path: string,
   timeoutMs: number,
   body?: object,
-): Promise<Answer<T>> {
-  const fail = (problem: string, refusal?: ErrorCode): Answer<T> => ({ answer: null, problem, refusal });
+): Promise<NodeAnswer<T>> {
+  const fail = (problem: string, refusal?: ErrorCode): NodeAnswer<T> => ({ answer: null, problem, refusal });
   let timer: NodeJS.Timeout | undefined;
   const late = new AbortController();
   try {

@@ -5,7 +5,7 @@ import { ExitCode, oneLine } from '../command-line/exit-codes.ts';
 import { withOwnCommand } from '../command-line/own-command.ts';
 import { printLine } from '../terminal/print.ts';
 import { isNamed } from './addresses.ts';
-import { type Answer, askNode, HttpAsker } from './ask-node.ts';
+import { type NodeAnswer, askNode, HttpAsker } from './ask-node.ts';
 import { connectOptions } from './connect-options.ts';
 
 const NAMES: Readonly<Record<ReloadOutcome['files'], string>> = {
@@ -14,7 +14,7 @@ const NAMES: Readonly<Record<ReloadOutcome['files'], string>> = {
   identities: 'identities',
 };
 
-interface Reloaded extends Answer<{ readonly files: readonly ReloadOutcome[] }> {
+interface Reloaded extends NodeAnswer<{ readonly files: readonly ReloadOutcome[] }> {
   readonly address: string;
 }
 

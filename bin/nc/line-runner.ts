@@ -4,7 +4,7 @@ import type { Result } from '../../protocol/machines/operation.ts';
 import type { Client } from '../../lib/client/index.ts';
 import { jsonOf, scalarOf, utf8Of } from '../../lib/operations/encoded-value.ts';
 import { malformed, type OperationRequest } from '../../lib/operations/operation-request.ts';
-import { type Call, emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
+import { type RunOptions, emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
 import { COMMANDS, firstWordOf, parseLine, SHORT_LINES, usageOf } from '../../lib/operations/words.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
 import { ExitCode, oneLine, verdictOf } from '../command-line/exit-codes.ts';
@@ -13,7 +13,7 @@ import { type DueReply, ReplyWriter, type TakenReply } from './reply-writer.ts';
 export interface LineRunnerOptions {
   readonly client: Client;
   readonly output: Writable;
-  readonly call: Pick<Call, 'timeoutMs'>;
+  readonly call: Pick<RunOptions, 'timeoutMs'>;
   readonly json: boolean;
   /** Whether a negative answer, such as `CONFLICT`, counts as a failure. */
   readonly strict?: boolean | undefined;
@@ -219,7 +219,7 @@ export class LineRunner {
 async function replyTo(
   client: Client,
   request: OperationRequest,
-  call: Call,
+  call: RunOptions,
   isJson: boolean,
 ): Promise<string | TakenReply> {
   const result = await runWhole(client, request, call);

@@ -15,7 +15,7 @@ import type {
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Commands } from '../machine/bullmq/bull-part.ts';
 import { List, type NewJob, type Taker } from '../machine/bullmq/calls.ts';
-import { Connection, connectionClosed, type InputsOf } from './connection.ts';
+import { BullConnection, connectionClosed, type InputsOf } from './connection.ts';
 import { QueueReads } from './queue-reads.ts';
 import * as translate from './translate.ts';
 import { type Subject, toError, toFailure, toList, toNewJob, toNext, toText } from './translate.ts';
@@ -68,7 +68,7 @@ export function createCordwoodBackend(
   { withBlockingConnection: isWorker = false }: { readonly withBlockingConnection?: boolean } = {},
 ): IQueueBackend {
   const backend = new CordwoodBackend(
-    Connection.acquire(options.connection),
+    BullConnection.acquire(options.connection),
     name,
     options,
     isWorker ? 'worker' : 'other',
@@ -83,7 +83,7 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
   readonly #isWorker: boolean;
 
   constructor(
-    connection: Connection,
+    connection: BullConnection,
     name: string,
     options: BackendOptions,
     user: 'worker' | 'flow' | 'other',

@@ -15,10 +15,10 @@ export type InputsOf<Rule> = Rule extends (store: never, queue: never, ...inputs
   ? Inputs
   : never;
 
-const connections = new WeakMap<object, Connection>();
+const connections = new WeakMap<object, BullConnection>();
 
 /** The way to the `BullPart` of a cluster, for all backends with the same `connection` option. */
-export class Connection {
+export class BullConnection {
   readonly #options: ClientOptions | null;
   #client: Client | null;
   #connecting: Promise<Client> | null = null;
@@ -32,12 +32,12 @@ export class Connection {
   }
 
   /** Each call needs one of `release`. */
-  static acquire(given: unknown): Connection {
+  static acquire(given: unknown): BullConnection {
     if (!isConnection(given))
       throw badArgument(
         new TypeError("BullMQ's connection must be a Cordwood client, or { addresses: ['host:12380', …] }."),
       );
-    const connection = connections.get(given) ?? new Connection(given);
+    const connection = connections.get(given) ?? new BullConnection(given);
     connections.set(given, connection);
     if (connection.#users++ === 0) void connection.adoptNewestRules();
     return connection;

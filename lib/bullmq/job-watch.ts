@@ -1,6 +1,6 @@
 import type { Outlook } from '../machine/bullmq/calls.ts';
 import { systemRuntime } from '../util/runtime.ts';
-import type { Connection } from './connection.ts';
+import type { BullConnection } from './connection.ts';
 
 const WAIT_MS = 20_000;
 /** How much longer than its wait a query may take. */
@@ -9,29 +9,29 @@ const RETRY_MS = 250;
 const NOTHING_SEEN: Outlook = [-1, false, 0];
 
 /** Gets when to look for a job, in milliseconds since 1970: 0 is now. */
-export type Waiter = (atMs: number) => void;
+export type OnJobDue = (atMs: number) => void;
 
-const watches = new WeakMap<Connection, Map<string, JobWatch>>();
+const watches = new WeakMap<BullConnection, Map<string, JobWatch>>();
 
 /**
  * Tells the idle workers of a queue when there is a job. All that share a connection share one waiting query, which costs no
  * entry in the log. Each change wakes one of them: when that one takes a job, this is the next change.
  */
 export class JobWatch {
-  readonly #connection: Connection;
+  readonly #connection: BullConnection;
   readonly #queue: string;
-  readonly #waiters = new Set<Waiter>();
+  readonly #waiters = new Set<OnJobDue>();
   #seen = NOTHING_SEEN;
   #asking: AbortController | null = null;
   #users = 0;
 
-  private constructor(connection: Connection, queue: string) {
+  private constructor(connection: BullConnection, queue: string) {
     this.#connection = connection;
     this.#queue = queue;
   }
 
   /** Each call needs one of `release`. */
-  static acquire(connection: Connection, queue: string): JobWatch {
+  static acquire(connection: BullConnection, queue: string): JobWatch {
     const byQueue = watches.get(connection) ?? new Map<string, JobWatch>();
     const watch = byQueue.get(queue) ?? new JobWatch(connection, queue);
     watches.set(connection, byQueue.set(queue, watch));
@@ -45,12 +45,12 @@ export class JobWatch {
   }
 
   /** Calls `waiter` once. */
-  add(waiter: Waiter): void {
+  add(waiter: OnJobDue): void {
     this.#waiters.add(waiter);
     this.#ask();
   }
 
-  delete(waiter: Waiter): void {
+  delete(waiter: OnJobDue): void {
     this.#waiters.delete(waiter);
   }
 

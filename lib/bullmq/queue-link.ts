@@ -6,8 +6,8 @@ import type { CallOptions, QueryOptions } from '../client/options.ts';
 import type { Commands, Queries } from '../machine/bullmq/bull-part.ts';
 import type { EventId } from '../machine/bullmq/calls.ts';
 import { systemRuntime } from '../util/runtime.ts';
-import { type Connection, connectionClosed, type InputsOf } from './connection.ts';
-import { ANSWER_MS, JobWatch, type Waiter } from './job-watch.ts';
+import { type BullConnection, connectionClosed, type InputsOf } from './connection.ts';
+import { ANSWER_MS, JobWatch, type OnJobDue } from './job-watch.ts';
 import { toEntries, toEventId } from './translate.ts';
 
 /** Workers and readers of events announce themselves so often, and are listed for three times as long. */
@@ -34,7 +34,7 @@ export class QueueLink extends EventEmitter {
   readonly minimumBlockTimeout = 0.001;
   closing: Promise<void> | undefined;
 
-  protected readonly connection: Connection;
+  protected readonly connection: BullConnection;
   protected readonly prefix: string;
   readonly #name: string;
   /** False for the backends of the queues in a flow, which use the connection of their producer. */
@@ -50,10 +50,10 @@ export class QueueLink extends EventEmitter {
   /** The last event before it was listed. Resolves to null if the cluster has not answered. */
   protected listed: Promise<EventId | null> = Promise.resolve(null);
   #watch: JobWatch | null = null;
-  readonly #waiters = new Set<Waiter>();
+  readonly #waiters = new Set<OnJobDue>();
   #reading: AbortController | null = null;
 
-  constructor(connection: Connection, prefix: string, name: string, holdsConnection: boolean) {
+  constructor(connection: BullConnection, prefix: string, name: string, holdsConnection: boolean) {
     super();
     this.connection = connection;
     this.prefix = prefix;

@@ -6,7 +6,7 @@ import type { Replica } from './replicas.ts';
 import type { Version } from './versions.ts';
 
 /** The result of applying a change. */
-export type Taken = 'new' | 'known' /** Earlier changes, or decisions, are missing. */ | 'early';
+export type ChangeOutcome = 'new' | 'known' /** Earlier changes, or decisions, are missing. */ | 'early';
 
 /** The state to which changes are applied. */
 export interface WholeState extends ComparedState {
@@ -21,7 +21,7 @@ export class ChangeTaker {
     this.#state = state;
   }
 
-  take(change: ChangeReader): Taken {
+  take(change: ChangeReader): ChangeOutcome {
     const { store, seen, decisions, recent } = this.#state;
     const { kind, number, decision, bytes, nameAt, nameEnd } = change;
     const replica = seen.replicas.at(bytes, change.replicaAt);

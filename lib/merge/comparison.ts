@@ -6,7 +6,7 @@ import { comparePositions, EARLY, type Position, PositionWalk } from './position
 import type { RecentChanges } from './recent-changes.ts';
 import type { Replica } from './replicas.ts';
 import type { SeenChanges } from './seen-changes.ts';
-import { type Progress, type Removed, type SliceItem, SliceReader } from './slice.ts';
+import { type ComparisonProgress, type Removed, type SliceItem, SliceReader } from './slice.ts';
 import type { Sums } from './sums.ts';
 import type { Vector } from './vector.ts';
 import type { Version } from './versions.ts';
@@ -33,7 +33,7 @@ export class Comparison {
   #start: Vector | null = null;
   #settled = 0;
   /** How far the comparison has come. This is sent to the other node. */
-  progress: Progress | null = null;
+  progress: ComparisonProgress | null = null;
 
   constructor(state: ComparedState) {
     this.#state = state;

@@ -4,7 +4,7 @@ import type { StateHash } from './merged-store.ts';
 import { readPosition, writePosition } from './position.ts';
 import { malformed } from './record.ts';
 import { copyReplica, isReplicaAt, REPLICA_BYTES, type Replicas } from './replicas.ts';
-import type { Progress } from './slice.ts';
+import type { ComparisonProgress } from './slice.ts';
 import { Vector, writeVector } from './vector.ts';
 
 /*
@@ -37,7 +37,7 @@ export interface AskingState {
 
 export function writeQuestion(
   { replica, replicas, decisions, hash, isComparing }: AskingState,
-  progress: Progress | null,
+  progress: ComparisonProgress | null,
 ): Uint8Array {
   const out = new ByteWriter(256);
   const flags = (isComparing ? Flag.comparing : 0) | (hash === null ? 0 : Flag.hashed);
@@ -60,7 +60,7 @@ export class Question {
   readonly vector: Vector;
   readonly settled: number;
   /** The point at which the node's comparison with this node continues. */
-  readonly progress: Progress | null;
+  readonly progress: ComparisonProgress | null;
   /** The state's hash as a text; null if the state contains more changes than the vector lists. */
   readonly hash: string | null;
   readonly isComparing: boolean;

@@ -42,7 +42,7 @@ export interface SliceSource {
 }
 
 /** The state of a comparison: the position reached, and `start`, which only the node that began it accepts. */
-export interface Progress {
+export interface ComparisonProgress {
   readonly from: Position;
   readonly start: Uint8Array;
 }
@@ -52,7 +52,7 @@ export function writeSlice(
   out: ByteWriter,
   source: SliceSource,
   asker: Vector,
-  progress: Progress | null,
+  progress: ComparisonProgress | null,
   maxBytes: number,
 ): void {
   const { store, seen, replicas, decisions } = source;

@@ -3,7 +3,7 @@ import type { Result } from '../../protocol/machines/operation.ts';
 import type { Client, ReadLevelName } from '../client/index.ts';
 import { requireReached } from '../client/maps/watch-map.ts';
 import { isPassing } from '../client/persist.ts';
-import { type Call, runOperation } from './run-operation.ts';
+import { type RunOptions, runOperation } from './run-operation.ts';
 
 /** A change of a map. A deletion has no value. */
 export interface Change extends Result {
@@ -34,7 +34,7 @@ export class MapChanges {
    *
    * @throws CordwoodError `COMPACTED` if the changes are no longer kept, or if the cluster has not reached the revision
    */
-  async begin(after: number | undefined, call: Call): Promise<void> {
+  async begin(after: number | undefined, call: RunOptions): Promise<void> {
     const now = async (level?: ReadLevelName): Promise<number> =>
       (await this.#ask({}, { ...call, level })).position;
     this.position = after ?? (await now());
@@ -57,7 +57,7 @@ export class MapChanges {
     return changes;
   }
 
-  async #ask(fields: object, call: Call): Promise<{ position: number; changes: Change[] }> {
+  async #ask(fields: object, call: RunOptions): Promise<{ position: number; changes: Change[] }> {
     const asked = { operation: Maps.changes, fields: { ...this.#keys, ...fields } };
     return (await runOperation(this.#client, asked, call)) as { position: number; changes: Change[] };
   }

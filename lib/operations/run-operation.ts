@@ -22,7 +22,7 @@ import { systemRuntime } from '../util/runtime.ts';
 import { malformed, type OperationRequest } from './operation-request.ts';
 
 /** How a door wants a request to be carried out. */
-export interface Call {
+export interface RunOptions {
   readonly timeoutMs: number;
   readonly idempotencyKey?: string | undefined;
   /** Ends a wait. A command that takes something is not given up once it has been sent. */
@@ -45,7 +45,7 @@ export const MAX_PAGE_LENGTH = 1000;
  * @returns null if there was nothing to take, also after waiting; `emptyText` says so in words
  * @throws CordwoodError `NOT_FOUND` and `CONFLICT` with the sentence of the table, and the errors of the client
  */
-export async function runOperation(client: Client, asked: Asked, given: Call): Promise<Result | null> {
+export async function runOperation(client: Client, asked: Asked, given: RunOptions): Promise<Result | null> {
   const { operation, fields, idempotencyKey } = asked;
   const call = idempotencyKey === undefined ? given : { ...given, idempotencyKey };
   if (operation.run !== undefined)
@@ -57,7 +57,7 @@ export async function runOperation(client: Client, asked: Asked, given: Call): P
 export async function* eachPage(
   client: Client,
   asked: Asked,
-  call: Call,
+  call: RunOptions,
 ): AsyncGenerator<Result | null, void, undefined> {
   const { operation, fields } = asked;
   if (operation.pagedBy === undefined) {
@@ -74,7 +74,7 @@ export async function* eachPage(
 }
 
 /** Like `runOperation`, but with all pages of a list in one result. */
-export async function runWhole(client: Client, asked: Asked, call: Call): Promise<Result | null> {
+export async function runWhole(client: Client, asked: Asked, call: RunOptions): Promise<Result | null> {
   const { operation } = asked;
   if (operation.pagedBy === undefined) return runOperation(client, asked, call);
   const pages: Result[] = [];
@@ -108,7 +108,7 @@ function bodyOf(operation: Operation, fields: Fields): Uint8Array {
 }
 
 /** Sends the one command or query that the table describes. */
-async function send(client: Client, operation: Operation, given: Fields, call: Call): Promise<Result | null> {
+async function send(client: Client, operation: Operation, given: Fields, call: RunOptions): Promise<Result | null> {
   const { right, pagedBy, table } = operation;
   const limit = Math.min((given['limit'] as number | undefined) ?? Infinity, MAX_PAGE_LENGTH);
   const fields = pagedBy === undefined ? given : { ...given, limit };
@@ -136,7 +136,7 @@ function ask(
   client: Client,
   operation: Operation,
   body: Uint8Array,
-  call: Call,
+  call: RunOptions,
   waitMs?: number,
 ): Promise<Answer> {
   // A machine that has only commands of its own would take these bytes for one of them.
@@ -152,7 +152,7 @@ function askMerged(
   { merged: { calls } }: Client,
   operation: Operation,
   body: Uint8Array,
-  { timeoutMs, idempotencyKey, signal, onCommand }: Call,
+  { timeoutMs, idempotencyKey, signal, onCommand }: RunOptions,
 ): Promise<Answer & { readonly unheard: readonly number[] }> {
   if (operation.right === 'write') onCommand?.(body);
   return calls.of(operation).write(
@@ -195,7 +195,7 @@ export function conflictOf({ operation, fields }: Asked): CordwoodError {
   return new CordwoodError('CONFLICT', sentence(operation.conflict!, fields));
 }
 
-type Run = (client: Client, fields: Fields, call: Call) => Promise<Result | null>;
+type Run = (client: Client, fields: Fields, call: RunOptions) => Promise<Result | null>;
 
 /** Operations that need more of a client than a table can say. */
 const BY_HAND = new Map<Operation, Run>([
@@ -211,7 +211,7 @@ const BY_HAND = new Map<Operation, Run>([
 ]);
 
 /** Claims a lock for the caller, who then renews it. */
-async function acquire(client: Client, fields: Fields, call: Call): Promise<Result> {
+async function acquire(client: Client, fields: Fields, call: RunOptions): Promise<Result> {
   const { onCommand, level: _, ...options } = call;
   const { waitMs = 0, value, ...terms } = fields as Partial<OwnerRequest> & { waitMs?: number };
   const known = terms.owner ?? ownerOf(call.idempotencyKey);
@@ -239,7 +239,7 @@ const MARGIN_MS = 200;
 const LATE_MS = 5_000;
 
 /** With a token, the answer waits until the newest holder has another one. */
-function holders(client: Client, fields: Fields, call: Call): Promise<Result | null> {
+function holders(client: Client, fields: Fields, call: RunOptions): Promise<Result | null> {
   // Only the first page waits.
   if (!('token' in fields) || fields['after'] !== undefined) return send(client, Locks.holders, fields, call);
   const waitMs = Math.min(Math.max(0, call.timeoutMs - MARGIN_MS), MAX_WAIT_MS);
@@ -248,7 +248,7 @@ function holders(client: Client, fields: Fields, call: Call): Promise<Result | n
 }
 
 /** With `waitMs`, the answer waits until the job is done or has failed for good. */
-async function job(client: Client, { waitMs = 0, ...fields }: Fields, call: Call): Promise<Result> {
+async function job(client: Client, { waitMs = 0, ...fields }: Fields, call: RunOptions): Promise<Result> {
   const untilMs = systemRuntime.now() + (waitMs as number);
   for (;;) {
     const found = (await send(client, Queues.job, fields, call))!;
@@ -262,13 +262,13 @@ async function job(client: Client, { waitMs = 0, ...fields }: Fields, call: Call
   }
 }
 
-async function jobResult(client: Client, fields: Fields, call: Call): Promise<Result | null> {
+async function jobResult(client: Client, fields: Fields, call: RunOptions): Promise<Result | null> {
   const found = await job(client, fields, call);
   if (found['state'] === 'failed') throw jobFailed(found);
   return found['state'] === 'done' ? { value: found['result'] } : null;
 }
 
-async function schedule(client: Client, fields: Fields, call: Call): Promise<Result> {
+async function schedule(client: Client, fields: Fields, call: RunOptions): Promise<Result> {
   if ('cron' in fields === 'everyMs' in fields)
     throw malformed('a schedule needs either --every or --cron (over HTTP: "everyMs" or "cron")');
   let rule: SentRule;
@@ -281,7 +281,7 @@ async function schedule(client: Client, fields: Fields, call: Call): Promise<Res
   return { name: fields['schedule'] as string, nextMs: nextTimeOf(rule, nextMs as number | null) };
 }
 
-async function transact(client: Client, fields: Fields, call: Call): Promise<Result | null> {
+async function transact(client: Client, fields: Fields, call: RunOptions): Promise<Result | null> {
   const [conditions, changes] = Maps.transact.sends;
   const transaction = {
     conditions: stepsOf(fields, conditions!),

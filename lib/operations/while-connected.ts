@@ -6,7 +6,7 @@ import { Stacks } from '../../protocol/machines/stacks.ts';
 import { forgetAbort, listenForAbort } from '../client/calls/abort-signals.ts';
 import type { Client } from '../client/index.ts';
 import type { OperationRequest } from './operation-request.ts';
-import { type Call, runOperation } from './run-operation.ts';
+import { type RunOptions, runOperation } from './run-operation.ts';
 
 /** Thrown when a wait has ended because its caller is gone. Nothing was taken. */
 export const CALLER_LEFT: CordwoodError = new CordwoodError(
@@ -31,7 +31,7 @@ export interface Waiter {
 export async function runWhileConnected(
   client: Client,
   request: OperationRequest,
-  call: Call,
+  call: RunOptions,
   { socket, endings }: Waiter,
 ): Promise<Result | null> {
   const over = new AbortController();
@@ -62,7 +62,7 @@ async function giveBack(
   client: Client,
   request: OperationRequest,
   result: Result,
-  call: Call,
+  call: RunOptions,
 ): Promise<boolean> {
   const { removes } = request.operation;
   if (removes === undefined || (request.idempotencyKey ?? call.idempotencyKey) !== undefined) return false;

@@ -23,7 +23,7 @@ import { withoutEmptyLine } from './arrivals/sniff.ts';
 import { BinaryConnection } from './connections/binary-connection.ts';
 import { Budget, OutputBudget } from './connections/budget.ts';
 import { ClientSockets } from './connections/client-sockets.ts';
-import type { Connection, Door } from './connections/connection.ts';
+import type { Connection, ConnectionDoor } from './connections/connection.ts';
 import { ReadTurns, RoundQueue } from './connections/read-turns.ts';
 import type { ReservedPlaces } from './connections/reserved-places.ts';
 import { DoorLog } from './door-log.ts';
@@ -85,7 +85,7 @@ export async function startServer(options: ServerOptions): Promise<Server> {
   return door;
 }
 
-class FrontDoor implements Server, Door {
+class FrontDoor implements Server, ConnectionDoor {
   readonly node: Requests;
   readonly limits: ServerLimits;
   readonly output: OutputBudget;

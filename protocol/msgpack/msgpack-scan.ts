@@ -27,6 +27,7 @@ export const MAX_DEPTH = 1024;
  */
 const open = new Float64Array(MAX_DEPTH);
 
+/** The second result of a scan. Few callers want it, so the scan returns only the end, and allocates nothing. */
 let found = 0;
 
 /** Returns the `Scan` bits of the last value whose end was found. */

@@ -1,15 +1,15 @@
 import fc from 'fast-check';
 import t from 'tap';
 import { AddressBook } from '../../lib/client/link/address-book.ts';
-import { Call, Retry, type Route } from '../../lib/client/calls/call.ts';
+import { Call, Retry, type CallRoute } from '../../lib/client/calls/call.ts';
 import { Deadlines } from '../../lib/client/calls/deadlines.ts';
 import { CallQueue, Chunk, FrameStore } from '../../lib/client/calls/call-queue.ts';
 import { normalAddress } from '../../lib/client/options.ts';
 import { RequestRing } from '../../lib/client/link/connection.ts';
-import { Session } from '../../lib/client/calls/session.ts';
+import { ClientSession } from '../../lib/client/calls/session.ts';
 import { Kind, Status } from '../../protocol/constants.ts';
 
-const route: Route = {
+const route: CallRoute = {
   queue: new CallQueue(),
   kind: Kind.command,
   flags: 0,
@@ -22,7 +22,7 @@ const makeCall = (order: number): Call => new Call(route, order, nothing, nothin
 t.test('session: the lowest open number is always right', async (t) => {
   fc.assert(
     fc.property(fc.array(fc.nat({ max: 5000 }), { maxLength: 300 }), (steps) => {
-      const session = new Session(1);
+      const session = new ClientSession(1);
       const open = new Set<number>();
       for (const step of steps) {
         if (step % 3 !== 0 || open.size === 0) {
@@ -39,7 +39,7 @@ t.test('session: the lowest open number is always right', async (t) => {
     }),
     { numRuns: 100 },
   );
-  const session = new Session(1);
+  const session = new ClientSession(1);
   for (let i = 0; i < 10; i++) session.take();
   t.equal(session.full(11), false);
   t.equal(session.full(10), true, 'the next window would reach 10');

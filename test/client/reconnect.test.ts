@@ -2,7 +2,7 @@ import t from 'tap';
 import { AddressBook } from '../../lib/client/link/address-book.ts';
 import type { Call } from '../../lib/client/calls/call.ts';
 import type { ChannelEvents } from '../../lib/client/link/channel.ts';
-import { Connection } from '../../lib/client/link/connection.ts';
+import { NodeConnection } from '../../lib/client/link/connection.ts';
 import { Client } from '../../lib/client/index.ts';
 import { LocalChannel } from '../../lib/client/link/local-channel.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
@@ -104,7 +104,7 @@ function hear(parts: readonly Uint8Array[]): string[] {
     bufferedBytes: 0,
     close: () => undefined,
   };
-  const connection = new Connection(
+  const connection = new NodeConnection(
     'a:1',
     channel,
     { maxResponseBytes: 1000, tls: null, token: null },

@@ -40,12 +40,12 @@ export class KeyedMap {
   /** The entry that was found or set last. */
   readonly entry: KeyedEntry;
   readonly #memory: KeyedMemory;
-  readonly #journal: Journal;
+  readonly #journal: UndoLog;
   /** @internal */
   readonly tree: PageTree;
 
   /** @internal Use `KeyedStore.map`. */
-  constructor(memory: KeyedMemory, journal: Journal, headBytes: number) {
+  constructor(memory: KeyedMemory, journal: UndoLog, headBytes: number) {
     this.#memory = memory;
     this.#journal = journal;
     this.headBytes = headBytes;
@@ -174,7 +174,7 @@ const KEPT_BYTES = 1 << 20;
 const FIELDS = 4;
 
 /** Copies of entries from before they changed. To restore them, the changes are undone in reverse order. */
-export class Journal {
+export class UndoLog {
   #bytes = new ByteWriter(4096);
   readonly #maps: KeyedMap[] = [];
   /** If there was no entry before, its head begins at −1. */

@@ -1,4 +1,4 @@
-import { Journal, KeyedMap, MAX_HEAD_BYTES } from './keyed-map.ts';
+import { UndoLog, KeyedMap, MAX_HEAD_BYTES } from './keyed-map.ts';
 import { KeyedMemory } from './keyed-memory.ts';
 import { KeyedCursor, type KeyRange } from './keyed-cursor.ts';
 import type { TreeRoot } from './page-tree.ts';
@@ -14,7 +14,7 @@ import type { TreeRoot } from './page-tree.ts';
  */
 export class KeyedStore {
   readonly #memory = new KeyedMemory();
-  readonly #journal = new Journal();
+  readonly #journal = new UndoLog();
   readonly #maps: KeyedMap[] = [];
 
   /** All maps, in the order of their creation. */

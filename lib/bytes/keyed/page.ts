@@ -168,7 +168,10 @@ function startOf(key: DataView, at: number, end: number): number {
   return at < end ? key.getUint8(at) << 8 : 0;
 }
 
-/** Length of the common prefix of the two keys that were compared last. */
+/**
+ * The second result of `compare`: the length of the prefix that the two keys have in common. Returning a pair would
+ * allocate an object for each step of a search.
+ */
 let shared = 0;
 
 /**

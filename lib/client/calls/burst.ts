@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { rejectWithCallerStack } from './call-errors.ts';
-import type { Session } from './session.ts';
+import type { ClientSession } from './session.ts';
 
 /**
  * Maximum number of commands in one call. Their frames fit into one chunk if they are small, and the sender can hold
@@ -67,7 +67,7 @@ export class Burst {
    * Settles all commands that are left, each with its own copy of this error. `seq` is the sequence number of the
    * first, if they have a session.
    */
-  fail(session: Session | null, seq: number, { code, message, outcome, cause }: CordwoodError): void {
+  fail(session: ClientSession | null, seq: number, { code, message, outcome, cause }: CordwoodError): void {
     const options = cause === undefined ? { outcome } : { outcome, cause };
     for (const place of this.places()) {
       session?.release(seq + place);

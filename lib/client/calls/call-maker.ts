@@ -7,7 +7,7 @@ import { Burst, ManyResults, MAX_BURST, OwnResults } from './burst.ts';
 import { unwritable } from './call-errors.ts';
 import type { CallQueue, Chunk, FrameStore } from './call-queue.ts';
 import type { CallRegistry } from './call-registry.ts';
-import { Call, type Decode, type Route } from './call.ts';
+import { Call, type Decode, type CallRoute } from './call.ts';
 import { faultOfCall } from './check-call.ts';
 
 /** Writing a body may run code of the caller, such as a getter. The frame of a call made there would lie inside this one. */
@@ -45,7 +45,7 @@ export class CallMaker {
    * is sent. If it throws, no call is made, and the promise rejects with its error.
    */
   make<T>(
-    route: Route,
+    route: CallRoute,
     bodyBytes: number,
     writeBody: (out: ByteWriter) => void,
     decode: Decode<T>,
@@ -66,7 +66,7 @@ export class CallMaker {
    * an error that tells the outcome of each. If one of them cannot be sent, none is.
    */
   makeMany<Item, T>(
-    route: Route,
+    route: CallRoute,
     items: readonly Item[],
     writeBody: (out: ByteWriter, item: Item) => void,
     decode: Decode<T>,
@@ -106,7 +106,7 @@ export class CallMaker {
     });
   }
 
-  #begin({ queue, kind, flags }: Route, bodyBytes: number): ByteWriter {
+  #begin({ queue, kind, flags }: CallRoute, bodyBytes: number): ByteWriter {
     if (this.#making) throw new Error(NESTED);
     this.#making = true;
     const chunk = queue.frames.chunkFor(bodyBytes + 64);
@@ -117,14 +117,14 @@ export class CallMaker {
   }
 
   /** Discards a frame that was begun, because its body cannot be written or its call is refused. */
-  #cancel({ queue }: Route): void {
+  #cancel({ queue }: CallRoute): void {
     this.#making = false;
     this.#chunk!.writer.position = this.#start;
     queue.frames.shed();
   }
 
   /** Completes the frame and queues the call. */
-  #commit<T>(route: Route, decode: Decode<T>, options: CallOptions | undefined): Promise<T> {
+  #commit<T>(route: CallRoute, decode: Decode<T>, options: CallOptions | undefined): Promise<T> {
     this.#making = false;
     const calls = this.#calls;
     const chunk = this.#chunk!;
@@ -293,7 +293,7 @@ class Gathering {
    * need the same route and the same deadline, and their frames must be one after the other.
    */
   join(
-    route: Route,
+    route: CallRoute,
     deadline: number,
     decode: Decode<unknown>,
     resolve: (value: unknown) => void,
@@ -325,7 +325,7 @@ class Gathering {
    * Makes a call that later ones can join if another of its kind has just been made, and an ordinary call otherwise.
    */
   begin(
-    route: Route,
+    route: CallRoute,
     order: number,
     decode: Decode<unknown>,
     resolve: (value: unknown) => void,

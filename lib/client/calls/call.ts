@@ -3,7 +3,7 @@ import { Kind } from '../../../protocol/constants.ts';
 import type { Burst } from './burst.ts';
 import type { SignalWatch, Watched } from './abort-signals.ts';
 import type { CallQueue, Chunk, Queued } from './call-queue.ts';
-import type { Session } from './session.ts';
+import type { ClientSession } from './session.ts';
 
 /**
  * Turns an answer into the caller's result. It runs while `bytes` are valid, so it copies what it keeps. If it throws,
@@ -23,7 +23,7 @@ export const Retry = {
 export type Retry = (typeof Retry)[keyof typeof Retry];
 
 /** How all calls of one kind are sent. */
-export interface Route {
+export interface CallRoute {
   /** The queue in which the call waits until it is sent. */
   readonly queue: CallQueue<Call>;
   readonly kind: Kind;
@@ -45,7 +45,7 @@ export interface Carrier {
  * its queue, on the wire of one connection, or settled.
  */
 export class Call implements Queued<Call>, Watched<Call> {
-  readonly route: Route;
+  readonly route: CallRoute;
   readonly order: number;
   readonly decode: Decode<unknown>;
   readonly resolve: (value: unknown) => void;
@@ -64,7 +64,7 @@ export class Call implements Queued<Call>, Watched<Call> {
    * Session and sequence number of a command, set when it is first sent. `seq` is 0 until then, and always 0 for other
    * calls.
    */
-  session: Session | null = null;
+  session: ClientSession | null = null;
   seq = 0;
 
   connection: Carrier | null = null;
@@ -90,7 +90,7 @@ export class Call implements Queued<Call>, Watched<Call> {
   watchNext: Call | null = null;
 
   constructor(
-    route: Route,
+    route: CallRoute,
     order: number,
     decode: Decode<unknown>,
     resolve: (value: unknown) => void,

@@ -1,6 +1,6 @@
 import { Kind, ReadLevel } from '../../../protocol/constants.ts';
 import { CallQueue } from './call-queue.ts';
-import { type Call, Retry, type Route } from './call.ts';
+import { type Call, Retry, type CallRoute } from './call.ts';
 
 export type AdminRoute = Extract<keyof Routes, `admin${string}`>;
 
@@ -34,24 +34,24 @@ export class Routes {
     this.#merged,
   ];
 
-  readonly openSession: Route = route(this.control, Kind.openSession);
-  readonly keepAlive: Route = route(this.control, Kind.keepAlive);
-  readonly command: Route;
-  readonly keyedCommand: Route;
-  readonly status: Route = route(this.#localReads, Kind.status);
-  readonly adminQuestion: Route = route(this.#localReads, Kind.admin);
+  readonly openSession: CallRoute = route(this.control, Kind.openSession);
+  readonly keepAlive: CallRoute = route(this.control, Kind.keepAlive);
+  readonly command: CallRoute;
+  readonly keyedCommand: CallRoute;
+  readonly status: CallRoute = route(this.#localReads, Kind.status);
+  readonly adminQuestion: CallRoute = route(this.#localReads, Kind.admin);
   /** Admin changes that may be repeated whatever happened to the first try, and those that may not. */
-  readonly adminChange: Route = route(this.#changes, Kind.admin);
-  readonly adminOnce: Route = route(this.#changes, Kind.admin, { retry: Retry.never });
+  readonly adminChange: CallRoute = route(this.#changes, Kind.admin);
+  readonly adminOnce: CallRoute = route(this.#changes, Kind.admin, { retry: Retry.never });
   /** Questions that wait at the leader until there is an answer. */
-  readonly adminWait: Route = route(this.#changes, Kind.admin, { retry: Retry.byCaller });
+  readonly adminWait: CallRoute = route(this.#changes, Kind.admin, { retry: Retry.byCaller });
   /** Changes of merged data that must not be applied twice, and those that may be. */
-  readonly mergedWrite: Route = route(this.#merged, Kind.mergedWrite, { retry: Retry.never });
-  readonly mergedPut: Route = route(this.#merged, Kind.mergedWrite);
+  readonly mergedWrite: CallRoute = route(this.#merged, Kind.mergedWrite, { retry: Retry.never });
+  readonly mergedPut: CallRoute = route(this.#merged, Kind.mergedWrite);
   /** A node remembers only its own keys, and another node may answer the next try. */
-  readonly keyedMergedWrite: Route = route(this.#merged, Kind.keyedMergedWrite, { retry: Retry.never });
-  readonly mergedRead: Route = route(this.#merged, Kind.mergedRead);
-  readonly queries: Readonly<Record<ReadLevel, Route>> = {
+  readonly keyedMergedWrite: CallRoute = route(this.#merged, Kind.keyedMergedWrite, { retry: Retry.never });
+  readonly mergedRead: CallRoute = route(this.#merged, Kind.mergedRead);
+  readonly queries: Readonly<Record<ReadLevel, CallRoute>> = {
     [ReadLevel.linearizable]: route(this.#reads, Kind.query, { flags: ReadLevel.linearizable }),
     [ReadLevel.lease]: route(this.#reads, Kind.query, { flags: ReadLevel.lease }),
     [ReadLevel.bounded]: route(this.#boundedReads, Kind.query, { flags: ReadLevel.bounded }),
@@ -69,7 +69,7 @@ export class Routes {
 function route(
   queue: CallQueue<Call>,
   kind: Kind,
-  { flags = 0, retry = Retry.always, numbered = false }: Partial<Route> = {},
-): Route {
+  { flags = 0, retry = Retry.always, numbered = false }: Partial<CallRoute> = {},
+): CallRoute {
   return { queue, kind, flags, retry, numbered };
 }

@@ -5,7 +5,7 @@
  * A number that is given up (timeout, abort) counts as answered. The caller got the outcome `unknown`, and the first
  * later command that reports this to the cluster ensures that no copy still in flight runs any more.
  */
-export class Session {
+export class ClientSession {
   readonly id: number;
   /** The cluster does not accept the session's commands any more; a new session is needed. */
   ended = false;

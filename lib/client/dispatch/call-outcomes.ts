@@ -15,7 +15,7 @@ import { type Call, Retry } from '../calls/call.ts';
 import type { CallRegistry } from '../calls/call-registry.ts';
 import type { Sender } from './sender.ts';
 import type { Routes } from '../calls/routes.ts';
-import type { Session } from '../calls/session.ts';
+import type { ClientSession } from '../calls/session.ts';
 
 /** The objects that carry and settle calls. */
 export interface CallCarriers {
@@ -25,7 +25,7 @@ export interface CallCarriers {
   readonly sender: Sender;
   readonly calls: CallRegistry;
   /** The cluster has forgotten the session. */
-  sessionEnded(session: Session): void;
+  sessionEnded(session: ClientSession): void;
 }
 
 /**

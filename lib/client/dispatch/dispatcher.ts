@@ -7,18 +7,18 @@ import { CallMaker } from '../calls/call-maker.ts';
 import { type CallHost, CallRegistry } from '../calls/call-registry.ts';
 import { type Call, Retry } from '../calls/call.ts';
 import { Routes } from '../calls/routes.ts';
-import type { Session } from '../calls/session.ts';
+import type { ClientSession } from '../calls/session.ts';
 import type { OpenChannel } from '../link/channel.ts';
 import { ClusterLink, type LinkEvents } from '../link/cluster-link.ts';
-import type { AnswerListener, Connection } from '../link/connection.ts';
+import type { AnswerListener, NodeConnection } from '../link/connection.ts';
 import type { ClientSettings } from '../options.ts';
 import { type CallCarriers, CallOutcomes } from './call-outcomes.ts';
 import { Sender, type SendHost } from './sender.ts';
 import { type CommandQueue, SessionKeeper } from './session-keeper.ts';
 
 export interface DispatcherEvents {
-  onConnect(connection: Connection): void;
-  onDisconnect(connection: Connection, error: CordwoodError): void;
+  onConnect(connection: NodeConnection): void;
+  onDisconnect(connection: NodeConnection, error: CordwoodError): void;
   onLeader(leader: LeaderHint | null): void;
   onUnreachable(error: CordwoodError): void;
 }
@@ -127,11 +127,11 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
 
   // For the sender.
 
-  get connection(): Connection | null {
+  get connection(): NodeConnection | null {
     return this.link.active;
   }
 
-  session(): Session | null {
+  session(): ClientSession | null {
     return this.#sessions.session();
   }
 
@@ -141,7 +141,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
 
   // Events of the link.
 
-  onReady(connection: Connection): void {
+  onReady(connection: NodeConnection): void {
     const { maxFrameBytes, maxWindow, machine, keepsNothing = false } = connection.welcome!;
     this.machine = machine ?? this.machine;
     this.keepsNothing = keepsNothing;
@@ -152,13 +152,13 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.sender.flush();
   }
 
-  onLost(connection: Connection, error: CordwoodError): void {
+  onLost(connection: NodeConnection, error: CordwoodError): void {
     for (const call of connection.requests.calls()) this.#lose(connection, call, error);
     if (!connection.retiring) this.#events.onDisconnect(connection, error);
     this.sender.flushSoon();
   }
 
-  onAbandoned(connection: Connection): void {
+  onAbandoned(connection: NodeConnection): void {
     const error = new CordwoodError('CONNECTION_LOST', `${connection.address} does not answer`);
     if (connection.bufferedBytes > 0) {
       // Frames are sent again from the same memory, so none of them may still wait in the socket of this connection.
@@ -175,7 +175,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.sender.flushSoon();
   }
 
-  #lose(connection: Connection, call: Call, error: CordwoodError): void {
+  #lose(connection: NodeConnection, call: Call, error: CordwoodError): void {
     const { burst } = call;
     this.sender.offWire(call);
     connection.forget(call);
@@ -269,7 +269,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   }
 
   /** The cluster has forgotten the session. Commands that certainly did not run continue in a new one. */
-  sessionEnded(session: Session): void {
+  sessionEnded(session: ClientSession): void {
     if (session.ended) return;
     session.ended = true;
     this.#sessions.ended(session);

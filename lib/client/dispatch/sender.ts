@@ -2,11 +2,11 @@ import { Limits } from '../../../protocol/constants.ts';
 import { type Runtime, soon } from '../../util/runtime.ts';
 import type { Call } from '../calls/call.ts';
 import { HIGH_WATER_BYTES } from '../link/channel.ts';
-import type { Connection } from '../link/connection.ts';
+import type { NodeConnection } from '../link/connection.ts';
 import type { CallQueue } from '../calls/call-queue.ts';
 import type { Routes } from '../calls/routes.ts';
 import type { ClientSettings } from '../options.ts';
-import type { Session } from '../calls/session.ts';
+import type { ClientSession } from '../calls/session.ts';
 
 /** A refused command is not sent again in the last moments before its deadline. */
 const LAST_TRY_MS = 40;
@@ -19,9 +19,9 @@ const EAGER_BYTES: number = 192 << 10;
 /** What the sender needs to know when it sends. */
 export interface SendHost {
   /** The connection that requests go to; null if there is none now. */
-  readonly connection: Connection | null;
+  readonly connection: NodeConnection | null;
   /** The session for commands; null if there is none yet. */
-  session(): Session | null;
+  session(): ClientSession | null;
   /** A frame that belongs to the session is being sent. */
   onSessionUsed(nowMs: number): void;
 }
@@ -32,7 +32,7 @@ export interface SendHost {
  */
 export class Sender {
   /** The connection that commands were last sent on. */
-  #commandsOn: Connection | null = null;
+  #commandsOn: NodeConnection | null = null;
   #firstQueue = 0;
 
   /** Calls on the wire, and the bytes of their frames. */
@@ -132,7 +132,7 @@ export class Sender {
   }
 
   /** Sends the calls of a queue that may leave. Returns false if some are left because the wire is full. */
-  #sendQueue(queue: CallQueue<Call>, connection: Connection): boolean {
+  #sendQueue(queue: CallQueue<Call>, connection: NodeConnection): boolean {
     const { maxOutstanding, maxOutstandingBytes } = this.#settings;
     if (queue === this.#routes.writes) {
       if (this.#wouldOvertake(connection)) return true;
@@ -165,7 +165,7 @@ export class Sender {
    * follower, while a direct connection to the leader is faster. Within a round trip or `stallMs`, they have their
    * answers or are back in the queue.
    */
-  #wouldOvertake(connection: Connection): boolean {
+  #wouldOvertake(connection: NodeConnection): boolean {
     const before = this.#commandsOn;
     return before !== null && before !== connection && before.requests.commands > 0 && !before.abandoned;
   }

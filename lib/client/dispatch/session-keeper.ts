@@ -7,7 +7,7 @@ import type { Runtime } from '../../util/runtime.ts';
 import type { CallMaker } from '../calls/call-maker.ts';
 import type { CallRegistry } from '../calls/call-registry.ts';
 import type { Routes } from '../calls/routes.ts';
-import { Session } from '../calls/session.ts';
+import { ClientSession } from '../calls/session.ts';
 import type { ClusterLink } from '../link/cluster-link.ts';
 import type { ClientSettings } from '../options.ts';
 import { isPassing } from '../persist.ts';
@@ -47,14 +47,14 @@ export interface CommandQueue {
   /** No session can be opened: commands that wait for one fail. */
   sessionRefused(error: CordwoodError): void;
   /** The cluster has forgotten the session. */
-  sessionEnded(session: Session): void;
+  sessionEnded(session: ClientSession): void;
 }
 
 /** Opens the client's session when the first command needs it, keeps it while the client is idle, and ends it. */
 export class SessionKeeper {
   readonly #queue: CommandQueue;
   readonly #ttlMs: number;
-  #session: Session | null = null;
+  #session: ClientSession | null = null;
   #opening = false;
   /** The same in every try to open one session, so that the cluster opens only one. */
   #nonce = '';
@@ -67,7 +67,7 @@ export class SessionKeeper {
   }
 
   /** The current session for commands; null while one is being opened. */
-  session(): Session | null {
+  session(): ClientSession | null {
     if (this.#session === null) this.#open();
     return this.#session;
   }
@@ -77,7 +77,7 @@ export class SessionKeeper {
     this.#lastUsedMs = nowMs;
   }
 
-  ended(session: Session): void {
+  ended(session: ClientSession): void {
     if (this.#session !== session) return;
     this.#session = null;
     this.#cancelTimer?.();
@@ -114,7 +114,7 @@ export class SessionKeeper {
         if (calls.closed) return;
         this.#opening = false;
         this.#nonce = '';
-        this.#session = new Session(number);
+        this.#session = new ClientSession(number);
         this.#lastUsedMs = runtime.now();
         this.#keepAliveLater();
         queue.sessionReady();
@@ -140,7 +140,7 @@ export class SessionKeeper {
     });
   }
 
-  #keepAlive(session: Session, timeoutMs: number): void {
+  #keepAlive(session: ClientSession, timeoutMs: number): void {
     const queue = this.#queue;
     this.#lastUsedMs = queue.runtime.now();
     const { maker, routes } = queue;

@@ -7,7 +7,7 @@ import type { Call } from '../calls/call.ts';
 import type { ClientSettings } from '../options.ts';
 import { AddressBook } from './address-book.ts';
 import type { OpenChannel } from './channel.ts';
-import type { AnswerListener, Connection, ConnectionEvents } from './connection.ts';
+import type { AnswerListener, NodeConnection, ConnectionEvents } from './connection.ts';
 import { Dialler, type DialState } from './dialler.ts';
 import { lasting, whyEnded } from './end-of-connection.ts';
 
@@ -24,11 +24,11 @@ const PROVEN_MS = 100;
 /** The events of a link, for the object that sends calls over it. */
 export interface LinkEvents extends Pick<ConnectionEvents, 'onAnswer'> {
   /** Requests go to `link.active` from now on. */
-  onReady(connection: Connection): void;
+  onReady(connection: NodeConnection): void;
   /** The connection has ended; its calls are still in `requests`. */
-  onLost(connection: Connection, error: CordwoodError): void;
+  onLost(connection: NodeConnection, error: CordwoodError): void;
   /** `connection` does not answer, and another one is active: calls that may be sent again should move there. */
-  onAbandoned(connection: Connection): void;
+  onAbandoned(connection: NodeConnection): void;
   onTooLarge(call: Call, bytes: number, place: number): void;
   onLeader(leader: LeaderHint | null): void;
   onDrain(): void;
@@ -47,7 +47,7 @@ export interface LinkEvents extends Pick<ConnectionEvents, 'onAnswer'> {
  */
 export class ClusterLink implements ConnectionEvents, DialState {
   readonly book: AddressBook;
-  active: Connection | null = null;
+  active: NodeConnection | null = null;
   leader: LeaderHint | null = null;
   clusterId: string | null = null;
   /**
@@ -62,7 +62,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
   readonly #runtime: Runtime;
   readonly #events: LinkEvents;
   readonly #dialler: Dialler;
-  readonly #retiring = new Set<Connection>();
+  readonly #retiring = new Set<NodeConnection>();
   #leaderlessSince: number;
   #closed = false;
 
@@ -97,7 +97,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
   }
 
   /** Closes a retiring connection that has got its last answer. To be called whenever that may be so. */
-  settle(connection: Connection): void {
+  settle(connection: NodeConnection): void {
     if (connection.retiring && connection.requests.size === 0) {
       this.#retiring.delete(connection);
       connection.close();
@@ -110,7 +110,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
   }
 
   /** All connections that may have calls on them. */
-  connections(): Connection[] {
+  connections(): NodeConnection[] {
     return this.active === null ? [...this.#retiring] : [this.active, ...this.#retiring];
   }
 
@@ -129,7 +129,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     this.active = null;
   }
 
-  onWelcome(connection: Connection, welcome: Welcome): void {
+  onWelcome(connection: NodeConnection, welcome: Welcome): void {
     this.#dialler.end(connection);
     if (this.clusterId !== null && welcome.clusterId !== this.clusterId && !this.#maySwitch(welcome)) {
       this.book.failed(
@@ -171,22 +171,22 @@ export class ClusterLink implements ConnectionEvents, DialState {
     }
   };
 
-  onTooLarge(connection: Connection, call: Call, bytes: number, place: number): void {
+  onTooLarge(connection: NodeConnection, call: Call, bytes: number, place: number): void {
     this.#events.onTooLarge(call, bytes, place);
     this.settle(connection);
   }
 
-  onLeader(connection: Connection, leader: LeaderHint | null): void {
+  onLeader(connection: NodeConnection, leader: LeaderHint | null): void {
     // A retiring node's knowledge of the leader is older than that of the active node.
     if (connection === this.active) this.#setLeader(leader);
     this.pump();
   }
 
-  onDrain(connection: Connection): void {
+  onDrain(connection: NodeConnection): void {
     if (connection === this.active) this.#events.onDrain();
   }
 
-  onEnd(connection: Connection, error: CordwoodError): void {
+  onEnd(connection: NodeConnection, error: CordwoodError): void {
     const now = this.#runtime.now();
     const wasDial = this.#dialler.end(connection);
     this.#retiring.delete(connection);
@@ -228,7 +228,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
    * A request was refused because the active node knows no leader or cannot reach it. After a while, the client asks
    * another node.
    */
-  #lacksLeader(active: Connection): void {
+  #lacksLeader(active: NodeConnection): void {
     const now = this.#runtime.now();
     active.refusesSince = Math.min(active.refusesSince, now);
     const sinceMs = this.leader === null ? this.#leaderlessSince : active.refusesSince;
@@ -251,7 +251,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     );
   }
 
-  #promote(connection: Connection, welcome: Welcome): void {
+  #promote(connection: NodeConnection, welcome: Welcome): void {
     const old = this.active;
     this.active = connection;
     connection.quietSince = connection.activeSince = this.#runtime.now();
@@ -270,7 +270,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     if (!connection.closed) this.#events.onReady(connection);
   }
 
-  #prove(connection: Connection): void {
+  #prove(connection: NodeConnection): void {
     connection.proven = true;
     this.book.worked(connection.address);
   }

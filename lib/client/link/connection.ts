@@ -28,7 +28,7 @@ import { lostError, toldError, unreadableError } from './end-of-connection.ts';
  * valid only during the call.
  */
 export type AnswerListener = (
-  connection: Connection,
+  connection: NodeConnection,
   call: Call,
   status: number,
   bytes: Uint8Array,
@@ -38,14 +38,14 @@ export type AnswerListener = (
 ) => void;
 
 export interface ConnectionEvents {
-  onWelcome(connection: Connection, welcome: Welcome): void;
+  onWelcome(connection: NodeConnection, welcome: Welcome): void;
   readonly onAnswer: AnswerListener;
   /** Like `onAnswer`, for an answer that is larger than the client accepts. */
-  onTooLarge(connection: Connection, call: Call, bytes: number, place: number): void;
-  onLeader(connection: Connection, leader: LeaderHint | null): void;
-  onDrain(connection: Connection): void;
+  onTooLarge(connection: NodeConnection, call: Call, bytes: number, place: number): void;
+  onLeader(connection: NodeConnection, leader: LeaderHint | null): void;
+  onDrain(connection: NodeConnection): void;
   /** The connection has ended, not by `close`. Its calls are still in `requests`. */
-  onEnd(connection: Connection, error: CordwoodError): void;
+  onEnd(connection: NodeConnection, error: CordwoodError): void;
 }
 
 /** No node sends an answer of more than 64 MiB, so a frame larger than this is not an answer. */
@@ -57,7 +57,7 @@ const ANY_BYTES = 2 ** 32 + 3;
  * One connection to one node: the handshake, outgoing requests and incoming answers. It never throws, whatever bytes
  * arrive.
  */
-export class Connection {
+export class NodeConnection {
   readonly address: string;
   readonly requests: RequestRing = new RequestRing();
   /** The node's welcome; null until it has come. */

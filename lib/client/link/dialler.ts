@@ -4,7 +4,7 @@ import type { Runtime } from '../../util/runtime.ts';
 import type { ClientSettings } from '../options.ts';
 import type { AddressBook } from './address-book.ts';
 import type { OpenChannel } from './channel.ts';
-import { Connection, type ConnectionEvents } from './connection.ts';
+import { NodeConnection, type ConnectionEvents } from './connection.ts';
 
 /** If a node has not answered by then, the client also tries the next address. */
 const STAGGER_MS = 25;
@@ -30,7 +30,7 @@ const MAX_DOUBLINGS = 3;
 /** The state that decides whether the client needs another node, and which one. */
 export interface DialState {
   /** The connection that requests go to. */
-  readonly active: Connection | null;
+  readonly active: NodeConnection | null;
   readonly leader: LeaderHint | null;
 }
 
@@ -113,7 +113,7 @@ export class Dialler {
   }
 
   /** The connection has been welcomed or has ended. Returns false if it was not being dialled. */
-  end(connection: Connection): boolean {
+  end(connection: NodeConnection): boolean {
     const dial = this.#dials.get(connection.address);
     if (dial?.connection !== connection) return false;
     dial.cancelTimer();
@@ -185,7 +185,7 @@ export class Dialler {
   }
 
   #dial(address: string): void {
-    const connection = new Connection(
+    const connection = new NodeConnection(
       address,
       this.#open(address, this.#settings.tls),
       this.#settings,
@@ -200,7 +200,7 @@ export class Dialler {
     connection.open();
   }
 
-  #startTimer(connection: Connection, timeoutMs: number): () => void {
+  #startTimer(connection: NodeConnection, timeoutMs: number): () => void {
     // If the first name server is down, every look-up takes seconds. If each timeout started a new look-up, none would
     // ever finish.
     const { address, lookingUp } = connection;
@@ -216,6 +216,6 @@ export class Dialler {
 
 /** A connection that waits for its welcome. */
 interface Dial {
-  readonly connection: Connection;
+  readonly connection: NodeConnection;
   cancelTimer: () => void;
 }

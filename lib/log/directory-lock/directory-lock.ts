@@ -3,7 +3,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { diskErrorCode, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
 import { holdAbstractNames, isUsedByEarlierVersion } from './earlier-lock.ts';
 import {
-  type Claim,
+  type DirectoryClaim,
   claimAlone,
   type ClaimKind,
   nameOf,
@@ -107,7 +107,7 @@ async function isThere(file: string): Promise<boolean> {
 }
 
 /** Returns null if the directory is not writable and no other process has it. */
-async function claimOrLook(path: string, traceless: boolean): Promise<Claim | null> {
+async function claimOrLook(path: string, traceless: boolean): Promise<DirectoryClaim | null> {
   try {
     return await claimAlone(path);
   } catch (error) {

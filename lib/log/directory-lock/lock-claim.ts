@@ -21,7 +21,7 @@ export type ClaimKind = 'socket' | 'flock' | 'process';
  * A file in the data directory that says "this process wants the directory, or has it". Its name is used only once: a
  * claim that was found dead stays dead, and any process may remove it at any time.
  */
-export interface Claim {
+export interface DirectoryClaim {
   readonly name: string;
   readonly kind: ClaimKind;
   withdraw(): Promise<void>;
@@ -61,7 +61,7 @@ async function makeClaim(
   directory: string,
   rank: string,
   kinds: readonly ClaimKind[] = kindsFor(directory),
-): Promise<Claim> {
+): Promise<DirectoryClaim> {
   const name = `LOCK.${process.pid}.${rank}${randomBytes(6).toString('hex')}`;
   const file = `${directory}/${name}`;
   const hidden = `${file}${HIDDEN}`;
@@ -268,7 +268,7 @@ const HOLDS = 0o100;
  * @param kinds how the claim may show that this process is alive, see `makeClaim`
  * @throws CordwoodError `DIRECTORY_LOCKED` if the directory belongs to a living process or is being taken by one
  */
-export async function claimAlone(directory: string, kinds?: readonly ClaimKind[]): Promise<Claim> {
+export async function claimAlone(directory: string, kinds?: readonly ClaimKind[]): Promise<DirectoryClaim> {
   const giveUpAt = performance.now() + PATIENCE_MS;
   const rank = randomBytes(4).toString('hex');
   for (;;) {

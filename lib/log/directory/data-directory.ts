@@ -331,7 +331,7 @@ function isUnused(disk: Disk, directory: string, identity: Identity): boolean {
 }
 
 /** The identity of a new directory whose node waits to be added to a running cluster. */
-export type Newcomer = Pick<Identity, 'clusterId' | 'nodeId' | 'members' | 'incarnation'>;
+export type NewcomerIdentity = Pick<Identity, 'clusterId' | 'nodeId' | 'members' | 'incarnation'>;
 
 /** Returns the identity in a directory; null if there is none. */
 export function identityIn(directory: string): Identity | null {
@@ -348,7 +348,7 @@ export function identityIn(directory: string): Identity | null {
 export async function fillDirectory(
   where: string,
   machine: string,
-  choose: () => Promise<Newcomer | null>,
+  choose: () => Promise<NewcomerIdentity | null>,
 ): Promise<void> {
   const directory = path.resolve(where);
   try {

@@ -3,7 +3,7 @@ import type { Index } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import type { LogEngine } from './log-engine.ts';
-import { type Answer, LogScheduler, type LogStep } from './log-scheduler.ts';
+import { type OnResult, LogScheduler, type LogStep } from './log-scheduler.ts';
 import { defaultLogSizes, type LogSizes } from '../log-options.ts';
 import { Scrubber } from './scrubber.ts';
 import type { LogDamage, LogEvents, LogSlice, LogStats, LogStore, LogWrite, Recovery } from '../log-store.ts';
@@ -183,7 +183,7 @@ export class DirectLogStore implements LogStore {
     this.#options.schedule('deliver', 0, run);
   }
 
-  #request<Result>(queue: (answer: Answer<Result>) => void): Promise<Result> {
+  #request<Result>(queue: (answer: OnResult<Result>) => void): Promise<Result> {
     if (this.#closed) return Promise.reject(logClosed());
     return new Promise((resolve, reject) => {
       queue((result) => (result instanceof Error ? reject(result) : resolve(result)));

@@ -30,13 +30,13 @@ export interface ReadRange {
 }
 
 /** Called from within `step` with the result of a request. */
-export type Answer<Result> = (result: Result | Error) => void;
+export type OnResult<Result> = (result: Result | Error) => void;
 
 type Operation =
   | { readonly kind: 'write'; readonly write: LogWrite; readonly bytes: number }
-  | { readonly kind: 'read'; readonly range: ReadRange; readonly answer: Answer<LogSlice> }
+  | { readonly kind: 'read'; readonly range: ReadRange; readonly answer: OnResult<LogSlice> }
   | { readonly kind: 'compact'; readonly through: Index }
-  | { readonly kind: 'quarantine'; readonly reason: string | null; readonly answer: Answer<undefined> };
+  | { readonly kind: 'quarantine'; readonly reason: string | null; readonly answer: OnResult<undefined> };
 
 /**
  * Decides the order of a log's operations. Requests queue up; each `step` does the next short piece of work. All writes
@@ -83,7 +83,7 @@ export class LogScheduler {
     this.#queue.push({ kind: 'write', write, bytes: bytesOfWrite(write) });
   }
 
-  read(range: ReadRange, answer: Answer<LogSlice>): void {
+  read(range: ReadRange, answer: OnResult<LogSlice>): void {
     this.#queue.push({ kind: 'read', range, answer });
   }
 
@@ -91,7 +91,7 @@ export class LogScheduler {
     this.#queue.push({ kind: 'compact', through });
   }
 
-  setQuarantine(reason: string | null, answer: Answer<undefined>): void {
+  setQuarantine(reason: string | null, answer: OnResult<undefined>): void {
     this.#queue.push({ kind: 'quarantine', reason, answer });
   }
 

@@ -7,7 +7,7 @@ import { BULL_OP, type EventId, List, type Outlook } from './calls.ts';
 import * as jobCommands from './job-commands.ts';
 import * as queries from './queries.ts';
 import * as queueCommands from './queue-commands.ts';
-import { keyPart, numberAt, type Queue, SORTABLE_LENGTH } from './records.ts';
+import { keyPart, numberAt, type QueueRecord, SORTABLE_LENGTH } from './records.ts';
 import { Store, type Tables } from './store.ts';
 import * as workerCommands from './worker-commands.ts';
 
@@ -26,7 +26,7 @@ export const NEWEST_RULES = 1;
 /** Functions of a store and a queue, and of what the client sends after the queue's name. */
 export type Commands = typeof jobCommands & typeof queueCommands & typeof workerCommands;
 export type Queries = typeof queries;
-type Rule = (store: Store, queue: Queue, ...inputs: never[]) => unknown;
+type Rule = (store: Store, queue: QueueRecord, ...inputs: never[]) => unknown;
 
 /** Most leases that one `tick` ends. */
 const MAX_ENDED = 5000;
@@ -69,11 +69,11 @@ const MAKES_ROOM: readonly (keyof Commands)[] = [
 ];
 
 const WAITS = {
-  events(_store: Store, queue: Queue, [ms, number]: EventId, waitMs: number): number {
+  events(_store: Store, queue: QueueRecord, [ms, number]: EventId, waitMs: number): number {
     const isLater = queue.eventMs > ms || (queue.eventMs === ms && queue.events > number);
     return isLater && queue.events > queue.trimmedEvents ? 0 : Math.min(waitMs, MAX_WAIT_MS);
   },
-  outlook(store: Store, queue: Queue, seen: Outlook, waitMs: number): number {
+  outlook(store: Store, queue: QueueRecord, seen: Outlook, waitMs: number): number {
     if (queue.revision !== seen[0]) {
       const [, hasJob, delayedUntil] = queries.outlook(store, queue, seen, waitMs);
       if (hasJob || delayedUntil !== seen[2]) return 0;

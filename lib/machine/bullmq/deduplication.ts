@@ -1,20 +1,20 @@
 import { type Deduplication, List, type NewJob } from './calls.ts';
 import { admit, create, delay } from './moves.ts';
-import { type Job, keyPart, type Queue, text, whole } from './records.ts';
+import { type JobRecord, keyPart, type QueueRecord, text, whole } from './records.ts';
 import { Lease, type Store } from './store.ts';
 
 /* A deduplication id belongs to one job: until that ends, or for a time. Meanwhile, other jobs with it are not added. */
 
-export function claimKey(queue: Queue, deduplicationId: string): string {
+export function claimKey(queue: QueueRecord, deduplicationId: string): string {
   return Lease.deduplication + successorKey(queue, deduplicationId);
 }
 
-function successorKey(queue: Queue, deduplicationId: string): string {
+function successorKey(queue: QueueRecord, deduplicationId: string): string {
   return `${queue.name}\0${keyPart(deduplicationId)}`;
 }
 
 /** Returns the id of the job that stands for the new one; null if the new one is to be added, and has the id now. */
-export function deduplicate(store: Store, queue: Queue, id: string, given: NewJob): string | null {
+export function deduplicate(store: Store, queue: QueueRecord, id: string, given: NewJob): string | null {
   const [, name, data, options, timestamp, placement] = given;
   const how = placement!.deduplication!;
   const key = claimKey(queue, how.id);
@@ -66,7 +66,7 @@ function endOf(store: Store, { ttl = 0, keepLastIfActive }: Deduplication): numb
 }
 
 /** Frees the id of a job that has ended, unless it was claimed for a time, and adds the job that has waited for this. */
-export function endClaim(store: Store, job: Job, atMs: number): void {
+export function endClaim(store: Store, job: JobRecord, atMs: number): void {
   const { queue } = job;
   const deduplicationId = job.details?.deduplicationId;
   if (deduplicationId === undefined) return;
@@ -88,7 +88,7 @@ export function endClaim(store: Store, job: Job, atMs: number): void {
 }
 
 /** Frees the id of a job that is removed. */
-export function dropClaim(store: Store, job: Job): void {
+export function dropClaim(store: Store, job: JobRecord): void {
   const deduplicationId = job.details?.deduplicationId;
   if (deduplicationId === undefined) return;
   const key = claimKey(job.queue, deduplicationId);

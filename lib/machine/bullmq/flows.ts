@@ -1,7 +1,7 @@
 import { List, LISTS, type Parent, Standing } from './calls.ts';
 import { dropClaim } from './deduplication.ts';
 import { delay, enqueue } from './moves.ts';
-import { type Job, sortable } from './records.ts';
+import { type JobRecord, sortable } from './records.ts';
 import type { Store } from './store.ts';
 
 /*
@@ -13,23 +13,23 @@ export function childPrefix(parentKey: string, standing: Standing): string {
   return `${parentKey}\0${standing}`;
 }
 
-export function hasChild(store: Store, parent: Job, standing: Standing): boolean {
+export function hasChild(store: Store, parent: JobRecord, standing: Standing): boolean {
   if (parent.details?.isParent !== true) return false;
   return store.tables.children.first({ prefix: childPrefix(parent.key, standing) }) !== undefined;
 }
 
-function link(store: Store, parent: Job, standing: Standing, child: Job, value = ''): void {
+function link(store: Store, parent: JobRecord, standing: Standing, child: JobRecord, value = ''): void {
   if (parent.details?.isParent !== true) parent.note({ isParent: true });
   store.tables.children.set(childPrefix(parent.key, standing) + child.key, value);
 }
 
 /** Returns whether the child had this standing. */
-function unlink(store: Store, parent: Job, standing: Standing, child: Job): boolean {
+function unlink(store: Store, parent: JobRecord, standing: Standing, child: JobRecord): boolean {
   return store.tables.children.delete(childPrefix(parent.key, standing) + child.key);
 }
 
 /** Makes `child` a child of `parent`, which gets its result at once if it has one. */
-export function adopt(store: Store, parent: Job, child: Job, { fpof, cpof, idof, rdof }: Parent): void {
+export function adopt(store: Store, parent: JobRecord, child: JobRecord, { fpof, cpof, idof, rdof }: Parent): void {
   const isSet = (flag: unknown): true | undefined => (flag === true ? true : undefined);
   const { id, queue } = parent;
   child.note({
@@ -47,12 +47,12 @@ export function adopt(store: Store, parent: Job, child: Job, { fpof, cpof, idof,
 }
 
 /** Lets a parent continue if it waits for its children and none is left. */
-export function releaseIfDone(store: Store, parent: Job, atMs: number): void {
+export function releaseIfDone(store: Store, parent: JobRecord, atMs: number): void {
   if (parent.state === List.waitingChildren && !hasChild(store, parent, Standing.unprocessed))
     release(store, parent, atMs);
 }
 
-function release(store: Store, parent: Job, atMs: number): void {
+function release(store: Store, parent: JobRecord, atMs: number): void {
   if (parent.delay > 0) {
     delay(store, parent, atMs, parent.delay);
     return;
@@ -61,7 +61,7 @@ function release(store: Store, parent: Job, atMs: number): void {
   parent.queue.emit(['waiting', parent.id, 'prev', 'waiting-children']);
 }
 
-export function reportCompletion(store: Store, child: Job, result: string, atMs: number): void {
+export function reportCompletion(store: Store, child: JobRecord, result: string, atMs: number): void {
   const parent = store.jobAt(child.parentKey);
   if (parent === undefined || !unlink(store, parent, Standing.unprocessed, child)) return;
   link(store, parent, Standing.processed, child, result);
@@ -69,7 +69,7 @@ export function reportCompletion(store: Store, child: Job, result: string, atMs:
 }
 
 /** Does to the parent what the child's options say. Without such an option, the parent keeps waiting. */
-export function reportFailure(store: Store, child: Job, reason: string, atMs: number): void {
+export function reportFailure(store: Store, child: JobRecord, reason: string, atMs: number): void {
   const parent = store.jobAt(child.parentKey);
   if (parent === undefined) return;
   const { fpof, cpof, idof, rdof } = child.details!.parent!;
@@ -87,7 +87,7 @@ export function reportFailure(store: Store, child: Job, reason: string, atMs: nu
 }
 
 /** Forgets how a job has ended, and makes its parent wait for it again. The caller then moves it. */
-export function reopen(store: Store, child: Job): void {
+export function reopen(store: Store, child: JobRecord): void {
   child.processedOn = child.finishedOn = 0;
   if (child.state === List.failed) child.note({ failedReason: undefined });
   else child.returnValue = null;
@@ -99,7 +99,7 @@ export function reopen(store: Store, child: Job): void {
 }
 
 /** Ends a parent's wait for a child, and lets it continue if that was the last. Returns whether it had waited for it. */
-export function disown(store: Store, parent: Job | undefined, child: Job): boolean {
+export function disown(store: Store, parent: JobRecord | undefined, child: JobRecord): boolean {
   if (parent === undefined || !unlink(store, parent, Standing.unprocessed, child)) return false;
   if (isOrphaned(store, parent)) {
     store.put(parent, List.wait, parent.queue.nextPlace(true));
@@ -108,19 +108,19 @@ export function disown(store: Store, parent: Job | undefined, child: Job): boole
   return true;
 }
 
-function isOrphaned(store: Store, parent: Job): boolean {
+function isOrphaned(store: Store, parent: JobRecord): boolean {
   return parent.state === List.waitingChildren && !hasChild(store, parent, Standing.unprocessed);
 }
 
 /** Removes a finished job that is not to be kept. Its deduplication id lasts for its time. */
-export function retire(store: Store, job: Job): void {
+export function retire(store: Store, job: JobRecord): void {
   store.erase(job);
   disown(store, store.jobAt(job.parentKey), job);
 }
 
 /** Removes a job without an event, and with it a parent in the same queue that waited only for it. */
-export function purge(store: Store, first: Job): void {
-  for (let job: Job | undefined = first; job !== undefined && job.state !== null;) {
+export function purge(store: Store, first: JobRecord): void {
+  for (let job: JobRecord | undefined = first; job !== undefined && job.state !== null;) {
     dropClaim(store, job);
     store.erase(job);
     const parent = store.jobAt(job.parentKey);
@@ -135,7 +135,7 @@ export function purge(store: Store, first: Job): void {
   }
 }
 
-function childrenOf(store: Store, parent: Job, standings: readonly Standing[]): Job[] {
+function childrenOf(store: Store, parent: JobRecord, standings: readonly Standing[]): JobRecord[] {
   if (parent.details?.isParent !== true) return [];
   return standings.flatMap((standing) => {
     const prefix = childPrefix(parent.key, standing);
@@ -145,7 +145,7 @@ function childrenOf(store: Store, parent: Job, standings: readonly Standing[]): 
 }
 
 /** Whether a worker holds the job, or one of its pending descendants. */
-export function isTreeLocked(store: Store, root: Job): boolean {
+export function isTreeLocked(store: Store, root: JobRecord): boolean {
   const jobs = new Set([root]);
   for (const job of jobs) {
     if (job.holder(store.nowMs) !== null) return true;
@@ -155,7 +155,7 @@ export function isTreeLocked(store: Store, root: Job): boolean {
 }
 
 /** Removes a job with an event, but not its children. */
-export function remove(store: Store, job: Job): void {
+export function remove(store: Store, job: JobRecord): void {
   if (job.state === null) return;
   job.queue.emit(['removed', job.id, 'prev', LISTS[job.state]]);
   dropClaim(store, job);
@@ -163,10 +163,10 @@ export function remove(store: Store, job: Job): void {
 }
 
 /** Removes the descendants of a job, children before their parents: all, or those that have not begun or failed. */
-export function removeDescendants(store: Store, root: Job, which: 'all' | 'unprocessed'): void {
+export function removeDescendants(store: Store, root: JobRecord, which: 'all' | 'unprocessed'): void {
   const { processed, ignored, failed, unprocessed } = Standing;
   const standings = which === 'all' ? [processed, ignored, failed, unprocessed] : [unprocessed];
-  const visit = (job: Job): [Job, Job[]] => [job, childrenOf(store, job, standings).reverse()];
+  const visit = (job: JobRecord): [JobRecord, JobRecord[]] => [job, childrenOf(store, job, standings).reverse()];
   const seen = new Set([root]);
   const path = [visit(root)];
   while (path.length > 0) {

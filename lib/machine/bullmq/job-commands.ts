@@ -2,21 +2,21 @@ import { List, LISTS, type NewJob, Refusal } from './calls.ts';
 import { claimKey, deduplicate } from './deduplication.ts';
 import * as flows from './flows.ts';
 import * as moves from './moves.ts';
-import { type Job, keyPart, type Queue, sortable, text, whole } from './records.ts';
+import { type JobRecord, keyPart, type QueueRecord, sortable, text, whole } from './records.ts';
 import { isNextOfScheduler } from './scheduling.ts';
 import { deleteAll, type Store } from './store.ts';
 
 /* Commands that add, change and remove single jobs. Every export is a command. */
 
 /** Adds jobs, each by itself. Returns their ids. */
-export function add(store: Store, queue: Queue, jobs: readonly NewJob[]): (string | Refusal)[] {
+export function add(store: Store, queue: QueueRecord, jobs: readonly NewJob[]): (string | Refusal)[] {
   return jobs.map((job) => addOne(store, queue, job, true));
 }
 
 /** Adds jobs to several queues, parents before their children. Returns their ids. */
 export function addFlow(
   store: Store,
-  _queue: Queue,
+  _queue: QueueRecord,
   atMs: number,
   jobs: readonly (readonly [queue: string, job: NewJob])[],
 ): (string | Refusal)[] {
@@ -35,7 +35,7 @@ function parentKeyOf([, , , , , placement]: NewJob): string | null {
   return parent === undefined ? null : `${text(parent.queueKey)}:${text(parent.id)}`;
 }
 
-function addOne(store: Store, queue: Queue, given: NewJob, releasesParent: boolean): string | Refusal {
+function addOne(store: Store, queue: QueueRecord, given: NewJob, releasesParent: boolean): string | Refusal {
   const [givenId, , , , , placement] = given;
   const timestamp = whole(given[4]);
   const parent = store.jobAt(parentKeyOf(given));
@@ -70,7 +70,7 @@ function addOne(store: Store, queue: Queue, given: NewJob, releasesParent: boole
   return id;
 }
 
-export function setData(store: Store, queue: Queue, id: string, data: string): 0 | Refusal {
+export function setData(store: Store, queue: QueueRecord, id: string, data: string): 0 | Refusal {
   const job = store.job(queue, id);
   if (job === undefined) return Refusal.noJob;
   const [name, , options] = store.tables.contents.get(job.key)!;
@@ -78,7 +78,7 @@ export function setData(store: Store, queue: Queue, id: string, data: string): 0
   return 0;
 }
 
-export function setProgress(store: Store, queue: Queue, id: string, progress: string): 0 | Refusal {
+export function setProgress(store: Store, queue: QueueRecord, id: string, progress: string): 0 | Refusal {
   const job = store.job(queue, id);
   if (job === undefined) return Refusal.noJob;
   job.note({ progress: text(progress) });
@@ -87,7 +87,7 @@ export function setProgress(store: Store, queue: Queue, id: string, progress: st
 }
 
 /** Adds a line to a job's log, and leaves the last `keep` unless that is 0. Returns the number of lines. */
-export function log(store: Store, queue: Queue, id: string, line: string, keep: number): number {
+export function log(store: Store, queue: QueueRecord, id: string, line: string, keep: number): number {
   const job = store.job(queue, id);
   if (job === undefined) return Refusal.noJob;
   const [first, end] = job.details?.logs ?? [0, 0];
@@ -96,12 +96,12 @@ export function log(store: Store, queue: Queue, id: string, line: string, keep: 
   return keepLogs(store, job, whole(keep) || Infinity);
 }
 
-export function trimLog(store: Store, queue: Queue, id: string, keep: number): void {
+export function trimLog(store: Store, queue: QueueRecord, id: string, keep: number): void {
   const job = store.job(queue, id);
   if (job?.details?.logs !== undefined) keepLogs(store, job, whole(keep));
 }
 
-function keepLogs(store: Store, job: Job, keep: number): number {
+function keepLogs(store: Store, job: JobRecord, keep: number): number {
   const [first, end] = job.details!.logs!;
   if (end - first <= keep) return end - first;
   const prefix = `${job.key}\0`;
@@ -110,7 +110,7 @@ function keepLogs(store: Store, job: Job, keep: number): number {
   return keep;
 }
 
-export function setDelay(store: Store, queue: Queue, id: string, atMs: number, delayMs: number): 0 | Refusal {
+export function setDelay(store: Store, queue: QueueRecord, id: string, atMs: number, delayMs: number): 0 | Refusal {
   const job = store.job(queue, id);
   if (job?.state !== List.delayed) return job === undefined ? Refusal.noJob : Refusal.wrongState;
   moves.delay(store, job, whole(atMs), whole(delayMs));
@@ -119,7 +119,7 @@ export function setDelay(store: Store, queue: Queue, id: string, atMs: number, d
 
 export function setPriority(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   priority: number,
   lifo: boolean,
@@ -134,7 +134,7 @@ export function setPriority(
   return 0;
 }
 
-export function promote(store: Store, queue: Queue, id: string): 0 | Refusal {
+export function promote(store: Store, queue: QueueRecord, id: string): 0 | Refusal {
   const job = store.job(queue, id);
   if (job?.state !== List.delayed) return Refusal.wrongState;
   moves.promote(store, job);
@@ -144,7 +144,7 @@ export function promote(store: Store, queue: Queue, id: string): 0 | Refusal {
 /** Lets a job that is in the list `from`, completed or failed, run again. */
 export function rerun(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   from: List,
   how: { readonly lifo: boolean; readonly resetsMade: boolean; readonly resetsStarted: boolean },
@@ -161,7 +161,7 @@ export function rerun(
 }
 
 /** Returns 1 if the job is gone, and 0 if a worker holds it or one of the children. */
-export function remove(store: Store, queue: Queue, id: string, withChildren: boolean): 0 | 1 | Refusal {
+export function remove(store: Store, queue: QueueRecord, id: string, withChildren: boolean): 0 | 1 | Refusal {
   const job = store.job(queue, id);
   if (job === undefined) return 1;
   if (isNextOfScheduler(store, job)) return Refusal.scheduled;
@@ -172,7 +172,7 @@ export function remove(store: Store, queue: Queue, id: string, withChildren: boo
   return 1;
 }
 
-export function removeUnprocessedChildren(store: Store, queue: Queue, id: string): void {
+export function removeUnprocessedChildren(store: Store, queue: QueueRecord, id: string): void {
   const job = store.job(queue, id);
   if (job !== undefined) flows.removeDescendants(store, job, 'unprocessed');
 }
@@ -180,7 +180,7 @@ export function removeUnprocessedChildren(store: Store, queue: Queue, id: string
 /** Returns 1 if the parent had waited for the job, and 0 if not. */
 export function leaveParent(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   parentKey: string | null,
 ): 0 | 1 | Refusal {
@@ -194,7 +194,7 @@ export function leaveParent(
 }
 
 /** Frees a deduplication id, if `holderId` has it or is null. Returns 1 if it did. */
-export function freeDeduplicationId(store: Store, queue: Queue, id: string, holderId: string | null): 0 | 1 {
+export function freeDeduplicationId(store: Store, queue: QueueRecord, id: string, holderId: string | null): 0 | 1 {
   const key = claimKey(queue, id);
   const claim = store.lease(key);
   if (claim === undefined || (holderId !== null && claim[0] !== holderId)) return 0;

@@ -1,5 +1,5 @@
 import { List, type NewJob, type NoJob, type StoredJob, type Taker } from './calls.ts';
-import { type Job, keyPart, type Queue, sortable, text, whole } from './records.ts';
+import { type JobRecord, keyPart, type QueueRecord, sortable, text, whole } from './records.ts';
 import type { Store } from './store.ts';
 
 /* How jobs get into the lists of a queue. */
@@ -8,7 +8,7 @@ import type { Store } from './store.ts';
 const MAX_PROMOTED = 1000;
 
 /** Makes a job that is in no list yet. */
-export function create(store: Store, queue: Queue, id: string, given: NewJob, timestamp: number): Job {
+export function create(store: Store, queue: QueueRecord, id: string, given: NewJob, timestamp: number): JobRecord {
   const [, name, data, options, , placement] = given;
   const job = store.create(queue, id, keyPart(`${queue.name}:${id}`), [
     text(name),
@@ -28,7 +28,7 @@ export function create(store: Store, queue: Queue, id: string, given: NewJob, ti
 }
 
 /** Puts a new job where its delay and priority say. */
-export function admit(store: Store, job: Job, lifo: boolean): void {
+export function admit(store: Store, job: JobRecord, lifo: boolean): void {
   if (job.delay > 0) {
     delay(store, job, job.timestamp, job.delay);
     return;
@@ -38,19 +38,19 @@ export function admit(store: Store, job: Job, lifo: boolean): void {
 }
 
 /** Lets a job wait for a worker. A job with a priority comes after all others of that priority, whatever `lifo` is. */
-export function enqueue(store: Store, job: Job, lifo: boolean): void {
+export function enqueue(store: Store, job: JobRecord, lifo: boolean): void {
   const { queue, priority } = job;
   if (priority === 0) store.put(job, List.wait, queue.nextPlace(lifo));
   else store.put(job, List.prioritized, sortable(priority) + queue.nextPlace());
 }
 
 /** Lets a job wait before all others of its priority. */
-export function enqueueFirst(store: Store, job: Job): void {
+export function enqueueFirst(store: Store, job: JobRecord): void {
   if (job.priority === 0) enqueue(store, job, true);
   else store.put(job, List.prioritized, sortable(job.priority) + sortable(0) + job.id);
 }
 
-export function delay(store: Store, job: Job, fromMs: number, delayMs: number): void {
+export function delay(store: Store, job: JobRecord, fromMs: number, delayMs: number): void {
   const dueMs = whole(fromMs + delayMs);
   job.delay = delayMs;
   store.put(job, List.delayed, sortable(dueMs) + job.queue.nextPlace());
@@ -58,24 +58,24 @@ export function delay(store: Store, job: Job, fromMs: number, delayMs: number): 
 }
 
 /** Puts a job into a list that is sorted by time, and then by id as a text. */
-export function putByTime(store: Store, job: Job, list: List, timeMs: number): void {
+export function putByTime(store: Store, job: JobRecord, list: List, timeMs: number): void {
   store.put(job, list, sortable(timeMs) + job.id);
 }
 
 /** Lets a delayed job wait for a worker. */
-export function promote(store: Store, job: Job): void {
+export function promote(store: Store, job: JobRecord): void {
   job.delay = 0;
   enqueue(store, job, false);
   job.queue.emit(['waiting', job.id, 'prev', 'delayed']);
 }
 
-export function promoteDue(store: Store, queue: Queue, untilMs: number): void {
+export function promoteDue(store: Store, queue: QueueRecord, untilMs: number): void {
   if ((store.firstMs(queue, List.delayed) ?? Infinity) > untilMs) return;
   for (const job of store.jobs(queue, List.delayed, MAX_PROMOTED, { untilMs })) promote(store, job);
 }
 
 /** Starts the next job. Returns null if the queue would give one, but has none, not even a delayed one. */
-export function take(store: Store, queue: Queue, atMs: number, taker: Taker): StoredJob | NoJob | null {
+export function take(store: Store, queue: QueueRecord, atMs: number, taker: Taker): StoredJob | NoJob | null {
   const [token, lockMs, name, limitMax, limitMs] = taker;
   promoteDue(store, queue, atMs);
   // The queue's own limit wins over the worker's.

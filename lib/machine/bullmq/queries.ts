@@ -10,7 +10,7 @@ import {
 } from './calls.ts';
 import { claimKey } from './deduplication.ts';
 import { childPrefix } from './flows.ts';
-import { numberAt, type Queue, sortable, SORTABLE_LENGTH, whole } from './records.ts';
+import { numberAt, type QueueRecord, sortable, SORTABLE_LENGTH, whole } from './records.ts';
 import { schedulerOf } from './scheduling.ts';
 import { Lease, listPrefix, type Metrics, type Store } from './store.ts';
 
@@ -19,31 +19,31 @@ import { Lease, listPrefix, type Metrics, type Store } from './store.ts';
 /** An answer with events ends after about so many characters. */
 const MAX_EVENT_CHARACTERS = 1 << 20;
 
-export function job(store: Store, queue: Queue, id: string): StoredJob | null {
+export function job(store: Store, queue: QueueRecord, id: string): StoredJob | null {
   const found = store.job(queue, id);
   return found === undefined ? null : store.show(found);
 }
 
-export function state(store: Store, queue: Queue, id: string): List | null {
+export function state(store: Store, queue: QueueRecord, id: string): List | null {
   return store.job(queue, id)?.state ?? null;
 }
 
 /** Returns the state of a job with its result, or why it has failed. */
-export function outcome(store: Store, queue: Queue, id: string): [List, string | null] | null {
+export function outcome(store: Store, queue: QueueRecord, id: string): [List, string | null] | null {
   const found = store.job(queue, id);
   if (found === undefined) return null;
   return [found.state!, found.state === List.failed ? found.details!.failedReason! : found.returnValue];
 }
 
 /** Returns the length of each of `LISTS`. With `dueBeforeMs`, later delayed jobs do not count. */
-export function counts(store: Store, queue: Queue, dueBeforeMs: number | null): number[] {
+export function counts(store: Store, queue: QueueRecord, dueBeforeMs: number | null): number[] {
   if (dueBeforeMs === null) return queue.counts;
   const prefix = listPrefix(queue, List.delayed);
   const due = store.tables.lists.count({ prefix, before: prefix + sortable(whole(dueBeforeMs)) });
   return queue.counts.with(List.delayed, due);
 }
 
-export function countsByPriority(store: Store, queue: Queue, priorities: readonly number[]): number[] {
+export function countsByPriority(store: Store, queue: QueueRecord, priorities: readonly number[]): number[] {
   const prefix = listPrefix(queue, List.prioritized);
   return priorities.map((priority) =>
     priority === 0
@@ -55,7 +55,7 @@ export function countsByPriority(store: Store, queue: Queue, priorities: readonl
 /** Returns the ids in a range of each list, counted from its first job, or from its last. */
 export function ids(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   lists: readonly (List | null)[],
   start: number,
   end: number,
@@ -83,7 +83,7 @@ function slice<T>(items: Iterable<T>, length: number, start: number, end: number
 /** Returns a range of a job's log, and the number of its lines. */
 export function logs(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   start: number,
   end: number,
@@ -96,7 +96,7 @@ export function logs(
 
 export function childCounts(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   standings: readonly Standing[],
 ): number[] {
@@ -109,7 +109,7 @@ export function childCounts(
 /** Returns ranges of a job's children: for each, their keys with their results or reasons, and how many there are. */
 export function children(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   ranges: readonly (readonly [standing: Standing, start: number, end: number])[],
 ): [children: [key: string, value: string][], count: number][] {
@@ -127,22 +127,22 @@ export function children(
 }
 
 /** Returns a job of any queue. */
-export function jobAt(store: Store, _queue: Queue, key: string): StoredJob | null {
+export function jobAt(store: Store, _queue: QueueRecord, key: string): StoredJob | null {
   const found = store.jobAt(key);
   return found === undefined ? null : store.show(found);
 }
 
-export function deduplicatedBy(store: Store, queue: Queue, id: string): string | null {
+export function deduplicatedBy(store: Store, queue: QueueRecord, id: string): string | null {
   return store.lease(claimKey(queue, id))?.[0] ?? null;
 }
 
-export function scheduler(store: Store, queue: Queue, id: string): Scheduler | null {
+export function scheduler(store: Store, queue: QueueRecord, id: string): Scheduler | null {
   return schedulerOf(store, queue, id) ?? null;
 }
 
 export function schedulers(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   start: number,
   end: number,
   reverse: boolean,
@@ -157,23 +157,23 @@ export function schedulers(
   return entries.map(([key, id]) => [id, numberAt(key, prefix.length)]);
 }
 
-export function settings(store: Store, queue: Queue): readonly (readonly [name: string, value: string])[] {
+export function settings(store: Store, queue: QueueRecord): readonly (readonly [name: string, value: string])[] {
   return store.tables.settings.get(queue.name) ?? [];
 }
 
-export function isMaxed(_store: Store, queue: Queue): boolean {
+export function isMaxed(_store: Store, queue: QueueRecord): boolean {
   return queue.isMaxed;
 }
 
 /** Returns for how long a limit of `max` jobs, or the queue's, lasts. Without either: the window, or −2 if there is none. */
-export function limitedMs(store: Store, queue: Queue, max: number | null): number {
+export function limitedMs(store: Store, queue: QueueRecord, max: number | null): number {
   if (max !== null || queue.limitMax >= 0) return queue.limitedMs(max ?? queue.limitMax, store.nowMs);
   return queue.windowEndMs > store.nowMs ? queue.windowEndMs - store.nowMs : -2;
 }
 
 export function metrics(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   list: 'completed' | 'failed',
   start: number,
   end: number,
@@ -188,7 +188,7 @@ export function metrics(
 }
 
 /** Returns the workers and readers of events. */
-export function clients(store: Store, queue: Queue): [id: string, about: string][] {
+export function clients(store: Store, queue: QueueRecord): [id: string, about: string][] {
   const prefix = `${Lease.client}${queue.name}\0`;
   const leases = [...store.tables.leases.entries({ prefix })].filter(([, [, endMs]]) => endMs > store.nowMs);
   return leases.map(([key, [about]]) => [key.slice(prefix.length), about]);
@@ -197,7 +197,7 @@ export function clients(store: Store, queue: Queue): [id: string, about: string]
 /** Waits until there are events after an id. Returns them, and up to which number those of the first run are trimmed. */
 export function events(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   [ms, number]: EventId,
   _waitMs: number,
 ): [runs: EventRun[], trimmed: number] {
@@ -212,12 +212,12 @@ export function events(
   return [runs, queue.trimmedEvents];
 }
 
-export function lastEvent(_store: Store, queue: Queue): EventId {
+export function lastEvent(_store: Store, queue: QueueRecord): EventId {
   return [queue.eventMs, queue.events];
 }
 
 /** Waits until the queue has changed since `_seen` and has a job to take, or until its next delayed job is another. */
-export function outlook(store: Store, queue: Queue, _seen: Outlook, _waitMs: number): Outlook {
+export function outlook(store: Store, queue: QueueRecord, _seen: Outlook, _waitMs: number): Outlook {
   const hasJob = queue.hasWaiting && !queue.isPaused && !queue.isMaxed;
   return [queue.revision, hasJob, store.firstMs(queue, List.delayed) ?? 0];
 }

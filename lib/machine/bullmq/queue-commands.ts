@@ -1,6 +1,6 @@
 import { type EventId, List, LISTS, type QueueEvent } from './calls.ts';
 import { purge, reopen } from './flows.ts';
-import { DEFAULT_MAX_EVENTS, type Job, keyPart, type Queue, text, whole } from './records.ts';
+import { DEFAULT_MAX_EVENTS, type JobRecord, keyPart, type QueueRecord, text, whole } from './records.ts';
 import { deleteScheduler, isNextOfScheduler } from './scheduling.ts';
 import { Lease, listPrefix, type Store } from './store.ts';
 
@@ -18,7 +18,7 @@ function page(limit: number): number {
 /** Sets settings, and removes those whose value is null. Returns how many have come or gone. */
 export function configure(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   changes: readonly (readonly [name: string, value: string | null])[],
 ): number {
   const settings = new Map(store.tables.settings.get(queue.name));
@@ -41,13 +41,13 @@ export function configure(
   return Math.abs(settings.size - before);
 }
 
-export function pause(store: Store, queue: Queue, isPaused: boolean): void {
+export function pause(store: Store, queue: QueueRecord, isPaused: boolean): void {
   configure(store, queue, [['paused', isPaused ? '1' : null]]);
   queue.emit([isPaused ? 'paused' : 'resumed', null]);
 }
 
 /** Lets workers with a rate limit start no job for `forMs`; 0 ends the window. Returns 1 if there was a window. */
-export function limit(store: Store, queue: Queue, forMs: number): 0 | 1 {
+export function limit(store: Store, queue: QueueRecord, forMs: number): 0 | 1 {
   const wasOpen = queue.windowEndMs > store.nowMs;
   queue.started = Number.MAX_SAFE_INTEGER;
   queue.windowEndMs = whole(store.nowMs + forMs);
@@ -59,7 +59,7 @@ export function limit(store: Store, queue: Queue, forMs: number): 0 | 1 {
  * Lets the jobs of a list wait, without regard to their priorities: finished ones that ended by `untilMs`, or delayed ones.
  * Returns 1 if there may be more.
  */
-export function requeue(store: Store, queue: Queue, from: List, untilMs: number, limit: number): 0 | 1 {
+export function requeue(store: Store, queue: QueueRecord, from: List, untilMs: number, limit: number): 0 | 1 {
   if (from !== List.completed && from !== List.failed && from !== List.delayed) return 0;
   const jobs = store.jobs(queue, from, page(limit), { untilMs: whole(untilMs) });
   for (const job of jobs) {
@@ -73,7 +73,7 @@ export function requeue(store: Store, queue: Queue, from: List, untilMs: number,
 /** Removes up to `limit` jobs of a list, but not the next jobs of schedulers. Returns how many, and how many are left. */
 export function drain(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   list: List,
   limit: number,
 ): [removed: number, left: number] {
@@ -91,17 +91,17 @@ export function drain(
 /** Removes those among the first `limit` jobs of a list that are from `untilMs` or earlier. Returns their ids. */
 export function clean(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   list: List | null,
   untilMs: number,
   limit: number,
 ): string[] {
   const isSorted = list === List.completed || list === List.failed || list === List.waitingChildren;
-  const isOld = (job: Job): boolean => {
+  const isOld = (job: JobRecord): boolean => {
     const sinceMs = list === List.prioritized ? job.timestamp : job.processedOn || job.timestamp;
     return sinceMs <= untilMs && job.holder(store.nowMs) === null && !isNextOfScheduler(store, job);
   };
-  let jobs: Job[] = [];
+  let jobs: JobRecord[] = [];
   if (isSorted) jobs = untilMs < 0 ? [] : store.jobs(queue, list, page(limit), { untilMs: whole(untilMs) });
   else if (list !== null && list !== List.schedulers)
     jobs = store.jobs(queue, list, page(limit)).filter(isOld);
@@ -117,7 +117,7 @@ export function clean(
  */
 export function obliterate(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   isForced: boolean,
   limit: number,
 ): 'notPaused' | 'active' | 'more' | 'done' {
@@ -138,19 +138,19 @@ export function obliterate(
   return 'done';
 }
 
-export function publish(store: Store, queue: Queue, event: readonly string[], keep: number): EventId {
+export function publish(store: Store, queue: QueueRecord, event: readonly string[], keep: number): EventId {
   const [name, ...fields] = event.map(text);
   queue.emit([text(name), null, ...fields] satisfies QueueEvent);
   store.saveEvents(queue, whole(keep));
   return [queue.eventMs, queue.events];
 }
 
-export function trimEvents(store: Store, queue: Queue, keep: number): number {
+export function trimEvents(store: Store, queue: QueueRecord, keep: number): number {
   return store.trimEvents(queue, whole(keep));
 }
 
 /** Lists a worker or a reader of events for `forMs`; with 0, no longer. Returns the id of the last event. */
-export function announce(store: Store, queue: Queue, id: string, about: string, forMs: number): EventId {
+export function announce(store: Store, queue: QueueRecord, id: string, about: string, forMs: number): EventId {
   const key = `${Lease.client}${queue.name}\0${keyPart(id)}`;
   if (whole(forMs) === 0) store.endLease(key);
   else store.setLease(key, text(about), whole(store.nowMs + forMs));

@@ -11,7 +11,7 @@ const MIDDLE = 2 ** 48;
 
 export type QueueRow = readonly number[];
 
-export class Queue {
+export class QueueRecord {
   /** `<prefix>:<queue>`. */
   readonly name: string;
   /** The events of this command. */
@@ -128,8 +128,8 @@ export type JobRow = readonly [
 /** What seldom changes and may be large is stored by itself. */
 export type JobContent = readonly [name: string, data: string, options: string];
 
-export class Job {
-  readonly queue: Queue;
+export class JobRecord {
+  readonly queue: QueueRecord;
   readonly id: string;
   /** `<prefix>:<queue>:<id>`, as BullMQ names parents and children. */
   readonly key: string;
@@ -152,14 +152,14 @@ export class Job {
   lockMs = 0;
   details: Readonly<JobDetails> | null = null;
 
-  constructor(queue: Queue, id: string, key: string) {
+  constructor(queue: QueueRecord, id: string, key: string) {
     this.queue = queue;
     this.id = id;
     this.key = key;
   }
 
-  static fromRow(queue: Queue, key: string, row: JobRow): Job {
-    const job = new Job(queue, key.slice(row[0] + 1), key);
+  static fromRow(queue: QueueRecord, key: string, row: JobRow): JobRecord {
+    const job = new JobRecord(queue, key.slice(row[0] + 1), key);
     job.state = row[1];
     job.place = row[2];
     job.timestamp = row[3];

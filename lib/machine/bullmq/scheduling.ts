@@ -1,7 +1,7 @@
 import { type Iteration, List, Refusal, type Schedule, type Scheduler } from './calls.ts';
 import { purge } from './flows.ts';
 import { admit, create } from './moves.ts';
-import { type Job, keyPart, type Queue, sortable, text, whole } from './records.ts';
+import { type JobRecord, keyPart, type QueueRecord, sortable, text, whole } from './records.ts';
 import type { Store } from './store.ts';
 
 /* A scheduler always has its next job in the queue. The worker that takes this job asks for the one after it. */
@@ -9,12 +9,12 @@ import type { Store } from './store.ts';
 /** How many times of a scheduler with `every` are tried if jobs have their ids. */
 const MAX_SLOTS = 32;
 
-export function schedulerOf(store: Store, queue: Queue, id: string): Scheduler | undefined {
+export function schedulerOf(store: Store, queue: QueueRecord, id: string): Scheduler | undefined {
   return store.tables.schedulers.get(`${queue.name}\0${keyPart(id)}`);
 }
 
 /** Whether the job is the one that its scheduler continues with. */
-export function isNextOfScheduler(store: Store, job: Job): boolean {
+export function isNextOfScheduler(store: Store, job: JobRecord): boolean {
   const id = job.details?.scheduler;
   const scheduler = id === undefined ? undefined : schedulerOf(store, job.queue, id);
   return scheduler !== undefined && job.id === jobIdOf(id!, scheduler.next);
@@ -25,7 +25,7 @@ function jobIdOf(id: string, dueMs: number): string {
 }
 
 /** Deletes a scheduler, but not its next job. */
-export function deleteScheduler(store: Store, queue: Queue, id: string): void {
+export function deleteScheduler(store: Store, queue: QueueRecord, id: string): void {
   const scheduler = schedulerOf(store, queue, id);
   if (scheduler === undefined) return;
   store.unlist(queue, List.schedulers, sortable(scheduler.next) + id);
@@ -35,7 +35,7 @@ export function deleteScheduler(store: Store, queue: Queue, id: string): void {
 /** Adds or changes a scheduler, and replaces its next job. Returns the id and the delay of that job. */
 export function setScheduler(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   atMs: number,
   schedule: Schedule,
@@ -48,7 +48,7 @@ export function setScheduler(
     pending?.state === List.delayed ||
     pending?.state === List.prioritized ||
     (pending?.state === List.wait && !queue.isPaused);
-  const holderOf = (dueMs: number): Job | undefined => {
+  const holderOf = (dueMs: number): JobRecord | undefined => {
     const job = store.job(queue, jobIdOf(id, dueMs));
     return isReplaced && job === pending ? undefined : job;
   };
@@ -86,7 +86,7 @@ export function setScheduler(
 /** Adds the job that follows `producerId`, if that is the scheduler's next one. Returns the new job's id. */
 export function advanceScheduler(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   atMs: number,
   producerId: string | null,
@@ -105,7 +105,7 @@ export function advanceScheduler(
 }
 
 /** Removes a scheduler, and its next job if that is still delayed. Returns whether there was one. */
-export function removeScheduler(store: Store, queue: Queue, id: string): boolean {
+export function removeScheduler(store: Store, queue: QueueRecord, id: string): boolean {
   const scheduler = schedulerOf(store, queue, id);
   if (scheduler === undefined) return false;
   const job = store.job(queue, jobIdOf(id, scheduler.next));
@@ -119,12 +119,12 @@ export function removeScheduler(store: Store, queue: Queue, id: string): boolean
 
 function addNext(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   scheduler: Scheduler,
   { options, priority, lifo }: Iteration,
   nowMs: number,
-): Job {
+): JobRecord {
   deleteScheduler(store, queue, id);
   store.tables.schedulers.set(`${queue.name}\0${id}`, scheduler);
   store.list(queue, List.schedulers, sortable(scheduler.next) + id, id);

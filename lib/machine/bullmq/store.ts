@@ -2,11 +2,11 @@ import type { Collection, EntryRange } from '../defined/collection.ts';
 import type { ApplyMeta } from '../state-machine.ts';
 import { List, type NewJob, type Scheduler, type StoredJob } from './calls.ts';
 import {
-  Job,
+  JobRecord,
   type JobContent,
   type JobRow,
   numberAt,
-  Queue,
+  QueueRecord,
   type QueueRow,
   sortable,
   SORTABLE_LENGTH,
@@ -66,8 +66,8 @@ export class Store {
   /** The cluster's clock, which ends locks, rate limits and leases. Times of jobs come from their callers' clocks. */
   readonly nowMs: number;
   readonly #revision: number;
-  readonly #queues: Queue[] = [];
-  readonly #jobs = new Map<string, Job>();
+  readonly #queues: QueueRecord[] = [];
+  readonly #jobs = new Map<string, JobRecord>();
 
   constructor(tables: Tables, { timeMs, revision = 0 }: ApplyMeta) {
     this.tables = tables;
@@ -81,41 +81,41 @@ export class Store {
   }
 
   /** Returns a queue; an empty one if there is none. */
-  queue(name: string): Queue {
+  queue(name: string): QueueRecord {
     for (const queue of this.#queues) if (queue.name === name) return queue;
     const row = this.tables.queues.get(name);
-    const queue = new Queue(name, row ?? []);
+    const queue = new QueueRecord(name, row ?? []);
     // Readers of an obliterated queue continue after the last id that they saw, also within the same millisecond.
     if (row === undefined) queue.eventMs = this.tables.general.get('eventMs') ?? 0;
     this.#queues.push(queue);
     return queue;
   }
 
-  job(queue: Queue, id: string): Job | undefined {
+  job(queue: QueueRecord, id: string): JobRecord | undefined {
     return this.jobAt(`${queue.name}:${id}`);
   }
 
-  jobAt(key: string | null): Job | undefined {
+  jobAt(key: string | null): JobRecord | undefined {
     if (key === null) return undefined;
     const known = this.#jobs.get(key);
     if (known !== undefined) return known.state === null ? undefined : known;
     const row = this.tables.jobs.get(key);
     if (row === undefined) return undefined;
-    const job = Job.fromRow(this.queue(key.slice(0, row[0])), key, row);
+    const job = JobRecord.fromRow(this.queue(key.slice(0, row[0])), key, row);
     this.#jobs.set(key, job);
     return job;
   }
 
   /** Makes a job, which the caller must `put` into a list. */
-  create(queue: Queue, id: string, key: string, content: JobContent): Job {
-    const job = new Job(queue, id, key);
+  create(queue: QueueRecord, id: string, key: string, content: JobContent): JobRecord {
+    const job = new JobRecord(queue, id, key);
     this.#jobs.set(key, job);
     this.tables.contents.set(key, content);
     return job;
   }
 
   /** Moves a job to a place in a list. Only this and `erase` change lists of jobs, so each job is in exactly one. */
-  put(job: Job, list: List, place: string): void {
+  put(job: JobRecord, list: List, place: string): void {
     this.#unlist(job);
     this.list(job.queue, list, place, job.id);
     job.state = list;
@@ -124,7 +124,7 @@ export class Store {
   }
 
   /** Deletes a job with its logs and its links to children. */
-  erase(job: Job): void {
+  erase(job: JobRecord): void {
     const { jobs, contents, logs, children } = this.tables;
     this.#unlist(job);
     jobs.delete(job.key);
@@ -133,41 +133,41 @@ export class Store {
     if (job.details?.isParent) deleteAll(children, { prefix: `${job.key}\0` });
   }
 
-  #unlist(job: Job): void {
+  #unlist(job: JobRecord): void {
     if (job.state === null) return;
     if (job.state === List.active) job.lock(null, 0, 0);
     this.unlist(job.queue, job.state, job.place);
     job.state = null;
   }
 
-  list(queue: Queue, list: List, place: string, id: string): void {
+  list(queue: QueueRecord, list: List, place: string, id: string): void {
     this.tables.lists.set(listPrefix(queue, list) + place, id);
     queue.counts[list]!++;
     queue.isChanged = true;
   }
 
-  unlist(queue: Queue, list: List, place: string): void {
+  unlist(queue: QueueRecord, list: List, place: string): void {
     this.tables.lists.delete(listPrefix(queue, list) + place);
     queue.counts[list]!--;
     queue.isChanged = true;
   }
 
   /** Returns the first job of a list. */
-  first(queue: Queue, list: List): Job | undefined {
+  first(queue: QueueRecord, list: List): JobRecord | undefined {
     if (queue.count(list) === 0) return undefined;
     return this.job(queue, this.tables.lists.first({ prefix: listPrefix(queue, list) })![1]);
   }
 
   /** Returns the time by which the first job of a list is sorted; null if there is none. */
-  firstMs(queue: Queue, list: List): number | null {
+  firstMs(queue: QueueRecord, list: List): number | null {
     if (queue.count(list) === 0) return null;
     const prefix = listPrefix(queue, list);
     return numberAt(this.tables.lists.first({ prefix })![0], prefix.length);
   }
 
   /** Returns up to `limit` jobs of a list. `untilMs` leaves out those that are sorted by a later time. */
-  jobs(queue: Queue, list: List, limit: number, { untilMs, reverse }: JobRange = {}): Job[] {
-    const jobs: Job[] = [];
+  jobs(queue: QueueRecord, list: List, limit: number, { untilMs, reverse }: JobRange = {}): JobRecord[] {
+    const jobs: JobRecord[] = [];
     if (queue.count(list) === 0) return jobs;
     const prefix = listPrefix(queue, list);
     const before = untilMs === undefined ? undefined : prefix + sortable(untilMs + 1);
@@ -179,7 +179,7 @@ export class Store {
   }
 
   /** Returns a job as clients get it. */
-  show(job: Job): StoredJob {
+  show(job: JobRecord): StoredJob {
     const [name, data, options] = this.tables.contents.get(job.key)!;
     const { id, timestamp, delay, priority, attemptsStarted, attemptsMade, processedOn, finishedOn } = job;
     // prettier-ignore
@@ -209,7 +209,7 @@ export class Store {
   }
 
   /** Leaves the last `keep` of the stored events. Returns how many it has removed. */
-  trimEvents(queue: Queue, keep: number): number {
+  trimEvents(queue: QueueRecord, keep: number): number {
     const trimmed = Math.max(queue.events - keep - queue.trimmedEvents, 0);
     queue.trimmedEvents += trimmed;
     queue.isChanged = true;
@@ -225,7 +225,7 @@ export class Store {
   }
 
   /** Stores the events of this command, and trims old ones if there are many more than `keep`. */
-  saveEvents(queue: Queue, keep: number): void {
+  saveEvents(queue: QueueRecord, keep: number): void {
     const { news } = queue;
     if (news.length === 0) return;
     queue.eventMs = Math.max(queue.eventMs, this.nowMs);
@@ -241,7 +241,7 @@ export class Store {
   }
 
   /** Deletes what is known of a queue besides its lists. */
-  forget(queue: Queue): void {
+  forget(queue: QueueRecord): void {
     const { queues, settings, events, metrics, points, successors, general } = this.tables;
     const prefix = `${queue.name}\0`;
     for (const table of [events, metrics, points, successors]) deleteAll(table, { prefix });
@@ -273,7 +273,7 @@ interface JobRange {
   readonly reverse?: boolean | undefined;
 }
 
-export function listPrefix(queue: Queue, list: List): string {
+export function listPrefix(queue: QueueRecord, list: List): string {
   return `${list}${queue.name}\0`;
 }
 

@@ -12,7 +12,7 @@ import {
 import { endClaim } from './deduplication.ts';
 import { childPrefix, hasChild, reportCompletion, reportFailure, retire } from './flows.ts';
 import * as moves from './moves.ts';
-import { Job, type Queue, text, whole } from './records.ts';
+import { JobRecord, type QueueRecord, text, whole } from './records.ts';
 import { schedulerOf } from './scheduling.ts';
 import type { Store } from './store.ts';
 
@@ -27,14 +27,14 @@ const MINUTE_MS = 60_000;
 /** A year of minutes. */
 const MAX_POINTS = 527_040;
 
-export function take(store: Store, queue: Queue, atMs: number, taker: Taker): StoredJob | NoJob {
+export function take(store: Store, queue: QueueRecord, atMs: number, taker: Taker): StoredJob | NoJob {
   return moves.take(store, queue, whole(atMs), taker) ?? [0, 0];
 }
 
 /** `result` is JSON. `points`: how many minutes of metrics are kept; 0 for none. */
 export function complete(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   token: string,
   atMs: number,
@@ -47,7 +47,7 @@ export function complete(
   if (found !== undefined && hasChild(store, found, Standing.unprocessed)) return Refusal.pendingChildren;
   if (found !== undefined && hasChild(store, found, Standing.failed)) return Refusal.failedChildren;
   const job = heldJob(store, found, token);
-  if (!(job instanceof Job)) return job;
+  if (!(job instanceof JobRecord)) return job;
   const endMs = whole(atMs);
   job.returnValue = text(result);
   endClaim(store, job, endMs);
@@ -60,7 +60,7 @@ export function complete(
 /** Fails a job for good. `attempts` is the number that its options allow. */
 export function fail(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   token: string,
   atMs: number,
@@ -71,7 +71,7 @@ export function fail(
   taker: Taker | null,
 ): StoredJob | NoJob | 0 | Refusal {
   const job = heldJob(store, store.job(queue, id), token);
-  if (!(job instanceof Job)) return job;
+  if (!(job instanceof JobRecord)) return job;
   const endMs = whole(atMs);
   const reason = text(failure[0]);
   noteFailure(job, failure);
@@ -86,14 +86,14 @@ export function fail(
 }
 
 /** Returns the job if it is active and `token` may end that. */
-function heldJob(store: Store, job: Job | undefined, token: string): Job | Refusal {
+function heldJob(store: Store, job: JobRecord | undefined, token: string): JobRecord | Refusal {
   if (job === undefined) return Refusal.noJob;
   const holder = job.holder(store.nowMs);
   if (token !== '0' && holder !== token) return holder === null ? Refusal.noLock : Refusal.otherLock;
   return job.state === List.active ? job : Refusal.wrongState;
 }
 
-function noteFailure(job: Job, failure: Failure | null): void {
+function noteFailure(job: JobRecord, failure: Failure | null): void {
   const [reason, stacktrace] = failure ?? [null, null];
   if (reason !== null) job.note({ failedReason: text(reason) });
   if (stacktrace !== null) job.note({ stacktrace: text(stacktrace) });
@@ -101,7 +101,7 @@ function noteFailure(job: Job, failure: Failure | null): void {
 
 function end(
   store: Store,
-  job: Job,
+  job: JobRecord,
   list: List,
   endMs: number,
   retention: Retention | null,
@@ -127,7 +127,7 @@ function end(
 }
 
 /** The first job that ends in a new minute makes the point of the last one, and zeros for those between. */
-function countEnd(store: Store, queue: Queue, list: List, endMs: number, maxPoints: number): void {
+function countEnd(store: Store, queue: QueueRecord, list: List, endMs: number, maxPoints: number): void {
   const { metrics, points } = store.tables;
   const key = `${queue.name}\0${LISTS[list]}`;
   const [count, pointMs, pointCount] = metrics.get(key) ?? [0, endMs, 0];
@@ -138,7 +138,7 @@ function countEnd(store: Store, queue: Queue, list: List, endMs: number, maxPoin
   points.set(key, zeros.concat(count - pointCount, points.get(key) ?? []).slice(0, maxPoints));
 }
 
-function goOn(store: Store, queue: Queue, atMs: number, taker: Taker | null): StoredJob | NoJob | 0 {
+function goOn(store: Store, queue: QueueRecord, atMs: number, taker: Taker | null): StoredJob | NoJob | 0 {
   const next = taker === null ? null : moves.take(store, queue, atMs, taker);
   if (next === null && !queue.hasWaiting && queue.count(List.active) === 0) queue.emit(['drained', null]);
   return next ?? 0;
@@ -147,7 +147,7 @@ function goOn(store: Store, queue: Queue, atMs: number, taker: Taker | null): St
 /** Lets an active job run again after a delay. With a `failure`, this counts as an attempt. */
 export function postpone(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   token: string,
   atMs: number,
@@ -156,7 +156,7 @@ export function postpone(
   taker: Taker | null,
 ): StoredJob | 0 | Refusal {
   const job = heldJob(store, store.job(queue, id), token);
-  if (!(job instanceof Job)) return job;
+  if (!(job instanceof JobRecord)) return job;
   noteFailure(job, failure);
   if (failure !== null) job.attemptsMade++;
   moves.delay(store, job, whole(atMs), whole(delayMs));
@@ -167,7 +167,7 @@ export function postpone(
 /** Lets an active job whose attempt has failed run again without a delay. */
 export function retry(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   token: string,
   atMs: number,
@@ -176,7 +176,7 @@ export function retry(
 ): 0 | Refusal {
   moves.promoteDue(store, queue, whole(atMs));
   const job = heldJob(store, store.job(queue, id), token);
-  if (!(job instanceof Job)) return job;
+  if (!(job instanceof JobRecord)) return job;
   noteFailure(job, failure);
   job.attemptsMade++;
   moves.enqueue(store, job, lifo);
@@ -185,9 +185,9 @@ export function retry(
 }
 
 /** Puts an active job back at the front. Returns for how long the window of the rate limit lasts. */
-export function giveBack(store: Store, queue: Queue, id: string, token: string): number {
+export function giveBack(store: Store, queue: QueueRecord, id: string, token: string): number {
   const job = heldJob(store, store.job(queue, id), token);
-  if (job instanceof Job) {
+  if (job instanceof JobRecord) {
     moves.enqueueFirst(store, job);
     queue.emit(['waiting', job.id, 'prev', 'active']);
   } else if (job !== Refusal.wrongState) return job;
@@ -197,7 +197,7 @@ export function giveBack(store: Store, queue: Queue, id: string, token: string):
 /** Lets an active job wait for its children, if one is pending, or the one with `childKey`. Returns 1 if it waits. */
 export function awaitChildren(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   id: string,
   token: string,
   atMs: number,
@@ -212,7 +212,7 @@ export function awaitChildren(
       : store.tables.children.has(childPrefix(found.key, Standing.unprocessed) + childKey);
   if (!isPending) return 0;
   const job = heldJob(store, found, token);
-  if (!(job instanceof Job)) return job;
+  if (!(job instanceof JobRecord)) return job;
   moves.putByTime(store, job, List.waitingChildren, whole(atMs));
   queue.emit(['waiting-children', job.id, 'prev', 'active']);
   return 1;
@@ -221,7 +221,7 @@ export function awaitChildren(
 /** Returns the ids of the jobs whose locks have ended or belong to others. */
 export function extendLocks(
   store: Store,
-  queue: Queue,
+  queue: QueueRecord,
   ids: readonly string[],
   tokens: readonly (string | null)[],
   lockMs: number,
@@ -239,7 +239,7 @@ export function extendLocks(
  * Puts back the jobs that were active at the last check already, and have no lock now. All workers together check at most
  * once in `intervalMs`. Returns the ids of these jobs.
  */
-export function rescueStalled(store: Store, queue: Queue, intervalMs: number, maxStalls: number): string[] {
+export function rescueStalled(store: Store, queue: QueueRecord, intervalMs: number, maxStalls: number): string[] {
   if (store.nowMs < queue.nextStalledCheckMs) return [];
   queue.nextStalledCheckMs = store.nowMs + whole(intervalMs);
   queue.isChanged = true;

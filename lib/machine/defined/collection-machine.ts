@@ -15,7 +15,7 @@ import type {
   TickMeta,
   NamedCall,
 } from '../state-machine.ts';
-import { type Access, type Collection, KeyedCollection } from './collection.ts';
+import { type CollectionAccess, type Collection, KeyedCollection } from './collection.ts';
 import { CommandError } from './command-error.ts';
 import { DueTime, synchronous } from './program-calls.ts';
 import { readInput } from './read-input.ts';
@@ -66,7 +66,7 @@ export class CollectionMachine implements StateMachine {
   readonly makesRoom?: NonNullable<StateMachine['makesRoom']>;
   readonly waitMs?: NonNullable<StateMachine['waitMs']>;
   readonly #definition: CollectionDefinition;
-  readonly #access: Access = { mode: 'none' };
+  readonly #access: CollectionAccess = { mode: 'none' };
   #store!: KeyedStore;
   #maps!: ReadonlyMap<string, KeyedMap>;
   #state!: State;

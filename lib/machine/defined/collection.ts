@@ -61,7 +61,7 @@ export interface Collection<Value> extends ReadonlyCollection<Value> {
 }
 
 /** What the machine is doing, which determines what is allowed on its collections. */
-export interface Access {
+export interface CollectionAccess {
   mode: 'none' | 'read' | 'write';
 }
 
@@ -73,9 +73,9 @@ let value = new ByteWriter(4096);
 /** A collection whose entries are stored as bytes in a map. */
 export class KeyedCollection implements Collection<unknown> {
   readonly #map: KeyedMap;
-  readonly #access: Access;
+  readonly #access: CollectionAccess;
 
-  constructor(map: KeyedMap, access: Access) {
+  constructor(map: KeyedMap, access: CollectionAccess) {
     this.#map = map;
     this.#access = access;
   }

@@ -36,7 +36,7 @@ import {
   writeEnd,
   ZERO_IN_NAME,
 } from './map-entries.ts';
-import { RecentChanges } from './recent-changes.ts';
+import { WatchHistory } from './recent-changes.ts';
 
 /**
  * Limit for the size of all keys and values, plus 16 bytes for each entry. It affects results, so it must never change.
@@ -119,13 +119,13 @@ export class MapPart implements MachinePart {
   #graceEndMs = 0;
   readonly features: readonly string[];
   readonly #locks: LockHolders | null;
-  readonly #changes: RecentChanges;
+  readonly #changes: WatchHistory;
   #puts = 0;
   #deletions = 0;
   #ended = 0;
 
   constructor({ recentBytes = RECENT_BYTES, locks }: MapPartOptions = {}) {
-    this.#changes = new RecentChanges(recentBytes);
+    this.#changes = new WatchHistory(recentBytes);
     this.#locks = locks ?? null;
     this.features = locks === undefined ? [RELEASE_2] : [IF_LOCK, RELEASE_2];
   }

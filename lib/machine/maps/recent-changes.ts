@@ -37,7 +37,7 @@ interface Block {
 }
 
 /** The latest changes of all maps, for watchers. They are not part of the state: each node has its own. */
-export class RecentChanges {
+export class WatchHistory {
   readonly #maxBytes: number;
   #blocks: Block[] = [];
   #bytes = 0;

@@ -24,14 +24,14 @@ export const UNPLANNED = 0;
 const MAX_ZONE_LENGTH = 64;
 
 /** The times of a schedule's jobs: an interval in milliseconds, or a cron expression, in UTC if it has no zone. */
-export type Rule = number | CronRule;
+export type ScheduleRule = number | CronRule;
 export interface CronRule {
   readonly cron: Cron;
   readonly zone?: string;
 }
 
 /** Reads a rule. Returns a string if something is wrong with it. Whether its zone exists, replicas cannot agree on. */
-export function readRule(bytes: Uint8Array, start: number, end: number): Rule | string {
+export function readRule(bytes: Uint8Array, start: number, end: number): ScheduleRule | string {
   let value: unknown;
   try {
     value = decodeValue(bytes, start, end);
@@ -50,7 +50,7 @@ export function readRule(bytes: Uint8Array, start: number, end: number): Rule | 
 }
 
 /** Returns the next time after `nowMs`, in UTC. Intervals are counted from `lastMs`, so that they stay regular. */
-function nextOf(rule: Rule, lastMs: number, nowMs: number): number {
+function nextOf(rule: ScheduleRule, lastMs: number, nowMs: number): number {
   if (typeof rule === 'number') return lastMs + (Math.floor((nowMs - lastMs) / rule) + 1) * rule;
   return rule.cron.next(nowMs) ?? nowMs + MAX_DELAY_MS;
 }
@@ -97,7 +97,7 @@ export class Schedules {
    * leader can tell. If the rule has not changed, this time stays the same too, because programs set their schedules at
    * each start. A new schedule gets the number `newId`.
    */
-  set(rule: Rule, command: QueueCommand, bytes: Uint8Array, newId: number, nowMs: number): number | null {
+  set(rule: ScheduleRule, command: QueueCommand, bytes: Uint8Array, newId: number, nowMs: number): number | null {
     const jobs = this.jobs;
     const { body, head, key, schedules } = jobs;
     const isByLeader = this.#isByLeader(rule);
@@ -141,7 +141,7 @@ export class Schedules {
   fire(nowMs: number): boolean {
     const { body } = this.jobs;
     const lastMs = this.#read();
-    const rule = readRule(body.buffer, ...ruleRange(body)) as Rule;
+    const rule = readRule(body.buffer, ...ruleRange(body)) as ScheduleRule;
     this.jobs.forgetTime(lastMs);
     if (this.#isByLeader(rule)) return false;
     this.#setNext(nextOf(rule, lastMs, nowMs), false);
@@ -161,7 +161,7 @@ export class Schedules {
     if (id === 0) return false;
     jobs.key.id = id;
     if (this.#read() !== lastMs || !this.#hasRule(command, bytes)) return false;
-    if (!this.#isByLeader(readRule(bytes, rule.start, rule.end) as Rule)) return false;
+    if (!this.#isByLeader(readRule(bytes, rule.start, rule.end) as ScheduleRule)) return false;
     jobs.forgetTime(lastMs);
     this.#setNext(nextMs, true);
     return lastMs !== UNPLANNED && (nextMs > lastMs || nextMs === UNPLANNED);
@@ -175,7 +175,7 @@ export class Schedules {
     return valueAt;
   }
 
-  #isByLeader(rule: Rule): boolean {
+  #isByLeader(rule: ScheduleRule): boolean {
     return this.followsWallClock && typeof rule !== 'number';
   }
 

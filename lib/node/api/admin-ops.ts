@@ -18,7 +18,7 @@ import type { Leadership } from '../members/leadership.ts';
 import type { ChangeOptions } from '../members/membership-change.ts';
 import type { MembershipTarget } from '../members/membership-plan.ts';
 import type { Membership } from '../members/membership.ts';
-import type { Merged } from '../merged/merged.ts';
+import type { MergedService } from '../merged/merged.ts';
 import type { Takers } from '../requests/takers.ts';
 import type { NodeView } from '../status/node-view.ts';
 
@@ -35,7 +35,7 @@ export interface AdminParts extends Pick<
   readonly membership: Membership;
   readonly newcomers: Newcomers;
   readonly leadership: Leadership;
-  readonly merged: Pick<Merged, 'drop'>;
+  readonly merged: Pick<MergedService, 'drop'>;
   readonly activation: Activation;
   readonly takers: Takers;
   readonly view: NodeView;

@@ -10,7 +10,7 @@ import { checkOptions, type Rules, signal, timeMs } from '../../util/check-optio
 import { pause, throwIfAborted, yieldToIo } from '../../util/runtime.ts';
 import type { CommonParts } from '../common-parts.ts';
 import { snapshotMeta } from '../merged/merged-files.ts';
-import type { Merged } from '../merged/merged.ts';
+import type { MergedService } from '../merged/merged.ts';
 import { type QueryTarget, readBarrier } from '../requests/catch-up.ts';
 
 export interface BackupOptions {
@@ -47,7 +47,7 @@ const RETRY_MS = 50;
 export interface BackupsParts extends Pick<CommonParts, 'core' | 'state' | 'options' | 'loop' | 'clusterId'> {
   /** Answers this node's own queries. */
   readonly requests: QueryTarget;
-  readonly merged: Pick<Merged, 'open'>;
+  readonly merged: Pick<MergedService, 'open'>;
 }
 
 /** Makes backups of a node's state, one at a time, because data that changes during a backup is kept twice. */

@@ -4,7 +4,7 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import { dismiss, type Sink } from '../loop/replies.ts';
-import type { Merged } from '../merged/merged.ts';
+import type { MergedService } from '../merged/merged.ts';
 import { type Admission, IN_QUARANTINE } from '../requests/admission.ts';
 import type { PendingReads } from '../requests/pending-reads.ts';
 import type { ReadLevels, WaitingQueries } from '../requests/read-levels.ts';
@@ -21,7 +21,7 @@ export interface ClientRequestsParts extends Pick<CommonParts, 'core' | 'loop' |
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly admin: Admin;
   readonly view: NodeView;
-  readonly merged: Pick<Merged, 'take'>;
+  readonly merged: Pick<MergedService, 'take'>;
 }
 
 /**

@@ -3,7 +3,7 @@ import { isSameAddress, normalAddress, parseAddress } from '../../../protocol/ad
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { NodeId } from '../../core/types.ts';
-import { fillDirectory, identityIn, type Newcomer } from '../../log/directory/data-directory.ts';
+import { fillDirectory, identityIn, type NewcomerIdentity } from '../../log/directory/data-directory.ts';
 import { askByName } from '../../transport/ask-introduction.ts';
 import { createTcpTransport } from '../../transport/tcp-transport.ts';
 import type { PeerTls } from '../../transport/tls/peer-tls.ts';
@@ -17,7 +17,7 @@ import { clusterIdOf } from '../peers/cluster-list.ts';
 import { ASK_TIMEOUT_MS, isFromMember } from '../peers/introduce.ts';
 import { openPeerTls } from '../peers/open-peer-tls.ts';
 import { answerOrReason, type Ask, NumberClaim } from './claim-number.ts';
-import { type Answer, findPlace, placeOf } from './find-place.ts';
+import { type ListedNode, findPlace, placeOf } from './find-place.ts';
 import { findOwnAddress, ownMachine } from './own-address.ts';
 
 export interface NumberOptions extends Pick<
@@ -96,7 +96,7 @@ async function search(
   options: NumberOptions,
   cluster: readonly string[],
   peerAddress: string,
-): Promise<NodeId | Newcomer> {
+): Promise<NodeId | NewcomerIdentity> {
   const members = cluster.map((address, i) => ({ id: i + 1, peerAddress: address }));
   const own: Introduction = {
     clusterId: clusterIdOf({ clusterName: options.clusterName ?? '', members }),
@@ -126,12 +126,12 @@ async function askOthers(
   { join, logger, signal }: NumberOptions,
   cluster: readonly string[],
   ask: Ask,
-): Promise<NodeId | Newcomer> {
+): Promise<NodeId | NewcomerIdentity> {
   const place = join === true ? 0 : placeOf(peerAddress, cluster);
   const others = cluster.filter((address) => !isSameAddress(address, peerAddress));
   const claim = new NumberClaim({ incarnation, peerAddress }, ask);
   const say = sayOnce(logger);
-  const answerOf = async (address: string): Promise<Answer> => ({
+  const answerOf = async (address: string): Promise<ListedNode> => ({
     address,
     said: await answerOrReason(ask(address, place === 0 ? {} : { about: place })),
   });

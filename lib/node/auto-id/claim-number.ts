@@ -15,7 +15,7 @@ export interface Claimant {
 }
 
 /** The number that a new node has got, or why it has none yet. */
-export type Claim = { readonly id: NodeId } | { readonly id: null; readonly why: string };
+export type ClaimedNumber = { readonly id: NodeId } | { readonly id: null; readonly why: string };
 
 /**
  * Requests the next unused number from the voters for a new directory. The node has the number when a majority has
@@ -36,7 +36,7 @@ export class NumberClaim {
   }
 
   /** Tries to get a number from the members that have answered. May be called again for the same claim. */
-  async attempt(members: readonly Introduction[]): Promise<Claim> {
+  async attempt(members: readonly Introduction[]): Promise<ClaimedNumber> {
     const { config } = newestOf(members);
     this.#wanted ||= 1 + Math.max(...members.map(highestOf));
     const voters = config.members.filter(({ id }) => isVoter(config, id)).sort((a, b) => a.id - b.id);

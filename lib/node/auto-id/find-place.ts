@@ -5,7 +5,7 @@ import { mustBeOneCluster } from '../peers/cluster-list.ts';
 import { isFromMember } from '../peers/introduce.ts';
 
 /** An address of the list, and the answer of the node there, or the reason why it does not answer. */
-export interface Answer {
+export interface ListedNode {
   readonly address: string;
   readonly said: Introduction | string;
 }
@@ -37,7 +37,7 @@ export interface OwnPlace {
  * runs
  * @throws CordwoodError `WRONG_CLUSTER` if the addresses belong to different clusters
  */
-export function findPlace(own: OwnPlace, answers: readonly Answer[], isLate: boolean): Place {
+export function findPlace(own: OwnPlace, answers: readonly ListedNode[], isLate: boolean): Place {
   const heard = answers.flatMap(({ said }) => (typeof said === 'string' ? [] : [said]));
   const silent = answers.flatMap(({ address, said }) =>
     typeof said === 'string' ? [{ address, said }] : [],

@@ -20,7 +20,7 @@ import type { CommonParts } from '../common-parts.ts';
 import { AnswerCheck } from '../guards/answer-check.ts';
 import { Health } from '../guards/health.ts';
 import { MemoryGuard } from '../guards/memory-guard.ts';
-import { Quarantine } from '../guards/quarantine.ts';
+import { QuarantineGuard } from '../guards/quarantine.ts';
 import { ReportSender } from '../guards/report-sender.ts';
 import { SpaceGuard } from '../guards/space-guard.ts';
 import { WriteReach } from '../guards/write-reach.ts';
@@ -39,7 +39,7 @@ import { LeaderWatch } from '../members/leader-watch.ts';
 import { Leadership } from '../members/leadership.ts';
 import { Membership } from '../members/membership.ts';
 import type { MergedFiles } from '../merged/merged-files.ts';
-import { Merged } from '../merged/merged.ts';
+import { MergedService } from '../merged/merged.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
 import type { Introduce } from '../peers/introduce.ts';
@@ -153,7 +153,7 @@ export class Driver extends Foundation implements CommonParts, LogNews {
     if (index > this.applier.applied) this.failed(error);
   });
   readonly snapshots: Snapshots = new Snapshots(this);
-  readonly quarantine: Quarantine = new Quarantine(this, this.opened.quarantine);
+  readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
 
   // Requests of clients, and those that the machine makes by itself.
   readonly forwarder: Forwarder = new Forwarder(
@@ -176,7 +176,7 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   readonly machineTimer: MachineTimer = new MachineTimer(this);
   readonly wallClocks: WallClocks = new WallClocks(this);
   readonly wallTimer: WallTimer = new WallTimer(this);
-  readonly merged: Merged = new Merged(this);
+  readonly merged: MergedService = new MergedService(this);
 
   // Leaders and members.
   readonly leaderWatch: LeaderWatch = new LeaderWatch(this);

@@ -77,7 +77,7 @@ type QuarantineParts = Pick<CommonParts, 'core' | 'log' | 'options' | 'wake' | '
  * are refused, and the whole log is fetched from the leader. The quarantine ends by itself, first on disk and then in
  * the core.
  */
-export class Quarantine {
+export class QuarantineGuard {
   readonly #parts: QuarantineParts;
   #reason: string | null;
   #leaving = false;

@@ -2,7 +2,7 @@ import { copyBytes, readU32, type ByteWriter } from '../../../protocol/byte-writ
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { recordBytes } from '../../../protocol/record.ts';
 import { recipientOf, type Recipient, type Sink } from './replies.ts';
-import type { Slab, SlabArena } from './slab-arena.ts';
+import type { ArenaSlab, SlabArena } from './slab-arena.ts';
 
 /** A part of a batch whose answers go to one sink. */
 export class Run {
@@ -28,7 +28,7 @@ export class Run {
 
 /** Client frames that will be one log entry: room for a record header, then the frames as they arrived. */
 export interface Batch {
-  readonly slab: Slab;
+  readonly slab: ArenaSlab;
   /** Position of the record in the slab. */
   readonly offset: number;
   bodyBytes: number;

@@ -1,9 +1,9 @@
 import type { Index } from '../../core/types.ts';
-import type { Slab, SlabArena } from './slab-arena.ts';
+import type { ArenaSlab, SlabArena } from './slab-arena.ts';
 
 /** One record in memory: `slab.bytes[offset, offset + length)`. */
 export interface CachedRecord {
-  readonly slab: Slab;
+  readonly slab: ArenaSlab;
   readonly arena: SlabArena;
   readonly offset: number;
   readonly length: number;

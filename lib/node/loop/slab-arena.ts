@@ -2,7 +2,7 @@
  * A block of shared memory for records, one after the other. It is shared so that the log thread can write the same
  * bytes that go to the followers.
  */
-export class Slab {
+export class ArenaSlab {
   readonly bytes: Buffer;
   /** Bytes handed out so far. */
   used = 0;
@@ -23,7 +23,7 @@ const KEPT = 8;
 
 /** A released slab, and what may still read from it. */
 interface Released {
-  readonly slab: Slab;
+  readonly slab: ArenaSlab;
   /** The last write to the log that may read from the slab. */
   readonly ticket: number;
   /** The last sends to other nodes that may read from the slab, see `SendEpochs`. */
@@ -41,8 +41,8 @@ interface Released {
  */
 export class SlabArena {
   readonly #slabBytes: number;
-  #current: Slab | null = null;
-  readonly #pool: Slab[] = [];
+  #current: ArenaSlab | null = null;
+  readonly #pool: ArenaSlab[] = [];
   /** The smallest size of the pool since `trim` was last called: this many slabs were not needed. */
   #spare = 0;
   #limbo: Released[] = [];
@@ -56,12 +56,12 @@ export class SlabArena {
   /**
    * Returns a slab with at least `bytes` of room at `used`. The caller advances `used` and counts its record in `live`.
    */
-  reserve(bytes: number): Slab {
+  reserve(bytes: number): ArenaSlab {
     const current = this.#current;
     if (current !== null && current.bytes.length - current.used >= bytes) return current;
     if (current !== null) this.#seal(current);
     const fits = bytes <= this.#slabBytes;
-    const next = (fits ? this.#pool.pop() : undefined) ?? new Slab(Math.max(bytes, this.#slabBytes));
+    const next = (fits ? this.#pool.pop() : undefined) ?? new ArenaSlab(Math.max(bytes, this.#slabBytes));
     this.#spare = Math.min(this.#spare, this.#pool.length);
     next.used = 0;
     next.live = 0;
@@ -71,7 +71,7 @@ export class SlabArena {
   }
 
   /** Called when a record of `slab` is no longer needed. */
-  release(slab: Slab): void {
+  release(slab: ArenaSlab): void {
     slab.live--;
     if (slab.live === 0 && slab.sealed) this.#retire(slab);
   }
@@ -109,13 +109,13 @@ export class SlabArena {
     this.#spare = this.#pool.length;
   }
 
-  #seal(slab: Slab): void {
+  #seal(slab: ArenaSlab): void {
     slab.sealed = true;
     if (slab.live === 0) this.#retire(slab);
   }
 
   /** Slabs of another size are left to the garbage collector. */
-  #retire(slab: Slab): void {
+  #retire(slab: ArenaSlab): void {
     if (slab.bytes.length === this.#slabBytes)
       this.#limbo.push({ slab, ticket: this.#ticket, epoch: this.#epoch });
   }

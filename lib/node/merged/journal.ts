@@ -4,7 +4,7 @@ import { crcOf, recordBodyBytes, recordBytes, writeRecordHeader } from '../../..
 import { EntryKind, type Index } from '../../core/types.ts';
 import type { LogStore } from '../../log/log-store.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { type Slab, SlabArena } from '../loop/slab-arena.ts';
+import { type ArenaSlab, SlabArena } from '../loop/slab-arena.ts';
 import { HeldAnswers } from './held-answers.ts';
 
 /** The term of all records in the journal. They need no others, because only this node writes them. */
@@ -32,7 +32,7 @@ class JournalBatch {
   /** The parts of `changes` that this node made itself, as pairs of start and end. */
   readonly #own: number[] = [];
   ticket = 0;
-  slab: Slab | null = null;
+  slab: ArenaSlab | null = null;
 
   /** Whether this node has made some of the changes itself. */
   get hasOwn(): boolean {

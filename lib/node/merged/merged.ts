@@ -66,7 +66,7 @@ interface WaitingFrame {
 }
 
 /** The merged data of a node. Until a client or another node has some, it needs no files, thread or timer. */
-export class Merged {
+export class MergedService {
   readonly #parts: MergedParts;
   readonly #replies: Replies;
   readonly #answersSoon: AnswersSoon;

@@ -11,7 +11,7 @@ import { announce, type Newcomers } from '../auto-id/newcomers.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { Membership } from '../members/membership.ts';
 import type { ReplicaPlace } from '../options/node-options.ts';
-import { type Change, nextChanges, type SeenMember, type Situation } from './next-changes.ts';
+import { type AutopilotChange, nextChanges, type SeenMember, type Situation } from './next-changes.ts';
 
 export interface AutopilotParts extends Pick<
   CommonParts,
@@ -216,7 +216,7 @@ export class Autopilot {
     };
   }
 
-  async #carryOut({ text, target, removes }: Change): Promise<void> {
+  async #carryOut({ text, target, removes }: AutopilotChange): Promise<void> {
     const { core, membership, options } = this.#parts;
     const { electionTimeoutMs, logger, runtime } = options;
     try {

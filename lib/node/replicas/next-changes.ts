@@ -28,7 +28,7 @@ export interface Situation {
   readonly replaceAfterMs: number;
 }
 
-export interface Change {
+export interface AutopilotChange {
   /** What happens and why, for people. */
   readonly text: string;
   readonly target: MembershipTarget;
@@ -49,11 +49,11 @@ const LEAST_VOTERS = 3;
  * - Every majority includes a noticed voter. Otherwise the listed nodes could all come back empty and begin a second
  *   cluster, while the first continues without them.
  */
-export function nextChanges(situation: Situation): Change[] {
+export function nextChanges(situation: Situation): AutopilotChange[] {
   return [...voterChanges(situation), ...removals(situation), ...arrivals(situation)];
 }
 
-function* voterChanges({ members, voters: wanted, replaceAfterMs }: Situation): Generator<Change> {
+function* voterChanges({ members, voters: wanted, replaceAfterMs }: Situation): Generator<AutopilotChange> {
   const voters = members.filter(({ votes }) => votes);
   const spares = members
     .filter((one) => !one.votes && one.isReady && !one.leaves)
@@ -87,7 +87,7 @@ function* voterChanges({ members, voters: wanted, replaceAfterMs }: Situation): 
       yield* change(`node ${spare.id} is in the list, and gets the vote of node ${out.id}`, out, spare);
 }
 
-function* removals({ members, announced, replaceAfterMs }: Situation): Generator<Change> {
+function* removals({ members, announced, replaceAfterMs }: Situation): Generator<AutopilotChange> {
   const isFull = members.length >= MAX_MEMBERS && announced.length > 0;
   for (const old of members) {
     if (old.silentMs === null) continue;
@@ -105,7 +105,7 @@ function* removals({ members, announced, replaceAfterMs }: Situation): Generator
   }
 }
 
-function* arrivals({ members, announced }: Situation): Generator<Change> {
+function* arrivals({ members, announced }: Situation): Generator<AutopilotChange> {
   const { voters, learners = [] } = targetOf(
     members.filter(({ votes }) => votes),
     members,

@@ -15,7 +15,7 @@ import type { ResolvedOptions } from '../options/options.ts';
 import { isSameList, listText } from '../peers/cluster-list.ts';
 import { ASK_TIMEOUT_MS, type Introduce } from '../peers/introduce.ts';
 
-export interface ConnectOptions {
+export interface ConnectPeersOptions {
   readonly directory: Pick<DataDirectory, 'identity' | 'isNew' | 'peers'>;
   readonly resolved: ResolvedOptions;
   readonly introduce: Introduce;
@@ -29,7 +29,7 @@ export interface ConnectOptions {
 
 /** Listens for the other nodes, logs the address, and finds out why connecting nodes belong to another cluster. */
 export async function connectPeers(
-  opened: ConnectOptions,
+  opened: ConnectPeersOptions,
   events: TransportEvents,
   policy: PeerPolicy,
 ): Promise<TcpTransport> {
@@ -101,7 +101,7 @@ export async function connectPeers(
  * yet how it is added; this function then logs that.
  */
 async function waitToBeAdded(
-  { directory, resolved, introduce, closed }: ConnectOptions,
+  { directory, resolved, introduce, closed }: ConnectPeersOptions,
   policy: PeerPolicy,
 ): Promise<void> {
   const { id, join, logger, peerAddress, runtime } = resolved;

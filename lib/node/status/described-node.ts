@@ -5,7 +5,7 @@ import type { WallClocks } from '../clock/wall-clocks.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { Health } from '../guards/health.ts';
 import type { MemoryGuard } from '../guards/memory-guard.ts';
-import type { Quarantine } from '../guards/quarantine.ts';
+import type { QuarantineGuard } from '../guards/quarantine.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
@@ -48,7 +48,7 @@ export interface DescribedNode extends CommonParts {
   readonly health: Health;
   readonly space: SpaceGuard;
   readonly memory: MemoryGuard;
-  readonly quarantine: Quarantine;
+  readonly quarantine: QuarantineGuard;
   readonly wallClocks: WallClocks;
   readonly answers: Reporter;
   readonly catchUp: Reporter;

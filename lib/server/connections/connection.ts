@@ -18,7 +18,7 @@ import { FULL } from './reserved-places.ts';
 const FIRST_OUT_BYTES = 1 << 10;
 
 /** What all connections of a server share. */
-export interface Door extends FlowDoor, IntakeDoor {
+export interface ConnectionDoor extends FlowDoor, IntakeDoor {
   readonly log: DoorLog;
   /** See `discardInput`. */
   readonly discarding: RoundQueue;
@@ -49,7 +49,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   readonly pass: Pass | null;
   readonly flow: Flow;
   protected readonly intake: Intake;
-  protected readonly door: Door;
+  protected readonly door: ConnectionDoor;
   readonly #remote: string;
   /** Sent after the last answer. */
   #endReason: ErrorBody | undefined;
@@ -57,7 +57,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   /** Ends the current wait: at first for a required login, at the end for the client's FIN. */
   #stopTimer: (() => void) | null = null;
 
-  constructor(door: Door, socket: Socket, pass: Pass | null) {
+  constructor(door: ConnectionDoor, socket: Socket, pass: Pass | null) {
     this.door = door;
     this.socket = socket;
     this.pass = pass;

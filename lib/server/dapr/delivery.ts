@@ -3,11 +3,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { MAX_LEASE_MS } from '../../../protocol/machines/queues.ts';
 import type { Client, Job } from '../../client/index.ts';
 import { CallError } from './call-error.ts';
-import { fromStored, type Message, type Metadata } from './messages.ts';
+import { fromStored, type DaprMessage, type Metadata } from './messages.ts';
 import type { StoredMessage, Subscriptions } from './topics.ts';
 
 /** A message that is being delivered to an app. */
-export interface SentMessage extends Message {
+export interface SentMessage extends DaprMessage {
   /** The id that the app's answer refers to. */
   readonly id: string;
   readonly topicName: string;

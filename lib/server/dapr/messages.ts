@@ -23,7 +23,7 @@ export interface SetRequest extends WriteRequest {
   readonly value: Buffer;
 }
 
-export type Operation =
+export type StateOperation =
   | { readonly request: 'set'; readonly set: SetRequest }
   | { readonly request: 'delete'; readonly delete: WriteRequest };
 
@@ -34,7 +34,7 @@ export interface Entry {
   readonly metadata?: Metadata;
 }
 
-export interface Message {
+export interface DaprMessage {
   readonly data: Buffer;
   readonly contentType: string;
   readonly metadata: Metadata;

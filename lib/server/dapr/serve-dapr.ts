@@ -10,9 +10,9 @@ import { Delivery, deliverySettings } from './delivery.ts';
 import type { Grpc } from './grpc.ts';
 import type {
   BulkMessage,
-  Message,
+  DaprMessage,
   Metadata,
-  Operation,
+  StateOperation,
   PullRequest,
   SetRequest,
   WriteRequest,
@@ -176,7 +176,7 @@ class SidecarConnection {
       ),
     });
     server.addService(services.TransactionalStateStore, {
-      Transact: write<{ operations: Operation[] }>(async (name, call) =>
+      Transact: write<{ operations: StateOperation[] }>(async (name, call) =>
         (await stores.state(name)).transact(call, call.request.operations),
       ),
     });
@@ -193,7 +193,7 @@ class SidecarConnection {
       }),
       Ping: ping,
       Features: this.#unary(async () => ({ features: [] })),
-      Publish: write<Message & { topic: string }>(async (name, { request }) =>
+      Publish: write<DaprMessage & { topic: string }>(async (name, { request }) =>
         (await stores.pubSub(name)).publisher.publish(request.topic, request),
       ),
       BulkPublish: this.#unary<{ topic: string; entries: BulkMessage[] }>(async (name, { request }) => ({

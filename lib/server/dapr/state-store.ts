@@ -13,7 +13,7 @@ import {
   type Entry,
   FIRST_WRITE,
   fromStored,
-  type Operation,
+  type StateOperation,
   type SetRequest,
   toStored,
   type WriteRequest,
@@ -97,7 +97,7 @@ export class StateStore {
   }
 
   /** Carries out all operations or none. */
-  async transact(call: Leavable, operations: readonly Operation[]): Promise<void> {
+  async transact(call: Leavable, operations: readonly StateOperation[]): Promise<void> {
     const transaction = toTransaction(operations);
     if (transaction.changes.length === 0) return;
     const hasCondition = transaction.conditions!.length > 0;
@@ -189,7 +189,7 @@ function ttlOf({ metadata }: WriteRequest): number | undefined {
  * state after the preceding operations. So a condition on a key that the transaction has already changed is checked
  * here.
  */
-function toTransaction(operations: readonly Operation[]): MapTransaction {
+function toTransaction(operations: readonly StateOperation[]): MapTransaction {
   const conditions: MapCondition[] = [];
   const changes: MapChange[] = [];
   /** Whether each changed key exists after the operations so far. */

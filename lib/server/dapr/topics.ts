@@ -5,7 +5,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { MAX_QUEUE_NAME_BYTES } from '../../../protocol/machines/queues.ts';
 import type { Client, ReplicatedMap } from '../../client/index.ts';
 import { CallError } from './call-error.ts';
-import { type Message, type Metadata, toStored } from './messages.ts';
+import { type DaprMessage, type Metadata, toStored } from './messages.ts';
 
 /** A subscription in the form in which the map stores it. */
 interface Subscription {
@@ -121,7 +121,7 @@ export class Publisher {
   }
 
   /** Resolves when every subscription has the message. If it rejects, some subscriptions may have it. */
-  publish(topic: string, { data, contentType, metadata }: Message): Promise<void> {
+  publish(topic: string, { data, contentType, metadata }: DaprMessage): Promise<void> {
     const bytes = data.length + MESSAGE_BYTES;
     if (this.#bytes + bytes > MAX_WAITING_BYTES)
       throw new CallError('RESOURCE_EXHAUSTED', 'too many messages wait for the cluster');

@@ -27,7 +27,7 @@ export interface HttpGatewayOptions {
   readonly proxies: Networks | null;
   /** Whether a connection is plain although it must be encrypted. */
   mustEncrypt(socket: Socket): boolean;
-  /** See `Arrivals.isExposed`. */
+  /** Whether a connection is plain and comes from another machine. */
   isExposed(socket: Socket): boolean;
   readonly listenHost: string;
   readonly allowedHosts: readonly string[];

@@ -12,7 +12,7 @@ export interface Bindings {
 }
 
 /** Answers a request by its route, or with the given reply if it has no route. Never rejects. */
-export type Answer = (bindings: Bindings, route: Route | Reply) => Promise<void>;
+export type AnswerRequest = (bindings: Bindings, route: Route | Reply) => Promise<void>;
 
 /** Stands for every method that a path has no route for. */
 const ALL = 'ALL';
@@ -23,7 +23,7 @@ const ALL = 'ALL';
  * Only Hono's router is used. Its adapter for Node would also load `fetch`: 9 MB in every node, for request and
  * response objects that nothing uses.
  */
-export function createRouter(routes: readonly Route[], answer: Answer): CarryOut {
+export function createRouter(routes: readonly Route[], answer: AnswerRequest): CarryOut {
   const router = new TrieRouter<Route | Reply>();
   const methods = new Map<string, string[]>();
   for (const route of routes) {

@@ -23,7 +23,7 @@ import { NOT_RECORDED } from '../audit/audit-log.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
 import type { RefuseHead } from './http-defence.ts';
 import type { HttpConnection, HttpConnections } from './http-connections.ts';
-import type { Answer, Bindings } from './http-router.ts';
+import type { AnswerRequest, Bindings } from './http-router.ts';
 
 /** Limits the values that wait to be converted to JSON: they are not replies yet, but use as much memory. */
 const MAX_WAITING_JSON_BYTES = 256 << 20;
@@ -56,7 +56,7 @@ export class RequestAnswerer {
   }
 
   /** Answers any request; never rejects. */
-  readonly answer: Answer = async (exchange, route) => {
+  readonly answer: AnswerRequest = async (exchange, route) => {
     const { incoming, outgoing } = exchange;
     const { door, places, onFault } = this.#options;
     let reply: Reply;

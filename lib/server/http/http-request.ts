@@ -6,7 +6,7 @@ import type { ServerLimits } from '../limits.ts';
 import { type Form, formOf } from './content-types.ts';
 
 /** The options for a command or query that a request contains. */
-export interface CallOptions {
+export interface RequestCallOptions {
   readonly timeoutMs: number;
   readonly idempotencyKey?: string;
   /** See `TakeOptions.waitMs`. */
@@ -29,7 +29,7 @@ export class Request {
   body: Uint8Array = NO_BODY;
   readonly query: URLSearchParams;
   /** Timeout and idempotency key from the headers. */
-  readonly call: CallOptions;
+  readonly call: RequestCallOptions;
   /** The longest time for which a command may wait until there is something to take. */
   readonly maxWaitMs: number;
   /** Aborts when the node stops: a request that only waits is then answered with the reason. */
@@ -87,7 +87,7 @@ export function requestTarget(incoming: IncomingMessage): string {
   return target.startsWith('/') ? target : `/${target}`;
 }
 
-function callOptions(incoming: IncomingMessage, limits: ServerLimits): CallOptions {
+function callOptions(incoming: IncomingMessage, limits: ServerLimits): RequestCallOptions {
   const timeoutMs = timeoutOf(incoming, limits);
   const key = incoming.headers['idempotency-key'];
   if (key === undefined) return { timeoutMs };

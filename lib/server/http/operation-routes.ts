@@ -39,7 +39,7 @@ export interface Refinement {
 }
 
 /** One of the `http` of an operation. */
-export interface Address {
+export interface HttpAddress {
   readonly method: Route['method'];
   /** In Hono's notation. */
   readonly path: string;
@@ -52,7 +52,7 @@ export interface Address {
 
 const DEFAULT_PAGE_LENGTH = 100;
 
-export function addressesOf({ http = [] }: Operation): Address[] {
+export function addressesOf({ http = [] }: Operation): HttpAddress[] {
   return [http].flat().map((declared) => {
     const [method, target, parameter] = declared.split(/[ ?]/) as [Route['method'], string, string?];
     const segments = target.slice(1).split('/');
@@ -72,7 +72,7 @@ export function operationRoutes<Name extends string>(
   operations: Operations<Name>,
   refinements: Partial<Record<Name, Refinement>> = {},
 ): Route[] {
-  const shared = new Map<string, { operation: Operation; address: Address; handle: Route['handle'] }[]>();
+  const shared = new Map<string, { operation: Operation; address: HttpAddress; handle: Route['handle'] }[]>();
   for (const operation of Object.values<Operation>(operations))
     for (const address of addressesOf(operation)) {
       const handle = handlerOf(client, operation, address, refinements[operation.name as Name]);
@@ -102,7 +102,7 @@ export function operationRoutes<Name extends string>(
 function handlerOf(
   client: Client,
   operation: Operation,
-  address: Address,
+  address: HttpAddress,
   refinement: Refinement = {},
 ): Route['handle'] {
   const { method, parts, parameter } = address;

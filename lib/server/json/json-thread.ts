@@ -4,7 +4,7 @@ import { copyOf } from '../../../protocol/byte-writer.ts';
 import type { ReadJson } from '../../../protocol/msgpack/json-reader.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
 import { jsonProgram } from './json-program.ts';
-import { type Answer, conversions, LARGE_BYTES, THREAD_NAME } from './json-worker.ts';
+import { type JsonAnswer, conversions, LARGE_BYTES, THREAD_NAME } from './json-worker.ts';
 
 /*
  * Reads and writes JSON without blocking the node: small texts are converted here, large ones in a thread that all
@@ -37,7 +37,7 @@ export function waitingJsonBytes(): number {
 }
 
 interface Job {
-  settle(answer: Answer): void;
+  settle(answer: JsonAnswer): void;
   /** Called if the thread has ended: the work is then done in the main thread. */
   lost(): void;
 }
@@ -106,7 +106,7 @@ function start(): Promise<Thread | null> {
       return;
     }
     const thread: Thread = { worker, jobs: new Map() };
-    worker.on('message', (answer: Answer) => {
+    worker.on('message', (answer: JsonAnswer) => {
       if (answer.id === 0) resolve(thread);
       const job = thread.jobs.get(answer.id);
       thread.jobs.delete(answer.id);

@@ -25,7 +25,7 @@ interface Request {
 }
 
 /** The answer to the request `id`. The id 0 says that the thread is ready. */
-export interface Answer {
+export interface JsonAnswer {
   readonly id: number;
   readonly result?: unknown;
   readonly problem?: { readonly name: string; readonly message: string };

@@ -4,7 +4,7 @@ import { VERSION } from '../../version.ts';
 import { textValue } from '../../operations/encoded-value.ts';
 import { malformed } from '../../operations/operation-request.ts';
 import { type Command, usages } from './data-commands.ts';
-import { errorLine, Line, OK, type Reply } from './reply.ts';
+import { errorLine, Line, OK, type RespReply } from './reply.ts';
 
 /** The connection that these commands are about. */
 export interface Commanded {
@@ -49,14 +49,14 @@ export class ConnectionCommands {
    *
    * @throws CordwoodError `MALFORMED`
    */
-  answer(name: string, words: readonly Buffer[]): { reply: Reply } | Command | undefined {
+  answer(name: string, words: readonly Buffer[]): { reply: RespReply } | Command | undefined {
     if (name === 'auth' && !this.isInMulti) return this.#auth(words.slice(1).map(String));
     if (name === 'hello' && !this.isInMulti) return this.#hello(words.slice(1).map(String));
     const reply = this.#reply(name, words);
     return reply === undefined ? undefined : { reply };
   }
 
-  #reply(name: string, words: readonly Buffer[]): Reply | undefined {
+  #reply(name: string, words: readonly Buffer[]): RespReply | undefined {
     if (name === 'quit') {
       this.#connection.quit();
       return OK;
@@ -117,14 +117,14 @@ export class ConnectionCommands {
   }
 
   /** `AUTH [USER] TOKEN` */
-  #auth(args: readonly string[]): { reply: Reply } | Command {
+  #auth(args: readonly string[]): { reply: RespReply } | Command {
     if (args.length < 1 || args.length > 2) throw malformed('usage: AUTH TOKEN');
     if (!this.#connection.hasLogins) return { reply: NO_LOGINS };
     return this.#afterLogin(args.at(-2) ?? 'default', args.at(-1)!, () => OK);
   }
 
   /** `HELLO [VERSION [AUTH USER TOKEN] [SETNAME NAME]]` */
-  #hello([wanted = String(this.version), ...options]: readonly string[]): { reply: Reply } | Command {
+  #hello([wanted = String(this.version), ...options]: readonly string[]): { reply: RespReply } | Command {
     if (wanted !== '2' && wanted !== '3')
       return { reply: new Line('-NOPROTO this node speaks RESP 2 and 3') };
     let login: string[] = [];
@@ -134,7 +134,7 @@ export class ConnectionCommands {
       else if (option === 'setname' && options.length >= 1) this.#setName(options.shift()!);
       else throw malformed('usage: HELLO VERSION [AUTH USER TOKEN] [SETNAME NAME]');
     }
-    const greet = (): Reply => {
+    const greet = (): RespReply => {
       this.version = wanted === '3' ? 3 : 2;
       return {
         server: 'cordwood',
@@ -150,9 +150,9 @@ export class ConnectionCommands {
     return this.#afterLogin(login[0]!, login[1]!, greet);
   }
 
-  #afterLogin(user: string, token: string, then: () => Reply): Command {
+  #afterLogin(user: string, token: string, then: () => RespReply): Command {
     const isOwn = user === 'default' || token.startsWith(`cw_${user}_`);
-    const run = async (): Promise<Reply> => {
+    const run = async (): Promise<RespReply> => {
       // The token of another user fails like any wrong one, with the same delay.
       const refusal = await this.#connection.logIn(isOwn ? token : '-');
       if (refusal === null) return then();

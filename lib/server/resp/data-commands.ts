@@ -12,11 +12,11 @@ import type { NamedCall } from '../../machine/state-machine.ts';
 import { nearName } from '../../util/text.ts';
 import { arrayItems, scalarOf } from '../../operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson, parseKey } from '../../operations/operation-request.ts';
-import { type Call, eachPage, itemsOf, runOperation } from '../../operations/run-operation.ts';
+import { type RunOptions, eachPage, itemsOf, runOperation } from '../../operations/run-operation.ts';
 import { shownOf } from '../../operations/show-result.ts';
 import { COMMANDS, findCommand, parseWords, type Syntax, usageOf } from '../../operations/words.ts';
 import { runWhileConnected, type Waiter } from '../../operations/while-connected.ts';
-import { Line, NO_LIST, OK, type Reply, writeReply } from './reply.ts';
+import { Line, NO_LIST, OK, type RespReply, writeReply } from './reply.ts';
 
 /** A command that has been understood. It holds nothing of the bytes that it came in. */
 export interface Command {
@@ -31,7 +31,7 @@ export interface Command {
   readonly mayBeLarge?: boolean;
   /** Whether it waits until there is something to take. Its call has a `waiter` then. */
   readonly waits?: boolean;
-  run(client: Client, call: Call & { readonly waiter?: Waiter | undefined }): Promise<Reply>;
+  run(client: Client, call: RunOptions & { readonly waiter?: Waiter | undefined }): Promise<RespReply>;
 }
 
 /**
@@ -98,7 +98,7 @@ function isOneRequest({ run, op, sends, takes }: Operation): boolean {
 }
 
 /** What the `cordwood` command would print: one value, a list, or a record. */
-function replyOf(request: OperationRequest, result: Result): Reply {
+function replyOf(request: OperationRequest, result: Result): RespReply {
   const { operation, view } = request;
   if (operation.lists !== undefined) return itemsOf(operation, result);
   if (operation.confirms !== undefined) return result[operation.confirms]!;
@@ -114,7 +114,7 @@ function replyOf(request: OperationRequest, result: Result): Reply {
 /** A reply is put together in memory, and a map may hold gigabytes. */
 const MAX_LIST_BYTES = 16 << 20;
 
-async function wholeList(client: Client, request: OperationRequest, call: Call): Promise<Reply> {
+async function wholeList(client: Client, request: OperationRequest, call: RunOptions): Promise<RespReply> {
   const pages: (readonly Datum[])[] = [];
   const scale = new ByteWriter();
   let bytes = 0;
@@ -170,7 +170,7 @@ function ours(word: string, options: readonly (string | Buffer)[], args: readonl
   return operationCommand(parseWords(findCommand(words)!, words));
 }
 
-function thenReply(command: Command, change: (reply: Reply) => Reply): Command {
+function thenReply(command: Command, change: (reply: RespReply) => RespReply): Command {
   return { ...command, run: async (client, call) => change(await command.run(client, call)) };
 }
 
@@ -186,7 +186,7 @@ function blpop(args: readonly Buffer[]): Command {
   return {
     ...pop,
     run: async (client, call) => {
-      let value: Reply;
+      let value: RespReply;
       do value = await pop.run(client, call);
       while (value === null && isEndless);
       return value === null ? NO_LIST : [key, value as Datum];

@@ -6,7 +6,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/index.ts';
 import { decodeAnswerValue } from '../../machine/shared/answer-value.ts';
 import type { RespParser } from './resp-parser.ts';
-import { failureLine, type Reply } from './reply.ts';
+import { failureLine, type RespReply } from './reply.ts';
 
 /** A command that is too large for the node would fail all others of its run. */
 const MAX_VALUE_BYTES = 16 << 10;
@@ -58,7 +58,7 @@ export class PushRun {
   }
 
   /** Sends the pushes, which must be before the parser gets more bytes. Resolves to their replies. */
-  send(client: Client, timeoutMs: number): Promise<readonly Reply[]> {
+  send(client: Client, timeoutMs: number): Promise<readonly RespReply[]> {
     const places = this.#places;
     this.clear();
     const sizes = client.requestWriter.writeMany(
@@ -66,12 +66,12 @@ export class PushRun {
       { timeoutMs },
       decodeAnswerValue,
       this.#writePush,
-    ) as Promise<Reply[]>;
+    ) as Promise<RespReply[]>;
     return sizes.catch((error: unknown) => {
       const results = CordwoodError.is(error) ? error.results : undefined;
-      if (results === undefined) return new Array<Reply>(places.length).fill(failureLine(error));
+      if (results === undefined) return new Array<RespReply>(places.length).fill(failureLine(error));
       return results.map((one) =>
-        one.status === 'fulfilled' ? (one.value as Reply) : failureLine(one.reason),
+        one.status === 'fulfilled' ? (one.value as RespReply) : failureLine(one.reason),
       );
     });
   }

@@ -14,7 +14,7 @@ export class Line {
 }
 
 /** What a command is answered with. Bytes are a stored value, as in `Datum`. */
-export type Reply = Datum | Line;
+export type RespReply = Datum | Line;
 
 export const OK: Line = new Line('+OK');
 /** In RESP2, a missing list differs from a missing value. */
@@ -43,7 +43,7 @@ export function failureLine(error: unknown): Line {
 }
 
 /** Writes a reply in RESP2 or RESP3. They differ in nil, and in RESP2 a record is a list of names and values. */
-export function writeReply(out: ByteWriter, reply: Reply, version: 2 | 3): void {
+export function writeReply(out: ByteWriter, reply: RespReply, version: 2 | 3): void {
   if (typeof reply === 'number' || typeof reply === 'boolean') writeHead(out, INTEGER, Number(reply));
   else if (reply === null || (reply === NO_LIST && version === 3))
     writeText(out, version === 3 ? '_\r\n' : '$-1\r\n');

@@ -12,13 +12,13 @@ import { Status } from '../../../protocol/constants.ts';
 import type { Client } from '../../client/index.ts';
 import type { NamedCall } from '../../machine/state-machine.ts';
 import { type Pass, refusalOf } from '../access/pass.ts';
-import { Connection, type Door } from '../connections/connection.ts';
+import { Connection, type ConnectionDoor } from '../connections/connection.ts';
 import { Hold } from '../connections/flow.ts';
 import { RespParser } from './resp-parser.ts';
 import { type Commanded, ConnectionCommands } from './connection-commands.ts';
 import { type Command, dataCommand } from './data-commands.ts';
 import { PushRun } from './push-run.ts';
-import { errorLine, failureLine, Line, type Reply, writeReply } from './reply.ts';
+import { errorLine, failureLine, Line, type RespReply, writeReply } from './reply.ts';
 
 /** Commands of one connection that may be under way: pushes, others, and those whose replies may have megabytes. */
 const MAX_PUSHES = 16_384;
@@ -29,7 +29,7 @@ const MAX_WAITING_BYTES = 64 << 10;
 
 /** The replies to one command, or to a run of pushes; null until they are there. */
 interface Due {
-  replies: readonly Reply[] | null;
+  replies: readonly RespReply[] | null;
   version: 2 | 3;
 }
 
@@ -64,7 +64,7 @@ export class RespConnection extends Connection implements Commanded {
   #noWaits: ErrorBody | null = null;
   #onLogin: ((refusal: ErrorBody | null) => void) | null = null;
 
-  constructor(door: Door, socket: Socket, pass: Pass | null, client: Client) {
+  constructor(door: ConnectionDoor, socket: Socket, pass: Pass | null, client: Client) {
     super(door, socket, pass);
     this.calls = door.node.calls ?? [];
     this.#client = client;
@@ -230,7 +230,7 @@ export class RespConnection extends Connection implements Commanded {
     }
   }
 
-  #answer(reply: Reply): void {
+  #answer(reply: RespReply): void {
     this.#due.push({ replies: [reply], version: this.#own.version });
   }
 
@@ -245,7 +245,7 @@ export class RespConnection extends Connection implements Commanded {
     else {
       this.#pushes.clear();
       this.#due.push({
-        replies: new Array<Reply>(count).fill(errorLine(refusal)),
+        replies: new Array<RespReply>(count).fill(errorLine(refusal)),
         version: this.#own.version,
       });
     }
@@ -266,7 +266,7 @@ export class RespConnection extends Connection implements Commanded {
       waiter: ending && { socket: this.socket, endings: [ending] },
       onCommand: this.intake.recordCommand,
     };
-    const onError = (error: unknown): Reply[] => [
+    const onError = (error: unknown): RespReply[] => [
       ending?.aborted === true && error === ending.reason
         ? errorLine(error as ErrorBody)
         : failureLine(error),
@@ -279,7 +279,7 @@ export class RespConnection extends Connection implements Commanded {
   }
 
   /** Keeps the place of `count` replies, and returns the function that fills it. */
-  #expect(way: Command['way'], count: number): (replies: readonly Reply[]) => void {
+  #expect(way: Command['way'], count: number): (replies: readonly RespReply[]) => void {
     const due: Due = { replies: null, version: 2 };
     const { version } = this.#own;
     this.#due.push(due);

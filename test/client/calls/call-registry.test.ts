@@ -1,5 +1,5 @@
 import t, { type Test } from 'tap';
-import { type Call, Retry, type Route } from '../../../lib/client/calls/call.ts';
+import { type Call, Retry, type CallRoute } from '../../../lib/client/calls/call.ts';
 import { CallRegistry, type CallHost } from '../../../lib/client/calls/call-registry.ts';
 import { CallMaker } from '../../../lib/client/calls/call-maker.ts';
 import { CallQueue } from '../../../lib/client/calls/call-queue.ts';
@@ -40,7 +40,7 @@ class Setup {
   }
 
   make(options?: CallOptions, bodyBytes = 8): Promise<number> {
-    const route: Route = {
+    const route: CallRoute = {
       queue: this.queue,
       kind: Kind.command,
       flags: 0,

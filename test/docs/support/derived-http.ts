@@ -1,4 +1,4 @@
-import { addressesOf, type Address } from '../../../lib/server/http/operation-routes.ts';
+import { addressesOf, type HttpAddress } from '../../../lib/server/http/operation-routes.ts';
 import { shownPath } from '../../../lib/server/http/http-routes.ts';
 import { jsonName } from '../../../lib/server/http/request-fields.ts';
 import { viewOf } from '../../../lib/operations/operation-request.ts';
@@ -21,7 +21,7 @@ type Json = Record<string, unknown>;
 
 interface Served {
   readonly operation: Operation;
-  readonly address: Address;
+  readonly address: HttpAddress;
 }
 
 /** The operations of a table by their routes, such as `GET /v1/maps/{name}`. Several may share one. */

@@ -1,12 +1,12 @@
 import t from 'tap';
-import { findPlace, placeOf, type Answer, type Place } from '../../../lib/node/auto-id/find-place.ts';
+import { findPlace, placeOf, type ListedNode, type Place } from '../../../lib/node/auto-id/find-place.ts';
 import { bootstrapOf, nobody } from '../../../lib/node/options/options.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 
 const list = ['10.0.0.1:1', '10.0.0.2:1', '10.0.0.3:1'];
 const members = list.map((peerAddress, i) => ({ id: i + 1, peerAddress }));
 
-function from(place: number, over: Partial<Introduction>): Answer {
+function from(place: number, over: Partial<Introduction>): ListedNode {
   const address = list[place - 1]!;
   return {
     address,
@@ -23,11 +23,11 @@ function from(place: number, over: Partial<Introduction>): Answer {
     },
   };
 }
-const undecided = (place: number, over: Partial<Introduction> = {}): Answer =>
+const undecided = (place: number, over: Partial<Introduction> = {}): ListedNode =>
   from(place, { nodeId: 0, empty: true, config: nobody, ...over });
-const silent = (place: number): Answer => ({ address: list[place - 1]!, said: `no answer from ${place}` });
+const silent = (place: number): ListedNode => ({ address: list[place - 1]!, said: `no answer from ${place}` });
 
-const third = (answers: readonly Answer[], isLate = false): Place =>
+const third = (answers: readonly ListedNode[], isLate = false): Place =>
   findPlace({ place: 3, clusterId: 'wood' }, answers, isLate);
 
 t.test('a new cluster begins when all its nodes have answered', async (t) => {
@@ -56,7 +56,7 @@ t.test('a node that may never have taken part waits for all answers, but not for
 });
 
 t.test('a node that is not in the list belongs to a running cluster or to none', async (t) => {
-  const other = (answers: readonly Answer[]): Place =>
+  const other = (answers: readonly ListedNode[]): Place =>
     findPlace({ place: 0, clusterId: 'wood' }, answers, false);
   t.match(other([from(1, {}), silent(2), silent(3)]), { kind: 'newcomer' });
   t.match(other([undecided(1), undecided(2), undecided(3)]), { kind: 'wait', why: /nodes that are all in/ });

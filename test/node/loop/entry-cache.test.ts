@@ -1,12 +1,12 @@
 import t from 'tap';
 import { EntryCache } from '../../../lib/node/loop/entry-cache.ts';
-import { SlabArena, type Slab } from '../../../lib/node/loop/slab-arena.ts';
+import { SlabArena, type ArenaSlab } from '../../../lib/node/loop/slab-arena.ts';
 import { collectGarbage } from '../../machine/support/run-machine.ts';
 
 const RECORD_BYTES = 100;
 
 /** A cache with `count` records, each in a slab of an odd size, which no pool takes back; and those slabs. */
-function filled(count: number): { cache: EntryCache; slabs: WeakRef<Slab>[] } {
+function filled(count: number): { cache: EntryCache; slabs: WeakRef<ArenaSlab>[] } {
   const cache = new EntryCache(1);
   const arena = new SlabArena(RECORD_BYTES / 2);
   const slabs = Array.from({ length: count }, (_, i) => {
@@ -22,7 +22,7 @@ function filled(count: number): { cache: EntryCache; slabs: WeakRef<Slab>[] } {
 /** References made in one turn hold until its end. */
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-const kept = (slabs: readonly WeakRef<Slab>[]): number =>
+const kept = (slabs: readonly WeakRef<ArenaSlab>[]): number =>
   slabs.filter((slab) => slab.deref() !== undefined).length;
 
 t.test('the memory of evicted records is released, however few they are', async (t) => {

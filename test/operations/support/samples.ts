@@ -12,7 +12,7 @@ import { textValue } from '../../../lib/operations/encoded-value.ts';
 import { requestOf } from '../../../lib/operations/operation-request.ts';
 import { runWhole } from '../../../lib/operations/run-operation.ts';
 import { jsonText } from '../../../lib/operations/show-result.ts';
-import { type Address, addressesOf } from '../../../lib/server/http/operation-routes.ts';
+import { type HttpAddress, addressesOf } from '../../../lib/server/http/operation-routes.ts';
 import { jsonName } from '../../../lib/server/http/request-fields.ts';
 import { ask, type HttpAnswer } from '../../server/support/http.ts';
 
@@ -109,7 +109,7 @@ export async function stateOf(client: Client, { table }: Operation, name: string
   return (await Promise.all(results)).join().replace(/"(revision|endMs|token|name|owner)":"?\w+"?/g, '$1');
 }
 
-export function pathOf({ path, parts, segment }: Address, given: Given): string {
+export function pathOf({ path, parts, segment }: HttpAddress, given: Given): string {
   const segments = path.slice(1).split('/');
   for (const { name, at } of parts) segments[at] = encodeURIComponent(given[name]!);
   if (segment !== undefined) segments[segment.at] = segment.text;
@@ -119,7 +119,7 @@ export function pathOf({ path, parts, segment }: Address, given: Given): string 
 /** Returns the request that has these fields in its body, or else in its address. */
 export function requestAt(
   operation: Operation,
-  address: Address,
+  address: HttpAddress,
   given: Given,
   inBody: boolean,
 ): { path: string; method: string; body?: string } {

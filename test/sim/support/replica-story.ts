@@ -2,7 +2,7 @@ import { Random } from '../../../lib/core/random.ts';
 import { majority } from '../../../lib/core/quorum.ts';
 import type { Config, NodeId } from '../../../lib/core/types.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
-import { type Answer, findPlace } from '../../../lib/node/auto-id/find-place.ts';
+import { type ListedNode, findPlace } from '../../../lib/node/auto-id/find-place.ts';
 import type { ReplicaPlace } from '../../../lib/node/options/node-options.ts';
 import { nobody } from '../../../lib/node/options/options.ts';
 import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
@@ -219,7 +219,7 @@ export class ReplicaStory {
     slot.last = slot.node.id;
   }
 
-  #answerOf({ node, last, isGone }: Slot, asker: Slot, about: number): Answer {
+  #answerOf({ node, last, isGone }: Slot, asker: Slot, about: number): ListedNode {
     const { peerAddress: address } = memberOf(last);
     const silent = { address, said: 'no answer' };
     if (isGone || !this.#simulation.network.connects(asker.last, last)) return silent;
