@@ -1,5 +1,5 @@
 import { type Command, Option } from 'commander';
-import type { DaprCommandOptions } from '../dapr.ts';
+import type { DaprCommandOptions } from '../run-dapr.ts';
 import { connectionOptions } from '../command-line/cluster-options.ts';
 import { UsageError } from '../command-line/exit-codes.ts';
 
@@ -22,7 +22,7 @@ export function register(program: Command): void {
         .default(0o660, '660'),
     );
   connectionOptions(dapr).action(async (options: DaprCommandOptions) => {
-    const { runDapr } = await import('../dapr.ts');
+    const { runDapr } = await import('../run-dapr.ts');
     await runDapr(options);
   });
 }

@@ -16,7 +16,7 @@ import {
 } from './start-options.ts';
 import { ExitCode, UsageError, verdictOf } from '../command-line/exit-codes.ts';
 import { tuneV8 } from './tune-v8.ts';
-import { createLog, type NodeLog } from './logger.ts';
+import { createLog, type NodeLog } from './node-log.ts';
 import { builtInMachine } from '../../lib/machine/built-in.ts';
 import { clientHost, nodeSettings, withOwnNumber } from './node-settings.ts';
 import { RecoveryBar } from './recovery-bar.ts';

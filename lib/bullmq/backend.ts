@@ -15,7 +15,7 @@ import type {
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Commands } from '../machine/bullmq/bull-part.ts';
 import { List, type NewJob, type Taker } from '../machine/bullmq/calls.ts';
-import { BullConnection, connectionClosed, type InputsOf } from './connection.ts';
+import { BullConnection, connectionClosed, type InputsOf } from './bull-connection.ts';
 import { QueueReads } from './queue-reads.ts';
 import * as translate from './translate.ts';
 import { type Subject, toError, toFailure, toList, toNewJob, toNext, toText } from './translate.ts';

@@ -1,6 +1,6 @@
 import type { Outlook } from '../machine/bullmq/calls.ts';
 import { systemRuntime } from '../util/runtime.ts';
-import type { BullConnection } from './connection.ts';
+import type { BullConnection } from './bull-connection.ts';
 
 const WAIT_MS = 20_000;
 /** How much longer than its wait a query may take. */

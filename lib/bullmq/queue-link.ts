@@ -6,7 +6,7 @@ import type { CallOptions, QueryOptions } from '../client/options.ts';
 import type { Commands, Queries } from '../machine/bullmq/bull-part.ts';
 import type { EventId } from '../machine/bullmq/calls.ts';
 import { systemRuntime } from '../util/runtime.ts';
-import { type BullConnection, connectionClosed, type InputsOf } from './connection.ts';
+import { type BullConnection, connectionClosed, type InputsOf } from './bull-connection.ts';
 import { ANSWER_MS, JobWatch, type OnJobDue } from './job-watch.ts';
 import { toEntries, toEventId } from './translate.ts';
 

@@ -1,7 +1,7 @@
 import { MergedKind } from '../../protocol/machines/merged.ts';
 import type { ComparedState, Comparison } from './comparison.ts';
 import type { Position } from './position.ts';
-import { ChangeOp, type ChangeReader } from './record.ts';
+import { ChangeOp, type ChangeReader } from './change-record.ts';
 import type { Replica } from './replicas.ts';
 import type { Version } from './versions.ts';
 

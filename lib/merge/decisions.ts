@@ -2,7 +2,7 @@ import { ByteWriter, copyOf, getU64, viewOf } from '../../protocol/byte-writer.t
 import { MergedKind } from '../../protocol/machines/merged.ts';
 import type { MergedStore } from './merged-store.ts';
 import type { RecentChanges } from './recent-changes.ts';
-import { malformed, RecordType } from './record.ts';
+import { malformed, RecordType } from './change-record.ts';
 import { REPLICA_BYTES, type Replicas } from './replicas.ts';
 
 /*

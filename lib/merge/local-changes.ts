@@ -12,7 +12,7 @@ import { CommandReader, type Slot } from '../bytes/command-reader.ts';
 import { writeBool, writeNil, writeText } from '../bytes/msgpack-in-place.ts';
 import type { ChangeTaker, WholeState } from './change-taker.ts';
 import { CONTAINER_BYTES } from './merged-store.ts';
-import { beginChange, ChangeOp, ChangeReader, endChange, writeKeyChange } from './record.ts';
+import { beginChange, ChangeOp, ChangeReader, endChange, writeKeyChange } from './change-record.ts';
 import type { Replica } from './replicas.ts';
 import type { Version } from './versions.ts';
 

@@ -9,7 +9,7 @@ import { MergedQueries } from './merged-queries.ts';
 import { MergedStore } from './merged-store.ts';
 import { Question, writeQuestion } from './question.ts';
 import { RecentChanges } from './recent-changes.ts';
-import { ChangeReader, malformed, RECORD_BYTES, recordEnd, RecordType } from './record.ts';
+import { ChangeReader, malformed, RECORD_BYTES, recordEnd, RecordType } from './change-record.ts';
 import { nodeOfReplica, REPLICA_BYTES, Replicas } from './replicas.ts';
 import { SeenChanges } from './seen-changes.ts';
 import { writeSlice } from './slice.ts';

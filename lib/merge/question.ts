@@ -2,7 +2,7 @@ import { ByteWriter, copyOf, getU64, readU32, viewOf } from '../../protocol/byte
 import type { Decisions } from './decisions.ts';
 import type { StateHash } from './merged-store.ts';
 import { readPosition, writePosition } from './position.ts';
-import { malformed } from './record.ts';
+import { malformed } from './change-record.ts';
 import { copyReplica, isReplicaAt, REPLICA_BYTES, type Replicas } from './replicas.ts';
 import type { ComparisonProgress } from './slice.ts';
 import { Vector, writeVector } from './vector.ts';

@@ -5,7 +5,7 @@ import type { KeyedCursor } from '../bytes/keyed/keyed-cursor.ts';
 import type { Decisions } from './decisions.ts';
 import type { MergedStore } from './merged-store.ts';
 import { EARLY, type Position, PositionWalk, readPosition, writePosition } from './position.ts';
-import { malformed, RecordType } from './record.ts';
+import { malformed, RecordType } from './change-record.ts';
 import { type Replica, REPLICA_BYTES, type Replicas } from './replicas.ts';
 import type { SeenChanges } from './seen-changes.ts';
 import { Sums } from './sums.ts';

@@ -23,7 +23,7 @@ export type { SnapshotCounts } from './snapshots/snapshot-taker.ts';
 export type { LeaderInfo } from './members/leader-watch.ts';
 export type { Logger } from '../util/logger.ts';
 export type { MembersView, MemberView } from './status/status.ts';
-export type { MergedStanding, MergedStatus } from './merged/merged.ts';
+export type { MergedStanding, MergedStatus } from './merged/merged-service.ts';
 export type { QuorumSettings } from './members/quorum-settings.ts';
 export type { QuorumView } from './members/quorum-view.ts';
 export type { Requests } from './api/requests.ts';

@@ -18,14 +18,14 @@ import type { ActivationOptions, ActivationResult } from './members/activation.t
 import type { LeaderInfo } from './members/leader-watch.ts';
 import type { ChangeOptions, ChangeResult } from './members/membership-change.ts';
 import type { MembershipTarget } from './members/membership-plan.ts';
-import type { MergedStatus } from './merged/merged.ts';
+import type { MergedStatus } from './merged/merged-service.ts';
 import type { NodeOptions } from './options/node-options.ts';
 import { resolveOptions } from './options/options.ts';
 import type { ReplicaOptions } from './replicas/replica-options.ts';
 import { startReplica } from './replicas/start-replica.ts';
 import { type OpenEnvironment, openNode } from './start/bootstrap.ts';
 import { EarlyLogEvents, EarlyPeerEvents } from './start/early-events.ts';
-import { openSystemEnvironment } from './start/environment.ts';
+import { openSystemEnvironment } from './start/system-environment.ts';
 import type { Explanation } from './status/explain.ts';
 import { logOutages } from './status/log-outages.ts';
 import type { MembersView, NodeMetrics, NodeStatus } from './status/status.ts';

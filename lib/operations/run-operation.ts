@@ -108,7 +108,12 @@ function bodyOf(operation: Operation, fields: Fields): Uint8Array {
 }
 
 /** Sends the one command or query that the table describes. */
-async function send(client: Client, operation: Operation, given: Fields, call: RunOptions): Promise<Result | null> {
+async function send(
+  client: Client,
+  operation: Operation,
+  given: Fields,
+  call: RunOptions,
+): Promise<Result | null> {
   const { right, pagedBy, table } = operation;
   const limit = Math.min((given['limit'] as number | undefined) ?? Infinity, MAX_PAGE_LENGTH);
   const fields = pagedBy === undefined ? given : { ...given, limit };

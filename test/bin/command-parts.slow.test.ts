@@ -13,7 +13,7 @@ import {
   verdictOf,
 } from '../../bin/command-line/exit-codes.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
-import { humanLine } from '../../bin/node/logger.ts';
+import { humanLine } from '../../bin/node/node-log.ts';
 import { LineSplitter } from '../../bin/nc/run-nc.ts';
 import { nodeSettings } from '../../bin/node/node-settings.ts';
 import type { NumberedOptions } from '../../bin/node/start-options.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert';
 import t from 'tap';
 import { BullPart } from '../../lib/bullmq/index.ts';
-import type { InputsOf } from '../../lib/bullmq/connection.ts';
+import type { InputsOf } from '../../lib/bullmq/bull-connection.ts';
 import { type Client, combine } from '../../lib/index.ts';
 import type { Commands } from '../../lib/machine/bullmq/bull-part.ts';
 import {

@@ -5,8 +5,8 @@ import { Call, Retry, type CallRoute } from '../../lib/client/calls/call.ts';
 import { Deadlines } from '../../lib/client/calls/deadlines.ts';
 import { CallQueue, Chunk, FrameStore } from '../../lib/client/calls/call-queue.ts';
 import { normalAddress } from '../../lib/client/options.ts';
-import { RequestRing } from '../../lib/client/link/connection.ts';
-import { ClientSession } from '../../lib/client/calls/session.ts';
+import { RequestRing } from '../../lib/client/link/node-connection.ts';
+import { ClientSession } from '../../lib/client/calls/client-session.ts';
 import { Kind, Status } from '../../protocol/constants.ts';
 
 const route: CallRoute = {

@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { rejectWithCallerStack } from './call-errors.ts';
-import type { ClientSession } from './session.ts';
+import type { ClientSession } from './client-session.ts';
 
 /**
  * Maximum number of commands in one call. Their frames fit into one chunk if they are small, and the sender can hold

@@ -3,7 +3,7 @@ import { Kind } from '../../../protocol/constants.ts';
 import type { Burst } from './burst.ts';
 import type { SignalWatch, Watched } from './abort-signals.ts';
 import type { CallQueue, Chunk, Queued } from './call-queue.ts';
-import type { ClientSession } from './session.ts';
+import type { ClientSession } from './client-session.ts';
 
 /**
  * Turns an answer into the caller's result. It runs while `bytes` are valid, so it copies what it keeps. If it throws,

@@ -9,13 +9,13 @@ import {
 } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { ClusterLink } from '../link/cluster-link.ts';
-import { type AnswerListener, UNSENT } from '../link/connection.ts';
+import { type AnswerListener, UNSENT } from '../link/node-connection.ts';
 import { mayTellMore, Verdict, verdictOf } from '../calls/answer-policy.ts';
 import { type Call, Retry } from '../calls/call.ts';
 import type { CallRegistry } from '../calls/call-registry.ts';
 import type { Sender } from './sender.ts';
 import type { Routes } from '../calls/routes.ts';
-import type { ClientSession } from '../calls/session.ts';
+import type { ClientSession } from '../calls/client-session.ts';
 
 /** The objects that carry and settle calls. */
 export interface CallCarriers {

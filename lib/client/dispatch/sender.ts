@@ -2,11 +2,11 @@ import { Limits } from '../../../protocol/constants.ts';
 import { type Runtime, soon } from '../../util/runtime.ts';
 import type { Call } from '../calls/call.ts';
 import { HIGH_WATER_BYTES } from '../link/channel.ts';
-import type { NodeConnection } from '../link/connection.ts';
+import type { NodeConnection } from '../link/node-connection.ts';
 import type { CallQueue } from '../calls/call-queue.ts';
 import type { Routes } from '../calls/routes.ts';
 import type { ClientSettings } from '../options.ts';
-import type { ClientSession } from '../calls/session.ts';
+import type { ClientSession } from '../calls/client-session.ts';
 
 /** A refused command is not sent again in the last moments before its deadline. */
 const LAST_TRY_MS = 40;

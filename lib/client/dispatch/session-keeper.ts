@@ -7,7 +7,7 @@ import type { Runtime } from '../../util/runtime.ts';
 import type { CallMaker } from '../calls/call-maker.ts';
 import type { CallRegistry } from '../calls/call-registry.ts';
 import type { Routes } from '../calls/routes.ts';
-import { ClientSession } from '../calls/session.ts';
+import { ClientSession } from '../calls/client-session.ts';
 import type { ClusterLink } from '../link/cluster-link.ts';
 import type { ClientSettings } from '../options.ts';
 import { isPassing } from '../persist.ts';

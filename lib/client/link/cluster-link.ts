@@ -7,7 +7,7 @@ import type { Call } from '../calls/call.ts';
 import type { ClientSettings } from '../options.ts';
 import { AddressBook } from './address-book.ts';
 import type { OpenChannel } from './channel.ts';
-import type { AnswerListener, NodeConnection, ConnectionEvents } from './connection.ts';
+import type { AnswerListener, NodeConnection, ConnectionEvents } from './node-connection.ts';
 import { Dialler, type DialState } from './dialler.ts';
 import { lasting, whyEnded } from './end-of-connection.ts';
 

@@ -4,7 +4,7 @@ import type { Runtime } from '../../util/runtime.ts';
 import type { ClientSettings } from '../options.ts';
 import type { AddressBook } from './address-book.ts';
 import type { OpenChannel } from './channel.ts';
-import { NodeConnection, type ConnectionEvents } from './connection.ts';
+import { NodeConnection, type ConnectionEvents } from './node-connection.ts';
 
 /** If a node has not answered by then, the client also tries the next address. */
 const STAGGER_MS = 25;

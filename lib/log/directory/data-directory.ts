@@ -52,6 +52,8 @@ export class DataDirectory {
   /** Absolute path. */
   readonly path: string;
   #identity: Identity;
+  /** The checksum stored in every segment and snapshot, see `ownerOf`. */
+  readonly owner: number;
   /** Which data directory the node has met under each other node id. */
   readonly peers: PeerFile;
   /** Whether this call created the directory. */
@@ -105,6 +107,7 @@ export class DataDirectory {
     this.peers = peers;
     this.path = directory;
     this.#identity = identity;
+    this.owner = ownerOf(identity);
     this.isNew = isNew;
     this.lockRemark = lock.remark;
     this.#lock = lock;

@@ -29,7 +29,12 @@ function unlink(store: Store, parent: JobRecord, standing: Standing, child: JobR
 }
 
 /** Makes `child` a child of `parent`, which gets its result at once if it has one. */
-export function adopt(store: Store, parent: JobRecord, child: JobRecord, { fpof, cpof, idof, rdof }: Parent): void {
+export function adopt(
+  store: Store,
+  parent: JobRecord,
+  child: JobRecord,
+  { fpof, cpof, idof, rdof }: Parent,
+): void {
   const isSet = (flag: unknown): true | undefined => (flag === true ? true : undefined);
   const { id, queue } = parent;
   child.note({
@@ -166,7 +171,10 @@ export function remove(store: Store, job: JobRecord): void {
 export function removeDescendants(store: Store, root: JobRecord, which: 'all' | 'unprocessed'): void {
   const { processed, ignored, failed, unprocessed } = Standing;
   const standings = which === 'all' ? [processed, ignored, failed, unprocessed] : [unprocessed];
-  const visit = (job: JobRecord): [JobRecord, JobRecord[]] => [job, childrenOf(store, job, standings).reverse()];
+  const visit = (job: JobRecord): [JobRecord, JobRecord[]] => [
+    job,
+    childrenOf(store, job, standings).reverse(),
+  ];
   const seen = new Set([root]);
   const path = [visit(root)];
   while (path.length > 0) {

@@ -110,7 +110,13 @@ function keepLogs(store: Store, job: JobRecord, keep: number): number {
   return keep;
 }
 
-export function setDelay(store: Store, queue: QueueRecord, id: string, atMs: number, delayMs: number): 0 | Refusal {
+export function setDelay(
+  store: Store,
+  queue: QueueRecord,
+  id: string,
+  atMs: number,
+  delayMs: number,
+): 0 | Refusal {
   const job = store.job(queue, id);
   if (job?.state !== List.delayed) return job === undefined ? Refusal.noJob : Refusal.wrongState;
   moves.delay(store, job, whole(atMs), whole(delayMs));
@@ -194,7 +200,12 @@ export function leaveParent(
 }
 
 /** Frees a deduplication id, if `holderId` has it or is null. Returns 1 if it did. */
-export function freeDeduplicationId(store: Store, queue: QueueRecord, id: string, holderId: string | null): 0 | 1 {
+export function freeDeduplicationId(
+  store: Store,
+  queue: QueueRecord,
+  id: string,
+  holderId: string | null,
+): 0 | 1 {
   const key = claimKey(queue, id);
   const claim = store.lease(key);
   if (claim === undefined || (holderId !== null && claim[0] !== holderId)) return 0;

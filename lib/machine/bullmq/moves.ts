@@ -8,7 +8,13 @@ import type { Store } from './store.ts';
 const MAX_PROMOTED = 1000;
 
 /** Makes a job that is in no list yet. */
-export function create(store: Store, queue: QueueRecord, id: string, given: NewJob, timestamp: number): JobRecord {
+export function create(
+  store: Store,
+  queue: QueueRecord,
+  id: string,
+  given: NewJob,
+  timestamp: number,
+): JobRecord {
   const [, name, data, options, , placement] = given;
   const job = store.create(queue, id, keyPart(`${queue.name}:${id}`), [
     text(name),

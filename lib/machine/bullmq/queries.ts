@@ -157,7 +157,10 @@ export function schedulers(
   return entries.map(([key, id]) => [id, numberAt(key, prefix.length)]);
 }
 
-export function settings(store: Store, queue: QueueRecord): readonly (readonly [name: string, value: string])[] {
+export function settings(
+  store: Store,
+  queue: QueueRecord,
+): readonly (readonly [name: string, value: string])[] {
   return store.tables.settings.get(queue.name) ?? [];
 }
 

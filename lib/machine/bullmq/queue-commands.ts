@@ -150,7 +150,13 @@ export function trimEvents(store: Store, queue: QueueRecord, keep: number): numb
 }
 
 /** Lists a worker or a reader of events for `forMs`; with 0, no longer. Returns the id of the last event. */
-export function announce(store: Store, queue: QueueRecord, id: string, about: string, forMs: number): EventId {
+export function announce(
+  store: Store,
+  queue: QueueRecord,
+  id: string,
+  about: string,
+  forMs: number,
+): EventId {
   const key = `${Lease.client}${queue.name}\0${keyPart(id)}`;
   if (whole(forMs) === 0) store.endLease(key);
   else store.setLease(key, text(about), whole(store.nowMs + forMs));

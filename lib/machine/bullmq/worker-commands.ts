@@ -239,7 +239,12 @@ export function extendLocks(
  * Puts back the jobs that were active at the last check already, and have no lock now. All workers together check at most
  * once in `intervalMs`. Returns the ids of these jobs.
  */
-export function rescueStalled(store: Store, queue: QueueRecord, intervalMs: number, maxStalls: number): string[] {
+export function rescueStalled(
+  store: Store,
+  queue: QueueRecord,
+  intervalMs: number,
+  maxStalls: number,
+): string[] {
   if (store.nowMs < queue.nextStalledCheckMs) return [];
   queue.nextStalledCheckMs = store.nowMs + whole(intervalMs);
   queue.isChanged = true;

@@ -36,7 +36,7 @@ import {
   writeEnd,
   ZERO_IN_NAME,
 } from './map-entries.ts';
-import { WatchHistory } from './recent-changes.ts';
+import { WatchHistory } from './watch-history.ts';
 
 /**
  * Limit for the size of all keys and values, plus 16 bytes for each entry. It affects results, so it must never change.

@@ -97,7 +97,13 @@ export class Schedules {
    * leader can tell. If the rule has not changed, this time stays the same too, because programs set their schedules at
    * each start. A new schedule gets the number `newId`.
    */
-  set(rule: ScheduleRule, command: QueueCommand, bytes: Uint8Array, newId: number, nowMs: number): number | null {
+  set(
+    rule: ScheduleRule,
+    command: QueueCommand,
+    bytes: Uint8Array,
+    newId: number,
+    nowMs: number,
+  ): number | null {
     const jobs = this.jobs;
     const { body, head, key, schedules } = jobs;
     const isByLeader = this.#isByLeader(rule);

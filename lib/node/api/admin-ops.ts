@@ -18,7 +18,7 @@ import type { Leadership } from '../members/leadership.ts';
 import type { ChangeOptions } from '../members/membership-change.ts';
 import type { MembershipTarget } from '../members/membership-plan.ts';
 import type { Membership } from '../members/membership.ts';
-import type { MergedService } from '../merged/merged.ts';
+import type { MergedService } from '../merged/merged-service.ts';
 import type { Takers } from '../requests/takers.ts';
 import type { NodeView } from '../status/node-view.ts';
 

@@ -10,7 +10,7 @@ import { checkOptions, type Rules, signal, timeMs } from '../../util/check-optio
 import { pause, throwIfAborted, yieldToIo } from '../../util/runtime.ts';
 import type { CommonParts } from '../common-parts.ts';
 import { snapshotMeta } from '../merged/merged-files.ts';
-import type { MergedService } from '../merged/merged.ts';
+import type { MergedService } from '../merged/merged-service.ts';
 import { type QueryTarget, readBarrier } from '../requests/catch-up.ts';
 
 export interface BackupOptions {

@@ -4,7 +4,7 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import { dismiss, type Sink } from '../loop/replies.ts';
-import type { MergedService } from '../merged/merged.ts';
+import type { MergedService } from '../merged/merged-service.ts';
 import { type Admission, IN_QUARANTINE } from '../requests/admission.ts';
 import type { PendingReads } from '../requests/pending-reads.ts';
 import type { ReadLevels, WaitingQueries } from '../requests/read-levels.ts';

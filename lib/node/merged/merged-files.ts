@@ -6,7 +6,7 @@ import type { LogEvents, LogStore } from '../../log/log-store.ts';
 import type { MergedData, MergedView } from '../../merge/index.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { nobody } from '../options/options.ts';
-import { writeSnapshot } from '../snapshots/snapshot-files.ts';
+import { writeSnapshot } from '../snapshots/snapshot-content.ts';
 import { type Journal, JOURNAL_TERM } from './journal.ts';
 import type { RememberedKeys } from './remembered-keys.ts';
 

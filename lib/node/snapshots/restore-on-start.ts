@@ -3,7 +3,7 @@ import type { LogStore, SnapshotStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { NodeOptions } from '../options/node-options.ts';
-import { readNewest } from './snapshot-files.ts';
+import { readNewest } from './snapshot-content.ts';
 
 /** Gives a starting node the state of its newest snapshot, if possible while its log is still being read. */
 export class RestoreOnStart {

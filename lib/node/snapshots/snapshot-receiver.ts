@@ -14,7 +14,7 @@ import { eventChannel } from '../../util/diagnostics.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
-import { readAll } from './snapshot-files.ts';
+import { readAll } from './snapshot-content.ts';
 
 interface SnapshotReceiverEvents {
   readonly term: Term;

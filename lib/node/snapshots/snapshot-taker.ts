@@ -5,7 +5,7 @@ import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts
 import type { Runtime } from '../../util/runtime.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { ResolvedOptions } from '../options/options.ts';
-import { writeSnapshot } from './snapshot-files.ts';
+import { writeSnapshot } from './snapshot-content.ts';
 
 interface SnapshotTakerEvents {
   /** Called when the snapshot is durable and the newest one: the log can be compacted up to it. */

@@ -13,7 +13,7 @@ import type { Finding } from '../../util/finding.ts';
 import { Newcomers, type NumberMemory } from '../auto-id/newcomers.ts';
 import { ClusterClock } from '../clock/cluster-clock.ts';
 import type { ProcessMemory } from '../guards/memory-guard.ts';
-import { isAlone, newestConfig, quarantineReason } from '../guards/quarantine.ts';
+import { isAlone, newestConfig, quarantineReason } from '../guards/quarantine-guard.ts';
 import { everyStep } from '../loop/every-step.ts';
 import type { MergedFiles } from '../merged/merged-files.ts';
 import type { NodeOptions } from '../options/node-options.ts';

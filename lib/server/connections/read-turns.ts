@@ -196,6 +196,11 @@ export class RoundQueue {
     this.#size = size;
   }
 
+  /** Number of connections that wait. */
+  get waiting(): number {
+    return this.#waiting.length;
+  }
+
   /** Calls `serve` when it is the connection's turn: before the next I/O, if no others wait. */
   add(serve: () => void): void {
     this.#waiting.push(serve);

@@ -13,7 +13,7 @@ import type { Route } from '../http/http-routes.ts';
 import { OverviewFeed, overviewRoutes } from '../overview/overview-feed.ts';
 import { pageFileRoutes } from '../ui/page-routes.ts';
 import { sessionRoutes } from '../ui/session-routes.ts';
-import { dataFeeds, dataRoutes } from '../data/data-routes.ts';
+import { dataFeeds, dataRoutes } from '../data-routes/data-routes.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
 import { headRefusal } from './http-defence.ts';
 import { HttpConnections } from './http-connections.ts';

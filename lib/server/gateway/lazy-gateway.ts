@@ -14,7 +14,7 @@ const LOAD_REST_MS = 2_000;
  * on a busy machine.
  */
 const loadGateway = loadOnce(async () => {
-  await import('../data/data-routes.ts');
+  await import('../data-routes/data-routes.ts');
   await setImmediate();
   const { loadPageFiles } = await import('../ui/page-files.ts');
   const page = await loadPageFiles();

@@ -1,7 +1,7 @@
 import type { NodeEvent, NodeSummary, SummaryFinding } from '../../../protocol/peer/peer-summary.ts';
 import type { Config, NodeId } from '../../core/types.ts';
 import { spareText, spareVoters, type SpareVoters } from '../../node/members/quorum-view.ts';
-import type { MergedStatus } from '../../node/merged/merged.ts';
+import type { MergedStatus } from '../../node/merged/merged-service.ts';
 import type { MembersView, NodeStatus } from '../../node/status/status.ts';
 import type { Recorder } from '../../node/telemetry/recorder.ts';
 import type { Telemetry } from '../../node/telemetry/telemetry.ts';

@@ -1,4 +1,4 @@
-import { ChangeOp, ChangeReader, recordEnd } from '../../../lib/merge/record.ts';
+import { ChangeOp, ChangeReader, recordEnd } from '../../../lib/merge/change-record.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';
 import { MergedKind } from '../../../protocol/machines/merged.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';

@@ -25,7 +25,10 @@ function from(place: number, over: Partial<Introduction>): ListedNode {
 }
 const undecided = (place: number, over: Partial<Introduction> = {}): ListedNode =>
   from(place, { nodeId: 0, empty: true, config: nobody, ...over });
-const silent = (place: number): ListedNode => ({ address: list[place - 1]!, said: `no answer from ${place}` });
+const silent = (place: number): ListedNode => ({
+  address: list[place - 1]!,
+  said: `no answer from ${place}`,
+});
 
 const third = (answers: readonly ListedNode[], isLate = false): Place =>
   findPlace({ place: 3, clusterId: 'wood' }, answers, isLate);

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import t from 'tap';
 
-const TUNE_V8 = new URL('../../bin/node/tune-v8.js', import.meta.url).href;
+const TUNE_V8 = new URL('../../../bin/node/tune-v8.js', import.meta.url).href;
 
 /** Makes many objects, of which some live on for a while, and prints how large the young generation is after that. */
 const PROGRAM = `

@@ -3,12 +3,12 @@ import { once } from 'node:events';
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
-import { converse } from '../../bin/nc/run-nc.ts';
-import { Client } from '../../lib/client/index.ts';
-import { startServer } from '../../lib/server/index.ts';
-import { until } from '../support/until.ts';
-import { startOneNode } from '../node/support/one-node.ts';
-import { CommandHost, PROGRAM } from './support/run-command.ts';
+import { converse } from '../../../bin/nc/run-nc.ts';
+import { Client } from '../../../lib/client/index.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { until } from '../../support/until.ts';
+import { startOneNode } from '../../node/support/one-node.ts';
+import { CommandHost, PROGRAM } from '../support/run-command.ts';
 
 const node = await startOneNode(t);
 const server = await startServer({ node, listen: { port: 0 } });

@@ -2,9 +2,9 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t from 'tap';
-import { findCluster } from '../../bin/cluster/find-nodes.ts';
-import { createTcpTransport } from '../../lib/transport/tcp-transport.ts';
-import { Listener } from '../transport/support/transport-pair.ts';
+import { findCluster } from '../../../bin/cluster/find-nodes.ts';
+import { createTcpTransport } from '../../../lib/transport/tcp-transport.ts';
+import { Listener } from '../../transport/support/transport-pair.ts';
 
 /** A server that says it is node `id`, and knows the client addresses in `peers`. */
 async function serveStatus(

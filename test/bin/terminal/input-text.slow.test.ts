@@ -1,8 +1,14 @@
 import { PassThrough } from 'node:stream';
 import t from 'tap';
-import { CommandText, foreignLine, looksLikeText, readValues, unmarked } from '../../bin/terminal/input.ts';
-import { parseLine } from '../../lib/operations/words.ts';
-import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import {
+  CommandText,
+  foreignLine,
+  looksLikeText,
+  readValues,
+  unmarked,
+} from '../../../bin/terminal/input.ts';
+import { parseLine } from '../../../lib/operations/words.ts';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
 const utf16be = (text: string): Buffer => Buffer.from(text, 'utf16le').swap16();
 const marked = {

@@ -1,10 +1,10 @@
 // Calls that wait for different things do not wait for each other.
 import t, { type Test } from 'tap';
-import { Client, Status } from '../../lib/client/index.ts';
-import { FrameStore } from '../../lib/client/calls/call-queue.ts';
-import { Kind, ReadLevel } from '../../protocol/constants.ts';
-import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import { FakeCluster, type FakeLink, type FakeNode, type Frame } from './support/fake-cluster.ts';
+import { Client, Status } from '../../../lib/client/index.ts';
+import { FrameStore } from '../../../lib/client/calls/call-queue.ts';
+import { Kind, ReadLevel } from '../../../protocol/constants.ts';
+import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { FakeCluster, type FakeLink, type FakeNode, type Frame } from '../support/fake-cluster.ts';
 
 async function setUp(t: Test, options: object = {}): Promise<{ client: Client; node: FakeNode }> {
   const cluster = await FakeCluster.start();

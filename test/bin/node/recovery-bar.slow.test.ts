@@ -1,8 +1,8 @@
 import { PassThrough } from 'node:stream';
 import t from 'tap';
-import { RecoveryBar } from '../../bin/node/recovery-bar.ts';
-import { until } from '../support/until.ts';
-import type { Ending } from '../support/ending.ts';
+import { RecoveryBar } from '../../../bin/node/recovery-bar.ts';
+import { until } from '../../support/until.ts';
+import type { Ending } from '../../support/ending.ts';
 
 /** A stream that says whether it is a terminal, and what was written to it. */
 function stream(isTTY: boolean): { stream: NodeJS.WriteStream; text(): string } {

@@ -1,11 +1,11 @@
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
-import { converse } from '../../bin/nc/run-nc.ts';
-import { Client } from '../../lib/client/index.ts';
-import { startServer } from '../../lib/server/index.ts';
-import { startOneNode } from '../node/support/one-node.ts';
-import { CommandHost, run } from './support/run-command.ts';
+import { converse } from '../../../bin/nc/run-nc.ts';
+import { Client } from '../../../lib/client/index.ts';
+import { startServer } from '../../../lib/server/index.ts';
+import { startOneNode } from '../../node/support/one-node.ts';
+import { CommandHost, run } from '../support/run-command.ts';
 
 const node = await startOneNode(t);
 const server = await startServer({ node, listen: { port: 0 } });

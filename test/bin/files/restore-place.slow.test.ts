@@ -5,7 +5,7 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 
-const COMMAND = fileURLToPath(new URL('../../bin/cordwood.js', import.meta.url));
+const COMMAND = fileURLToPath(new URL('../../../bin/cordwood.js', import.meta.url));
 const isRoot = process.getuid?.() === 0;
 /** Of `nobody`. Root may write everywhere. */
 const another = isRoot ? { uid: 65534, gid: 65534 } : {};

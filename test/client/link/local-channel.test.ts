@@ -1,6 +1,6 @@
 import t from 'tap';
-import { Client, Status } from '../../lib/client/index.ts';
-import { FakeRequests } from './support/fake-requests.ts';
+import { Client, Status } from '../../../lib/client/index.ts';
+import { FakeRequests } from '../support/fake-requests.ts';
 
 t.test('a client of a node in the same process works', async (t) => {
   const node = new FakeRequests();
