@@ -27,9 +27,10 @@ t.test('a node that returns with an empty directory and its old number does no h
   t.notMatch(again.status().quarantine, /remove it/, 'only one advice');
   const errors = cluster.logs.filter((l) => l.id === again.id && l.level === 'error');
   t.equal(errors.length, 1, 'said once');
-  t.ok(
-    cluster.logs.some((l) => l.id === other.id && l.level === 'warn' && /INCARNATION_CHANGED/.test(l.code)),
-    'the other side says it too',
+  await t.resolves(
+    cluster.until('the other side says it too', () =>
+      cluster.logs.some((l) => l.id === other.id && l.level === 'warn' && /INCARNATION_CHANGED/.test(l.code)),
+    ),
   );
   const term = other.status().term;
   await cluster.elapse(5);
