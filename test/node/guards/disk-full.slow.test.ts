@@ -151,8 +151,10 @@ t.test('if most nodes have no space, a leader with space accepts no writes, eith
   t.match(leader.explain(), {
     healthy: false,
     summary: /leads and takes no writes: the disks of too many nodes are nearly full/,
-    findings: [{}, { topic: 'writes', code: 'DISK_LOW' }],
   });
+  // A busy computer adds a finding between these.
+  const findings = leader.explain().findings.filter(({ code }) => code !== 'PROCESS_STALLS');
+  t.match(findings, [{}, { topic: 'writes', code: 'DISK_LOW' }]);
 });
 
 t.test('a voter cannot be removed if writes depend on its disk space', async (t) => {

@@ -25,10 +25,13 @@ t.test('with 2 copies of 5, writes continue while three followers are down', asy
   for (const id of followers.slice(0, 3)) await cluster.stop(id);
   await client.push('s', 'a');
   t.equal(await client.top('s'), 'a');
-  t.match(leader.explain(), {
-    healthy: true,
-    findings: [{ code: 'LEADS' }, { code: 'NO_SUCCESSOR', message: /that takes 4 votes, and only nodes / }],
-  });
+  const { healthy, findings } = leader.explain();
+  t.ok(healthy);
+  // A busy computer adds a finding between these.
+  t.match(
+    findings.filter(({ code }) => code !== 'PROCESS_STALLS'),
+    [{ code: 'LEADS' }, { code: 'NO_SUCCESSOR', message: /that takes 4 votes, and only nodes / }],
+  );
 
   // Three of five elect nobody, because the two that are down may hold the write.
   for (const id of followers.slice(0, 2)) await cluster.startNode(id);

@@ -74,7 +74,8 @@ export async function slowBackup(options: SlowBackupOptions): Promise<SlowBackup
     const file = path.join(cluster.dir, 'slow.backup');
     const before = await node.rssBytes();
     let [bytes, grownBytes, weighedAt] = [0, 0, 0];
-    const out = createWriteStream(file);
+    // With the default, each TLS record would wait for a write of its own: 10,000 times, on a busy computer for milliseconds.
+    const out = createWriteStream(file, { highWaterMark: 4 << 20 });
     for await (const chunk of answer as AsyncIterable<Buffer>) {
       bytes += chunk.length;
       if (!out.write(chunk)) await new Promise<void>((resolve) => out.once('drain', () => resolve()));
