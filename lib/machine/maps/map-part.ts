@@ -63,7 +63,10 @@ const NOTHING = new Uint8Array(0);
 const FORMAT = 1;
 const HEADER_BYTES = 20;
 
-/** A feature that the maps have had since their second version: changes that only the holder of a lock can make. */
+/**
+ * The feature for changes that only the holder of a lock can make. It cannot be merged into the part's own feature:
+ * clusters exist in which the maps are active and this is not, and their older nodes refuse such a change.
+ */
 const IF_LOCK = 'ifLock';
 /** The number of elements in the commands of that version that name a lock. */
 const ELEMENTS_WITH_LOCK: ReadonlyMap<number, number> = new Map(

@@ -188,7 +188,10 @@ export const RULE_SETTINGS = [
 ] as const;
 type Setting = keyof QueueNumbers | (typeof RULE_SETTINGS)[number];
 
-/** A feature that the queues have had since their second version: the setting `maxTaken`. */
+/**
+ * The feature for the setting `maxTaken`. It cannot be merged into the part's own feature: clusters exist in which the
+ * queues are active and this is not, and their older nodes refuse the setting.
+ */
 export const MAX_TAKEN = 'maxTaken';
 
 /** Returns the feature that an array of this many settings needs. */
