@@ -136,7 +136,7 @@ export function parseField(field: Field, text: string, what: string, unit: 'ms' 
 }
 
 /** Says which numbers a field takes: `from 1 to 100`. */
-export function rangeOf({ min, max }: Field): string {
+function rangeOf({ min, max }: Field): string {
   if (min === -max) return 'up to 2^53 - 1';
   return max === Number.MAX_SAFE_INTEGER ? `from ${min}` : `from ${min} to ${max}`;
 }

@@ -237,7 +237,7 @@ export function firstWordOf(line: Buffer): [word: string, rest: Buffer] {
 }
 
 /** Splits a line at spaces. After `most` words, all that follows the next space is one more word, unchanged. */
-export function splitWords(line: Buffer, most: number): Word[] {
+function splitWords(line: Buffer, most: number): Word[] {
   const words: Word[] = [];
   let end = 0;
   while (words.length < most) {

@@ -28,7 +28,7 @@ export type MergedKindName = keyof typeof MergedKind;
 export const MAX_MERGED_NAME_BYTES = 255;
 /** Maximum length of a key of a map, and of a member of a set. */
 export const MAX_MERGED_KEY_BYTES = 512;
-export const MAX_MERGED_VALUE_BYTES: number = 1 << 20;
+const MAX_MERGED_VALUE_BYTES: number = 1 << 20;
 
 const named = (word: string): Field =>
   text('name', { max: MAX_MERGED_NAME_BYTES, word, help: `name of the ${word}` });

@@ -63,17 +63,17 @@ export const MAX_JOB_KEY_BYTES = 255;
 /** Maximum length of the stored reason for a job's failure. The rest is cut off. */
 export const MAX_REASON_BYTES = 4096;
 /** Maximum size of a job's progress, as msgpack. */
-export const MAX_PROGRESS_BYTES = 4096;
+const MAX_PROGRESS_BYTES = 4096;
 /** Priorities range from minus this number to this number. */
-export const MAX_PRIORITY = 1000;
+const MAX_PRIORITY = 1000;
 /** Maximum of the limits for jobs at a time and for jobs a minute. */
-export const MAX_JOB_RATE = 1_000_000_000;
+const MAX_JOB_RATE = 1_000_000_000;
 /** How long a result is kept if neither its job nor the queue says so: an hour. */
 export const DEFAULT_KEEP_RESULT_MS = 3_600_000;
 /** The states of a job. It is `done` only as long as its result is kept. */
 export const JOB_STATES = ['waiting', 'delayed', 'taken', 'failed', 'done'] as const;
 /** Maximum number of jobs that one command pushes, retries or discards. */
-export const MAX_JOBS_AT_ONCE = 10_000;
+const MAX_JOBS_AT_ONCE = 10_000;
 /** The longest delay of a job, in milliseconds: some 35 years. */
 export const MAX_DELAY_MS: number = 2 ** 40;
 /** The longest lease, in milliseconds: a week. */
@@ -110,7 +110,7 @@ const jobPage = [
 const state = text('state', { max: 16, choices: JOB_STATES, help: JOB_STATES.join(', ') });
 
 /** What a push can say about its jobs. */
-export const JOB_OPTIONS: readonly Field[] = [
+const JOB_OPTIONS: readonly Field[] = [
   optional({ ...group, help: 'groups, such as customers, take turns and have limits of their own' }),
   optional(
     integer('priority', {

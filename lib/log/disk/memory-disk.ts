@@ -308,7 +308,7 @@ function failure(code: string, path: string): Error {
 }
 
 /** The unit in which a crash tears writes. */
-export const SECTOR_BYTES = 512;
+const SECTOR_BYTES = 512;
 
 /** A change to a file that may not have reached the disk yet. */
 interface Write {
@@ -339,11 +339,7 @@ function copyFile(file: MemoryFile): MemoryFile {
 }
 
 /** Applies `write` to the first `length` bytes of `target`, which is replaced if it is too short. */
-export function place(
-  target: Uint8Array,
-  length: number,
-  write: Write,
-): { bytes: Uint8Array; length: number } {
+function place(target: Uint8Array, length: number, write: Write): { bytes: Uint8Array; length: number } {
   const end = write.position + write.bytes.length;
   let bytes = target;
   if (end > bytes.length) {
@@ -355,7 +351,7 @@ export function place(
 }
 
 /** Applies `write` to the durable content. */
-export function keep(file: MemoryFile, write: Write): void {
+function keep(file: MemoryFile, write: Write): void {
   if (write.cuts === true) {
     file.durable.fill(0, write.position, file.durableBytes);
     file.durableBytes = Math.min(file.durableBytes, write.position);

@@ -4,7 +4,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
-import { encodeAnswer, encodeResult } from '../sessions/machine-answers.ts';
+import { encodeAnswer, encodeResult } from './machine-answers.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 import type {

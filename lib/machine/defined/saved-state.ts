@@ -11,7 +11,7 @@ import {
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { writeExtension, writeNumber, writeText } from '../../../protocol/msgpack/msgpack-write.ts';
 import { Misfit, ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
-import type { StateMemory } from '../sessions/state-memory.ts';
+import type { StateMemory } from './state-memory.ts';
 
 /** Type of the msgpack extension that contains a state with escapes. Types from 0 on belong to applications. */
 const ESCAPED = -100;

@@ -4,13 +4,13 @@ import { Status } from '../../../protocol/constants.ts';
 import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
-import { encodeAnswer, encodeResult } from '../sessions/machine-answers.ts';
+import { encodeAnswer, encodeResult } from './machine-answers.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 import { CommandError } from './command-error.ts';
 import { DueTime, synchronous } from './program-calls.ts';
 import { readInput } from './read-input.ts';
 import { assertValuesOnly, decodeState, encodeSaved, encodeState } from './saved-state.ts';
-import { StateMemory } from '../sessions/state-memory.ts';
+import { StateMemory } from './state-memory.ts';
 import type { ApplyMeta, SnapshotView, StateMachine, TickMeta } from '../state-machine.ts';
 
 /**

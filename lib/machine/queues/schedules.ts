@@ -66,7 +66,7 @@ export function plan(rule: CronRule, wallMs: number): number {
 }
 
 /** Returns where the rule begins and ends in a stored schedule. */
-export function ruleRange({ buffer, position }: ByteWriter): [start: number, end: number] {
+function ruleRange({ buffer, position }: ByteWriter): [start: number, end: number] {
   const start = 1 + buffer[0]!;
   return [start, msgpackEnd(buffer, start, position, Limits.maxValueDepth)];
 }

@@ -145,12 +145,7 @@ function isNumbered(kind: number): boolean {
   return kind === Kind.command || kind === Kind.keyedCommand || kind === Kind.keepAlive;
 }
 
-/**
- * Handles all write frames except the plain commands of a session: those that open and keep a session, and commands
- * with a key.
- */
-
-/** The state that these frames use. */
+/** The state that the functions below use. They handle the write frames other than the plain commands of a session. */
 interface SessionState {
   readonly sessions: SessionTable;
   readonly keyed: KeyedAnswers;

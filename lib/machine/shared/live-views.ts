@@ -1,4 +1,4 @@
-/**
+/*
  * Snapshots of tables that continue to change, taken in constant time. Opening a view copies nothing. Instead, code
  * that is about to change or remove an item must pass it to `beforeChange` first, and the view keeps a capture of the
  * unchanged item. All other items are captured when the reader reaches them.

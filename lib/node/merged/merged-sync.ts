@@ -8,7 +8,7 @@ import type { Runtime } from '../../util/runtime.ts';
 import type { Journal } from './journal.ts';
 
 /** Pause between two comparisons with a node that is not known to be equal. */
-export const COMPARE_EVERY_MS = 3_000;
+const COMPARE_EVERY_MS = 3_000;
 /** The most that one answer to a question carries. The next question asks for the rest. */
 const ANSWER_BYTES: number = 256 << 10;
 /**

@@ -213,6 +213,6 @@ const READ_FAULTS: Readonly<Record<string, string>> = {
   EPERM: 'cannot be read: give the user that runs this process the right to read it',
 };
 
-export function unusable(message: string, cause?: unknown): CordwoodError {
+function unusable(message: string, cause?: unknown): CordwoodError {
   return new CordwoodError('BAD_OPTION', message, { cause });
 }

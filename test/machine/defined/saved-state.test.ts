@@ -3,7 +3,7 @@ import { runInNewContext } from 'node:vm';
 import fc from 'fast-check';
 import t from 'tap';
 import { decodeState, encodeSaved, encodeState } from '../../../lib/machine/defined/saved-state.ts';
-import { StateMemory } from '../../../lib/machine/sessions/state-memory.ts';
+import { StateMemory } from '../../../lib/machine/defined/state-memory.ts';
 
 t.test('a string that was cut in the middle of a character is restored unchanged', async (t) => {
   const half = '😀'.slice(0, 1);

@@ -1,6 +1,6 @@
 import { ChunkReader } from '../../bytes/chunk-reader.ts';
 import { readBlocks, readRecord } from '../shared/snapshot-stream.ts';
-import { decodeHead, MAX_HEAD_BYTES } from '../sessions/state-snapshot.ts';
+import { decodeHead, MAX_HEAD_BYTES } from './state-snapshot.ts';
 
 /** Describes the state in a snapshot. */
 export interface StateDescription {

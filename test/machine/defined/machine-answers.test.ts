@@ -1,7 +1,7 @@
 import { runInNewContext } from 'node:vm';
 import t from 'tap';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { encodeAnswer, encodeResult } from '../../../lib/machine/sessions/machine-answers.ts';
+import { encodeAnswer, encodeResult } from '../../../lib/machine/defined/machine-answers.ts';
 
 t.test('the buffer for a large answer is not kept for small ones', async (t) => {
   const large = 'x'.repeat(4 << 20);
