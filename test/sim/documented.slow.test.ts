@@ -43,7 +43,7 @@ t.test('the README lists every known bug', async (t) => {
 t.test('the README lists every scenario of the labs', async (t) => {
   const items = itemsUnder('## Scenarios of MIT 6.5840');
   for (const lab of ['3a', '3b', '3c', '3d']) {
-    const file = `test/sim/lab/lab-${lab}.slow.test.ts`;
+    const file = `test/sim/lab/lab-${lab}.test.ts`;
     const source = readFileSync(path.join(root, file), 'utf8');
     const names = [...source.matchAll(/t\.test\(\s*[`'](\w+):/g)].map(([, name]) => name!);
     t.ok(names.length >= 3);
