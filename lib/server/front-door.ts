@@ -1,7 +1,7 @@
 import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
-import { Client } from '../client/index.ts';
+import type { Client } from '../client/index.ts';
 import type { Requests } from '../node/api/requests.ts';
 import {
   aboutCertificates,
