@@ -61,6 +61,8 @@ const NOTHING = new Uint8Array(0);
  * The last three are in the format of `keyed-snapshot.ts`.
  */
 const FORMAT = 1;
+const NO_CONDITION = 'A condition is [map, key, revision].';
+const NO_CHANGE = 'A change is [map, key, value, ttlMs], or [map, key] to delete.';
 const HEADER_BYTES = 20;
 
 /**
@@ -357,10 +359,15 @@ export class MapPart implements MachinePart {
   /** Reads the conditions or changes one by one. Returns false as soon as one is not valid, or `visit` returns false. */
   #eachStep(bytes: Uint8Array, steps: Slot, visit: (isPut: boolean) => unknown): boolean {
     const { start, end } = steps;
+    const { condition, deletion, put } = TRANSACTION_STEPS;
     for (let at = start + headerBytes(bytes[start]!); at < end;) {
-      const isPut = steps === this.#steps && arrayLength(bytes, at, end) > TRANSACTION_STEPS.deletion.length;
-      const read = isPut ? this.#readPut : steps === this.#steps ? this.#readDeletion : this.#readCondition;
-      at = read(bytes, at, end);
+      const count = arrayLength(bytes, at, end);
+      const isPut = steps === this.#steps && count > deletion.length;
+      if (steps === this.#conditions)
+        at =
+          count === condition.length ? this.#readCondition(bytes, at, end) : this.#reader.fail(NO_CONDITION);
+      else if (count < deletion.length || count > put.length) at = this.#reader.fail(NO_CHANGE);
+      else at = (isPut ? this.#readPut : this.#readDeletion)(bytes, at, end);
       if (at >= 0 && !this.#completeKey(this.#keyInMap)) at = this.#reader.fail(ZERO_IN_NAME);
       if (at < 0 || visit(isPut) === false) return false;
     }

@@ -161,6 +161,17 @@ t.test('input beyond the limits is refused and changes nothing', async (t) => {
   t.equal(maps.run(MapOp.put, 'x'.repeat(255), 'y'.repeat(512), 1, null, 9)[0], Status.ok, 'the longest');
 });
 
+t.test('a step of a transaction with the wrong shape is refused in the words of version 0.1.0', async (t) => {
+  const maps = new Maps();
+  for (const step of [5, ['m'], ['m', 'k', 1, 2, 3]]) {
+    t.same(maps.run(MapOp.transact, [step], []), [Status.badCommand, 'A condition is [map, key, revision].']);
+    t.same(maps.run(MapOp.transact, [], [step]), [
+      Status.badCommand,
+      'A change is [map, key, value, ttlMs], or [map, key] to delete.',
+    ]);
+  }
+});
+
 t.test('every input gets an answer', async (t) => {
   const maps = new Maps();
   const random = randomFrom(7);
