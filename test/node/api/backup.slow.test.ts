@@ -11,7 +11,7 @@ import { StackOp } from '../../../protocol/machines/stacks.ts';
 import { ask } from '../../machine/support/run-machine.ts';
 import { until } from '../../support/until.ts';
 import { Caller } from '../support/caller.ts';
-import { MemoryCluster, setFree } from '../support/memory-cluster.ts';
+import { FULL_DISK_BYTES, MemoryCluster, setFree } from '../support/memory-cluster.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
 
 const cluster = await MemoryCluster.start(t, 3);
@@ -162,7 +162,7 @@ t.test('a backup ends at its timeout or when it is aborted if the node cannot ca
   await cluster.push(0, 10);
   const leader = await cluster.leader();
   const full = [...cluster.nodes.values()].find((node) => node !== leader)!;
-  setFree(cluster, full.id, 100);
+  setFree(cluster, full.id, FULL_DISK_BYTES);
   await until('it to see its full disk', () => full.status().diskFull);
   await cluster.push(10, 12);
   await t.rejects(full.backup({ timeoutMs: 100 }), { code: 'TIMEOUT', outcome: 'not_applied' });

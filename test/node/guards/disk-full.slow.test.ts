@@ -5,7 +5,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';
 import { Caller } from '../support/caller.ts';
 import { until } from '../../support/until.ts';
-import { MIN_FREE_BYTES, MemoryCluster, setFree } from '../support/memory-cluster.ts';
+import { FULL_DISK_BYTES, MIN_FREE_BYTES, MemoryCluster, setFree } from '../support/memory-cluster.ts';
 
 function roomy(cluster: MemoryCluster, id: number): void {
   setFree(cluster, id, 1 << 30);
@@ -90,7 +90,7 @@ t.test('on nearly full disks, clients can remove data, and the next snapshot fre
   await until('a snapshot without the stack', () => leader.status().snapshotIndex > snapshotIndex);
 
   // Below the second mark there is no room for anything.
-  for (const id of [1, 2, 3]) setFree(cluster, id, 100);
+  for (const id of [1, 2, 3]) setFree(cluster, id, FULL_DISK_BYTES);
   await until('the leader to see its full disk', () => leader.status().diskFull);
   t.equal((await caller.command(StackOp.drop, 's')).status, Status.diskFull);
 });
@@ -122,15 +122,19 @@ t.test('a follower with a full disk accepts no entries, and catches up later', a
   await cluster.push(0, 10);
   const leader = await cluster.leader();
   const victim = leader.id === 1 ? 2 : 1;
-  setFree(cluster, victim, 100);
+  setFree(cluster, victim, FULL_DISK_BYTES);
   const node = cluster.nodes.get(victim)!;
-  await until('the follower to see its full disk', () => node.status().diskFreeBytes === 100);
-  const { lastIndex } = node.status();
+  await until('the follower to see its full disk', () => node.status().diskFull);
+  const { lastIndex, diskFreeBytes } = node.status();
+  t.equal(diskFreeBytes, FULL_DISK_BYTES);
   await cluster.push(10, 60);
   t.equal(node.status().lastIndex, lastIndex);
   t.equal(node.failure, null);
   t.match(node.status(), { diskLow: true, diskFull: true });
-  t.match(node.explain(), { healthy: false, summary: /nearly full, 100 bytes are left/ });
+  t.match(node.explain(), {
+    healthy: false,
+    summary: `nearly full, ${node.status().diskFreeBytes} bytes are left`,
+  });
   roomy(cluster, victim);
   await until('the follower to catch up', () => node.status().appliedIndex >= lastIndex + 50);
   t.same(await new Caller(node).query(StackOp.size, 's'), { status: Status.ok, value: 60 });
@@ -144,7 +148,7 @@ t.test('if most nodes have no space, a leader with space accepts no writes, eith
   cluster.hearReports(leader.id, (from, report) => {
     if (report.low) low.add(from);
   });
-  for (const id of [1, 2, 3].filter((other) => other !== leader.id)) setFree(cluster, id, 100);
+  for (const id of [1, 2, 3].filter((other) => other !== leader.id)) setFree(cluster, id, FULL_DISK_BYTES);
   await until('the leader to hear of two full disks', () => low.size === 2);
   const { status } = await new Caller(leader).command(StackOp.push, 's', 'x');
   t.equal(status, Status.diskFull);

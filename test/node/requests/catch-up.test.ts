@@ -2,7 +2,7 @@ import t from 'tap';
 import { startServer } from '../../../lib/server/index.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { until } from '../../support/until.ts';
-import { MemoryCluster, MIN_FREE_BYTES, replacing, setFree } from '../support/memory-cluster.ts';
+import { FULL_DISK_BYTES, MemoryCluster, replacing, setFree } from '../support/memory-cluster.ts';
 
 t.test('a node is ready only when it has caught up, also after it has fallen behind again', async (t) => {
   /** The node that gets heartbeats, but no entries. */
@@ -39,8 +39,8 @@ t.test('a node is ready only when it has caught up, also after it has fallen beh
   t.match(await ask(), { status: 200, ready: true });
   t.ok(node.status().appliedIndex > 40);
 
-  // A full disk takes no entries. These logs have no reserve, so without any room an election would stop the node.
-  setFree(cluster, id, MIN_FREE_BYTES / 5);
+  // A full disk takes no entries.
+  setFree(cluster, id, FULL_DISK_BYTES);
   await until('the disk to be full', () => node.status().diskFull);
   await cluster.push(40, 80);
   await until('the node to know', () => node.explain().findings.some(({ code }) => code === 'CATCHING_UP'));

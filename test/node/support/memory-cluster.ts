@@ -18,6 +18,8 @@ import { freePorts } from '../../support/free-ports.ts';
 import type { Ending } from '../../support/ending.ts';
 
 export const MIN_FREE_BYTES = 40_000;
+/** Free bytes of a disk that counts as full. These logs have no reserve: with less, a vote could stop the node. */
+export const FULL_DISK_BYTES: number = MIN_FREE_BYTES / 5;
 const sizes = { minSegmentBytes: 2048, maxSegmentBytes: 4096, fillBytes: 512 };
 
 export interface MemoryClusterOptions {
