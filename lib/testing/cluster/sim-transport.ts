@@ -229,7 +229,8 @@ export class SimTransport implements Transport {
       return;
     }
     const other = listener(peer);
-    if (!other) {
+    // A process that has closed its transport may live on, but its port refuses connections.
+    if (!other || other.#closed) {
       runtime.run(() => {
         if (!this.#closed && this.#peers.has(peer)) events.onRefused(peer);
       });
