@@ -14,7 +14,7 @@ import type {
 } from 'bullmq';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Commands } from '../machine/bullmq/bull-part.ts';
-import { List, type NewJob, type Taker } from '../machine/bullmq/calls.ts';
+import { List, type NewJob, type JobTaker } from '../machine/bullmq/calls.ts';
 import { BullConnection, connectionClosed, type InputsOf } from './bull-connection.ts';
 import { QueueReads } from './queue-reads.ts';
 import * as translate from './translate.ts';
@@ -248,12 +248,12 @@ class CordwoodBackend extends QueueReads implements IQueueBackend {
     return this.#work('rescueStalled', stalledInterval, maxStalledCount);
   }
 
-  #taker(token: string, name: string | undefined): Taker {
+  #taker(token: string, name: string | undefined): JobTaker {
     const { lockDuration = DEFAULT_MS, limiter } = this.#options;
     return [token, lockDuration, name || null, limiter?.max ?? null, limiter?.duration ?? null];
   }
 
-  #nextTaker(token: string, fetchNext: boolean): Taker | null {
+  #nextTaker(token: string, fetchNext: boolean): JobTaker | null {
     return fetchNext && this.closing === undefined ? this.#taker(token, this.#options.name) : null;
   }
 

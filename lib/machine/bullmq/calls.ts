@@ -138,7 +138,7 @@ export type StoredJob = readonly [
 ];
 
 /** Who takes a job. The token `'0'` means that it gets no lock. */
-export type Taker = readonly [
+export type JobTaker = readonly [
   token: string,
   lockMs: number,
   name: string | null,
@@ -156,7 +156,7 @@ export type Failure = readonly [reason: string | null, stacktrace: string | null
 export type Retention = readonly [count: number, ageMs: number | null, atOnce: number];
 
 /** What a scheduler does. `data` and `options` are JSON. */
-export interface Schedule {
+export interface SchedulerSettings {
   readonly name: string;
   readonly pattern?: string | undefined;
   readonly tz?: string | undefined;
@@ -169,7 +169,7 @@ export interface Schedule {
   readonly options: string;
 }
 
-export interface Scheduler extends Schedule {
+export interface Scheduler extends SchedulerSettings {
   /** When its next job is due. */
   readonly next: number;
   readonly iterations: number;

@@ -1,4 +1,4 @@
-import { List, type NewJob, type NoJob, type StoredJob, type Taker } from './calls.ts';
+import { List, type NewJob, type NoJob, type StoredJob, type JobTaker } from './calls.ts';
 import { type JobRecord, keyPart, type QueueRecord, sortable, text, whole } from './records.ts';
 import type { Store } from './store.ts';
 
@@ -81,7 +81,12 @@ export function promoteDue(store: Store, queue: QueueRecord, untilMs: number): v
 }
 
 /** Starts the next job. Returns null if the queue would give one, but has none, not even a delayed one. */
-export function take(store: Store, queue: QueueRecord, atMs: number, taker: Taker): StoredJob | NoJob | null {
+export function take(
+  store: Store,
+  queue: QueueRecord,
+  atMs: number,
+  taker: JobTaker,
+): StoredJob | NoJob | null {
   const [token, lockMs, name, limitMax, limitMs] = taker;
   promoteDue(store, queue, atMs);
   // The queue's own limit wins over the worker's.

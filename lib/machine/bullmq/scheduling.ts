@@ -1,4 +1,4 @@
-import { type Iteration, List, Refusal, type Schedule, type Scheduler } from './calls.ts';
+import { type Iteration, List, Refusal, type SchedulerSettings, type Scheduler } from './calls.ts';
 import { purge } from './flows.ts';
 import { admit, create } from './moves.ts';
 import { type JobRecord, keyPart, type QueueRecord, sortable, text, whole } from './records.ts';
@@ -38,7 +38,7 @@ export function setScheduler(
   queue: QueueRecord,
   id: string,
   atMs: number,
-  schedule: Schedule,
+  schedule: SchedulerSettings,
   iteration: Iteration,
 ): readonly [jobId: string, delayMs: number] | Refusal {
   const nowMs = whole(atMs);

@@ -7,7 +7,7 @@ import {
   type Retention,
   Standing,
   type StoredJob,
-  type Taker,
+  type JobTaker,
 } from './calls.ts';
 import { endClaim } from './deduplication.ts';
 import { childPrefix, hasChild, reportCompletion, reportFailure, retire } from './flows.ts';
@@ -27,7 +27,7 @@ const MINUTE_MS = 60_000;
 /** A year of minutes. */
 const MAX_POINTS = 527_040;
 
-export function take(store: Store, queue: QueueRecord, atMs: number, taker: Taker): StoredJob | NoJob {
+export function take(store: Store, queue: QueueRecord, atMs: number, taker: JobTaker): StoredJob | NoJob {
   return moves.take(store, queue, whole(atMs), taker) ?? [0, 0];
 }
 
@@ -41,7 +41,7 @@ export function complete(
   result: string,
   retention: Retention | null,
   points: number,
-  taker: Taker | null,
+  taker: JobTaker | null,
 ): StoredJob | NoJob | 0 | Refusal {
   const found = store.job(queue, id);
   if (found !== undefined && hasChild(store, found, Standing.unprocessed)) return Refusal.pendingChildren;
@@ -68,7 +68,7 @@ export function fail(
   attempts: number,
   retention: Retention | null,
   points: number,
-  taker: Taker | null,
+  taker: JobTaker | null,
 ): StoredJob | NoJob | 0 | Refusal {
   const job = heldJob(store, store.job(queue, id), token);
   if (!(job instanceof JobRecord)) return job;
@@ -138,7 +138,7 @@ function countEnd(store: Store, queue: QueueRecord, list: List, endMs: number, m
   points.set(key, zeros.concat(count - pointCount, points.get(key) ?? []).slice(0, maxPoints));
 }
 
-function goOn(store: Store, queue: QueueRecord, atMs: number, taker: Taker | null): StoredJob | NoJob | 0 {
+function goOn(store: Store, queue: QueueRecord, atMs: number, taker: JobTaker | null): StoredJob | NoJob | 0 {
   const next = taker === null ? null : moves.take(store, queue, atMs, taker);
   if (next === null && !queue.hasWaiting && queue.count(List.active) === 0) queue.emit(['drained', null]);
   return next ?? 0;
@@ -153,7 +153,7 @@ export function postpone(
   atMs: number,
   delayMs: number,
   failure: Failure | null,
-  taker: Taker | null,
+  taker: JobTaker | null,
 ): StoredJob | 0 | Refusal {
   const job = heldJob(store, store.job(queue, id), token);
   if (!(job instanceof JobRecord)) return job;

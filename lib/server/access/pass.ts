@@ -4,7 +4,7 @@ import type { ErrorBody } from '../../../protocol/client/client-codec.ts';
 import { type Right, Rights } from '../../../protocol/constants.ts';
 import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
 import { forgetAbort, listenForAbort } from '../../client/calls/abort-signals.ts';
-import type { Actor, AuditLog } from '../audit/audit-log.ts';
+import type { AuditActor, AuditLog } from '../audit/audit-log.ts';
 import type { BrowserSessions } from './browser-sessions.ts';
 import { type Caller, mayDo } from './caller.ts';
 import type { FailedLogins } from './failed-logins.ts';
@@ -131,7 +131,7 @@ export class Pass {
   }
 
   /** The caller as it appears in the audit log. */
-  get actor(): Actor {
+  get actor(): AuditActor {
     const { name, via } = this.#caller;
     return { name, address: this.origin.address, via, tls: this.origin.isEncrypted };
   }

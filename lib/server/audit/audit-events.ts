@@ -6,7 +6,7 @@ import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Sink } from '../../node/loop/replies.ts';
 import type { Reply } from '../http/http-reply.ts';
-import type { Actor, AuditEvent, AuditLog } from './audit-log.ts';
+import type { AuditActor, AuditEvent, AuditLog } from './audit-log.ts';
 
 /** A command as it appears in the audit log. */
 export interface NamedCommand {
@@ -99,7 +99,7 @@ function outcomeOf(response: Uint8Array): Pick<AuditEvent, 'outcome' | 'code' | 
 /** Records the reply to an admin request that came over HTTP. */
 export function recordAdminReply(
   audit: AuditLog,
-  actor: Actor,
+  actor: AuditActor,
   action: string,
   body: Uint8Array,
   reply: Reply,

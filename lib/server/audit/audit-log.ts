@@ -276,7 +276,7 @@ class AuditFile {
 }
 
 /** Who did something, and from where. */
-export interface Actor {
+export interface AuditActor {
   readonly name: string;
   readonly address: string;
   /** How the client has proved its name. */
@@ -286,7 +286,7 @@ export interface Actor {
 
 export interface AuditEvent {
   /** Null if the node itself did it. */
-  readonly actor: Actor | null;
+  readonly actor: AuditActor | null;
   /** The action: `admin.remove`, `backup`, `login`, … */
   readonly action: string;
   /** The object of the action. It is never a value of a stack or a token. */
