@@ -5,6 +5,7 @@ import { Merged, type MergedKindName } from '../../../protocol/machines/merged.t
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import type { Fields, Operation } from '../../../protocol/machines/operation.ts';
 import { decodePlain } from '../../machine/shared/answer-value.ts';
+import { NotText } from '../../machine/shared/operation-codec.ts';
 import type { CallMaker } from '../calls/call-maker.ts';
 import type { Decode } from '../calls/call.ts';
 import { writeKey } from '../calls/request-body.ts';
@@ -60,7 +61,12 @@ export class MergedCalls {
         operation.right === 'read' ? routes.mergedRead : isAddition ? routes.mergedWrite : routes.mergedPut;
       const write = (out: ByteWriter): void => {
         if (isKeyed) writeKey(out, idempotencyKey);
-        writeBody(out);
+        try {
+          writeBody(out);
+        } catch (error) {
+          // Programs know this code from the nodes, which earlier clients left the check to.
+          throw error instanceof NotText ? new CordwoodError('BAD_COMMAND', error.message) : error;
+        }
       };
       return maker.make(
         isKeyed ? routes.keyedMergedWrite : usual,

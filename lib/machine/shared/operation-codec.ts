@@ -43,6 +43,9 @@ export const AS_BYTES: ValueCodec = {
   read: (bytes, start, end) => bytes.subarray(start, end),
 };
 
+/** Thrown for a name, key or other text that is no string. */
+export class NotText extends TypeError {}
+
 /**
  * Writes `[op, …]`. Optional fields at the end are left out, because earlier versions may not know them.
  *
@@ -71,7 +74,7 @@ export function writeRequest(
     else if (type === 'values') codec.writeAll(out, one);
     else if (type === 'lock') writeLock(out, one);
     else if (type === 'text' && typeof one !== 'string' && isOptional !== true)
-      throw new TypeError(`the ${help?.startsWith('name of') === true ? help : name} must be a string`);
+      throw new NotText(`the ${help?.startsWith('name of') === true ? help : name} must be a string`);
     else writeValue(out, one);
   }
 }

@@ -30,8 +30,10 @@ t.test('counters, sets and maps work', async (t) => {
   t.equal(await likes.add(4, { idempotencyKey: 'once' }), 5);
   t.equal(await likes.add(4, { idempotencyKey: 'once' }), 5);
   await t.rejects(likes.add(0.5), { code: 'BAD_COMMAND', outcome: 'not_applied' });
+  await t.rejects(merged.counter(5 as never).get(), { code: 'BAD_COMMAND', outcome: 'not_applied' });
 
   const tags = merged.set('tags');
+  await t.rejects(tags.add(5 as never), { code: 'BAD_COMMAND', message: /member must be a string/ });
   t.equal(await tags.add('new'), true);
   t.equal(await tags.add('new'), false);
   t.equal(await tags.has('new'), true);
