@@ -40,7 +40,8 @@ export const AS_BYTES: ValueCodec = {
       .u8(count);
     out.bytes(array.subarray(headerBytes(array[0]!)));
   },
-  read: (bytes, start, end) => bytes.subarray(start, end),
+  // V8 keeps a small array on its heap, and must first move it out to make a view on it.
+  read: (bytes, start, end) => (end - start === bytes.length ? bytes : bytes.subarray(start, end)),
 };
 
 /** Thrown for a name, key or other text that is no string. */

@@ -39,7 +39,8 @@ export function jsonReply(status: number, json: object, headers?: Readonly<Recor
 export async function valueReply(form: Form, value: Uint8Array): Promise<Reply> {
   if (form === 'json')
     return { status: 200, type: JSON_TYPE, body: await writeJson(value, '{"value":', '}\n') };
-  const { type, bytes } = scalarOf(value);
+  // A view on a small array would cost more than this copy into Node's pool.
+  const { type, bytes } = scalarOf(value.length <= ON_HEAP_BYTES ? Buffer.from(value) : value);
   if (type === 'bin') return { status: 200, type: BYTES, body: bytes };
   if (form === 'bytes')
     return { status: 200, type: BYTES, body: type === 'str' ? bytes : await writeJson(value, '', '') };
@@ -47,6 +48,8 @@ export async function valueReply(form: Form, value: Uint8Array): Promise<Reply> 
   return { status: 200, type: TEXT, body };
 }
 
+/** Up to this size, V8 keeps an array of bytes on its heap. */
+const ON_HEAP_BYTES = 64;
 const NEWLINE = Buffer.from('\n');
 
 /** The reply for an empty stack. */
