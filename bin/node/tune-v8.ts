@@ -18,6 +18,11 @@ const OPTIMIZE_SOON =
   Number.parseInt(process.versions.node) < 22
     ? '--interrupt-budget=10000'
     : '--invocation-count-for-turbofan=500';
+/**
+ * By this time, a node has applied its log and loaded the modules that its start left out. V8 would otherwise optimize
+ * code that never runs again, such as Node's loader of modules.
+ */
+const STARTED_MS = 4_000;
 
 /**
  * Sets how V8 collects garbage and optimizes code in a process that runs nothing but a node.
@@ -27,7 +32,7 @@ const OPTIMIZE_SOON =
  */
 export function tuneV8(): void {
   setFlagsFromString(`--heap-growing-percent=${GROWTH_PERCENT}`);
-  setFlagsFromString(OPTIMIZE_SOON);
+  setTimeout(() => setFlagsFromString(OPTIMIZE_SOON), STARTED_MS).unref();
   keepYoungSmall();
   // Up to Node 22, V8 resets this flag whenever a thread starts.
   process.on('worker', (worker) => worker.once('online', keepYoungSmall));
