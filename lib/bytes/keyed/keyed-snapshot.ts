@@ -16,7 +16,8 @@ const ENTRY_HEADER_BYTES = 8;
 
 /** Yields a map as bytes. Each chunk is valid until the next one is requested. */
 export function* writeMap(map: KeyedMapView): Generator<Uint8Array, void, undefined> {
-  const out = new ByteWriter(CHUNK_BYTES + 2048);
+  // It begins small: a machine has dozens of maps, most of them empty, and new memory for a chunk of each takes long.
+  const out = new ByteWriter(256);
   out.u32(map.headBytes).u64(map.count);
   const cursor = map.cursor();
   const { entry, key } = cursor;
