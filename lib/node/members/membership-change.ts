@@ -56,6 +56,15 @@ export interface ChangeResult {
   readonly plan: { readonly steps: readonly string[]; readonly warnings: readonly string[] };
 }
 
+/** A configuration from which a step of a change is to start. */
+interface Known extends Pick<Config, 'members'> {
+  readonly index: Index;
+}
+
+function knownOf({ config, configIndex }: ChangeParts['core']): Known {
+  return { members: config.members, index: configIndex };
+}
+
 export interface ChangeParts extends Pick<
   CommonParts,
   | 'id'
@@ -102,6 +111,7 @@ export class MembershipChange {
     this.#checkStart(expectedConfigIndex);
     const plan = planMembership(core.config, core.configIndex, targetOf(core.config));
     if (!plan.changes) return this.#result(plan, true, false);
+    const plannedFor = knownOf(core);
     const members = await probeMembers(this.#parts, plan, this.#options);
     await hibernation.confirmLiveness(this.#options.signal);
     if (force !== true) {
@@ -116,8 +126,8 @@ export class MembershipChange {
       for (const { id } of core.config.members)
         if (!kept.has(id)) await this.#parts.merged.collect(id, this.#waiting);
     }
-    const configIndex = plan.needsQuorums ? await this.#activateQuorums(plan) : plan.configIndex;
-    await this.#carryOut({ ...plan, configIndex }, members);
+    if (plan.needsQuorums) await this.#activateQuorums(plannedFor);
+    await this.#carryOut(plan, members, plannedFor);
     return this.#result(plan, true, true);
   }
 
@@ -174,13 +184,26 @@ export class MembershipChange {
   }
 
   /**
-   * Makes sure that every member understands the quorum settings of the next configuration. Returns the index of the
-   * configuration that the change starts from: the activation creates one, with the same members.
+   * Returns the index of the configuration in force, if it has the members of `known`. The leader writes configurations
+   * of its own at any time, to activate a feature or to decide about merged data. These keep the very list of members.
+   *
+   * @throws CordwoodError `CONFIG_MISMATCH`: this node has lost leadership and got it back, and another leader has made a
+   * change, which the plan would undo
    */
-  async #activateQuorums({ configIndex }: MembershipPlan): Promise<Index> {
+  async #indexOf(known: Known): Promise<Index> {
+    const { core } = this.#parts;
+    if (core.configIndex === known.index) return known.index;
+    if (core.config.members === known.members) await this.#settle();
+    if (core.config.members === known.members) return core.configIndex;
+    mustLead(core);
+    throw new CordwoodError('CONFIG_MISMATCH', 'another change came first');
+  }
+
+  /** Makes sure that every member understands the quorum settings of the next configuration. */
+  async #activateQuorums(plannedFor: Known): Promise<void> {
     const { activation, core } = this.#parts;
-    if (core.config.features?.includes(QUORUMS) === true) return configIndex;
-    this.#checkStart(configIndex);
+    if (core.config.features?.includes(QUORUMS) === true) return;
+    this.#checkStart(await this.#indexOf(plannedFor));
     const refusal = activation.activate([QUORUMS]);
     if (refusal !== null) throw new CordwoodError('UNSUPPORTED', refusal.message);
     const { configIndex: index, term } = core;
@@ -188,23 +211,20 @@ export class MembershipChange {
     await this.#until('all members to be told of the new setting', isCommitted);
     if (core.term !== term)
       throw new CordwoodError('NOT_LEADER', 'leadership was lost; no voter was changed');
-    return index;
   }
 
-  async #carryOut(plan: MembershipPlan, members: readonly Member[]): Promise<void> {
+  async #carryOut(plan: MembershipPlan, members: readonly Member[], plannedFor: Known): Promise<void> {
     const { core, loop } = this.#parts;
-    // Start from the configuration for which the plan was made. While newcomers were asked who they are, this node may
-    // have lost leadership and got it back, and another leader may have made a change: the plan would undo that.
-    let { configIndex } = plan;
+    let known = plannedFor;
     if (plan.newcomers.length > 0) {
       const old = core.config;
       const learners = [...old.learners, ...plan.newcomers];
       const joined = { voters: old.voters, learners, members };
-      await changeConfig(core, loop, joined, configIndex, this.#waiting);
-      ({ configIndex } = core);
+      await changeConfig(core, loop, joined, await this.#indexOf(known), this.#waiting);
+      known = knownOf(core);
     }
     try {
-      await this.#changeVoters(plan, members, configIndex);
+      await this.#changeVoters(plan, members, known);
     } catch (error) {
       if (plan.newcomers.length === 0 || !CordwoodError.is(error)) throw error;
       // The newcomers have joined, whatever happened to the rest. The caller must not treat this as an error after
@@ -213,7 +233,7 @@ export class MembershipChange {
     }
   }
 
-  async #changeVoters(plan: MembershipPlan, members: readonly Member[], configIndex: Index): Promise<void> {
+  async #changeVoters(plan: MembershipPlan, members: readonly Member[], known: Known): Promise<void> {
     const { core, hibernation, liveness, loop } = this.#parts;
     for (const id of plan.promoted) await this.#catchUp(id);
     await hibernation.confirmLiveness(this.#options.signal);
@@ -221,7 +241,7 @@ export class MembershipChange {
     // Check again, because time has passed since the plan was made.
     if (this.#options.force !== true) checkVoters(plan, core.config, (id) => liveness.canVote(id));
     if (isInForce(core, plan)) return;
-    await changeConfig(core, loop, { ...plan, members }, configIndex, this.#waiting);
+    await changeConfig(core, loop, { ...plan, members }, await this.#indexOf(known), this.#waiting);
   }
 
   /**

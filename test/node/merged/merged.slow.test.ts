@@ -88,6 +88,29 @@ t.test('a dropped name is gone on all nodes, and can be used again', async (t) =
   await untilAll(cluster, 'likes', 1);
 });
 
+t.test('a decision about merged data does not make a change of the members fail', async (t) => {
+  const cluster = await NodeCluster.start(t, 3, {}, 1);
+  await cluster.meet();
+  await new MergedCaller(cluster.node(1)).add('likes', 5);
+  await untilAll(cluster, 'likes', 5);
+  const leader = await cluster.leader();
+  await cluster.startNode(4, { join: true });
+  cluster.gate(4).stall();
+  const members = [{ id: 4, peerAddress: cluster.address(4) }];
+  const adding = leader.reconfigure({ voters: [1, 2, 3, 4], members });
+  const { core } = leader;
+  await cluster.until(
+    'a learner',
+    () => core.config.learners.length > 0 && core.commitIndex >= core.configIndex,
+  );
+  const before = core.configIndex;
+  const dropping = drop(cluster, 'likes');
+  await cluster.until('the decision', () => core.configIndex > before);
+  cluster.gate(4).goOn();
+  t.match(await adding, { changed: true, config: { voters: [1, 2, 3, 4] } });
+  t.equal((await dropping).status, Status.ok);
+});
+
 t.test('nothing is lost when a member is removed', async (t) => {
   const cluster = await NodeCluster.start(t, 3);
   await cluster.meet();
