@@ -92,8 +92,6 @@ export class Session implements Tracked {
   next = 1;
   /** Total size of the recorded bodies. */
   bodyBytes = 0;
-  /** Size that counts against the limit for all sessions: the bodies, and a slot for each number in the ring. */
-  chargedBytes = 0;
   #slots: Uint32Array = NO_SLOTS;
   #mask = -1;
   #bytes: Uint8Array = NO_BYTES;
@@ -106,6 +104,11 @@ export class Session implements Tracked {
     this.ttlMs = ttlMs;
     this.nonce = nonce;
     this.mark = mark;
+  }
+
+  /** Size of the session that counts against the limit for all sessions. */
+  get chargedBytes(): number {
+    return this.bodyBytes + SLOT_BYTES * (this.next - this.low);
   }
 
   /** Sequence numbers refused outside the ring. */
@@ -126,7 +129,6 @@ export class Session implements Tracked {
     }
     this.low = low;
     if (this.next < low) this.next = low;
-    this.#charge();
     if (this.bodyBytes === 0) {
       this.#end = 0;
       if (this.#bytes.length > KEPT_BYTES) this.#bytes = NO_BYTES;
@@ -169,7 +171,6 @@ export class Session implements Tracked {
     this.#end += length;
     this.bodyBytes += length;
     if (seq >= this.next) this.next = seq + 1;
-    this.#charge();
   }
 
   /** Remembers outside the ring that `seq` was refused. */
@@ -184,10 +185,6 @@ export class Session implements Tracked {
     this.#mask = -1;
     this.#bytes = NO_BYTES;
     this.#end = 0;
-  }
-
-  #charge(): void {
-    this.chargedBytes = this.bodyBytes + SLOT_BYTES * (this.next - this.low);
   }
 
   #forgetRefused(): void {
