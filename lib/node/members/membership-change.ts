@@ -109,7 +109,7 @@ export class MembershipChange {
     await this.#begin(targetOf);
     if (core.termCommitted) await this.#settle();
     this.#checkStart(expectedConfigIndex);
-    const plan = planMembership(core.config, core.configIndex, targetOf(core.config));
+    const plan = planMembership(core.config, targetOf(core.config));
     if (!plan.changes) return this.#result(plan, true, false);
     const plannedFor = knownOf(core);
     const members = await probeMembers(this.#parts, plan, this.#options);
@@ -151,10 +151,10 @@ export class MembershipChange {
    */
   #letsTermBegin(targetOf: (config: Config) => MembershipTarget): boolean {
     const { core, liveness } = this.#parts;
-    const { config, configIndex } = core;
+    const { config } = core;
     const isUp = (id: NodeId): boolean => liveness.canVote(id);
     if (core.role !== 'leader' || config.outgoing.length > 0 || canWrite(config, isUp)) return false;
-    return isWayOut(planMembership(config, configIndex, targetOf(config)), config, isUp);
+    return isWayOut(planMembership(config, targetOf(config)), config, isUp);
   }
 
   /**

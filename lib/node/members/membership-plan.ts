@@ -3,7 +3,7 @@ import { MAX_ADDRESS_LENGTH, MAX_MEMBERS } from '../../../protocol/constants.ts'
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isWellFormed } from '../../../protocol/msgpack/msgpack.ts';
 import { majority } from '../../core/quorum.ts';
-import type { Config, Index, Member, NodeId } from '../../core/types.ts';
+import type { Config, Member, NodeId } from '../../core/types.ts';
 import { checkOptions, required, type Rule, type Rules } from '../../util/check-options.ts';
 import { namedNodes } from '../../util/text.ts';
 import {
@@ -27,8 +27,6 @@ export interface MembershipTarget extends QuorumSettings {
 
 /** The effects of a change, worked out before anything is done. */
 export interface MembershipPlan {
-  /** Index of the configuration that the change starts from. */
-  readonly configIndex: Index;
   readonly voters: readonly NodeId[];
   readonly learners: readonly NodeId[];
   /** Members of the target, with their addresses. */
@@ -88,7 +86,7 @@ export function checkTarget(target: MembershipTarget): void {
  *
  * @throws CordwoodError `BAD_OPTION`, `ID_RETIRED`
  */
-export function planMembership(config: Config, configIndex: Index, target: MembershipTarget): MembershipPlan {
+export function planMembership(config: Config, target: MembershipTarget): MembershipPlan {
   const voters = idsOf(target.voters, 'voters');
   const learners = idsOf(target.learners ?? [], 'learners');
   if (voters.length === 0) throw bad('voters: a cluster without a voter cannot decide anything');
@@ -119,7 +117,6 @@ export function planMembership(config: Config, configIndex: Index, target: Membe
     !sameIds(voters, config.voters) ||
     !sameIds(learners, config.learners);
   const plan = {
-    configIndex,
     voters,
     learners,
     members,

@@ -49,7 +49,7 @@ t.test('the number of further failures is right while some nodes are down', asyn
 });
 
 t.test('a plan describes the effect of the quorum settings', async (t) => {
-  const { steps, warnings } = planMembership(configOf(5), 1, { voters: [1, 2, 3, 4, 5], copies: 2 });
+  const { steps, warnings } = planMembership(configOf(5), { voters: [1, 2, 3, 4, 5], copies: 2 });
   t.match(steps, [
     /^change the copies that a write needs from 3 to 2: from then on, a write needs 2 copies, an election 4 of 5 votes/,
     /verify/,
@@ -57,13 +57,13 @@ t.test('a plan describes the effect of the quorum settings', async (t) => {
   t.match(steps[0], /; answered writes survive the loss of any one disk$/);
   t.match(warnings, [/if the leader fails, 4 of the 5 voters must be there/]);
   // A fixed number stays, and means something else for other voters.
-  const shrunk = planMembership(configOf(5, '', { copies: 3 }), 1, { voters: [1, 2, 3, 4] });
+  const shrunk = planMembership(configOf(5, '', { copies: 3 }), { voters: [1, 2, 3, 4] });
   t.match(
     shrunk.steps.join(),
     /keep the fixed number of 3 copies: from then on, a write needs 3 copies, an election 3 of 4 votes/,
   );
   const four = configOf(5, '', { copies: 4 });
-  const grown = planMembership(four, 1, {
+  const grown = planMembership(four, {
     voters: [1, 2, 3, 4, 5, 6, 7, 8],
     members: [6, 7, 8].map((id) => ({ id, peerAddress: `host-${id}:1` })),
   });
@@ -71,20 +71,20 @@ t.test('a plan describes the effect of the quorum settings', async (t) => {
     grown.steps.join(),
     /keep the fixed number of 4 copies, where --copies majority would mean 5: from/,
   );
-  const all = planMembership(configOf(5, '', { copies: 3 }), 1, { voters: [1, 2, 3] });
+  const all = planMembership(configOf(5, '', { copies: 3 }), { voters: [1, 2, 3] });
   t.match(all.warnings, ['writes stop as soon as one voter fails']);
-  const plain = planMembership(configOf(5), 1, { voters: [1, 2, 3] });
+  const plain = planMembership(configOf(5), { voters: [1, 2, 3] });
   t.notMatch(plain.steps.join(), /a write needs/, 'nothing new about majorities');
-  t.notOk(planMembership(configOf(3, '', { copies: 2 }), 1, { voters: [1, 2, 3], copies: 2 }).changes);
+  t.notOk(planMembership(configOf(3, '', { copies: 2 }), { voters: [1, 2, 3], copies: 2 }).changes);
 });
 
 t.test('a helpful change is not refused because too few voters for an election are up', async (t) => {
   const isUp = (id: number): boolean => id <= 2;
   const zoned = configOf(4, 'aabb', { copies: 2, zones: 2 });
   const { voters } = zoned;
-  checkVoters(planMembership(zoned, 1, { voters, zones: 1 }), zoned, isUp);
-  const refuses = (config: Config, target: Parameters<typeof planMembership>[2]): void => {
-    const plan = planMembership(config, 1, target);
+  checkVoters(planMembership(zoned, { voters, zones: 1 }), zoned, isUp);
+  const refuses = (config: Config, target: Parameters<typeof planMembership>[1]): void => {
+    const plan = planMembership(config, target);
     t.throws(() => checkVoters(plan, config, isUp), { code: 'WOULD_LOSE_QUORUM' });
   };
   refuses(zoned, { voters, zones: 2, members: [{ id: 1, peerAddress: 'host-1:1', zone: 'c' }], copies: 3 });
@@ -96,7 +96,7 @@ t.test('a helpful change is not refused because too few voters for an election a
 t.test('unsafe settings are refused, with a suggestion', async (t) => {
   const refuses = (config: Config, target: object, message: RegExp): void => {
     const whole = { voters: config.voters, ...target };
-    t.throws(() => planMembership(config, 1, whole), { code: 'BAD_OPTION', message });
+    t.throws(() => planMembership(config, whole), { code: 'BAD_OPTION', message });
   };
   refuses(configOf(3), { copies: 4 }, /needs 4 copies, and there would be 3 voters: use --copies 3$/);
   refuses(configOf(3), { copies: 1 }, /one damaged disk could end all elections: use --copies 2$/);
