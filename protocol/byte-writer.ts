@@ -158,7 +158,7 @@ export function copyBytes(
 }
 
 /** Up to this size, an array of bytes needs no separate memory, and a loop is faster than a call into the runtime. */
-const SMALL_BYTES = 64;
+export const SMALL_BYTES = 64;
 
 /** `Uint8Array<ArrayBuffer>`, written so that TypeScript before 5.7 can read it too. */
 type OwnBytes = ReturnType<Uint8ArrayConstructor['of']>;
@@ -175,7 +175,8 @@ export function copyOf(bytes: Uint8Array, start = 0, end: number = bytes.length)
   return copy;
 }
 
-function asBuffer(bytes: Uint8Array): Buffer {
+/** Returns a Buffer on the same memory. */
+export function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 

@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import { ByteWriter, copyBytes, viewOf } from '../../protocol/byte-writer.ts';
+import { asBuffer, ByteWriter, copyBytes, viewOf } from '../../protocol/byte-writer.ts';
 import { msgpackToJson } from '../../protocol/msgpack/json-writer.ts';
 import { writeArrayHeader } from '../../protocol/msgpack/msgpack-write.ts';
 import { skipValue } from '../../protocol/msgpack/msgpack-scan.ts';
@@ -80,7 +80,5 @@ export function arrayOf(values: readonly Uint8Array[]): Uint8Array {
 }
 
 export function utf8Of(bytes: Uint8Array): string {
-  return (
-    Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
-  ).toString();
+  return asBuffer(bytes).toString();
 }

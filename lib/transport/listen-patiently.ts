@@ -3,7 +3,7 @@ import type { Server } from 'node:net';
 import { type Address, formatAddress } from '../../protocol/address.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Logger } from '../util/logger.ts';
-import { pause, type Runtime, systemRuntime } from '../util/runtime.ts';
+import { pause, type Runtime, systemRuntime, throwIfAborted } from '../util/runtime.ts';
 import { listen, type PortKind } from './sockets.ts';
 
 /** What a node waits for if it cannot open a port yet. It always waits a while for an outgoing connection to end. */
@@ -63,8 +63,7 @@ export async function listenPatiently(
       }
     }
     await pause(runtime, RETRY_MS);
-    if (signal?.aborted === true)
-      throw new CordwoodError('ABORTED', 'the start was given up', { cause: signal.reason });
+    throwIfAborted(signal, 'the start was given up');
   }
 }
 

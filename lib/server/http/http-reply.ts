@@ -1,4 +1,5 @@
 import { STATUS_CODES, type ServerResponse } from 'node:http';
+import { SMALL_BYTES } from '../../../protocol/byte-writer.ts';
 import { CordwoodError, type ErrorCode, type Outcome } from '../../../protocol/errors.ts';
 import { writeJson } from '../json/json-thread.ts';
 import { scalarOf } from '../../operations/encoded-value.ts';
@@ -40,7 +41,7 @@ export async function valueReply(form: Form, value: Uint8Array): Promise<Reply> 
   if (form === 'json')
     return { status: 200, type: JSON_TYPE, body: await writeJson(value, '{"value":', '}\n') };
   // A view on a small array would cost more than this copy into Node's pool.
-  const { type, bytes } = scalarOf(value.length <= ON_HEAP_BYTES ? Buffer.from(value) : value);
+  const { type, bytes } = scalarOf(value.length <= SMALL_BYTES ? Buffer.from(value) : value);
   if (type === 'bin') return { status: 200, type: BYTES, body: bytes };
   if (form === 'bytes')
     return { status: 200, type: BYTES, body: type === 'str' ? bytes : await writeJson(value, '', '') };
@@ -48,8 +49,6 @@ export async function valueReply(form: Form, value: Uint8Array): Promise<Reply> 
   return { status: 200, type: TEXT, body };
 }
 
-/** Up to this size, V8 keeps an array of bytes on its heap. */
-const ON_HEAP_BYTES = 64;
 const NEWLINE = Buffer.from('\n');
 
 /** The reply for an empty stack. */
