@@ -13,7 +13,7 @@ import {
   MAX_INTRODUCTION_BYTES,
 } from '../../protocol/peer/introduction.ts';
 import { peerFrameKind } from '../../protocol/peer/peer-frame.ts';
-import { decodeRefused, type Refusal } from '../../protocol/peer/peer-handshake.ts';
+import { decodeRefused, type PeerRefusal } from '../../protocol/peer/peer-handshake.ts';
 import { dialFault, faultText, foreignAnswer, limitAnswer, noAnswer } from './dial-fault.ts';
 import type { PeerTls } from './tls/peer-tls.ts';
 import { dial } from './sockets.ts';
@@ -97,7 +97,7 @@ function ask(
     const fail = (error: Error): void => {
       finish(() => reject(error));
     };
-    const refuse = ({ message }: Refusal): void => {
+    const refuse = ({ message }: PeerRefusal): void => {
       fail(new CordwoodError('UNAUTHORIZED', `the node at ${address}: ${message}`));
     };
     const notReached = (error: NodeJS.ErrnoException | null): void => {

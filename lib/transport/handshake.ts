@@ -7,7 +7,7 @@ import {
   type Hello,
   MAX_HANDSHAKE_BYTES,
   type PeerIntroduction,
-  type Refusal,
+  type PeerRefusal,
 } from '../../protocol/peer/peer-handshake.ts';
 import type { PeerIdentity } from './transport.ts';
 
@@ -86,7 +86,7 @@ export function answerForStranger(bytes: Uint8Array, clientAddress: string): Uin
  * again and again. Peers continue with the process that answers at the address where they look for the node;
  * `answering` is the address which that process reports.
  */
-export function judgeTwin(hello: Hello, answering: string | undefined): Refusal | null {
+export function judgeTwin(hello: Hello, answering: string | undefined): PeerRefusal | null {
   const { from, peerAddress } = hello;
   if (answering === undefined || peerAddress === undefined || peerAddress === answering) return null;
   return {
@@ -98,7 +98,7 @@ export function judgeTwin(hello: Hello, answering: string | undefined): Refusal 
 }
 
 /** The refusal for a node that is not a member. */
-export function unknownPeer(hello: Hello, identity: PeerIdentity): Refusal {
+export function unknownPeer(hello: Hello, identity: PeerIdentity): PeerRefusal {
   return {
     code: 'UNKNOWN_PEER',
     message: `node ${hello.from} is not a member of this cluster as node ${identity.nodeId} knows it`,
@@ -110,13 +110,13 @@ export function judgeWelcome(
   welcome: PeerIntroduction,
   identity: PeerIdentity,
   peer: number,
-): Refusal | null {
+): PeerRefusal | null {
   if (welcome.from === peer) return judgeIdentity(welcome, identity);
   return { code: 'WRONG_NODE', message: `node ${welcome.from} answers at the address of node ${peer}` };
 }
 
 /** Why the node of `identity` refuses `other`; null if it accepts it. Membership is not checked here. */
-export function judgeIdentity(other: PeerIntroduction, identity: PeerIdentity): Refusal | null {
+export function judgeIdentity(other: PeerIntroduction, identity: PeerIdentity): PeerRefusal | null {
   if (identity.nodeId === 0)
     return { code: 'UNKNOWN_PEER', message: 'the node at this address has no data and no number yet' };
   if (other.clusterId !== identity.clusterId) {

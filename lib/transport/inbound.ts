@@ -15,7 +15,7 @@ import {
   type Hello,
   HELLO_OFFSET,
   PeerFeature,
-  type Refusal,
+  type PeerRefusal,
 } from '../../protocol/peer/peer-handshake.ts';
 import { networkOf } from '../../protocol/address.ts';
 import {
@@ -38,7 +38,7 @@ export interface InboundHost {
    */
   whenJudgeable(hello: Hello, goOn: () => void): void;
   /** Returns why the sender of this hello is refused; null if it is welcome. */
-  judge(hello: Hello): Refusal | null;
+  judge(hello: Hello): PeerRefusal | null;
   /** Returns the host at which peers reach a member; null if it is unknown. */
   hostOf(peer: number): string | null;
   established(connection: InboundConnection, hello: Hello): void;
@@ -220,7 +220,7 @@ export class InboundConnection {
    * Returns why the connection is not accepted with its present encryption, or without any. `hello` is null until the
    * sender has introduced itself.
    */
-  #judgeEncryption(hello: Hello | null): Refusal | null {
+  #judgeEncryption(hello: Hello | null): PeerRefusal | null {
     const { tls } = this.#context;
     if (tls === null) return null;
     const host = hello === null ? null : this.#host.hostOf(hello.from);
@@ -234,7 +234,7 @@ export class InboundConnection {
   }
 
   /** Called when the node that has connected does not accept this node's certificate. */
-  #hearObjection({ message }: Refusal): void {
+  #hearObjection({ message }: PeerRefusal): void {
     const peer = this.#certifiedPeer;
     // Other codes have consequences, and are accepted only as an answer to this node's own hello.
     if (peer !== 0) this.#host.turnedAway(peer, 'BAD_CERTIFICATE', message);
@@ -242,7 +242,7 @@ export class InboundConnection {
     this.destroy();
   }
 
-  #refuse(peer: number, refusal: Refusal): void {
+  #refuse(peer: number, refusal: PeerRefusal): void {
     this.#host.rejected(peer, refusal.code, refusal.message);
     this.#sayLast(encodeRefused(refusal));
   }

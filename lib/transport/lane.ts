@@ -1,6 +1,6 @@
 import type { Address } from '../../protocol/address.ts';
 import { Lane } from '../../protocol/constants.ts';
-import type { PeerWelcome, Refusal } from '../../protocol/peer/peer-handshake.ts';
+import type { PeerWelcome, PeerRefusal } from '../../protocol/peer/peer-handshake.ts';
 import type { DirectAckSocket } from '../log/thread/direct-ack-socket.ts';
 import { type DialFault, dialFault, faultCode, faultText, noAnswer, PASSING_FAULTS } from './dial-fault.ts';
 import { LaneOutput } from './lane-output.ts';
@@ -185,7 +185,7 @@ export class OutgoingLane implements DialHost {
     } else this.#onUp(connection, welcome);
   }
 
-  refused(connection: PeerDial, { code, message }: Refusal, byPeer: boolean): void {
+  refused(connection: PeerDial, { code, message }: PeerRefusal, byPeer: boolean): void {
     const encryption = this.#encryption;
     const isSuccessor = connection === this.#successor?.connection;
     // Once the two nodes have refused each other, the old connection must not be used any longer.

@@ -12,7 +12,7 @@ import {
   encodeHello,
   encodeObjection,
   type PeerWelcome,
-  type Refusal,
+  type PeerRefusal,
 } from '../../protocol/peer/peer-handshake.ts';
 import { foreignAnswer, limitAnswer, noAnswer } from './dial-fault.ts';
 import { HandshakeBuffer, judgeWelcome } from './handshake.ts';
@@ -24,7 +24,7 @@ export interface DialHost {
   /** The two nodes have accepted each other. */
   welcomed(connection: PeerDial, welcome: PeerWelcome): void;
   /** One of the two nodes has refused the other. `byPeer`: it was the peer. The connection is ending. */
-  refused(connection: PeerDial, refusal: Refusal, byPeer: boolean): void;
+  refused(connection: PeerDial, refusal: PeerRefusal, byPeer: boolean): void;
   /** The connection has ended, or was never made. Not called after `abandon`. */
   closed(connection: PeerDial, error: Error | null): void;
 }
@@ -199,12 +199,12 @@ export class PeerDial {
     }
   }
 
-  #judge(welcome: PeerWelcome): Refusal | null {
+  #judge(welcome: PeerWelcome): PeerRefusal | null {
     const { identity, policy } = this.#context;
     return judgeWelcome(welcome, identity, this.target.peer) ?? policy?.judge(welcome) ?? null;
   }
 
-  #refuse(refusal: Refusal, byPeer: boolean, lingerMs = 0): void {
+  #refuse(refusal: PeerRefusal, byPeer: boolean, lingerMs = 0): void {
     this.#state = 'refused';
     this.#cancelLimit();
     const { socket } = this;

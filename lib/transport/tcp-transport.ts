@@ -3,7 +3,12 @@ import type { AddressInfo, Server, Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 
 import { Lane } from '../../protocol/constants.ts';
-import type { Hello, PeerIntroduction, PeerWelcome, Refusal } from '../../protocol/peer/peer-handshake.ts';
+import type {
+  Hello,
+  PeerIntroduction,
+  PeerWelcome,
+  PeerRefusal,
+} from '../../protocol/peer/peer-handshake.ts';
 import type { Member, NodeId } from '../core/types.ts';
 import type { AckChannel } from '../log/log-store.ts';
 import { judgeIdentity, judgeTwin, unknownPeer } from './handshake.ts';
@@ -63,7 +68,7 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
   /** For each peer, the address that the process answering at its address reports, for as long as it is connected. */
   readonly #answering = new Map<NodeId, string>();
   readonly #toldCauses = new Set<string>();
-  readonly #refusals = new Map<NodeId, { readonly refusal: Refusal; readonly atMs: number }>();
+  readonly #refusals = new Map<NodeId, { readonly refusal: PeerRefusal; readonly atMs: number }>();
   /** Peers whose closed port has been reported: one loss ends several connections but is reported only once. */
   readonly #closedPorts = new Set<NodeId>();
   readonly #unreached: UnreachedPeers;
@@ -182,7 +187,7 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     this.rejected(0, 'BUSY', `more than ${maxStrangers} connections have not introduced themselves`);
   }
 
-  refusalOf(peer: NodeId): Refusal | undefined {
+  refusalOf(peer: NodeId): PeerRefusal | undefined {
     const last = this.#refusals.get(peer);
     // Both sides retry at least this often. An older refusal may have been resolved, and the peer may now be down.
     const forMs = 3 * this.#context.limits.maxRedialMs;
@@ -247,7 +252,7 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     else this.#waiting.push(goOn);
   }
 
-  judge(hello: Hello): Refusal | null {
+  judge(hello: Hello): PeerRefusal | null {
     const { identity, policy } = this.#context;
     const answering = this.#answering.get(hello.from);
     const refusal =

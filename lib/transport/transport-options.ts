@@ -1,6 +1,6 @@
 import type { ListenWait } from './listen-patiently.ts';
 import { Lane, MAX_PEER_BODY_BYTES, spokenVersions, type VersionRange } from '../../protocol/constants.ts';
-import { PeerFeature, type PeerIntroduction, type Refusal } from '../../protocol/peer/peer-handshake.ts';
+import { PeerFeature, type PeerIntroduction, type PeerRefusal } from '../../protocol/peer/peer-handshake.ts';
 import type { PeerTls } from './tls/peer-tls.ts';
 import type { PeerIdentity, PeerNames, PeerPolicy, TransportEvents } from './transport.ts';
 import { systemRuntime } from '../util/runtime.ts';
@@ -15,7 +15,7 @@ export interface TcpTransportOptions {
   readonly names?: PeerNames | undefined;
   readonly events: TransportEvents;
   /** Replaces the handshake's refusal with a more helpful one. */
-  readonly explain?: (peer: number, refusal: Refusal) => Refusal;
+  readonly explain?: (peer: number, refusal: PeerRefusal) => PeerRefusal;
   /** The node's own decision about its peers. Without it, exactly the peers passed to `setPeers` are accepted. */
   readonly policy?: PeerPolicy;
   readonly limits?: Partial<TransportLimits>;

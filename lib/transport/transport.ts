@@ -1,7 +1,7 @@
 import type { Address } from '../../protocol/address.ts';
 import type { Lane } from '../../protocol/constants.ts';
 import type { IntroduceRequest, Introduction } from '../../protocol/peer/introduction.ts';
-import type { PeerIntroduction, Refusal } from '../../protocol/peer/peer-handshake.ts';
+import type { PeerIntroduction, PeerRefusal } from '../../protocol/peer/peer-handshake.ts';
 import type { Member, NodeId } from '../core/types.ts';
 import type { AckChannel } from '../log/log-store.ts';
 import type { DialFault } from './dial-fault.ts';
@@ -35,7 +35,7 @@ export interface Transport {
   /** The client address (`host:port`) that a peer announced in its handshake. */
   clientAddress(peer: NodeId): string | undefined;
   /** Why this node or `peer` last refused the other, if that was recent. */
-  refusalOf?(peer: NodeId): Refusal | undefined;
+  refusalOf?(peer: NodeId): PeerRefusal | undefined;
   /** Whether there is an unencrypted connection with `peer` although this node has a certificate. */
   isPlain?(peer: NodeId): boolean;
   /** Whether any peer has a connection to this node that it has dialled itself. */
@@ -71,12 +71,12 @@ export interface PeerPolicy {
    * Called for every peer that passed the transport's own checks, whichever side dialled. A refusal is sent to the
    * peer. If it returns null, `setPeers` must have been called with that peer.
    */
-  judge(other: PeerIntroduction): Refusal | null;
+  judge(other: PeerIntroduction): PeerRefusal | null;
   /**
    * Called for a peer that says it belongs to another cluster. Returns a more helpful refusal, if there is one; the
    * peer is refused in any case.
    */
-  judgeForeigner?(other: PeerIntroduction): Refusal | null;
+  judgeForeigner?(other: PeerIntroduction): PeerRefusal | null;
   /** Index of the configuration in force. */
   readonly configIndex: number;
   /** The cluster's time, as far as this node knows it. */

@@ -50,7 +50,7 @@ export function encodeValue(value: unknown): Uint8Array {
 }
 
 /** Decodes the map in exactly `bytes[start, end)`, of at most `MAX_FIELDS_BYTES`; `what` begins the error message. */
-export function decodeFields(bytes: Uint8Array, start: number, end: number, what: string): Fields {
+export function decodeFields(bytes: Uint8Array, start: number, end: number, what: string): DecodedMap {
   if (end - start > MAX_FIELDS_BYTES) throw new CordwoodError('TOO_LARGE', `${what}: ${end - start} bytes`);
   let value: unknown;
   try {
@@ -59,7 +59,7 @@ export function decodeFields(bytes: Uint8Array, start: number, end: number, what
     throw new CordwoodError('PROTOCOL_ERROR', `${what}: ${(cause as Error).message}`, { cause });
   }
   if (!isMap(value)) throw new CordwoodError('PROTOCOL_ERROR', `${what}: not a map`);
-  return new Fields(value, what);
+  return new DecodedMap(value, what);
 }
 
 function isMap(value: unknown): value is Record<string, unknown> {
@@ -70,7 +70,7 @@ function isMap(value: unknown): value is Record<string, unknown> {
 const MAX_FIELDS_BYTES: number = 1 << 20;
 
 /** Typed access to a decoded map. Unless `only` is called, unknown fields are ignored: a newer peer may send more. */
-export class Fields {
+export class DecodedMap {
   readonly #map: Readonly<Record<string, unknown>>;
   readonly #what: string;
 
@@ -128,21 +128,21 @@ export class Fields {
   }
 
   /** Returns a list of maps. */
-  list(name: string, maxCount: number): Fields[] {
+  list(name: string, maxCount: number): DecodedMap[] {
     const value = this.get(name);
     if (!Array.isArray(value) || value.length > maxCount) throw this.#bad(name);
     return (value as unknown[]).map((each) => {
       if (!isMap(each)) throw this.#bad(name);
-      return new Fields(each, `${this.#what}.${name}`);
+      return new DecodedMap(each, `${this.#what}.${name}`);
     });
   }
 
   /** Returns a map inside the map; null if it is nil or absent. */
-  fields(name: string): Fields | null {
+  fields(name: string): DecodedMap | null {
     if (!this.has(name)) return null;
     const value = this.get(name);
     if (!isMap(value)) throw this.#bad(name);
-    return new Fields(value, `${this.#what}.${name}`);
+    return new DecodedMap(value, `${this.#what}.${name}`);
   }
 
   #bad(name: string): CordwoodError {

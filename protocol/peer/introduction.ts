@@ -10,7 +10,7 @@ import {
   PREAMBLE_BYTES,
   PROTOCOL_VERSION,
 } from '../constants.ts';
-import { type Fields, writeValue } from '../msgpack/msgpack.ts';
+import { type DecodedMap, writeValue } from '../msgpack/msgpack.ts';
 import { configIn } from './peer-codec.ts';
 import {
   beginPeerFrame,
@@ -101,7 +101,7 @@ export function decodeIntroduce(bytes: Uint8Array): IntroduceRequest {
   };
 }
 
-function newcomerOf(fields: Fields | null): Newcomer | null {
+function newcomerOf(fields: DecodedMap | null): Newcomer | null {
   if (fields === null) return null;
   return {
     id: fields.integer('id'),

@@ -2,7 +2,7 @@ import { type ByteWriter, readU32, readU64, writeU32 } from '../byte-writer.ts';
 import { PEER_HEADER_BYTES, type PeerKind } from '../constants.ts';
 import { crcOf } from '../crc.ts';
 import { CordwoodError } from '../errors.ts';
-import { decodeFields, type Fields, writeValue } from '../msgpack/msgpack.ts';
+import { decodeFields, type DecodedMap, writeValue } from '../msgpack/msgpack.ts';
 
 /** Begins a frame to a peer and returns its start; `sealPeerFrame` completes it. */
 export function beginPeerFrame(out: ByteWriter, kind: PeerKind, flags = 0, extra = 0): number {
@@ -48,7 +48,7 @@ export function encodeMap(out: ByteWriter, kind: PeerKind, map: object): void {
 }
 
 /** Checks a frame whose body is a map, and returns its fields. `what` names the frame in errors. */
-export function decodeMap(bytes: Uint8Array, start: number, end: number, what: string): Fields {
+export function decodeMap(bytes: Uint8Array, start: number, end: number, what: string): DecodedMap {
   checkPeerFrame(bytes, start, end, end);
   return decodeFields(bytes, start + PEER_HEADER_BYTES, end, what);
 }

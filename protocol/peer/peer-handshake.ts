@@ -10,7 +10,7 @@ import {
   type VersionRange,
   MAX_ADDRESS_LENGTH,
 } from '../constants.ts';
-import type { Fields } from '../msgpack/msgpack.ts';
+import type { DecodedMap } from '../msgpack/msgpack.ts';
 import { decodeMap, encodeMap, peerError, peerFrameKind } from './peer-frame.ts';
 
 /** Largest frame of a handshake. No more than this is kept for a connection that has not identified itself. */
@@ -79,7 +79,7 @@ export interface PeerWelcome extends PeerIntroduction {
 }
 
 /** Sent instead of a welcome; the connection closes after it. */
-export interface Refusal {
+export interface PeerRefusal {
   readonly code: string;
   readonly message: string;
 }
@@ -96,7 +96,7 @@ export function encodeHello(hello: Hello, spoken: VersionRange = spokenVersions)
  * Returns the message that a node sends instead of a hello if it does not accept the certificate of the node that it
  * has dialled.
  */
-export function encodeObjection(refusal: Refusal, spoken: VersionRange = spokenVersions): Uint8Array {
+export function encodeObjection(refusal: PeerRefusal, spoken: VersionRange = spokenVersions): Uint8Array {
   return Buffer.concat([encodePreamble(PEER_MAGIC, spoken.lowest, spoken.highest), encodeRefused(refusal)]);
 }
 
@@ -106,7 +106,7 @@ export function encodePeerWelcome(welcome: PeerWelcome): Uint8Array {
   return out.take();
 }
 
-export function encodeRefused(refusal: Refusal): Uint8Array {
+export function encodeRefused(refusal: PeerRefusal): Uint8Array {
   const out = new ByteWriter(256);
   encodeMap(out, PeerKind.refused, { code: refusal.code, message: refusal.message });
   return out.take();
@@ -133,7 +133,7 @@ export function decodePeerWelcome(bytes: Uint8Array, start: number, end: number)
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
-export function decodeRefused(bytes: Uint8Array, start: number, end: number): Refusal {
+export function decodeRefused(bytes: Uint8Array, start: number, end: number): PeerRefusal {
   const fields = fieldsOf(bytes, start, end, PeerKind.refused, 'refused');
   return { code: fields.string('code', 64), message: fields.string('message', 2048) };
 }
@@ -141,13 +141,13 @@ export function decodeRefused(bytes: Uint8Array, start: number, end: number): Re
 /** Offset of the hello from the first byte of the connection. */
 export const HELLO_OFFSET: number = PREAMBLE_BYTES;
 
-function fieldsOf(bytes: Uint8Array, start: number, end: number, kind: PeerKind, what: string): Fields {
+function fieldsOf(bytes: Uint8Array, start: number, end: number, kind: PeerKind, what: string): DecodedMap {
   if (end - start < PEER_HEADER_BYTES || peerFrameKind(bytes, start) !== kind)
     throw peerError(`no ${what} frame`);
   return decodeMap(bytes, start, end, what);
 }
 
-function introductionOf(fields: Fields): PeerIntroduction {
+function introductionOf(fields: DecodedMap): PeerIntroduction {
   return {
     clusterId: fields.string('clusterId', 128),
     from: fields.integer('from'),

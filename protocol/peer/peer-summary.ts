@@ -1,7 +1,7 @@
 import type { Role } from '../../lib/core/types.ts';
 import type { ByteWriter } from '../byte-writer.ts';
 import { MAX_ADDRESS_LENGTH, MAX_MEMBERS, PEER_HEADER_BYTES, PeerKind } from '../constants.ts';
-import { decodeFields, type Fields, writeValue } from '../msgpack/msgpack.ts';
+import { decodeFields, type DecodedMap, writeValue } from '../msgpack/msgpack.ts';
 import {
   beginPeerFrame,
   checkPeerFrame,
@@ -163,7 +163,7 @@ export function decodeSummary(bytes: Uint8Array, start: number, end: number): [N
   return [summary, readField(bytes, start + PEER_HEADER_BYTES)];
 }
 
-function findingOf(fields: Fields): SummaryFinding {
+function findingOf(fields: DecodedMap): SummaryFinding {
   return {
     code: fields.string('code', 64),
     topic: fields.string('topic', 64),
@@ -173,7 +173,7 @@ function findingOf(fields: Fields): SummaryFinding {
   };
 }
 
-function eventOf(fields: Fields): NodeEvent {
+function eventOf(fields: DecodedMap): NodeEvent {
   return {
     time: fields.integer('time'),
     kind: oneOf(fields, 'kind', EventKinds),
@@ -183,7 +183,7 @@ function eventOf(fields: Fields): NodeEvent {
   };
 }
 
-function idsOf(fields: Fields, name: string): number[] {
+function idsOf(fields: DecodedMap, name: string): number[] {
   const ids = fields.get(name);
   if (!Array.isArray(ids) || ids.length > MAX_MEMBERS || !ids.every((id) => Number.isSafeInteger(id)))
     throw peerError(`${name} is not a list of nodes`);
@@ -191,7 +191,7 @@ function idsOf(fields: Fields, name: string): number[] {
 }
 
 /** Returns the word in `fields`. Later versions may add new words, which are replaced with the first of `known`. */
-function oneOf<T extends string>(fields: Fields, name: string, known: readonly T[]): T {
+function oneOf<T extends string>(fields: DecodedMap, name: string, known: readonly T[]): T {
   const value = fields.string(name, 64);
   return known.find((each) => each === value) ?? known[0]!;
 }

@@ -25,7 +25,7 @@ import {
   type ToLogThread,
 } from './thread-messages.ts';
 import { RingWriter, ringMemory } from './thread-ring.ts';
-import { SnapshotThread } from './thread-snapshots.ts';
+import { SnapshotThread } from './snapshot-thread.ts';
 import { WorkerThread } from './worker-thread.ts';
 
 export interface LogStoreOptions {

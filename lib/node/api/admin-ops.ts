@@ -8,7 +8,7 @@ import {
 } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { MAX_MERGED_NAME_BYTES, MergedKind } from '../../../protocol/machines/merged.ts';
-import { decodeFields, type Fields } from '../../../protocol/msgpack/msgpack.ts';
+import { decodeFields, type DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
 import type { Config, Member, NodeId } from '../../core/types.ts';
 import { encodeDrop } from '../../merge/index.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
@@ -51,7 +51,7 @@ interface AdminOp {
   /** The request is part of an ordinary command and administers nothing. */
   readonly isRoutine?: boolean;
   /** Reads all fields before it returns, and carries the request out. `isGone` says whether the client has left. */
-  run(request: Fields, node: AdminParts, isGone: () => boolean): object | Promise<object>;
+  run(request: DecodedMap, node: AdminParts, isGone: () => boolean): object | Promise<object>;
 }
 
 const OF_CHANGES = ['dryRun', 'force', 'expectedConfigIndex', 'timeoutMs'];
@@ -153,7 +153,7 @@ export function rightOfAdminOp(op: string): Right {
 /** Declares a change of the members. `targetOf` returns the new ones, given the configuration in force. */
 function change(
   fields: readonly string[],
-  targetOf: (request: Fields, config: Config) => MembershipTarget,
+  targetOf: (request: DecodedMap, config: Config) => MembershipTarget,
 ): AdminOp {
   return {
     right: 'admin',
@@ -163,7 +163,7 @@ function change(
   };
 }
 
-function changeOptionsOf(request: Fields): ChangeOptions {
+function changeOptionsOf(request: DecodedMap): ChangeOptions {
   return {
     dryRun: request.flag('dryRun'),
     force: request.flag('force'),
@@ -172,16 +172,16 @@ function changeOptionsOf(request: Fields): ChangeOptions {
   };
 }
 
-function timeoutOf(request: Fields): number | undefined {
+function timeoutOf(request: DecodedMap): number | undefined {
   return optional(request, 'timeoutMs', MAX_WAIT_MS);
 }
 
-function optional(request: Fields, name: string, max?: number): number | undefined {
+function optional(request: DecodedMap, name: string, max?: number): number | undefined {
   return request.has(name) ? request.integer(name, max) : undefined;
 }
 
 function waitToTake(
-  request: Fields,
+  request: DecodedMap,
   { core, loop, replies, takers }: AdminParts,
   isGone: () => boolean,
 ): Promise<object> {
@@ -202,7 +202,7 @@ function waitToTake(
   return takers.wait(wait, loop.now).then((ready) => ({ ready }));
 }
 
-function droppedName(request: Fields): Uint8Array {
+function droppedName(request: DecodedMap): Uint8Array {
   const kind = request.string('kind', 16);
   const name = request.string('name');
   if (!Object.hasOwn(MergedKind, kind)) throw bad('kind must be counter, set or map');

@@ -1,5 +1,5 @@
 import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
-import type { PeerIntroduction, Refusal } from '../../../protocol/peer/peer-handshake.ts';
+import type { PeerIntroduction, PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
 import { isMember } from '../../core/quorum.ts';
 import type { Config, Index, Member, NodeId } from '../../core/types.ts';
 import type { Logger } from '../../util/logger.ts';
@@ -129,7 +129,7 @@ export class PeerRegistry {
   }
 
   /** Decides whether to accept a peer that has introduced itself. An accepted peer is connected when this returns. */
-  judge(other: PeerIntroduction): Refusal | null {
+  judge(other: PeerIntroduction): PeerRefusal | null {
     if (this.#barred !== null) {
       // Do not use this node's own reason as the code: the peer would apply it to itself.
       return { code: 'UNKNOWN_PEER', message: `node ${this.#options.id} takes no part any more` };
@@ -166,7 +166,7 @@ export class PeerRegistry {
    * cluster at these addresses, and two such members would elect each other and serve it. The peer must learn that its
    * directory is not the known one.
    */
-  judgeForeigner(other: PeerIntroduction): Refusal | null {
+  judgeForeigner(other: PeerIntroduction): PeerRefusal | null {
     const { from, configIndex = 0 } = other;
     const refusal = this.#judgeIncarnation(other);
     if (refusal !== null || !this.#options.isFresh() || configIndex === 0) return refusal;
@@ -239,7 +239,7 @@ export class PeerRegistry {
     );
   }
 
-  #judgeIncarnation(other: PeerIntroduction): Refusal | null {
+  #judgeIncarnation(other: PeerIntroduction): PeerRefusal | null {
     const known = this.#knownIncarnation(other.from);
     if (known === undefined || known === other.incarnation) return null;
     return {
@@ -251,7 +251,7 @@ export class PeerRegistry {
     };
   }
 
-  #judgeMembership(other: PeerIntroduction): Refusal | null {
+  #judgeMembership(other: PeerIntroduction): PeerRefusal | null {
     const { from, configIndex = 0 } = other;
     if (this.config.members.some(({ id }) => id === from)) return null;
     if (this.#isRemoved(from)) {
@@ -352,7 +352,7 @@ export function lacksFeatures(
   { features = [] }: Config,
   id: NodeId,
   supported: readonly string[],
-): (Refusal & { readonly code: 'INCOMPATIBLE_VERSION' }) | null {
+): (PeerRefusal & { readonly code: 'INCOMPATIBLE_VERSION' }) | null {
   const missing = features.filter((feature) => !supported.includes(feature));
   if (missing.length === 0) return null;
   const message = `the cluster uses ${missing.join(', ')}, which node ${id} lacks: start node ${id} with the same version as the others`;

@@ -1,7 +1,7 @@
 import { formatAddress, isSameAddress, parseAddress } from '../../../protocol/address.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
-import { PeerFeature, type Refusal } from '../../../protocol/peer/peer-handshake.ts';
+import { PeerFeature, type PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { DataDirectory } from '../../log/directory/data-directory.ts';
 import { createTcpTransport, type TcpTransport } from '../../transport/tcp-transport.ts';
@@ -184,13 +184,13 @@ export class ForeignPeers {
   }
 
   /** Returns the refusal with an explanation, as far as the reason is known yet. */
-  explain(peer: NodeId, refusal: Refusal): Refusal {
+  explain(peer: NodeId, refusal: PeerRefusal): PeerRefusal {
     const message = refusal.code === 'WRONG_CLUSTER' ? this.#found.get(peer) : undefined;
     return message === undefined ? refusal : { ...refusal, message };
   }
 
   /** Called when one of the two nodes has refused the other because of its cluster id. */
-  async refused(peer: NodeId, refusal: Refusal): Promise<void> {
+  async refused(peer: NodeId, refusal: PeerRefusal): Promise<void> {
     if (this.#asking.has(peer)) return;
     this.#asking.add(peer);
     const message = (await this.#compare(peer)) ?? refusal.message;

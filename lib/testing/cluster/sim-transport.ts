@@ -2,7 +2,7 @@ import { encodePreamble, negotiateVersion } from '../../../protocol/client/clien
 import { Lane, PEER_MAGIC, type VersionRange } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
-import type { Hello, PeerIntroduction, Refusal } from '../../../protocol/peer/peer-handshake.ts';
+import type { Hello, PeerIntroduction, PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
 import type { Member, NodeId } from '../../core/types.ts';
 import type { AckChannel } from '../../log/log-store.ts';
 import type { PeerPolicy, PeerIdentity, Transport, TransportEvents } from '../../transport/transport.ts';
@@ -188,7 +188,7 @@ export class SimTransport implements Transport {
   }
 
   /** Returns why the sender of `hello` is refused; null if it is accepted. */
-  judge(hello: Hello, versions: VersionRange): Refusal | null {
+  judge(hello: Hello, versions: VersionRange): PeerRefusal | null {
     const { identity, policy } = this.#parts;
     try {
       this.#versionWith(versions);
@@ -263,7 +263,7 @@ export class SimTransport implements Transport {
     peer: NodeId,
     lane: Lane,
     state: LaneState,
-    refusal: Refusal | null,
+    refusal: PeerRefusal | null,
     welcome: PeerIntroduction,
     again: () => void,
   ): boolean {

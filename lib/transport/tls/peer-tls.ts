@@ -2,7 +2,7 @@ import type { X509Certificate } from 'node:crypto';
 import { isIP, type Socket } from 'node:net';
 import { connect, createSecureContext, type SecureContext, type TLSSocket } from 'node:tls';
 import { isLoopback, parseAddress } from '../../../protocol/address.ts';
-import type { Refusal } from '../../../protocol/peer/peer-handshake.ts';
+import type { PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
 import { certificateNames, type CertificateNames } from '../certificates/certificate-names.ts';
 import type { CertificateStore } from '../certificates/certificate-store.ts';
 import { timeText } from '../certificates/read-certificates.ts';
@@ -99,7 +99,7 @@ export class PeerTls {
   }
 
   /** Returns why the other end of an encrypted connection is not accepted; null if it is. */
-  judge(socket: TLSSocket, expected: ExpectedNode): Refusal | null {
+  judge(socket: TLSSocket, expected: ExpectedNode): PeerRefusal | null {
     const leaf = this.#shown.get(socket);
     const error = socket.authorizationError as unknown;
     // Node sets an error or its code, depending on the side.
@@ -115,7 +115,7 @@ export class PeerTls {
   }
 
   /** The refusal that is sent on a plain connection. */
-  get plainRefusal(): Refusal {
+  get plainRefusal(): PeerRefusal {
     return {
       code: 'TLS_REQUIRED',
       message: `node ${this.#id} accepts encrypted connections only: start the other node with --certs, too`,

@@ -118,7 +118,7 @@ export function encodePeerFrame(fields: Fields): Uint8Array {
     case 'welcome':
       return handshake.encodePeerWelcome(rest as handshake.PeerWelcome);
     case 'refused':
-      return handshake.encodeRefused(rest as handshake.Refusal);
+      return handshake.encodeRefused(rest as handshake.PeerRefusal);
     case 'introduce':
       return introductions.encodeIntroduce().subarray(PREAMBLE_BYTES);
     case 'introduction':

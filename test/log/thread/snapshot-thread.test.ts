@@ -3,7 +3,7 @@ import { setTimeout } from 'node:timers/promises';
 import { MessagePort, Worker } from 'node:worker_threads';
 import t from 'tap';
 import { snapshotProgram } from '../../../lib/log/thread/snapshot-program.ts';
-import { SnapshotThread } from '../../../lib/log/thread/thread-snapshots.ts';
+import { SnapshotThread } from '../../../lib/log/thread/snapshot-thread.ts';
 import { useInstead } from '../../../lib/log/working-directory.ts';
 import { config } from '../support/log-model.ts';
 
