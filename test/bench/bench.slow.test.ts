@@ -1,7 +1,6 @@
 // What the benchmarks' figures rest on, and one of them from end to end, for a moment.
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import { throughputChart } from '../../bench/support/chart.ts';
 import { Histogram } from '../../bench/support/histogram.ts';
@@ -11,6 +10,7 @@ import { medians } from '../../bench/support/medians.ts';
 import { NumberSet, ValueMaker } from '../../bench/support/values.ts';
 import { verifyStacks } from '../../bench/support/verify.ts';
 import { Client } from '../../lib/client/index.ts';
+import fc from '../support/fast-check.ts';
 import { run } from '../support/run-program.ts';
 import { FakeNode } from '../server/support/fake-node.ts';
 

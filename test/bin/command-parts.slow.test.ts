@@ -1,6 +1,5 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import { addressList, clientPorts, clusterAddresses } from '../../bin/cluster/addresses.ts';
 import { type FoundNode, withoutGuesses } from '../../bin/cluster/find-nodes.ts';
@@ -21,6 +20,7 @@ import { joinLists } from '../../bin/command-line/arguments.ts';
 import { proxyNetworks } from '../../bin/commands/start.ts';
 import { shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
+import fc from '../support/fast-check.ts';
 import { root } from '../support/root.ts';
 
 t.test('each end of a command has its message and exit status', async (t) => {

@@ -2,7 +2,6 @@ import { PassThrough, Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { once } from 'node:events';
 import { spawn } from 'node:child_process';
-import fc from 'fast-check';
 import t from 'tap';
 import type { Test } from 'tap';
 import { converse } from '../../bin/nc/run-nc.ts';
@@ -10,6 +9,7 @@ import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import type { Server } from '../../lib/server/index.ts';
 import { FakeNode } from '../server/support/fake-node.ts';
+import fc from '../support/fast-check.ts';
 import { PROGRAM, run } from './support/run-command.ts';
 
 interface Bench {

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { decode, encode } from '@msgpack/msgpack';
-import fc from 'fast-check';
 import t from 'tap';
 import {
   INVALID,
@@ -11,6 +10,7 @@ import {
   writeUint,
 } from '../../lib/bytes/msgpack-in-place.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
+import fc from '../support/fast-check.ts';
 
 const leaf = fc.oneof(
   fc.integer(),

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { AddressBook } from '../../lib/client/link/address-book.ts';
 import { Call, Retry, type CallRoute } from '../../lib/client/calls/call.ts';
@@ -8,6 +7,7 @@ import { normalAddress } from '../../lib/client/options.ts';
 import { RequestRing } from '../../lib/client/link/node-connection.ts';
 import { ClientSession } from '../../lib/client/calls/client-session.ts';
 import { Kind, Status } from '../../protocol/constants.ts';
+import fc from '../support/fast-check.ts';
 
 const route: CallRoute = {
   queue: new CallQueue(),

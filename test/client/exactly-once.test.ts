@@ -1,8 +1,8 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { Client, CordwoodError, Status } from '../../lib/client/index.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
+import fc from '../support/fast-check.ts';
 import { FakeCluster, type FakeLink, type Frame } from './support/fake-cluster.ts';
 
 /*
@@ -142,7 +142,7 @@ t.test('commands run once or not at all, and the client reports the right outcom
         }
       },
     ),
-    { numRuns: 200, seed: 20261121 },
+    { numRuns: 200 },
   );
   t.pass('200 histories');
 });

@@ -1,10 +1,10 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { Client } from '../../lib/client/index.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { beginFrame, encodeError, encodeWelcome, endFrame } from '../../protocol/client/client-codec.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import fc from '../support/fast-check.ts';
 import { FakeCluster, type FakeLink } from './support/fake-cluster.ts';
 
 const frame = (kind: number, flags: number, requestId: number, body: Uint8Array): Buffer => {
@@ -177,7 +177,7 @@ t.test('random bytes cause no error outside the connection', async (t) => {
         await client.exists('a').catch(() => {});
       },
     ),
-    { numRuns: 150, seed: 7 },
+    { numRuns: 150 },
   );
   node.onFrame = (received, link) => link.answer(received);
   t.equal(await client.create('b'), true);

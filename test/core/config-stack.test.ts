@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { ConfigStack } from '../../lib/core/config-stack.ts';
 import type { Config } from '../../lib/core/types.ts';
+import fc from '../support/fast-check.ts';
 
 const config = (n: number): Config => ({
   voters: [n],

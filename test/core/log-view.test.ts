@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { LogView } from '../../lib/core/log-view.ts';
 import { ModelLog, type ModelEntry } from '../../lib/testing/checks/model-log.ts';
+import fc from '../support/fast-check.ts';
 
 type Step =
   | { kind: 'append'; newTerm: boolean; size: number; count: number }

@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { Progress } from '../../lib/core/progress.ts';
+import fc from '../support/fast-check.ts';
 
 const limits = { maxInflightMessages: 3, maxInflightBytes: 250 };
 

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import {
   answersNeeded,
@@ -15,6 +14,7 @@ import {
   writeValue,
 } from '../../lib/core/quorum.ts';
 import type { Config } from '../../lib/core/types.ts';
+import fc from '../support/fast-check.ts';
 
 const ids = fc.uniqueArray(fc.integer({ min: 1, max: 9 }), { maxLength: 7 });
 const config: fc.Arbitrary<Config> = fc.record({

@@ -1,8 +1,8 @@
 import { encode, ExtData } from '@msgpack/msgpack';
-import fc from 'fast-check';
 import t from 'tap';
 import { arrayItems, jsonOf, scalarOf } from '../../lib/operations/encoded-value.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import fc from '../support/fast-check.ts';
 
 const json = fc.jsonValue({ maxDepth: 8 });
 

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 
 import {
@@ -8,6 +7,7 @@ import {
   parseAddress,
   splitAddresses,
 } from '../../protocol/address.ts';
+import fc from '../support/fast-check.ts';
 
 t.test('addresses can be parsed in all their forms', async (t) => {
   const forms: [string, string, number][] = [

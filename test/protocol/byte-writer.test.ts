@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 
 import { ByteWriter, copyBytes, readU16, readU32, readU64, writeU64 } from '../../protocol/byte-writer.ts';
+import fc from '../support/fast-check.ts';
 import { safe } from './support/arbitraries.ts';
 
 t.test('integers are read back unchanged, even if the buffer has grown in between', async (t) => {

@@ -1,8 +1,8 @@
-import fc from 'fast-check';
 import t from 'tap';
 
 import { writeU32 } from '../../protocol/byte-writer.ts';
 import { FrameSplitter, nextFrameEnd } from '../../protocol/frame-splitter.ts';
+import fc from '../support/fast-check.ts';
 
 const MAX = 4096;
 

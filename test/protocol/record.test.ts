@@ -1,5 +1,4 @@
 import { crc32 } from 'node:zlib';
-import fc from 'fast-check';
 import t from 'tap';
 
 import { RECORD_HEADER_BYTES } from '../../protocol/constants.ts';
@@ -11,6 +10,7 @@ import {
   writeRecordHeader,
   type RecordHeader,
 } from '../../protocol/record.ts';
+import fc from '../support/fast-check.ts';
 import { safe } from './support/arbitraries.ts';
 
 const records = fc.record({

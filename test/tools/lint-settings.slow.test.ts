@@ -15,6 +15,9 @@ const FILES: Record<string, [code: string, rule?: string][]> = {
     ['export const five = (a: readonly Uint8Array[]) => a.slice(1);'],
     ['export const six = (a: ArrayBuffer) => a.slice(1);'],
     ['export const seven = (a: Buffer) => a.slice(1);', 'no-deprecated'],
+    ['export const eight = (a: string | Uint8Array) => a.slice(1);', 'no-deprecated'],
+    ['export const nine = (a?: Buffer | string) => a?.slice(1, 2);', 'no-deprecated'],
+    ['export const ten = (a: string | string[]) => a.slice(1);'],
   ],
   'lib/log/any.ts': [
     ["export { connect } from 'node:net';", 'no-restricted-imports'],
@@ -34,6 +37,7 @@ const FILES: Record<string, [code: string, rule?: string][]> = {
     ['export const chance = Math.random();', 'no-restricted-properties'],
   ],
   'test/any.ts': [
+    ["export { assert } from 'fast-check';", 'no-restricted-imports'],
     ['Promise.resolve();'],
     ['export const one = (a: Uint8Array) => a.slice(1);'],
     ['export const two = (a: Buffer) => a.slice(1);', 'no-deprecated'],

@@ -1,9 +1,9 @@
 // The checkers of the chaos tests, checked themselves: against every possible order, on small histories.
-import fc from 'fast-check';
 import t from 'tap';
 import { checkFacts } from '../../support/cluster/check-facts.ts';
 import { checkLinearizable } from '../../support/cluster/check-linearizable.ts';
 import { EMPTY, History, type Op, type OpKind } from '../../support/cluster/history.ts';
+import fc from '../../support/fast-check.ts';
 
 interface Sketch {
   readonly kind: OpKind;

@@ -1,9 +1,9 @@
 import fs from 'node:fs';
 import path from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import { readFully, writeFully } from '../../../lib/log/disk/disk.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
+import fc from '../../support/fast-check.ts';
 
 const bytes = fc.integer({ min: 1, max: 20_000 });
 const pieces = fc.array(fc.array(bytes, { minLength: 1, maxLength: 4 }), { minLength: 1, maxLength: 12 });

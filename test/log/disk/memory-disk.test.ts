@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { readFully, replaceSmallFile, writeFully } from '../../../lib/log/disk/disk.ts';
+import fc from '../../support/fast-check.ts';
 import { randomFrom } from '../../support/random.ts';
 
 function make(): MemoryDisk {

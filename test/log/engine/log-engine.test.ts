@@ -1,8 +1,8 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { LogWrite } from '../../../lib/log/log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { SnapshotFiles } from '../../../lib/log/snapshots/snapshot-files.ts';
+import fc from '../../support/fast-check.ts';
 import { LogModel, config, entry, open, show, writeOf } from '../support/log-model.ts';
 import { randomFrom } from '../../support/random.ts';
 

@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
+import fc from '../../support/fast-check.ts';
 import { entry, open, writeOf } from '../support/log-model.ts';
 
 t.test('entries that fit are read into the given memory, with the same result', async (t) => {
@@ -38,7 +38,7 @@ t.test('entries that fit are read into the given memory, with the same result', 
         t.ok(Buffer.from(slice.bytes).equals(wanted));
       },
     ),
-    { numRuns: 200, seed: 7 },
+    { numRuns: 200 },
   );
   t.ok(inside > 20 && inside < 180, `${inside} of 200 fitted`);
 });

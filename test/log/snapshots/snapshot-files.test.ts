@@ -1,10 +1,10 @@
 import { createHash } from 'node:crypto';
 import { crc32 } from 'node:zlib';
-import fc from 'fast-check';
 import t from 'tap';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { SnapshotFiles, recoverSnapshots } from '../../../lib/log/snapshots/snapshot-files.ts';
 import { CHUNK_BYTES } from '../../../lib/log/snapshots/snapshot-format.ts';
+import fc from '../../support/fast-check.ts';
 import { config } from '../support/log-model.ts';
 import { randomFrom } from '../../support/random.ts';
 

@@ -1,11 +1,10 @@
 import assert from 'node:assert';
 import { decode } from '@msgpack/msgpack';
-import fc from 'fast-check';
 import t from 'tap';
 import { readPlain } from '../../../lib/machine/defined/read-input.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import fc from '../../support/fast-check.ts';
 
-const SEEDED = { seed: 1, numRuns: 1000 };
 const texts = fc.string({ maxLength: 300, size: 'max' });
 const numbers = fc.oneof(fc.maxSafeNat(), fc.nat(70_000), fc.integer({ min: -32, max: 0 }), fc.constant(0.5));
 const { plain } = fc.letrec((tie) => ({
@@ -24,7 +23,7 @@ function read(bytes: Uint8Array): unknown {
 
 t.test('plain values come back as they were', async (t) => {
   const property = fc.property(plain, (value) => assert.deepStrictEqual(read(encodeValue(value)), value));
-  t.doesNotThrow(() => fc.assert(property, { ...SEEDED, numRuns: 100 }));
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 100 }));
 });
 
 t.test('whatever else is decoded is what the general decoders give', async (t) => {
@@ -40,7 +39,7 @@ t.test('whatever else is decoded is what the general decoders give', async (t) =
     const value = read(given);
     if (value !== undefined) assert.deepStrictEqual([value, value], [decodeValue(given), decode(given)]);
   });
-  t.doesNotThrow(() => fc.assert(property, SEEDED));
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 1000 }));
 });
 
 t.test('what needs care is left to them', async (t) => {

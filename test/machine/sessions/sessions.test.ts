@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
 import t from 'tap';
 import { MAX_SCATTERED_REFUSALS } from '../../../lib/machine/sessions/session-table.ts';
 import { Kind, Limits, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';
+import fc from '../../support/fast-check.ts';
 import type { Write } from '../support/run-machine.ts';
 import { applyAll, applyOne, collectGarbage, keyed } from '../support/run-machine.ts';
 import { copyOf, fresh, open, pop, push, sizeOf } from '../support/state-calls.ts';

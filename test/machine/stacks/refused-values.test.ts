@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
 import t from 'tap';
 import { INVALID, msgpackEnd } from '../../../lib/bytes/msgpack-in-place.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
@@ -7,6 +6,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
+import fc from '../../support/fast-check.ts';
 
 t.test('a stack accepts exactly the values that can be decoded when they are popped', async () => {
   const types = fc.constantFrom(

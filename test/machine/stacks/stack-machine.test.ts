@@ -1,12 +1,12 @@
 import { encode } from '@msgpack/msgpack';
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
 import t from 'tap';
 import { defaultStackLimits, StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import type { SnapshotView } from '../../../lib/machine/state-machine.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';
+import fc from '../../support/fast-check.ts';
 import { ask, chunked, collect, run } from '../support/run-machine.ts';
 import { randomFrom } from '../../support/random.ts';
 

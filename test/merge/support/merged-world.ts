@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { MergedKind, MergedOp } from '../../../protocol/machines/merged.ts';
 import { Census, encodeDrop } from '../../../lib/merge/index.ts';
+import fc from '../../support/fast-check.ts';
 import { meet, MergedPeer } from './merged-peer.ts';
 import { Oracle } from './oracle.ts';
 

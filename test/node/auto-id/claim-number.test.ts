@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { Config, NodeId } from '../../../lib/core/types.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
@@ -9,6 +8,7 @@ import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { bootstrapOf } from '../../../lib/node/options/options.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
+import fc from '../../support/fast-check.ts';
 
 const quiet = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} };
 const addressOf = (id: NodeId): string => `10.0.0.${id}:1`;
@@ -148,5 +148,5 @@ t.test('no two nodes get the same number, and each gets one, whichever voters ar
     for (let round = 0; numbers.size < 5 && round < 20; round++) await Promise.all(claims.map(attempt));
     return numbers.size === 5 && new Set(numbers.values()).size === 5;
   };
-  await fc.assert(fc.asyncProperty(fc.array(step, { maxLength: 12 }), run), { numRuns: 300, seed: 7 });
+  await fc.assert(fc.asyncProperty(fc.array(step, { maxLength: 12 }), run), { numRuns: 300 });
 });

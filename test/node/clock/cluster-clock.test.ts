@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { ClusterClock } from '../../../lib/node/clock/cluster-clock.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
+import fc from '../../support/fast-check.ts';
 
 const HOUR_MS = 3_600_000;
 

@@ -1,6 +1,5 @@
 import fs from 'node:fs';
 import path from 'node:path';
-import fc from 'fast-check';
 import t from 'tap';
 import type { Config } from '../../../lib/core/types.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
@@ -9,6 +8,7 @@ import { SalvagedLog } from '../../../lib/log/directory/salvage-log.ts';
 import { planRecovery } from '../../../lib/node/members/recovery-plan.ts';
 import { makeDirectory } from '../../log/support/made-directory.ts';
 import type { Made } from '../../log/support/made-directory.ts';
+import fc from '../../support/fast-check.ts';
 
 const disk = new NodeDisk();
 
@@ -155,6 +155,6 @@ t.test('data never counts as complete if the missing nodes could have committed 
       const left = quorums.some((some) => some.every((id) => here.includes(id)));
       return plan.mayLose === loses && plan.quorumLeft === left;
     }),
-    { seed: 1, numRuns: 300 },
+    { numRuns: 300 },
   );
 });

@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { nextChanges, type SeenMember, type Situation } from '../../../lib/node/replicas/next-changes.ts';
+import fc from '../../support/fast-check.ts';
 
 const up = { silentMs: null, isReady: true, leaves: false, isListed: true, isNoticed: true };
 const gone = { silentMs: 10, isReady: false };
@@ -81,6 +81,6 @@ t.test('no change costs a majority, removes a node that answers, or lets the lis
       );
     },
   );
-  fc.assert(property, { seed: 1, numRuns: 5000 });
+  fc.assert(property, { numRuns: 5000 });
   t.ok(changes > 500, `${changes} changes were checked`);
 });

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
@@ -6,6 +5,7 @@ import * as codec from '../../../protocol/client/client-codec.ts';
 import { CLIENT_MAGIC, Kind, Limits, PEER_MAGIC, Status } from '../../../protocol/constants.ts';
 import { nextFrameEnd } from '../../../protocol/frame-splitter.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import fc from '../../support/fast-check.ts';
 import { safe } from '../support/arbitraries.ts';
 
 function written(write: (out: ByteWriter) => void): Uint8Array {

@@ -1,5 +1,4 @@
 import { encode, ExtData } from '@msgpack/msgpack';
-import fc from 'fast-check';
 import t from 'tap';
 
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
@@ -7,6 +6,7 @@ import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { decodeFields, decodeValue, encodeValue, writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
+import fc from '../../support/fast-check.ts';
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex');
 const bytesOf = (text: string): Uint8Array => new Uint8Array(Buffer.from(text.replaceAll(' ', ''), 'hex'));

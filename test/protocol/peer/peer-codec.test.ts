@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 
 import type { Append, Message } from '../../../lib/core/types.ts';
@@ -16,6 +15,7 @@ import {
 } from '../../../protocol/peer/peer-codec.ts';
 import { beginPeerFrame, sealPeerFrame } from '../../../protocol/peer/peer-frame.ts';
 import { recordBytes, writeRecordHeader } from '../../../protocol/record.ts';
+import fc from '../../support/fast-check.ts';
 import { appends, type AppendWithRecords, damaged, smallMessages } from '../support/arbitraries.ts';
 
 function encode(message: Message): Uint8Array {

@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
@@ -26,6 +25,7 @@ import {
   encodeSnapshotChunk,
   FORWARD_HEADER_BYTES,
 } from '../../../protocol/peer/peer-transfer.ts';
+import fc from '../../support/fast-check.ts';
 import { configs, damaged, safe } from '../support/arbitraries.ts';
 
 function written(write: (out: ByteWriter) => void): Uint8Array {

@@ -1,10 +1,9 @@
-import fc from 'fast-check';
-
 import type { Append, Config, EntryMeta, Message } from '../../../lib/core/types.ts';
 import { encodeConfig } from '../../../protocol/peer/config-codec.ts';
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { crcOf } from '../../../protocol/crc.ts';
 import { recordBytes, writeRecordHeader } from '../../../protocol/record.ts';
+import fc from '../../support/fast-check.ts';
 
 /** Safe integers from `min`, with the edges where 32-bit arithmetic and doubles go wrong. */
 export function safe(min: number): fc.Arbitrary<number> {

@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { refusal, sniff, SNIFF_BYTES } from '../../../lib/server/arrivals/sniff.ts';
 import { CLIENT_MAGIC, PEER_MAGIC } from '../../../protocol/constants.ts';
+import fc from '../../support/fast-check.ts';
 
 const METHODS = ['GET', 'POST', 'PUT', 'HEAD', 'DELETE', 'OPTIONS', 'PATCH', 'TRACE', 'CONNECT'];
 

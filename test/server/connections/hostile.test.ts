@@ -1,4 +1,3 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { Test } from 'tap';
 import { Client } from '../../../lib/client/index.ts';
@@ -6,6 +5,7 @@ import { startServer } from '../../../lib/server/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { beginFrame, encodePreamble, endFrame } from '../../../protocol/client/client-codec.ts';
 import { CLIENT_MAGIC, FRAME_HEADER_BYTES, Kind } from '../../../protocol/constants.ts';
+import fc from '../../support/fast-check.ts';
 import { BinaryClient, pushFrame, topFrame } from '../support/binary.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { raw } from '../support/http.ts';

@@ -37,7 +37,8 @@ t.test('a long write that progresses does not count as stalled, and one without 
     void budget.watch(socket.asSocket, () => ended.push(name));
   slow.writableLength = MIB;
   // Looked at as often as the sweeps do.
-  Object.defineProperty(slow._handle, 'writeQueueSize', { get: () => Math.random() });
+  let unsent = MIB;
+  Object.defineProperty(slow._handle, 'writeQueueSize', { get: () => unsent-- });
   still.writableLength = 1;
   watch('slow', slow);
   watch('empty', empty);

@@ -1,8 +1,8 @@
-import fc from 'fast-check';
 import t from 'tap';
 import type { Test } from 'tap';
 import { startServer } from '../../../lib/server/index.ts';
 import { Status } from '../../../protocol/constants.ts';
+import fc from '../../support/fast-check.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, errorOf } from '../support/http.ts';
 import type { HttpAsk } from '../support/http.ts';

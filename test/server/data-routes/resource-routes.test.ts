@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { startServer } from '../../../lib/server/index.ts';
+import fc from '../../support/fast-check.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, errorOf } from '../support/http.ts';
 

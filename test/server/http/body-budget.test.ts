@@ -1,8 +1,8 @@
 import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
-import fc from 'fast-check';
 import t from 'tap';
 import { BodyBudget } from '../../../lib/server/http/http-body.ts';
+import fc from '../../support/fast-check.ts';
 
 const KIB = 1 << 10;
 const FOR_EVER_MS = 60_000;

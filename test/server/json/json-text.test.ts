@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
-import fc from 'fast-check';
 import t from 'tap';
 import { encodeJsonText } from '../../../protocol/msgpack/json-reader.ts';
 import { jsonOf } from '../../../lib/operations/encoded-value.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import fc from '../../support/fast-check.ts';
 
 const encode = (text: string): Uint8Array => encodeJsonText(Buffer.from(text));
 

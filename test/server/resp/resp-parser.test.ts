@@ -1,6 +1,6 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { RespParser, MAX_LINE_BYTES, MAX_WORDS } from '../../../lib/server/resp/resp-parser.ts';
+import fc from '../../support/fast-check.ts';
 import { encode } from './support/resp-client.ts';
 
 function read(...chunks: (string | Uint8Array)[]): string[][] {
@@ -26,7 +26,7 @@ t.test('commands are the same however the bytes are cut', async (t) => {
       const wanted = given.map((one) => one?.map((each) => each.toString('latin1')) ?? ['top', 'a']);
       return JSON.stringify(read(...chunks)) === JSON.stringify(wanted);
     }),
-    { seed: 1, numRuns: 200 },
+    { numRuns: 200 },
   );
   t.pass('they are');
 });

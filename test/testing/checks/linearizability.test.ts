@@ -1,7 +1,7 @@
-import fc from 'fast-check';
 import t from 'tap';
 import { checkLinearizable, type Operation } from '../../../lib/testing/checks/linearizability.ts';
 import { stackModel, type StackInput, type StackOutput } from '../../../lib/testing/checks/stack-model.ts';
+import fc from '../../support/fast-check.ts';
 
 type Op = Operation<StackInput, StackOutput>;
 
