@@ -38,12 +38,13 @@ export class UsageError extends Error {
   override readonly name = 'UsageError';
 }
 
-/** Reports what `parse` finds malformed as an error in the command line. */
+/** Reports what `parse` finds malformed or invalid as an error in the command line. */
 export function asUsage<T>(parse: () => T): T {
   try {
     return parse();
   } catch (error) {
-    throw CordwoodError.is(error) && error.code === 'MALFORMED' ? new UsageError(error.message) : error;
+    const isInvalid = CordwoodError.is(error) && (error.code === 'MALFORMED' || error.code === 'BAD_OPTION');
+    throw isInvalid ? new UsageError(error.message) : error;
   }
 }
 

@@ -4,9 +4,7 @@ import { type Logger, pino } from 'pino';
 import { oneLine } from '../command-line/exit-codes.ts';
 import { withOwnCommand } from '../command-line/own-command.ts';
 import { visibleText } from '../terminal/print.ts';
-import type { LogLevel } from './start-options.ts';
-
-export type LogFormat = 'human' | 'json';
+import type { StartOptions } from './start-options.ts';
 
 export interface NodeLog {
   readonly logger: Logger;
@@ -29,7 +27,7 @@ const MAX_BUFFERED_BYTES = 1 << 20;
 const DRAIN_MS = 500;
 
 /** Creates a logger that writes one line per entry to stderr. */
-export function createLog(level: LogLevel, format: LogFormat): NodeLog {
+export function createLog({ logLevel: level, logFormat: format }: StartOptions): NodeLog {
   const status = fstatSync(2);
   const destination =
     status.isFIFO() || status.isSocket() ? pipeDestination() : new FileLog(2, MAX_BUFFERED_BYTES);

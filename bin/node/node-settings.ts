@@ -1,12 +1,16 @@
 import type { StateMachine } from '../../lib/machine/state-machine.ts';
 import { chooseNumber, type NumberOptions } from '../../lib/node/auto-id/choose-number.ts';
-import type { NodeOptions } from '../../lib/node/options/node-options.ts';
+import type { NodeOptions, NodeTlsOptions } from '../../lib/node/options/node-options.ts';
 import { takeOver } from '../../lib/node/start/take-over.ts';
+import type { AuditSettings, ServerOptions, ServerTlsOptions, StatsdSettings } from '../../lib/server/index.ts';
+import { checkStatsd, STATSD_PORT } from '../../lib/server/metrics/statsd-settings.ts';
 import { counted } from '../../lib/util/text.ts';
 import { formatAddress, parseAddress } from '../../protocol/address.ts';
 import { oneAddress, peerAddress, peerList } from '../cluster/addresses.ts';
 import { UsageError } from '../command-line/exit-codes.ts';
-import { dataDirOf, type NumberedOptions, peerTlsOptions, type StartOptions } from './start-options.ts';
+import { dataDirOf, type NumberedOptions, setByFlags, type StartOptions } from './start-options.ts';
+
+/* Converts flags to the options of the library where that takes more than their declarations say. */
 
 const EVERYWHERE = '0.0.0.0';
 
@@ -32,29 +36,65 @@ export function nodeSettings(options: NumberedOptions): Omit<NodeOptions, 'machi
   const ownAddress =
     options.peerAddress === undefined ? listed : peerAddress(options.peerAddress, '--peer-address');
   return {
+    ...setByFlags('node', options),
     id: options.id,
     cluster,
     dataDir: dataDirOf(options),
-    takeoverMs: options.takeoverMs,
     clientAddress: clientAddress(options, ownAddress),
-    join: options.join,
     peerAddress: options.peerAddress === undefined ? undefined : ownAddress,
-    priority: options.priority,
-    leaseReads: options.leaseReads,
     peerListen: options.peerListen === undefined ? undefined : listenAddress(options.peerListen, ownAddress),
-    tls: peerTlsOptions(options),
-    clusterName: options.clusterName,
-    heartbeatMs: options.heartbeatMs,
-    electionTimeoutMs: options.electionTimeoutMs,
-    restMs: options.restMs,
-    snapshotLogBytes: bytesOf(options.snapshotLogMb),
-    maxMemoryBytes: bytesOf(options.maxMemoryMb),
-    logAheadBytes: bytesOf(options.logAheadMb),
+    tls: peerTls(options),
   };
 }
 
-function bytesOf(megabytes: number | undefined): number | undefined {
-  return megabytes === undefined ? undefined : megabytes * 1024 * 1024;
+/** Converts `StartOptions` to the options of the client port. Throws `UsageError`. */
+export function serverSettings(options: StartOptions): Omit<ServerOptions, 'node'> {
+  return {
+    ...setByFlags('server', options),
+    audit: auditSettings(setByFlags('audit', options)),
+    statsd: statsdSettings(setByFlags('statsd', options)),
+    listen: { host: clientHost(options), port: options.port },
+    limits: setByFlags('limits', options),
+    tls: clientTls(setByFlags('tls', options)),
+  };
+}
+
+function peerTls({ certs, peerTls: mode = 'allow' }: StartOptions): NodeTlsOptions | undefined {
+  if (certs !== undefined)
+    return { certs, peers: mode === 'allow' ? 'allow' : 'require', loopback: mode === 'require-all' };
+  if (mode === 'allow') return undefined;
+  throw new UsageError(`--peer-tls ${mode} needs the certificate of this node: add --certs`);
+}
+
+function clientTls(tls: ServerTlsOptions): ServerTlsOptions | undefined {
+  const { certs, cert, key, clients = 'allow' } = tls;
+  if ((cert === undefined) !== (key === undefined))
+    throw new UsageError('--client-cert and --client-key belong together: give both, or neither');
+  if (certs !== undefined || cert !== undefined) return tls;
+  if (clients === 'allow') return undefined;
+  throw new UsageError(`--tls ${clients} needs a certificate: add --certs ("cordwood cert new" makes the files)`);
+}
+
+function auditSettings({ file, ...others }: Partial<AuditSettings>): AuditSettings | undefined {
+  if (file !== undefined) return { file, ...others };
+  if (isAnyOn(others)) throw new UsageError('--audit-writes and --audit-strict need --audit FILE');
+  return undefined;
+}
+
+function statsdSettings({ address, ...others }: Partial<StatsdSettings>): StatsdSettings | undefined {
+  if (address !== undefined) {
+    const settings = { address: oneAddress(address, '--statsd', { port: STATSD_PORT }), ...others };
+    checkStatsd(settings);
+    return settings;
+  }
+  if (isAnyOn(others))
+    throw new UsageError('--statsd-prefix, --statsd-tags and --statsd-interval-ms need --statsd HOST:PORT');
+  return undefined;
+}
+
+/** An environment variable can set a switch to false, which asks for nothing. */
+function isAnyOn(settings: object): boolean {
+  return Object.values(settings).some((value) => value !== false);
 }
 
 /**
@@ -78,7 +118,7 @@ function clientAddress(options: StartOptions, ownAddress: string): string {
 }
 
 /** Returns `--host` without parts that people add: brackets, a scheme, or the port, which `--port` sets anyway. */
-export function clientHost({ host: given, port: clientPort }: Pick<StartOptions, 'host' | 'port'>): string {
+function clientHost({ host: given, port: clientPort }: StartOptions): string {
   if (given.trim() === '*') return EVERYWHERE;
   const { host, port } = parseAddress(oneAddress(given, '--host', { port: clientPort }));
   if (port === clientPort) return host;
@@ -102,7 +142,7 @@ export async function withOwnNumber(
   const search = { ...settings, join: options.join, machine: machine.name, logger, signal };
   // A directory without a number has no node that could lead.
   const takeover = {
-    takeoverMs: options.takeoverMs ?? 0,
+    takeoverMs: settings.takeoverMs ?? 0,
     logger,
     signal,
     tellPredecessor: () => Promise.resolve(),

@@ -3,22 +3,13 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import { checkWorkingDirectory, useInstead } from '../../lib/log/working-directory.ts';
 import { RaftNode } from '../../lib/node/node.ts';
 import { shellCommand } from '../../lib/util/text.ts';
-import type { AuditSettings } from '../../lib/server/access/access.ts';
-import { checkStatsd, STATSD_PORT, type StatsdSettings } from '../../lib/server/metrics/statsd-settings.ts';
 import type { Server } from '../../lib/server/index.ts';
-import { oneAddress } from '../cluster/addresses.ts';
-import {
-  dataDirOf,
-  clientTlsOptions,
-  AUTO,
-  type NumberedOptions,
-  type StartOptions,
-} from './start-options.ts';
-import { ExitCode, UsageError, verdictOf } from '../command-line/exit-codes.ts';
+import { dataDirOf, AUTO, type NumberedOptions, type StartOptions } from './start-options.ts';
+import { ExitCode, verdictOf } from '../command-line/exit-codes.ts';
 import { tuneV8 } from './tune-v8.ts';
 import { createLog, type NodeLog } from './node-log.ts';
 import { builtInMachine } from '../../lib/machine/built-in.ts';
-import { clientHost, nodeSettings, withOwnNumber } from './node-settings.ts';
+import { nodeSettings, serverSettings, withOwnNumber } from './node-settings.ts';
 import { RecoveryBar } from './recovery-bar.ts';
 import { StopSignals } from '../terminal/stop-signals.ts';
 import { Supervisor } from './supervisor.ts';
@@ -37,11 +28,8 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
   // The options are checked before anything begins.
   let options = given.id === AUTO ? { ...given, ...BEFORE_ITS_NUMBER } : (given as NumberedOptions);
   let settings = nodeSettings(options);
-  auditSettings(options);
-  statsdSettings(options);
-  const host = clientHost(options);
-  const tls = clientTlsOptions(options);
-  const log = createLog(options.logLevel, options.logFormat);
+  const port = serverSettings(options);
+  const log = createLog(options);
   const { logger, drained } = log;
   if (unused.length > 0) logger.warn({ variables: unused.join(', ') }, UNUSED);
   const dataDir = dataDirOf(given);
@@ -55,7 +43,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
   try {
     // A node may wait for a long time: for its address, or for the cluster that it joins.
     void stop.then(() => joining.abort());
-    if (options.auth !== undefined) await checkAuthFile(options.auth);
+    if (port.auth !== undefined) await checkAuthFile(port.auth);
     // The node would also refuse to start, but the next line already needs the directory.
     checkWorkingDirectory();
     useInstead(path.resolve(dataDir));
@@ -83,29 +71,8 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
       node.addFindings(() => [{ topic: 'node', code: 'SETUP', severity: 'info', message }]);
     }
     const failure = new Promise<Error>((resolve) => opened.onFailure((error) => resolve(error)));
-    server = await startServer({
-      node,
-      listen: {
-        host,
-        port: options.port,
-        takeoverMs: options.takeoverMs,
-        waitForAddress: true,
-        signal: joining.signal,
-      },
-      logger,
-      allowedHosts: options.allowHost,
-      auth: options.auth,
-      audit: auditSettings(options),
-      proxyFrom: options.proxyFrom,
-      limits: {
-        keepAliveTimeoutMs: options.httpIdleMs,
-        requestsPerSecondPerAddress: options.addressRequests,
-        bytesPerSecondPerAddress: options.addressKb && options.addressKb * 1_024,
-      },
-      tls,
-      ui: options.ui,
-      statsd: statsdSettings(options),
-    });
+    const listen = { ...port.listen, takeoverMs: settings.takeoverMs, waitForAddress: true, signal: joining.signal };
+    server = await startServer({ ...port, node, listen, logger });
     // `local up` relies on this message, so it must not be sent by a node that has already failed.
     if (node.failure !== null) throw node.failure;
     tuneV8();
@@ -144,30 +111,6 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     supervisor.detach();
     await drained();
   }
-}
-
-function auditSettings({ audit, auditWrites, auditStrict }: StartOptions): AuditSettings | undefined {
-  if (audit !== undefined) return { file: audit, writes: auditWrites, strict: auditStrict };
-  if (auditWrites === true || auditStrict === true)
-    throw new UsageError('--audit-writes and --audit-strict need --audit FILE');
-  return undefined;
-}
-
-function statsdSettings(options: StartOptions): StatsdSettings | undefined {
-  const { statsd, statsdPrefix: prefix, statsdTags: tags, statsdIntervalMs: intervalMs } = options;
-  if (statsd !== undefined) {
-    const settings = {
-      address: oneAddress(statsd, '--statsd', { port: STATSD_PORT }),
-      prefix,
-      tags,
-      intervalMs,
-    };
-    checkStatsd(settings);
-    return settings;
-  }
-  if (prefix !== undefined || tags === true || intervalMs !== undefined)
-    throw new UsageError('--statsd-prefix, --statsd-tags and --statsd-interval-ms need --statsd HOST:PORT');
-  return undefined;
 }
 
 /** A node that cannot serve clients must not take part in the cluster first. */

@@ -1,104 +1,282 @@
 import path from 'node:path';
 import { Option } from 'commander';
-import type { NodeTlsOptions } from '../../lib/node/options/node-options.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
-import type { ServerTlsOptions } from '../../lib/server/index.ts';
+import type { NodeOptions } from '../../lib/node/options/node-options.ts';
+import type {
+  AuditSettings,
+  GivenLimits,
+  ServerOptions,
+  ServerTlsOptions,
+  StatsdSettings,
+} from '../../lib/server/index.ts';
+import { networksOf } from '../../lib/server/proxies.ts';
+import { MAX_REST_MS } from '../../protocol/constants.ts';
+import { MAX_PRIORITY } from '../../protocol/peer/peer-handshake.ts';
+import { asUsage } from '../command-line/exit-codes.ts';
+import { integer, time } from '../command-line/numbers.ts';
 
 /** The value of `--id` for a node whose number is in its data directory, or is assigned if the directory is empty. */
 export const AUTO = 'auto';
 
-/** The options of `cordwood start`. */
-export interface StartOptions extends PeerTlsArguments, ClientTlsArguments {
+const TLS_MODES = ['allow', 'require', 'require-all'] as const;
+type TlsMode = (typeof TLS_MODES)[number];
+/** Least important first. They are not taken from the logger, which takes longer to load than the whole command line. */
+export const LOG_LEVELS = ['debug', 'info', 'warn', 'error', 'silent'] as const;
+const KIB = 1024;
+const MIB = 1024 * KIB;
+
+/** The options of the library that flags can set. */
+interface Settings {
+  readonly node: NodeOptions;
+  readonly server: ServerOptions;
+  readonly limits: GivenLimits;
+  readonly tls: ServerTlsOptions;
+  readonly audit: AuditSettings;
+  readonly statsd: StatsdSettings;
+}
+
+/** The name of an option that accepts a `Value`, such as `node.heartbeatMs`. */
+type Setting<Value> = { [Group in keyof Settings]: `${Group}.${NameOf<Settings[Group], Value>}` }[keyof Settings];
+type NameOf<Options, Value> = {
+  [Name in keyof Options & string]: Value extends Options[Name] ? Name : never;
+}[keyof Options & string];
+
+type Range = readonly [min: number, max: number];
+
+/** A flag. Its value goes to the option that it `sets`, multiplied by its `unit`. Without one, see `StartOptions`. */
+export type Flag = { readonly help: string; readonly required?: true; readonly default?: string | number } & (
+  | { readonly integer: Range; readonly unit?: number; readonly sets?: Setting<number> }
+  | { readonly time: Range; readonly sets: Setting<number> }
+  | { readonly choices: readonly string[]; readonly sets?: Setting<TlsMode> }
+  | { readonly parse: (text: string) => unknown; readonly sets?: Setting<string[]> }
+  | { readonly sets?: Setting<string | string[] | boolean> }
+);
+
+/** The flags of `cordwood start`, in the order of its help. The environment variable of each follows from its name. */
+export const FLAGS: Readonly<Record<string, Flag>> = {
+  '--id <n>': {
+    help: 'this node\'s number: its place in --cluster; "auto": the one in its data directory, or the next unused one if that is empty',
+    parse: (text) => (text.trim() === AUTO ? AUTO : integer('--id', 1, 1_000_000)(text)),
+    required: true,
+  },
+  '--cluster <list>': {
+    help: 'peer addresses of nodes 1, 2, …: host:port,…; the same list on every node',
+    required: true,
+  },
+  '--port <port>': {
+    help: 'client port, for HTTP and the binary protocol (0: any free port; single nodes only)',
+    integer: [0, 65_535],
+    required: true,
+  },
+  '--host <host>': {
+    help: 'address to listen on for clients; 0.0.0.0 means all addresses of this machine',
+    default: '127.0.0.1',
+  },
+  '--data <dir>': { help: 'data directory (default: cordwood-data/<id>)' },
+  '--takeover-ms <ms>': {
+    help: 'how long to wait for the data directory and the ports if the previous process still has them (default: 0)',
+    integer: [0, 86_400_000],
+    sets: 'node.takeoverMs',
+  },
+  '--client-address <host:port>': {
+    help: 'address where clients reach this node, if it differs from --host and --port',
+  },
+  '--peer-address <host:port>': {
+    help: 'with --id auto or --join: address where other nodes reach this node, if that is not clear from --cluster',
+  },
+  '--peer-listen <host:port>': {
+    help: 'address to listen on for other nodes, if it differs from the one in --cluster',
+  },
+  '--certs <dir>': {
+    help: "directory with this node's certificate (tls.crt), its key (tls.key) and the authority of all nodes (ca.crt)",
+    sets: 'tls.certs',
+  },
+  '--peer-tls <mode>': {
+    help: 'connections between nodes: "allow" encrypts those with nodes that also have --certs, "require" refuses others, "require-all" even on one machine (default: allow)',
+    choices: TLS_MODES,
+  },
+  '--client-cert <file>': {
+    help: 'another certificate for clients, such as a public one, with its intermediate certificates',
+    sets: 'tls.cert',
+  },
+  '--client-key <file>': { help: 'the key of --client-cert', sets: 'tls.key' },
+  '--tls <mode>': {
+    help: 'clients: "allow" serves plain and encrypted ones, "require" plain ones only on this machine, "require-all" none (default: allow)',
+    choices: TLS_MODES,
+    sets: 'tls.clients',
+  },
+  '--cluster-name <name>': {
+    help: 'any text; it separates clusters that use the same addresses',
+    sets: 'node.clusterName',
+  },
+  '--allow-host <name...>': {
+    help: 'host names that web pages may use to call this node; on a node that listens only on localhost, other HTTP clients need them too',
+    sets: 'server.allowedHosts',
+  },
+  '--auth <file>': {
+    help: 'let clients do only what this file allows; cordwood token new makes its entries (default: every client may do everything)',
+    sets: 'server.auth',
+  },
+  '--address-requests <n>': {
+    help: 'requests that clients without a login may send from one IP address in a second; more are slowed down (default: no limit)',
+    integer: [1, 1_000_000_000],
+    sets: 'limits.requestsPerSecondPerAddress',
+  },
+  '--address-kb <n>': {
+    help: 'KiB that clients without a login may send from one IP address in a second (default: no limit)',
+    integer: [1, 1_000_000_000],
+    unit: KIB,
+    sets: 'limits.bytesPerSecondPerAddress',
+  },
+  '--proxy-from <networks>': {
+    help: 'networks of proxies and load balancers, such as 10.0.0.0/8,fd00::/8; only these may name the client that they connect for',
+    parse: proxyNetworks,
+    sets: 'server.proxyFrom',
+  },
+  '--http-idle-ms <ms>': {
+    help: 'close HTTP connections that have been idle for this long; choose more than the load balancer does (default: 75000)',
+    time: [1000, 86_400_000],
+    sets: 'limits.keepAliveTimeoutMs',
+  },
+  '--audit <file>': {
+    help: 'record in this file who did what: logins, backups and changes of members',
+    sets: 'audit.file',
+  },
+  '--audit-writes': {
+    help: 'record commands, too: how many for each stack, client and second',
+    sets: 'audit.writes',
+  },
+  '--audit-strict': {
+    help: 'refuse changes of members and backups while they cannot be recorded',
+    sets: 'audit.strict',
+  },
+  '--no-ui': { help: 'do not serve the dashboard at /ui/', sets: 'server.ui' },
+  '--statsd <host:port>': {
+    help: 'send metrics to this StatsD daemon (default port: 8125)',
+    sets: 'statsd.address',
+  },
+  '--statsd-prefix <name>': {
+    help: 'prefix of every metric name; with several nodes, give each its own (default: cordwood)',
+    sets: 'statsd.prefix',
+  },
+  '--statsd-tags': {
+    help: 'send labels and the number of the node as tags, not as parts of names',
+    sets: 'statsd.tags',
+  },
+  '--statsd-interval-ms <ms>': {
+    help: 'time between two reports to StatsD (default: 10000)',
+    time: [100, 3_600_000],
+    sets: 'statsd.intervalMs',
+  },
+  '--heartbeat-ms <ms>': {
+    help: 'time between the heartbeats of the leader (default: 100)',
+    time: [1, 60_000],
+    sets: 'node.heartbeatMs',
+  },
+  '--election-timeout-ms <ms>': {
+    help: 'elect a new leader after 1 to 1.5 times this long without a heartbeat (default: 1000)',
+    time: [10, 600_000],
+    sets: 'node.electionTimeoutMs',
+  },
+  '--rest-ms <ms>': {
+    help: 'how long the leader of an idle cluster may pause its heartbeats to save CPU time (0: never)',
+    time: [0, MAX_REST_MS],
+    default: 5000,
+    sets: 'node.restMs',
+  },
+  '--snapshot-log-mb <n>': {
+    help: 'take a snapshot each time the log has grown by this many MiB (default: 256)',
+    integer: [1, 1_048_576],
+    unit: MIB,
+    sets: 'node.snapshotLogBytes',
+  },
+  '--max-memory-mb <n>': {
+    help: 'MiB of memory that the process may use; new data is refused before it gets there (default: the limit of the container or host)',
+    integer: [128, 16_777_216],
+    unit: MIB,
+    sets: 'node.maxMemoryBytes',
+  },
+  '--log-ahead-mb <n>': {
+    help: 'MiB of disk space to preallocate for the log while the node is idle (default: 1, and the next log file before it is needed)',
+    integer: [0, 65_536],
+    unit: MIB,
+    sets: 'node.logAheadBytes',
+  },
+  '--log-level <level>': { help: 'lowest level to log', choices: LOG_LEVELS, default: 'info' },
+  '--log-format <format>': {
+    help: 'format of the log on stderr',
+    choices: ['human', 'json'],
+    default: 'human',
+  },
+  '--join': {
+    help: 'join a running cluster: --cluster lists some members and, last, this node; then run cordwood member add',
+    sets: 'node.join',
+  },
+  '--priority <n>': {
+    help: 'the voter with the highest priority becomes the leader once it is up to date (default: 0)',
+    integer: [0, MAX_PRIORITY],
+    sets: 'node.priority',
+  },
+  '--lease-reads': {
+    help: 'answer reads of level "lease" without contacting other nodes; set it on all nodes or on none',
+    sets: 'node.leaseReads',
+  },
+};
+
+/** The values of the flags, by their names in camel case. Only those are listed that the command reads itself. */
+export interface StartOptions {
+  readonly [flag: string]: unknown;
   readonly id: number | typeof AUTO;
   readonly cluster: string;
   readonly port: number;
   readonly host: string;
   readonly data?: string;
-  readonly takeoverMs?: number;
   readonly clientAddress?: string;
   readonly peerAddress?: string | undefined;
   readonly peerListen?: string;
-  readonly clusterName?: string;
-  readonly heartbeatMs?: number;
-  readonly electionTimeoutMs?: number;
-  readonly restMs: number;
-  readonly snapshotLogMb?: number;
-  readonly maxMemoryMb?: number;
-  readonly logAheadMb?: number;
-  readonly logLevel: 'debug' | 'info' | 'warn' | 'error' | 'silent';
+  readonly certs?: string;
+  readonly peerTls?: TlsMode;
+  readonly logLevel: (typeof LOG_LEVELS)[number];
   readonly logFormat: 'human' | 'json';
-  readonly allowHost?: string[];
-  readonly auth?: string;
-  readonly addressRequests?: number;
-  readonly addressKb?: number;
-  readonly proxyFrom?: string[];
-  readonly httpIdleMs?: number;
-  readonly ui?: boolean;
-  readonly audit?: string;
-  readonly auditWrites?: boolean;
-  readonly auditStrict?: boolean;
-  readonly statsd?: string;
-  readonly statsdPrefix?: string;
-  readonly statsdTags?: boolean;
-  readonly statsdIntervalMs?: number;
   readonly join?: boolean | undefined;
-  readonly priority?: number;
-  readonly leaseReads?: boolean;
 }
 
 /** The options after the node's number is known. */
 export type NumberedOptions = StartOptions & { readonly id: number };
 
-export const PEER_TLS_MODES = ['allow', 'require', 'require-all'] as const;
-
-export interface PeerTlsArguments {
-  readonly certs?: string;
-  readonly peerTls?: (typeof PEER_TLS_MODES)[number];
+/** Returns the flags for commander. */
+export function startOptions(): Option[] {
+  return Object.entries(FLAGS).map(([usage, flag]) => {
+    const option = new Option(usage, flag.help).default(flag.default).makeOptionMandatory(flag.required === true);
+    const name = option.long!;
+    if ('integer' in flag) return option.argParser(integer(name, ...flag.integer));
+    if ('time' in flag) return option.argParser(time(name, { min: flag.time[0], max: flag.time[1] }));
+    if ('parse' in flag) return option.argParser(flag.parse);
+    return 'choices' in flag ? option.choices(flag.choices) : option;
+  });
 }
 
-/** Converts `--certs` and `--peer-tls` to the node's own options. Throws `UsageError`. */
-export function peerTlsOptions({ certs, peerTls = 'allow' }: PeerTlsArguments): NodeTlsOptions | undefined {
-  if (certs !== undefined)
-    return { certs, peers: peerTls === 'allow' ? 'allow' : 'require', loopback: peerTls === 'require-all' };
-  if (peerTls === 'allow') return undefined;
-  throw new UsageError(`--peer-tls ${peerTls} needs the certificate of this node: add --certs`);
-}
-
-export const CLIENT_TLS_MODES = ['allow', 'require', 'require-all'] as const;
-
-export interface ClientTlsArguments {
-  readonly certs?: string;
-  readonly clientCert?: string;
-  readonly clientKey?: string;
-  readonly tls?: (typeof CLIENT_TLS_MODES)[number];
-}
-
-/** Converts the options that concern clients to those of the server. Throws `UsageError`. */
-export function clientTlsOptions({
-  certs,
-  clientCert,
-  clientKey,
-  tls,
-}: ClientTlsArguments): ServerTlsOptions | undefined {
-  if ((clientCert === undefined) !== (clientKey === undefined))
-    throw new UsageError('--client-cert and --client-key belong together: give both, or neither');
-  if (certs !== undefined || clientCert !== undefined)
-    return { certs, cert: clientCert, key: clientKey, clients: tls };
-  if (tls === undefined || tls === 'allow') return undefined;
-  throw new UsageError(`--tls ${tls} needs a certificate: add --certs ("cordwood cert new" makes the files)`);
+/** Returns the options in `group` that flags have set. */
+export function setByFlags<Group extends keyof Settings>(
+  group: Group,
+  options: StartOptions,
+): Partial<Settings[Group]> {
+  const settings = Object.entries(FLAGS).flatMap(([usage, flag]) => {
+    const [ofGroup, name] = flag.sets?.split('.') ?? [];
+    const value = options[new Option(usage).attributeName()];
+    if (ofGroup !== group || value === undefined) return [];
+    return [[name, 'unit' in flag ? (value as number) * flag.unit : value]];
+  });
+  return Object.fromEntries(settings) as Partial<Settings[Group]>;
 }
 
 /** Returns the directory for a node's data. */
-export function dataDirOf(options: { readonly id: number | string; readonly data?: string }): string {
-  return options.data ?? path.join('cordwood-data', String(options.id));
+export function dataDirOf({ id, data }: StartOptions): string {
+  return data ?? path.join('cordwood-data', String(id));
 }
 
-/**
- * Least important first. This list is separate from the logger, which takes longer to load than the whole command line.
- */
-const LOG_LEVELS = ['debug', 'info', 'warn', 'error', 'silent'] as const;
-export type LogLevel = (typeof LOG_LEVELS)[number];
-
-export function logLevelOption(description: string): Option {
-  return new Option('--log-level <level>', description).choices(LOG_LEVELS).default('info');
+/** Parses the value of `--proxy-from`: networks, separated by commas. */
+export function proxyNetworks(text: string): string[] {
+  const networks = text.split(',').map((network) => network.trim());
+  asUsage(() => networksOf(networks, '--proxy-from'));
+  return networks;
 }
