@@ -1,7 +1,8 @@
-import { oneLine } from '../../util/text.ts';
 import { type FileHandle, open, rename, stat } from 'node:fs/promises';
 import { performance } from 'node:perf_hooks';
-import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
+import { clearTimeout, setTimeout } from 'node:timers';
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { oneLine } from '../../util/text.ts';
 
 export interface AuditOptions {
   readonly path: string;
@@ -38,15 +39,17 @@ export class AuditLog {
   readonly #options: AuditOptions;
   readonly #file: AuditFile;
   readonly #counted = new CountedEvents((event) => this.record(event));
-  #waiting: string[] = [];
+  /** Lines stay here until they are in the file. */
+  readonly #waiting: string[] = [];
+  readonly #closing = new AbortController();
   #waitingBytes = 0;
   #lastId = 0;
   #lost = 0;
-  #lostSinceLine = 0;
   #fault: string | null = null;
-  #writingSinceMs: number | null = null;
-  #retry: NodeJS.Timeout | null = null;
-  #writing: Promise<void> = Promise.resolve();
+  /** When the current write began; Infinity if there is none. */
+  #writingSinceMs = Infinity;
+  /** The task that writes the waiting lines; null if there are none. */
+  #writer: Promise<void> | null = null;
 
   constructor(options: AuditOptions) {
     this.#options = options;
@@ -62,7 +65,7 @@ export class AuditLog {
 
   /** Why lines do not reach the file; null if they do. */
   get fault(): string | null {
-    const isStalled = this.#writingSinceMs !== null && performance.now() - this.#writingSinceMs > STALLED_MS;
+    const isStalled = performance.now() - this.#writingSinceMs > STALLED_MS;
     return this.#fault ?? (isStalled ? `${this.#options.path}: the disk does not answer` : null);
   }
 
@@ -72,18 +75,10 @@ export class AuditLog {
   }
 
   record(event: AuditEvent): void {
-    const { node } = this.#options;
-    const { actor, action, target, ...rest } = event;
-    this.#lastId++;
     if (this.#isFull) {
+      this.#lastId++;
       this.#lost++;
-      this.#lostSinceLine++;
-      return;
-    }
-    const who = actor ?? { name: 'node', address: '', via: 'none', tls: false };
-    const time = new Date().toISOString();
-    this.#add({ time, node, id: this.#lastId, ...who, action, target: shortened(target), ...rest });
-    if (this.#writingSinceMs === null && this.#retry === null) this.#write();
+    } else this.#add(event);
   }
 
   /**
@@ -97,61 +92,59 @@ export class AuditLog {
   /** Writes the waiting lines, if the disk allows it. */
   async close(): Promise<void> {
     this.#counted.flush();
-    this.#endRetry();
-    if (this.#writingSinceMs === null) this.#write();
-    await this.#writing;
-    this.#endRetry();
-    await this.#file.close().catch(() => undefined);
-  }
-
-  #endRetry(): void {
-    if (this.#retry !== null) clearTimeout(this.#retry);
-    this.#retry = null;
+    this.#closing.abort();
+    await this.#writer;
+    await this.#file.close();
   }
 
   get #isFull(): boolean {
     return this.#waitingBytes >= (this.#options.maxWaitingBytes ?? 8 << 20);
   }
 
-  #add(line: object): void {
-    const text = `${oneLine(JSON.stringify(line))}\n`;
+  #add({ actor, action, target, ...rest }: AuditEvent): void {
+    const who = actor ?? { name: 'node', address: '', via: 'none', tls: false };
+    const head = { time: new Date().toISOString(), node: this.#options.node, id: ++this.#lastId };
+    const text = `${oneLine(JSON.stringify({ ...head, ...who, action, target: shortened(target), ...rest }))}\n`;
     this.#waiting.push(text);
     this.#waitingBytes += Buffer.byteLength(text);
+    this.#writer ??= this.#writeAll();
   }
 
-  #write(): void {
-    if (this.#waiting.length === 0) return;
-    this.#writingSinceMs = performance.now();
-    // All other events of this turn go into the same write.
-    this.#writing = new Promise(setImmediate).then(async () => {
-      const lines = this.#waiting.splice(0);
-      const bytes = Buffer.from(lines.join(''));
-      try {
-        await this.#file.append(bytes);
-        this.#waitingBytes -= bytes.length;
-        this.#setFault(null);
-      } catch (error) {
-        this.#waiting = [...lines, ...this.#waiting];
-        this.#setFault(`${this.#options.path}: ${error instanceof Error ? error.message : String(error)}`);
+  async #writeAll(): Promise<void> {
+    const { signal } = this.#closing;
+    let lostBefore = this.#lost;
+    while (this.#waiting.length > 0) {
+      // All other events of this turn go into the same write.
+      await nextTurn();
+      await this.#write();
+      if (this.#fault !== null) {
+        if (signal.aborted) break;
+        await sleep(this.#options.retryMs ?? RETRY_MS, null, { ref: false, signal }).catch(() => null);
+      } else if (this.#lost > lostBefore) {
+        // Even if the log is still full: nothing else would say how many lines are missing.
+        const target = { lines: this.#lost - lostBefore };
+        this.#add({ actor: null, action: 'audit.lost', target, outcome: 'failed' });
+        lostBefore = this.#lost;
       }
-      this.#writingSinceMs = null;
-      this.#writeMore();
-    });
+    }
+    this.#writer = null;
   }
 
-  #writeMore(): void {
-    if (this.#fault !== null) {
-      this.#retry = setTimeout(() => {
-        this.#retry = null;
-        this.#write();
-      }, this.#options.retryMs ?? RETRY_MS).unref();
-      return;
+  async #write(): Promise<void> {
+    const lines = this.#waiting.length;
+    const bytes = Buffer.from(this.#waiting.join(''));
+    this.#writingSinceMs = performance.now();
+    try {
+      await this.#file.append(bytes);
+      this.#waiting.splice(0, lines);
+      this.#waitingBytes -= bytes.length;
+      this.#setFault(null);
+    } catch (error) {
+      this.#setFault(`${this.#options.path}: ${error instanceof Error ? error.message : String(error)}`);
     }
-    if (this.#lostSinceLine > 0) {
-      const lines = this.#lostSinceLine;
-      this.#lostSinceLine = 0;
-      this.record({ actor: null, action: 'audit.lost', target: { lines }, outcome: 'failed' });
-    } else this.#write();
+    this.#writingSinceMs = Infinity;
+    // A change of members may be answered and recorded after `close`, and has opened the file again.
+    if (this.#closing.signal.aborted) await this.#file.close();
   }
 
   #setFault(fault: string | null): void {
@@ -186,18 +179,18 @@ class CountedEvents {
   add(event: AuditEvent, count: number): void {
     const { actor, action, target, outcome, code } = event;
     const key = JSON.stringify([actor?.name, actor?.address, action, target, outcome, code]);
-    const known = this.#counts.get(key);
-    if (known !== undefined) known.count += count;
-    else if (this.#counts.size < MAX_KINDS) this.#counts.set(key, { event, count });
-    else this.#addOther(event, count);
+    if (this.#counts.has(key) || this.#counts.size < MAX_KINDS) this.#addTo(key, event, count);
+    else {
+      const others: AuditEvent = { actor: null, action, target: 'others', outcome, code };
+      this.#addTo(JSON.stringify([action, outcome, code]), others, count);
+    }
     this.#timer ??= setTimeout(() => this.flush(), EVERY_MS).unref();
   }
 
-  #addOther({ action, outcome, code }: AuditEvent, count: number): void {
-    const key = JSON.stringify([action, outcome, code]);
+  #addTo(key: string, event: AuditEvent, count: number): void {
     const known = this.#counts.get(key);
-    const event: AuditEvent = { actor: null, action, target: 'others', outcome, code };
-    this.#counts.set(key, { event, count: count + (known?.count ?? 0) });
+    if (known === undefined) this.#counts.set(key, { event, count });
+    else known.count += count;
   }
 
   flush(): void {
@@ -217,7 +210,6 @@ class AuditFile {
   readonly #path: string;
   readonly #maxBytes: number;
   #file: FileHandle | null = null;
-  #bytes = 0;
 
   constructor(path: string, maxBytes: number) {
     this.#path = path;
@@ -229,8 +221,7 @@ class AuditFile {
    * truncated.
    */
   async append(lines: Buffer): Promise<void> {
-    const file = await this.#current();
-    const before = (await file.stat()).size;
+    const [file, before] = await this.#current();
     try {
       for (let at = 0; at < lines.length;) at += (await file.write(lines, at)).bytesWritten;
     } catch (error) {
@@ -238,31 +229,25 @@ class AuditFile {
       await file.truncate(before).catch(() => undefined);
       throw error;
     }
-    this.#bytes = before + lines.length;
   }
 
   async close(): Promise<void> {
     const file = this.#file;
     this.#file = null;
-    await file?.close();
+    await file?.close().catch(() => undefined);
   }
 
-  async #current(): Promise<FileHandle> {
-    if (this.#file !== null && !(await this.#isInPlace(this.#file))) await this.close();
-    if (this.#file !== null && this.#bytes >= this.#maxBytes) {
+  /** Returns the file for the next lines, and its size. */
+  async #current(): Promise<[file: FileHandle, bytes: number]> {
+    if (this.#file !== null) {
+      const [own, there] = await Promise.all([this.#file.stat(), stat(this.#path).catch(() => null)]);
+      const isInPlace = there?.ino === own.ino && there.dev === own.dev;
+      if (isInPlace && own.size < this.#maxBytes) return [this.#file, own.size];
       await this.close();
-      await this.#setAside();
+      if (isInPlace) await this.#setAside();
     }
-    if (this.#file === null) {
-      this.#file = await open(this.#path, 'a', 0o600);
-      this.#bytes = (await this.#file.stat()).size;
-    }
-    return this.#file;
-  }
-
-  async #isInPlace(file: FileHandle): Promise<boolean> {
-    const [own, there] = await Promise.all([file.stat(), stat(this.#path).catch(() => null)]);
-    return there !== null && there.ino === own.ino && there.dev === own.dev;
+    this.#file = await open(this.#path, 'a', 0o600);
+    return [this.#file, (await this.#file.stat()).size];
   }
 
   async #setAside(): Promise<void> {

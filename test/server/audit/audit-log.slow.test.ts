@@ -1,6 +1,7 @@
 import { mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { setImmediate as nextTurn } from 'node:timers/promises';
 import t, { type Test } from 'tap';
 import { AuditLog, type AuditOptions } from '../../../lib/server/audit/audit-log.ts';
 import { until } from '../../support/until.ts';
@@ -125,4 +126,25 @@ t.test('equal events of one second share a line', async (t) => {
     1_000,
   );
   t.ok(pushes.length < 10);
+});
+
+t.test('the log continues if it is still full after a write', async (t) => {
+  const file = path.join(directoryOf(t), 'audit');
+  const log = open(t, file, { maxWaitingBytes: 500 });
+  // The first line is being written now, and frees less room than the next one takes.
+  await nextTurn();
+  log.record({ actor, action: 'admin.add', target: 'a'.repeat(1_000), outcome: 'ok' });
+  log.record({ actor, action: 'backup', outcome: 'ok' });
+  await until('the loss is recorded', () => linesOf(file).at(-1)?.action === 'audit.lost');
+  t.match(linesOf(file), [{ action: 'start' }, { action: 'admin.add' }, { target: { lines: 1 } }]);
+  t.notOk(log.isClosed);
+});
+
+t.test('close waits for lines that came during a write', async (t) => {
+  const file = path.join(directoryOf(t), 'audit');
+  const log = open(t, file);
+  await nextTurn();
+  log.record({ actor, action: 'backup', outcome: 'ok' });
+  await log.close();
+  t.match(linesOf(file), [{ action: 'start' }, { action: 'backup' }]);
 });
