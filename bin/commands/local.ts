@@ -28,7 +28,11 @@ export function register(program: Command): void {
       'client port of node 1; each further node uses the port 10 above (default: 12380, 22380, … 52380)',
       integer('--base-port', 2, 65_535),
     )
-    .addOption(new Option('--log-level <level>', 'lowest level to log, to DIR/1.log, DIR/2.log, …').choices(LOG_LEVELS).default('info'))
+    .addOption(
+      new Option('--log-level <level>', 'lowest level to log, to DIR/1.log, DIR/2.log, …')
+        .choices(LOG_LEVELS)
+        .default('info'),
+    )
     .action(async (options: { nodes?: number; data: string; basePort?: number; logLevel: string }) => {
       const { runLocal } = await import('../local/run-local.ts');
       process.exitCode = await runLocal(options);

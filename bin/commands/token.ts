@@ -36,7 +36,7 @@ export function register(program: Command): void {
     .requiredOption('--auth <file>', 'the file to change')
     .action(async (name: string, list: string, options: { auth: string }) => {
       const { changeRights } = await import('../tokens.ts');
-      changeRights(name, list, options);
+      changeRights(name, list, options.auth);
     });
   token
     .command('retire')
@@ -46,6 +46,6 @@ export function register(program: Command): void {
     .requiredOption('--auth <file>', 'the file to change')
     .action(async (name: string, options: { auth: string }) => {
       const { retireTokens } = await import('../tokens.ts');
-      retireTokens(name, options);
+      retireTokens(name, options.auth);
     });
 }

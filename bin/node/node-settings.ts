@@ -2,7 +2,12 @@ import type { StateMachine } from '../../lib/machine/state-machine.ts';
 import { chooseNumber, type NumberOptions } from '../../lib/node/auto-id/choose-number.ts';
 import type { NodeOptions, NodeTlsOptions } from '../../lib/node/options/node-options.ts';
 import { takeOver } from '../../lib/node/start/take-over.ts';
-import type { AuditSettings, ServerOptions, ServerTlsOptions, StatsdSettings } from '../../lib/server/index.ts';
+import type {
+  AuditSettings,
+  ServerOptions,
+  ServerTlsOptions,
+  StatsdSettings,
+} from '../../lib/server/index.ts';
 import { checkStatsd, STATSD_PORT } from '../../lib/server/metrics/statsd-settings.ts';
 import { counted } from '../../lib/util/text.ts';
 import { formatAddress, parseAddress } from '../../protocol/address.ts';
@@ -72,7 +77,9 @@ function clientTls(tls: ServerTlsOptions): ServerTlsOptions | undefined {
     throw new UsageError('--client-cert and --client-key belong together: give both, or neither');
   if (certs !== undefined || cert !== undefined) return tls;
   if (clients === 'allow') return undefined;
-  throw new UsageError(`--tls ${clients} needs a certificate: add --certs ("cordwood cert new" makes the files)`);
+  throw new UsageError(
+    `--tls ${clients} needs a certificate: add --certs ("cordwood cert new" makes the files)`,
+  );
 }
 
 function auditSettings({ file, ...others }: Partial<AuditSettings>): AuditSettings | undefined {

@@ -71,7 +71,12 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
       node.addFindings(() => [{ topic: 'node', code: 'SETUP', severity: 'info', message }]);
     }
     const failure = new Promise<Error>((resolve) => opened.onFailure((error) => resolve(error)));
-    const listen = { ...port.listen, takeoverMs: settings.takeoverMs, waitForAddress: true, signal: joining.signal };
+    const listen = {
+      ...port.listen,
+      takeoverMs: settings.takeoverMs,
+      waitForAddress: true,
+      signal: joining.signal,
+    };
     server = await startServer({ ...port, node, listen, logger });
     // `local up` relies on this message, so it must not be sent by a node that has already failed.
     if (node.failure !== null) throw node.failure;

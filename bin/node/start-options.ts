@@ -35,7 +35,9 @@ interface Settings {
 }
 
 /** The name of an option that accepts a `Value`, such as `node.heartbeatMs`. */
-type Setting<Value> = { [Group in keyof Settings]: `${Group}.${NameOf<Settings[Group], Value>}` }[keyof Settings];
+type Setting<Value> = {
+  [Group in keyof Settings]: `${Group}.${NameOf<Settings[Group], Value>}`;
+}[keyof Settings];
 type NameOf<Options, Value> = {
   [Name in keyof Options & string]: Value extends Options[Name] ? Name : never;
 }[keyof Options & string];
@@ -246,7 +248,9 @@ export type NumberedOptions = StartOptions & { readonly id: number };
 /** Returns the flags for commander. */
 export function startOptions(): Option[] {
   return Object.entries(FLAGS).map(([usage, flag]) => {
-    const option = new Option(usage, flag.help).default(flag.default).makeOptionMandatory(flag.required === true);
+    const option = new Option(usage, flag.help)
+      .default(flag.default)
+      .makeOptionMandatory(flag.required === true);
     const name = option.long!;
     if ('integer' in flag) return option.argParser(integer(name, ...flag.integer));
     if ('time' in flag) return option.argParser(time(name, { min: flag.time[0], max: flag.time[1] }));

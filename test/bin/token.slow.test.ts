@@ -80,3 +80,9 @@ t.test('a node with an unusable --auth file does not start', async (t) => {
   t.equal(code, 2);
   t.match(stderr, /cordwood: .*auth\.json does not exist/);
 });
+
+t.test('a token that is refused leaves no empty --auth file behind', async (t) => {
+  const auth = path.join(t.testdir({}), 'auth.json');
+  t.match(await run('token', 'new', 'anonymous', '--auth', auth), { code: 2, out: '' });
+  t.match(await run('token', 'new', 'ci', '--auth', auth), { code: 0 });
+});

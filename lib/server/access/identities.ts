@@ -5,7 +5,7 @@ import { encodeJsonText } from '../../../protocol/msgpack/json-reader.ts';
 import { ANONYMOUS, type Caller, maskOfRights, type Rate, rateOf } from './caller.ts';
 
 /** With two tokens, a user can replace one while both are valid. */
-const MAX_TOKENS = 2;
+export const MAX_TOKENS = 2;
 const RATE_KEYS = ['requestsPerSecond', 'bytesPerSecond'] as const;
 const DIGEST = /^sha256:[0-9a-f]{64}$/;
 
@@ -31,11 +31,10 @@ export interface Identities {
 }
 
 interface User {
-  readonly name: string;
+  /** The user with a certificate. */
+  readonly caller: Caller;
+  /** The digests of its tokens. */
   readonly tokens: readonly string[];
-  readonly rights: readonly Right[];
-  readonly connections: number | null;
-  readonly rate: Rate | null;
 }
 
 /**
@@ -49,17 +48,27 @@ export function readIdentities(text: string): Identities {
     readUser(name, entry),
   );
   const nobody = objectOf(file['anonymous'] ?? {}, '"anonymous"', ['rights', ...RATE_KEYS]);
-  const anonymous = readRights(nobody['rights'] ?? [], ANONYMOUS);
-  const byDigest = new Map<string, User>();
-  for (const user of users) {
-    for (const token of user.tokens) {
-      const other = byDigest.get(token);
+  const rights = maskOfRights(readRights(nobody['rights'] ?? [], ANONYMOUS));
+  const anonymous: Caller = { ...anybody, rights, rate: readRate(nobody, ANONYMOUS) };
+  const byName = new Map(users.map(({ caller }) => [caller.name, caller]));
+  const byDigest = new Map<string, Caller>();
+  for (const { caller, tokens } of users) {
+    for (const digest of tokens) {
+      const other = byDigest.get(digest);
       if (other !== undefined)
-        throw bad(`${other.name} and ${user.name} have the same token: make one for each`);
-      byDigest.set(token, user);
+        throw bad(`${other.name} and ${caller.name} have the same token: make one for each`);
+      byDigest.set(digest, { ...caller, via: 'token', digest });
     }
   }
-  return identitiesOf(users, byDigest, anonymous, readRate(nobody, ANONYMOUS));
+  return {
+    anonymous,
+    isOpen: false,
+    digest: contentDigest(users, anonymous),
+    ofToken: (token) => (isToken(token) ? (byDigest.get(digestOf(token)) ?? null) : null),
+    ofCertificate: (name) => byName.get(name) ?? null,
+    renew: ({ via, name, digest }) =>
+      via === 'none' ? anonymous : ((digest === null ? byName.get(name) : byDigest.get(digest)) ?? null),
+  };
 }
 
 const anybody: Caller = {
@@ -81,47 +90,19 @@ export const everybody: Identities = {
   renew: () => anybody,
 };
 
-function identitiesOf(
-  users: readonly User[],
-  byDigest: ReadonlyMap<string, User>,
-  anonymousRights: readonly Right[],
-  anonymousRate: Rate | null,
-): Identities {
-  const byName = new Map(users.map((user) => [user.name, user]));
-  const anonymous: Caller = { ...anybody, rights: maskOfRights(anonymousRights), rate: anonymousRate };
-  const ofDigest = (digest: string): Caller | null => callerOf(byDigest.get(digest), 'token', digest);
-  const ofCertificate = (name: string): Caller | null => callerOf(byName.get(name), 'certificate', null);
-  return {
-    anonymous,
-    isOpen: false,
-    digest: contentDigest(users, anonymousRights, anonymousRate),
-    ofToken: (token) => (isToken(token) ? ofDigest(digestOf(token)) : null),
-    ofCertificate,
-    renew: (caller) => {
-      if (caller.via === 'none') return anonymous;
-      return caller.digest === null ? ofCertificate(caller.name) : ofDigest(caller.digest);
-    },
-  };
-}
-
-function callerOf(user: User | undefined, via: Caller['via'], digest: string | null): Caller | null {
-  if (user === undefined) return null;
-  const { name, rights, connections, rate } = user;
-  return { name, rights: maskOfRights(rights), via, digest, connections: connections ?? Infinity, rate };
-}
-
-function contentDigest(users: readonly User[], anonymous: readonly Right[], rate: Rate | null): string {
+/** Nodes of other versions compare it, so the text must not change. JSON writes unlimited connections as null. */
+function contentDigest(users: readonly User[], anonymous: Caller): string {
   const sorted = users
-    .map(({ name, tokens, rights, connections, rate: own }) => [
-      name,
-      [...tokens].sort(),
-      maskOfRights(rights),
-      connections,
-      ...listed(own),
+    .map(({ caller, tokens }) => [
+      caller.name,
+      tokens.toSorted(),
+      caller.rights,
+      caller.connections,
+      ...listed(caller.rate),
     ])
     .sort(([a], [b]) => (a! < b! ? -1 : 1));
   return createHash('sha256')
-    .update(JSON.stringify([sorted, maskOfRights(anonymous), ...listed(rate)]))
+    .update(JSON.stringify([sorted, anonymous.rights, ...listed(anonymous.rate)]))
     .digest('hex');
 }
 
@@ -145,26 +126,27 @@ function readUser(name: string, value: unknown): User {
       );
   }
   if (entry['rights'] === undefined) throw bad(`"rights" of ${name} are missing`);
-  const connections = entry['connections'] ?? null;
-  if (connections !== null && !(Number.isSafeInteger(connections) && (connections as number) > 0))
-    throw bad(`"connections" of ${name} must be a whole number from 1`);
-  return {
+  const caller: Caller = {
     name,
-    tokens: [...new Set(tokens as string[])],
-    rights: readRights(entry['rights'], name),
-    connections: connections as number | null,
+    via: 'certificate',
+    digest: null,
+    connections: readLimit(entry, 'connections', name),
+    rights: maskOfRights(readRights(entry['rights'], name)),
     rate: readRate(entry, name),
   };
+  return { caller, tokens: [...new Set(tokens as string[])] };
 }
 
 /** Reads the rate of an entry; null if it has none. */
 function readRate(entry: Readonly<Record<string, unknown>>, name: string): Rate | null {
-  const [requestsPerSecond, bytesPerSecond] = RATE_KEYS.map((key) => {
-    const value = entry[key] ?? Infinity;
-    if (value === Infinity || (Number.isSafeInteger(value) && (value as number) > 0)) return value as number;
-    throw bad(`"${key}" of ${name} must be a whole number from 1`);
-  }) as [number, number];
-  return rateOf(requestsPerSecond, bytesPerSecond);
+  return rateOf(readLimit(entry, 'requestsPerSecond', name), readLimit(entry, 'bytesPerSecond', name));
+}
+
+/** Returns Infinity if the entry does not have the limit. */
+function readLimit(entry: Readonly<Record<string, unknown>>, key: string, name: string): number {
+  const value = entry[key] ?? Infinity;
+  if (value === Infinity || (Number.isSafeInteger(value) && (value as number) > 0)) return value as number;
+  throw bad(`"${key}" of ${name} must be a whole number from 1`);
 }
 
 function readRights(value: unknown, name: string): Right[] {
@@ -178,7 +160,7 @@ function readRights(value: unknown, name: string): Right[] {
 }
 
 /** Parses the text of an `--auth` file without checking its content. */
-export function parseAuthFile(text: string): unknown {
+function parseAuthFile(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch {

@@ -290,18 +290,18 @@ export class Pass {
   }
 }
 
-interface Refusal extends ErrorBody {
+interface Denial extends ErrorBody {
   readonly code: ErrorCode;
 }
 
 /** The answer to a failed login. It does not reveal whether the name in the token exists. */
-export const UNKNOWN_TOKEN: Refusal = {
+export const UNKNOWN_TOKEN: Denial = {
   code: 'UNAUTHENTICATED',
   message: 'the token is not valid: ask for a new one',
 };
 
 /** Sent when the file has changed and no longer contains the client. */
-export const REVOKED: Refusal = {
+export const REVOKED: Denial = {
   code: 'UNAUTHENTICATED',
   message: 'the token or certificate of this connection is no longer valid',
 };
@@ -310,7 +310,7 @@ export const REVOKED: Refusal = {
  * Sent to a connection that had to log in and did not. Clients without support for logins report this code at once;
  * after any other code, they connect again.
  */
-export const NO_LOGIN: Refusal = {
+export const NO_LOGIN: Denial = {
   code: 'UNAUTHORIZED',
   message: 'this node serves only clients that log in: use a token',
 };
@@ -325,7 +325,7 @@ export function recordFailedLogin({ audit, actor }: Pick<Pass, 'audit' | 'actor'
 }
 
 /** Returns why `caller` may not do something that needs `right`. */
-export function refusalOf({ name, via }: Caller, right: Right | null): Refusal {
+export function refusalOf({ name, via }: Caller, right: Right | null): Denial {
   if (via === 'none')
     return {
       code: 'UNAUTHENTICATED',

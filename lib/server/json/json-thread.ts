@@ -137,6 +137,7 @@ function start(): Promise<Thread | null> {
   });
 }
 
+/** An error that the thread had posted itself would fail `instanceof` in a sandbox, such as that of Jest. */
 function errorOf({ name, message }: { name: string; message: string }): Error {
   if (name === 'SyntaxError') return new SyntaxError(message);
   if (name === 'RangeError') return new RangeError(message);

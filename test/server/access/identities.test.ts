@@ -115,3 +115,11 @@ t.test('names of tokens are checked', async (t) => {
   for (const name of ['', '.', '-a', 'a b', 'ä', 'a'.repeat(65)]) t.throws(() => newToken(name));
   t.match(newToken('a_b-c.D').token, /^cw_a_b-c\.D_[0-9a-f]{48}$/);
 });
+
+t.test('digests are those of earlier versions, which compare them during an upgrade', async (t) => {
+  const tokens = ['2', '1'].map((digit) => `sha256:${digit.repeat(64)}`);
+  const users = { b: { tokens, rights: ['write', 'read'], connections: 3 }, a: { rights: ['admin'] } };
+  const limited = { users: { a: { rights: [], requestsPerSecond: 5 } }, anonymous: { bytesPerSecond: 9 } };
+  t.match(readIdentities(file({ users, anonymous: { rights: ['metrics'] } })).digest, /^474f1fa58f3820d9/);
+  t.match(readIdentities(file(limited)).digest, /^d1e329ae0e09d4ea/);
+});
