@@ -185,6 +185,8 @@ export interface LogStats {
   readonly snapshotBytes: number;
 }
 
+export type SegmentStats = Omit<LogStats, 'snapshotBytes'>;
+
 export interface SnapshotStore {
   /** The newest durable snapshot. */
   readonly latest: StoredSnapshot | null;

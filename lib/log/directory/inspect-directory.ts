@@ -18,7 +18,7 @@ import {
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import { findLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
-import type { LogDamage, StoredSnapshot } from '../log-store.ts';
+import type { LogDamage } from '../log-store.ts';
 import {
   hasMergedStore,
   LOG_DIRECTORY,
@@ -26,7 +26,7 @@ import {
   ownerOf,
   SNAPSHOT_DIRECTORY,
 } from '../engine/open-log-files.ts';
-import { inspectSnapshots } from '../snapshots/snapshot-files.ts';
+import { inspectSnapshots, type SnapshotReport, summarize } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { HARD_STATE_KIND, decodeHardState, measureRecord } from '../segments/log-record.ts';
 import { BLOCK_HEADER_BYTES, type SegmentHeader } from '../segments/segment-format.ts';
@@ -72,14 +72,6 @@ export interface DirectoryReport {
   readonly merged: Pick<DirectoryReport, 'log' | 'snapshots'> | null;
   /** Files that do not verify or lack something they once had. Empty: the directory is whole. */
   readonly problems: readonly LogDamage[];
-}
-
-export interface SnapshotReport {
-  readonly file: string;
-  readonly fileBytes: number;
-  /** Null: the snapshot cannot be read. */
-  readonly snapshot: StoredSnapshot | null;
-  readonly problem: string | null;
 }
 
 /**
@@ -135,10 +127,7 @@ function inspectFiles(
   const logDirectory = `${path}/${LOG_DIRECTORY}`;
   const hasLog = disk.exists(logDirectory);
   const snapshots = inspectSnapshots(disk, `${path}/${SNAPSHOT_DIRECTORY}`, owner);
-  const latest = snapshots.find(({ snapshot }) => snapshot !== null)?.snapshot ?? null;
-  const unreadable = snapshots.flatMap(({ file, problem, index }) =>
-    problem === null ? [] : [{ path: file, reason: problem, index }],
-  );
+  const { latest, unreadable } = summarize(snapshots);
   const votes = attempt(problems, `${path}/${VOTE_FILE}`, () => VoteFile.open(disk, path, owner)) ?? '';
 
   const found = findLog(disk, logDirectory, owner);
@@ -169,7 +158,7 @@ function inspectFiles(
       clean: recovered.clean,
       segments: hasLog ? inspectSegments(disk, logDirectory, visit) : [],
     },
-    snapshots: snapshots.map(({ index: _, ...report }) => report),
+    snapshots,
     config: newestConfig(recovered.configs.at(-1) ?? null, latest?.meta ?? null),
   };
 }

@@ -41,7 +41,6 @@ export class DirectStage {
  * bytes. The bytes written a second time are the same; the kernel rewrites a cached page in the same way.
  */
 export class DirectFile {
-  readonly path: string;
   readonly #fd: number;
   readonly #stage: DirectStage;
   /** The page at `#tailAt`, while another file uses the stage. */
@@ -50,10 +49,8 @@ export class DirectFile {
   #tailAt = -1;
   #untried = true;
 
-  /** `path`: the file's path, for error messages. */
-  constructor(fd: number, path: string, stage: DirectStage) {
+  constructor(fd: number, stage: DirectStage) {
     this.#fd = fd;
-    this.path = path;
     this.#stage = stage;
   }
 

@@ -49,35 +49,22 @@ export function writeFully(disk: Disk, fd: number, parts: readonly Uint8Array[],
   let total = 0;
   for (const part of parts) total += part.length;
   let done = disk.write(fd, parts, position);
-  if (done < total) done = writeRest(disk, fd, parts, position, total, done);
-  return done;
-}
-
-function writeRest(
-  disk: Disk,
-  fd: number,
-  parts: readonly Uint8Array[],
-  position: number,
-  total: number,
-  taken: number,
-): number {
-  let done = taken;
   while (done < total) {
-    const rest: Uint8Array[] = [];
-    let skip = done;
-    for (const part of parts) {
-      if (skip >= part.length) {
-        skip -= part.length;
-        continue;
-      }
-      rest.push(skip === 0 ? part : part.subarray(skip));
-      skip = 0;
-    }
-    const more = disk.write(fd, rest, position + done);
+    const more = disk.write(fd, partsAfter(parts, done), position + done);
     if (more <= 0) throw Object.assign(new Error('the disk accepts no more bytes'), { code: 'EIO' });
     done += more;
   }
   return done;
+}
+
+/** Returns the parts without their first `skip` bytes. */
+function partsAfter(parts: readonly Uint8Array[], skip: number): Uint8Array[] {
+  const rest: Uint8Array[] = [];
+  for (const part of parts) {
+    if (skip < part.length) rest.push(part.subarray(skip));
+    skip = Math.max(0, skip - part.length);
+  }
+  return rest;
 }
 
 /**

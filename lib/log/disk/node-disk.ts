@@ -1,6 +1,5 @@
 import fs from 'node:fs';
-import { dirname } from 'node:path';
-import path from 'node:path';
+import { dirname, resolve } from 'node:path';
 import { DirectFile, DirectStage } from './direct-file.ts';
 import { diskErrorCode, isOutOfFiles, withPath } from './disk-error.ts';
 import { honoursOpenFlags, spaceOf, syncNames } from './file-system.ts';
@@ -16,13 +15,7 @@ export class NodeDisk implements Disk {
   /** Called once, for the first directory whose names the file system cannot make durable. */
   onUnsynced: (directory: string, answer: Error) => void = () => {};
   #saidUnsynced = false;
-  /** The path of each open file, because errors on an open file do not name it. */
-  readonly #paths = new Map<number, string>();
-  readonly #direct = new Map<number, DirectFile>();
-  /** Files that turned out not to accept direct writes, with the descriptors used to write them instead. */
-  readonly #cached = new Map<number, number>();
-  /** Files whose writes are durable when they return, unless the write makes the file longer. */
-  readonly #synced = new Map<number, FileLength>();
+  readonly #files = new Map<number, OpenFile>();
   #stage: DirectStage | null = null;
   /** For each directory, whether its files are opened for direct writes. */
   readonly #takesDirect = new Map<string, boolean>();
@@ -39,12 +32,9 @@ export class NodeDisk implements Disk {
         const access = mode === 'read' ? fs.constants.O_RDONLY : fs.constants.O_RDWR;
         const { O_DIRECT, O_DSYNC } = fs.constants;
         const fd = this.#open(path, access | O_DIRECT | (syncs ? O_DSYNC : 0));
-        if (syncs) {
-          const bytes = this.size(fd);
-          this.#synced.set(fd, { durableBytes: bytes, writtenBytes: bytes });
-        }
-        this.#stage ??= new DirectStage();
-        this.#direct.set(fd, new DirectFile(fd, path, this.#stage));
+        const file = this.#files.get(fd)!;
+        if (syncs) file.durableBytes = this.size(fd);
+        file.direct = new DirectFile(fd, (this.#stage ??= new DirectStage()));
         return fd;
       } catch (error) {
         if (!isRefusal(error)) throw error;
@@ -55,12 +45,9 @@ export class NodeDisk implements Disk {
   }
 
   close(fd: number): void {
-    this.#paths.delete(fd);
-    this.#direct.delete(fd);
-    this.#synced.delete(fd);
-    const cached = this.#cached.get(fd);
-    this.#cached.delete(fd);
-    if (cached !== undefined) this.close(cached);
+    const fallback = this.#files.get(fd)?.fallback ?? null;
+    this.#files.delete(fd);
+    if (fallback !== null) this.close(fallback);
     fs.closeSync(fd);
   }
 
@@ -69,41 +56,37 @@ export class NodeDisk implements Disk {
   }
 
   read(fd: number, into: Uint8Array, offset: number, length: number, position: number): number {
-    const direct = this.#direct.get(fd);
-    try {
-      if (direct !== undefined) return direct.read(into, offset, length, position);
-      return fs.readSync(this.#cached.get(fd) ?? fd, into, offset, length, position);
-    } catch (error) {
-      throw this.#named(error, fd);
-    }
+    return this.#about(fd, ({ direct, fallback }) =>
+      direct === null
+        ? fs.readSync(fallback ?? fd, into, offset, length, position)
+        : direct.read(into, offset, length, position),
+    );
   }
 
   write(fd: number, parts: readonly Uint8Array[], position: number): number {
-    const direct = this.#direct.get(fd);
-    if (direct !== undefined) {
-      try {
-        const written = direct.write(parts, position);
-        const length = this.#synced.get(fd);
-        if (length !== undefined) length.writtenBytes = Math.max(length.writtenBytes, position + written);
-        return written;
-      } catch (error) {
-        if (!direct.untried || !isRefusal(error)) throw this.#named(error, fd);
-        this.#fallBack(fd, direct);
+    return this.#about(fd, (file) => {
+      if (file.direct !== null) {
+        try {
+          const written = file.direct.write(parts, position);
+          file.writtenBytes = Math.max(file.writtenBytes, position + written);
+          return written;
+        } catch (error) {
+          if (!file.direct.untried || !isRefusal(error)) throw error;
+          this.#fallBack(file);
+        }
       }
-    }
-    const target = this.#cached.get(fd) ?? fd;
-    try {
+      const target = file.fallback ?? fd;
       if (parts.length === 1) return fs.writeSync(target, parts[0]!, 0, parts[0]!.length, position);
       return fs.writevSync(target, parts, position);
-    } catch (error) {
-      throw this.#named(error, fd);
-    }
+    });
   }
 
   truncate(fd: number, bytes: number): void {
-    this.#direct.get(fd)?.forget();
-    this.#synced.delete(fd);
-    this.#about(fd, () => fs.ftruncateSync(fd, bytes));
+    this.#about(fd, (file) => {
+      file.direct?.forget();
+      file.durableBytes = null;
+      fs.ftruncateSync(fd, bytes);
+    });
   }
 
   /**
@@ -111,11 +94,14 @@ export class NodeDisk implements Disk {
    * length only after the sync that belongs to the write, and a power cut takes everything beyond the old length.
    */
   datasync(fd: number): void {
-    const length = this.#synced.get(fd);
-    if (length !== undefined && length.writtenBytes <= length.durableBytes) return;
-    // Counts up to the end of the last page, which may lie beyond the written data.
-    if (length !== undefined) length.durableBytes = this.size(fd);
-    this.#about(fd, () => fs.fdatasyncSync(fd));
+    this.#about(fd, (file) => {
+      if (file.durableBytes !== null) {
+        if (file.writtenBytes <= file.durableBytes) return;
+        // Counts up to the end of the last page, which may lie beyond the written data.
+        file.durableBytes = this.size(fd);
+      }
+      fs.fdatasyncSync(fd);
+    });
   }
 
   rename(from: string, to: string): void {
@@ -164,7 +150,7 @@ export class NodeDisk implements Disk {
 
   #open(path: string, flags: string | number, mode?: number): number {
     const fd = this.#whenThereAreFiles(() => fs.openSync(path, flags, mode));
-    this.#paths.set(fd, path);
+    this.#files.set(fd, { path, direct: null, fallback: null, durableBytes: null, writtenBytes: 0 });
     return fd;
   }
 
@@ -177,16 +163,16 @@ export class NodeDisk implements Disk {
     return isDirect;
   }
 
-  #about<T>(fd: number, action: () => T): T {
+  /** Does something with an open file, and names the file in its errors. */
+  #about<T>(fd: number, action: (file: OpenFile) => T): T {
+    const file = this.#files.get(fd);
+    if (file === undefined)
+      throw Object.assign(new Error(`EBADF: file ${fd} is not open`), { code: 'EBADF' });
     try {
-      return action();
+      return action(file);
     } catch (error) {
-      throw this.#named(error, fd);
+      throw withPath(error, file.path);
     }
-  }
-
-  #named(error: unknown, fd: number): unknown {
-    return withPath(error, this.#paths.get(fd) ?? '');
   }
 
   /**
@@ -205,16 +191,22 @@ export class NodeDisk implements Disk {
   }
 
   /** Some file systems let a file be opened for direct writes and then refuse them, or require larger pages. */
-  #fallBack(fd: number, direct: DirectFile): void {
-    this.#takesDirect.set(dirname(direct.path), false);
-    this.#direct.delete(fd);
-    this.#synced.delete(fd);
-    this.#cached.set(fd, this.open(direct.path, 'write'));
+  #fallBack(file: OpenFile): void {
+    this.#takesDirect.set(dirname(file.path), false);
+    file.direct = null;
+    file.durableBytes = null;
+    file.fallback = this.open(file.path, 'write');
   }
 }
 
-interface FileLength {
-  durableBytes: number;
+interface OpenFile {
+  readonly path: string;
+  direct: DirectFile | null;
+  /** The descriptor that is used instead, because the file turned out not to accept direct writes. */
+  fallback: number | null;
+  /** Writes up to this length of the file are durable when they return; null: none are. */
+  durableBytes: number | null;
+  /** Where the furthest direct write has ended. */
   writtenBytes: number;
 }
 
@@ -234,14 +226,14 @@ const sleeper = new Int32Array(new SharedArrayBuffer(4));
  * forever.
  */
 export function makeDirectory(directory: string): void {
-  const target = path.resolve(directory);
+  const target = resolve(directory);
   try {
     fs.mkdirSync(target, { mode: 0o700 });
-    syncParent(path.dirname(target));
+    syncParent(dirname(target));
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === 'EEXIST' && fs.statSync(target).isDirectory()) return;
-    const parent = path.dirname(target);
+    const parent = dirname(target);
     if (code !== 'ENOENT' || parent === target || fs.existsSync(parent)) throw error;
     makeDirectory(parent);
     makeDirectory(target);

@@ -8,12 +8,7 @@ import { defaultLogSizes, type LogSizes } from '../log-options.ts';
 import { Scrubber } from './scrubber.ts';
 import type { LogDamage, LogEvents, LogSlice, LogStats, LogStore, LogWrite, Recovery } from '../log-store.ts';
 import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY, openLogFiles } from './open-log-files.ts';
-import {
-  performSnapshotCall,
-  RemoteSnapshots,
-  type SnapshotCall,
-  type SnapshotReply,
-} from '../snapshots/snapshot-calls.ts';
+import { performSnapshotCall, RemoteSnapshots, type SnapshotCall } from '../snapshots/remote-snapshots.ts';
 import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
 
 /** Work that can be scheduled: a step of the log, a call on snapshots, or the delivery of an answer. */
@@ -66,18 +61,14 @@ export class DirectLogStore implements LogStore {
     const opened = openLogFiles(disk, path, { sizes, owner, random }, options.create ?? true);
     this.recovery = opened.recovery;
     this.#engine = opened.engine;
-    this.#files = new SnapshotFiles(disk, `${path}/${SNAPSHOT_DIRECTORY}`, owner, opened.latest);
+    const snapshotDirectory = `${path}/${SNAPSHOT_DIRECTORY}`;
+    this.#files = new SnapshotFiles(disk, snapshotDirectory, owner, opened.latest);
     this.snapshots = new RemoteSnapshots(
-      opened.latest,
-      opened.snapshotBytes,
       (call) => this.#snapshot(call),
-      (reason) => {
-        this.#damaged({ file: `${path}/${SNAPSHOT_DIRECTORY}`, offset: 0, reason });
-      },
+      (reason) => this.#damaged({ file: snapshotDirectory, offset: 0, reason }),
     );
-    this.#scrubber = new Scrubber(disk, opened.engine, `${path}/${SNAPSHOT_DIRECTORY}`, (damage) => {
-      this.#damaged(damage);
-    });
+    this.snapshots.adopt(opened.latest);
+    this.#scrubber = new Scrubber(disk, opened.engine, snapshotDirectory, (damage) => this.#damaged(damage));
     this.#scheduler = new LogScheduler(
       opened.engine,
       {
@@ -88,9 +79,7 @@ export class DirectLogStore implements LogStore {
             if (this.#announces || owed) this.poll();
           });
         },
-        failed: (error) => {
-          this.#deliver(() => events.onFailure(error));
-        },
+        failed: (error) => this.#deliver(() => events.onFailure(error)),
         changed: () => {},
       },
       sizes.maxGroupBytes,
@@ -195,12 +184,11 @@ export class DirectLogStore implements LogStore {
     this.#deliver(() => this.#options.events.onDamage?.(damage));
   }
 
-  #snapshot(call: SnapshotCall): Promise<SnapshotReply> {
+  #snapshot(call: SnapshotCall): Promise<unknown> {
     if (this.#closed) return Promise.reject(logClosed());
     // The caller may change the chunk after this returns, but the file gets it later.
-    const kept: SnapshotCall =
-      call.kind === 'write' ? { ...call, content: Uint8Array.from(call.content) } : call;
-    const bytes = kept.kind === 'write' ? kept.content.length : kept.kind === 'read' ? kept.maxBytes : 0;
+    const kept: SnapshotCall = call[0] === 'write' ? ['write', call[1], Uint8Array.from(call[2])] : call;
+    const bytes = call[0] === 'write' ? call[2].length : call[0] === 'read' ? call[3] : 0;
     return new Promise((resolve, reject) => {
       this.#options.schedule('snapshot', bytes, () => {
         try {

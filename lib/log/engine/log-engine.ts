@@ -8,7 +8,7 @@ import { missingLog, type RecoveredLog, recoverLog } from '../recovery/log-recov
 import type { LogSizes } from '../log-options.ts';
 import { LogImage } from '../segments/log-image.ts';
 import { NodeState, type VoteFile } from '../recovery/vote-file.ts';
-import type { LogDamage, LogSlice, LogStats, LogWrite } from '../log-store.ts';
+import type { LogDamage, LogSlice, LogWrite, SegmentStats } from '../log-store.ts';
 import { SegmentWriter } from '../segments/segment-writer.ts';
 import { Preallocation, Reserve } from './preallocation.ts';
 import { LogTail } from './log-tail.ts';
@@ -135,7 +135,7 @@ export class LogEngine {
   }
 
   /** Number of segments, and their size including spares. */
-  get stats(): Pick<LogStats, 'segments' | 'logBytes'> {
+  get stats(): SegmentStats {
     const { segments } = this.#image;
     return {
       segments: segments.length,

@@ -28,7 +28,6 @@ export interface OpenedLogFiles {
   readonly engine: LogEngine;
   readonly recovery: Recovery;
   readonly latest: StoredSnapshot | null;
-  readonly snapshotBytes: number;
 }
 
 /**
@@ -88,7 +87,6 @@ export function openLogFiles(
       hardStateKnown: recovered.damage === null || typeof votes !== 'string',
     },
     latest: snapshots.latest,
-    snapshotBytes: snapshots.bytes,
   };
 }
 

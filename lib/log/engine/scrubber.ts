@@ -6,17 +6,10 @@ import type { LogDamage } from '../log-store.ts';
 import { SegmentReader } from '../segments/segment-reader.ts';
 import type { Segment } from '../segments/log-image.ts';
 import { SnapshotFileReader } from '../snapshots/snapshot-file.ts';
-import { parseSnapshotName } from '../snapshots/snapshot-format.ts';
+import { snapshotsIn } from '../snapshots/snapshot-files.ts';
 
 /** Size of one read: an append that arrives meanwhile waits for it. */
 const PIECE_BYTES = 256 << 10;
-
-/** A file that is being checked. */
-interface Target {
-  /** Checks the next piece. Returns false at the end of the file. Throws if something is wrong with it. */
-  next(): boolean;
-  close(): void;
-}
 
 /**
  * Repeatedly reads and checks all data at rest, piece by piece. So bit rot is found while other nodes can still help,
@@ -30,8 +23,9 @@ export class Scrubber {
   readonly #engine: LogEngine;
   readonly #snapshots: string;
   readonly #found: (damage: LogDamage) => void;
-  #queue: (() => Target | null)[] = [];
-  #target: Target | null = null;
+  readonly #pieces = this.#readForever();
+  /** Where the piece that is being read begins in its file. */
+  #offset = 0;
   /** Damage that has been reported already. */
   readonly #told = new Set<string>();
   #rounds = 0;
@@ -50,128 +44,89 @@ export class Scrubber {
 
   /** Checks the next piece. Never throws: damage is reported to the callback. */
   step(): void {
-    const target = this.#target ?? this.#begin();
-    if (target === null) return;
-    this.#target = target;
-    try {
-      if (target.next()) return;
-    } catch (error) {
-      // After any other error, the file has been removed meanwhile, or the disk has a problem that the next regular
-      // access will report.
-      if (error instanceof Rot) this.#tell(error.damage);
-    }
-    target.close();
-    this.#target = null;
+    if (this.#engine.damage === null) this.#pieces.next();
   }
 
   close(): void {
-    this.#target?.close();
-    this.#target = null;
-    this.#queue = [];
+    this.#pieces.return();
   }
 
-  #begin(): Target | null {
-    if (this.#engine.damage !== null) return null;
-    if (this.#queue.length === 0) {
+  /** Yields after each piece. */
+  *#readForever(): Generator<void, void> {
+    for (;;) {
       this.#rounds++;
-      this.#queue = this.#plan();
-    }
-    while (this.#queue.length > 0) {
+      const segments = [...this.#engine.image.segments];
+      const snapshots = this.#listSnapshots();
+      for (const segment of segments) yield* this.#check(segment.path, this.#readSegment(segment));
+      for (const path of snapshots) yield* this.#check(path, this.#readSnapshot(path));
       try {
-        const target = this.#queue.shift()!();
-        if (target !== null) return target;
-      } catch (error) {
-        if (error instanceof Rot) this.#tell(error.damage);
+        this.#engine.checkVotes(this.#disk, (reason, file) => this.#tell({ file, offset: 0, reason }));
+      } catch {
+        // The next regular access reports what is wrong with the disk.
       }
+      yield;
     }
-    return null;
-  }
-
-  #plan(): (() => Target | null)[] {
-    const plan: (() => Target | null)[] = this.#engine.image.segments.map(
-      (segment) => () => this.#segment(segment),
-    );
-    for (const name of this.#snapshotNames()) plan.push(() => this.#snapshot(`${this.#snapshots}/${name}`));
-    plan.push(() => {
-      this.#engine.checkVotes(this.#disk, (reason, file) => this.#tell({ file, offset: 0, reason }));
-      return null;
-    });
-    return plan;
   }
 
   /** If the directory cannot be listed now, it is checked in the next round. */
-  #snapshotNames(): string[] {
+  #listSnapshots(): string[] {
     try {
-      return this.#disk.readdir(this.#snapshots).filter((name) => parseSnapshotName(name) !== undefined);
+      return snapshotsIn(this.#disk, this.#snapshots);
     } catch {
       return [];
     }
   }
 
-  #segment(segment: Segment): Target | null {
-    const { image } = this.#engine;
-    if (!image.segments.includes(segment)) return null;
-    const { path, header } = segment;
-    const reader = this.#reading(path, 0, () => new SegmentReader(this.#disk, path, PIECE_BYTES));
-    let block = header.firstBlock;
-    // Only up to the blocks written by now: the reader may hold bytes that later blocks overwrite.
-    const successor = image.segments[image.segments.indexOf(segment) + 1];
-    const until = successor?.header.firstBlock ?? this.#engine.lastBlock + 1;
-    const next = (): boolean => {
-      // The segment was compacted away meanwhile: the file may now hold anything.
-      if (!image.segments.includes(segment)) return false;
-      const end = reader.position + PIECE_BYTES;
-      while (block < until && reader.position < end) {
-        const { position } = reader;
-        if (this.#reading(path, position, () => reader.next(block)) === null) {
-          throw new Rot({
-            file: path,
-            offset: position,
-            reason: `block ${block} no longer matches its checksum`,
-          });
-        }
-        block++;
-      }
-      return block < until;
-    };
+  /** Reads one file. `pieces` returns what is wrong with it, or null. */
+  *#check(file: string, pieces: Generator<void, string | null>): Generator<void, void> {
+    let reason: string | null = null;
+    this.#offset = 0;
     try {
-      const found = this.#reading(path, 0, () => reader.readHeader());
-      if (typeof found === 'string') throw new Rot({ file: path, offset: 0, reason: found });
+      reason = yield* pieces;
     } catch (error) {
-      reader.close();
-      throw error;
+      // After any other error, the file has been removed meanwhile, or the disk has a problem that the next regular
+      // access will report.
+      if (CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED') reason = error.message;
+      else if (diskErrorCode(error) === 'EIO') reason = UNREADABLE;
     }
-    return { next, close: () => reader.close() };
+    if (reason !== null) this.#tell({ file, offset: this.#offset, reason });
   }
 
-  #snapshot(path: string): Target | null {
-    if (!this.#reading(path, 0, () => this.#disk.exists(path))) return null;
-    const reader = this.#reading(path, 0, () => new SnapshotFileReader(this.#disk, path));
-    let offset = 0;
-    return {
-      next: () => {
-        // The snapshot was removed meanwhile. Stop reading it, because its space is freed only when it is closed.
-        if (!this.#reading(path, offset, () => this.#disk.exists(path))) return false;
-        const length = this.#reading(path, offset, () => reader.read(offset, PIECE_BYTES).length);
-        offset += length;
-        return length > 0;
-      },
-      close: () => reader.close(),
-    };
-  }
-
-  /** Runs a read; an error that means rot is thrown as `Rot`. */
-  #reading<T>(file: string, offset: number, read: () => T): T {
+  *#readSegment(segment: Segment): Generator<void, string | null> {
+    const { image, lastBlock } = this.#engine;
+    if (!image.segments.includes(segment)) return null;
+    // Only up to the blocks written by now: the reader may hold bytes that later blocks overwrite.
+    const until = image.segments[image.segments.indexOf(segment) + 1]?.header.firstBlock ?? lastBlock + 1;
+    const reader = new SegmentReader(this.#disk, segment.path, PIECE_BYTES);
     try {
-      return read();
-    } catch (error) {
-      if (CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED') {
-        throw new Rot({ file, offset, reason: error.message });
+      const header = reader.readHeader();
+      if (typeof header === 'string') return header;
+      // Once the segment has been compacted away, its file may hold anything.
+      for (let block = segment.header.firstBlock; block < until && image.segments.includes(segment);) {
+        for (const end = reader.position + PIECE_BYTES; block < until && reader.position < end; block++) {
+          this.#offset = reader.position;
+          if (reader.next(block) === null) return `block ${block} no longer matches its checksum`;
+        }
+        yield;
       }
-      if (diskErrorCode(error) === 'EIO') {
-        throw new Rot({ file, offset, reason: UNREADABLE });
+      return null;
+    } finally {
+      reader.close();
+    }
+  }
+
+  *#readSnapshot(path: string): Generator<void, null> {
+    if (!this.#disk.exists(path)) return null;
+    const reader = new SnapshotFileReader(this.#disk, path);
+    try {
+      // A snapshot that was removed meanwhile is not read on, because its space is freed only when it is closed.
+      for (let length = -1; length !== 0 && this.#disk.exists(path); this.#offset += length) {
+        length = reader.read(this.#offset, PIECE_BYTES).length;
+        yield;
       }
-      throw error;
+      return null;
+    } finally {
+      reader.close();
     }
   }
 
@@ -182,14 +137,5 @@ export class Scrubber {
     if (this.#told.has(key)) return;
     this.#told.add(key);
     this.#found(damage);
-  }
-}
-
-class Rot extends Error {
-  readonly damage: LogDamage;
-
-  constructor(damage: LogDamage) {
-    super(damage.reason);
-    this.damage = damage;
   }
 }

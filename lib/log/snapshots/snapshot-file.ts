@@ -12,6 +12,7 @@ import {
   decodeSnapshotHeader,
   encodeSnapshotFooter,
   encodeSnapshotHeader,
+  fileBytesOf,
   SNAPSHOT_FOOTER_BYTES,
   SNAPSHOT_HEADER_BYTES,
   snapshotHeaderBytes,
@@ -60,8 +61,7 @@ export class SnapshotFileReader {
       if (footer === null)
         throw new CordwoodError('SNAPSHOT_DAMAGED', `${path}: its end is missing or damaged`);
       const chunks = Math.ceil(footer.totalBytes / header.chunkBytes);
-      const expected =
-        header.contentOffset + footer.totalBytes + chunks * CHUNK_HEADER_BYTES + SNAPSHOT_FOOTER_BYTES;
+      const expected = fileBytesOf(header.contentOffset, footer.totalBytes, header.chunkBytes);
       if (footer.chunkCount !== chunks || expected !== this.fileBytes) throw damaged(path, 'size');
       this.#contentOffset = header.contentOffset;
       this.#chunkBytes = header.chunkBytes;

@@ -1,3 +1,4 @@
+import { basename } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
@@ -12,7 +13,15 @@ export interface RecoveredSnapshots {
   readonly latest: StoredSnapshot | null;
   /** Snapshot files that do not verify, newest first, each with the reason. */
   readonly unreadable: readonly { readonly path: string; readonly reason: string; readonly index: number }[];
-  readonly bytes: number;
+}
+
+/** One file in `snapshots/`, after it has been read to its end. */
+export interface SnapshotReport {
+  readonly file: string;
+  readonly fileBytes: number;
+  /** Null: the snapshot cannot be read. */
+  readonly snapshot: StoredSnapshot | null;
+  readonly problem: string | null;
 }
 
 /**
@@ -20,24 +29,15 @@ export interface RecoveredSnapshots {
  * to last byte.
  */
 export function recoverSnapshots(disk: Disk, directory: string, owner: number): RecoveredSnapshots {
-  const unreadable: { path: string; reason: string; index: number }[] = [];
-  let latest: StoredSnapshot | null = null;
-  let bytes = 0;
   removeUnfinished(disk, directory);
-  for (const name of disk.readdir(directory).reverse()) {
-    const path = `${directory}/${name}`;
-    const parsed = parseSnapshotName(name);
-    if (parsed === undefined || latest !== null) continue;
-    const { snapshot, fileBytes, problem } = readSnapshot(disk, path, parsed, owner, false);
-    if (snapshot === null) unreadable.push({ path, reason: problem, index: parsed.index });
-    else {
-      latest = snapshot;
-      bytes = fileBytes;
-    }
+  const reports: SnapshotReport[] = [];
+  for (const path of snapshotsIn(disk, directory).reverse()) {
+    reports.push(readSnapshot(disk, path, owner, false));
+    if (reports.at(-1)!.snapshot !== null) break;
   }
   // A snapshot whose name survived only in the kernel's memory must not be relied on.
   disk.syncDirectory(directory);
-  return { latest, unreadable, bytes };
+  return summarize(reports);
 }
 
 /** Removes unfinished files of writers that no longer exist. */
@@ -46,51 +46,42 @@ export function removeUnfinished(disk: Disk, directory: string): void {
 }
 
 /** Reads every snapshot of a directory to its end, newest first, and checks its digest. Changes nothing. */
-export function inspectSnapshots(
-  disk: Disk,
-  directory: string,
-  owner: number,
-): {
-  readonly file: string;
-  readonly fileBytes: number;
-  readonly index: number;
-  readonly snapshot: StoredSnapshot | null;
-  readonly problem: string | null;
-}[] {
-  if (!disk.exists(directory)) return [];
-  const names = disk.readdir(directory).reverse();
-  return names.flatMap((name) => {
-    const parsed = parseSnapshotName(name);
-    if (parsed === undefined) return [];
-    const file = `${directory}/${name}`;
-    return [{ file, index: parsed.index, ...readSnapshot(disk, file, parsed, owner, true) }];
-  });
+export function inspectSnapshots(disk: Disk, directory: string, owner: number): SnapshotReport[] {
+  const paths = disk.exists(directory) ? snapshotsIn(disk, directory).reverse() : [];
+  return paths.map((path) => readSnapshot(disk, path, owner, true));
 }
 
-type ReadSnapshot =
-  | { readonly snapshot: StoredSnapshot; readonly fileBytes: number; readonly problem: null }
-  | { readonly snapshot: null; readonly fileBytes: number; readonly problem: string };
+/** What a start makes of these snapshots, of which the newest comes first. */
+export function summarize(reports: readonly SnapshotReport[]): RecoveredSnapshots {
+  return {
+    latest: reports.find(({ snapshot }) => snapshot !== null)?.snapshot ?? null,
+    unreadable: reports.flatMap(({ file, problem }) =>
+      problem === null
+        ? []
+        : [{ path: file, reason: problem, index: parseSnapshotName(basename(file))!.index }],
+    ),
+  };
+}
+
+/** The paths of the finished snapshots in a directory, oldest first. */
+export function snapshotsIn(disk: Disk, directory: string): string[] {
+  const names = disk.readdir(directory).filter((name) => parseSnapshotName(name) !== undefined);
+  return names.map((name) => `${directory}/${name}`);
+}
 
 /** Reads a whole snapshot; `deep` checks its digest too. Throws only errors that say nothing about the file. */
-function readSnapshot(
-  disk: Disk,
-  path: string,
-  named: { readonly index: number; readonly term: number },
-  owner: number,
-  deep: boolean,
-): ReadSnapshot {
+function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): SnapshotReport {
   let reader: SnapshotFileReader | null = null;
   try {
-    reader = new SnapshotFileReader(disk, path);
+    reader = new SnapshotFileReader(disk, file);
     reader.verify(deep);
-    const { meta } = reader.snapshot;
-    if (meta.index !== named.index || meta.term !== named.term || reader.owner !== owner) {
-      throw new CordwoodError('SNAPSHOT_DAMAGED', `${path} has the name or the owner of another`);
-    }
-    return { snapshot: reader.snapshot, fileBytes: reader.fileBytes, problem: null };
+    const { snapshot, fileBytes } = reader;
+    if (basename(file) !== snapshotName(snapshot.meta.index, snapshot.meta.term) || reader.owner !== owner)
+      throw new CordwoodError('SNAPSHOT_DAMAGED', `${file} has the name or the owner of another`);
+    return { file, snapshot, fileBytes, problem: null };
   } catch (error) {
     if (!CordwoodError.is(error) && diskErrorCode(error) !== 'EIO') throw error;
-    return { snapshot: null, fileBytes: reader?.fileBytes ?? 0, problem: (error as Error).message };
+    return { file, snapshot: null, fileBytes: reader?.fileBytes ?? 0, problem: (error as Error).message };
   } finally {
     reader?.close();
   }
@@ -101,11 +92,10 @@ function readSnapshot(
  * that are being read; removes the others.
  */
 export class SnapshotFiles {
+  latest: StoredSnapshot | null;
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #owner: number;
-  #latest: StoredSnapshot | null;
-  #bytes = 0;
   readonly #writers = new Map<number, { readonly file: SnapshotFileWriter; readonly meta: SnapshotMeta }>();
   readonly #readers = new Map<number, SnapshotFileReader>();
   #nextHandle: number;
@@ -121,27 +111,17 @@ export class SnapshotFiles {
     this.#disk = disk;
     this.#directory = directory;
     this.#owner = owner;
-    this.#latest = latest;
+    this.latest = latest;
   }
 
-  get latest(): StoredSnapshot | null {
-    return this.#latest;
-  }
-
-  /** Sets the newest snapshot if none is known yet. */
-  adopt(latest: StoredSnapshot | null): void {
-    this.#latest ??= latest;
-  }
-
-  /** Size of the newest snapshot's file, once one was written here. */
-  get bytes(): number {
-    return this.#bytes;
+  get hasOpenFiles(): boolean {
+    return this.#writers.size + this.#readers.size > 0;
   }
 
   create(meta: SnapshotMeta): number {
     const handle = this.#nextHandle++;
     const path = `${this.#directory}/${snapshotName(meta.index, meta.term)}.${handle}.tmp`;
-    if (this.#disk.exists(path)) this.#disk.unlink(path);
+    this.#remove(path);
     this.#writers.set(handle, { file: new SnapshotFileWriter(this.#disk, path, meta, this.#owner), meta });
     return handle;
   }
@@ -182,7 +162,7 @@ export class SnapshotFiles {
       throw error;
     }
     this.#disk.syncDirectory(this.#directory);
-    if (this.#latest === null || this.#latest.meta.index <= meta.index) this.#latest = stored;
+    if (this.latest === null || this.latest.meta.index <= meta.index) this.latest = stored;
     this.#removeOld();
     return stored;
   }
@@ -225,7 +205,6 @@ export class SnapshotFiles {
     const reader = new SnapshotFileReader(this.#disk, path, true);
     try {
       reader.verify(true);
-      this.#bytes = reader.fileBytes;
       return reader.snapshot;
     } finally {
       reader.close();
@@ -234,14 +213,12 @@ export class SnapshotFiles {
 
   /** Removes old snapshots. If one cannot be removed now, the next snapshot tries again: it only takes up room. */
   #removeOld(): void {
-    if (this.#latest === null) return;
+    if (this.latest === null) return;
     const keep = new Set([...this.#readers.values()].map((reader) => reader.path));
-    keep.add(this.#path(this.#latest.meta));
+    keep.add(this.#path(this.latest.meta));
     try {
-      for (const name of this.#disk.readdir(this.#directory)) {
-        const path = `${this.#directory}/${name}`;
-        if (parseSnapshotName(name) !== undefined && !keep.has(path)) this.#disk.unlink(path);
-      }
+      for (const path of snapshotsIn(this.#disk, this.#directory))
+        if (!keep.has(path)) this.#disk.unlink(path);
     } catch {
       // A remaining old file affects neither the new snapshot nor the readers of the old one.
     }

@@ -75,6 +75,16 @@ export function encodeSnapshotHeader(meta: SnapshotMeta, owner: number, origin?:
   return b;
 }
 
+/** Size of a snapshot's file, from the size of its header and of its content. */
+export function fileBytesOf(
+  headerBytes: number,
+  contentBytes: number,
+  chunkBytes: number = CHUNK_BYTES,
+): number {
+  const chunks = Math.ceil(contentBytes / chunkBytes);
+  return headerBytes + contentBytes + chunks * CHUNK_HEADER_BYTES + SNAPSHOT_FOOTER_BYTES;
+}
+
 /** Size of the header at the start of `b`, including the manifest; 0 if it is not a header. */
 export function snapshotHeaderBytes(b: Uint8Array): number {
   if (b.length < SNAPSHOT_HEADER_BYTES || readU32(b, 0) !== HEADER_MAGIC) return 0;

@@ -35,9 +35,9 @@ export default function serveLog(task: LogThreadTask): Promise<void> {
   const options = { sizes: task.sizes, owner: task.owner, waitForRoom: () => thread?.waitForRoom() ?? false };
   let opened: OpenedLogFiles;
   try {
-    opened = openLogFiles(disk, task.path, options, task.create, ({ latest, bytes }) => {
-      send({ kind: 'snapshots', latest, snapshotBytes: bytes });
-    });
+    opened = openLogFiles(disk, task.path, options, task.create, ({ latest }) =>
+      send({ kind: 'snapshots', latest }),
+    );
   } catch (error) {
     send({ kind: 'failed', error: toPlainError(diskError(error)) });
     task.port.close();
@@ -261,11 +261,11 @@ class LogThread {
   }
 
   #answer(id: number, result: LogSlice | Error | undefined): void {
-    if (result instanceof Error) this.#send({ kind: 'error', id, error: toPlainError(result) });
+    if (result instanceof Error) this.#send({ kind: 'answer', id, error: toPlainError(result) });
     else {
       const buffer = result?.bytes.buffer;
       const isOwn = buffer !== undefined && !(buffer instanceof SharedArrayBuffer);
-      this.#send({ kind: 'answer', id, slice: result }, isOwn ? [buffer] : []);
+      this.#send({ kind: 'answer', id, result }, isOwn ? [buffer] : []);
     }
   }
 

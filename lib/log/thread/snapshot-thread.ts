@@ -1,11 +1,11 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
-import type { SnapshotCall, SnapshotReply } from '../snapshots/snapshot-calls.ts';
+import { RemoteSnapshots, type SnapshotCall } from '../snapshots/remote-snapshots.ts';
 import type { StoredSnapshot } from '../log-store.ts';
 import {
-  fromPlainError,
   type FromSnapshotThread,
+  PendingCalls,
   type SnapshotThreadTask,
   type ToSnapshotThread,
 } from './thread-messages.ts';
@@ -17,54 +17,60 @@ import { WorkerThread, canStartSnapshotsLater } from './worker-thread.ts';
  */
 const HANDLES_OF_A_THREAD: number = 2 ** 32;
 
-interface Waiting {
-  readonly call: SnapshotCall;
-  /** Memory that holds the content to be written; null: the call writes nothing. */
-  readonly memory: SharedArrayBuffer | null;
-  resolve(reply: SnapshotReply): void;
-  reject(error: Error): void;
-}
-
 /**
  * The snapshot thread as seen from the main thread. It starts with `warmUp` or with the first call, and ends when it has
  * been idle for a while. If it dies (of too little memory, say), its pending calls fail and its open files are lost; the
  * next call starts another thread.
  */
 export class SnapshotThread {
-  readonly #start: () => WorkerThread;
+  readonly store: RemoteSnapshots;
   readonly #idleMs: number;
+  readonly #calls = new PendingCalls();
+  #nextTask: Omit<SnapshotThreadTask, 'port'>;
   #thread: WorkerThread | null = null;
-  readonly #waiting = new Map<number, Waiting>();
-  /** Writers and readers in the thread. */
-  readonly #handles = new Set<number>();
+  /** Whether the thread had a writer or a reader when it last answered. */
+  #hasOpenFiles = false;
   #idle: NodeJS.Timeout | undefined;
   /** Settles when the last thread that was idle has ended. */
   #ending: Promise<void> = Promise.resolve();
-  #nextId = 1;
   #closed = false;
-  #latest: StoredSnapshot | null = null;
-  #known = false;
   /** Memory of content that has been written, reused for the next piece. */
   #spare: SharedArrayBuffer | null = null;
 
   /** @param idleMs a thread without work ends after this, if another can start later: it takes 15 MB of memory */
-  constructor(path: string, owner: number, idleMs: number = 10_000) {
+  constructor(path: string, owner: number, onDamage: (reason: string) => void, idleMs: number = 10_000) {
+    this.store = new RemoteSnapshots((call) => this.#call(call), onDamage);
     this.#idleMs = idleMs;
-    let firstHandle = 1;
-    this.#start = () => {
-      const task: Omit<SnapshotThreadTask, 'port'> = { path, owner, firstHandle };
-      firstHandle += HANDLES_OF_A_THREAD;
-      return new WorkerThread('snapshot-worker', task);
-    };
+    this.#nextTask = { path, owner, firstHandle: 1 };
   }
 
   get isRunning(): boolean {
     return this.#thread !== null;
   }
 
-  /** Starts the thread, which takes a tenth of a second. Calls must wait until `recovered`. */
+  /** Starts the thread unless it runs, which takes a tenth of a second. Calls must wait until `recovered`. */
   warmUp(): void {
-    this.#running();
+    if (this.#thread !== null) return;
+    const task = this.#nextTask;
+    this.#nextTask = { ...task, firstHandle: task.firstHandle + HANDLES_OF_A_THREAD };
+    const thread = (this.#thread = new WorkerThread('snapshot-worker', task));
+    thread.port.on('message', (answer: FromSnapshotThread) => {
+      this.#calls.settle(answer);
+      this.#hasOpenFiles = answer.hasOpenFiles;
+      this.#endWhenIdle();
+    });
+    thread.ended.catch((error: unknown) => {
+      if (this.#thread !== thread) return;
+      this.#hasOpenFiles = false;
+      if (!this.#closed) {
+        this.#thread = null;
+        // Stops the rest of its pool. If that fails, nothing depends on it.
+        thread.join().catch(() => {});
+      }
+      this.#calls.rejectAll(diskError(error));
+    });
+    // Otherwise this thread would consider an older snapshot the newest, and remove all others.
+    this.#post({ kind: 'latest', latest: this.store.latest });
   }
 
   /**
@@ -73,43 +79,37 @@ export class SnapshotThread {
    */
   keepAvailable(): void {
     if (canStartSnapshotsLater()) this.#endWhenIdle();
-    else this.#running();
+    else this.warmUp();
   }
 
   /** Sets the newest snapshot, as recovery found it. */
   recovered(latest: StoredSnapshot | null): void {
-    this.#latest = latest;
-    this.#known = true;
-    this.#thread?.port.postMessage({ kind: 'latest', latest } satisfies ToSnapshotThread);
+    this.store.adopt(latest);
+    this.#post({ kind: 'latest', latest });
   }
-
-  readonly call = async (call: SnapshotCall): Promise<SnapshotReply> => {
-    if (this.#closed) throw logClosed();
-    const thread = this.#running();
-    clearTimeout(this.#idle);
-    const id = this.#nextId++;
-    return new Promise((resolve, reject) => {
-      let sent = call;
-      let memory: SharedArrayBuffer | null = null;
-      if (call.kind === 'write') {
-        const content = this.#copyOf(call.content);
-        memory = content.buffer;
-        sent = { ...call, content };
-      }
-      this.#waiting.set(id, { call, memory, resolve, reject });
-      thread.port.postMessage({ kind: 'call', id, call: sent } satisfies ToSnapshotThread);
-    });
-  };
 
   async close(): Promise<void> {
     this.#closed = true;
     clearTimeout(this.#idle);
     await this.#ending;
-    const thread = this.#thread;
-    if (thread === null) return;
-    thread.port.postMessage({ kind: 'close' } satisfies ToSnapshotThread);
-    await thread.join();
-    this.#fail(logClosed());
+    this.#post({ kind: 'close' });
+    await this.#thread?.join();
+    this.#calls.rejectAll(logClosed());
+  }
+
+  async #call(call: SnapshotCall): Promise<unknown> {
+    if (this.#closed) throw logClosed();
+    this.warmUp();
+    clearTimeout(this.#idle);
+    if (call[0] !== 'write') return this.#calls.add((id) => this.#post({ kind: 'call', id, call }));
+    const content = this.#copyOf(call[2]);
+    await this.#calls.add((id) => this.#post({ kind: 'call', id, call: ['write', call[1], content] }));
+    this.#spare = content.buffer;
+    return undefined;
+  }
+
+  #post(message: ToSnapshotThread): void {
+    this.#thread?.port.postMessage(message);
   }
 
   /**
@@ -127,63 +127,15 @@ export class SnapshotThread {
     return copy;
   }
 
-  #running(): WorkerThread {
-    if (this.#thread !== null) return this.#thread;
-    const thread = (this.#thread = this.#start());
-    thread.port.on('message', (message: FromSnapshotThread) => {
-      const waiting = this.#waiting.get(message.id);
-      this.#waiting.delete(message.id);
-      if (waiting === undefined) return;
-      this.#noteHandle(waiting.call, message.kind === 'reply' ? message.reply.handle : undefined);
-      if (message.kind === 'reply') {
-        this.#spare = waiting.memory ?? this.#spare;
-        // Otherwise the next thread would consider an older snapshot the newest, and remove all others.
-        if (waiting.call.kind === 'commit') this.#noteCommitted(message.reply);
-        waiting.resolve(message.reply);
-      } else waiting.reject(fromPlainError(message.error));
-      this.#endWhenIdle();
-    });
-    thread.ended.catch((error: unknown) => {
-      if (this.#thread !== thread) return;
-      this.#handles.clear();
-      if (!this.#closed) {
-        this.#thread = null;
-        // Stops the rest of its pool. If that fails, nothing depends on it.
-        thread.join().catch(() => {});
-      }
-      this.#fail(diskError(error));
-    });
-    if (this.#known)
-      thread.port.postMessage({ kind: 'latest', latest: this.#latest } satisfies ToSnapshotThread);
-    return thread;
-  }
-
-  #noteHandle(call: SnapshotCall, opened: number | undefined): void {
-    if (opened !== undefined) this.#handles.add(opened);
-    else if (call.kind === 'commit' || call.kind === 'abort' || call.kind === 'release')
-      this.#handles.delete(call.handle);
-  }
-
   #endWhenIdle(): void {
     clearTimeout(this.#idle);
-    if (this.#closed || this.#waiting.size > 0 || this.#handles.size > 0 || !canStartSnapshotsLater()) return;
+    if (this.#closed || this.#hasOpenFiles || !this.#calls.isEmpty || !canStartSnapshotsLater()) return;
     this.#idle = setTimeout(() => {
-      const thread = this.#thread;
-      if (thread === null) return;
+      if (this.#thread === null) return;
+      this.#post({ kind: 'close' });
+      this.#ending = this.#thread.join();
       this.#thread = null;
       this.#spare = null;
-      thread.port.postMessage({ kind: 'close' } satisfies ToSnapshotThread);
-      this.#ending = thread.join();
     }, this.#idleMs).unref();
-  }
-
-  #noteCommitted({ snapshot }: SnapshotReply): void {
-    if (snapshot === undefined) return;
-    if (this.#latest === null || this.#latest.meta.index <= snapshot.meta.index) this.#latest = snapshot;
-  }
-
-  #fail(error: Error): void {
-    for (const waiting of this.#waiting.values()) waiting.reject(error);
-    this.#waiting.clear();
   }
 }

@@ -1,7 +1,8 @@
 import { NodeDisk } from '../disk/node-disk.ts';
-import { performSnapshotCall } from '../snapshots/snapshot-calls.ts';
+import { performSnapshotCall, type SnapshotCall } from '../snapshots/remote-snapshots.ts';
 import { SnapshotFiles, removeUnfinished } from '../snapshots/snapshot-files.ts';
 import {
+  type CallOutcome,
   type FromSnapshotThread,
   type SnapshotThreadTask,
   toPlainError,
@@ -15,6 +16,16 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
   disk.patient = true;
   if (task.firstHandle > 1) removeUnfinished(disk, task.path);
   const files = new SnapshotFiles(disk, task.path, task.owner, null, task.firstHandle);
+  const answer = (id: number, call: SnapshotCall): void => {
+    let outcome: CallOutcome;
+    try {
+      outcome = { id, result: performSnapshotCall(files, call) };
+    } catch (error) {
+      outcome = { id, error: toPlainError(error) };
+    }
+    const transfer = outcome.result instanceof Uint8Array ? [outcome.result.buffer as ArrayBuffer] : [];
+    port.postMessage({ ...outcome, hasOpenFiles: files.hasOpenFiles } satisfies FromSnapshotThread, transfer);
+  };
   return new Promise((resolve) => {
     const finish = (): void => {
       // Deno's ports have no such method.
@@ -25,23 +36,9 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
     };
     port.on('close', finish);
     port.on('message', (message: ToSnapshotThread) => {
-      if (message.kind === 'close') {
-        finish();
-        return;
-      }
-      if (message.kind === 'latest') {
-        files.adopt(message.latest);
-        return;
-      }
-      const { id, call } = message;
-      try {
-        const reply = performSnapshotCall(files, call);
-        const content = reply.content?.buffer as ArrayBuffer | undefined;
-        const transfer = content === undefined ? [] : [content];
-        port.postMessage({ kind: 'reply', id, reply } satisfies FromSnapshotThread, transfer);
-      } catch (error) {
-        port.postMessage({ kind: 'error', id, error: toPlainError(error) } satisfies FromSnapshotThread);
-      }
+      if (message.kind === 'close') finish();
+      else if (message.kind === 'latest') files.latest ??= message.latest;
+      else answer(message.id, message.call);
     });
   });
 }

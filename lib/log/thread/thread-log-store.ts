@@ -12,9 +12,10 @@ import type {
   LogWrite,
   Recovery,
   RecoveryProgress,
+  SegmentStats,
 } from '../log-store.ts';
 import { LOG_DIRECTORY, MERGED_DIRECTORY, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
-import { RemoteSnapshots } from '../snapshots/snapshot-calls.ts';
+import type { RemoteSnapshots } from '../snapshots/remote-snapshots.ts';
 import { segmentSequence } from '../segments/segment-format.ts';
 import { parseSnapshotName } from '../snapshots/snapshot-format.ts';
 import {
@@ -22,6 +23,7 @@ import {
   type FromLogThread,
   fromPlainError,
   type LogThreadTask,
+  PendingCalls,
   type ToLogThread,
 } from './thread-messages.ts';
 import { RingWriter, ringMemory } from './thread-ring.ts';
@@ -72,27 +74,21 @@ export function openMergedStore({
 /** Interval between two reports of the thread's progress. */
 const PROGRESS_MS = 100;
 
-interface Waiting {
-  resolve(slice: LogSlice | undefined): void;
-  reject(error: Error): void;
-}
-
-type Opened = Extract<FromLogThread, { readonly kind: 'opened' }>;
-
 /** The log in a thread of its own: the calling thread never waits for the disk. */
 class ThreadLogStore implements LogStore {
-  readonly recovery: Recovery;
-  readonly snapshots: RemoteSnapshots;
+  /** Set before `open` resolves. */
+  recovery!: Recovery;
   readonly #path: string;
+  readonly #events: LogEvents;
   readonly #thread: WorkerThread;
   readonly #ring: RingWriter;
   readonly #snapshotThread: SnapshotThread;
-  readonly #events: LogEvents;
-  readonly #shared: SharedBuffers;
-  /** Requests that the thread has not answered yet, by id. */
-  readonly #waiting = new Map<number, Waiting>();
-  #stats: Pick<LogStats, 'segments' | 'logBytes'>;
-  #nextId = 1;
+  readonly #shared = new SharedBuffers((message) => this.#post(message));
+  readonly #calls = new PendingCalls();
+  #onOpened: () => void = () => {};
+  /** Rejects `open`, and tells the node once the log is open. */
+  #onFailure: (error: Error) => void = () => {};
+  #stats: SegmentStats = { segments: 0, logBytes: 0 };
   #durable = 0;
   #announces = true;
   #failure: Error | null = null;
@@ -101,83 +97,48 @@ class ThreadLogStore implements LogStore {
 
   /** With `create`, a directory without a log gets an empty one. */
   static async open(options: LogStoreOptions, create: boolean): Promise<ThreadLogStore> {
-    const { path, owner } = options.directory;
-    const sizes = { ...defaultLogSizes, ...options.sizes };
-    const memory = ringMemory();
-    const ring = new RingWriter(memory);
+    const expected = readableBytes(options.directory.path);
     const done = new SharedArrayBuffer(8);
-    const task: Omit<LogThreadTask, 'port'> = { path, owner, sizes, create, ring: memory, done };
-    const snapshots = new SnapshotThread(`${path}/${SNAPSHOT_DIRECTORY}`, owner);
-    const expected = readableBytes(path);
-    const thread = new WorkerThread('log-worker', task);
+    const store = new ThreadLogStore(options, create, done);
     const watch = watchProgress(options, new Float64Array(done), expected.log + 2 * expected.snapshot);
-    const found: { snapshots: RemoteSnapshots | null } = { snapshots: null };
-    let hasFailed = false;
-    let settle: (message: FromLogThread) => void = () => {};
-    const opened = new Promise<FromLogThread>((resolve) => {
-      settle = (message) => {
-        if (hasFailed) return;
-        if (message.kind === 'unsynced') {
-          options.events.onUnsynced?.(message.where);
-          return;
-        }
-        if (message.kind !== 'snapshots') {
-          resolve(message);
-          return;
-        }
-        const { latest, snapshotBytes } = message;
-        snapshots.recovered(latest);
-        found.snapshots = new RemoteSnapshots(latest, snapshotBytes, snapshots.call, (reason) => {
-          options.events.onDamage?.({ file: `${path}/${SNAPSHOT_DIRECTORY}`, offset: 0, reason });
-        });
-        options.events.onSnapshots?.(found.snapshots);
-      };
-    });
-    // This listener stays until another one is attached: without a listener, a port does not keep the process alive,
-    // and its end would go unnoticed.
-    thread.port.on('message', settle);
     try {
-      if (expected.snapshot > 0) snapshots.warmUp();
-      const message = await Promise.race([opened, thread.ended.then(() => opened)]);
-      if (message.kind === 'failed') throw fromPlainError(message.error);
-      const remote = found.snapshots;
-      if (message.kind !== 'opened' || remote === null) throw new TypeError('the log thread did not start');
-      const store = new ThreadLogStore(thread, snapshots, remote, ring, message, options);
-      thread.port.off('message', settle);
-      snapshots.keepAvailable();
-      return store;
+      if (expected.snapshot > 0) store.#snapshotThread.warmUp();
+      await new Promise<void>((resolve, reject) => {
+        store.#onOpened = resolve;
+        store.#onFailure = reject;
+      });
+      if (store.#failure !== null) throw store.#failure;
+      store.#snapshotThread.keepAvailable();
     } catch (error) {
-      hasFailed = true;
-      // If it is the other thread that could not start, this one is working and must be asked to end.
-      thread.port.postMessage({ kind: 'close' } satisfies ToLogThread);
-      ring.write(null);
-      await Promise.all([thread.join(), snapshots.close()]);
+      // If it is the snapshot thread that could not start, the log thread is working and must be asked to end.
+      await store.close();
       throw diskError(error);
     } finally {
       clearInterval(watch);
     }
+    store.#onFailure = (error) => options.events.onFailure(error);
+    store.#awaitDurable();
+    return store;
   }
 
-  private constructor(
-    thread: WorkerThread,
-    snapshots: SnapshotThread,
-    remote: RemoteSnapshots,
-    ring: RingWriter,
-    opened: Opened,
-    options: LogStoreOptions,
-  ) {
-    this.recovery = opened.recovery;
-    this.#stats = opened.stats;
-    this.#thread = thread;
-    this.#ring = ring;
+  private constructor(options: LogStoreOptions, create: boolean, done: SharedArrayBuffer) {
+    const { path, owner } = options.directory;
+    const sizes = { ...defaultLogSizes, ...options.sizes };
+    const ring = ringMemory();
+    const task: Omit<LogThreadTask, 'port'> = { path, owner, sizes, create, ring, done };
+    this.#path = path;
     this.#events = options.events;
-    this.#snapshotThread = snapshots;
-    this.#path = options.directory.path;
-    this.snapshots = remote;
-    this.#shared = new SharedBuffers((message) => this.#post(message));
-    thread.port.on('message', (message: FromLogThread) => this.#receive(message));
-    thread.ended.catch((error: unknown) => this.#fail(diskError(error)));
-    this.#awaitDurable();
+    this.#ring = new RingWriter(ring);
+    this.#snapshotThread = new SnapshotThread(`${path}/${SNAPSHOT_DIRECTORY}`, owner, (reason) =>
+      this.#foundUnreadable(SNAPSHOT_DIRECTORY, reason),
+    );
+    this.#thread = new WorkerThread('log-worker', task);
+    this.#thread.port.on('message', (message: FromLogThread) => this.#receive(message));
+    this.#thread.ended.catch((error: unknown) => this.#fail(diskError(error)));
+  }
+
+  get snapshots(): RemoteSnapshots {
+    return this.#snapshotThread.store;
   }
 
   get stats(): LogStats {
@@ -225,7 +186,7 @@ class ThreadLogStore implements LogStore {
 
   read(from: Index, to: Index, maxBytes: number, into: Uint8Array | null = null): Promise<LogSlice> {
     const range = { from, to, maxBytes, into };
-    return this.#request({ kind: 'read', id: this.#nextId++, range }) as Promise<LogSlice>;
+    return this.#request((id) => ({ kind: 'read', id, range })) as Promise<LogSlice>;
   }
 
   compact(through: Index): void {
@@ -233,7 +194,7 @@ class ThreadLogStore implements LogStore {
   }
 
   async setQuarantine(reason: string | null): Promise<void> {
-    await this.#request({ kind: 'quarantine', id: this.#nextId++, reason });
+    await this.#request((id) => ({ kind: 'quarantine', id, reason }));
   }
 
   close(): Promise<void> {
@@ -247,21 +208,13 @@ class ThreadLogStore implements LogStore {
     this.poll();
     this.#closed = true;
     this.#ring.interrupt();
-    this.#refuseAll(logClosed());
+    this.#calls.rejectAll(logClosed());
   }
 
-  #request(message: Extract<ToLogThread, { kind: 'read' | 'quarantine' }>): Promise<LogSlice | undefined> {
+  #request(message: (id: number) => ToLogThread): Promise<unknown> {
     if (this.#closing !== null) return Promise.reject(logClosed());
     if (this.#failure !== null) return Promise.reject(this.#failure);
-    return new Promise((resolve, reject) => {
-      this.#waiting.set(message.id, { resolve, reject });
-      this.#post(message);
-    });
-  }
-
-  #refuseAll(error: Error): void {
-    for (const waiting of this.#waiting.values()) waiting.reject(error);
-    this.#waiting.clear();
+    return this.#calls.add((id) => this.#post(message(id)));
   }
 
   /** The port carries the message; the ring marks its place among the others. */
@@ -282,14 +235,21 @@ class ThreadLogStore implements LogStore {
 
   #receive(message: FromLogThread): void {
     switch (message.kind) {
-      case 'answer':
-        this.#waiting.get(message.id)?.resolve(message.slice);
-        this.#waiting.delete(message.id);
+      case 'snapshots':
+        // The opening has failed already.
+        if (this.#closing !== null) break;
+        this.#snapshotThread.recovered(message.latest);
+        this.#events.onSnapshots?.(this.snapshots);
         break;
-      case 'error':
-        this.#waiting.get(message.id)?.reject(fromPlainError(message.error));
-        this.#waiting.delete(message.id);
-        if (message.error.code === 'LOG_DAMAGED') this.#foundUnreadable(message.error.message);
+      case 'opened':
+        this.recovery = message.recovery;
+        this.#stats = message.stats;
+        this.#onOpened();
+        break;
+      case 'answer':
+        this.#calls.settle(message);
+        if (message.error?.code === 'LOG_DAMAGED')
+          this.#foundUnreadable(LOG_DIRECTORY, message.error.message);
         break;
       case 'damage':
         this.#events.onDamage?.(message.damage);
@@ -309,21 +269,18 @@ class ThreadLogStore implements LogStore {
       case 'room':
         this.#ring.refill();
         break;
-      case 'snapshots':
-      case 'opened':
-        break;
     }
   }
 
-  #foundUnreadable(reason: string): void {
-    this.#events.onDamage?.({ file: `${this.#path}/${LOG_DIRECTORY}`, offset: 0, reason });
+  #foundUnreadable(folder: string, reason: string): void {
+    this.#events.onDamage?.({ file: `${this.#path}/${folder}`, offset: 0, reason });
   }
 
   #fail(error: Error): void {
     if (this.#failure !== null) return;
     this.#failure = error;
-    this.#refuseAll(error);
-    this.#events.onFailure(error);
+    this.#calls.rejectAll(error);
+    this.#onFailure(error);
   }
 }
 

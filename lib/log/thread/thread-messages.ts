@@ -7,15 +7,14 @@ import type {
   AckChannel,
   DirectAckTarget,
   LogDamage,
-  LogSlice,
-  LogStats,
   LogWrite,
   Recovery,
+  SegmentStats,
   StoredSnapshot,
   UnsyncedNames,
 } from '../log-store.ts';
 import type { DiskSpace } from '../disk/disk.ts';
-import type { SnapshotCall, SnapshotReply } from '../snapshots/snapshot-calls.ts';
+import type { SnapshotCall } from '../snapshots/remote-snapshots.ts';
 import type { RingMemory } from './thread-ring.ts';
 import type { ReadRange } from '../engine/log-scheduler.ts';
 
@@ -64,32 +63,62 @@ export type ToLogThread =
 /** Messages from the log thread. Durable tickets come through the ring instead. */
 export type FromLogThread =
   /** Sent first, while the log itself is still being read. */
-  | { readonly kind: 'snapshots'; readonly latest: StoredSnapshot | null; readonly snapshotBytes: number }
-  | {
-      readonly kind: 'opened';
-      readonly recovery: Recovery;
-      readonly stats: Pick<LogStats, 'segments' | 'logBytes'>;
-    }
+  | { readonly kind: 'snapshots'; readonly latest: StoredSnapshot | null }
+  | { readonly kind: 'opened'; readonly recovery: Recovery; readonly stats: SegmentStats }
   | { readonly kind: 'failed'; readonly error: PlainError }
   /** The result of the `read` or `quarantine` with this id. */
-  | { readonly kind: 'answer'; readonly id: number; readonly slice: LogSlice | undefined }
-  | { readonly kind: 'error'; readonly id: number; readonly error: PlainError }
+  | ({ readonly kind: 'answer' } & CallOutcome)
   | { readonly kind: 'damage'; readonly damage: LogDamage }
   | { readonly kind: 'space'; readonly space: DiskSpace }
   | { readonly kind: 'unsynced'; readonly where: UnsyncedNames }
-  | { readonly kind: 'stats'; readonly stats: Pick<LogStats, 'segments' | 'logBytes'> }
+  | { readonly kind: 'stats'; readonly stats: SegmentStats }
   /** The ring was full and has room again. */
   | { readonly kind: 'room' };
 
 export type ToSnapshotThread =
   | { readonly kind: 'call'; readonly id: number; readonly call: SnapshotCall }
-  /** Sent first: the newest snapshot, as recovery found it. */
+  /** The newest snapshot; sent before any call. */
   | { readonly kind: 'latest'; readonly latest: StoredSnapshot | null }
   | { readonly kind: 'close' };
 
-export type FromSnapshotThread =
-  | { readonly kind: 'reply'; readonly id: number; readonly reply: SnapshotReply }
-  | { readonly kind: 'error'; readonly id: number; readonly error: PlainError };
+export type FromSnapshotThread = CallOutcome & { readonly hasOpenFiles: boolean };
+
+/** A thread's answer to the call with this id: its result, unless there is an error. */
+export interface CallOutcome {
+  readonly id: number;
+  readonly result?: unknown;
+  readonly error?: PlainError;
+}
+
+/** The calls that a thread has not answered yet. */
+export class PendingCalls {
+  readonly #waiting = new Map<number, { resolve(result: unknown): void; reject(error: Error): void }>();
+  #nextId = 1;
+
+  get isEmpty(): boolean {
+    return this.#waiting.size === 0;
+  }
+
+  /** Makes a call, which `send` must pass to the thread with its id. */
+  add(send: (id: number) => void): Promise<unknown> {
+    return new Promise((resolve, reject) => {
+      const id = this.#nextId++;
+      this.#waiting.set(id, { resolve, reject });
+      send(id);
+    });
+  }
+
+  settle({ id, result, error }: CallOutcome): void {
+    if (error === undefined) this.#waiting.get(id)?.resolve(result);
+    else this.#waiting.get(id)?.reject(fromPlainError(error));
+    this.#waiting.delete(id);
+  }
+
+  rejectAll(error: Error): void {
+    for (const waiting of this.#waiting.values()) waiting.reject(error);
+    this.#waiting.clear();
+  }
+}
 
 /** An error in the form that threads exchange: a port would strip the `code` from an instance of a class. */
 export interface PlainError {

@@ -13,36 +13,43 @@ t.test('if a snapshot thread dies, its calls fail, and the next call starts anot
   const path = t.testdir();
   const sent = t.captureFn(MessagePort.prototype.postMessage);
   t.intercept(MessagePort.prototype, 'postMessage', { value: sent });
-  const thread = new SnapshotThread(path, 7);
+  const thread = new SnapshotThread(path, 7, t.fail);
+  const { store } = thread;
   thread.recovered(null);
-  const first = await thread.call({ kind: 'create', meta: metaOf(1) });
-  const done = await thread.call({ kind: 'commit', handle: first.handle!, expectedDigest: undefined });
-  const { handle = 0 } = await thread.call({ kind: 'create', meta: metaOf(2) });
+  const first = await store.create(metaOf(1));
+  const done = await first.commit();
+  const oldReader = await store.open(done);
+  const second = await store.create(metaOf(2));
   t.same(fs.readdirSync(path).filter((name) => name.endsWith('.tmp')).length, 1);
 
   const port = sent.calls.find(({ args }) => args[0]?.kind === 'call')?.receiver as MessagePort;
   // Nothing it can take.
   port.postMessage(null);
-  await t.rejects(thread.call({ kind: 'write', handle, content: new Uint8Array(9) }), { code: 'LOG_FAILED' });
+  await t.rejects(second.write(new Uint8Array(9)), { code: 'LOG_FAILED' });
 
-  const { handle: reader = 0 } = await thread.call({ kind: 'open', meta: metaOf(1) });
+  const reader = await store.open(done);
   t.same(
     fs.readdirSync(path).filter((name) => name.endsWith('.tmp')),
     [],
     'what it left unfinished is gone',
   );
-  for (const old of [first.handle!, handle]) {
-    const content = new Uint8Array(9);
-    await t.rejects(thread.call({ kind: 'write', handle: old, content }), { code: 'CLOSED' });
-    await t.rejects(thread.call({ kind: 'read', handle: old, offset: 0, maxBytes: 1 }), { code: 'CLOSED' });
-    t.same(await thread.call({ kind: 'abort', handle: old }), {});
-    t.same(await thread.call({ kind: 'release', handle: old }), {});
+  const third = await store.create(metaOf(3));
+  for (const old of [first, second]) {
+    await t.rejects(old.write(new Uint8Array(9)), { code: 'CLOSED' });
+    await t.resolves(old.abort());
   }
-  await thread.call({ kind: 'release', handle: reader });
-  t.equal(fs.readdirSync(path).length, 1, 'what it has committed is still there');
-  t.equal(done.snapshot?.meta.index, 1);
+  await t.rejects(oldReader.read(0, 1), { code: 'CLOSED' });
+  await t.resolves(oldReader.close());
+  await t.resolves(third.write(new Uint8Array(9)), 'old handles do not reach the files of the new thread');
+  await t.resolves(reader.read(0, 1));
+  await third.abort();
+  await reader.close();
+  const names = fs.readdirSync(path);
+  t.equal(names.length, 1, 'what it has committed is still there');
+  t.equal(done.meta.index, 1);
+  t.equal(store.bytes, fs.statSync(`${path}/${names[0]!}`).size);
   await thread.close();
-  await t.rejects(thread.call({ kind: 'create', meta: metaOf(3) }), { code: 'CLOSED' });
+  await t.rejects(store.create(metaOf(3)), { code: 'CLOSED' });
 });
 
 // Node may abort the process if a thread is stopped while it is loading its modules.
@@ -53,7 +60,7 @@ t.test(
     t.intercept(MessagePort.prototype, 'postMessage', { value: sent });
     const stops = t.captureFn(Worker.prototype.terminate);
     t.intercept(Worker.prototype, 'terminate', { value: stops });
-    const thread = new SnapshotThread(t.testdir(), 7);
+    const thread = new SnapshotThread(t.testdir(), 7, t.fail);
     thread.warmUp();
     thread.recovered(null);
     const port = sent.calls.find(({ args }) => args[0]?.kind === 'latest')?.receiver as MessagePort;
@@ -72,21 +79,22 @@ t.test(
   { skip: snapshotProgram === null },
   async (t) => {
     const path = t.testdir();
-    const thread = new SnapshotThread(path, 7, 1);
+    const thread = new SnapshotThread(path, 7, t.fail, 1);
     thread.recovered(null);
     thread.keepAvailable();
     t.ok(thread.isRunning, 'a process that may not change its directory starts the thread in advance');
     useInstead(path);
     for (const index of [1, 2]) {
-      const { handle = 0 } = await thread.call({ kind: 'create', meta: metaOf(index) });
+      const writer = await thread.store.create(metaOf(index));
       await setTimeout(20);
       t.ok(thread.isRunning, 'a thread with an open file stays');
-      await thread.call({ kind: 'commit', handle, expectedDigest: undefined });
+      await writer.commit();
       while (thread.isRunning) await setTimeout(1);
     }
     t.equal(fs.readdirSync(path).length, 1, 'the older snapshot is removed');
-    const { handle = 0 } = await thread.call({ kind: 'open', meta: metaOf(2) });
-    await thread.call({ kind: 'release', handle });
+    const reader = await thread.store.open(thread.store.latest!);
+    t.equal(reader.snapshot.meta.index, 2);
+    await reader.close();
     await thread.close();
   },
 );
