@@ -94,6 +94,9 @@ export class CommandReader {
   readonly #slots = new Map<string, Slot>();
   /** By the number of the operation. */
   readonly #plans: (Plan | undefined)[] = Array.from({ length: 128 });
+  /** The slots of these steps, from this one on, are still marked as left out. */
+  #omittedSteps: readonly Step[] | null = null;
+  #omittedFrom = 0;
 
   constructor(operations: Operations<string>) {
     for (const operation of Object.values(operations))
@@ -190,24 +193,39 @@ export class CommandReader {
   /** Returns where the `given` fields end; −1 if they are not valid. */
   #readFields(steps: readonly Step[], given: number, bytes: Uint8Array, at: number, end: number): number {
     if (given > steps.length) return this.fail('The command has too many fields.');
+    // Commands of one form come in runs, and a plain push of a job leaves out eight fields.
+    const isAsBefore = steps === this.#omittedSteps && given === this.#omittedFrom;
+    this.#omittedSteps = null;
     const source = this.#sources.of(bytes);
-    for (let i = 0; i < steps.length; i++) {
+    for (let i = 0; i < given; i++) {
       const step = steps[i]!;
       const { slot, kind } = step;
       if (slot.follows !== null) slot.start = slot.follows.end + 1;
-      if (step.isOptional && (i >= given || (at < end && bytes[at] === NIL))) {
-        if (i < given) at++;
-        slot.isGiven = false;
-        slot.number = step.fallback;
-        slot.end = slot.start;
+      if (at >= end) return this.fail(step.problem);
+      if (step.isOptional && bytes[at] === NIL) {
+        omit(step);
+        at++;
         continue;
       }
       slot.isGiven = true;
-      if (i >= given || at >= end) at = -1;
-      else if (kind === TEXT) at = copyText(step, bytes, source, at, end);
+      if (kind === TEXT) at = copyText(step, bytes, source, at, end);
       else at = kind === VALUES ? readValues(step, bytes, at, end) : readOther(step, bytes, at, end);
       if (at < 0) return this.fail(step.problem);
     }
+    let staysOmitted = true;
+    for (let i = given; !isAsBefore && i < steps.length; i++) {
+      const step = steps[i]!;
+      const { slot } = step;
+      if (!step.isOptional) return this.fail(step.problem);
+      if (slot.follows !== null) {
+        // Its place depends on the next command.
+        slot.start = slot.follows.end + 1;
+        staysOmitted = false;
+      }
+      omit(step);
+    }
+    if (staysOmitted) this.#omittedSteps = steps;
+    this.#omittedFrom = given;
     return at;
   }
 
@@ -235,6 +253,12 @@ export class CommandReader {
 export function limitOf(reader: CommandReader): number {
   const { isGiven, number } = reader.slot('limit');
   return isGiven ? number : DEFAULT_LIST_LENGTH;
+}
+
+function omit({ slot, fallback }: Step): void {
+  slot.isGiven = false;
+  slot.number = fallback;
+  slot.end = slot.start;
 }
 
 /* These read the field at `at` into its slot. They return where it ends; a negative number if it is not valid. */

@@ -157,6 +157,25 @@ function itemsIn({ lists }: Operation, page: Result): unknown[] {
   return (Array.isArray(page) ? page : page[lists!]) as unknown[];
 }
 
+/**
+ * Returns the options of a call without those that are fields of its operation; undefined if no others are left. A rest
+ * pattern would do the same, but takes V8 longer than the whole call.
+ */
+export function withoutFields<Options extends object>(
+  options: Options | undefined,
+  fields: ReadonlySet<string>,
+): Options | undefined {
+  // The call refuses what cannot be options.
+  if (typeof options !== 'object') return options;
+  let others: Options | undefined;
+  let hasField = false;
+  for (const name in options) {
+    if (fields.has(name)) hasField = true;
+    else (others ??= {} as Options)[name] = options[name];
+  }
+  return hasField ? others : options;
+}
+
 /** Returns the `limit` for the option `pageSize`. */
 export function limitOfPages({ pageSize = 1000 }: { readonly pageSize?: number | undefined }): number {
   if (Number.isSafeInteger(pageSize) && pageSize >= 1) return pageSize;

@@ -62,6 +62,8 @@ export class PageTree implements TreeRoot {
   #pathAt = -1;
   /** Index of the last search's key in the leaf. */
   #near = 0;
+  /** Whether that leaf is the last one. Jobs and times are added there, and then need no search from the root. */
+  #isLast = false;
 
   constructor(pool: SlabPool, views: OpenViews) {
     this.#pool = pool;
@@ -86,7 +88,7 @@ export class PageTree implements TreeRoot {
   #find(key: DataView, start: number, end: number, isToChange: boolean): number {
     const { newest, lastId } = this.#views;
     if (this.#pathAt === lastId) {
-      const index = searchHere(this.page, this.base, key, start, end, this.#near);
+      const index = searchHere(this.page, this.base, key, start, end, this.#near, this.#isLast);
       if (index !== ELSEWHERE) return this.#keep(index);
     }
     const pool = this.#pool;
@@ -95,8 +97,10 @@ export class PageTree implements TreeRoot {
     let page = pool.view(slab);
     let base = baseOf(slab);
     this.#path[0] = slab;
+    this.#isLast = true;
     for (let level = 0; level < this.height; level++) {
       const index = childIndex(search(page, base, key, start, end));
+      if (index < countOf(page, base) - 1) this.#isLast = false;
       const child = childAt(page, base, index);
       slab = isToChange ? this.#own(child) : child;
       if (slab !== child) setChild(page, base, index, slab);

@@ -147,7 +147,7 @@ export const ELSEWHERE = -0x10000;
 
 /**
  * Same as `search`, but only if the key certainly belongs to this page: the page contains the key, or keys on both
- * sides of it.
+ * sides of it. The last page of a tree (`isLast`) also has all higher keys.
  */
 export function searchHere(
   page: DataView,
@@ -156,10 +156,11 @@ export function searchHere(
   start: number,
   end: number,
   near: number,
+  isLast: boolean,
 ): number {
   const count = countOf(page, base);
   const found = search(page, base, key, start, end, near < count ? near : 0);
-  return found >= 0 || (found < ~0 && ~found < count) ? found : ELSEWHERE;
+  return found >= 0 || (found < ~0 && (isLast || ~found < count)) ? found : ELSEWHERE;
 }
 
 /** Returns the two bytes of a key from `at` on. Bytes beyond its end count as zeros. */

@@ -18,7 +18,7 @@ import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts
 import { assertKnown } from '../../util/check-options.ts';
 import { assertOptions } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../client-core.ts';
-import { call, callInSteps, listItems, type PartCalls, runSteps, unlessNotFound } from '../part-calls.ts';
+import { call, callInSteps, listItems, type PartCalls, runSteps, unlessNotFound, withoutFields } from '../part-calls.ts';
 import { isPassing, persist } from '../persist.ts';
 import { decodeNumber, Job, type TakenJob } from './job.ts';
 import type {
@@ -40,6 +40,10 @@ import { type JobsOptions, takeJobs, work, type WorkOptions } from './work.ts';
 /** How long one question for news about a job waits, and how much longer its answer may take. */
 const NEWS_MS = 30_000;
 const PATIENCE_MS = 5000;
+/** The options that are fields of a push or a take. */
+const OF_PUSH = new Set(Queues.push.sends.flatMap(({ name, isOptional }) => (isOptional ? name : [])));
+const OF_TAKE = new Set(['leaseMs']);
+const NO_OPTIONS: PushOptions = {};
 
 /**
  * A handle for one queue, made by `client.queue(name)`. That sends no request. A queue exists as soon as it has a job.
@@ -70,7 +74,7 @@ export class JobQueue<Value = unknown, Result = unknown> {
    */
   push(value: Value, options?: PushOptions): Promise<number> {
     if (options !== undefined || typeof this.name !== 'string')
-      return this.#push(Queues.push, { value }, options);
+      return this.#push(Queues.push, value, undefined, options);
     // Written by hand, because most jobs take this path.
     return this.#calls.write(options, decodeNumber, (out) => {
       writeValue(out.u8(0x93).u8(QueueOp.push), this.name);
@@ -83,7 +87,7 @@ export class JobQueue<Value = unknown, Result = unknown> {
     if ((options as PushOptions | undefined)?.key !== undefined)
       throw badArgument(new TypeError('only a single job can have a key: use push'));
     if (values.length === 0) return [];
-    const first = await this.#push(Queues.pushMany, { values }, options);
+    const first = await this.#push(Queues.pushMany, undefined, values, options);
     return values.map((_, i) => first + i);
   }
 
@@ -158,13 +162,13 @@ export class JobQueue<Value = unknown, Result = unknown> {
    */
   async take(options?: TakeJobOptions): Promise<Job<Value> | undefined> {
     assertOptions(options);
-    const { leaseMs, ...others } = options ?? {};
+    const leaseMs = options?.leaseMs;
     let sentMs = performance.now();
     const job = await this.#calls.write(
-      others,
+      withoutFields(options, OF_TAKE),
       (status, bytes, start, end) => {
         // The command was sent only when there was a job.
-        if (others.waitMs !== undefined) sentMs = performance.now();
+        if (options?.waitMs !== undefined) sentMs = performance.now();
         if (status === Status.empty) return undefined;
         if (status !== Status.ok) throw machineError(status, bytes, start, end);
         return decodeOrKeep(bytes, start, end) as TakenJob;
@@ -301,14 +305,12 @@ export class JobQueue<Value = unknown, Result = unknown> {
     return this.#call(Queues.drop, {}, options);
   }
 
-  #push(operation: Operation, jobs: Fields, options: PushOptions | undefined): Promise<number> {
-    // The call refuses what cannot be options.
-    if (typeof options !== 'object') return this.#call(operation, jobs, options);
-    const { delayMs, key, group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs, ...others } = {
-      ...options,
-    };
-    const fields = { ...jobs, delayMs, key, group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs };
-    return this.#call(operation, fields, others);
+  #push(operation: Operation, value: unknown, values: unknown, options: PushOptions | undefined): Promise<number> {
+    const { name } = this;
+    // Named one by one: an object that is spread and gets further fields takes V8 twenty times as long as the call.
+    const { delayMs, key, group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs } = options ?? NO_OPTIONS;
+    const fields = { name, value, values, delayMs, key, group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs };
+    return call(this.#calls, operation, fields, withoutFields(options, OF_PUSH));
   }
 
   async *#jobs<Listed extends { readonly reason?: string }>(
@@ -319,7 +321,7 @@ export class JobQueue<Value = unknown, Result = unknown> {
     for await (const job of listItems<Listed>(
       this.#calls,
       operation,
-      { ...fields, name: this.name },
+      { name: this.name, ...fields },
       options,
     ))
       yield withStackApart(job);
@@ -342,6 +344,6 @@ export class JobQueue<Value = unknown, Result = unknown> {
     fields: Fields,
     options: CommandOptions | QueryOptions | undefined,
   ): Promise<T> {
-    return call(this.#calls, operation, { ...fields, name: this.name }, options);
+    return call(this.#calls, operation, { name: this.name, ...fields }, options);
   }
 }

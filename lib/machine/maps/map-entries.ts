@@ -30,7 +30,7 @@ export const ZERO_IN_NAME = 'The name of a map must not have a zero character.';
 export class EntryKey {
   /** The buffer that contains the key, from `TIME_BYTES` to `end`. */
   readonly bytes: Buffer = Buffer.alloc(TIME_BYTES + MAX_MAP_NAME_BYTES + 1 + MAX_MAP_KEY_BYTES);
-  readonly #view: DataView = viewOf(this.bytes);
+  readonly view: DataView = viewOf(this.bytes);
   end = 0;
   /** Offset at which the name of the map ends. */
   nameEnd = 0;
@@ -57,8 +57,8 @@ export class EntryKey {
 
   /** Writes a time before the key. Keys with times are sorted by time. */
   setTime(timeMs: number): void {
-    this.#view.setUint32(0, Math.floor(timeMs / 4_294_967_296));
-    this.#view.setUint32(4, timeMs >>> 0);
+    this.view.setUint32(0, Math.floor(timeMs / 4_294_967_296));
+    this.view.setUint32(4, timeMs >>> 0);
   }
 }
 

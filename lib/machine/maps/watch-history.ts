@@ -26,7 +26,6 @@ const MAX_ANSWER_BYTES = 1 << 20;
 /** After this many changes that do not concern a watcher, it is sent its new position. */
 const MAX_PASSED = 2000;
 
-const keys = new LastView();
 const values = new LastView();
 
 interface Block {
@@ -40,6 +39,7 @@ interface Block {
 export class WatchHistory {
   readonly #maxBytes: number;
   #blocks: Block[] = [];
+  #newest: Block | undefined;
   #bytes = 0;
   /** All changes after this revision are stored here. */
   #since = 0;
@@ -62,6 +62,7 @@ export class WatchHistory {
   /** Forgets all changes, because a snapshot has replaced the state. `revision`: the last change in the snapshot. */
   restart(revision: number): void {
     this.#blocks = [];
+    this.#newest = undefined;
     this.#bytes = 0;
     this.#since = this.#last = revision;
   }
@@ -70,7 +71,7 @@ export class WatchHistory {
   add(revision: number, key: EntryKey, source: Uint8Array, start: number, end: number, endMs: number): void {
     const keyBytes = key.end - TIME_BYTES;
     const bytes = HEADER_BYTES + keyBytes + (end < 0 ? 0 : end - start);
-    let block = this.#blocks.at(-1);
+    let block = this.#newest;
     if (block === undefined || block.end + bytes > block.bytes.length) block = this.#begin(bytes);
     const { view } = block;
     const at = block.end;
@@ -78,7 +79,7 @@ export class WatchHistory {
     view.setUint32(at + 4, end < 0 ? (keyBytes | DELETION) >>> 0 : keyBytes, true);
     setU64(view, at + 8, revision);
     setU64(view, at + 16, endMs);
-    copyWords(keys.of(key.bytes), TIME_BYTES, key.end, view, at + HEADER_BYTES);
+    copyWords(key.view, TIME_BYTES, key.end, view, at + HEADER_BYTES);
     if (end >= 0) copyWords(values.of(source), start, end, view, at + HEADER_BYTES + keyBytes);
     block.end = at + bytes;
     block.lastRevision = this.#last = revision;
@@ -171,6 +172,7 @@ export class WatchHistory {
     const memory = isOldFit ? old!.bytes : Buffer.allocUnsafeSlow(Math.max(bytes, BLOCK_BYTES));
     const block = { bytes: memory, view: viewOf(memory), end: 0, lastRevision: 0 };
     this.#blocks.push(block);
+    this.#newest = block;
     this.#bytes += memory.length;
     return block;
   }

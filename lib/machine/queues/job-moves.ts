@@ -68,9 +68,9 @@ export class JobMoves {
     key.id = rankedId || head.first;
     if (rankedId === 0) {
       jobs.findFrom(plain);
+      jobs.readFound(plain, State.waiting);
       head.first = key.id + 1;
-    }
-    jobs.read(State.waiting);
+    } else jobs.read(State.waiting);
     jobs.take(State.waiting);
     const { timeLimitMs } = jobs;
     if (timeLimitMs > 0 || extras.isStored) {

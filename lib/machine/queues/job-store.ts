@@ -21,6 +21,8 @@ const LEASE_BYTES = 22;
 const KEYED = 0x8000;
 /** A larger buffer is released after the job. */
 export const KEPT_BYTES: number = 1 << 20;
+/** Limit for the size of all jobs and queues. It affects results, so it must never change. */
+const MAX_BYTES: number = 4 * 1024 ** 3;
 /** Number of maps in snapshots before `RELEASE_2`. The others are empty until then. */
 const FIRST_MAPS = 10;
 
@@ -71,11 +73,12 @@ export class JobStore {
 
   /** Size of everything in the store. */
   get bytes(): number {
-    const { maps } = this.store;
-    const used = this.usedMaps;
-    let bytes = 0;
-    for (let i = 0; i < used; i++) bytes += maps[i]!.bytes;
-    return bytes;
+    return this.store.maps.reduce((sum, { bytes }) => sum + bytes, 0);
+  }
+
+  hasRoomFor(bytes: number): boolean {
+    // The memory is never smaller than its content, and adding up all maps for each push takes longer.
+    return this.store.allocatedBytes + bytes <= MAX_BYTES || this.bytes + bytes <= MAX_BYTES;
   }
 
   /** Returns the map of a state. For waiting jobs there is also `ranked`. */
@@ -151,6 +154,12 @@ export class JobStore {
       map = this.ranked;
       if (state !== State.waiting || !map.find(bytes, JOB_AT, KEY_END)) return false;
     }
+    this.readFound(map, state);
+    return true;
+  }
+
+  /** Like `read`, for the job that was just found in `map`. */
+  readFound(map: KeyedMap, state: State): void {
     const { page, headAt } = map.entry;
     const tries = page.getUint16(headAt, true);
     this.isKeyed = tries >= KEYED;
@@ -161,7 +170,6 @@ export class JobStore {
       this.leaseMs = page.getUint32(headAt + 18, true);
     }
     this.extras.read();
-    return true;
   }
 
   /** Like `read`, in whichever state the job is. Returns that state; null if the job is done or does not exist. */

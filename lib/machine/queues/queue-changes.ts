@@ -20,8 +20,6 @@ import type { QueueCommand } from './queue-command.ts';
 import { DEFAULTS, readSettings, RULE_SETTINGS, State, STATES } from './queue-head.ts';
 import { MAX_SCHEDULES, readRule, Schedules } from './schedules.ts';
 
-/** Limit for the size of all jobs and queues. It affects results, so it must never change. */
-const MAX_BYTES: number = 4 * 1024 ** 3;
 /** Size of a job in addition to its value. */
 const JOB_BYTES = 64;
 const FULL = 'the queues have reached their limit of 4 GiB';
@@ -139,7 +137,7 @@ export class QueueChanges {
         return Status.ok;
       }
     }
-    if (jobs.bytes + value.end - value.start + count * JOB_BYTES > MAX_BYTES)
+    if (!jobs.hasRoomFor(value.end - value.start + count * JOB_BYTES))
       return refuse(out, Status.limit, FULL);
     if (!isThere) this.#create(command);
     const { maxJobs } = jobs.head;
@@ -258,7 +256,7 @@ export class QueueChanges {
   #ack(state: State, { value }: QueueCommand, bytes: Uint8Array, out: ByteWriter, nowMs: number): number {
     const jobs = this.#jobs;
     const hasResult = value.isGiven;
-    if (hasResult && jobs.bytes + value.end - value.start > MAX_BYTES) return refuse(out, Status.limit, FULL);
+    if (hasResult && !jobs.hasRoomFor(value.end - value.start)) return refuse(out, Status.limit, FULL);
     const { keepResultMs } = jobs;
     jobs.take(state);
     jobs.end();
@@ -347,7 +345,7 @@ export class QueueChanges {
   /** Replaces the limits of one group. For a limit that is left out, the queue's holds again. */
   #setGroup(command: QueueCommand, isThere: boolean, out: ByteWriter): number {
     const { group, maxTaken, perMinute } = command;
-    if (this.#jobs.bytes + JOB_BYTES > MAX_BYTES) return refuse(out, Status.limit, FULL);
+    if (!this.#jobs.hasRoomFor(JOB_BYTES)) return refuse(out, Status.limit, FULL);
     if (!isThere) this.#create(command);
     const groups = this.#jobs.withRules();
     groups.openNamed(group);
@@ -387,7 +385,7 @@ export class QueueChanges {
     const valueAt = this.schedules.dueJob();
     const { body, head } = jobs;
     if (jobs.idOfName() > 0 || (head.maxJobs > 0 && head.jobs >= head.maxJobs)) return;
-    if (jobs.bytes + body.position + JOB_BYTES > MAX_BYTES) return;
+    if (!jobs.hasRoomFor(body.position + JOB_BYTES)) return;
     this.moves.beginAdding(nowMs);
     this.moves.addKeyed(State.waiting, body.buffer, valueAt, body.position);
   }
