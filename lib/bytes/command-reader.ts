@@ -195,7 +195,7 @@ export class CommandReader {
     if (given > steps.length) return this.fail('The command has too many fields.');
     // Commands of one form come in runs, and a plain push of a job leaves out eight fields.
     const isAsBefore = steps === this.#omittedSteps && given === this.#omittedFrom;
-    this.#omittedSteps = null;
+    if (!isAsBefore) this.#omittedSteps = null;
     const source = this.#sources.of(bytes);
     for (let i = 0; i < given; i++) {
       const step = steps[i]!;
@@ -209,14 +209,23 @@ export class CommandReader {
       }
       slot.isGiven = true;
       if (kind === TEXT) at = copyText(step, bytes, source, at, end);
+      else if (kind === VALUE) at = readValue(step, bytes, at, end, Limits.maxValueDepth);
       else at = kind === VALUES ? readValues(step, bytes, at, end) : readOther(step, bytes, at, end);
       if (at < 0) return this.fail(step.problem);
     }
+    return isAsBefore || this.#omitFrom(steps, given) ? at : -1;
+  }
+
+  /** Marks the last fields as left out. Returns false if one of them is needed. */
+  #omitFrom(steps: readonly Step[], given: number): boolean {
     let staysOmitted = true;
-    for (let i = given; !isAsBefore && i < steps.length; i++) {
+    for (let i = given; i < steps.length; i++) {
       const step = steps[i]!;
       const { slot } = step;
-      if (!step.isOptional) return this.fail(step.problem);
+      if (!step.isOptional) {
+        this.fail(step.problem);
+        return false;
+      }
       if (slot.follows !== null) {
         // Its place depends on the next command.
         slot.start = slot.follows.end + 1;
@@ -226,7 +235,7 @@ export class CommandReader {
     }
     if (staysOmitted) this.#omittedSteps = steps;
     this.#omittedFrom = given;
-    return at;
+    return true;
   }
 
   #planOf({ right, makesRoom = false, since, sends }: Operation): Plan {
@@ -292,16 +301,25 @@ function copyText(
   return (all & NOT_ASCII) === 0 || isUtf8(slot.text) ? start + length : -1;
 }
 
-function readOther({ kind, slot, min, max }: Step, bytes: Uint8Array, at: number, end: number): number {
+function readOther(step: Step, bytes: Uint8Array, at: number, end: number): number {
+  const { kind, slot, min, max } = step;
   if (kind === FLAG) {
     slot.number = bytes[at]! - FALSE;
     return bytes[at] === FALSE || bytes[at] === TRUE ? at + 1 : -1;
   }
-  const next = msgpackEnd(bytes, at, end, kind === STRUCTURE ? MAX_STRUCTURE_DEPTH : Limits.maxValueDepth);
-  if (kind === NUMBER) {
-    const number = (slot.number = readInteger(bytes, at, end));
-    return number >= min && number <= max ? next : -1;
-  }
+  if (kind === STRUCTURE) return readValue(step, bytes, at, end, MAX_STRUCTURE_DEPTH);
+  const number = (slot.number = readInteger(bytes, at, end));
+  return number >= min && number <= max ? msgpackEnd(bytes, at, end, 0) : -1;
+}
+
+function readValue(
+  { slot, max }: Step,
+  bytes: Uint8Array,
+  at: number,
+  end: number,
+  maxDepth: number,
+): number {
+  const next = msgpackEnd(bytes, at, end, maxDepth);
   slot.start = at;
   slot.end = next;
   return next - at > max ? -1 : next;

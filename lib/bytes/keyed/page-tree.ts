@@ -29,6 +29,12 @@ import {
 const SPARSE_BYTES: number = Math.floor(ROOM_BYTES / 3);
 const JOINED_BYTES: number = Math.floor((ROOM_BYTES * 3) / 4);
 
+/**
+ * Keys in random order are hardly ever in the leaf of the last search. After this many misses in a row, only one search
+ * in so many looks there first. A prime, so that it does not keep hitting the same step of a repeated command.
+ */
+const MISSES = 7;
+
 /** The parts of a tree that readers use. A view has a copy of them that never changes. */
 export interface TreeRoot {
   readonly root: Slab;
@@ -64,6 +70,8 @@ export class PageTree implements TreeRoot {
   #near = 0;
   /** Whether that leaf is the last one. Jobs and times are added there, and then need no search from the root. */
   #isLast = false;
+  /** Searches since one has found its key in the leaf of the one before. */
+  #misses = 0;
 
   constructor(pool: SlabPool, views: OpenViews) {
     this.#pool = pool;
@@ -87,10 +95,14 @@ export class PageTree implements TreeRoot {
 
   #find(key: DataView, start: number, end: number, isToChange: boolean): number {
     const { newest, lastId } = this.#views;
-    if (this.#pathAt === lastId) {
+    if (this.#pathAt === lastId && this.#misses <= MISSES) {
       const index = searchHere(this.page, this.base, key, start, end, this.#near, this.#isLast);
-      if (index !== ELSEWHERE) return this.#keep(index);
+      if (index !== ELSEWHERE) {
+        this.#misses = 0;
+        return this.#keep(index);
+      }
     }
+    if (++this.#misses === 2 * MISSES) this.#misses = MISSES;
     const pool = this.#pool;
     let slab = isToChange ? this.#own(this.root) : this.root;
     this.root = slab;

@@ -18,7 +18,15 @@ import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts
 import { assertKnown } from '../../util/check-options.ts';
 import { assertOptions } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../client-core.ts';
-import { call, callInSteps, listItems, type PartCalls, runSteps, unlessNotFound, withoutFields } from '../part-calls.ts';
+import {
+  call,
+  callInSteps,
+  listItems,
+  type PartCalls,
+  runSteps,
+  unlessNotFound,
+  withoutFields,
+} from '../part-calls.ts';
 import { isPassing, persist } from '../persist.ts';
 import { decodeNumber, Job, type TakenJob } from './job.ts';
 import type {
@@ -305,11 +313,29 @@ export class JobQueue<Value = unknown, Result = unknown> {
     return this.#call(Queues.drop, {}, options);
   }
 
-  #push(operation: Operation, value: unknown, values: unknown, options: PushOptions | undefined): Promise<number> {
+  #push(
+    operation: Operation,
+    value: unknown,
+    values: unknown,
+    options: PushOptions | undefined,
+  ): Promise<number> {
     const { name } = this;
     // Named one by one: an object that is spread and gets further fields takes V8 twenty times as long as the call.
-    const { delayMs, key, group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs } = options ?? NO_OPTIONS;
-    const fields = { name, value, values, delayMs, key, group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs };
+    const { delayMs, key, group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs } =
+      options ?? NO_OPTIONS;
+    const fields = {
+      name,
+      value,
+      values,
+      delayMs,
+      key,
+      group,
+      priority,
+      maxTries,
+      backoffMs,
+      timeLimitMs,
+      keepResultMs,
+    };
     return call(this.#calls, operation, fields, withoutFields(options, OF_PUSH));
   }
 

@@ -64,7 +64,16 @@ export class Job<Value = unknown> {
   /** @internal Use `JobQueue.take`. `sentMs`: when the job was asked for. */
   constructor(calls: PartCalls, queue: string, taken: TakenJob, sentMs: number) {
     // An array pattern would go through an iterator.
-    const { 0: id, 1: token, 2: tries, 3: leaseMs, 4: value, 5: group, 6: timeLimitMs, 7: keepResultMs } = taken;
+    const {
+      0: id,
+      1: token,
+      2: tries,
+      3: leaseMs,
+      4: value,
+      5: group,
+      6: timeLimitMs,
+      7: keepResultMs,
+    } = taken;
     this.#calls = calls;
     this.#queue = queue;
     this.value = value as Value;

@@ -137,8 +137,7 @@ export class QueueChanges {
         return Status.ok;
       }
     }
-    if (!jobs.hasRoomFor(value.end - value.start + count * JOB_BYTES))
-      return refuse(out, Status.limit, FULL);
+    if (!jobs.hasRoomFor(value.end - value.start + count * JOB_BYTES)) return refuse(out, Status.limit, FULL);
     if (!isThere) this.#create(command);
     const { maxJobs } = jobs.head;
     if (maxJobs > 0 && jobs.head.jobs + count > maxJobs)
