@@ -55,7 +55,7 @@ export function newCluster(dir: string, { nodes, name, days }: NewCertificatesOp
   // Everything is checked before anything is written.
   const hosts = nodes.split(',').map((node) => node.split('+').map(hostOf));
   refuseAuthority(dir);
-  const authority = createAuthority(authorityName(cluster), AUTHORITY_DAYS);
+  const authority = newAuthority(cluster);
   for (const [i, names] of hosts.entries()) writeForNode(dir, { cluster, authority }, i + 1, names, days);
   writeAuthority(dir, authority);
   printLine(`${path.join(dir, 'ca')}: the authority of cluster ${cluster}. Keep ca.key away from the nodes.`);
@@ -164,7 +164,7 @@ export function beginReplacement(dir: string): void {
     throw new UsageError(
       `${dir} has two authorities already: finish with "cordwood cert renew ${dir}" and "cordwood cert retire-ca ${dir}"`,
     );
-  const next = createAuthority(authorityName(cluster), AUTHORITY_DAYS);
+  const next = newAuthority(cluster);
   trust(dir, next.certificate + String(current!), next.key);
   printLine(`Next: ${COPY}. They then trust both authorities. After that, run "cordwood cert renew ${dir}".`);
 }
@@ -245,8 +245,8 @@ const AUTHORITY_NAME = 'Cordwood cluster ';
 /** Twice the longest `--days`: an authority has to outlive the certificates that replace the first ones. */
 const AUTHORITY_DAYS = 7_300;
 
-function authorityName(cluster: string): string {
-  return AUTHORITY_NAME + cluster;
+function newAuthority(cluster: string): KeyPair {
+  return createAuthority(AUTHORITY_NAME + cluster, AUTHORITY_DAYS);
 }
 
 /** A directory with an authority in `ca`, and a directory next to it for each certificate. */
@@ -309,13 +309,9 @@ function writeAuthority(dir: string, { certificate, key }: KeyPair): void {
  */
 function writeCertificate(place: string, { certificate, key }: KeyPair, authority: string): void {
   mkdirSync(place, { recursive: true, mode: 0o700 });
-  for (const [name, text, mode] of [
-    ['ca.crt', authority, 0o644],
-    ['tls.key', key, 0o600],
-    ['tls.crt', certificate, 0o644],
-  ] as const) {
-    replaceFile(path.join(place, name), text, mode);
-  }
+  replaceFile(path.join(place, 'ca.crt'), authority, 0o644);
+  replaceFile(path.join(place, 'tls.key'), key, 0o600);
+  replaceFile(path.join(place, 'tls.crt'), certificate, 0o644);
 }
 
 function replaceFile(file: string, text: string, mode: number): void {

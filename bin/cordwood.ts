@@ -17,8 +17,8 @@ if (problem === null) {
 
 async function run(): Promise<void> {
   const { watchOutput } = await import('./terminal/print.ts');
-  const { main } = await import('./main.ts');
+  const { main, onlyReads } = await import('./main.ts');
   const args = process.argv.slice(2);
-  watchOutput(args);
+  watchOutput(onlyReads(args));
   process.exitCode = await main(args);
 }

@@ -1,9 +1,10 @@
 import { Command, CommanderError } from 'commander';
-import { EXIT_CODE_HELP, ExitCode, verdictOf } from './command-line/exit-codes.ts';
+import { EXIT_CODE_HELP, ExitCode, describeFailure } from './command-line/exit-codes.ts';
 import { readEnvironment } from './command-line/environment.ts';
 import { acceptQuotes, joinLists, readPaths, refuseEmpty } from './command-line/arguments.ts';
 import { debugStack } from '../lib/util/logger.ts';
 import { VERSION } from '../lib/version.ts';
+import { OPERATIONS } from '../protocol/machines/tables.ts';
 import { type CommandModule, DATA_COMMANDS } from './data/data-commands.ts';
 
 const cluster = (): Promise<CommandModule> => import('./commands/cluster.ts');
@@ -57,10 +58,23 @@ export async function main(args: readonly string[]): Promise<number> {
     if (error instanceof CommanderError)
       return error.exitCode === 0 || given.length === 0 ? ExitCode.ok : ExitCode.usage;
     debugStack(error);
-    const { line, exitCode } = verdictOf(error);
+    const { line, exitCode } = describeFailure(error);
     process.stderr.write(`${line}\n`);
     return exitCode;
   }
+}
+
+/** Commands that change nothing, besides those for data. */
+const READS = ['status', 'members', 'explain', 'inspect', 'help', 'watch', 'map watch', 'cert show', 'local status'];
+
+/** Whether a command line changes nothing. */
+export function onlyReads(args: readonly string[]): boolean {
+  const [first = ''] = args;
+  if (first === '' || first.startsWith('-')) return args.length <= 1;
+  const ofData = OPERATIONS.flatMap(({ right, command }) => (right === 'read' ? (command ?? []) : []));
+  const named = (usage: string): boolean =>
+    usage.split(' ').every((word, i) => word === args[i] || /^[<[]/.test(word));
+  return [...READS, ...ofData].some(named);
 }
 
 const ASKS_VERSION: ReadonlySet<string> = new Set(['-V', '--version']);

@@ -1,12 +1,13 @@
+import { once } from 'node:events';
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from '../lib/client/index.ts';
 import { loadGrpc } from '../lib/server/dapr/grpc.ts';
 import { type DaprServer, serveDapr } from '../lib/server/dapr/serve-dapr.ts';
 import { CordwoodError } from '../protocol/errors.ts';
-import { connectOptions } from './cluster/connect-options.ts';
+import { type ConnectOptions, connectOptions } from './cluster/connect-options.ts';
 import type { ConnectionOptions } from './command-line/cluster-options.ts';
-import { verdictOf } from './command-line/exit-codes.ts';
+import { describeFailure } from './command-line/exit-codes.ts';
 import { printError, printLine } from './terminal/print.ts';
 import { StopSignals } from './terminal/stop-signals.ts';
 
@@ -25,13 +26,8 @@ export async function runDapr(options: DaprCommandOptions): Promise<void> {
   const addresses = connectOptions(options);
   const grpc = await loadGrpc();
   const stopping = new AbortController();
-  new StopSignals({
-    onStop: () => {
-      stopping.abort();
-    },
-    onForce: (status) => process.exit(status),
-    onReload: () => undefined,
-  }).listen();
+  const stopped = once(stopping.signal, 'abort');
+  new StopSignals({ onStop: () => stopping.abort() }).listen();
   const connecting = connect(addresses, stopping.signal);
   const socket = path.resolve(options.socket ?? defaultSocket());
   let server: DaprServer | undefined;
@@ -40,7 +36,6 @@ export async function runDapr(options: DaprCommandOptions): Promise<void> {
     const component = path.parse(socket).name;
     printLine(`Dapr finds state.${component} and pubsub.${component} at ${socket}`);
     // The process keeps running while the cluster cannot be reached, but not if the cluster refuses it.
-    const stopped = untilAborted(stopping.signal);
     await Promise.race([stopped, connecting.then(() => stopped)]);
   } catch (error) {
     if (!stopping.signal.aborted) throw error;
@@ -64,21 +59,14 @@ export function defaultSocket(env: NodeJS.ProcessEnv = process.env): string {
 }
 
 /** Connects to the cluster, which may start later than this process. */
-async function connect(options: ReturnType<typeof connectOptions>, signal: AbortSignal): Promise<Client> {
+async function connect(options: ConnectOptions, signal: AbortSignal): Promise<Client> {
   for (let isFirst = true; ; isFirst = false) {
     try {
       return await Client.connect({ ...options, timeoutMs: TIMEOUT_MS, signal });
     } catch (error) {
       if (!CordwoodError.is(error) || error.code !== 'CONNECTION_LOST') throw error;
-      if (isFirst) printError(`${verdictOf(error).line.replace('cordwood: ', '')}; trying again`);
+      if (isFirst) printError(`${describeFailure(error).line.replace('cordwood: ', '')}; trying again`);
       await sleep(RETRY_MS, undefined, { signal }).catch(() => undefined);
     }
   }
-}
-
-function untilAborted(signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal.aborted) resolve();
-    else signal.addEventListener('abort', () => resolve(), { once: true });
-  });
 }

@@ -72,32 +72,30 @@ async function findNodes(
     for (const address of next) asked.add(address);
     found.push(...(await Promise.all(next.map((address) => askStatus(asker, address, timeoutMs)))));
   }
-  const named = new Map(
-    found.flatMap(({ status }) => status?.peers ?? []).map(({ id, clientAddress }) => [clientAddress, id]),
-  );
-  const numbered = found.map((one) => ({ ...one, id: one.status?.id ?? named.get(one.address) ?? null }));
-  const seen = new Set(numbered.map(({ id }) => id));
-  // A node announces its client address in its handshake, so the address of a node that was never met is not known.
-  const unmet = new Set(found.flatMap(({ status }) => status?.peers ?? []).map(({ id }) => id));
-  const unknown = [...unmet]
-    .filter((id) => !seen.has(id))
-    .map((id) => ({ address: '', id, status: null, problem: whyUnseen(id, found) }));
-  return [...numbered, ...unknown].sort((a, b) => (a.id ?? Infinity) - (b.id ?? Infinity) || 0);
+  const peers = peersIn(found);
+  const named = new Map(peers.map(({ id, clientAddress }) => [clientAddress, id]));
+  const nodes = found.map((one) => ({ ...one, id: one.status?.id ?? named.get(one.address) ?? null }));
+  for (const id of new Set(peers.map((peer) => peer.id))) {
+    if (nodes.some((node) => node.id === id)) continue;
+    // A node announces its client address in its handshake, so that of a node that was never met is not known. If it
+    // is known, the node may have lost its directory, and its replacement runs in the same place.
+    const isTaken = peers.some((peer) => peer.id === id && peer.clientAddress !== null);
+    const problem = isTaken ? 'another node has its address' : 'its address is not known';
+    nodes.push({ address: '', id, status: null, problem });
+  }
+  return nodes.sort((a, b) => (a.id ?? Infinity) - (b.id ?? Infinity) || 0);
 }
 
-/** Returns why member `id` is not among the nodes that were asked. */
-function whyUnseen(id: number, found: readonly FoundNode[]): string {
-  const peers = found.flatMap(({ status }) => status?.peers ?? []);
-  // For example, the node has lost its directory, and its replacement runs in the same place.
-  const isTaken = peers.some((peer) => peer.id === id && peer.clientAddress !== null);
-  return isTaken ? 'another node has its address' : 'its address is not known';
+/** Returns what the nodes that have answered say about the others. */
+function peersIn(found: readonly FoundNode[]): NodeStatus['peers'] {
+  return found.flatMap(({ status }) => status?.peers ?? []);
 }
 
 /** Returns an address for each node that others name and that has not answered. */
 function unaskedAddresses(found: readonly FoundNode[], asked: ReadonlySet<string>): string[] {
   const ids = new Set(found.flatMap(({ status }) => (status === null ? [] : [status.id])));
   const others = new Map<number, string>();
-  for (const { id, clientAddress: address } of found.flatMap(({ status }) => status?.peers ?? []))
+  for (const { id, clientAddress: address } of peersIn(found))
     if (address !== null && !asked.has(address) && !ids.has(id)) others.set(id, address);
   return [...new Set(others.values())];
 }

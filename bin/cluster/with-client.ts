@@ -52,8 +52,6 @@ export async function untilStopped<T>(
         // Whatever else `work` waits for, such as an output that nobody reads.
         setTimeout(() => end(signal), 2 * GRACE_MS).unref();
       },
-      onForce: (status) => process.exit(status),
-      onReload: () => undefined,
     },
     true,
   );

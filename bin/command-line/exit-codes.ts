@@ -60,7 +60,7 @@ export class NegativeAnswer extends Error {
 }
 
 /** Converts the error that ended a command to one line for stderr and an exit status. */
-export function verdictOf(error: unknown): { line: string; exitCode: ExitCode } {
+export function describeFailure(error: unknown): { line: string; exitCode: ExitCode } {
   if (error instanceof UsageError) return { line: `cordwood: ${error.message}`, exitCode: ExitCode.usage };
   if (error instanceof NegativeAnswer) {
     return { line: `cordwood: ${error.code} ${error.message} (not_applied)`, exitCode: ExitCode.negative };

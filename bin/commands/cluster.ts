@@ -2,36 +2,46 @@ import type { Command } from 'commander';
 import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
 import { integer } from '../command-line/numbers.ts';
 
+/** Runs a command, and resolves to its exit status. */
+type Run = (options: ClusterOptions) => Promise<number>;
+
+const showCluster = () => import('../cluster/show-cluster.ts');
+
 /** Adds the commands that look at a running cluster, or give it a single order. */
 export function register(program: Command): void {
-  registerStatus(program);
-  registerMembers(program);
+  const add = (name: string, summary: string, help: string, run: Run): void => {
+    clusterOptions(program.command(name).summary(summary).description(help)).action(async (options: ClusterOptions) => {
+      process.exitCode = await run(options);
+    });
+  };
+  add(
+    'status',
+    'show the state of every node',
+    'Shows the state of every node. Exit status 3 if no node knows a leader.',
+    async (options) => (await showCluster()).showStatus(options),
+  );
+  add(
+    'members',
+    'list the members of the cluster',
+    'Lists the members of the cluster as the leader knows them.',
+    async (options) => (await showCluster()).showMembers(options),
+  );
   registerTransfer(program);
   registerActivate(program);
-  registerExplain(program);
-  registerReload(program);
-}
-
-function registerStatus(program: Command): void {
-  const command = program
-    .command('status')
-    .summary('show the state of every node')
-    .description('Shows the state of every node. Exit status 3 if no node knows a leader.');
-  clusterOptions(command).action(async (options: ClusterOptions) => {
-    const { showStatus } = await import('../cluster/show-cluster.ts');
-    process.exitCode = await showStatus(options);
-  });
-}
-
-function registerMembers(program: Command): void {
-  const command = program
-    .command('members')
-    .summary('list the members of the cluster')
-    .description('Lists the members of the cluster as the leader knows them.');
-  clusterOptions(command).action(async (options: ClusterOptions) => {
-    const { showMembers } = await import('../cluster/show-cluster.ts');
-    process.exitCode = await showMembers(options);
-  });
+  add(
+    'explain',
+    'show what is wrong with the cluster, and why',
+    'Shows why there is no leader, why writes wait, and which nodes lag, as seen by each node that answers. ' +
+      'Exit status 1 if any node reports a problem.',
+    async (options) => (await showCluster()).explainCluster(options),
+  );
+  add(
+    'reload',
+    'make nodes read their certificates and --auth file now',
+    'Makes the nodes read their certificates and their --auth file now, which they otherwise do within seconds, and ' +
+      'prints the result. Only the nodes in --addr are asked. Exit status 1 if a file cannot be used.',
+    async (options) => (await import('../cluster/reload-nodes.ts')).reloadNodes(options),
+  );
 }
 
 function registerTransfer(program: Command): void {
@@ -72,33 +82,5 @@ function registerActivate(program: Command): void {
         ? 'all features are active already'
         : `${dryRun === true ? 'would activate' : 'activated'}: ${result.activated.join(', ')}`;
     process.stdout.write(`${json === true ? JSON.stringify(result) : text}\n`);
-  });
-}
-
-function registerExplain(program: Command): void {
-  const command = program
-    .command('explain')
-    .summary('show what is wrong with the cluster, and why')
-    .description(
-      'Shows why there is no leader, why writes wait, and which nodes lag, as seen by each node that answers. ' +
-        'Exit status 1 if any node reports a problem.',
-    );
-  clusterOptions(command).action(async (options: ClusterOptions) => {
-    const { explainCluster } = await import('../cluster/show-cluster.ts');
-    process.exitCode = await explainCluster(options);
-  });
-}
-
-function registerReload(program: Command): void {
-  const command = program
-    .command('reload')
-    .summary('make nodes read their certificates and --auth file now')
-    .description(
-      'Makes the nodes read their certificates and their --auth file now, which they otherwise do within seconds, and ' +
-        'prints the result. Only the nodes in --addr are asked. Exit status 1 if a file cannot be used.',
-    );
-  clusterOptions(command).action(async (options: ClusterOptions) => {
-    const { reloadNodes } = await import('../cluster/reload-nodes.ts');
-    process.exitCode = await reloadNodes(options);
   });
 }

@@ -12,8 +12,9 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import { errorIn, HttpAsker, readText } from '../cluster/ask-node.ts';
 import { connectOptions } from '../cluster/connect-options.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
-import { ExitCode, isOfDisk, oneLine, UsageError, verdictOf } from '../command-line/exit-codes.ts';
-import { printLine, time } from '../terminal/print.ts';
+import { ExitCode, isOfDisk, oneLine, UsageError, describeFailure } from '../command-line/exit-codes.ts';
+import { isoTime, printLine } from '../terminal/print.ts';
+import { SIGNALS } from '../terminal/stop-signals.ts';
 import { type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 
 export interface BackupCommandOptions extends ClusterOptions {
@@ -34,11 +35,11 @@ export async function backup(given: string, options: BackupCommandOptions): Prom
     // Created before a node is asked for a backup, so that no backup is made that cannot be stored.
     fs.closeSync(fs.openSync(unfinished, 'w', 0o600));
     await fetchBackup(unfinished, options);
-    const facts = await factsOf(unfinished);
+    const checked = await checkBackup(unfinished);
     fs.renameSync(unfinished, file);
     new NodeDisk().syncDirectory(path.dirname(file));
     if (keep !== undefined) pruneSeries(file, keep);
-    printFacts(file, facts, options.json === true);
+    printFacts(file, checked, options.json === true);
     return ExitCode.ok;
   } catch (error) {
     fs.rmSync(unfinished, { force: true });
@@ -59,8 +60,6 @@ function placeOf(given: string, force: boolean): string {
   if (!force) throw new UsageError(`${given} already exists: use --force to replace it`);
   return fs.realpathSync(file);
 }
-
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 /** Removes the unfinished file if the command is interrupted. Returns a function that stops this. */
 function removeOnSignal(file: string): () => void {
@@ -172,21 +171,25 @@ export async function restore(given: string, options: NewClusterOptions): Promis
 /** `cordwood inspect FILE`. Resolves to the exit status. */
 export async function inspectBackup(file: string, json: boolean): Promise<number> {
   try {
-    printFacts(file, await factsOf(file), json);
+    printFacts(file, await checkBackup(file), json);
     return ExitCode.ok;
   } catch (error) {
     // As with a directory, damage is an answer and not a failure.
     if (!CordwoodError.is(error) || error.code !== 'SNAPSHOT_DAMAGED') throw error;
     if (json) printLine(JSON.stringify({ file, whole: false, problem: error.message }));
-    process.stderr.write(`${verdictOf(error).line}\n`);
+    process.stderr.write(`${describeFailure(error).line}\n`);
     return ExitCode.negative;
   }
 }
 
-/** Opens a backup, reads it from its first byte to its last, and describes its state. The caller closes it. */
-async function openBackup(
-  file: string,
-): Promise<{ readonly backup: BackupFile; readonly state: StateDescription }> {
+/** A backup that has been read from its first byte to its last. */
+interface CheckedBackup {
+  readonly backup: BackupFile;
+  readonly state: StateDescription;
+}
+
+/** Throws if any part of the backup is damaged. The caller closes it. */
+async function openBackup(file: string): Promise<CheckedBackup> {
   const opened = BackupFile.open(new NodeDisk(), file);
   try {
     const state = await describeState(Readable.from(opened.content()));
@@ -199,57 +202,29 @@ async function openBackup(
   }
 }
 
-/** The facts about a backup that commands print. */
-interface BackupFacts {
-  readonly clusterId: string;
-  readonly nodeId: number;
-  readonly createdMs: number;
-  readonly index: number;
-  readonly term: number;
-  readonly machine: string;
-  readonly machineVersion: number;
-  readonly sessions: number;
-  readonly keys: number;
-  readonly bytes: number;
-  readonly digest: string;
-  /** Size of the merged data in the backup. */
-  readonly mergedBytes: number;
+async function checkBackup(file: string): Promise<CheckedBackup> {
+  const checked = await openBackup(file);
+  checked.backup.close();
+  return checked;
 }
 
-/** Reads a whole backup, and throws if any part of it is damaged. */
-async function factsOf(file: string): Promise<BackupFacts> {
-  const { backup: opened, state } = await openBackup(file);
-  const { meta, origin, fileBytes, digest, mergedBytes } = opened;
-  opened.close();
-  return {
-    clusterId: origin.clusterId,
-    nodeId: origin.nodeId,
-    createdMs: origin.createdMs,
-    index: meta.index,
-    term: meta.term,
-    machine: state.machine,
-    machineVersion: state.version,
-    sessions: state.sessions,
-    keys: state.keys,
-    bytes: fileBytes,
-    digest,
-    mergedBytes,
-  };
-}
-
-function printFacts(file: string, facts: BackupFacts, json: boolean): void {
+function printFacts(file: string, { backup: source, state }: CheckedBackup, json: boolean): void {
+  const { meta, origin, fileBytes: bytes, digest, mergedBytes } = source;
+  const { clusterId, nodeId, createdMs } = origin;
+  const { index, term } = meta;
+  const { machine, version: machineVersion, sessions, keys } = state;
   if (json) {
-    printLine(JSON.stringify({ file, whole: true, ...facts }));
+    const content = { index, term, machine, machineVersion, sessions, keys, bytes, digest, mergedBytes };
+    printLine(JSON.stringify({ file, whole: true, clusterId, nodeId, createdMs, ...content }));
     return;
   }
-  const { clusterId, nodeId, createdMs, index, term, machine, machineVersion, sessions, keys } = facts;
-  printLine(`backup      ${oneLine(file)}, ${facts.bytes} bytes`);
-  printLine(`cluster     ${oneLine(clusterId)}, made by node ${nodeId} at ${time(createdMs)}`);
+  printLine(`backup      ${oneLine(file)}, ${bytes} bytes`);
+  printLine(`cluster     ${oneLine(clusterId)}, made by node ${nodeId} at ${isoTime(createdMs)}`);
   printLine(
     `state       after entry ${index} of term ${term}, of the machine ${oneLine(machine)}, version ${machineVersion}`,
   );
   printLine(`            sessions ${sessions}, idempotency keys ${keys}`);
-  if (facts.mergedBytes > 0) printLine(`merged data ${facts.mergedBytes} bytes, as node ${nodeId} had it`);
-  printLine(`digest      ${facts.digest}, of the state`);
+  if (mergedBytes > 0) printLine(`merged data ${mergedBytes} bytes, as node ${nodeId} had it`);
+  printLine(`digest      ${digest}, of the state`);
   printLine('whole       every checksum is correct');
 }

@@ -11,7 +11,7 @@ import {
 } from '../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { ExitCode, oneLine, UsageError } from '../command-line/exit-codes.ts';
-import { printLine, time } from '../terminal/print.ts';
+import { isoTime, printLine } from '../terminal/print.ts';
 
 export interface InspectOptions {
   readonly json?: boolean;
@@ -34,7 +34,7 @@ export async function inspect(given: string, options: InspectOptions): Promise<n
 }
 
 /** Reads a directory while holding its lock, because a running node would change the files. */
-export async function readLocked(
+async function readLocked(
   directory: string,
   visit?: (record: RecordReport) => void,
 ): Promise<DirectoryReport> {
@@ -54,7 +54,7 @@ function recordPrinter({ json }: InspectOptions): (record: RecordReport) => void
   if (json === true) return (record) => printLine(JSON.stringify(record));
   return ({ file, offset, kind, term, index, timeMs, bodyBytes, vote }) => {
     const where = `${path.basename(file)}:${offset}`;
-    const what = vote === undefined ? `${index}\t${time(timeMs)}\t${bodyBytes} bytes` : `vote ${vote}`;
+    const what = vote === undefined ? `${index}\t${isoTime(timeMs)}\t${bodyBytes} bytes` : `vote ${vote}`;
     printLine(`${where}\t${kind}\tterm ${term}\t${what}`);
   };
 }
@@ -64,7 +64,7 @@ function printReport(report: DirectoryReport): void {
   printLine(`directory   ${oneLine(report.path)}`);
   if (identity !== null) {
     printLine(`node        ${identity.nodeId} of cluster ${oneLine(identity.clusterId)}`);
-    printLine(`incarnation ${oneLine(identity.incarnation)}, made ${time(identity.createdMs)}`);
+    printLine(`incarnation ${oneLine(identity.incarnation)}, made ${isoTime(identity.createdMs)}`);
     if (identity.origin !== undefined) printLine(`made from   ${oneLine(identity.origin)}`);
   }
   const vote = hardState.vote === 0 ? 'no vote' : `voted for node ${hardState.vote}`;
@@ -76,7 +76,7 @@ function printReport(report: DirectoryReport): void {
   const entries =
     log.lastIndex > log.prevIndex ? `entries ${log.prevIndex + 1} to ${log.lastIndex}` : 'no entries';
   const ended = log.clean ? 'stopped in an orderly way' : 'not stopped in an orderly way';
-  const last = log.lastTimeMs === 0 ? '' : `, the last of ${time(log.lastTimeMs)}`;
+  const last = log.lastTimeMs === 0 ? '' : `, the last of ${isoTime(log.lastTimeMs)}`;
   printLine(`log         ${entries} after ${log.prevIndex}, last term ${log.lastTerm}${last}; ${ended}`);
   printSegments(report);
   if (snapshots.length === 0) printLine('snapshots   none');

@@ -13,7 +13,7 @@ import { bootstrapOf } from '../../lib/node/options/options.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { encodeConfig } from '../../protocol/peer/config-codec.ts';
 import { ExitCode, oneLine, UsageError } from '../command-line/exit-codes.ts';
-import { printError, printLine, time } from '../terminal/print.ts';
+import { isoTime, printError, printLine } from '../terminal/print.ts';
 import { type NewCluster, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 
 export interface RecoverOptions extends NewClusterOptions {
@@ -131,7 +131,7 @@ function show(plan: RecoveryPlan, cluster: NewCluster | null, options: RecoverOp
   printLine(`cluster ${oneLine(plan.clusterId)}: voters ${plan.config.voters.join(', ')}`);
   for (const [i, one] of plan.ranked.entries()) {
     const rank = i === 0 ? 'best' : `${i + 1}.  `;
-    const last = one.lastTimeMs === 0 ? '' : `, the last of ${time(one.lastTimeMs)}`;
+    const last = one.lastTimeMs === 0 ? '' : `, the last of ${isoTime(one.lastTimeMs)}`;
     const ends = `entry ${one.lastIndex} of term ${one.lastTerm}${last}`;
     printLine(`${rank} node ${one.identity.nodeId} ends with ${ends}: ${oneLine(one.report.path)}`);
     if (one.committedIndex > 0)

@@ -1,5 +1,4 @@
-import { spawn } from 'node:child_process';
-import type { ChildProcess } from 'node:child_process';
+import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, mkdirSync, openSync, renameSync, statSync } from 'node:fs';
 import path from 'node:path';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
@@ -11,7 +10,7 @@ import { SUPERVISED } from '../command-line/environment.ts';
 
 export interface ChildEvents {
   /** Called when the node serves clients, or has learned of another leader. */
-  onLeader(node: ChildNode, leader: number | null, term: number): void;
+  onLeader(leader: number | null, term: number): void;
   /** Called when the node's process has ended without a request to stop. */
   onDeath(node: ChildNode): void;
 }
@@ -33,12 +32,14 @@ const STOP_TIMEOUT_MS = 15_000;
 /** One node of a local cluster: a process of its own, which can be started and stopped repeatedly. */
 export class ChildNode {
   readonly place: LocalNode;
+  /** The leader that the running node knows. */
+  leader: number | null = null;
+  /** How the process ended. */
+  note = 'not started';
   readonly #spec: ChildSpec;
   readonly #events: ChildEvents;
   #process: ChildProcess | null = null;
   #state: NodeReport['state'] = 'down';
-  #note = 'not started';
-  #failure = '';
   #seq = 0;
   #exited: Promise<void> = Promise.resolve();
   readonly #waiting = new Map<number, (status: NodeStatus | null) => void>();
@@ -55,11 +56,6 @@ export class ChildNode {
 
   get pid(): number | null {
     return this.#process?.pid ?? null;
-  }
-
-  /** How the process ended. */
-  get note(): string {
-    return this.#note;
   }
 
   /** Resolves when the node serves clients; rejects with a one-line reason if it ends before that. */
@@ -82,39 +78,32 @@ export class ChildNode {
     closeSync(log);
     this.#process = child;
     this.#state = 'starting';
-    this.#failure = '';
+    let failure = '';
+    this.#exited = endOf(child).then((how) => this.#onEnd(failure || how));
     return new Promise((resolve, reject) => {
-      this.#exited = new Promise((gone) => {
-        let ended = false;
-        const onEnd = (how: string): void => {
-          if (ended) return;
-          ended = true;
-          const asked = this.#state === 'stopping';
-          this.#process = null;
-          this.#state = 'down';
-          this.#note = asked ? 'stopped' : this.#failure || how;
-          for (const settle of this.#waiting.values()) settle(null);
-          this.#waiting.clear();
-          reject(new Error(`node ${this.place.id}: ${this.#note} (log: ${this.#spec.logFile})`));
-          if (!asked) this.#events.onDeath(this);
-          gone();
-        };
-        child.on('exit', (code, signal) =>
-          onEnd(signal === null ? `exited with status ${code}` : `killed by ${signal}`),
-        );
-        child.on('error', (error) => {
-          if (child.pid === undefined) onEnd(error.message);
-        });
-      });
+      void this.#exited.then(() =>
+        reject(new Error(`node ${this.place.id}: ${this.note} (log: ${this.#spec.logFile})`)),
+      );
       child.on('message', (message: FromNode) => {
         if (message.type === 'ready') {
           if (this.#state === 'starting') this.#state = 'up';
           resolve();
-        } else if (message.type === 'leader') this.#events.onLeader(this, message.leader, message.term);
-        else if (message.type === 'failed') this.#failure = message.message;
+        } else if (message.type === 'leader') {
+          this.leader = message.leader;
+          this.#events.onLeader(message.leader, message.term);
+        } else if (message.type === 'failed') failure = message.message;
         else this.#waiting.get(message.seq)?.(message.status);
       });
     });
+  }
+
+  #onEnd(how: string): void {
+    const wasAsked = this.#state === 'stopping';
+    this.#process = this.leader = null;
+    this.#state = 'down';
+    this.note = wasAsked ? 'stopped' : how;
+    for (const settle of this.#waiting.values()) settle(null);
+    if (!wasAsked) this.#events.onDeath(this);
   }
 
   /** Asks the node to stop, and kills it if it does not. */
@@ -139,7 +128,7 @@ export class ChildNode {
     const { id, clientAddress, peerAddress } = this.place;
     const status = this.#state === 'up' ? await this.#askStatus() : null;
     const state = this.#state === 'up' && status === null ? 'silent' : this.#state;
-    const note = this.#state === 'down' ? this.#note : '';
+    const note = this.#state === 'down' ? this.note : '';
     return { id, state, pid: this.pid, clientAddress, peerAddress, status, note };
   }
 
@@ -161,6 +150,16 @@ export class ChildNode {
     // If the channel is closing, the process is ending, which 'exit' reports.
     if (this.#process?.connected === true) this.#process.send(message, () => {});
   }
+}
+
+/** Resolves to how a process has ended, or why it could not be started. */
+function endOf(child: ChildProcess): Promise<string> {
+  return new Promise((resolve) => {
+    child.on('exit', (code, signal) => resolve(signal === null ? `exited with status ${code}` : `killed by ${signal}`));
+    child.on('error', (error) => {
+      if (child.pid === undefined) resolve(error.message);
+    });
+  });
 }
 
 function openLog(file: string): number {

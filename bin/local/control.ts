@@ -1,9 +1,10 @@
 import { createHash } from 'node:crypto';
+import { once } from 'node:events';
 import { existsSync, realpathSync, rmSync } from 'node:fs';
-import { connect, createServer } from 'node:net';
-import type { Server, Socket } from 'node:net';
+import { connect, createServer, type Server, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { isServed } from '../../lib/transport/sockets.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { NodeReport } from '../cluster/node-table.ts';
 
@@ -27,6 +28,8 @@ export interface ControlReply {
   readonly nodes?: readonly NodeReport[];
 }
 
+type Handler = (request: ControlRequest) => Promise<ControlReply>;
+
 /** Address at which the supervisor of the cluster in `dataDir` (an absolute path) listens. */
 export function controlSocketPath(dataDir: string, platform: NodeJS.Platform = process.platform): string {
   const real = existsSync(dataDir) ? realpathSync(dataDir) : dataDir;
@@ -44,19 +47,18 @@ export function controlSocketPath(dataDir: string, platform: NodeJS.Platform = p
  */
 export async function serveControl(
   socketPath: string,
-  handle: (request: ControlRequest) => Promise<ControlReply>,
+  handle: Handler,
 ): Promise<Server | null> {
   for (let attempt = 0; attempt < 2; attempt++) {
     const server = createServer({ allowHalfOpen: true }, (socket) => serveOne(socket, handle));
-    const listening = await new Promise<boolean>((resolve, reject) => {
-      server.once('error', (error: NodeJS.ErrnoException) => {
-        if (error.code === 'EADDRINUSE') resolve(false);
-        else reject(error);
-      });
-      server.listen({ path: socketPath, exclusive: true }, () => resolve(true));
-    });
-    if (listening) return server;
-    if (await answers(socketPath)) return null;
+    try {
+      await once(server.listen({ path: socketPath, exclusive: true }), 'listening');
+      // Later errors are about single connections that could not be accepted.
+      return server.on('error', () => {});
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code !== 'EADDRINUSE') throw error;
+    }
+    if (await isServed(socketPath)) return null;
     removeControlSocket(socketPath);
   }
   return null;
@@ -98,18 +100,7 @@ export function sendControl(
   });
 }
 
-function answers(socketPath: string): Promise<boolean> {
-  return new Promise((resolve) => {
-    const socket = connect(socketPath);
-    socket.once('connect', () => {
-      socket.destroy();
-      resolve(true);
-    });
-    socket.once('error', () => resolve(false));
-  });
-}
-
-function serveOne(socket: Socket, handle: (request: ControlRequest) => Promise<ControlReply>): void {
+function serveOne(socket: Socket, handle: Handler): void {
   let text = '';
   let taken = false;
   socket.setEncoding('utf8');
@@ -133,7 +124,7 @@ function serveOne(socket: Socket, handle: (request: ControlRequest) => Promise<C
 
 async function answer(
   line: string,
-  handle: (request: ControlRequest) => Promise<ControlReply>,
+  handle: Handler,
 ): Promise<ControlReply> {
   try {
     return await handle(JSON.parse(line) as ControlRequest);

@@ -11,9 +11,8 @@ export interface LocalClusterOptions {
   readonly program: readonly string[];
   /** Arguments for every node besides its own. */
   readonly nodeArgs: readonly string[];
-  /** How to give commands to this cluster, for use in messages: `SELF start 3 OPTIONS`. */
-  readonly self: string;
-  readonly selfOptions: string;
+  /** Returns the command that starts a node again, for messages. */
+  readonly startCommand: (id: number) => string;
   /** Called with one line for each event that a user should see. */
   readonly say: (line: string) => void;
 }
@@ -23,50 +22,43 @@ const FOLLOWERS_WAIT_MS = 2_000;
 
 /** A cluster on this machine: each node is a child process of this one. */
 export class LocalCluster {
-  readonly #nodes: Map<number, ChildNode>;
+  readonly #nodes: readonly ChildNode[];
   readonly #say: (line: string) => void;
-  readonly #self: string;
-  readonly #selfOptions: string;
   #leader: number | null = null;
   #term = 0;
   #ending = false;
   #down: Promise<void> | null = null;
   #onDown: () => void = () => {};
-  /** For each running node, the leader that it knows. */
-  readonly #known = new Map<number, number | null>();
   #onNews: () => void = () => {};
   /** Resolves when another terminal has requested `down` and it has been carried out. */
   readonly ended: Promise<void>;
 
   constructor(options: LocalClusterOptions) {
     this.#say = options.say;
-    this.#self = options.self;
-    this.#selfOptions = options.selfOptions;
     this.ended = new Promise((resolve) => (this.#onDown = resolve));
     const peers = options.nodes.map((node) => `http://${node.peerAddress}`).join(',');
     const events = {
-      onLeader: (node: ChildNode, leader: number | null, term: number) => {
-        this.#known.set(node.place.id, leader);
+      onLeader: (leader: number | null, term: number) => {
         this.#onLeader(leader, term);
         this.#onNews();
       },
-      onDeath: (node: ChildNode) => this.#onDeath(node),
+      onDeath: ({ place: { id }, note }: ChildNode) => {
+        if (!this.#ending) this.#say(`node ${id} is down: ${note}. Start it again with: ${options.startCommand(id)}`);
+      },
     };
-    this.#nodes = new Map(
-      options.nodes.map((place) => {
+    this.#nodes = options.nodes.map((place) => {
         const dataDir = path.join(options.dataDir, String(place.id));
         const own = ['--id', place.id, '--cluster', peers, '--port', place.clientPort, '--data', dataDir];
         const command = [...options.program, ...own.map(String), ...options.nodeArgs];
         const logFile = path.join(options.dataDir, `${place.id}.log`);
-        return [place.id, new ChildNode({ place, command, logFile }, events)];
-      }),
-    );
+        return new ChildNode({ place, command, logFile }, events);
+      });
   }
 
   /** Starts every node. If one of them cannot start, stops the others and rejects. */
   async up(): Promise<void> {
     // If a start throws, the other nodes must still be stopped, so `async` turns the error into a rejection.
-    const results = await Promise.allSettled([...this.#nodes.values()].map(async (node) => node.start()));
+    const results = await Promise.allSettled(this.#nodes.map(async (node) => node.start()));
     const failed = results.find((result) => result.status === 'rejected');
     // A node that was told to stop before it was ready has not failed.
     if (failed === undefined || this.#ending) return;
@@ -78,41 +70,34 @@ export class LocalCluster {
    * Resolves to whether there is a leader: as soon as every running node follows it, shortly after the first node does,
    * or when the time is over. Null if the cluster is being stopped, so that there is no point in waiting.
    */
-  leaderKnown(withinMs: number): Promise<boolean | null> {
+  async leaderKnown(withinMs: number): Promise<boolean | null> {
+    const follows = (node: ChildNode): boolean => !node.running || node.leader === this.#leader;
+    await this.#until(() => this.#leader !== null, withinMs);
+    if (this.#leader !== null) await this.#until(() => this.#nodes.every(follows), FOLLOWERS_WAIT_MS);
+    return this.#ending ? null : this.#leader !== null;
+  }
+
+  /** Resolves when `holds` returns true, after `withinMs`, or when the cluster is being stopped. */
+  #until(holds: () => boolean, withinMs: number): Promise<void> {
     return new Promise((resolve) => {
-      const settle = (): void => {
-        clearTimeout(timer);
-        this.#onNews = () => {};
-        resolve(this.#ending ? null : this.#leader !== null);
-      };
-      let timer = setTimeout(settle, withinMs);
-      let first = true;
+      const timer = setTimeout(resolve, withinMs);
       this.#onNews = () => {
-        if (this.#ending) {
-          settle();
-          return;
-        }
-        if (this.#leader === null) return;
-        const running = [...this.#nodes.values()].filter((node) => node.running);
-        if (running.every((node) => this.#known.get(node.place.id) === this.#leader)) settle();
-        else if (first) {
-          first = false;
-          clearTimeout(timer);
-          timer = setTimeout(settle, FOLLOWERS_WAIT_MS);
-        }
+        if (!this.#ending && !holds()) return;
+        clearTimeout(timer);
+        resolve();
       };
       this.#onNews();
     });
   }
 
   reports(): Promise<NodeReport[]> {
-    return Promise.all([...this.#nodes.values()].map((node) => node.report()));
+    return Promise.all(this.#nodes.map((node) => node.report()));
   }
 
   /** Stops every node. Leadership is not transferred, because no node is left to take it over. */
   down(): Promise<void> {
     this.#end();
-    this.#down ??= Promise.all([...this.#nodes.values()].map((node) => node.stop(false))).then(() =>
+    this.#down ??= Promise.all(this.#nodes.map((node) => node.stop(false))).then(() =>
       this.#onDown(),
     );
     return this.#down;
@@ -121,7 +106,7 @@ export class LocalCluster {
   /** Kills every node at once. */
   kill(): void {
     this.#end();
-    for (const node of this.#nodes.values()) node.kill();
+    for (const node of this.#nodes) node.kill();
   }
 
   #end(): void {
@@ -140,9 +125,9 @@ export class LocalCluster {
       case 'stop':
       case 'start':
       case 'restart': {
-        const node = this.#nodes.get(request.id ?? 0);
+        const node = this.#nodes.find(({ place }) => place.id === request.id);
         if (node === undefined)
-          return refuse(`node ${request.id} does not exist: the nodes are 1 to ${this.#nodes.size}`);
+          return refuse(`node ${request.id} does not exist: the nodes are 1 to ${this.#nodes.length}`);
         if (this.#ending) return refuse('the cluster is going down');
         return this.#change(node, request.command);
       }
@@ -173,15 +158,6 @@ export class LocalCluster {
     this.#leader = leader;
     this.#term = term;
     if (changed && !this.#ending) this.#say(`node ${leader} leads (term ${term})`);
-  }
-
-  #onDeath(node: ChildNode): void {
-    const { id } = node.place;
-    this.#known.delete(id);
-    if (this.#ending) return;
-    this.#say(
-      `node ${id} is down: ${node.note}. Start it again with: ${this.#self} start ${id}${this.#selfOptions}`,
-    );
   }
 }
 

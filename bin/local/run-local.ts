@@ -13,7 +13,6 @@ import { readControlFile, writeControlFile } from '../node/supervisor.ts';
 import { printError, printLine } from '../terminal/print.ts';
 import { StopSignals } from '../terminal/stop-signals.ts';
 import {
-  type ControlReply,
   type ControlRequest,
   controlSocketPath,
   removeControlSocket,
@@ -52,14 +51,13 @@ export async function runLocal(options: UpOptions): Promise<number> {
     dataDir,
     program: [process.execPath, thisProgram(), 'start'],
     nodeArgs: ['--log-level', options.logLevel],
-    self: `${ownCommand()} local`,
-    selfOptions: dataOption(options.data),
+    startCommand: (id) => localCommand(`start ${id}`, options.data),
     say: (line) => printLine(`${new Date().toTimeString().slice(0, 8)}  ${line}`),
   });
   const control = await serveControl(socketPath, (request) => cluster.handle(request));
   if (control === null)
     throw new UsageError(
-      `the cluster in ${options.data} is already running; see: ${ownCommand()} local status${dataOption(options.data)}`,
+      `the cluster in ${options.data} is already running; see: ${localCommand('status', options.data)}`,
     );
   try {
     await checkPorts(nodes);
@@ -84,23 +82,19 @@ export async function controlLocal(data: string, request: ControlRequest, json: 
   if (reply === null) {
     const where = data === DEFAULT_LOCAL_DATA ? `${data} (below this directory)` : data;
     throw new UsageError(
-      `no local cluster is running in ${where}; start one with: ${ownCommand()} local up${dataOption(data)}`,
+      `no local cluster is running in ${where}; start one with: ${localCommand('up', data)}`,
     );
   }
-  return show(reply, json);
-}
-
-/** Returns the option that a command needs to find this cluster. */
-function dataOption(data: string): string {
-  return data === DEFAULT_LOCAL_DATA ? '' : ` --data ${shellCommand(data)}`;
-}
-
-function show(reply: ControlReply, json: boolean): number {
   if (json) printLine(JSON.stringify(reply));
   else if (reply.nodes !== undefined) printLine(nodeTable(reply.nodes));
   else if (reply.ok) printLine(reply.message);
   if (!reply.ok) printError(reply.message);
   return reply.ok ? ExitCode.ok : ExitCode.notApplied;
+}
+
+/** Returns a subcommand of `cordwood local` for the cluster in `data`, ready to be pasted. */
+function localCommand(words: string, data: string): string {
+  return `${ownCommand()} local ${words}${data === DEFAULT_LOCAL_DATA ? '' : ` --data ${shellCommand(data)}`}`;
 }
 
 /** Lists the nodes and some commands to try. `standard`: client commands find these addresses by themselves. */
@@ -114,13 +108,12 @@ async function introduction(
   const addresses = reports.map((report) => report.clientAddress);
   const [first, second = first, third = second] = addresses;
   const self = ownCommand();
-  const data = dataOption(options.data);
   const examples: [string, string][] = [
     [`curl http://${first}/sPush -d jobs,hello`, 'push "hello" onto the stack "jobs"'],
     [`curl http://${second}/sPop -d jobs`, 'pop it, from another node'],
     [`${self} push jobs one two three`, 'the same from a shell'],
     [`seq 1000 | sed 's/^/push 1 /' | ${self} nc${standard ? '' : ` ${third}`}`, 'a line in, a line out'],
-    [`${self} local stop ${Math.min(3, reports.length)}${data}`, 'stop a node; also start, restart, status'],
+    [localCommand(`stop ${Math.min(3, reports.length)}`, options.data), 'stop a node; also start, restart, status'],
   ];
   const width = Math.max(...examples.map(([command]) => command.length));
   return [
@@ -139,7 +132,7 @@ async function introduction(
 /** Resolves when a signal has stopped the cluster; a second request kills the nodes. */
 function stopOnSignal(cluster: LocalCluster): Promise<void> {
   return new Promise((resolve, reject) => {
-    const signals = new StopSignals({
+    new StopSignals({
       onStop: () => {
         printLine('\nstopping all nodes (again to end them at once)');
         cluster.down().then(resolve, reject);
@@ -148,9 +141,7 @@ function stopOnSignal(cluster: LocalCluster): Promise<void> {
         cluster.kill();
         process.exit(exitStatus);
       },
-      onReload: () => {},
-    });
-    signals.listen();
+    }).listen();
   });
 }
 

@@ -7,7 +7,7 @@ import { malformed, type OperationRequest } from '../../lib/operations/operation
 import { type RunOptions, emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
 import { COMMANDS, firstWordOf, parseLine, SHORT_LINES, usageOf } from '../../lib/operations/words.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
-import { ExitCode, oneLine, verdictOf } from '../command-line/exit-codes.ts';
+import { ExitCode, oneLine, describeFailure } from '../command-line/exit-codes.ts';
 import { type DueReply, ReplyWriter, type TakenReply } from './reply-writer.ts';
 
 export interface LineRunnerOptions {
@@ -175,7 +175,7 @@ export class LineRunner {
   }
 
   #failure(error: unknown): string {
-    const { exitCode } = verdictOf(error);
+    const { exitCode } = describeFailure(error);
     // "There is no such stack" and "another holds the lock" are ordinary answers, unless the script asks otherwise.
     if (exitCode !== ExitCode.negative || this.#options.strict === true)
       this.exitCode = Math.max(this.exitCode, exitCode);

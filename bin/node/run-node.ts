@@ -5,7 +5,7 @@ import { RaftNode } from '../../lib/node/node.ts';
 import { shellCommand } from '../../lib/util/text.ts';
 import type { Server } from '../../lib/server/index.ts';
 import { dataDirOf, AUTO, type NumberedOptions, type StartOptions } from './start-options.ts';
-import { ExitCode, verdictOf } from '../command-line/exit-codes.ts';
+import { ExitCode, describeFailure } from '../command-line/exit-codes.ts';
 import { tuneV8 } from './tune-v8.ts';
 import { createLog, type NodeLog } from './node-log.ts';
 import { builtInMachine } from '../../lib/machine/built-in.ts';
@@ -103,7 +103,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
       await node?.close();
       return ExitCode.ok;
     }
-    const { line, exitCode } = verdictOf(advised(error, options, dataDir));
+    const { line, exitCode } = describeFailure(advised(error, options, dataDir));
     bar.end();
     supervisor.failed(line);
     // The message comes after the log lines that led to it.

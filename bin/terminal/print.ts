@@ -49,7 +49,7 @@ export function printValues(values: readonly Uint8Array[], end: string, what?: T
 }
 
 /** Formats milliseconds since 1970 as an ISO date; a number that is not a valid date is returned unchanged. */
-export function time(ms: number): string {
+export function isoTime(ms: number): string {
   return ms > 0 && ms < 8.64e15 ? new Date(ms).toISOString() : String(ms);
 }
 
@@ -63,22 +63,6 @@ export function visibleText(text: string): string {
     ? oneLine(text)
     : parts.map((part, i) => (i % 2 === 0 ? oneLine(part) : part)).join('');
 }
-
-/** Commands that change nothing: if their output was lost, they can be repeated. */
-const READS: ReadonlySet<string> = new Set([
-  'exists',
-  'top',
-  'size',
-  'list',
-  'map get',
-  'map list',
-  'map watch',
-  'status',
-  'members',
-  'explain',
-  'inspect',
-  'help',
-]);
 
 /** Something that a command has taken from the cluster, and printed. */
 export type Taken = 'value' | 'job';
@@ -133,10 +117,10 @@ function isReaderGone({ code }: NodeJS.ErrnoException): boolean {
  * Reports on stderr, once, that the command's output could not be written, and sets the exit status accordingly. For
  * example, a pop whose output went to a full disk was carried out: it must not end as if its value had been printed,
  * nor as if the stack had been empty.
+ *
+ * @param reads whether the command changes nothing, so that it can be repeated
  */
-export function watchOutput(args: readonly string[]): void {
-  const command = args.slice(0, args[0] === 'map' ? 2 : 1).join(' ');
-  const reads = READS.has(command) || command === '' || (command.startsWith('-') && args.length === 1);
+export function watchOutput(reads: boolean): void {
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     if (!isReaderGone(error)) tellLost(error, reads ? 'not_applied' : 'unknown');
   });

@@ -4,13 +4,13 @@ import path from 'node:path';
 export interface StopSignalEvents {
   /** Called for the first request to stop. */
   onStop(signal: NodeJS.Signals): void;
-  /** Called when a user repeats the request: the process must end at once, with this exit status. */
-  onForce(exitStatus: number): void;
+  /** Called when a user repeats the request: the process must end at once, with this exit status. Default: it exits. */
+  readonly onForce?: (exitStatus: number) => void;
   /** Called for a SIGHUP that does not mean that the terminal has closed: services use it as 'reload'. */
-  onReload(): void;
+  onReload?(): void;
 }
 
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+export const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 type StopSignal = (typeof SIGNALS)[number];
 
 /**
@@ -61,11 +61,12 @@ export class StopSignals {
   };
 
   receive(signal: StopSignal): void {
-    if (signal === 'SIGHUP' && !this.#hangsUp) this.#events.onReload();
+    if (signal === 'SIGHUP' && !this.#hangsUp) this.#events.onReload?.();
     else if (!this.#asked) {
       this.stopping();
       this.#events.onStop(signal);
-    } else if (this.#copiesOver && signal !== 'SIGHUP') this.#events.onForce(signal === 'SIGINT' ? 130 : 143);
+    } else if (this.#copiesOver && signal !== 'SIGHUP')
+      (this.#events.onForce ?? process.exit)(signal === 'SIGINT' ? 130 : 143);
   }
 
   /** Called when the process is stopping for any reason: the next signal is a copy or a second request. */

@@ -9,11 +9,12 @@ import {
   oneLine,
   systemError,
   UsageError,
-  verdictOf,
+  describeFailure,
 } from '../../bin/command-line/exit-codes.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
 import { humanLine } from '../../bin/node/node-log.ts';
 import { LineSplitter } from '../../bin/nc/run-nc.ts';
+import { onlyReads } from '../../bin/main.ts';
 import { nodeSettings } from '../../bin/node/node-settings.ts';
 import { type NumberedOptions, proxyNetworks } from '../../bin/node/start-options.ts';
 import { joinLists } from '../../bin/command-line/arguments.ts';
@@ -44,7 +45,7 @@ t.test('each end of a command has its message and exit status', async (t) => {
     [new Error('two\nlines'), ExitCode.failed, 'cordwood: two\\nlines'],
     ['text', ExitCode.failed, 'cordwood: text'],
   ];
-  for (const [error, exitCode, line] of cases) t.same(verdictOf(error), { exitCode, line });
+  for (const [error, exitCode, line] of cases) t.same(describeFailure(error), { exitCode, line });
 });
 
 t.test('a standard port without an answer is not a node, unless others know one there', async (t) => {
@@ -100,7 +101,7 @@ t.test('system errors get a code of this package', async (t) => {
     ],
   ];
   for (const [given, exitCode, line] of cases)
-    t.same(verdictOf(given), { exitCode, line: `cordwood: ${line}` });
+    t.same(describeFailure(given), { exitCode, line: `cordwood: ${line}` });
   t.equal(systemError(Object.assign(new TypeError('x'), { code: 'ERR_INVALID_ARG_TYPE' })), null);
   t.equal(systemError(new CordwoodError('BUSY', 'x')), null);
 });
@@ -271,4 +272,10 @@ t.test('the options of the command become the options of a node', async (t) => {
   t.throws(() => nodeSettings({ ...any, id: 1, cluster: 'a:1', join: true }), UsageError);
   t.equal(nodeSettings({ ...any, clientAddress: 'c:9' }).clientAddress, 'c:9');
   t.equal(nodeSettings({ ...any, id: 1, cluster: 'a:1' }).clientAddress, '127.0.0.1:0', 'a node alone');
+});
+
+t.test('a command whose output is lost counts as not applied if its operation only reads', async (t) => {
+  const reads = ['', '--version', 'status', 'top a', 'map count a', 'queue jobs a', 'merged get a b'];
+  const writes = ['--id 1', 'pop a', 'map put a b c', 'queue take a', 'map', 'nc', 'cert new a'];
+  for (const line of [...reads, ...writes]) t.equal(onlyReads(line.split(' ')), reads.includes(line), line);
 });

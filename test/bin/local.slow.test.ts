@@ -36,8 +36,7 @@ function bench(t: Test, nodes = 3): Bench {
     dataDir,
     program,
     nodeArgs: ['--log-level', 'info'],
-    self: 'cordwood local',
-    selfOptions: ' --data d',
+    startCommand: (id) => `cordwood local start ${id} --data d`,
     say: (line) => {
       said.push(line);
       wake();
