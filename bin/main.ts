@@ -65,7 +65,17 @@ export async function main(args: readonly string[]): Promise<number> {
 }
 
 /** Commands that change nothing, besides those for data. */
-const READS = ['status', 'members', 'explain', 'inspect', 'help', 'watch', 'map watch', 'cert show', 'local status'];
+const READS = [
+  'status',
+  'members',
+  'explain',
+  'inspect',
+  'help',
+  'watch',
+  'map watch',
+  'cert show',
+  'local status',
+];
 
 /** Whether a command line changes nothing. */
 export function onlyReads(args: readonly string[]): boolean {

@@ -10,9 +10,11 @@ const showCluster = () => import('../cluster/show-cluster.ts');
 /** Adds the commands that look at a running cluster, or give it a single order. */
 export function register(program: Command): void {
   const add = (name: string, summary: string, help: string, run: Run): void => {
-    clusterOptions(program.command(name).summary(summary).description(help)).action(async (options: ClusterOptions) => {
-      process.exitCode = await run(options);
-    });
+    clusterOptions(program.command(name).summary(summary).description(help)).action(
+      async (options: ClusterOptions) => {
+        process.exitCode = await run(options);
+      },
+    );
   };
   add(
     'status',

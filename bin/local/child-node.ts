@@ -155,7 +155,9 @@ export class ChildNode {
 /** Resolves to how a process has ended, or why it could not be started. */
 function endOf(child: ChildProcess): Promise<string> {
   return new Promise((resolve) => {
-    child.on('exit', (code, signal) => resolve(signal === null ? `exited with status ${code}` : `killed by ${signal}`));
+    child.on('exit', (code, signal) =>
+      resolve(signal === null ? `exited with status ${code}` : `killed by ${signal}`),
+    );
     child.on('error', (error) => {
       if (child.pid === undefined) resolve(error.message);
     });

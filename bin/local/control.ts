@@ -45,10 +45,7 @@ export function controlSocketPath(dataDir: string, platform: NodeJS.Platform = p
  * Listens for commands. Resolves to null if another supervisor is already listening; a socket left behind by a killed
  * supervisor is replaced.
  */
-export async function serveControl(
-  socketPath: string,
-  handle: Handler,
-): Promise<Server | null> {
+export async function serveControl(socketPath: string, handle: Handler): Promise<Server | null> {
   for (let attempt = 0; attempt < 2; attempt++) {
     const server = createServer({ allowHalfOpen: true }, (socket) => serveOne(socket, handle));
     try {
@@ -122,10 +119,7 @@ function serveOne(socket: Socket, handle: Handler): void {
   });
 }
 
-async function answer(
-  line: string,
-  handle: Handler,
-): Promise<ControlReply> {
+async function answer(line: string, handle: Handler): Promise<ControlReply> {
   try {
     return await handle(JSON.parse(line) as ControlRequest);
   } catch (error) {

@@ -43,16 +43,17 @@ export class LocalCluster {
         this.#onNews();
       },
       onDeath: ({ place: { id }, note }: ChildNode) => {
-        if (!this.#ending) this.#say(`node ${id} is down: ${note}. Start it again with: ${options.startCommand(id)}`);
+        if (!this.#ending)
+          this.#say(`node ${id} is down: ${note}. Start it again with: ${options.startCommand(id)}`);
       },
     };
     this.#nodes = options.nodes.map((place) => {
-        const dataDir = path.join(options.dataDir, String(place.id));
-        const own = ['--id', place.id, '--cluster', peers, '--port', place.clientPort, '--data', dataDir];
-        const command = [...options.program, ...own.map(String), ...options.nodeArgs];
-        const logFile = path.join(options.dataDir, `${place.id}.log`);
-        return new ChildNode({ place, command, logFile }, events);
-      });
+      const dataDir = path.join(options.dataDir, String(place.id));
+      const own = ['--id', place.id, '--cluster', peers, '--port', place.clientPort, '--data', dataDir];
+      const command = [...options.program, ...own.map(String), ...options.nodeArgs];
+      const logFile = path.join(options.dataDir, `${place.id}.log`);
+      return new ChildNode({ place, command, logFile }, events);
+    });
   }
 
   /** Starts every node. If one of them cannot start, stops the others and rejects. */
@@ -97,9 +98,7 @@ export class LocalCluster {
   /** Stops every node. Leadership is not transferred, because no node is left to take it over. */
   down(): Promise<void> {
     this.#end();
-    this.#down ??= Promise.all(this.#nodes.map((node) => node.stop(false))).then(() =>
-      this.#onDown(),
-    );
+    this.#down ??= Promise.all(this.#nodes.map((node) => node.stop(false))).then(() => this.#onDown());
     return this.#down;
   }
 

@@ -113,7 +113,10 @@ async function introduction(
     [`curl http://${second}/sPop -d jobs`, 'pop it, from another node'],
     [`${self} push jobs one two three`, 'the same from a shell'],
     [`seq 1000 | sed 's/^/push 1 /' | ${self} nc${standard ? '' : ` ${third}`}`, 'a line in, a line out'],
-    [localCommand(`stop ${Math.min(3, reports.length)}`, options.data), 'stop a node; also start, restart, status'],
+    [
+      localCommand(`stop ${Math.min(3, reports.length)}`, options.data),
+      'stop a node; also start, restart, status',
+    ],
   ];
   const width = Math.max(...examples.map(([command]) => command.length));
   return [

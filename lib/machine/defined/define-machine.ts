@@ -125,39 +125,34 @@ export function defineMachine<State, Command = unknown, Query = unknown, Result 
 ): StateMachine;
 export function defineMachine(definition: unknown): StateMachine {
   if (typeof definition !== 'object' || definition === null)
-    throw badArgument(new TypeError('Give a definition: { name, collections, commands, queries }.'));
-  if ('collections' in definition) return defineCollections(definition as GivenDefinition);
+    throw invalid('Give a definition: { name, collections, commands, queries }.');
+  if ('collections' in definition)
+    return new CollectionMachine(checkDefinition(definition as GivenDefinition));
   return defineWholeState(definition as MachineDefinition<unknown, unknown, unknown, unknown, unknown>);
 }
 
 /** @internal */
 export type GivenDefinition = Partial<CollectionDefinition> & Pick<CollectionDefinition, 'name'>;
 
-function defineCollections(given: GivenDefinition): CollectionMachine {
-  return new CollectionMachine(checkDefinition(given));
-}
-
 /** @internal */
 export function checkDefinition(given: GivenDefinition): CollectionDefinition {
   const { name, version = 1, oldestVersion, collections, commands, queries = {}, waits = {} } = given;
   const { makesRoom, dueMs, tick } = given;
   const fault = faultOfName({ name, version, oldestVersion });
-  if (fault !== null) throw badArgument(new TypeError(fault));
-  if (!isPlainObject(collections))
-    throw badArgument(new TypeError('Give collections as { name: collection() }.'));
+  if (fault !== null) throw invalid(fault);
+  if (!isPlainObject(collections)) throw invalid('Give collections as { name: collection() }.');
   for (const [kind, calls] of Object.entries({ commands, queries })) {
-    if (!isPlainObject(calls)) throw badArgument(new TypeError(`Give ${kind} as { name: function }.`));
+    if (!isPlainObject(calls)) throw invalid(`Give ${kind} as { name: function }.`);
     for (const [call, run] of Object.entries(calls)) assertSynchronous(call, run);
   }
   if (makesRoom !== undefined && !Array.isArray(makesRoom))
-    throw badArgument(new TypeError('Give makesRoom as a list of commands.'));
+    throw invalid('Give makesRoom as a list of commands.');
   for (const command of (makesRoom ?? []) as readonly string[])
     if (!Object.hasOwn(commands!, command))
-      throw badArgument(new TypeError(`makesRoom: there is no command ${JSON.stringify(command)}.`));
-  if (!isPlainObject(waits)) throw badArgument(new TypeError('Give waits as { query: function }.'));
+      throw invalid(`makesRoom: there is no command ${JSON.stringify(command)}.`);
+  if (!isPlainObject(waits)) throw invalid('Give waits as { query: function }.');
   for (const [query, waitMs] of Object.entries(waits)) {
-    if (!Object.hasOwn(queries, query))
-      throw badArgument(new TypeError(`waits: there is no query ${JSON.stringify(query)}.`));
+    if (!Object.hasOwn(queries, query)) throw invalid(`waits: there is no query ${JSON.stringify(query)}.`);
     assertSynchronous(query, waitMs);
   }
   assertTimers(given);
@@ -179,7 +174,7 @@ function defineWholeState<State, Command, Query, Result, Answer>(
   definition: MachineDefinition<State, Command, Query, Result, Answer>,
 ): StateMachine {
   const fault = faultOfName(definition);
-  if (fault !== null) throw badArgument(new TypeError(fault));
+  if (fault !== null) throw invalid(fault);
   for (const name of ['initial', 'apply', 'query'] as const) assertSynchronous(name, definition[name]);
   if (definition.makesRoom !== undefined) assertSynchronous('makesRoom', definition.makesRoom);
   assertTimers(definition);
@@ -198,9 +193,11 @@ function assertTimers(definition: { readonly dueMs?: unknown; readonly tick?: un
  * Async functions and generators have a type tag of their own.
  */
 function assertSynchronous(name: string, given: unknown): void {
-  if (typeof given !== 'function') throw badArgument(new TypeError(`A machine needs ${name}().`));
+  if (typeof given !== 'function') throw invalid(`A machine needs ${name}().`);
   if (Object.prototype.toString.call(given) !== '[object Function]')
-    throw badArgument(
-      new TypeError(`${name}() must answer at once: it can be neither async nor a generator.`),
-    );
+    throw invalid(`${name}() must answer at once: it can be neither async nor a generator.`);
+}
+
+function invalid(fault: string): TypeError {
+  return badArgument(new TypeError(fault));
 }

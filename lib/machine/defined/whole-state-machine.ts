@@ -175,14 +175,11 @@ export class WholeStateMachine<State, Command, Query, Result, Answer> implements
 
   async restore(chunks: AsyncIterable<Uint8Array>, version: number): Promise<void> {
     const reader = new ChunkReader(chunks);
-    let bytes = 0;
-    for (;;) {
-      bytes = reader.available;
-      if (!(await reader.more())) break;
-    }
+    // The state is decoded at once, so all of it must be in the reader's buffer.
+    while (await reader.more());
     let saved: unknown;
     try {
-      saved = decodeState(reader.buffer, reader.at, reader.at + bytes);
+      saved = decodeState(reader.buffer, reader.at, reader.at + reader.available);
     } catch {
       throw damaged(`the state of machine "${this.name}" is not msgpack`);
     }

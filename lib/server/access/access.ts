@@ -14,8 +14,7 @@ import { type Origin, Pass, type PassHost } from './pass.ts';
 
 export interface AccessOptions {
   readonly audit?: AuditLog | null;
-  /** Time between two checks of the file. */
-  readonly everyMs?: number;
+  /** See `PolledFilesOptions.settleMs`. */
   readonly settleMs?: number;
   readonly onChange?: () => void;
   /** Called when the file that comes into force can be read by every user of this machine. */
@@ -48,7 +47,7 @@ export class Access implements PassHost {
    * @throws CordwoodError `BAD_OPTION`: if a node started with a missing or broken file, it would be open to everybody
    */
   static async open(path: string | undefined, options: AccessOptions = {}): Promise<Access> {
-    const { audit = null, onPublic, onChange, onFault, ...polling } = options;
+    const { audit = null, onPublic, onChange, ...polling } = options;
     const access: Access = new Access(
       await PolledFiles.open({
         files: path === undefined ? {} : { auth: path },
@@ -59,10 +58,9 @@ export class Access implements PassHost {
           return identities;
         },
         onChange: () => {
-          access.#renewAll();
+          for (const pass of access.#passes) pass.renew();
           onChange?.();
         },
-        ...(onFault === undefined ? {} : { onFault }),
         ...polling,
       }),
       audit,
@@ -118,10 +116,6 @@ export class Access implements PassHost {
 
   left(pass: Pass): void {
     this.#passes.delete(pass);
-  }
-
-  #renewAll(): void {
-    for (const pass of this.#passes) pass.renew();
   }
 }
 

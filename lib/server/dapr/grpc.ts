@@ -1,5 +1,4 @@
 import type * as GrpcJs from '@grpc/grpc-js';
-import type * as ProtoLoader from '@grpc/proto-loader';
 import type * as Reflection from '@grpc/reflection';
 import { readdir } from 'node:fs/promises';
 import path from 'node:path';
@@ -9,19 +8,19 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 const FOLDER = 'lib/server/dapr/proto';
 const FILE = 'components.proto';
 const PACKAGE = 'dapr.proto.components.v1';
+const SERVICES = [
+  'StateStore',
+  'TransactionalStateStore',
+  'TransactionalStoreMultiMaxSize',
+  'PubSub',
+] as const;
 
 /** The gRPC library, and the services that it provides here. */
 export interface Grpc {
   readonly js: typeof GrpcJs;
-  readonly services: Readonly<Record<ServiceName, GrpcJs.ServiceDefinition>>;
+  readonly services: Readonly<Record<(typeof SERVICES)[number], GrpcJs.ServiceDefinition>>;
   readonly reflection: Reflection.ReflectionService;
 }
-
-export type ServiceName =
-  | 'StateStore'
-  | 'TransactionalStateStore'
-  | 'TransactionalStoreMultiMaxSize'
-  | 'PubSub';
 
 /**
  * Loads the packages for gRPC. They are optional, because only Dapr needs them.
@@ -41,27 +40,15 @@ export async function loadGrpc(): Promise<Grpc> {
       { cause },
     );
   });
-  const definition = await loadDefinition(loader);
-  const service = (name: ServiceName): GrpcJs.ServiceDefinition =>
-    definition[`${PACKAGE}.${name}`] as GrpcJs.ServiceDefinition;
-  const services = {
-    StateStore: service('StateStore'),
-    TransactionalStateStore: service('TransactionalStateStore'),
-    TransactionalStoreMultiMaxSize: service('TransactionalStoreMultiMaxSize'),
-    PubSub: service('PubSub'),
-  };
-  const names = Object.keys(services).map((name) => `${PACKAGE}.${name}`);
-  return { js, services, reflection: new ReflectionService(definition, { services: names }) };
-}
-
-async function loadDefinition(loader: typeof ProtoLoader): Promise<ProtoLoader.PackageDefinition> {
-  return loader.load(path.join(await findFolder(), FILE), {
-    arrays: true,
-    defaults: true,
-    longs: Number,
-    objects: true,
-    oneofs: true,
+  const decoding = { arrays: true, defaults: true, longs: Number, objects: true, oneofs: true };
+  const definition = await loader.load(path.join(await findFolder(), FILE), decoding);
+  const services: object = Object.fromEntries(
+    SERVICES.map((name) => [name, definition[`${PACKAGE}.${name}`]]),
+  );
+  const reflection = new ReflectionService(definition, {
+    services: SERVICES.map((name) => `${PACKAGE}.${name}`),
   });
+  return { js, services: services as Grpc['services'], reflection };
 }
 
 /**

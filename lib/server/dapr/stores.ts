@@ -1,4 +1,4 @@
-import { clearTimeout, setTimeout } from 'node:timers';
+import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../client/index.ts';
 import { CallError } from './call-error.ts';
 import type { Metadata } from './messages.ts';
@@ -18,46 +18,36 @@ export interface PubSub {
 /** All components that are used through one socket, by name. */
 export class Stores {
   readonly initialisations: Initialisations = new Initialisations();
-  readonly #client: Promise<Client>;
+  readonly #connecting: Promise<Client>;
   readonly #repeated = new RepeatedWrites();
-  readonly #states = new Map<string, StateStore>();
   readonly #pubSubs = new Map<string, PubSub>();
+  #client: Client | null = null;
 
   constructor(client: Promise<Client>) {
-    this.#client = client;
+    this.#connecting = client;
   }
 
   /** Rejects if the cluster has not been reached for a few seconds. */
   async client(): Promise<Client> {
-    let timer: NodeJS.Timeout | undefined;
-    const tooLate = new Promise<never>((_, reject) => {
-      timer = setTimeout(() => {
-        reject(new CallError('UNAVAILABLE', 'no node of the cluster can be reached yet'));
-      }, PATIENCE_MS);
-    });
-    return Promise.race([this.#client, tooLate]).finally(() => {
-      clearTimeout(timer);
-    });
+    if (this.#client !== null) return this.#client;
+    const client = await Promise.race([this.#connecting, sleep(PATIENCE_MS, null, { ref: false })]);
+    if (client === null) throw new CallError('UNAVAILABLE', 'no node of the cluster can be reached yet');
+    return (this.#client = client);
   }
 
   async state(name: string): Promise<StateStore> {
-    const known = this.#states.get(name);
-    if (known !== undefined) return known;
-    const store = new StateStore(await this.client(), name, this.#repeated);
-    this.#states.set(name, store);
-    return store;
+    return new StateStore(await this.client(), name, this.#repeated);
   }
 
+  /** There is only one for each name, because its publisher keeps the order of the messages. */
   async pubSub(name: string): Promise<PubSub> {
-    const known = this.#pubSubs.get(name);
-    if (known !== undefined) return known;
     const client = await this.client();
-    // Another call may have waited at the same time, but there must be only one publisher, because it keeps the order.
-    const made = this.#pubSubs.get(name);
-    if (made !== undefined) return made;
-    const subscriptions = new Subscriptions(client, name);
-    const pubSub = { client, subscriptions, publisher: new Publisher(client, subscriptions) };
-    this.#pubSubs.set(name, pubSub);
+    let pubSub = this.#pubSubs.get(name);
+    if (pubSub === undefined) {
+      const subscriptions = new Subscriptions(client, name);
+      pubSub = { client, subscriptions, publisher: new Publisher(client, subscriptions) };
+      this.#pubSubs.set(name, pubSub);
+    }
     return pubSub;
   }
 }
