@@ -107,7 +107,12 @@ export function transportContext(options: TcpTransportOptions): TransportContext
 }
 
 /** How this node introduces itself to the node `to`. */
-export function introductionTo(context: TransportContext, to: number): PeerIntroduction {
+export function introductionTo(
+  context: Pick<TransportContext, 'identity' | 'policy' | 'tls'> & {
+    readonly limits: Pick<TransportLimits, 'maxFrameBytes'>;
+  },
+  to: number,
+): PeerIntroduction {
   const { identity, limits, policy } = context;
   return {
     clusterId: identity.clusterId,

@@ -1,17 +1,14 @@
-import type { Effects } from '../../core/effects.ts';
 import {
   EntryKind,
   type Config,
-  type HardState,
   type Index,
   type Message,
   type NodeId,
   type SnapshotMeta,
   type Term,
 } from '../../core/types.ts';
-
 import type { RaftCore } from '../../core/raft-core.ts';
-import type { ModelEntry, ModelLog } from './model-log.ts';
+import type { ModelDisk, ModelEntry, ModelLog } from './model-log.ts';
 
 /** A node as the checker sees it. */
 export interface CheckedNode {
@@ -19,21 +16,13 @@ export interface CheckedNode {
   readonly core: RaftCore;
   /** The log as the node's core believes it to be, kept in the simplest form. */
   readonly log: ModelLog;
-  readonly disk: CheckedDisk;
+  readonly disk: ModelDisk;
   /**
    * Whether the disk was damaged from outside: acknowledged entries may be gone, and the node must not vote until its
    * log is complete.
    */
   readonly tainted?: boolean;
   peer(id: NodeId): CheckedNode | undefined;
-}
-
-/** The data that would be on the node's disk after a crash now. */
-export interface CheckedDisk {
-  readonly hardState: HardState;
-  readonly lastIndex: Index;
-  /** Whether the entry `id` at `index` exists on the disk, in the log or covered by a snapshot. */
-  holds(index: Index, id: number): boolean;
 }
 
 /** Thrown when a property of Raft does not hold. */
@@ -282,10 +271,4 @@ function isQuorum(config: Config, holds: (id: NodeId) => boolean): boolean {
 
 export function fail(node: CheckedNode, what: string): never {
   throw new SafetyViolation(`node ${node.id}: ${what}`);
-}
-
-/** Whether the driver has no work. */
-export function isNothing({ created, persist, messages, reads, failedReads, snapshots }: Effects): boolean {
-  const lists = [created, messages, reads, failedReads, snapshots];
-  return persist === null && lists.every((list) => list.length === 0);
 }

@@ -1,4 +1,4 @@
-import type { Config, EntryKind, Index, Term } from '../../core/types.ts';
+import type { Config, EntryKind, HardState, Index, SnapshotMeta, Term } from '../../core/types.ts';
 
 /** An entry as the simulator knows it: `id` stands for its bytes and is unique to each entry ever created. */
 export interface ModelEntry {
@@ -57,9 +57,49 @@ export class ModelLog {
     this.prevTerm = term;
   }
 
+  clone(): ModelLog {
+    return Object.assign(new ModelLog(), this, { entries: [...this.entries] });
+  }
+
   reset(index: Index, term: Term): void {
     this.entries = [];
     this.prevIndex = index;
     this.prevTerm = term;
+  }
+}
+
+export interface ModelWrite {
+  readonly ticket: number;
+  readonly hardState: HardState | null;
+  readonly resetTo: { readonly index: Index; readonly term: Term } | null;
+  readonly entries: readonly ModelEntry[];
+}
+
+/** What would be on a node's disk after a crash now. */
+export class ModelDisk {
+  hardState: HardState = { term: 0, vote: 0 };
+  readonly log: ModelLog = new ModelLog();
+  snapshot: SnapshotMeta | null = null;
+
+  get lastIndex(): Index {
+    return Math.max(this.log.lastIndex, this.snapshot?.index ?? 0);
+  }
+
+  /** Whether the entry `id` at `index` is in the log, or covered by the snapshot. */
+  holds(index: Index, id: number): boolean {
+    // A log that contradicts the snapshot is emptied at the next start, so the snapshot counts.
+    return (this.snapshot?.index ?? 0) >= index || this.log.get(index)?.id === id;
+  }
+
+  /** Makes a write durable. Its entries replace the tail of the log from their first index on. */
+  store({ hardState, resetTo, entries }: ModelWrite): void {
+    if (hardState) this.hardState = hardState;
+    if (resetTo) this.log.reset(resetTo.index, resetTo.term);
+    for (const entry of entries) {
+      // The entry was compacted away while it was being written.
+      if (entry.index <= this.log.prevIndex) continue;
+      this.log.truncateFrom(entry.index);
+      this.log.append(entry);
+    }
   }
 }

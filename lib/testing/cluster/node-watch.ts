@@ -3,6 +3,16 @@ import type { Config, Index, NodeId, Term } from '../../core/types.ts';
 import { type CheckedNode, type CoreChecker, fail } from '../checks/core-checker.ts';
 import type { SimLog } from './sim-log.ts';
 
+/** Short sleeps are noticed only when they add up to a quarter of a second. */
+const CLOCK_SLACK_MS = 300;
+
+/** The cluster's clock as a leader read it, at a time of the story, with the error of its wall clock. */
+interface ClockSample {
+  readonly clockMs: number;
+  readonly atMs: number;
+  readonly wallOffsetMs: number;
+}
+
 /**
  * Observes one process of a node after every event: its decisions must not be undone while it runs, and everything new
  * is passed to the checker of the whole cluster.
@@ -17,6 +27,7 @@ export class NodeWatch {
   #lastCommit: Index;
   #lastConfig: Config;
   #lastApplied: Index = 0;
+  #lastClock: (ClockSample & { readonly term: Term }) | null = null;
   #ledTerm: Term = 0;
   #resting = false;
   #installing = false;
@@ -64,6 +75,23 @@ export class NodeWatch {
   }
 
   /**
+   * Returns what is wrong with a leader's clock, or null. It must keep pace with time, whatever the wall clock does and
+   * however long the machine sleeps.
+   */
+  clockFault(now: ClockSample, drift: number): string | null {
+    const before = this.#lastClock;
+    const { term } = this.#core;
+    this.#lastClock = { ...now, term };
+    if (before?.term !== term) return null;
+    const passedMs = now.atMs - before.atMs;
+    const gainedMs = now.clockMs - before.clockMs - passedMs;
+    // A wall clock that is set back hides a sleep at the same time.
+    const isHidden = gainedMs < 0 && now.wallOffsetMs < before.wallOffsetMs;
+    if (isHidden || Math.abs(gainedMs) <= CLOCK_SLACK_MS + (drift + 0.002) * passedMs) return null;
+    return `the cluster's clock gained ${gainedMs} ms in ${passedMs} ms`;
+  }
+
+  /**
    * Checks a commitment as soon as the model has the committed entries. A later check could come too late: a leader
    * that commits the entry of a joint configuration starts to leave that configuration, and may be deposed before it
    * can write that change (cluster story 294014257).
@@ -103,7 +131,7 @@ export function checkRecovery(node: CheckedNode, before: SimLog, now: SimLog): v
   if (damage !== null) {
     fail(node, `recovery finds damage after a crash: ${damage.file} at ${damage.offset}: ${damage.reason}`);
   }
-  const { hardState } = before;
+  const { hardState, log } = before.disk;
   const found = recovery.hardState;
   if (found.term < hardState.term) {
     fail(node, `term ${hardState.term} was durable, found is ${found.term}`);
@@ -111,10 +139,10 @@ export function checkRecovery(node: CheckedNode, before: SimLog, now: SimLog): v
   if (found.term === hardState.term && found.vote !== hardState.vote && hardState.vote !== 0) {
     fail(node, `the vote of term ${found.term} is another one`);
   }
-  const from = Math.max(before.durable.prevIndex, now.durable.prevIndex, recovery.snapshot?.index ?? 0);
-  for (const entry of before.durable.entries) {
+  const from = Math.max(log.prevIndex, now.disk.log.prevIndex, recovery.snapshot?.index ?? 0);
+  for (const entry of log.entries) {
     if (entry.index <= from) continue;
-    const again = now.durable.get(entry.index);
+    const again = now.disk.log.get(entry.index);
     if (again?.id === entry.id) continue;
     // The entry was about to be replaced, and has been. The entries after it were removed with it.
     if (again && again.term > entry.term) break;

@@ -1,31 +1,70 @@
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
-import { spokenVersions, type VersionRange } from '../../../protocol/constants.ts';
+import { PeerKind, spokenVersions, type VersionRange } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { DirectLogStore } from '../../log/engine/direct-log-store.ts';
+import { type DirectLogOptions, DirectLogStore, type DirectStep } from '../../log/engine/direct-log-store.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import type { Environment, OpenEnvironment } from '../../node/start/bootstrap.ts';
 import { RaftNode } from '../../node/node.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
 import { CoreChecker, SafetyViolation, type CheckedNode } from '../checks/core-checker.ts';
-import { ModelLog } from '../checks/model-log.ts';
+import { type ModelDisk, ModelLog } from '../checks/model-log.ts';
 import { checkRecovery, NodeWatch } from './node-watch.ts';
-import {
-  openSimLog,
-  simEnvironment,
-  type SimNodeOptions,
-  type SimStart,
-  type SimWorld,
-} from './sim-environment.ts';
-import type { SimLog } from './sim-log.ts';
+import { SimLog } from './sim-log.ts';
 import { SimRuntime } from './sim-runtime.ts';
 import { DATA_PATH, SimStorage, type DiskFault } from './sim-storage.ts';
-import type { SimTransport } from './sim-transport.ts';
+import { simIntroduce, SimTransport, type SimTransportParts } from './sim-transport.ts';
+import { decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
+import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import type { Random } from '../../core/random.ts';
+import type { Disk } from '../../log/disk/disk.ts';
+import { PeerFile } from '../../log/directory/peer-file.ts';
+import { hasMergedStore, MERGED_DIRECTORY } from '../../log/engine/open-log-files.ts';
+import type { StateMachine } from '../../machine/state-machine.ts';
+import { nobody } from '../../node/options/options.ts';
+import type { PeerIdentity } from '../../transport/transport.ts';
+import { formatMessage } from '../cores/packet.ts';
+import type { EventQueue } from '../event-queue.ts';
+import { below } from '../story.ts';
+import { clientAddressOf, memberOf, peerOf, type SimNetwork } from './sim-network.ts';
 
 /** How often a node checks its disk: the free space, and one piece of the data at rest. */
 const CARE_MS = 250;
-/** Short sleeps are noticed only when they add up to a quarter of a second. */
-const CLOCK_SLACK_MS = 300;
+/** Small sizes, so that segments fill up and are recycled within a story. */
+const SIZES = { minSegmentBytes: 8 << 10, maxSegmentBytes: 32 << 10, fillBytes: 2 << 10, spareSegments: 1 };
+const FEATURES = [PeerFeature.summaries, PeerFeature.clocks, PeerFeature.probes, PeerFeature.memory];
+const FRAME_NAMES = new Map<number, string>(Object.entries(PeerKind).map(([name, kind]) => [kind, name]));
+
+/** @internal */
+export interface SimNodeOptions extends Omit<NodeOptions, 'runtime' | 'machine' | 'dataDir' | 'id'> {
+  /** Set for a node of another cluster, which is not checked and has a state machine of its own. */
+  readonly stranger?: { readonly clusterId: string; readonly machine: StateMachine };
+}
+
+/** @internal What a simulation provides to its nodes; `Simulation` implements it. */
+export interface SimWorld {
+  readonly events: EventQueue;
+  readonly random: Random;
+  readonly network: SimNetwork;
+  readonly checker: CoreChecker;
+  readonly clockDrift: number;
+  /** Whether logs send acks by themselves. */
+  readonly logsAck: boolean;
+  readonly tracing: boolean;
+  node(id: NodeId): SimNode | undefined;
+  /** Returns the process that answers at the addresses of node `id`. */
+  processAt(id: NodeId): SimNode | undefined;
+  makeMachine(id: NodeId): StateMachine;
+  /** Returns how long a step of the disk takes. */
+  diskMs(id: NodeId, step: DirectStep, bytes: number): number;
+  count(what: string): void;
+  trace(line: string): void;
+  /** Reports that a property did not hold. */
+  fail(error: Error): void;
+  /** Called when the process has ended, for any reason. */
+  onDown(node: SimNode): void;
+}
 
 /** A machine with a disk, on which one node is started, killed and started again. */
 export class SimNode {
@@ -42,8 +81,6 @@ export class SimNode {
   #transport: SimTransport | null = null;
   #watch: NodeWatch | null = null;
   #damagesAtStart = 0;
-  /** The last look at the cluster's clock while this node led. */
-  #clock: { term: number; clockMs: number; atMs: number; wallOffsetMs: number } | null = null;
   /** Why the node refused to start on its data, in which case only an operator can help; null: it has not refused. */
   refused: Error | null = null;
   /** Protocol versions that the installed program speaks. A change takes effect at the next start. */
@@ -55,9 +92,7 @@ export class SimNode {
     this.id = id;
     this.#options = options;
     this.#checker = options.stranger ? new CoreChecker() : simulation.checker;
-    this.storage = new SimStorage(simulation.random, () => {
-      this.crash(true);
-    });
+    this.storage = new SimStorage(simulation.random, () => this.crash(true));
   }
 
   /** Whether the process exists, even if it is paused. */
@@ -85,25 +120,20 @@ export class SimNode {
   }
 
   /** @internal */
-  get hasStarted(): boolean {
-    return this.#simLog !== null;
-  }
-
-  /** @internal */
   get log(): ModelLog {
     return this.#simLog?.log ?? new ModelLog();
   }
 
   /** @internal */
-  get disk(): SimLog {
-    return this.#simLog!;
+  get disk(): ModelDisk {
+    return this.#simLog!.disk;
   }
 
   /** @internal */
   peer(id: NodeId): CheckedNode | undefined {
     const node = this.#simulation.node(id);
     // A node that never started holds nothing.
-    return node?.hasStarted === true ? node : undefined;
+    return node && node.#simLog ? node : undefined;
   }
 
   /** @internal */
@@ -145,9 +175,11 @@ export class SimNode {
     this.#runtime = runtime;
     this.#raft = null;
     this.#watch = null;
-    this.#clock = null;
     this.#transport = null;
     simulation.trace(`${this.id} starts`);
+    const say = (level: string) => (fields: object, message: string) => {
+      if (simulation.tracing) simulation.trace(`${this.id} ${level}: ${message} ${JSON.stringify(fields)}`);
+    };
     const { stranger, ...own } = this.#options;
     const options: NodeOptions = {
       ...own,
@@ -155,26 +187,17 @@ export class SimNode {
       dataDir: DATA_PATH,
       machine: stranger?.machine ?? simulation.makeMachine(this.id),
       runtime,
-      logger: simulation.loggerOf(this.id),
+      logger: { debug: () => undefined, info: say('info'), warn: say('warn'), error: say('error') },
     };
-    const start = {
-      node: this,
-      simulation,
-      checker: this.#checker,
-      options: this.#options,
-      runtime,
-      disk: this.storage.powerOn(),
-    };
+    const disk = this.storage.powerOn();
     this.#damagesAtStart = this.storage.damages;
     const open: OpenEnvironment = (_, { features }, events) =>
-      Promise.resolve(this.#environment({ ...start, features }, events));
+      Promise.resolve(this.#environment(runtime, disk, features, events));
     RaftNode.start(options, open).then(
       (raft) => {
         if (runtime.dead) return;
         this.#raft = raft;
-        this.#watch = new NodeWatch(this, this.#checker, (what) => {
-          simulation.count(what);
-        });
+        this.#watch = new NodeWatch(this, this.#checker, (what) => simulation.count(what));
         simulation.count('starts');
         raft.onFailure((error) => {
           if (!runtime.dead) this.#stopped(error);
@@ -251,15 +274,87 @@ export class SimNode {
     simulation.events.after(0, () => this.crash(false));
   }
 
-  #environment(start: SimStart, events: LogEvents): Environment {
+  /** Opens the log, and returns what replaces threads, files and sockets for one process. */
+  #environment(runtime: SimRuntime, disk: Disk, features: readonly string[], events: LogEvents): Environment {
+    const simulation = this.#simulation;
+    const { id, storage } = this;
+    const { stranger, join, leaseReads, electionTimeoutMs } = this.#options;
     const before = this.#simLog;
-    const { simLog, store } = openSimLog(start, events);
-    this.#simLog = simLog;
-    this.#care(start.runtime, store);
-    if (before && !this.storage.tainted) checkRecovery(this, before, simLog);
-    return simEnvironment(start, simLog, (transport) => {
-      this.#transport = transport;
+    const log = new SimLog(this.#logOptions(runtime, disk, DATA_PATH, events), {
+      onEntry: (entry, prevTerm) => this.#checker.entryAppended(this, entry, prevTerm),
+      idOf: (index, term) => this.#checker.idOf(index, term),
     });
+    this.#simLog = log;
+    this.#care(runtime, log);
+    if (before && !storage.tainted) checkRecovery(this, before, log);
+    const identity: PeerIdentity = {
+      clusterId: stranger?.clusterId ?? 'simulation',
+      nodeId: id,
+      incarnation: `disk-${id}-${storage.generation}`,
+      clientAddress: clientAddressOf(id),
+      peerAddress: memberOf(id).peerAddress,
+      leaseMs: leaseReads === true ? electionTimeoutMs! : 0,
+      features: [...features, ...FEATURES],
+    };
+    const parts: Omit<SimTransportParts, 'events' | 'policy'> = {
+      network: simulation.network,
+      runtime,
+      identity,
+      versions: this.versions,
+      listener: (peer) => simulation.processAt(peer)?.listening,
+      logsAck: simulation.logsAck,
+      onSend: (to, frame) => this.#watchFrame(to, frame),
+      count: (what) => simulation.count(what),
+    };
+    const mergedPath = `${DATA_PATH}/${MERGED_DIRECTORY}`;
+    return {
+      clusterId: identity.clusterId,
+      incarnation: identity.incarnation,
+      // Only for a node that is waiting to be added.
+      ...(join === true ? { bootstrap: nobody } : {}),
+      memory: new PeerFile(disk, DATA_PATH),
+      log,
+      introduce: (address, _timeoutMs, _signal, request) => simIntroduce(parts, peerOf(address), request),
+      connect: async (events, policy) => (this.#transport = new SimTransport({ ...parts, events, policy })),
+      merged: {
+        // The disk is checked from outside, so that the check does not count as one of the calls that can fail.
+        exists: () => hasMergedStore(storage.disk, DATA_PATH),
+        open: (events) =>
+          Promise.resolve(new DirectLogStore(this.#logOptions(runtime, disk, mergedPath, events))),
+      },
+      release: () => Promise.resolve(),
+    };
+  }
+
+  #logOptions(runtime: SimRuntime, disk: Disk, path: string, events: LogEvents): DirectLogOptions {
+    const simulation = this.#simulation;
+    return {
+      disk,
+      path,
+      events,
+      schedule: (step, bytes, run) => {
+        simulation.events.after(simulation.diskMs(this.id, step, bytes), () => {
+          // The disk continues while the process is paused; its answers wait.
+          if (step === 'deliver') runtime.run(run);
+          else if (!runtime.dead) run();
+        });
+      },
+      random: (bytes) => bytes.set(bytes.map(() => below(simulation.random, 256))),
+      sizes: { ...SIZES, lowSpaceBytes: this.#options.minFreeBytes ?? 0 },
+    };
+  }
+
+  #watchFrame(to: NodeId, frame: Uint8Array): void {
+    const simulation = this.#simulation;
+    const kind = peerFrameKind(frame, 0);
+    const message = isMessageKind(kind) ? decodeMessage(frame, 0, frame.length) : null;
+    if (simulation.tracing) {
+      const name = FRAME_NAMES.get(kind) ?? `frame ${kind}`;
+      simulation.trace(
+        `${this.id} → ${to}  ${message ? formatMessage(message) : `${name}, ${frame.length} bytes`}`,
+      );
+    }
+    if (message) this.#checker.sent(this, to, message);
   }
 
   /** The log thread's background work. */
@@ -274,24 +369,17 @@ export class SimNode {
     });
   }
 
-  /** A leader's clock keeps pace with time, whatever its wall clock does and however long its machine sleeps. */
   #checkClock(): void {
     const { raft } = this;
     if (raft?.core.role !== 'leader' || !raft.core.termCommitted || this.paused) return;
     const { clockDrift, events } = this.#simulation;
-    const before = this.#clock;
-    const { term } = raft.core;
-    const clockMs = raft.state.clock!.read();
-    this.#clock = { term, clockMs, atMs: events.nowMs, wallOffsetMs: this.#wallOffsetMs };
-    if (before?.term !== term) return;
-    const passedMs = events.nowMs - before.atMs;
-    const gainedMs = clockMs - before.clockMs - passedMs;
-    // A wall clock that is set back hides a sleep at the same time.
-    const isHidden = gainedMs < 0 && this.#wallOffsetMs < before.wallOffsetMs;
-    if (Math.abs(gainedMs) > CLOCK_SLACK_MS + (clockDrift + 0.002) * passedMs && !isHidden)
-      this.#simulation.fail(
-        new SafetyViolation(`node ${this.id}: the cluster's clock gained ${gainedMs} ms in ${passedMs} ms`),
-      );
+    const sample = {
+      clockMs: raft.state.clock!.read(),
+      atMs: events.nowMs,
+      wallOffsetMs: this.#wallOffsetMs,
+    };
+    const fault = this.#watch!.clockFault(sample, clockDrift);
+    if (fault !== null) this.#simulation.fail(new SafetyViolation(`node ${this.id}: ${fault}`));
   }
 
   /** Once a start has read everything and the node is no longer in quarantine, its data counts as complete. */

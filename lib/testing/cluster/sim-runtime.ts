@@ -2,6 +2,7 @@ import type { Random } from '../../core/random.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { EventQueue } from '../event-queue.ts';
 import { below } from '../story.ts';
+import { SimClock } from '../sim-clock.ts';
 
 /** 2026-01-01T00:00:00Z: the wall-clock time at which a simulation begins. */
 export const EPOCH_MS = 1_767_225_600_000;
@@ -14,24 +15,17 @@ export class SimRuntime implements Runtime {
   readonly #events: EventQueue;
   readonly #random: Random;
   readonly #startMs: number;
-  readonly #offsetMs: number;
-  /** Speed of the clock. */
-  readonly #rate: number;
+  readonly #clock: SimClock;
   /** Error of the wall clock; an operator or NTP may change it. */
   wallOffsetMs = 0;
-  #state: 'runs' | 'stands still' | 'dead' = 'runs';
-  /** When the machine was suspended, which stopped the monotonic clock. NaN while it is running. */
-  #suspendedMs = NaN;
-  /** Total duration of all earlier suspensions. */
-  #sleptMs = 0;
+  #state: 'runs' | 'paused' | 'dead' = 'runs';
   #held: { readonly timer: boolean; readonly run: () => void }[] = [];
 
   constructor(events: EventQueue, random: Random, drift: number) {
     this.#events = events;
     this.#random = random;
     this.#startMs = events.nowMs;
-    this.#offsetMs = random.between(0, 1e6);
-    this.#rate = random.between(1 - drift, 1 + drift);
+    this.#clock = new SimClock(events, random, drift);
   }
 
   get dead(): boolean {
@@ -39,32 +33,32 @@ export class SimRuntime implements Runtime {
   }
 
   get paused(): boolean {
-    return this.#state === 'stands still';
+    return this.#state === 'paused';
   }
 
   now(): number {
-    const { nowMs } = this.#events;
-    const asleepMs = Number.isNaN(this.#suspendedMs) ? 0 : nowMs - this.#suspendedMs;
-    return this.#offsetMs + (nowMs - this.#startMs - this.#sleptMs - asleepMs) * this.#rate;
+    return this.#clock.now();
   }
 
   /** The wall clock has the same drift as the monotonic clock, but continues while the machine is suspended. */
   wallNow(): number {
-    return EPOCH_MS + this.wallOffsetMs + this.#startMs + (this.#events.nowMs - this.#startMs) * this.#rate;
+    return (
+      EPOCH_MS + this.wallOffsetMs + this.#startMs + (this.#events.nowMs - this.#startMs) * this.#clock.rate
+    );
   }
 
   uptimeMs(): number {
-    return this.#offsetMs + (this.#events.nowMs - this.#startMs) * this.#rate;
+    return this.#clock.offsetMs + (this.#events.nowMs - this.#startMs) * this.#clock.rate;
   }
 
   /** Some machines are busy all the time, the others are idle. */
   busyMs(): number {
-    return this.#offsetMs % 3 < 1 ? this.now() : 0;
+    return this.#clock.offsetMs % 3 < 1 ? this.now() : 0;
   }
 
   /** Other machines have more to do than they can: each thread waits for a core half of the time. */
   waitedMs(): number {
-    return this.#offsetMs % 3 > 2 ? this.now() / 2 : 0;
+    return this.#clock.offsetMs % 3 > 2 ? this.now() / 2 : 0;
   }
 
   defer(callback: () => void): void {
@@ -82,7 +76,7 @@ export class SimRuntime implements Runtime {
     };
     // Like a real system timer, it may fire late but never early.
     const arm = (): void => {
-      const realMs = Math.max(dueMs - this.now(), 0.001) / this.#rate + this.#random.next() * 0.5;
+      const realMs = Math.max(dueMs - this.now(), 0.001) / this.#clock.rate + this.#random.next() * 0.5;
       this.#events.after(realMs, () => this.#enter(run, true));
     };
     arm();
@@ -103,16 +97,15 @@ export class SimRuntime implements Runtime {
   /** Pauses the process. With `suspend` the whole machine is suspended, and its monotonic clock stops too. */
   pause(suspend = false): void {
     if (this.#state !== 'runs') return;
-    this.#state = 'stands still';
-    if (suspend) this.#suspendedMs = this.#events.nowMs;
+    this.#state = 'paused';
+    if (suspend) this.#clock.suspend();
   }
 
   /** Resumes the process. Sockets are read before timers fire, as in an event loop. */
   resume(): void {
-    if (this.#state !== 'stands still') return;
+    if (this.#state !== 'paused') return;
     this.#state = 'runs';
-    if (!Number.isNaN(this.#suspendedMs)) this.#sleptMs += this.#events.nowMs - this.#suspendedMs;
-    this.#suspendedMs = NaN;
+    this.#clock.resume();
     const held = this.#held;
     this.#held = [];
     for (const late of [false, true]) {
@@ -128,6 +121,6 @@ export class SimRuntime implements Runtime {
 
   #enter(run: () => void, timer: boolean): void {
     if (this.#state === 'runs') run();
-    else if (this.#state === 'stands still') this.#held.push({ timer, run });
+    else if (this.#state === 'paused') this.#held.push({ timer, run });
   }
 }

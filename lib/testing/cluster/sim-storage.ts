@@ -1,6 +1,6 @@
 import type { Random } from '../../core/random.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { Disk, DiskSpace, OpenMode } from '../../log/disk/disk.ts';
+import type { Disk } from '../../log/disk/disk.ts';
 import { LOG_DIRECTORY } from '../../log/engine/open-log-files.ts';
 import { recoverLog } from '../../log/recovery/log-recovery.ts';
 import { MemoryDisk } from '../../log/disk/memory-disk.ts';
@@ -35,7 +35,8 @@ export class SimStorage {
   #full = false;
   #random: Random;
   #onPowerLoss: () => void;
-  #process: ProcessDisk | null = null;
+  /** The disk of the process that is running. */
+  #lent: Disk | null = null;
   #callsToFault = Infinity;
   #fault: DiskFault = 'EIO';
 
@@ -56,18 +57,27 @@ export class SimStorage {
   powerOn(): Disk {
     this.#callsToFault = Infinity;
     this.faulty = this.#full;
-    return (this.#process = new ProcessDisk(this.disk));
+    const { disk } = this;
+    // Once the process has ended, its remaining code can no longer change the disk. The kernel has closed its files.
+    const lent: Disk = new Proxy(disk, {
+      get: (_, call: keyof Disk) => {
+        if (this.#lent === lent || call === 'exists' || call === 'space') return disk[call].bind(disk);
+        if (call === 'close') return () => undefined;
+        throw failure('EIO', 'the process has ended');
+      },
+    });
+    return (this.#lent = lent);
   }
 
   /** Cuts the power: each write that was not synced is kept, lost or torn. */
   losePower(): void {
-    this.#process?.end();
+    this.#lent = null;
     this.disk.crash((limit) => below(this.#random, limit));
   }
 
   /** Ends the process only; the machine keeps running. */
   kill(): void {
-    this.#process?.end();
+    this.#lent = null;
     this.disk.kill();
   }
 
@@ -119,7 +129,7 @@ export class SimStorage {
       const old = disk.content(path);
       const source = rot === 'zeros' ? null : this.#anySector();
       const end = Math.min(old.length, from + SECTOR_BYTES, place.endOffset);
-      for (let at = Math.max(from, place.startOffset); at < end; at++) {
+      for (let at = from; at < end; at++) {
         const byte = source?.[at - from] ?? 0;
         if (byte !== old[at]) disk.corrupt(path, at, byte ^ old[at]!);
       }
@@ -129,7 +139,7 @@ export class SimStorage {
     return `${rot} in ${path} at ${offset}`;
   }
 
-  #choosePlace(): { path: string; offset: number; startOffset: number; endOffset: number } | null {
+  #choosePlace(): { path: string; offset: number; endOffset: number } | null {
     const view = this.#afterCrash();
     let tail: { path: string; offset: number };
     try {
@@ -150,7 +160,7 @@ export class SimStorage {
     if (endOffset === 0) return null;
     // The beginnings of files matter most, because they hold the headers and the oldest data.
     const share = this.#random.next() < 0.5 ? this.#random.next() : this.#random.next() ** 4;
-    return { path, offset: Math.floor(share * endOffset), startOffset: 0, endOffset };
+    return { path, offset: Math.floor(share * endOffset), endOffset };
   }
 
   #anySector(): Uint8Array | null {
@@ -185,86 +195,6 @@ export class SimStorage {
       throw failure('EIO', 'the power is gone');
     }
     throw failure(this.#fault, 'the simulated disk');
-  }
-}
-
-/** The disk as one process sees it. Once the process has ended, its remaining code can no longer change the disk. */
-class ProcessDisk implements Disk {
-  readonly #disk: MemoryDisk;
-  #ended = false;
-
-  constructor(disk: MemoryDisk) {
-    this.#disk = disk;
-  }
-
-  end(): void {
-    this.#ended = true;
-  }
-
-  open(path: string, mode: OpenMode): number {
-    return this.#live.open(path, mode);
-  }
-
-  openDirect(path: string, mode: OpenMode): number {
-    return this.#live.openDirect(path, mode);
-  }
-
-  /** The kernel closes the files that a process leaves open. */
-  close(fd: number): void {
-    if (!this.#ended) this.#disk.close(fd);
-  }
-
-  size(fd: number): number {
-    return this.#live.size(fd);
-  }
-
-  read(fd: number, into: Uint8Array, offset: number, length: number, position: number): number {
-    return this.#live.read(fd, into, offset, length, position);
-  }
-
-  write(fd: number, parts: readonly Uint8Array[], position: number): number {
-    return this.#live.write(fd, parts, position);
-  }
-
-  truncate(fd: number, bytes: number): void {
-    this.#live.truncate(fd, bytes);
-  }
-
-  datasync(fd: number): void {
-    this.#live.datasync(fd);
-  }
-
-  rename(from: string, to: string): void {
-    this.#live.rename(from, to);
-  }
-
-  unlink(path: string): void {
-    this.#live.unlink(path);
-  }
-
-  readdir(path: string): string[] {
-    return this.#live.readdir(path);
-  }
-
-  mkdir(path: string): void {
-    this.#live.mkdir(path);
-  }
-
-  exists(path: string): boolean {
-    return this.#disk.exists(path);
-  }
-
-  space(): DiskSpace {
-    return this.#disk.space();
-  }
-
-  syncDirectory(path: string): void {
-    this.#live.syncDirectory(path);
-  }
-
-  get #live(): MemoryDisk {
-    if (this.#ended) throw failure('EIO', 'the process has ended');
-    return this.#disk;
   }
 }
 

@@ -1,5 +1,5 @@
 import { encodePreamble, negotiateVersion } from '../../../protocol/client/client-codec.ts';
-import { Lane, PEER_MAGIC, type VersionRange } from '../../../protocol/constants.ts';
+import { Lane, PEER_MAGIC, PROTOCOL_VERSION, type VersionRange } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
 import type { Hello, PeerIntroduction, PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
@@ -8,11 +8,9 @@ import type { AckChannel } from '../../log/log-store.ts';
 import type { PeerPolicy, PeerIdentity, Transport, TransportEvents } from '../../transport/transport.ts';
 import { OVERWRITTEN, SimPipe, type SimNetwork } from './sim-network.ts';
 import type { SimRuntime } from './sim-runtime.ts';
+import { introductionTo } from '../../transport/transport-options.ts';
 
 const LANES = [Lane.control, Lane.data, Lane.bulk] as const;
-
-/** Returns the process that listens at a node's place; undefined if its port refuses connections. */
-export type Listener = (id: NodeId) => SimTransport | undefined;
 
 export interface SimTransportParts {
   readonly network: SimNetwork;
@@ -22,14 +20,13 @@ export interface SimTransportParts {
   readonly policy: PeerPolicy;
   /** Protocol versions that this process supports. */
   readonly versions: VersionRange;
-  readonly listener: Listener;
+  /** Returns the process that listens at a node's place; undefined if its port refuses connections. */
+  readonly listener: (id: NodeId) => SimTransport | undefined;
   /** Whether logs can send acks to the leader by themselves. */
   readonly logsAck: boolean;
-  readonly onLogAck: () => void;
   /** Called with each frame before it is sent. */
   readonly onSend: (to: NodeId, frame: Uint8Array) => void;
-  /** Called when a connection is open, with its protocol version. */
-  readonly onVersion: (version: number) => void;
+  readonly count: (what: string) => void;
 }
 
 interface LaneState {
@@ -116,16 +113,9 @@ export class SimTransport implements Transport {
     return {
       send: (frame) => {
         const { runtime } = this.#parts;
-        if (
-          this.#closed ||
-          runtime.dead ||
-          runtime.paused ||
-          !state.lent ||
-          state.pipe !== pipe ||
-          pipe.ended
-        )
-          return false;
-        this.#parts.onLogAck();
+        const isRunning = !this.#closed && !runtime.dead && !runtime.paused;
+        if (!isRunning || !state.lent || state.pipe !== pipe || pipe.ended) return false;
+        this.#parts.count('acks of logs');
         const sent = Buffer.from(frame);
         this.#parts.onSend(peer, sent);
         this.#deliver(pipe, peer, Lane.data, [sent]);
@@ -251,7 +241,8 @@ export class SimTransport implements Transport {
         else {
           runtime.run(() => {
             const taken = this.#answered(peer, lane, state, refusal, welcome, again);
-            if (taken) this.#parts.onVersion(other.#versionWith(this.#parts.versions));
+            if (taken && other.#versionWith(this.#parts.versions) !== PROTOCOL_VERSION)
+              this.#parts.count('connections of another version');
           });
         }
       });
@@ -309,20 +300,30 @@ export class SimTransport implements Transport {
   }
 
   #introduce(to: NodeId): PeerIntroduction {
-    const { identity, policy } = this.#parts;
-    return {
-      clusterId: identity.clusterId,
-      from: identity.nodeId,
-      to,
-      incarnation: identity.incarnation,
-      clientAddress: identity.clientAddress,
-      maxFrameBytes: 64 << 20,
-      features: identity.features ?? [],
-      configIndex: policy.configIndex,
-      timeMs: policy.timeMs,
-      ...(identity.peerAddress === undefined ? {} : { peerAddress: identity.peerAddress }),
-      ...(identity.leaseMs === undefined ? {} : { leaseMs: identity.leaseMs }),
-      ...(identity.priority === undefined ? {} : { priority: identity.priority }),
-    };
+    return introductionTo({ ...this.#parts, limits: { maxFrameBytes: 64 << 20 }, tls: null }, to);
   }
+}
+
+/** Asks the node at `peer` to introduce itself, as `Environment.introduce` does. */
+export function simIntroduce(
+  {
+    network,
+    identity,
+    versions,
+    listener,
+  }: Pick<SimTransportParts, 'network' | 'identity' | 'versions' | 'listener'>,
+  peer: NodeId,
+  request?: IntroduceRequest,
+): Promise<Introduction> {
+  return new Promise((resolve, reject) => {
+    network.events.after(network.delayMs() * 2, () => {
+      const other = network.connects(identity.nodeId, peer) ? listener(peer) : undefined;
+      try {
+        if (!other) throw new CordwoodError('UNREACHABLE', `node ${peer} does not answer`);
+        resolve(other.introduction(versions, request));
+      } catch (error) {
+        reject(error instanceof Error ? error : new Error(String(error)));
+      }
+    });
+  });
 }

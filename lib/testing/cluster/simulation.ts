@@ -1,21 +1,18 @@
 import { setImmediate } from 'node:timers';
 import { Random } from '../../core/random.ts';
-import type { Message, NodeId } from '../../core/types.ts';
+import type { NodeId } from '../../core/types.ts';
 import { Client } from '../../client/client.ts';
 import type { DirectStep } from '../../log/engine/direct-log-store.ts';
 import { StackMachine } from '../../machine/stacks/stack-machine.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { givenOf } from '../../util/check-options.ts';
-import type { Logger } from '../../util/logger.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
 import { CoreChecker } from '../checks/core-checker.ts';
 import { EventQueue } from '../event-queue.ts';
-import { formatMessage } from '../cores/packet.ts';
 import { SimChannel } from './sim-channel.ts';
 import { clientAddressOf, memberOf, SimNetwork } from './sim-network.ts';
-import { SimNode } from './sim-node.ts';
+import { SimNode, type SimNodeOptions } from './sim-node.ts';
 import { SimRuntime } from './sim-runtime.ts';
-import type { SimNodeOptions } from './sim-environment.ts';
 import { hasAckingLogs, traceLine } from '../story.ts';
 import { normalConditions, type Conditions } from '../faults.ts';
 
@@ -239,19 +236,6 @@ export class Simulation {
       random.between(0, maxMs > conditions.maxDiskMs ? maxMs / 4 : conditions.minDiskMs) +
       moved / DISK_BYTES_PER_MS
     );
-  }
-
-  /** @internal */
-  traceMessage(from: NodeId, to: NodeId, message: Message): void {
-    if (this.tracing) this.trace(`${from} → ${to}  ${formatMessage(message)}`);
-  }
-
-  /** @internal */
-  loggerOf(id: NodeId): Logger {
-    const say = (level: string) => (fields: object, message: string) => {
-      if (this.tracing) this.trace(`${id} ${level}: ${message} ${JSON.stringify(fields)}`);
-    };
-    return { debug: () => undefined, info: say('info'), warn: say('warn'), error: say('error') };
   }
 }
 

@@ -24,7 +24,7 @@ export interface CoreClusterOptions {
 }
 
 /** Cores on simulated disks, networks and clocks, in one thread. One seed always gives the same run. */
-export class CoreCluster implements CoreWorld<CoreNode> {
+export class CoreCluster implements CoreWorld {
   readonly events: EventQueue = new EventQueue();
   readonly random: Random;
   readonly checker: CoreChecker = new CoreChecker();
@@ -37,8 +37,6 @@ export class CoreCluster implements CoreWorld<CoreNode> {
   readonly #laneBusy = new Map<string, number>();
   /** Latest incarnation of the sender from which a message arrived on each lane. */
   readonly #newestLife = new Map<string, number>();
-  /** For each node, the incarnation that has a sync in progress. */
-  readonly #syncing = new Map<NodeId, number>();
   readonly #logsAck: boolean;
   /** Number of acks that logs sent without their node. */
   logAcks = 0;
@@ -148,14 +146,13 @@ export class CoreCluster implements CoreWorld<CoreNode> {
   sendSnapshot(from: CoreNode, to: NodeId): void {
     const snapshot = from.disk.snapshot!;
     const { term } = from.core;
-    const { incarnation } = from;
     const pieces = below(this.random, 3);
     for (let i = 0; i < pieces; i++) this.send(from, to, { kind: 'chunk', term });
     this.send(from, to, { kind: 'snapshot', term, snapshot });
     // Without progress for this long, the transfer ends.
-    this.events.after(this.#options.core.electionTimeoutMs * 2, () => {
-      if (from.incarnation === incarnation && from.up) from.act(() => from.core.snapshotFinished(to));
-    });
+    from.after(this.#options.core.electionTimeoutMs * 2, () =>
+      from.act(() => from.core.snapshotFinished(to)),
+    );
   }
 
   /** Called when the receiver has finished processing a snapshot. Its answer may be lost, too. */
@@ -169,44 +166,14 @@ export class CoreCluster implements CoreWorld<CoreNode> {
 
   // --- disks and processes ------------------------------------------------------------------------------------------
 
-  /** Only one sync runs at a time; the next includes all writes that arrived meanwhile. */
-  writeSubmitted(node: CoreNode): void {
-    if (this.#syncing.get(node.id) === node.incarnation) return;
-    this.#sync(node);
-  }
-
-  #sync(node: CoreNode): void {
-    const { incarnation } = node;
-    const covered = node.disk.pending;
-    this.#syncing.set(node.id, incarnation);
-    this.events.after(this.random.between(this.conditions.minDiskMs, this.conditions.maxDiskMs), () => {
-      if (node.incarnation !== incarnation || !node.up) return;
-      for (let i = 1; i < covered; i++) node.disk.complete();
-      const last = node.disk.complete();
-      node.durable(last, this.#ackByItself(node, last.ack));
-      if (node.disk.pending > 0) this.#sync(node);
-      else this.#syncing.delete(node.id);
-    });
-  }
-
-  /** Lets the log of `node` send the ack to the leader; returns false if it cannot this time. */
-  #ackByItself(node: CoreNode, ack: AckOffer | null): boolean {
-    if (!this.#logsAck || ack === null || !node.running || this.random.next() < 0.2) return false;
+  ackByLog(node: CoreNode, ack: AckOffer): boolean {
+    if (!this.#logsAck || !node.running || this.random.next() < 0.2) return false;
     const { to } = ack;
     const message = ackOf(ack.term, ack.match);
     this.logAcks++;
     this.checker.sent(node, to, message);
     this.send(node, to, { kind: 'message', message, entries: [] });
     return true;
-  }
-
-  /** Runs `action` on `node` after some disk work outside the log's lane, unless the node crashes first. */
-  later(node: CoreNode, action: () => void): void {
-    const { incarnation } = node;
-    const delayMs = this.random.between(this.conditions.minDiskMs, this.conditions.maxDiskMs) * 4;
-    this.events.after(delayMs, () => {
-      if (node.incarnation === incarnation && node.up) node.act(action);
-    });
   }
 
   crash(node: CoreNode): void {

@@ -2,16 +2,11 @@ import type { ConfigAt } from '../../core/config-stack.ts';
 import type { AckOffer } from '../../core/effects.ts';
 import type { Random } from '../../core/random.ts';
 import type { CoreInit } from '../../core/state.ts';
-import type { Config, HardState, Index, SnapshotMeta, Term } from '../../core/types.ts';
-import { ModelLog, type ModelEntry } from '../checks/model-log.ts';
+import type { Config, Index, SnapshotMeta, Term } from '../../core/types.ts';
+import { ModelDisk, type ModelWrite } from '../checks/model-log.ts';
 import { below } from '../story.ts';
 
-export interface ModelWrite {
-  readonly ticket: number;
-  readonly hardState: HardState | null;
-  readonly resetTo: { readonly index: Index; readonly term: Term } | null;
-  readonly first: Index;
-  readonly entries: readonly ModelEntry[];
+export interface CoreWrite extends ModelWrite {
   readonly ack: AckOffer | null;
 }
 
@@ -19,18 +14,15 @@ export interface ModelWrite {
  * The disk of a core: its durable data and an ordered queue of pending writes. A crash keeps a prefix of the queue,
  * which may end within a write (hard state first, then some of its entries).
  */
-export class CoreDisk {
-  hardState: HardState = { term: 0, vote: 0 };
-  readonly log: ModelLog = new ModelLog();
-  snapshot: SnapshotMeta | null = null;
+export class CoreDisk extends ModelDisk {
   /**
    * Set if a part of the log was lost from outside and has not been restored. `hole`: the log accepts nothing except a
    * restart after the snapshot; `short`: the log is consistent but incomplete.
    */
   damage: 'hole' | 'short' | null = null;
-  #writes: ModelWrite[] = [];
+  #writes: CoreWrite[] = [];
 
-  submit(write: ModelWrite): void {
+  submit(write: CoreWrite): void {
     this.#writes.push(write);
   }
 
@@ -39,23 +31,18 @@ export class CoreDisk {
   }
 
   /** Completes the oldest pending write. */
-  complete(): ModelWrite {
+  complete(): CoreWrite {
     const write = this.#writes.shift()!;
-    this.#apply(write, write.entries.length);
+    this.store(write);
     return write;
   }
 
   crash(random: Random): void {
-    let keep = below(random, this.#writes.length + 1);
-    for (const write of this.#writes) {
-      if (keep-- > 0) {
-        this.#apply(write, write.entries.length);
-        continue;
-      }
-      // This is the interrupted write. If its reset was lost, nothing after it may count.
-      if (random.next() < 0.5) this.#apply(write, below(random, write.entries.length));
-      break;
-    }
+    for (let kept = below(random, this.pending + 1); kept > 0; kept--) this.complete();
+    const [torn] = this.#writes;
+    // If the reset of the interrupted write was lost, nothing after it may count.
+    if (torn && random.next() < 0.5)
+      this.store({ ...torn, entries: torn.entries.slice(0, below(random, torn.entries.length)) });
     this.#writes = [];
   }
 
@@ -75,17 +62,6 @@ export class CoreDisk {
 
   storeSnapshot(snapshot: SnapshotMeta): void {
     if (!this.snapshot || snapshot.index > this.snapshot.index) this.snapshot = snapshot;
-  }
-
-  /** Whether the entry `id` at `index` would survive a crash now, in the log or covered by a snapshot. */
-  holds(index: Index, id: number): boolean {
-    // A log that contradicts the snapshot is emptied at the next start, so the snapshot counts.
-    return (this.snapshot?.index ?? 0) >= index || this.log.get(index)?.id === id;
-  }
-
-  /** The highest index that would survive a crash now. */
-  get lastIndex(): Index {
-    return Math.max(this.log.lastIndex, this.snapshot?.index ?? 0);
   }
 
   /** Returns the state a start finds. A log that does not reach the snapshot is emptied and restarts after it. */
@@ -113,18 +89,8 @@ export class CoreDisk {
     };
   }
 
-  #apply(write: ModelWrite, entries: number): void {
-    if (write.hardState) this.hardState = write.hardState;
-    if (write.resetTo) {
-      this.log.reset(write.resetTo.index, write.resetTo.term);
-      if (this.damage === 'hole') this.damage = 'short';
-    }
-    for (let i = 0; i < entries; i++) {
-      const entry = write.entries[i]!;
-      // The entry was compacted away while it was being written.
-      if (entry.index <= this.log.prevIndex) continue;
-      if (i === 0 || entry.index === this.log.prevIndex + 1) this.log.truncateFrom(entry.index);
-      this.log.append(entry);
-    }
+  override store(write: ModelWrite): void {
+    super.store(write);
+    if (write.resetTo && this.damage === 'hole') this.damage = 'short';
   }
 }

@@ -8,39 +8,40 @@ import {
   type SnapshotMeta,
   type Term,
 } from '../../core/types.ts';
-import { type CoreChecker, fail, isNothing } from '../checks/core-checker.ts';
+import { type CoreChecker, fail } from '../checks/core-checker.ts';
 import { ModelLog, type ModelEntry } from '../checks/model-log.ts';
 import type { Random } from '../../core/random.ts';
 import type { EventQueue } from '../event-queue.ts';
-import { CoreDisk, type ModelWrite } from './core-disk.ts';
+import { CoreDisk } from './core-disk.ts';
 import { metasOf, type Packet } from './packet.ts';
 import { below } from '../story.ts';
+import type { AckOffer, Effects } from '../../core/effects.ts';
+import type { Conditions } from '../faults.ts';
+import { SimClock } from '../sim-clock.ts';
 
-/** What a cluster provides to its nodes, each a `CoreNode`; `CoreCluster` implements it. */
-export interface CoreWorld<Node> {
+/** What a cluster provides to its nodes; `CoreCluster` implements it. */
+export interface CoreWorld {
   readonly checker: CoreChecker;
-  readonly nowMs: number;
   readonly clockDrift: number;
+  readonly conditions: Conditions;
   readonly random: Random;
   readonly events: EventQueue;
-  node(id: NodeId): Node | undefined;
+  node(id: NodeId): CoreNode | undefined;
   nextEntryId(): number;
   nextToken(): number;
-  send(from: Node, to: NodeId, packet: Packet): void;
-  sendSnapshot(from: Node, to: NodeId): void;
-  /** Called when a write is waiting for the disk of `node`. */
-  writeSubmitted(node: Node): void;
-  /** Runs `action` on `node` after some disk work, unless the node crashes first. */
-  later(node: Node, action: () => void): void;
+  send(from: CoreNode, to: NodeId, packet: Packet): void;
+  sendSnapshot(from: CoreNode, to: NodeId): void;
+  /** Lets the log of `node` send an ack to the leader; returns false if it cannot this time. */
+  ackByLog(node: CoreNode, ack: AckOffer): boolean;
   /** Called when `receiver` has finished processing the snapshot that `sender` has sent. */
-  snapshotDone(receiver: Node, sender: NodeId): void;
+  snapshotDone(receiver: CoreNode, sender: NodeId): void;
 }
 
 /** One core with a minimal driver: a simple model of its log, a disk, and a clock of its own. */
 export class CoreNode {
   readonly id: NodeId;
   readonly disk: CoreDisk = new CoreDisk();
-  readonly #cluster: CoreWorld<CoreNode>;
+  readonly #cluster: CoreWorld;
   readonly #bootstrap: Config;
   core!: RaftCore;
   log: ModelLog = new ModelLog();
@@ -49,7 +50,7 @@ export class CoreNode {
   /** Number of starts so far. Messages and events for an earlier one are not delivered. */
   incarnation = 0;
   applied: Index = 0;
-  #clock!: CoreClock;
+  #clock!: SimClock;
   inbox: { readonly from: NodeId; readonly packet: Packet }[] = [];
   #actions: (() => void)[] = [];
   #durableTicket = 0;
@@ -64,7 +65,7 @@ export class CoreNode {
   #reads = new Set<number>();
   #leavesQuarantine = false;
 
-  constructor(cluster: CoreWorld<CoreNode>, id: NodeId, bootstrap: Config) {
+  constructor(cluster: CoreWorld, id: NodeId, bootstrap: Config) {
     this.#cluster = cluster;
     this.id = id;
     this.#bootstrap = bootstrap;
@@ -82,18 +83,12 @@ export class CoreNode {
     return this.up && !this.paused;
   }
 
-  localMs(): number {
-    return this.#clock.at(this.#cluster.nowMs);
-  }
-
   start(options: Omit<CoreOptions, 'id' | 'seed'>): void {
-    const { random, clockDrift, nowMs } = this.#cluster;
-    this.#clock = new CoreClock(random, clockDrift, nowMs);
+    const { events, random, clockDrift } = this.#cluster;
+    this.#clock = new SimClock(events, random, clockDrift);
     const { disk } = this;
-    const init = disk.recover(this.#bootstrap, this.localMs());
-    this.log = new ModelLog();
-    this.log.reset(disk.log.prevIndex, disk.log.prevTerm);
-    this.log.entries = [...disk.log.entries];
+    const init = disk.recover(this.#bootstrap, this.#clock.now());
+    this.log = disk.log.clone();
     const before = this.incarnation === 0 ? 0 : disk.hardState.term;
     this.core = new RaftCore({ ...options, id: this.id, seed: random.next() * 2 ** 32 }, init);
     if (disk.damage !== null) this.core.enterQuarantine(below(random, 2 ** 32) + 1, disk.damage === 'hole');
@@ -127,13 +122,13 @@ export class CoreNode {
   /** Pauses the node. With `suspend` its clock stops too. */
   pause(suspend = false): void {
     this.paused = true;
-    if (suspend) this.#clock.suspend(this.#cluster.nowMs);
+    if (suspend) this.#clock.suspend();
   }
 
   /** Resumes the node. Messages waiting in its sockets are read in the first turn, before any timer. */
   resume(): void {
     this.paused = false;
-    this.#clock.resume(this.#cluster.nowMs);
+    this.#clock.resume();
     this.act(() => this.core.stalled());
   }
 
@@ -148,22 +143,18 @@ export class CoreNode {
     this.planTurn(this.#cluster.random.next() < 0.5 ? 0 : this.#cluster.random.next());
   }
 
-  /**
-   * Called when a write is on the disk. `acked`: the leader has been told; otherwise the node must learn of the write
-   * if it has an `ack`.
-   */
-  durable({ ticket, ack }: ModelWrite, acked: boolean): void {
-    this.#durableTicket = ticket;
-    if (acked) this.#ackedTicket = ticket;
-    if (this.#announces || (ack !== null && !acked)) this.planTurn(0);
+  /** Runs `action` after a while, unless the node crashes first. */
+  after(delayMs: number, action: () => void): void {
+    const { incarnation } = this;
+    this.#cluster.events.after(delayMs, () => {
+      if (this.incarnation === incarnation && this.up) action();
+    });
   }
 
   planTurn(delayMs: number): void {
     if (this.#turnPlanned || !this.running) return;
     this.#turnPlanned = true;
-    const { incarnation } = this;
-    this.#cluster.events.after(delayMs, () => {
-      if (this.incarnation !== incarnation) return;
+    this.after(delayMs, () => {
       this.#turnPlanned = false;
       if (this.running) this.#turn();
     });
@@ -198,7 +189,7 @@ export class CoreNode {
     const at = core.configAt(index);
     const meta = { index, term: core.termAt(index), config: at.config, configIndex: at.index };
     this.#cluster.checker.snapshotTaken(this, meta);
-    this.#cluster.later(this, () => {
+    this.#afterDiskWork(() => {
       disk.storeSnapshot(meta);
       const to = index - trailing;
       if (to <= core.prevIndex) return;
@@ -212,13 +203,13 @@ export class CoreNode {
   #installSnapshot(from: NodeId, meta: SnapshotMeta): void {
     const { core, disk, log } = this;
     const cluster = this.#cluster;
-    cluster.later(this, () => {
+    this.#afterDiskWork(() => {
       disk.storeSnapshot(meta);
       if (!core.beginInstall(meta)) {
         cluster.snapshotDone(this, from);
         return;
       }
-      cluster.later(this, () => {
+      this.#afterDiskWork(() => {
         core.snapshotInstalled();
         this.applied = meta.index;
         if (log.termAt(meta.index) === meta.term) log.compactTo(meta.index);
@@ -228,11 +219,38 @@ export class CoreNode {
     });
   }
 
+  // --- the disk -----------------------------------------------------------------------------------------------------
+
+  #diskMs(): number {
+    const { random, conditions } = this.#cluster;
+    return random.between(conditions.minDiskMs, conditions.maxDiskMs);
+  }
+
+  /** Syncs the pending writes. Only one sync runs at a time; the next includes all writes that arrived meanwhile. */
+  #sync(): void {
+    const covered = this.disk.pending;
+    this.after(this.#diskMs(), () => {
+      for (let i = 1; i < covered; i++) this.disk.complete();
+      const { ticket, ack } = this.disk.complete();
+      const isAcked = ack !== null && this.#cluster.ackByLog(this, ack);
+      this.#durableTicket = ticket;
+      if (isAcked) this.#ackedTicket = ticket;
+      // The node has to send an ack that its log could not.
+      if (this.#announces || (ack !== null && !isAcked)) this.planTurn(0);
+      if (this.disk.pending > 0) this.#sync();
+    });
+  }
+
+  /** Runs `action` after some disk work outside the log's lane. */
+  #afterDiskWork(action: () => void): void {
+    this.after(this.#diskMs() * 4, () => this.act(action));
+  }
+
   // --- one turn -----------------------------------------------------------------------------------------------------
 
   #turn(): void {
     const { core } = this;
-    core.clock(this.localMs());
+    core.clock(this.#clock.now());
     // The disk's answer may be processed before or after the messages in the sockets.
     const diskFirst = this.#cluster.random.next() < 0.5;
     if (diskFirst) this.#takeDurable();
@@ -257,7 +275,7 @@ export class CoreNode {
     this.#cluster.checker.checkLog(this);
     this.#cluster.checker.checkLeader(this);
     this.#cluster.checker.checkFollower(this);
-    this.#cluster.checker.checkLease(this, this.localMs());
+    this.#cluster.checker.checkLease(this, this.#clock.now());
     this.#forgiveAlarm();
     this.#heal();
   }
@@ -279,7 +297,7 @@ export class CoreNode {
     const { core, disk } = this;
     if (!core.quarantined || !core.healed || this.#leavesQuarantine) return;
     this.#leavesQuarantine = true;
-    this.#cluster.later(this, () => {
+    this.#afterDiskWork(() => {
       disk.damage = null;
       core.leaveQuarantine();
     });
@@ -337,8 +355,8 @@ export class CoreNode {
     if (e.persist) {
       const { ticket, hardState, resetTo, first, last, ack } = e.persist;
       const entries = first === 0 ? [] : this.log.slice(Math.max(first, this.log.prevIndex + 1), last);
-      this.disk.submit({ ticket, hardState, resetTo, first, entries, ack });
-      this.#cluster.writeSubmitted(this);
+      this.disk.submit({ ticket, hardState, resetTo, entries, ack });
+      if (this.disk.pending === 1) this.#sync();
     }
     for (const { to, message } of e.messages) {
       this.#cluster.checker.sent(this, to, message);
@@ -369,16 +387,17 @@ export class CoreNode {
   }
 
   #planTick(localDeadlineMs: number): void {
-    const atMs = this.#clock.when(localDeadlineMs, this.#cluster.nowMs);
+    const waitMs = localDeadlineMs - this.#clock.now();
+    // Because of rounding, a timer could otherwise fire too early again and again.
+    const delayMs = waitMs > 0 ? Math.max(waitMs / this.#clock.rate, 0.001) : 0;
+    const atMs = this.#cluster.events.nowMs + delayMs;
     if (atMs === this.#tickAtMs || atMs === Infinity) return;
     this.#tickAtMs = atMs;
-    const { incarnation } = this;
-    this.#cluster.events.at(atMs, () => {
+    this.after(delayMs, () => {
       // A later drain may have planned another tick; only the newest counts.
-      if (this.incarnation === incarnation && this.#tickAtMs === atMs) {
-        this.#tickAtMs = Infinity;
-        this.planTurn(0);
-      }
+      if (this.#tickAtMs !== atMs) return;
+      this.#tickAtMs = Infinity;
+      this.planTurn(0);
     });
   }
 
@@ -401,40 +420,8 @@ export class CoreNode {
   }
 }
 
-/** A machine's monotonic clock: it starts anywhere, runs at its own speed, and stops while the machine is suspended. */
-class CoreClock {
-  readonly #rate: number;
-  readonly #atStartMs: number;
-  /** When the clock started, in the time of the story. Each suspension moves this later by its duration. */
-  #startMs: number;
-  /** When the clock was suspended. NaN while it is running. */
-  #suspendedMs = NaN;
-
-  /** `drift`: the largest share by which the clock's speed may differ from real time. */
-  constructor(random: Random, drift: number, nowMs: number) {
-    this.#startMs = nowMs;
-    this.#atStartMs = random.between(0, 1e6);
-    this.#rate = random.between(1 - drift, 1 + drift);
-  }
-
-  /** Returns the clock's time at `nowMs`. */
-  at(nowMs: number): number {
-    return this.#atStartMs + (nowMs - this.#startMs) * this.#rate;
-  }
-
-  /** When the clock will show `localMs`, seen from `nowMs`. */
-  when(localMs: number, nowMs: number): number {
-    const waitMs = localMs - this.at(nowMs);
-    // Because of rounding, a timer could otherwise fire too early again and again.
-    return nowMs + (waitMs > 0 ? Math.max(waitMs / this.#rate, 0.001) : 0);
-  }
-
-  suspend(nowMs: number): void {
-    this.#suspendedMs = nowMs;
-  }
-
-  resume(nowMs: number): void {
-    if (!Number.isNaN(this.#suspendedMs)) this.#startMs += nowMs - this.#suspendedMs;
-    this.#suspendedMs = NaN;
-  }
+/** Whether the driver has no work. */
+function isNothing({ created, persist, messages, reads, failedReads, snapshots }: Effects): boolean {
+  const lists = [created, messages, reads, failedReads, snapshots];
+  return persist === null && lists.every((list) => list.length === 0);
 }

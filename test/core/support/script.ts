@@ -176,9 +176,7 @@ class Script {
       },
       init,
     );
-    a.log = new ModelLog();
-    a.log.reset(a.disk.log.prevIndex, a.disk.log.prevTerm);
-    a.log.entries = [...a.disk.log.entries];
+    a.log = a.disk.log.clone();
     a.up = true;
     a.role = '';
     a.commit = a.core.commitIndex;
@@ -207,7 +205,7 @@ class Script {
     if (e.persist) {
       const { ticket, hardState, resetTo, first, last, ack } = e.persist;
       const entries = first === 0 ? [] : a.log.slice(Math.max(first, a.log.prevIndex + 1), last);
-      a.disk.submit({ ticket, hardState, resetTo, first, entries, ack });
+      a.disk.submit({ ticket, hardState, resetTo, entries, ack });
       const parts = [
         ...(hardState ? [`term ${hardState.term} vote ${hardState.vote}`] : []),
         ...(resetTo ? [`reset to ${resetTo.index}/${resetTo.term}`] : []),
