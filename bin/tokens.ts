@@ -1,9 +1,8 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { textOf } from '../lib/bytes/marked-text.ts';
 import { ANONYMOUS } from '../lib/server/access/caller.ts';
-import { MAX_TOKENS, newToken, readIdentities } from '../lib/server/access/identities.ts';
+import { MAX_TOKENS, newToken, readAuthFile, readIdentities } from '../lib/server/access/identities.ts';
 import { type Right, Rights } from '../protocol/constants.ts';
-import { CordwoodError } from '../protocol/errors.ts';
 import { asUsage, UsageError } from './command-line/exit-codes.ts';
 import { printLine } from './terminal/print.ts';
 
@@ -102,11 +101,7 @@ function userOf({ users = {} }: AuthFile, name: string, path: string): UserEntry
 
 function read(path: string): AuthFile {
   const text = textOf(readFileSync(path));
-  try {
-    readIdentities(text);
-  } catch (error) {
-    throw CordwoodError.is(error) ? new UsageError(`${path} cannot be used: ${error.message}`) : error;
-  }
+  asUsage(() => readAuthFile(path, text));
   return JSON.parse(text) as AuthFile;
 }
 

@@ -13,7 +13,7 @@ import { listenPatiently } from '../transport/listen-patiently.ts';
 import { isEncrypted } from '../transport/tls/tls-acceptor.ts';
 import { eventChannel } from '../util/diagnostics.ts';
 import type { Finding } from '../util/finding.ts';
-import { type Access, openAccess } from './access/access.ts';
+import { Access } from './access/access.ts';
 import { rateOf } from './access/caller.ts';
 import type { Pass } from './access/pass.ts';
 import { RateLimits } from './access/rate-limits.ts';
@@ -192,8 +192,9 @@ class FrontDoor implements Server, ConnectionDoor {
   }
 
   async listen(): Promise<void> {
-    this.access = await openAccess(this.#options);
-    const { statsd, logger } = this.#options;
+    const { node, auth, audit, statsd, logger } = this.#options;
+    if (auth !== undefined || audit !== undefined)
+      this.access = await Access.open(auth, { node, logger, audit });
     const Sender = statsd === undefined ? null : (await import('./metrics/statsd.ts')).Statsd;
     const {
       host = '127.0.0.1',
@@ -276,7 +277,12 @@ class FrontDoor implements Server, ConnectionDoor {
         if (level === 'info') log.info({ code }, message);
         else log.warn(message, { code }, message);
       }),
-      node.addFindings?.(() => [...this.#sockets.findings, ...open, ...ofCertificates()]),
+      node.addFindings?.(() => [
+        ...(this.access?.findings ?? []),
+        ...this.#sockets.findings,
+        ...open,
+        ...ofCertificates(),
+      ]),
     );
   }
 

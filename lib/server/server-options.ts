@@ -16,8 +16,9 @@ import {
 import type { Logger } from '../util/logger.ts';
 import type { AuditSettings } from './access/access.ts';
 import type { ServerTlsOptions } from './arrivals/server-tls.ts';
-import type { GivenLimits } from './limits.ts';
+import { type GivenLimits, resolveLimits } from './limits.ts';
 import { checkStatsd, type StatsdSettings } from './metrics/statsd-settings.ts';
+import { networksOf } from './proxies.ts';
 
 /** Options of `startServer`. */
 export interface ServerOptions {
@@ -92,6 +93,9 @@ export function checkServerOptions(options: ServerOptions): void {
     throw new CordwoodError('BAD_OPTION', `unknown option: ${misplaced} (did you mean listen.${misplaced}?)`);
   checkOptions(options, RULES);
   checkOptions(options.listen, LISTEN_RULES, 'listen.');
+  // The server reads these two later, when it has already begun to follow its certificates.
+  resolveLimits(options.limits);
+  networksOf(options.proxyFrom ?? [], 'proxyFrom');
   if (options.statsd !== undefined) checkStatsd(options.statsd);
   if (typeof options.audit === 'object') checkOptions(options.audit, AUDIT_RULES, 'audit.');
 }

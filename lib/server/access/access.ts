@@ -1,27 +1,41 @@
 import type { Right } from '../../../protocol/constants.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Requests } from '../../node/api/requests.ts';
-import { PolledFiles, type PollOutcome } from '../../transport/certificates/polled-files.ts';
-import type { Finding } from '../../util/finding.ts';
+import {
+  type FileReading,
+  PolledFiles,
+  type PollOutcome,
+} from '../../transport/certificates/polled-files.ts';
+import { givenOf } from '../../util/check-options.ts';
+import type { Finding, FindingCode } from '../../util/finding.ts';
 import type { Logger } from '../../util/logger.ts';
 import { counted } from '../../util/text.ts';
 import { AuditLog } from '../audit/audit-log.ts';
 import { BrowserSessions } from './browser-sessions.ts';
 import type { Caller } from './caller.ts';
 import { FailedLogins } from './failed-logins.ts';
-import { everybody, type Identities, readIdentities } from './identities.ts';
+import { everybody, type Identities, readAuthFile } from './identities.ts';
 import { type Origin, Pass, type PassHost } from './pass.ts';
 
+/** Settings of the audit log. */
+export interface AuditSettings {
+  /** The file for the lines. When it is full, it is renamed to `FILE.1`. */
+  readonly file: string;
+  /** Also record commands: how many for each stack, client and second. */
+  readonly writes?: boolean | undefined;
+  /** Refuse admin requests and backups while they cannot be recorded. */
+  readonly strict?: boolean | undefined;
+}
+
 export interface AccessOptions {
-  readonly audit?: AuditLog | null;
+  /** The node that reports events and compares the identities with its peers. Absent if a file is only checked. */
+  readonly node?: Pick<Requests, 'id' | 'telemetry' | 'tellIdentities'>;
+  readonly logger?: Logger | undefined;
+  readonly audit?: string | AuditSettings | undefined;
   /** See `PolledFilesOptions.settleMs`. */
   readonly settleMs?: number;
-  readonly onChange?: () => void;
-  /** Called when the file that comes into force can be read by every user of this machine. */
-  readonly onPublic?: () => void;
-  /** See `PolledFilesOptions.onFault`. */
-  readonly onFault?: (fault: string | null) => void;
 }
+
+const IS_PUBLIC = 'every user of this machine can read the names and rights of the clients: chmod o-r';
 
 /**
  * The identities and rights of clients on the client port, from the `--auth` file, whose changes it follows. Every
@@ -31,15 +45,19 @@ export class Access implements PassHost {
   readonly failures: FailedLogins = new FailedLogins();
   /** Requests without a login since the start, by the right that they need. */
   readonly anonymousUse: Record<Right, number> = { metrics: 0, read: 0, write: 0, backup: 0, admin: 0 };
-  readonly audit: AuditLog | null;
   readonly sessions: BrowserSessions = new BrowserSessions();
-  readonly #file: PolledFiles<'auth', Identities>;
+  audit: AuditLog | null = null;
+  readonly #path: string | undefined;
+  readonly #options: AccessOptions;
   readonly #passes = new Set<Pass>();
   readonly #connections = new Map<string, number>();
+  #file!: PolledFiles<'auth', Identities>;
+  #isPublic = false;
 
-  private constructor(file: PolledFiles<'auth', Identities>, audit: AuditLog | null) {
-    this.#file = file;
-    this.audit = audit;
+  private constructor(path: string | undefined, options: AccessOptions) {
+    this.#path = path;
+    this.#options = options;
+    this.failures.onFailure = (address) => this.#addEvent('login', `refused a login from ${address}`);
   }
 
   /**
@@ -47,24 +65,17 @@ export class Access implements PassHost {
    * @throws CordwoodError `BAD_OPTION`: if a node started with a missing or broken file, it would be open to everybody
    */
   static async open(path: string | undefined, options: AccessOptions = {}): Promise<Access> {
-    const { audit = null, onPublic, onChange, ...polling } = options;
-    const access: Access = new Access(
-      await PolledFiles.open({
-        files: path === undefined ? {} : { auth: path },
-        parse: ({ auth }) => {
-          if (auth === undefined) return everybody;
-          const identities = parsed(auth.path, auth.text);
-          if (auth.isPublic) onPublic?.();
-          return identities;
-        },
-        onChange: () => {
-          for (const pass of access.#passes) pass.renew();
-          onChange?.();
-        },
-        ...polling,
-      }),
-      audit,
-    );
+    const { node, logger, audit, settleMs } = options;
+    const access = new Access(path, options);
+    access.#file = await PolledFiles.open({
+      files: path === undefined ? {} : { auth: path },
+      parse: ({ auth }) => (auth === undefined ? everybody : access.#parse(auth)),
+      onChange: () => access.#onChange(),
+      onFault: (fault) => access.#onFault(fault),
+      ...givenOf({ settleMs }),
+    });
+    if (audit !== undefined) access.audit = openAudit(node!.id, logger, audit);
+    access.#tellPeers();
     return access;
   }
 
@@ -75,6 +86,22 @@ export class Access implements PassHost {
   /** Why the file on the disk is not in force; null if it is. */
   get fault(): string | null {
     return this.#file.fault;
+  }
+
+  /** What `cordwood explain` says about the file and the audit log. */
+  get findings(): Finding[] {
+    const { fault, audit } = this;
+    const findings: Finding[] = [];
+    const add = (code: FindingCode, message: string, severity: Finding['severity'] = 'warning'): void => {
+      findings.push({ topic: 'clients', code, severity, message });
+    };
+    if (this.#isPublic) add('SETUP', `${IS_PUBLIC} ${this.#path}`, 'info');
+    if (fault !== null) add('AUTH_FILE', `identities stay as they were: ${fault}`);
+    if (audit === null) return findings;
+    if (audit.fault !== null) add('AUDIT_FAILED', `the audit log cannot be written: ${audit.fault}`);
+    if (audit.lost > 0)
+      add('AUDIT_LOST', `the audit log has lost ${counted(audit.lost, 'line')} since the start`);
+    return findings;
   }
 
   /** Checks the file now. */
@@ -117,83 +144,52 @@ export class Access implements PassHost {
   left(pass: Pass): void {
     this.#passes.delete(pass);
   }
-}
 
-function parsed(path: string, text: string): Identities {
-  try {
-    return readIdentities(text);
-  } catch (error) {
-    if (!CordwoodError.is(error)) throw error;
-    throw new CordwoodError('BAD_OPTION', `${path} cannot be used: ${error.message}`, { cause: error });
+  #parse({ path, text, isPublic }: FileReading): Identities {
+    const identities = readAuthFile(path, text);
+    this.#isPublic = isPublic;
+    if (isPublic) this.#options.logger?.warn({ file: path }, IS_PUBLIC);
+    return identities;
+  }
+
+  #onChange(): void {
+    for (const pass of this.#passes) pass.renew();
+    this.#tellPeers();
+    this.#options.logger?.info({ file: this.#path }, 'the --auth file has changed and is in force');
+    this.#recordReload('ok', 'has new identities');
+  }
+
+  #onFault(fault: string | null): void {
+    const { logger } = this.#options;
+    if (fault === null) logger?.info({ file: this.#path }, 'the --auth file can be used again');
+    else {
+      logger?.warn({ file: this.#path, fault }, 'the identities stay as they are: their file cannot be used');
+      this.#recordReload('failed', 'cannot use its new --auth file');
+    }
+  }
+
+  #recordReload(outcome: 'ok' | 'failed', text: string): void {
+    this.audit?.record({ actor: null, action: 'reload.auth', target: this.#path, outcome });
+    this.#addEvent('reload', text);
+  }
+
+  #addEvent(kind: 'login' | 'reload', text: string): void {
+    const { node } = this.#options;
+    node?.telemetry?.events.add(kind, `node ${node.id} ${text}`);
+  }
+
+  #tellPeers(): void {
+    const { digest, isOpen } = this.identities;
+    // 0 means that a node checks no identities.
+    if (!isOpen) this.#options.node?.tellIdentities?.(parseInt(digest.slice(0, 8), 16) || 1);
   }
 }
 
-/** Settings of the audit log. */
-export interface AuditSettings {
-  /** The file for the lines. When it is full, it is renamed to `FILE.1`. */
-  readonly file: string;
-  /** Also record commands: how many for each stack, client and second. */
-  readonly writes?: boolean | undefined;
-  /** Refuse admin requests and backups while they cannot be recorded. */
-  readonly strict?: boolean | undefined;
-}
-
-interface AccessSettings {
-  readonly node: Requests;
-  readonly logger?: Logger | undefined;
-  readonly auth?: string | undefined;
-  readonly audit?: string | AuditSettings | undefined;
-}
-
-/** Opens the parts that identify clients and record their actions; null if neither is configured. */
-export async function openAccess({ node, logger, auth, audit }: AccessSettings): Promise<Access | null> {
-  if (auth === undefined && audit === undefined) return null;
-  const log = audit === undefined ? null : openAudit(node, logger, audit);
-  const tell = (fields: object, message: string, isFault = false): void =>
-    logger?.[isFault ? 'warn' : 'info']({ file: auth, ...fields }, message);
-  const reloaded = (outcome: 'ok' | 'failed'): void => {
-    log?.record({ actor: null, action: 'reload.auth', target: auth, outcome });
-    const text = outcome === 'ok' ? 'has new identities' : 'cannot use its new --auth file';
-    node.telemetry?.events.add('reload', `node ${node.id} ${text}`);
-  };
-  const tellPeers = (): void => {
-    const { digest, isOpen } = access.identities;
-    // 0 means that a node checks no identities.
-    if (!isOpen) node.tellIdentities?.(parseInt(digest.slice(0, 8), 16) || 1);
-  };
-  let setup: Finding[] = [];
-  const access: Access = await Access.open(auth, {
-    audit: log,
-    onPublic: () => {
-      const message = 'every user of this machine can read the names and rights of the clients: chmod o-r';
-      tell({}, message, true);
-      setup = [{ topic: 'clients', code: 'SETUP', severity: 'info', message: `${message} ${auth}` }];
-    },
-    onChange: () => {
-      tellPeers();
-      tell({}, 'the --auth file has changed and is in force');
-      reloaded('ok');
-    },
-    onFault: (fault) => {
-      if (fault === null) tell({}, 'the --auth file can be used again');
-      else {
-        tell({ fault }, 'the identities stay as they are: their file cannot be used', true);
-        reloaded('failed');
-      }
-    },
-  });
-  access.failures.onFailure = (address) =>
-    node.telemetry?.events.add('login', `node ${node.id} refused a login from ${address}`);
-  tellPeers();
-  node.addFindings?.(() => [...setup, ...findingsOf(access)]);
-  return access;
-}
-
-function openAudit(node: Requests, logger: Logger | undefined, audit: string | AuditSettings): AuditLog {
+function openAudit(node: number, logger: Logger | undefined, audit: string | AuditSettings): AuditLog {
   const { file, writes = false, strict = false } = typeof audit === 'string' ? { file: audit } : audit;
   return new AuditLog({
     path: file,
-    node: node.id,
+    node,
     writes,
     strict,
     onFault: (fault) => {
@@ -201,17 +197,4 @@ function openAudit(node: Requests, logger: Logger | undefined, audit: string | A
       else logger?.warn({ file, fault }, 'the audit log cannot be written: its lines wait in memory');
     },
   });
-}
-
-function findingsOf({ fault, audit }: Access): Finding[] {
-  const findings: Finding[] = [];
-  const add = (code: Finding['code'], message: string): void => {
-    findings.push({ topic: 'clients', code, severity: 'warning', message });
-  };
-  if (fault !== null) add('AUTH_FILE', `identities stay as they were: ${fault}`);
-  if (audit === null) return findings;
-  if (audit.fault !== null) add('AUDIT_FAILED', `the audit log cannot be written: ${audit.fault}`);
-  if (audit.lost > 0)
-    add('AUDIT_LOST', `the audit log has lost ${counted(audit.lost, 'line')} since the start`);
-  return findings;
 }

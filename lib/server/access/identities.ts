@@ -71,6 +71,16 @@ export function readIdentities(text: string): Identities {
   };
 }
 
+/** Like `readIdentities`, with the name of the file in the error. */
+export function readAuthFile(path: string, text: string): Identities {
+  try {
+    return readIdentities(text);
+  } catch (error) {
+    if (!CordwoodError.is(error)) throw error;
+    throw new CordwoodError('BAD_OPTION', `${path} cannot be used: ${error.message}`, { cause: error });
+  }
+}
+
 const anybody: Caller = {
   name: ANONYMOUS,
   rights: maskOfRights(Rights),
