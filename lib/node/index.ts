@@ -19,7 +19,7 @@ export type { NodeMetrics } from './status/status.ts';
 export type { ReadyOptions } from './api/ready.ts';
 export type { Runtime } from '../util/runtime.ts';
 export type { Sink } from './loop/replies.ts';
-export type { SnapshotCounts } from './snapshots/snapshot-taker.ts';
+export type { SnapshotCounts } from './snapshots/snapshots.ts';
 export type { LeaderInfo } from './members/leader-watch.ts';
 export type { Logger } from '../util/logger.ts';
 export type { MembersView, MemberView } from './status/status.ts';

@@ -24,7 +24,7 @@ import { resolveOptions } from './options/options.ts';
 import type { ReplicaOptions } from './replicas/replica-options.ts';
 import { startReplica } from './replicas/start-replica.ts';
 import { type OpenEnvironment, openNode } from './start/bootstrap.ts';
-import { EarlyLogEvents, EarlyPeerEvents } from './start/early-events.ts';
+import { EarlyEvents } from './start/early-events.ts';
 import { openSystemEnvironment } from './start/system-environment.ts';
 import type { Explanation } from './status/explain.ts';
 import { logOutages } from './status/log-outages.ts';
@@ -90,11 +90,11 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     this.keeps = keeps ?? [];
     this.keepsNothing = keeps?.length === 0;
     this.#driver = driver;
-    this.closed = driver.shutdown.finished;
+    this.closed = driver.closed;
     driver.leaderWatch.on((leader) => {
       this.events.emit('leader', leader);
     });
-    driver.shutdown.onFailure((error) => {
+    driver.whenFailed((error) => {
       this.events.emit('failure', error);
     });
   }
@@ -124,9 +124,8 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
       return startReplica(given as ReplicaOptions, (own) => RaftNode.start(own));
     const options = given as NodeOptions;
     const resolved = resolveOptions(options);
-    const logEvents = new EarlyLogEvents();
-    const peerEvents = new EarlyPeerEvents(resolved.logger);
-    const opened = await openNode(options, resolved, logEvents, peerEvents, open);
+    const events = new EarlyEvents(resolved.logger);
+    const opened = await openNode(options, resolved, events, open);
     const driver = new Driver(resolved, opened);
     driver.loop.open(new Turn(driver));
     const node = new RaftNode(driver);
@@ -136,10 +135,10 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
       await node.close();
       throw error;
     }
-    peerEvents.open(new PeerEvents(driver));
+    events.passPeersTo(new PeerEvents(driver));
     opened.registry.open((members) => opened.transport.setPeers(members));
     driver.core.campaignSoon();
-    logEvents.open(driver);
+    events.passLogTo(driver);
     if (node.failure !== null) {
       await node.close();
       throw node.failure;
@@ -151,7 +150,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
 
   /** Why the node stopped by itself; null if it has not. */
   get failure(): Error | null {
-    return this.#driver.shutdown.failure;
+    return this.#driver.failure;
   }
 
   get leader(): LeaderInfo | null {
@@ -203,7 +202,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * that the listener throws is reported as uncaught.
    */
   onFailure(listener: (error: Error) => void): () => void {
-    return this.#driver.shutdown.onFailure(checkListener(listener));
+    return this.#driver.whenFailed(checkListener(listener));
   }
 
   /**
@@ -305,7 +304,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * Resolves to null without TLS.
    */
   async reloadCertificates(): Promise<PollOutcome | null> {
-    return (await this.#driver.certificates?.reload()) ?? null;
+    return (await this.#driver.environment.certificates?.reload()) ?? null;
   }
 
   /**
@@ -313,7 +312,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * returned function removes it.
    */
   onCertificates(listener: ReloadListener): () => void {
-    return this.#driver.certificates?.onReload(listener) ?? ((): void => undefined);
+    return this.#driver.environment.certificates?.onReload(listener) ?? ((): void => undefined);
   }
 
   /**
@@ -366,7 +365,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
 
   /** Stops the node, answers all pending requests and releases everything it holds. Idempotent. */
   close(options: CloseOptions = {}): Promise<void> {
-    return this.#driver.shutdown.close(options.transfer ?? true);
+    return this.#driver.close(options.transfer ?? true);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -1,4 +1,4 @@
-import { type ByteWriter, readU32, readU64, writeU32 } from '../byte-writer.ts';
+import { ByteWriter, readU32, readU64, writeU32 } from '../byte-writer.ts';
 import { PEER_HEADER_BYTES, type PeerKind } from '../constants.ts';
 import { crcOf } from '../crc.ts';
 import { CordwoodError } from '../errors.ts';
@@ -38,6 +38,16 @@ export function checkPeerFrame(bytes: Uint8Array, start: number, end: number, co
   if (readU32(bytes, start + 8) !== peerFrameCrc(bytes, start, coveredEnd))
     throw peerError('frame checksum does not match');
   if (bytes[start + 6] !== 0 || bytes[start + 7] !== 0) throw peerError('reserved bytes are not zero');
+}
+
+/** Returns the frame that `encode` writes, in the form that `Transport.send` takes. For rare frames: it allocates. */
+export function peerFrame<Fields extends unknown[]>(
+  encode: (out: ByteWriter, ...fields: Fields) => void,
+  ...fields: Fields
+): Uint8Array[] {
+  const out = new ByteWriter(64);
+  encode(out, ...fields);
+  return [out.buffer.subarray(0, out.position)];
 }
 
 /** Writes a frame whose body is a map. */

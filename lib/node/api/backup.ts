@@ -47,7 +47,7 @@ const RETRY_MS = 50;
 export interface BackupsParts extends Pick<CommonParts, 'core' | 'state' | 'options' | 'loop' | 'clusterId'> {
   /** Answers this node's own queries. */
   readonly requests: QueryTarget;
-  readonly merged: Pick<MergedService, 'open'>;
+  readonly merged: Pick<MergedService, 'save'>;
 }
 
 /** Makes backups of a node's state, one at a time, because data that changes during a backup is kept twice. */
@@ -81,7 +81,7 @@ export class Backups {
         machineVersion,
       };
       const view = viewOf(state);
-      const merged = this.#parts.merged.open?.save() ?? null;
+      const merged = this.#parts.merged.save();
       let open = true;
       const close = (): void => {
         if (!open) return;

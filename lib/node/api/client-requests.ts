@@ -21,7 +21,7 @@ export interface ClientRequestsParts extends Pick<CommonParts, 'core' | 'loop' |
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly admin: Admin;
   readonly view: NodeView;
-  readonly merged: Pick<MergedService, 'take'>;
+  readonly merged: Pick<MergedService, 'requests'>;
 }
 
 /**
@@ -73,7 +73,7 @@ export class ClientRequests {
       case Kind.mergedRead:
       case Kind.keyedMergedWrite:
         // Merged data needs neither a turn nor a leader.
-        this.#parts.merged.take(bytes, start, end, sink);
+        this.#parts.merged.requests.take(bytes, start, end, sink);
         return;
       default:
         this.#parts.giveWay.end();

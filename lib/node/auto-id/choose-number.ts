@@ -1,23 +1,21 @@
 import { randomUUID } from 'node:crypto';
 import { isSameAddress, normalAddress, parseAddress } from '../../../protocol/address.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import type { NodeId } from '../../core/types.ts';
 import { fillDirectory, identityIn, type NewcomerIdentity } from '../../log/directory/data-directory.ts';
-import { askByName } from '../../transport/ask-introduction.ts';
 import { createTcpTransport } from '../../transport/tcp-transport.ts';
 import type { PeerTls } from '../../transport/tls/peer-tls.ts';
 import type { PeerNames, Transport } from '../../transport/transport.ts';
 import { type Logger, silent } from '../../util/logger.ts';
-import { pause, systemRuntime, throwIfAborted } from '../../util/runtime.ts';
+import { systemRuntime } from '../../util/runtime.ts';
 import { listenEverywhere } from '../options/listen-place.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import { nobody } from '../options/options.ts';
 import { clusterIdOf } from '../peers/cluster-list.ts';
-import { ASK_TIMEOUT_MS, isFromMember } from '../peers/introduce.ts';
+import { answerOrReason, ASK_TIMEOUT_MS, introducer, isFromMember, keepAsking } from '../peers/introduce.ts';
 import { openPeerTls } from '../peers/open-peer-tls.ts';
-import { answerOrReason, type Ask, NumberClaim } from './claim-number.ts';
-import { type ListedNode, findPlace, placeOf } from './find-place.ts';
+import { type Ask, NumberClaim } from './claim-number.ts';
+import { findPlace, type ListedNode, placeOf } from './find-place.ts';
 import { findOwnAddress, ownMachine } from './own-address.ts';
 
 export interface NumberOptions extends Pick<
@@ -35,7 +33,6 @@ export interface NumberOptions extends Pick<
 /** The options of a node that found its own number. */
 export type OwnNumber = Pick<NodeOptions, 'id' | 'join' | 'peerAddress'>;
 
-const PAUSE_MS = 250;
 /**
  * After this long without an answer, the node must assume that it has lost its data, although it may never have taken
  * part.
@@ -52,7 +49,9 @@ export async function chooseNumber(options: NumberOptions): Promise<OwnNumber> {
   const identity = identityIn(options.dataDir);
   if (identity !== null && identity.joined !== true) return { id: identity.nodeId };
   const cluster = options.cluster.map((address) => normalAddress(address));
-  const peerAddress = options.peerAddress ?? (await waitForAddress(cluster, options));
+  const peerAddress =
+    options.peerAddress ??
+    (await keepAsking(() => findOwnAddress(cluster, ownMachine), options, 'warn')).address;
   if (identity !== null) return { id: identity.nodeId, join: true, peerAddress };
   if (cluster.length === 1 && placeOf(peerAddress, cluster) === 1 && options.join !== true) return { id: 1 };
   let own: OwnNumber | null = null;
@@ -62,30 +61,6 @@ export async function chooseNumber(options: NumberOptions): Promise<OwnNumber> {
     return typeof found === 'number' ? null : found;
   });
   return own!;
-}
-
-async function waitForAddress(cluster: readonly string[], options: NumberOptions): Promise<string> {
-  const [address] = await waitForOwn(async () => {
-    const own = await findOwnAddress(cluster, ownMachine);
-    if (own.address !== null) return [own.address];
-    if (!own.isOpen) throw new CordwoodError('BAD_OPTION', own.why);
-    return own.why;
-  }, options);
-  return address!;
-}
-
-/** Calls `find` until it resolves to addresses of this machine, instead of to the reason why it knows none. */
-export async function waitForOwn(
-  find: () => Promise<readonly string[] | string>,
-  { logger, signal }: Pick<NumberOptions, 'logger' | 'signal'>,
-): Promise<readonly string[]> {
-  const say = sayOnce(logger, 'warn');
-  for (;;) {
-    const own = await find();
-    if (typeof own !== 'string') return own;
-    say(`waiting for the address of this machine: ${own}`);
-    await pauseToAskAgain(signal);
-  }
 }
 
 /**
@@ -110,8 +85,8 @@ async function search(
   };
   const { names, signal, tls } = options;
   const secure = tls && (await openPeerTls(tls, { id: 0, logger: silent, peerAddress }));
-  const ask: Ask = (address, request) =>
-    askByName(names, address, { timeoutMs: ASK_TIMEOUT_MS, signal, tls: secure?.tls, request });
+  const introduce = introducer(names, secure?.tls);
+  const ask: Ask = (address, request) => introduce(address, ASK_TIMEOUT_MS, signal, request);
   try {
     const transport = await answerOthers(own, options, cluster, secure?.tls);
     return await askOthers(own, options, cluster, ask).finally(() => transport.close());
@@ -121,7 +96,7 @@ async function search(
 }
 
 /** Asks the other addresses again and again, until their answers decide. */
-async function askOthers(
+function askOthers(
   { clusterId, incarnation, peerAddress }: Introduction,
   { join, logger, signal }: NumberOptions,
   cluster: readonly string[],
@@ -130,35 +105,27 @@ async function askOthers(
   const place = join === true ? 0 : placeOf(peerAddress, cluster);
   const others = cluster.filter((address) => !isSameAddress(address, peerAddress));
   const claim = new NumberClaim({ incarnation, peerAddress }, ask);
-  const say = sayOnce(logger);
   const answerOf = async (address: string): Promise<ListedNode> => ({
     address,
     said: await answerOrReason(ask(address, place === 0 ? {} : { about: place })),
   });
   let runningSinceMs = Infinity;
-  for (;;) {
+  const attempt = async (): Promise<NodeId | NewcomerIdentity | string> => {
     const answers = await Promise.all(others.map(answerOf));
     const isLate = systemRuntime.now() - runningSinceMs > PATIENCE_MS;
     const next = findPlace({ place, clusterId }, answers, isLate);
     if (answers.some(({ said }) => typeof said !== 'string' && isFromMember(said)))
       runningSinceMs = Math.min(runningSinceMs, systemRuntime.now());
     if (next.kind === 'founder') return next.id;
-    if (next.kind === 'wait') say(`this node has no data, and waits to learn its number: ${next.why}`);
-    else {
-      const claimed = await claim.attempt(next.members);
-      if (claimed.id !== null) {
-        const { id } = claimed;
-        logger.info(
-          { id },
-          `the cluster runs without the data of this node, which is node ${id} from now on`,
-        );
-        const { clusterId: joined, config } = next.members[0]!;
-        return { nodeId: id, clusterId: joined, members: config.members, incarnation };
-      }
-      say(`this node has no data, and waits for a number: ${claimed.why}`);
-    }
-    await pauseToAskAgain(signal);
-  }
+    if (next.kind === 'wait') return `this node has no data, and waits to learn its number: ${next.why}`;
+    const claimed = await claim.attempt(next.members);
+    if (claimed.id === null) return `this node has no data, and waits for a number: ${claimed.why}`;
+    const { id } = claimed;
+    logger.info({ id }, `the cluster runs without the data of this node, which is node ${id} from now on`);
+    const { clusterId: joined, config } = next.members[0]!;
+    return { nodeId: id, clusterId: joined, members: config.members, incarnation };
+  };
+  return keepAsking(attempt, { logger, signal });
 }
 
 /** Listens on the peer port, and answers that this node has no data. */
@@ -182,21 +149,6 @@ async function answerOthers(
     policy: { judge: () => null, configIndex: 0, timeMs: 0, introduction: () => own },
     tls,
   });
-}
-
-/** Returns a function that logs a text, unless it was also the last one. */
-function sayOnce(logger: Logger, level: keyof Logger = 'info'): (text: string) => void {
-  let said = '';
-  return (text) => {
-    if (text !== said) logger[level]({}, text);
-    said = text;
-  };
-}
-
-/** Waits for a moment that differs between nodes, so that two do not keep asking at the same time. */
-async function pauseToAskAgain(signal: AbortSignal): Promise<void> {
-  await pause(systemRuntime, PAUSE_MS * (1 + Math.random()), signal);
-  throwIfAborted(signal, 'the start was given up');
 }
 
 function ignore(): void {

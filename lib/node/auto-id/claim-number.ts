@@ -1,9 +1,8 @@
 import { isSameAddress } from '../../../protocol/address.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
 import { canElect, isVoter } from '../../core/quorum.ts';
 import type { Member, NodeId } from '../../core/types.ts';
-import { newestOf } from '../peers/introduce.ts';
+import { answerOrReason, newestOf } from '../peers/introduce.ts';
 
 /** Asks a node who it is, and passes it a request. */
 export type Ask = (address: string, request: IntroduceRequest) => Promise<Introduction>;
@@ -70,14 +69,6 @@ export class NumberClaim {
     if (typeof answer === 'string' || answer.nodeId === id) return answer;
     return `node ${answer.nodeId} answers at the address of node ${id}`;
   }
-}
-
-/** Resolves to the answer of a node, or to the reason why there is none. */
-export function answerOrReason(asked: Promise<Introduction>): Promise<Introduction | string> {
-  return asked.catch((error: unknown) => {
-    if (!CordwoodError.is(error) || error.code === 'ABORTED') throw error;
-    return error.message;
-  });
 }
 
 function highestOf({ highestId = 0, config }: Introduction): NodeId {

@@ -11,7 +11,7 @@ export interface ListedNode {
 }
 
 /** What a node with an empty directory does next. */
-export type Place =
+export type NextStep =
   /** The node is one of the nodes with which the cluster begins. Its number is its place in the list. */
   | { readonly kind: 'founder'; readonly id: NodeId }
   /** The cluster is already running without the node, which needs an unused number and waits to be added. */
@@ -37,7 +37,7 @@ export interface OwnPlace {
  * runs
  * @throws CordwoodError `WRONG_CLUSTER` if the addresses belong to different clusters
  */
-export function findPlace(own: OwnPlace, answers: readonly ListedNode[], isLate: boolean): Place {
+export function findPlace(own: OwnPlace, answers: readonly ListedNode[], isLate: boolean): NextStep {
   const heard = answers.flatMap(({ said }) => (typeof said === 'string' ? [] : [said]));
   const silent = answers.flatMap(({ address, said }) =>
     typeof said === 'string' ? [{ address, said }] : [],

@@ -1,5 +1,4 @@
 import { isSameAddress } from '../../../protocol/address.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction, Newcomer } from '../../../protocol/peer/introduction.ts';
 import { isMember, isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
@@ -9,7 +8,7 @@ import type { Logger } from '../../util/logger.ts';
 import { pause, type Runtime } from '../../util/runtime.ts';
 import { shellCommand } from '../../util/text.ts';
 import { joinCommand } from '../options/join-advice.ts';
-import { ASK_TIMEOUT_MS, type Introduce, isFromMember } from '../peers/introduce.ts';
+import { askMembers, type Introduce } from '../peers/introduce.ts';
 import type { PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
 
 /** Remembers which numbers were given to new nodes. Survives restarts. */
@@ -186,13 +185,7 @@ export async function announce(parts: AnnounceParts): Promise<void> {
   const { node, runtime, signal } = parts;
   let addresses = new Set(parts.addresses);
   while (!signal.aborted && parts.isWaiting()) {
-    const asked = await Promise.allSettled(
-      [...addresses].map((address) => parts.introduce(address, ASK_TIMEOUT_MS, signal, { waits: node })),
-    );
-    const answers = asked.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []));
-    for (const answer of asked)
-      if (answer.status === 'rejected' && !CordwoodError.is(answer.reason)) throw answer.reason;
-    const members = answers.filter(isFromMember);
+    const { members } = await askMembers(parts.introduce, addresses, signal, { waits: node });
     parts.onAnswers(members);
     const known = members.flatMap(({ config }) => config.members.map(({ peerAddress }) => peerAddress));
     addresses = new Set([...parts.addresses, ...known].filter((address) => address !== node.peerAddress));

@@ -2,6 +2,7 @@ import { lookup } from 'node:dns/promises';
 import { isIP } from 'node:net';
 import { hostname, networkInterfaces } from 'node:os';
 import { formatAddress, isLoopback, parseAddress } from '../../../protocol/address.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 
 /** The properties of this machine that help to find its own address. */
 export interface OwnMachine {
@@ -28,35 +29,27 @@ export const ownMachine: OwnMachine = {
   },
 };
 
-/** The address of this machine in a list, or why it cannot be determined. */
-export type OwnAddress =
-  | { readonly address: string }
-  | {
-      readonly address: null;
-      readonly why: string;
-      /** Whether it may be known later. */ readonly isOpen: boolean;
-    };
-
 const REMEDY = 'name this node’s address with --peer-address';
+const WAITING = 'waiting for the address of this machine';
 
-/** Finds the one peer address in `list` at which this machine can be reached. */
-export async function findOwnAddress(list: readonly string[], machine: OwnMachine): Promise<OwnAddress> {
+/**
+ * Returns the one peer address in `list` at which this machine can be reached. Returns a text that says why
+ * if none is known yet.
+ *
+ * @throws CordwoodError `BAD_OPTION` if there are several
+ */
+export async function findOwnAddress(
+  list: readonly string[],
+  machine: OwnMachine,
+): Promise<{ readonly address: string } | string> {
   const { found, unknown } = await lookFor(list, machine);
   if (found.length > 1)
-    return {
-      address: null,
-      isOpen: false,
-      why: `${found.join(' and ')} are both on this machine: ${REMEDY}`,
-    };
+    throw new CordwoodError('BAD_OPTION', `${found.join(' and ')} are both on this machine: ${REMEDY}`);
   // Names that cannot be resolved yet are those of other machines, because a machine always knows its own.
   if (found.length === 1) return { address: found[0]! };
-  if (unknown.length > 0) return { address: null, isOpen: true, why: unknown.join('; ') };
+  if (unknown.length > 0) return `${WAITING}: ${unknown.join('; ')}`;
   // The address may still come, by DHCP or as a floating one.
-  return {
-    address: null,
-    isOpen: true,
-    why: `none of ${list.join(', ')} is this machine: if that is final, ${REMEDY}`,
-  };
+  return `${WAITING}: none of ${list.join(', ')} is this machine: if that is final, ${REMEDY}`;
 }
 
 /**
@@ -80,7 +73,7 @@ export async function findReplicaAddresses(
   const stem = stemOf(name);
   if (stem !== undefined && stem === stemOf(labelOf(host)))
     return [formatAddress(name + host.slice(labelOf(host).length), port)];
-  const none = `none of ${list.join(', ')} is this machine: if that is final, set peerAddress`;
+  const none = `${WAITING}: none of ${list.join(', ')} is this machine: if that is final, set peerAddress`;
   return [none, ...unknown].join('; ');
 }
 

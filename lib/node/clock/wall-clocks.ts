@@ -1,5 +1,5 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane } from '../../../protocol/constants.ts';
+import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import { type ClockReading, encodeClock } from '../../../protocol/peer/peer-report.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
@@ -148,10 +148,9 @@ export class WallClocks {
     const { clock, runtime, transport } = this.#parts;
     const question = asks ? ++this.#questions : 0;
     if (asks) this.#asked.set(peer, { question, atMs: clock.elapsedMs() });
-    const out = new ByteWriter(64);
     const wallMs = Math.max(0, Math.floor(runtime.wallNow()));
-    encodeClock(out, { wallMs, clusterMs: clock.isKnown ? clock.read() : 0, question, answers });
-    transport.send(peer, Lane.control, [out.take()]);
+    const reading = { wallMs, clusterMs: clock.isKnown ? clock.read() : 0, question, answers };
+    transport.send(peer, Lane.control, peerFrame(encodeClock, reading));
   }
 }
 

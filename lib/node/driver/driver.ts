@@ -1,18 +1,19 @@
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
-import type { AppendAck, Message, NodeId } from '../../core/types.ts';
+import type { NodeId } from '../../core/types.ts';
 import type { DiskSpace } from '../../log/disk/disk.ts';
 import type { LogDamage, LogStore, UnsyncedNames } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
 import { warning } from '../../util/finding.ts';
+import { tell } from '../../util/listeners.ts';
 import type { Logger } from '../../util/logger.ts';
-import type { Runtime } from '../../util/runtime.ts';
+import { type Runtime, soon } from '../../util/runtime.ts';
 import { Admin } from '../api/admin.ts';
 import { Backups } from '../api/backup.ts';
-import { ClientRequests } from '../api/client-requests.ts';
+import { ClientRequests, STOPPING } from '../api/client-requests.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
 import type { ClusterClock } from '../clock/cluster-clock.ts';
 import { WallClocks } from '../clock/wall-clocks.ts';
@@ -23,7 +24,6 @@ import { MemoryGuard } from '../guards/memory-guard.ts';
 import { QuarantineGuard } from '../guards/quarantine-guard.ts';
 import { ReportSender } from '../guards/report-sender.ts';
 import { SpaceGuard } from '../guards/space-guard.ts';
-import { WriteReach } from '../guards/write-reach.ts';
 import { PeerSender } from '../loop/append-outbox.ts';
 import { Applier } from '../loop/applier.ts';
 import { BatchSize } from '../loop/batcher.ts';
@@ -35,10 +35,10 @@ import { RecordBuffer } from '../loop/record-buffer.ts';
 import { Replies } from '../loop/replies.ts';
 import { TurnLoop } from '../loop/turn-loop.ts';
 import { Activation } from '../members/activation.ts';
+import { HandOver } from '../members/hand-over.ts';
 import { LeaderWatch } from '../members/leader-watch.ts';
 import { Leadership } from '../members/leadership.ts';
 import { Membership } from '../members/membership.ts';
-import type { MergedFiles } from '../merged/merged-files.ts';
 import { MergedService } from '../merged/merged-service.ts';
 import type { ResolvedOptions } from '../options/options.ts';
 import { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
@@ -54,15 +54,17 @@ import { PendingReads } from '../requests/pending-reads.ts';
 import { ReadLevels, WaitingQueries } from '../requests/read-levels.ts';
 import { RoleWatcher } from '../requests/role-watcher.ts';
 import { Takers } from '../requests/takers.ts';
+import { installSnapshot, SnapshotReceiver } from '../snapshots/snapshot-receiver.ts';
+import { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
 import { Snapshots } from '../snapshots/snapshots.ts';
-import type { Environment, OpenedNode, PeerCertificates } from '../start/bootstrap.ts';
+import type { Environment, OpenedNode } from '../start/bootstrap.ts';
 import type { LogNews } from '../start/early-events.ts';
-import { Shutdown } from '../start/shutdown.ts';
 import { NodeView } from '../status/node-view.ts';
+import type { KnownNodes } from '../telemetry/summaries.ts';
 import { Telemetry } from '../telemetry/telemetry.ts';
 import { MachineTimer, WallTimer } from './machine-timer.ts';
 
-/** What a node has once its data is open, under the names by which its parts ask for it. */
+/** A class of its own, because the fields of `Driver` are built before its constructor runs, and need both of these. */
 class Foundation {
   readonly options: ResolvedOptions;
   readonly opened: OpenedNode;
@@ -87,28 +89,26 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   readonly maxUncommittedBytes: number = this.options.maxUncommittedBytes;
   readonly startedMs: number = this.runtime.now();
 
-  readonly clusterId: string = this.opened.clusterId;
+  readonly environment: Environment = this.opened.environment;
+  readonly clusterId: string = this.environment.clusterId;
   readonly core: RaftCore = this.opened.core;
-  readonly log: LogStore = this.opened.log;
+  readonly log: LogStore = this.environment.log;
   readonly transport: Transport = this.opened.transport;
   readonly state: ReplicatedState = this.opened.state;
   readonly machine: StateMachine = this.state.machine;
   readonly clock: ClusterClock = this.opened.clock;
   readonly registry: PeerRegistry = this.opened.registry;
   readonly newcomers: Newcomers = this.opened.newcomers;
-  readonly environment: Environment = this.opened.environment;
   readonly incarnation: string = this.environment.incarnation;
-  readonly certificates: PeerCertificates | undefined = this.environment.certificates;
-  readonly mergedFiles: MergedFiles | undefined = this.environment.merged;
-  readonly introduce: Introduce = (...args) => this.environment.introduce(...args);
+  readonly introduce: Introduce = this.environment.introduce;
 
-  readonly failed = (error: Error): void => this.shutdown.fail(error);
+  readonly failed = (error: Error): void => this.onFailure(error);
   readonly wake = (): void => this.loop.wake();
   readonly loop: TurnLoop = new TurnLoop(this.core, this.log, this.runtime, this.failed);
   readonly replies: Replies = new Replies(this.id);
 
   // The other nodes, and what guards this one.
-  readonly connected: Set<NodeId> = new Set();
+  readonly connected: ReadonlySet<NodeId> = this.registry.connected;
   readonly reports: PeerReports = new PeerReports();
   readonly deadConnections: DeadConnectionDetector = new DeadConnectionDetector(
     this.transport,
@@ -152,6 +152,8 @@ export class Driver extends Foundation implements CommonParts, LogNews {
     // nodes help.
     if (index > this.applier.applied) this.failed(error);
   });
+  readonly transfers: SnapshotTransfers = new SnapshotTransfers(this);
+  readonly receiver: SnapshotReceiver = new SnapshotReceiver(this, (meta) => installSnapshot(meta, this));
   readonly snapshots: Snapshots = new Snapshots(this);
   readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
 
@@ -176,7 +178,7 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   readonly machineTimer: MachineTimer = new MachineTimer(this);
   readonly wallClocks: WallClocks = new WallClocks(this);
   readonly wallTimer: WallTimer = new WallTimer(this);
-  readonly merged: MergedService = new MergedService(this);
+  readonly merged: MergedService = new MergedService(this, this.environment.merged);
 
   // Leaders and members.
   readonly leaderWatch: LeaderWatch = new LeaderWatch(this);
@@ -195,11 +197,19 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   // What programs and operators ask of the node.
   readonly view: NodeView = new NodeView(this);
   readonly telemetry: Telemetry = new Telemetry(this);
-  readonly writeReach: WriteReach = new WriteReach(this);
+  readonly summaries: KnownNodes = this.telemetry.known;
+  readonly handOver: HandOver = new HandOver(this);
   readonly admin: Admin = new Admin(this);
   readonly requests: ClientRequests = new ClientRequests(this);
   readonly backups: Backups = new Backups(this);
-  readonly shutdown: Shutdown = new Shutdown(this);
+
+  /** Why the node stopped by itself; null if it has not. */
+  failure: Error | null = null;
+  readonly #failureListeners = new Set<(error: Error) => void>();
+  #closing: Promise<void> | null = null;
+  #markClosed = (): void => undefined;
+  /** Resolves when the node has stopped, for whatever reason. */
+  readonly closed: Promise<void> = new Promise((resolve) => (this.#markClosed = resolve));
 
   constructor(options: ResolvedOptions, opened: OpenedNode) {
     super(options, opened);
@@ -208,44 +218,6 @@ export class Driver extends Foundation implements CommonParts, LogNews {
       if (succeeds === this.incarnation) this.leadership.makeWay().catch(this.failed);
       return {};
     });
-  }
-
-  /** Handles a message from a peer's core. `bytes` holds the records of an append, from `recordsAt` on. */
-  receive(from: NodeId, message: Message, bytes: Uint8Array, recordsAt: number): void {
-    if (message.kind === 'appendAck' && this.#changesNothing(from, message)) return;
-    this.loop.wake();
-    // The log may have acknowledged entries to the leader without telling this node yet. They must not be treated as
-    // lost.
-    if (message.kind === 'refetch') this.log.poll();
-    if (message.kind === 'append') this.catchUp.hearOf(message.commit);
-    if (this.space.refuses(message)) return;
-    // A voter's lease promise counts from the core's clock, so that clock must not be behind the arrival of the
-    // message.
-    if (this.options.leaseReads && message.kind === 'heartbeat') this.core.clock(this.loop.now);
-    const first = this.core.receive(from, message);
-    // Do this before records are replaced, because clients that still wait for the old entries are answered from their
-    // records.
-    this.roleWatcher.followRole();
-    if (first !== 0 && message.kind === 'append') this.records.keep(message, first, bytes, recordsAt);
-  }
-
-  /**
-   * Handles an ack without a turn if everything it covers is already committed and applied, and returns whether it did.
-   * The acks of the slower followers are like that, and would cause a third of a busy leader's turns.
-   */
-  #changesNothing(from: NodeId, message: AppendAck): boolean {
-    if (this.loop.due || message.rejected || message.term !== this.core.term || !this.#isAtRest())
-      return false;
-    this.core.clock(this.loop.now);
-    this.core.receive(from, message);
-    if (!this.#isAtRest()) this.loop.wake();
-    return true;
-  }
-
-  /** Whether this node leads and has nothing to commit, apply or send, and no code waits for its next turn. */
-  #isAtRest(): boolean {
-    if (!this.core.settled || this.applier.applied < this.core.commitIndex) return false;
-    return this.pipeline.batcher.queuedBytes === 0 && !this.loop.watched;
   }
 
   /**
@@ -262,10 +234,6 @@ export class Driver extends Foundation implements CommonParts, LogNews {
       // No turn would catch this error. A violated invariant must stop the node, not the process around it.
       this.failed(error as Error);
     }
-  }
-
-  onFailure(error: Error): void {
-    this.failed(error);
   }
 
   onDamage(damage: LogDamage): void {
@@ -288,46 +256,84 @@ export class Driver extends Foundation implements CommonParts, LogNews {
     this.view.addFindings(() => [warning('disk', 'SETUP', text)]);
   }
 
+  /**
+   * Calls `listener` when the node fails, or soon after this call if it already has. The returned function removes the
+   * listener.
+   */
+  whenFailed(listener: (error: Error) => void): () => void {
+    const { failure } = this;
+    this.#failureListeners.add(listener);
+    if (failure !== null)
+      soon(() => {
+        if (this.#failureListeners.delete(listener)) listener(failure);
+      });
+    return () => this.#failureListeners.delete(listener);
+  }
+
+  /** Stops the node, once, and releases everything. With `transfer`, it first transfers leadership. */
+  close(transfer: boolean): Promise<void> {
+    this.requests.close();
+    this.#closing ??= everyStep([
+      ...(transfer && this.failure === null ? [() => this.#resign()] : []),
+      () => this.#stop(),
+      () => this.snapshots.close(),
+      () => this.receiver.close(),
+      () => this.merged.close(),
+      () => this.transport.close(),
+      // Release the directory only when nothing here can write to it any more.
+      () => this.log.close().then(() => this.environment.release()),
+      () => this.options.place?.release(),
+      () => this.leaderWatch.end(),
+      () => this.#markClosed(),
+    ]);
+    return this.#closing;
+  }
+
+  /**
+   * Stops the node at once and logs the reason, because its disk or its machine can no longer be trusted. Nothing
+   * further is acknowledged.
+   */
+  onFailure(error: Error): void {
+    if (this.failure !== null || this.loop.stopped) return;
+    this.failure = error;
+    // Do this first, so that the node stops whatever a logger or a listener does, even while it transfers leadership in
+    // order to close.
+    if (this.#closing !== null) this.#stop();
+    this.close(false).catch((err: unknown) => this.logger.error({ err }, 'the node could not be closed'));
+    this.logger.error({ err: error }, 'the node stops');
+    tell(this.#failureListeners, error);
+    // Listeners added by the logger have already been called.
+    this.#failureListeners.clear();
+  }
+
   /** Transfers leadership, if this node has it. A replica first leaves the cluster, if that is due. */
-  async resign(): Promise<void> {
+  async #resign(): Promise<void> {
     if (this.autopilot !== null) await this.autopilot.leave();
     await this.leadership.resign();
   }
 
   /** Ends all turns. Every waiting client gets a correct answer about the outcome of its request. */
-  stop(message: string): void {
+  #stop(): void {
     this.autopilot?.close();
     if (this.loop.stopped) return;
     try {
-      this.#settleAll(message);
+      this.pipeline.abandon(STOPPING);
+      this.pipeline.refuseAll(Status.shuttingDown, STOPPING);
+      this.admission.refuseHeld(Status.shuttingDown, STOPPING);
+      this.reads.refuseAll(Status.shuttingDown, STOPPING);
+      this.waiting.refuseAll(Status.shuttingDown, STOPPING);
+      this.takers.refuseAll(new CordwoodError('SHUTTING_DOWN', STOPPING));
+      if (this.core.leader !== 0) this.forwarder.lost(this.core.leader);
+      this.replies.flush();
+      this.transport.flush();
     } finally {
       // Code that still asks this node for its state must not see it as the leader.
       this.core.stepDown();
       this.loop.stop();
+      this.transfers.stop();
       this.admission.releaseWaiters();
       this.loop.callWatchers();
     }
-  }
-
-  /** Closes the connections and the log, and releases the directory. */
-  release(): Promise<void> {
-    return everyStep([
-      () => this.merged.close(),
-      () => this.opened.close(),
-      () => this.options.place?.release(),
-    ]);
-  }
-
-  #settleAll(message: string): void {
-    this.pipeline.abandon(message);
-    this.pipeline.refuseAll(Status.shuttingDown, message);
-    this.admission.refuseHeld(Status.shuttingDown, message);
-    this.reads.refuseAll(Status.shuttingDown, message);
-    this.waiting.refuseAll(Status.shuttingDown, message);
-    this.takers.refuseAll(new CordwoodError('SHUTTING_DOWN', message));
-    if (this.core.leader !== 0) this.forwarder.lost(this.core.leader);
-    this.replies.flush();
-    this.transport.flush();
   }
 
   #followConfig(): void {

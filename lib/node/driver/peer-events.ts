@@ -14,7 +14,7 @@ import {
   FORWARD_HEADER_BYTES,
   moreReplies,
 } from '../../../protocol/peer/peer-transfer.ts';
-import type { NodeId } from '../../core/types.ts';
+import type { AppendAck, Message, NodeId } from '../../core/types.ts';
 import type { TransportEvents } from '../../transport/transport.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import { RemoteSink } from '../requests/forwarder.ts';
@@ -50,14 +50,13 @@ export class PeerEvents implements TransportEvents {
   }
 
   onUp(peer: NodeId, lane: Lane): void {
-    const { id, core, connected, deadConnections, leaderWatch, loop, telemetry, registry } = this.#driver;
-    const { merged, reportSender, snapshots } = this.#driver;
+    const { id, core, deadConnections, leaderWatch, loop, telemetry, registry } = this.#driver;
+    const { merged, reportSender, transfers } = this.#driver;
     loop.wake();
     if (lane === Lane.control) {
       deadConnections.connected(peer, loop.now);
-      connected.add(peer);
+      registry.connected.add(peer);
       if (connectChannel.hasSubscribers) connectChannel.publish({ node: id, peer });
-      registry.reached(peer, true);
       telemetry.reached(peer, true);
       merged.reached(peer);
       // Earlier reports did not reach the peer, and unless something changes, they would not be repeated for a long
@@ -69,7 +68,7 @@ export class PeerEvents implements TransportEvents {
       core.campaignSoon();
       core.peerReached(peer);
     }
-    if (lane === Lane.bulk) snapshots.transfers.laneUp(peer);
+    if (lane === Lane.bulk) transfers.announce(peer);
     // Messages sent before are certainly lost, so there is no need to wait for the next heartbeat's answer to find out.
     // The peer may also be another process with older files, while its old data lane has not been found broken yet.
     if (lane !== Lane.bulk && core.role === 'leader') core.peerLost(peer);
@@ -78,16 +77,14 @@ export class PeerEvents implements TransportEvents {
   }
 
   onDown(peer: NodeId, lane: Lane): void {
-    const { id, admin, core, connected, forwarder, loop, merged, telemetry, peerSender, registry } =
-      this.#driver;
+    const { id, admin, core, forwarder, loop, merged, telemetry, peerSender, registry } = this.#driver;
     loop.wake();
     if (lane === Lane.control) {
-      if (connected.delete(peer)) {
+      if (registry.connected.delete(peer)) {
         telemetry.reached(peer, false);
         merged.lost(peer);
         if (disconnectChannel.hasSubscribers) disconnectChannel.publish({ node: id, peer });
       }
-      registry.reached(peer, false);
       core.askingLost(peer);
     }
     if (lane !== Lane.data) return;
@@ -134,10 +131,10 @@ export class PeerEvents implements TransportEvents {
     const kind = peerFrameKind(bytes, start);
     if (isMessageKind(kind)) {
       const message = decodeMessage(bytes, start, end);
-      this.#driver.receive(from, message, bytes, start + APPEND_HEADER_BYTES);
+      this.#receive(from, message, bytes, start + APPEND_HEADER_BYTES);
       return;
     }
-    const { admin, answers, forwarder, loop, telemetry, reports, snapshots } = this.#driver;
+    const { admin, answers, forwarder, loop, telemetry, receiver, reports, transfers } = this.#driver;
     switch (kind) {
       case PeerKind.forward:
         this.#takeForward(from, bytes, start, end);
@@ -186,14 +183,14 @@ export class PeerEvents implements TransportEvents {
       case PeerKind.snapshotBegin: {
         const manifest = decodeSnapshotBegin(bytes, start, end);
         this.#driver.catchUp.hearOf(manifest.meta.index);
-        snapshots.begin(from, manifest);
+        receiver.begin(from, manifest);
         break;
       }
       case PeerKind.snapshotChunk:
-        snapshots.chunk(from, decodeSnapshotChunk(bytes, start, end), bytes, start, end);
+        receiver.chunk(from, decodeSnapshotChunk(bytes, start, end), bytes, start, end);
         break;
       case PeerKind.snapshotAck:
-        snapshots.transfers.acked(from, decodeSnapshotAck(bytes, start, end));
+        transfers.acked(from, decodeSnapshotAck(bytes, start, end));
         break;
       case PeerKind.mergedQuestion:
       case PeerKind.mergedChanges:
@@ -204,6 +201,46 @@ export class PeerEvents implements TransportEvents {
       default:
         throw new CordwoodError('PROTOCOL_ERROR', `peer: frame of unknown kind 0x${kind.toString(16)}`);
     }
+  }
+
+  /** Handles a message from a peer's core. `bytes` holds the records of an append, from `recordsAt` on. */
+  #receive(from: NodeId, message: Message, bytes: Uint8Array, recordsAt: number): void {
+    if (message.kind === 'appendAck' && this.#changesNothing(from, message)) return;
+    const { catchUp, core, log, loop, options, records, roleWatcher, space } = this.#driver;
+    loop.wake();
+    // The log may have acknowledged entries to the leader without telling this node yet. They must not be treated as
+    // lost.
+    if (message.kind === 'refetch') log.poll();
+    if (message.kind === 'append') catchUp.hearOf(message.commit);
+    if (space.refuses(message)) return;
+    // A voter's lease promise counts from the core's clock, so that clock must not be behind the arrival of the
+    // message.
+    if (options.leaseReads && message.kind === 'heartbeat') core.clock(loop.now);
+    const first = core.receive(from, message);
+    // Do this before records are replaced, because clients that still wait for the old entries are answered from their
+    // records.
+    roleWatcher.followRole();
+    if (first !== 0 && message.kind === 'append') records.keep(message, first, bytes, recordsAt);
+  }
+
+  /**
+   * Handles an ack without a turn if everything it covers is already committed and applied, and returns whether it did.
+   * The acks of the slower followers are like that, and would cause a third of a busy leader's turns.
+   */
+  #changesNothing(from: NodeId, message: AppendAck): boolean {
+    const { core, loop } = this.#driver;
+    if (loop.due || message.rejected || message.term !== core.term || !this.#isAtRest()) return false;
+    core.clock(loop.now);
+    core.receive(from, message);
+    if (!this.#isAtRest()) loop.wake();
+    return true;
+  }
+
+  /** Whether this node leads and has nothing to commit, apply or send, and no code waits for its next turn. */
+  #isAtRest(): boolean {
+    const { applier, core, loop, pipeline } = this.#driver;
+    if (!core.settled || applier.applied < core.commitIndex) return false;
+    return pipeline.batcher.queuedBytes === 0 && !loop.watched;
   }
 
   #takeForward(from: NodeId, bytes: Uint8Array, start: number, end: number): void {

@@ -51,7 +51,7 @@ export class Turn implements TurnSteps {
     // The log may send the ack by itself, because all other messages of this turn to the leader have already left.
     if (persist?.ack) this.#persist(persist, transport.ackChannel?.(persist.ack.to) ?? null);
     this.#settleReads(effects);
-    for (const peer of effects.snapshots) driver.snapshots.send(peer);
+    for (const peer of effects.snapshots) driver.transfers.send(peer);
 
     pipeline.committed(core.commitIndex, now);
     const unserved = this.#apply();
@@ -64,7 +64,6 @@ export class Turn implements TurnSteps {
     this.#releaseMemory();
     driver.telemetry.turn(now);
     driver.merged.turn();
-    driver.writeReach.turn(now);
     replies.flush();
     transport.flush();
     driver.admission.turn();
@@ -98,12 +97,12 @@ export class Turn implements TurnSteps {
   }
 
   #advanceClock(now: number): void {
-    const { core, health, space } = this.#driver;
+    const { core, handOver, health } = this.#driver;
     core.clock(now);
     this.#noticeStall(now);
     core.tick();
     if (now >= health.dueMs) health.check(now);
-    space.turn(now);
+    handOver.turn(now);
   }
 
   #askAndPropose(now: number): void {
@@ -173,7 +172,8 @@ export class Turn implements TurnSteps {
       records,
       reportSender,
       deadConnections,
-      snapshots,
+      receiver,
+      transfers,
     } = this.#driver;
     const patienceMs = 5 * options.electionTimeoutMs;
     this.#sweepDueMs = now + options.electionTimeoutMs;
@@ -181,7 +181,8 @@ export class Turn implements TurnSteps {
     forwarder.expire(now - patienceMs);
     reads.expire(now - patienceMs);
     levels.expire(now - patienceMs);
-    snapshots.sweep(patienceMs);
+    transfers.sweep(patienceMs);
+    receiver.sweep();
     reportSender.sendIfDue(now);
     this.#driver.wallClocks.check();
     deadConnections.check(now);

@@ -1,48 +1,19 @@
-import type { NodeId } from '../../core/types.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import type { CommonParts } from '../common-parts.ts';
 import { Latency } from '../loop/latency.ts';
 
 const slowSyncChannel = eventChannel('cordwood:log:slow-sync');
 
-/** A leader transfers leadership after this many stalls of its event loop within `STALL_WINDOW` election timeouts. */
-const MAX_STALLS = 3;
+/** A stall of the event loop is counted for this many election timeouts. */
 const STALL_WINDOW = 10;
 /**
  * For this many election timeouts after a stall of its process or disk, no leader transfers leadership to this node.
  */
 const UNWELL_FOR = 30;
-/**
- * A node must have been well for this many election timeouts before a leader transfers leadership to it. A node that
- * has just started has not stalled yet, but on an overloaded machine it will.
- */
-const RECORD = 10;
-/**
- * A leader that is not well leads for this many election timeouts before it transfers leadership, and for four times as
- * long after each transfer. Otherwise, if all nodes are equally slow, leadership would move from node to node forever,
- * because followers notice fewer of their own stalls.
- */
-const MIN_UNWELL_TENURE = 10;
-const TENURE_GROWTH = 4;
-/** This many election timeouts after the last transfer, the next one needs no longer wait than the first. */
-const FORGIVEN_AFTER = 1_000;
-/** Election timeouts between two attempts to transfer leadership. */
-const GIVE_AWAY_PAUSE = 5;
-const PRIORITY_PAUSE = 10;
-/** A leader leads for this many election timeouts before it transfers leadership to a node of higher priority. */
-const MIN_TENURE = 2;
 
-export type HealthParts = Pick<
-  CommonParts,
-  'core' | 'options' | 'registry' | 'reports' | 'liveness' | 'hibernation'
->;
+export type HealthParts = Pick<CommonParts, 'core' | 'options'>;
 
-/**
- * Watches this node's own disk and event loop. A leader that cannot sync, or whose process keeps stalling, slows down
- * the whole cluster although its heartbeats look fine, so it transfers leadership to a node that is well. If no node is
- * well, as on a machine that all of them overload, leadership stays: moving it would only add to the work. A leader
- * also transfers leadership to a voter of higher priority.
- */
+/** Watches this node's own disk and event loop. `HandOver` acts on what it finds. */
 export class Health {
   /** How long writes took to become durable. */
   readonly sync: Latency = new Latency();
@@ -53,13 +24,6 @@ export class Health {
   #stalls: number[] = [];
   #lastStallMs = -Infinity;
   #lastDiskStallMs = -Infinity;
-  #leaderSinceMs = Infinity;
-  /** Since when each other voter has been well, as far as this node knows. */
-  readonly #wellSinceMs = new Map<NodeId, number>();
-  #unwellTenure = MIN_UNWELL_TENURE;
-  #givenAwayMs = -Infinity;
-  #giveAwayDueMs = 0;
-  #priorityDueMs = 0;
   #checkDueMs = 0;
 
   constructor(parts: HealthParts) {
@@ -140,84 +104,5 @@ export class Health {
     const { diskStalled } = this;
     core.diskStalled = diskStalled;
     if (diskStalled) this.#lastDiskStallMs = now;
-    this.#keepRecords(now);
-    if (core.role !== 'leader') {
-      this.#leaderSinceMs = Infinity;
-      return;
-    }
-    if (this.#leaderSinceMs === Infinity) this.#leaderSinceMs = now;
-    if (core.transferring) return;
-    if (diskStalled) this.#giveAway(now, 'its disk does not answer in time');
-    else if (this.#stalls.length >= MAX_STALLS) this.#giveAway(now, 'its process keeps stalling');
-    else this.#makeWay(now);
-  }
-
-  #giveAway(now: number, why: string): void {
-    const timeoutMs = this.#electionTimeoutMs;
-    if (now - this.#givenAwayMs >= FORGIVEN_AFTER * timeoutMs) this.#unwellTenure = MIN_UNWELL_TENURE;
-    if (now < this.#giveAwayDueMs || now - this.#leaderSinceMs < this.#unwellTenure * timeoutMs) return;
-    const { core, hibernation, options } = this.#parts;
-    const target = this.#furthest();
-    if (target === 0 || !hibernation.knowsIfLive(target)) return;
-    this.#giveAwayDueMs = now + GIVE_AWAY_PAUSE * timeoutMs;
-    this.#givenAwayMs = now;
-    this.#unwellTenure *= TENURE_GROWTH;
-    options.logger.warn({ target }, `this leader hands over leadership: ${why}`);
-    core.transfer(target);
-  }
-
-  #makeWay(now: number): void {
-    const { core, hibernation, options } = this.#parts;
-    const timeoutMs = this.#electionTimeoutMs;
-    if (now < this.#priorityDueMs || now - this.#leaderSinceMs < MIN_TENURE * timeoutMs) return;
-    const target = this.#betterLeader();
-    if (target === 0 || !hibernation.knowsIfLive(target)) return;
-    this.#priorityDueMs = now + PRIORITY_PAUSE * timeoutMs;
-    options.logger.info({ target }, 'this leader hands over leadership to a node of higher priority');
-    core.transfer(target);
-  }
-
-  /** Returns the voter that is live and well and has most of the log; 0 if there is none. */
-  #furthest(): NodeId {
-    const { core } = this.#parts;
-    return this.#fittest(-1, (id) => core.progressOf(id)?.match ?? 0);
-  }
-
-  /** Returns the live, caught-up voter with the highest priority above this node's own; 0 if there is none. */
-  #betterLeader(): NodeId {
-    const { core, options, registry } = this.#parts;
-    return this.#fittest(options.priority, (id) => {
-      const isCaughtUp = (core.progressOf(id)?.match ?? 0) >= core.commitIndex;
-      return isCaughtUp ? (registry.factsOf(id)?.priority ?? 0) : -Infinity;
-    });
-  }
-
-  /** Returns the fit voter with the highest rank above `least`; 0 if there is none. */
-  #fittest(least: number, rankOf: (id: NodeId) => number): NodeId {
-    const now = this.#now;
-    let best = 0;
-    let bestRank = least;
-    for (const id of this.#parts.core.config.voters) {
-      const rank = rankOf(id);
-      if (rank <= bestRank || !this.#isFit(id, now)) continue;
-      best = id;
-      bestRank = rank;
-    }
-    return best;
-  }
-
-  #keepRecords(now: number): void {
-    const { core, liveness, options, reports } = this.#parts;
-    for (const id of core.config.voters) {
-      // A voter that has not reported its health does not count as well.
-      const isWell = id !== options.id && liveness.canVote(id) && reports.of(id)?.unwell === false;
-      if (!isWell) this.#wellSinceMs.delete(id);
-      else if (!this.#wellSinceMs.has(id)) this.#wellSinceMs.set(id, now);
-    }
-  }
-
-  /** Whether another node answers, is not in quarantine and has been well for long enough. */
-  #isFit(id: NodeId, now: number): boolean {
-    return now - (this.#wellSinceMs.get(id) ?? Infinity) >= RECORD * this.#electionTimeoutMs;
   }
 }

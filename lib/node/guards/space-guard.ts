@@ -1,16 +1,16 @@
-import { canWrite, isVoter } from '../../core/quorum.ts';
-import { EntryKind, type Message, type NodeId } from '../../core/types.ts';
+import { canWrite } from '../../core/quorum.ts';
+import { EntryKind, type Message } from '../../core/types.ts';
 import { type DiskSpace, fullMark, lowMark } from '../../log/disk/disk.ts';
 import type { CommonParts } from '../common-parts.ts';
 
 /** Free space must exceed a mark by this factor before the node accepts anything again. */
 const HYSTERESIS = 1.25;
 
-export type SpaceGuardParts = Pick<CommonParts, 'core' | 'options' | 'reports' | 'liveness' | 'hibernation'>;
+export type SpaceGuardParts = Pick<CommonParts, 'core' | 'options' | 'reports'>;
 
 /**
- * Protects a node whose disk fills up. Below the first mark, a leader accepts no more data and transfers leadership to
- * a node that has space. There is still room for votes, configurations, compaction and commands that free space. Below
+ * Protects a node whose disk fills up. Below the first mark, a leader accepts no more data and makes way for a node
+ * that has space (`HandOver`). There is still room for votes, configurations, compaction and commands that free space. Below
  * the second mark, a follower accepts no more batches either, and the leader continues with the others. When there is
  * space again, the node accepts everything again.
  */
@@ -19,7 +19,6 @@ export class SpaceGuard {
   #free: DiskSpace | null = null;
   #low = false;
   #full = false;
-  #transferDueMs = 0;
 
   constructor(parts: SpaceGuardParts) {
     this.#parts = parts;
@@ -90,32 +89,6 @@ export class SpaceGuard {
   /** Whether a message from the leader is refused for lack of space. The leader sends it again. */
   refuses(message: Message): boolean {
     return this.#full && message.kind === 'append' && message.entries.some((e) => e.kind === EntryKind.batch);
-  }
-
-  /** Called once in each turn, before the core is drained, so that what a transfer sends leaves at once. */
-  turn(nowMs: number): void {
-    const { core, hibernation, options } = this.#parts;
-    if (!this.#low || core.role !== 'leader' || core.transferring || nowMs < this.#transferDueMs) return;
-    const target = this.#roomiest();
-    if (target !== 0 && !hibernation.knowsIfLive(target)) return;
-    this.#transferDueMs = nowMs + 2 * options.electionTimeoutMs;
-    if (target === 0) return;
-    options.logger.info({ target }, 'this leader hands over leadership to a node with more disk space');
-    core.transfer(target);
-  }
-
-  #roomiest(): NodeId {
-    const { core, liveness, reports, options } = this.#parts;
-    let best: NodeId = 0;
-    let bestBytes = -1;
-    for (const { id } of core.config.members) {
-      const report = reports.of(id);
-      if (id === options.id || !isVoter(core.config, id) || !liveness.canVote(id)) continue;
-      if (report === undefined || report.low || report.freeBytes <= bestBytes) continue;
-      best = id;
-      bestBytes = report.freeBytes;
-    }
-    return best;
   }
 
   /** Whether enough voters for a write have space. A node that has reported nothing counts as having space. */

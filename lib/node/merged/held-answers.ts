@@ -1,6 +1,5 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { Status } from '../../../protocol/constants.ts';
-import type { Runtime } from '../../util/runtime.ts';
 import { type Recipient, recipientOf, type Replies, type Sink } from '../loop/replies.ts';
 
 interface Stretch {
@@ -51,34 +50,5 @@ export class HeldAnswers {
   clear(): void {
     this.#stretches.length = 0;
     this.out.clear();
-  }
-}
-
-/**
- * Answers that are sent when the I/O that is ready has been read. If they were sent at once, a client in this process
- * that keeps asking until another node's change has arrived would prevent this node from ever reading that change.
- */
-export class AnswersSoon {
-  readonly #runtime: Pick<Runtime, 'defer'>;
-  readonly #replies: Replies;
-  readonly #answers = new HeldAnswers();
-  #isDeferred = false;
-
-  constructor(runtime: Pick<Runtime, 'defer'>, replies: Replies) {
-    this.#runtime = runtime;
-    this.#replies = replies;
-  }
-
-  /** Returns the buffer for new answers. */
-  take(): HeldAnswers {
-    if (!this.#isDeferred) {
-      this.#isDeferred = true;
-      this.#runtime.defer(() => {
-        this.#isDeferred = false;
-        this.#answers.release(this.#replies);
-        this.#replies.flush();
-      });
-    }
-    return this.#answers;
   }
 }

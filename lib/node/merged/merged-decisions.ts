@@ -1,12 +1,14 @@
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Config, MergedDecision, NodeId } from '../../core/types.ts';
+import type { Config, NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
-import { Census, type MergedData } from '../../merge/index.ts';
+import { Census } from '../../merge/index.ts';
 import type { CommonParts } from '../common-parts.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
 import { untilCommitted } from '../members/config-change.ts';
+import type { StoredMerged } from './merged-files.ts';
+import type { MergedSync } from './merged-sync.ts';
 
 /** Most decisions that wait until all members have carried them out. */
 const MAX_WAITING = 64;
@@ -15,9 +17,6 @@ const DROP_TIMEOUT_MS = 10_000;
 
 export interface DecisionParts extends Pick<CommonParts, 'core' | 'loop'> {
   readonly activation: Pick<Activation, 'activate'>;
-  readonly data: MergedData;
-  /** Carries out a decision. */
-  readonly decide: (decision: MergedDecision) => void;
 }
 
 /**
@@ -27,19 +26,26 @@ export interface DecisionParts extends Pick<CommonParts, 'core' | 'loop'> {
  */
 export class MergedDecisions {
   readonly #parts: DecisionParts;
+  readonly #stored: StoredMerged;
+  readonly #sync: MergedSync;
   readonly #census: Census;
   /** The committed configuration whose decisions are carried out. */
   #followed: Config | null = null;
 
-  constructor(parts: DecisionParts) {
+  constructor(parts: DecisionParts, stored: StoredMerged, sync: MergedSync) {
     this.#parts = parts;
-    this.#census = new Census(parts.data);
+    this.#stored = stored;
+    this.#sync = sync;
+    this.#census = new Census(stored.data);
   }
 
   /** Called with a description of what a member has on its disk. */
   heard(member: NodeId, question: Uint8Array): void {
     this.#census.heard(member, question);
-    if (this.#parts.core.role === 'leader') this.collect();
+    if (this.#parts.core.role !== 'leader') return;
+    // Clear away what is no longer needed.
+    const found = this.#census.due(this.#members());
+    if (found.length > 0) this.#propose(found.slice(0, MAX_WAITING));
   }
 
   lost(member: NodeId): void {
@@ -48,17 +54,18 @@ export class MergedDecisions {
 
   /** Called in each turn: carries out committed decisions. */
   turn(): void {
-    const { core, data, decide } = this.#parts;
+    const { core } = this.#parts;
+    const { data, journal } = this.#stored;
     const { config } = core;
     if (config === this.#followed || core.configIndex > core.commitIndex) return;
     this.#followed = config;
-    for (const decision of config.decisions ?? []) if (decision.number > data.lastDecision) decide(decision);
-  }
-
-  /** Proposes to clear away what is no longer needed, if there is anything. */
-  collect(): void {
-    const found = this.#census.due(this.#members());
-    if (found.length > 0) this.#propose(found.slice(0, MAX_WAITING));
+    for (const { number, what } of config.decisions ?? []) {
+      if (number <= data.lastDecision) continue;
+      const record = data.decide(number, what);
+      // If the decisions before this one are missing, it cannot be applied yet, and another node will send it.
+      if (record !== null) journal.batch.changes.bytes(record);
+      this.#sync.changed();
+    }
   }
 
   /**
@@ -97,7 +104,7 @@ export class MergedDecisions {
     const kept = before.filter(({ number }, i) => number > known || i === before.length - 1);
     if (kept.length + found.length > 2 * MAX_WAITING)
       return new CordwoodError('BUSY', 'a member has not carried out earlier decisions yet');
-    let number = Math.max(before.at(-1)?.number ?? 0, this.#parts.data.lastDecision);
+    let number = Math.max(before.at(-1)?.number ?? 0, this.#stored.data.lastDecision);
     const decisions = [...kept, ...found.map((what) => ({ number: ++number, what }))];
     const index = core.proposeDecisions(decisions);
     if (typeof index !== 'number') return new CordwoodError('BUSY', 'another change is under way');

@@ -3,12 +3,14 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { LogEvents, LogStore } from '../../log/log-store.ts';
-import type { MergedData, MergedView } from '../../merge/index.ts';
-import type { Runtime } from '../../util/runtime.ts';
+import { MergedData, type MergedView } from '../../merge/index.ts';
+import { replicaId } from '../../merge/replicas.ts';
+import type { CommonParts } from '../common-parts.ts';
+import { describeDamage } from '../guards/quarantine-guard.ts';
 import { nobody } from '../options/options.ts';
-import { writeSnapshot } from '../snapshots/snapshot-content.ts';
-import { type Journal, JOURNAL_TERM } from './journal.ts';
-import type { RememberedKeys } from './remembered-keys.ts';
+import { readNewest, writeSnapshot } from '../snapshots/snapshot-content.ts';
+import { type Journal, JOURNAL_TERM, readJournal } from './journal.ts';
+import { RememberedKeys } from './remembered-keys.ts';
 
 /** `| "CWMD" | format u32 | noteBytes u32 | notes … | the data … |` */
 const MAGIC = 0x444d5743;
@@ -25,6 +27,11 @@ export interface MergedFiles {
 export interface MergedState {
   readonly data: MergedData;
   readonly keys: RememberedKeys;
+}
+
+/** Returns a state without data. Without a `replica`, it must make no changes of its own. */
+export function emptyMerged(replica: Uint8Array = replicaId(0, new Uint8Array(12))): MergedState {
+  return { data: new MergedData({ replica }), keys: new RememberedKeys() };
 }
 
 /** Returns the metadata of a snapshot of merged data. It names no members. */
@@ -88,6 +95,48 @@ async function* rest(reader: ChunkReader): AsyncGenerator<Uint8Array, void, unde
   }
 }
 
+/**
+ * Reads the merged data from the disk. If a part of it is damaged, the rest is kept, and other nodes send their copies
+ * of the missing part.
+ *
+ * @throws CordwoodError `LOG_DAMAGED` if there is no other node
+ */
+export async function recoverMerged(
+  store: LogStore,
+  state: MergedState,
+  { runtime, logger, core }: Pick<CommonParts, 'runtime' | 'logger' | 'core'>,
+): Promise<{ readonly damage: string | null; readonly lastIndex: Index }> {
+  const { damage, doubt, lastIndex, prevIndex } = store.recovery;
+  if (damage !== null && core.config.members.length <= 1) {
+    const text =
+      'the merged data is damaged and no other node has a copy: cordwood recover keeps what can be read of it';
+    throw new CordwoodError('LOG_DAMAGED', `${text}: ${describeDamage(damage)}`);
+  }
+  const loaded = await readNewest(store.snapshots, runtime, (pieces) => loadMerged(state, pieces));
+  for await (const { changes, notes } of readJournal(store, Math.max(loaded, prevIndex) + 1, lastIndex)) {
+    state.data.receive(changes, 0, changes.length);
+    state.keys.read(notes);
+  }
+  const found = damage ?? doubt;
+  if (found === null) return { damage: null, lastIndex };
+  const text = describeDamage(found);
+  logger.error(
+    { reason: text },
+    'a part of the merged data was damaged: the other nodes send what they have of it',
+  );
+  let next = lastIndex;
+  if (damage !== null) {
+    // A snapshot of the data that could be read replaces the damaged journal.
+    next = Math.max(loaded, lastIndex) + 1;
+    await writeSnapshot(store.snapshots, snapshotMeta(next), saveMerged(state), { runtime });
+    const hardState = { term: JOURNAL_TERM, vote: 0 };
+    const resetTo = { index: next, term: JOURNAL_TERM };
+    store.append({ ticket: 0, hardState, resetTo, first: 0, last: 0, records: [] });
+  }
+  await store.setQuarantine(null);
+  return { damage: text, lastIndex: next };
+}
+
 /** A snapshot replaces the journal when it has grown by this many bytes, or to a multiple of the last snapshot. */
 const MIN_JOURNAL_BYTES: number = 2 << 20;
 const SNAPSHOT_RATIO = 2;
@@ -98,47 +147,39 @@ const SNAPSHOT_RATIO = 2;
 const MAX_SEGMENTS = 2;
 const SEGMENT_BYTES: number = 4 << 20;
 
-interface CompactionParts {
+/** The merged data of a node, in memory and on its disk. */
+export interface StoredMerged extends MergedState {
   readonly store: LogStore;
   readonly journal: Journal;
-  readonly state: MergedState;
-  readonly runtime: Runtime;
-  /** Called if a snapshot could not be taken. The journal grows until the next one. */
-  failed(error: Error): void;
 }
 
 /** Keeps the journal of merged data short: a snapshot of the current data replaces it. */
 export class JournalCompaction {
   /** Why the last snapshot could not be taken; null if it was. */
   failure: Error | null = null;
-  readonly #parts: CompactionParts;
-  /** Bytes that the journal had before it was opened. */
-  #earlierBytes: number;
-  /** `journal.writtenBytes` when the last snapshot was begun. */
+  readonly #stored: StoredMerged;
+  readonly #parts: Pick<CommonParts, 'runtime' | 'logger'>;
+  /** `journal.writtenBytes` when the last snapshot was begun. At first it is negative, by the bytes of earlier runs. */
   #coveredBytes = 0;
   #running: Promise<void> | null = null;
   #isClosed = false;
 
-  constructor(parts: CompactionParts) {
+  constructor(stored: StoredMerged, parts: Pick<CommonParts, 'runtime' | 'logger'>) {
+    this.#stored = stored;
     this.#parts = parts;
-    this.#earlierBytes = 0;
-    for (const size of parts.store.recovery.sizes) this.#earlierBytes += size;
-  }
-
-  /** Number of journal bytes that are not in any snapshot. */
-  get pendingBytes(): number {
-    return this.#earlierBytes + this.#parts.journal.writtenBytes - this.#coveredBytes;
+    for (const size of stored.store.recovery.sizes) this.#coveredBytes -= size;
   }
 
   /** Called when something has reached the disk. */
   turn(): void {
-    const { journal, store } = this.#parts;
+    const { journal, store } = this.#stored;
     const { latest } = store.snapshots;
     if (this.#running !== null || journal.lastIndex <= (latest?.meta.index ?? 0)) return;
     const replacedBytes = SNAPSHOT_RATIO * (latest?.sizeBytes ?? 0);
     const { segments } = store.stats;
     const isLong = segments > MAX_SEGMENTS && segments * SEGMENT_BYTES >= replacedBytes;
-    if (isLong || this.pendingBytes >= Math.max(MIN_JOURNAL_BYTES, replacedBytes)) void this.take();
+    const pendingBytes = journal.writtenBytes - this.#coveredBytes;
+    if (isLong || pendingBytes >= Math.max(MIN_JOURNAL_BYTES, replacedBytes)) void this.take();
   }
 
   /**
@@ -159,19 +200,21 @@ export class JournalCompaction {
   }
 
   async #take(): Promise<void> {
-    const { journal, runtime, state, store } = this.#parts;
+    const { journal, store } = this.#stored;
+    const { logger, runtime } = this.#parts;
     // The snapshot may also contain changes that are written after this. Reading them again has no effect.
     const index = journal.lastIndex;
-    this.#earlierBytes = 0;
     this.#coveredBytes = journal.writtenBytes;
     try {
-      const view = saveMerged(state);
+      const view = saveMerged(this.#stored);
       // Everything that the view shows must be on the disk before the snapshot is valid.
       const writing = { runtime, isCancelled: () => this.#isClosed, after: journal.synced() };
       if (await writeSnapshot(store.snapshots, snapshotMeta(index), view, writing)) store.compact(index);
       this.failure = null;
     } catch (error) {
-      if (!this.#isClosed) this.#parts.failed((this.failure = error as Error));
+      if (this.#isClosed) return;
+      this.failure = error as Error;
+      logger.error({ err: error }, 'the journal of the merged data could not be shortened');
     }
   }
 }

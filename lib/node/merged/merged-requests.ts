@@ -6,182 +6,254 @@ import { type ErrorCode, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import { Merged } from '../../../protocol/machines/merged.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { CommandReader } from '../../bytes/command-reader.ts';
+import { isMember } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
 import { finishResponse } from '../../machine/sessions/response-frame.ts';
-import { MergedData, replicaId } from '../../merge/index.ts';
-import type { Runtime } from '../../util/runtime.ts';
-import type { Sink } from '../loop/replies.ts';
-import type { HeldAnswers } from './held-answers.ts';
-import type { Journal } from './journal.ts';
-import type { MergedState } from './merged-files.ts';
-import { type Remembered, writeAnswer } from './remembered-keys.ts';
+import type { CommonParts } from '../common-parts.ts';
+import type { MemoryGuard } from '../guards/memory-guard.ts';
+import type { SpaceGuard } from '../guards/space-guard.ts';
+import { type Recipient, recipientOf, Replies, type Sink } from '../loop/replies.ts';
+import { HeldAnswers } from './held-answers.ts';
+import { emptyMerged, type StoredMerged } from './merged-files.ts';
+import type { MergedSync } from './merged-sync.ts';
+import { writeAnswer } from './remembered-keys.ts';
 
 /** A msgpack array of two. */
 const PAIR = 0x92;
 
 /** Why no change can be made now. Nothing was changed. */
-export interface WriteRefusal {
+interface WriteRefusal {
   readonly status: Status;
   readonly message: string;
   /** Default: that of the status. */
   readonly code?: ErrorCode;
 }
 
-export interface MergedRequestsParts {
-  readonly state: MergedState;
-  readonly journal: Journal;
-  readonly runtime: Runtime;
-  /** Returns why this node does not accept a change now; null if it does. */
-  refusal(removes: boolean): WriteRefusal | null;
-  /** Members whose latest changes may be missing here. */
-  unheard(): readonly NodeId[];
-  /** Called after each change. */
-  readonly changed: () => void;
-  /** Returns the buffer for answers that can be sent at once. */
-  readonly answers: () => HeldAnswers;
+const STOPPING: WriteRefusal = { status: Status.shuttingDown, message: 'the node is stopping' };
+const LEAVING: WriteRefusal = {
+  status: Status.shuttingDown,
+  message: 'this node is being removed from the cluster',
+};
+const DISK_LOW: WriteRefusal = { status: Status.diskFull, message: 'the disk of this node is nearly full' };
+const NO_FILES: WriteRefusal = { status: Status.unsupported, message: 'this node can have no merged data' };
+const TOO_MANY: WriteRefusal = {
+  status: Status.busy,
+  message: 'too many requests wait until the merged data is open',
+};
+const BAD_KEY: WriteRefusal = { status: Status.malformed, message: 'the idempotency key is malformed' };
+const KEY_REUSED: WriteRefusal = {
+  status: Status.keyReused,
+  message: 'this idempotency key was used for another request',
+};
+
+/** Requests that may wait while the journal is opened for the first time. */
+const MAX_WAITING_BYTES: number = 8 << 20;
+
+export interface MergedRequestsParts extends Pick<
+  CommonParts,
+  'id' | 'runtime' | 'core' | 'registry' | 'connected'
+> {
+  readonly space: Pick<SpaceGuard, 'low'>;
+  readonly memory: Pick<MemoryGuard, 'refusal'>;
 }
+
+type OpenData = StoredMerged & { readonly sync: Pick<MergedSync, 'changed'> };
 
 /**
  * Carries out clients' requests for merged data, without asking other nodes. An answer is sent when everything that it
  * shows is on this node's disk, so nothing that a client has seen can vanish.
  */
 export class MergedRequests {
+  readonly replies: Replies;
+  /** Until when this node accepts no changes, because it is being removed. */
+  leavingUntilMs: number = -Infinity;
   readonly #parts: MergedRequestsParts;
+  readonly #openSoon: (() => void) | null;
+  #open: OpenData | null = null;
+  #isClosed = false;
+  readonly #waiting: { readonly frame: Uint8Array; readonly recipient: Recipient }[] = [];
+  #waitingBytes = 0;
+  readonly #soon = new HeldAnswers();
+  #isDeferred = false;
   readonly #body = new ByteWriter(256);
   readonly #reader = new CommandReader(Merged);
-  #unheard: readonly NodeId[] | null = null;
-  #encodedUnheard: Uint8Array = new Uint8Array(0);
+  /** Members whose latest changes may be missing here. Every answer names them. */
+  #unheard: { ids: readonly NodeId[]; bytes: Uint8Array } = { ids: [], bytes: encodeValue([]) };
 
-  constructor(parts: MergedRequestsParts) {
+  /** @param openSoon opens the files; null if this node can have none */
+  constructor(parts: MergedRequestsParts, openSoon: (() => void) | null) {
     this.#parts = parts;
+    this.#openSoon = openSoon;
+    this.replies = new Replies(parts.id);
+  }
+
+  /** Why this node accepts no changes now; null if it does. */
+  get refusal(): WriteRefusal | null {
+    const { registry, runtime, space } = this.#parts;
+    if (this.#isClosed) return STOPPING;
+    if (registry.barred !== null) return { status: Status.shuttingDown, message: registry.barred.message };
+    if (runtime.now() < this.leavingUntilMs) return LEAVING;
+    return space.low ? DISK_LOW : null;
   }
 
   /** Takes one whole frame, whose header has been checked. */
   take(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { journal, state } = this.#parts;
-    const body = start + FRAME_HEADER_BYTES;
-    const kind = frameKind(bytes, start);
-    const isRead = kind === Kind.mergedRead;
-    // Changes that are only in memory here came from other nodes, and are on their disks.
-    const answers = isRead && !journal.isOwnBehind ? this.#parts.answers() : journal.batch.answers;
-    if (isRead) {
-      this.#body.clear();
-      const status = state.data.query(bytes, body, end, this.#body);
-      this.#respond(answers, status, frameRequestId(bytes, start), this.#body.buffer, this.#body.position);
-    } else this.#write(answers, kind, bytes, start, end);
-    answers.wrote(sink);
+    const isRead = frameKind(bytes, start) === Kind.mergedRead;
+    const open = this.#open;
+    // A read must not create files on every node.
+    const waits = open === null && (!isRead || this.#waiting.length > 0);
+    const refusal = this.#whyStranger() ?? (this.#isClosed ? STOPPING : waits ? this.#whyNoWait() : null);
+    if (refusal !== null) {
+      this.replies.refuseRun(bytes, start, end, sink, refusal.status, refusal.message);
+      this.replies.flush();
+    } else if (waits) {
+      this.#waiting.push({ frame: copyOf(bytes, start, end), recipient: recipientOf(sink) });
+      this.#waitingBytes += end - start;
+      this.#openSoon!();
+    } else if (isRead) this.#read(open, bytes, start, end, sink);
+    else this.#write(open!, bytes, start, end, sink);
   }
 
-  #write(answers: HeldAnswers, kind: number, bytes: Uint8Array, start: number, end: number): void {
-    const requestId = frameRequestId(bytes, start);
-    const body = start + FRAME_HEADER_BYTES;
-    const command =
-      kind === Kind.keyedMergedWrite && end - body >= 2 ? body + 2 + readU16(bytes, body) : body;
-    const refusal = this.#parts.refusal(command < end && this.#reader.makesRoom(bytes, command, end));
-    if (refusal !== null) this.#refuse(answers, requestId, refusal);
-    else if (kind === Kind.keyedMergedWrite) this.#keyed(answers, bytes, body, end, requestId);
-    else {
-      const status = this.#apply(bytes, body, end);
-      this.#respond(answers, status, requestId, this.#body.buffer, this.#body.position);
-    }
+  open(data: OpenData): void {
+    this.#open = data;
+    this.#takeWaiting();
   }
 
-  /** Applies a command; its answer is then in `#body`. Returns the status. */
-  #apply(bytes: Uint8Array, start: number, end: number): number {
-    const { changed, journal, runtime, state } = this.#parts;
-    const { batch } = journal;
-    const at = batch.changes.position;
-    this.#body.clear();
-    const status = state.data.apply(bytes, start, end, runtime.wallNow(), this.#body, batch.changes);
-    if (batch.changes.position === at) return status;
-    batch.madeHere(at);
-    changed();
-    return status;
+  close(): void {
+    this.#isClosed = true;
+    this.#takeWaiting();
+  }
+
+  #takeWaiting(): void {
+    for (const { frame, recipient } of this.#waiting.splice(0))
+      if (recipient.sink !== null) this.take(frame, 0, frame.length, recipient.sink);
   }
 
   /**
-   * Applies a command unless its key has been used. In that case, the command was sent again, and gets the first
-   * answer.
+   * Refuses all requests if this node does not belong to the cluster. Others might never get the changes that it accepts,
+   * and after the loss of its directory, it would answer that every counter is 0. Clients then look for another node.
    */
-  #keyed(answers: HeldAnswers, bytes: Uint8Array, start: number, end: number, requestId: number): void {
-    const { journal, runtime, state } = this.#parts;
-    const keyBytes = end - start < 2 ? 0 : readU16(bytes, start);
-    const commandAt = start + 2 + keyBytes;
-    if (keyBytes === 0 || keyBytes > Limits.maxIdempotencyKeyBytes || commandAt > end) {
-      this.#refuse(answers, requestId, {
-        status: Status.malformed,
-        message: 'the idempotency key is malformed',
-      });
-      return;
-    }
-    const key = Buffer.from(copyOf(bytes, start + 2, commandAt)).toString('latin1');
-    const command = crcOf(bytes, commandAt, end);
-    const known = state.keys.get(key);
-    if (known !== undefined && known.command !== command) {
-      this.#refuse(answers, requestId, {
-        status: Status.keyReused,
-        message: 'this idempotency key was used for another request',
-      });
-      return;
-    }
-    const answer = known ?? this.#run(bytes, commandAt, end, command, Math.floor(runtime.wallNow()));
-    if (known === undefined) {
-      state.keys.add(key, answer);
-      writeAnswer(journal.batch.notes, key, answer);
-    }
-    this.#respond(answers, answer.status, requestId, answer.body, answer.body.length);
+  #whyStranger(): WriteRefusal | null {
+    const { core, id, registry } = this.#parts;
+    const message = isMember(core.config, id)
+      ? registry.barred?.message
+      : 'this node is not a member of the cluster';
+    return message === undefined ? null : { status: Status.noLeader, message };
   }
 
-  #run(bytes: Uint8Array, start: number, end: number, command: number, timeMs: number): Remembered {
-    const status = this.#apply(bytes, start, end);
-    return { timeMs, command, status, body: copyOf(this.#body.buffer, 0, this.#body.position) };
+  #whyNoWait(): WriteRefusal | null {
+    if (this.#openSoon === null) return NO_FILES;
+    return this.#waitingBytes > MAX_WAITING_BYTES ? TOO_MANY : null;
   }
 
-  #respond({ out }: HeldAnswers, status: number, requestId: number, body: Uint8Array, length: number): void {
-    writeResponse(out, status, requestId, body, length, this.#unheardBytes());
+  #read(open: OpenData | null, bytes: Uint8Array, start: number, end: number, sink: Sink): void {
+    // Changes that are only in memory here came from other nodes, and are on their disks.
+    const answers = open?.journal.isOwnBehind === true ? open.journal.batch.answers : this.#answersSoon();
+    const { data } = open ?? emptyMerged();
+    this.#body.clear();
+    const status = data.query(bytes, start + FRAME_HEADER_BYTES, end, this.#body);
+    this.#respond(answers.out, status, frameRequestId(bytes, start));
+    answers.wrote(sink);
   }
 
-  #refuse({ out }: HeldAnswers, requestId: number, { status, code, message }: WriteRefusal): void {
-    encodeErrorResponse(out, requestId, status, code ?? errorCodeOfStatus(status) ?? 'MALFORMED', message);
+  /**
+   * Returns the buffer for answers that are sent when the I/O that is ready has been read. If they were sent at once, a
+   * client in this process that keeps asking until another node's change has arrived would prevent this node from ever
+   * reading that change.
+   */
+  #answersSoon(): HeldAnswers {
+    if (this.#isDeferred) return this.#soon;
+    this.#isDeferred = true;
+    this.#parts.runtime.defer(() => {
+      this.#isDeferred = false;
+      this.#soon.release(this.replies);
+      this.replies.flush();
+    });
+    return this.#soon;
+  }
+
+  #write(open: OpenData, bytes: Uint8Array, start: number, end: number, sink: Sink): void {
+    const { answers } = open.journal.batch;
+    const requestId = frameRequestId(bytes, start);
+    const body = start + FRAME_HEADER_BYTES;
+    const isKeyed = frameKind(bytes, start) === Kind.keyedMergedWrite;
+    const command = isKeyed && end - body >= 2 ? body + 2 + readU16(bytes, body) : body;
+    const outcome =
+      this.refusal ??
+      this.#lackOfMemory(bytes, command, end) ??
+      (isKeyed ? this.#applyOnce(open, bytes, body + 2, command, end) : this.#apply(open, bytes, body, end));
+    if (typeof outcome === 'number') this.#respond(answers.out, outcome, requestId);
+    else {
+      const { status, code = errorCodeOfStatus(status) ?? 'MALFORMED', message } = outcome;
+      encodeErrorResponse(answers.out, requestId, status, code, message);
+    }
+    answers.wrote(sink);
+  }
+
+  #lackOfMemory(bytes: Uint8Array, command: number, end: number): WriteRefusal | null {
+    if (command < end && this.#reader.makesRoom(bytes, command, end)) return null;
+    const { refusal } = this.#parts.memory;
+    if (refusal === null) return null;
+    return { status: Status.diskFull, code: 'MEMORY_FULL', message: `${refusal}. Data can still be removed` };
+  }
+
+  /** Applies a command; its answer is then in `#body`. Returns the status. */
+  #apply({ data, journal, sync }: OpenData, bytes: Uint8Array, start: number, end: number): number {
+    const { batch } = journal;
+    const at = batch.changes.position;
+    this.#body.clear();
+    const status = data.apply(bytes, start, end, this.#parts.runtime.wallNow(), this.#body, batch.changes);
+    if (batch.changes.position === at) return status;
+    batch.madeHere(at);
+    sync.changed();
+    return status;
+  }
+
+  /** Like `#apply`, unless the key has been used. In that case, the command was sent again, and gets the first answer. */
+  #applyOnce(
+    open: OpenData,
+    bytes: Uint8Array,
+    keyAt: number,
+    start: number,
+    end: number,
+  ): number | WriteRefusal {
+    if (start <= keyAt || start - keyAt > Limits.maxIdempotencyKeyBytes || start > end) return BAD_KEY;
+    const key = Buffer.from(copyOf(bytes, keyAt, start)).toString('latin1');
+    const command = crcOf(bytes, start, end);
+    const known = open.keys.get(key);
+    const body = this.#body;
+    if (known !== undefined) {
+      body.clear();
+      body.bytes(known.body);
+      return known.command === command ? known.status : KEY_REUSED;
+    }
+    const timeMs = Math.floor(this.#parts.runtime.wallNow());
+    const status = this.#apply(open, bytes, start, end);
+    const answer = { timeMs, command, status, body: copyOf(body.buffer, 0, body.position) };
+    open.keys.add(key, answer);
+    writeAnswer(open.journal.batch.notes, key, answer);
+    return status;
+  }
+
+  /** Writes the answer that is in `#body` as a frame. */
+  #respond(out: ByteWriter, status: number, requestId: number): void {
+    const header = out.position;
+    out.ensure(FRAME_HEADER_BYTES);
+    out.position = header + FRAME_HEADER_BYTES;
+    if (status === Status.ok) out.u8(PAIR);
+    out.bytes(this.#body.buffer, 0, this.#body.position);
+    if (status === Status.ok) out.bytes(this.#unheardBytes());
+    finishResponse(out, header, status, requestId);
   }
 
   #unheardBytes(): Uint8Array {
-    const unheard = this.#parts.unheard();
-    if (unheard !== this.#unheard) {
-      this.#unheard = unheard;
-      this.#encodedUnheard = encodeValue(unheard);
+    const { connected, core, id: own } = this.#parts;
+    const { members } = core.config;
+    const old = this.#unheard.ids;
+    if (members.length !== connected.size + 1 + old.length || old.some((id) => connected.has(id))) {
+      const ids = members.map(({ id }) => id).filter((id) => id !== own && !connected.has(id));
+      this.#unheard = { ids, bytes: encodeValue(ids) };
     }
-    return this.#encodedUnheard;
+    return this.#unheard.bytes;
   }
-}
-
-/** Answers a client's question on a node that has no merged data. */
-export function answerWithout(
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  out: ByteWriter,
-  unheard: readonly NodeId[],
-): void {
-  const body = new ByteWriter(64);
-  const nothing = new MergedData({ replica: replicaId(0, new Uint8Array(12)) });
-  const status = nothing.query(bytes, start + FRAME_HEADER_BYTES, end, body);
-  writeResponse(out, status, frameRequestId(bytes, start), body.buffer, body.position, encodeValue(unheard));
-}
-
-function writeResponse(
-  out: ByteWriter,
-  status: number,
-  requestId: number,
-  body: Uint8Array,
-  length: number,
-  unheard: Uint8Array,
-): void {
-  const header = out.position;
-  out.ensure(FRAME_HEADER_BYTES);
-  out.position = header + FRAME_HEADER_BYTES;
-  if (status === Status.ok) out.u8(PAIR);
-  out.bytes(body, 0, length);
-  if (status === Status.ok) out.bytes(unheard);
-  finishResponse(out, header, status, requestId);
 }

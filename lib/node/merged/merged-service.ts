@@ -1,23 +1,31 @@
-import { copyOf } from '../../../protocol/byte-writer.ts';
-import { frameKind } from '../../../protocol/client/client-codec.ts';
-import { Kind, PeerKind, Status } from '../../../protocol/constants.ts';
-import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
-import { decodeMergedClose, decodeMergedProbe } from '../../../protocol/peer/peer-merged.ts';
-import { isMember } from '../../core/quorum.ts';
+import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
+import {
+  decodeMergedClose,
+  decodeMergedProbe,
+  encodeMergedClose,
+  encodeMergedProbe,
+} from '../../../protocol/peer/peer-merged.ts';
 import type { NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
-import type { Finding } from '../../util/finding.ts';
+import type { MergedView } from '../../merge/merged-data.ts';
+import { replicaId } from '../../merge/replicas.ts';
+import { type Finding, info, problem, warning } from '../../util/finding.ts';
 import type { CommonParts } from '../common-parts.ts';
-import type { MemoryGuard } from '../guards/memory-guard.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
-import { type Recipient, recipientOf, Replies, type Sink } from '../loop/replies.ts';
-import type { WaitLimits } from '../loop/turn-loop.ts';
-import type { Activation } from '../members/activation.ts';
-import { AnswersSoon } from './held-answers.ts';
-import type { MergedFiles } from './merged-files.ts';
-import { answerWithout, type WriteRefusal } from './merged-requests.ts';
-import { LaneProbes } from './merged-sync.ts';
-import { OpenMerged } from './open-merged.ts';
+import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
+import { Journal } from './journal.ts';
+import { type DecisionParts, MergedDecisions } from './merged-decisions.ts';
+import {
+  emptyMerged,
+  JournalCompaction,
+  type MergedFiles,
+  recoverMerged,
+  saveMerged,
+  type StoredMerged,
+} from './merged-files.ts';
+import { MergedRequests, type MergedRequestsParts } from './merged-requests.ts';
+import { MergedSync, mergingPeers, OLDER_COPY, type SyncParts } from './merged-sync.ts';
 
 /** How the merged data of two nodes compares. */
 export type MergedStanding =
@@ -41,151 +49,122 @@ export interface MergedStatus {
   readonly peers: readonly { readonly id: NodeId; readonly standing: MergedStanding }[];
 }
 
-interface MergedParts extends Pick<
-  CommonParts,
-  'options' | 'core' | 'loop' | 'transport' | 'registry' | 'connected' | 'failed'
-> {
-  /** Undefined if this node cannot have merged data. */
-  readonly mergedFiles: MergedFiles | undefined;
-  readonly space: Pick<SpaceGuard, 'low'>;
-  readonly memory: Pick<MemoryGuard, 'refusal'>;
-  readonly activation: Pick<Activation, 'activate'>;
+type MergedParts = SyncParts & MergedRequestsParts & DecisionParts & Pick<CommonParts, 'failed'>;
+
+/** The data of a node that has some, and the parts that work on it. */
+interface OpenMerged extends StoredMerged {
+  readonly sync: MergedSync;
+  readonly decisions: MergedDecisions;
+  readonly compaction: JournalCompaction;
+  /** Why a part of the data may be missing until other nodes have sent it; null if nothing was damaged. */
+  readonly damage: string | null;
 }
 
-/** Requests that may wait while the journal is opened for the first time. */
-const MAX_WAITING_BYTES: number = 8 << 20;
-
+/** How long a member accepts no changes while it is being removed. If that takes longer, the request is repeated. */
+const CLOSED_MS = 20_000;
 /** How long a leader that removes itself accepts no changes after others have all its data. */
 const LEAVING_MS = 10_000;
 
-const STOPPING: WriteRefusal = { status: Status.shuttingDown, message: 'the node is stopping' };
-
-interface WaitingFrame {
-  readonly frame: Uint8Array;
-  readonly recipient: Recipient;
-}
-
 /** The merged data of a node. Until a client or another node has some, it needs no files, thread or timer. */
 export class MergedService {
+  readonly requests: MergedRequests;
   readonly #parts: MergedParts;
-  readonly #replies: Replies;
-  readonly #answersSoon: AnswersSoon;
-  readonly #probes: LaneProbes;
+  readonly #files: MergedFiles | undefined;
   #open: OpenMerged | null = null;
   #opening: Promise<void> | null = null;
-  #waiting: WaitingFrame[] = [];
-  #waitingBytes = 0;
   #isClosed = false;
-  /** The data that was open when its disk failed. */
-  #failed: OpenMerged | null = null;
-  /** Until when this node accepts no changes, because it is being removed. */
-  #closedUntilMs = -Infinity;
-  #unheard: readonly NodeId[] = [];
+  /** Members that are being removed, and accept no changes now. True if this node has all their data. */
+  readonly #leaving = new Map<NodeId, boolean>();
 
-  constructor(parts: MergedParts) {
+  /** Without `files`, this node can have no merged data. */
+  constructor(parts: MergedParts, files: MergedFiles | undefined) {
     this.#parts = parts;
-    this.#replies = new Replies(parts.options.id);
-    this.#answersSoon = new AnswersSoon(parts.options.runtime, this.#replies);
-    this.#probes = new LaneProbes({
-      transport: parts.transport,
-      runtime: parts.options.runtime,
-      patienceMs: 5 * parts.options.electionTimeoutMs,
-      answers: (peer) => parts.registry.supports(peer, PeerFeature.probes),
-    });
+    this.#files = files;
+    this.requests = new MergedRequests(parts, files === undefined ? null : () => this.#openSoon());
   }
 
-  /** The data; null if there is none. */
-  get open(): OpenMerged | null {
-    return this.#open;
+  /** Size of the data in memory. */
+  get bytes(): number {
+    return this.#open?.data.bytes ?? 0;
   }
 
   /** Reads the data that this node already has. */
   async start(): Promise<void> {
-    if (this.#parts.mergedFiles?.exists() === true) await this.#begin(this.#parts.mergedFiles);
-  }
-
-  /** Handles a client's request: one whole frame, whose header has been checked. */
-  take(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const stranger = this.#whyStranger();
-    if (stranger !== null) {
-      // Others might never get the changes that this node accepts, and it may not have their data: after the loss of
-      // its directory, it would answer that every counter is 0. With this status, clients look for another node.
-      this.#refuse(bytes, start, end, sink, { status: Status.noLeader, message: stranger });
-      return;
-    }
-    if (this.#open !== null) {
-      this.#open.requests.take(bytes, start, end, sink);
-      return;
-    }
-    if (frameKind(bytes, start) === Kind.mergedRead && this.#opening === null && !this.#isClosed) {
-      // A read must not create files on every node.
-      const answers = this.#answersSoon.take();
-      answerWithout(bytes, start, end, answers.out, this.#membersUnheard());
-      answers.wrote(sink);
-      return;
-    }
-    const refusal = this.#refusalToWait();
-    if (refusal !== null) {
-      this.#refuse(bytes, start, end, sink, refusal);
-      return;
-    }
-    this.#waiting.push({ frame: copyOf(bytes, start, end), recipient: recipientOf(sink) });
-    this.#waitingBytes += end - start;
-    this.#openSoon();
+    if (this.#files?.exists() === true) await (this.#opening = this.#begin(this.#files));
   }
 
   /** Handles a frame of another node. Throws `PROTOCOL_ERROR`. */
   takePeer(from: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): void {
+    const { loop, transport } = this.#parts;
+    const sync = this.#open?.sync;
     if (kind === PeerKind.mergedProbe) {
-      this.#probes.take(from, decodeMergedProbe(bytes, start, end));
-      return;
-    }
-    if (kind === PeerKind.mergedClose) {
-      this.#closedUntilMs = this.#parts.loop.now + decodeMergedClose(bytes, start, end);
-      this.#open?.sync.ask(from);
-      return;
-    }
-    if (this.#open !== null) {
-      this.#open.take(from, kind, bytes, start, end);
-      return;
-    }
+      const { lane, confirms } = decodeMergedProbe(bytes, start, end);
+      if (confirms) sync?.confirmed(from, lane);
+      else transport.send(from, Lane.control, peerFrame(encodeMergedProbe, { lane, confirms: true }));
+      transport.flush();
+    } else if (kind === PeerKind.mergedClose) {
+      this.requests.leavingUntilMs = loop.now + decodeMergedClose(bytes, start, end);
+      sync?.ask(from);
+    } else if (sync !== undefined) sync.take(from, kind, bytes, start, end);
     // Another node has merged data. This one requests it once its journal is open.
-    if (!this.#isClosed) this.#openSoon();
+    else this.#openSoon();
   }
 
   /** Called when a connection to a peer has been made. */
   reached(peer: NodeId): void {
-    if (this.#open !== null && this.#peers().includes(peer)) this.#open.sync.reached(peer);
+    if (this.#parts.registry.supports(peer, MERGED)) this.#open?.sync.reached(peer);
   }
 
   lost(peer: NodeId): void {
-    this.#open?.lost(peer);
+    this.#open?.decisions.lost(peer);
+    this.#open?.sync.lost(peer);
   }
 
   /** Returns the state of the merged data; null if there is none and none can be accepted. */
   status(): MergedStatus | null {
-    const { connected, core, mergedFiles: files, options } = this.#parts;
-    if (files === undefined) return null;
+    const { connected, core, id: own, registry } = this.#parts;
+    if (this.#files === undefined) return null;
     const open = this.#open;
-    const peers = this.#peers();
     const standingOf = (id: NodeId): MergedStanding => {
       if (!connected.has(id)) return 'away';
-      if (!peers.includes(id)) return 'older';
+      if (!registry.supports(id, MERGED)) return 'older';
       return open === null || open.sync.isEqual(id) ? 'equal' : 'differs';
     };
+    const { logBytes = 0, snapshotBytes = 0 } = open?.store.stats ?? {};
     return {
-      refusal: this.#refusal()?.message ?? null,
+      refusal: this.requests.refusal?.message ?? null,
       names: open?.data.names ?? 0,
-      memoryBytes: open?.data.bytes ?? 0,
-      diskBytes: open?.diskBytes ?? 0,
+      memoryBytes: this.bytes,
+      diskBytes: logBytes + snapshotBytes,
       peers: core.config.members
-        .filter(({ id }) => id !== options.id)
+        .filter(({ id }) => id !== own)
         .map(({ id }) => ({ id, standing: standingOf(id) })),
     };
   }
 
-  findings(): readonly Finding[] {
-    return this.#open?.findings() ?? [];
+  /** Yields the problems with the merged data since the start of the node. */
+  *findings(): Generator<Finding> {
+    if (this.#open === null) return;
+    const { compaction, damage, sync } = this.#open;
+    if (damage !== null) {
+      const message = `a part of the merged data was damaged, and what only this node had of it is lost: ${damage}`;
+      yield warning('disk', 'MERGED_DAMAGED', message);
+    }
+    if (compaction.failure !== null) {
+      const message = `the journal of the merged data grows, because no snapshot of it could be taken: ${compaction.failure.message}`;
+      yield warning('disk', 'SNAPSHOT_FAILED', message);
+    }
+    if (sync.isOlderCopy)
+      yield info('disk', 'MERGED_OLDER', `${OLDER_COPY}; the other nodes have sent what was missing`);
+    for (const peer of sync.differing) {
+      const message = `merged data differs from that of node ${peer}, although both have seen the same changes`;
+      yield problem('peer', 'MERGED_DIFFERS', message, { peer });
+    }
+  }
+
+  /** Returns a view of the current data, for a backup; null if there is none. */
+  save(): MergedView | null {
+    return this.#open && saveMerged(this.#open);
   }
 
   /** Called in each turn: carries out the cluster's decisions. */
@@ -199,145 +178,134 @@ export class MergedService {
     await this.#open?.decisions.drop(what);
   }
 
-  /** Makes sure that no data is lost with a member that is removed. See `LastChanges.collect`. */
+  /**
+   * Resolves when `member` accepts no more changes, and a node that stays has all its data. A member that is removed may
+   * be the only one that has the latest changes.
+   *
+   * @throws CordwoodError `UNREACHABLE`, `TIMEOUT`, `ABORTED`: the member continues as before
+   */
   async collect(member: NodeId, waiting: WaitLimits): Promise<void> {
-    const { loop, options } = this.#parts;
     if (this.#open === null) return;
-    if (member !== options.id) {
-      await this.#open.lastChanges.collect(member, waiting);
-      return;
-    }
-    this.#closedUntilMs = Infinity;
-    try {
-      await this.#open.lastChanges.handOver(waiting);
-    } finally {
-      // Once it is removed, it accepts no changes anyway.
-      this.#closedUntilMs = loop.now + LEAVING_MS;
-    }
+    await (member === this.#parts.id
+      ? this.#leave(this.#open.sync, waiting)
+      : this.#fetchFrom(member, waiting));
   }
 
+  /** Waits until everything is on the disk, and closes the files. */
   async close(): Promise<void> {
     this.#isClosed = true;
+    this.requests.close();
     await this.#opening?.catch(() => undefined);
-    const open = this.#open ?? this.#failed;
+    const open = this.#open;
+    if (open === null) return;
     this.#open = null;
-    await open?.close();
-    this.#probes.close();
-    for (const { frame, recipient } of this.#waiting.splice(0))
-      if (recipient.sink !== null) this.#refuse(frame, 0, frame.length, recipient.sink, STOPPING);
+    open.sync.close();
+    await open.journal.synced();
+    await open.compaction.close();
+    await open.store.close();
   }
 
-  /** Returns why this node does not belong to the cluster; null if it does. */
-  #whyStranger(): string | null {
-    const { core, options, registry } = this.#parts;
-    if (!isMember(core.config, options.id)) return 'this node is not a member of the cluster';
-    return registry.barred?.message ?? null;
+  async #leave(sync: MergedSync, waiting: WaitLimits): Promise<void> {
+    const { loop } = this.#parts;
+    const hasHeir = (): boolean => mergingPeers(this.#parts).some((peer) => sync.isEqual(peer));
+    this.requests.leavingUntilMs = Infinity;
+    try {
+      await waitUntil(
+        loop,
+        hasHeir,
+        waiting,
+        'timed out waiting until another node had all merged data of this one',
+      );
+    } finally {
+      // Once it is removed, it accepts no changes anyway.
+      this.requests.leavingUntilMs = loop.now + LEAVING_MS;
+    }
   }
 
-  /** Returns why a request cannot wait until the data is open. */
-  #refusalToWait(): WriteRefusal | null {
-    if (this.#isClosed) return STOPPING;
-    if (this.#parts.mergedFiles === undefined)
-      return { status: Status.unsupported, message: 'this node can have no merged data' };
-    if (this.#waitingBytes <= MAX_WAITING_BYTES) return null;
-    return { status: Status.busy, message: 'too many requests wait until the merged data is open' };
+  async #fetchFrom(member: NodeId, waiting: WaitLimits): Promise<void> {
+    const { loop, transport } = this.#parts;
+    if (!mergingPeers(this.#parts).includes(member)) {
+      const message =
+        `node ${member} cannot be reached, and may have changes of merged data that no other node has: start it first, ` +
+        'or use --force to give them up';
+      throw new CordwoodError('UNREACHABLE', message);
+    }
+    let askedMs = -Infinity;
+    const closeFor = (forMs: number): void => {
+      askedMs = loop.now;
+      transport.send(member, Lane.control, peerFrame(encodeMergedClose, forMs));
+      transport.flush();
+    };
+    const hasAll = (): boolean => {
+      if (loop.now - askedMs >= CLOSED_MS / 2) closeFor(CLOSED_MS);
+      return this.#leaving.get(member) === true;
+    };
+    this.#leaving.set(member, false);
+    try {
+      await waitUntil(loop, hasAll, waiting, `timed out waiting for the merged data of node ${member}`);
+    } catch (error) {
+      closeFor(0);
+      throw error;
+    } finally {
+      this.#leaving.delete(member);
+    }
   }
 
   #openSoon(): void {
-    const { mergedFiles: files, failed } = this.#parts;
-    if (this.#opening !== null || files === undefined) return;
-    this.#opening = this.#begin(files);
-    this.#opening.catch(failed);
+    if (this.#opening !== null || this.#isClosed || this.#files === undefined) return;
+    this.#opening = this.#begin(this.#files);
+    this.#opening.catch(this.#parts.failed);
   }
 
   async #begin(files: MergedFiles): Promise<void> {
-    const { options, core, loop, activation, transport } = this.#parts;
-    let opened: OpenMerged | null = null;
+    const parts = this.#parts;
+    const { id, logger, loop, runtime } = parts;
+    const { replies } = this.requests;
+    let open: OpenMerged | null = null;
     const store = await files.open({
-      onDurable: (ticket) => {
-        opened?.durable(ticket);
-      },
+      onDurable: (ticket) => open?.journal.durable(ticket),
       onFailure: (error) => {
-        this.#isClosed = true;
-        this.#failed = opened;
-        this.#open = null;
-        opened?.fail();
-        this.#parts.failed(error);
+        // Nothing more reaches the disk, so no client and no other node may be told what is in memory.
+        this.requests.close();
+        open?.sync.close();
+        open?.journal.abandon(({ answers }) =>
+          answers.refuse(replies, Status.unknown, 'the disk of this node has failed'),
+        );
+        replies.flush();
+        parts.failed(error);
       },
       onDamage: (damage) => {
-        options.logger.error({ ...damage }, 'merged data on the disk is damaged, and is being rewritten');
-        void opened?.compaction.take();
+        logger.error({ ...damage }, 'merged data on the disk is damaged, and is being rewritten');
+        void open?.compaction.take();
       },
     });
-    try {
-      opened = await OpenMerged.open(store, {
-        id: options.id,
-        runtime: options.runtime,
-        logger: options.logger,
-        core,
-        loop,
-        activation,
-        transport,
-        probes: this.#probes,
-        replies: this.#replies,
-        answersSoon: this.#answersSoon,
-        isAlone: core.config.members.length <= 1,
-        peers: () => this.#peers(),
-        unheard: () => this.#membersUnheard(),
-        refusal: (removes) => this.#refusal() ?? (removes ? null : this.#lackOfMemory()),
-      });
-    } catch (error) {
+    // Every start writes as a new replica, so no change number is ever used twice.
+    const words = Uint32Array.of(runtime.random(), runtime.random(), runtime.random());
+    const state = emptyMerged(replicaId(id, new Uint8Array(words.buffer)));
+    const { damage, lastIndex } = await recoverMerged(store, state, parts).catch(async (error: unknown) => {
       await store.close();
       throw error;
-    }
-    this.#open = opened;
-    for (const { frame, recipient } of this.#waiting.splice(0))
-      if (recipient.sink !== null) opened.requests.take(frame, 0, frame.length, recipient.sink);
-    this.#waitingBytes = 0;
-    for (const peer of this.#peers()) opened.sync.reached(peer);
-  }
-
-  #refuse(
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-    sink: Sink,
-    { status, message }: WriteRefusal,
-  ): void {
-    this.#replies.refuseRun(bytes, start, end, sink, status, message);
-    this.#replies.flush();
-  }
-
-  #refusal(): WriteRefusal | null {
-    const { loop, registry, space } = this.#parts;
-    if (this.#isClosed) return STOPPING;
-    if (registry.barred !== null) return { status: Status.shuttingDown, message: registry.barred.message };
-    if (loop.now < this.#closedUntilMs)
-      return { status: Status.shuttingDown, message: 'this node is being removed from the cluster' };
-    if (space.low) return { status: Status.diskFull, message: 'the disk of this node is nearly full' };
-    return null;
-  }
-
-  #lackOfMemory(): WriteRefusal | null {
-    const { refusal } = this.#parts.memory;
-    if (refusal === null) return null;
-    return { status: Status.diskFull, code: 'MEMORY_FULL', message: `${refusal}. Data can still be removed` };
-  }
-
-  #peers(): NodeId[] {
-    const { connected, registry } = this.#parts;
-    return [...connected].filter((id) => registry.supports(id, MERGED));
-  }
-
-  /** Returns the same list object until the list changes. */
-  #membersUnheard(): readonly NodeId[] {
-    const { connected, core, options } = this.#parts;
-    const { members } = core.config;
-    const isSame =
-      members.length === connected.size + 1 + this.#unheard.length &&
-      this.#unheard.every((id) => !connected.has(id));
-    if (!isSame)
-      this.#unheard = members.map(({ id }) => id).filter((id) => id !== options.id && !connected.has(id));
-    return this.#unheard;
+    });
+    const journal = new Journal(store, runtime, lastIndex, {
+      durable: (batch) => {
+        batch.answers.release(replies);
+        sync.spread(batch.ownChanges());
+      },
+      settled: () => {
+        replies.flush();
+        compaction.turn();
+      },
+    });
+    const stored = { ...state, store, journal };
+    const sync = new MergedSync(parts, stored, (member, question) => {
+      decisions.heard(member, question);
+      if (this.#leaving.has(member)) this.#leaving.set(member, !state.data.compare(question).leads);
+      if (loop.watched) loop.wake();
+    });
+    const decisions: MergedDecisions = new MergedDecisions(parts, stored, sync);
+    const compaction: JournalCompaction = new JournalCompaction(stored, parts);
+    this.#open = open = { ...stored, sync, decisions, compaction, damage };
+    this.requests.open(open);
+    for (const peer of mergingPeers(parts)) sync.reached(peer);
   }
 }

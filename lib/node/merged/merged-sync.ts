@@ -1,11 +1,12 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane, PeerKind } from '../../../protocol/constants.ts';
-import { encodeMerged, encodeMergedProbe, type MergedProbe } from '../../../protocol/peer/peer-merged.ts';
+import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import { decodeMerged, encodeMerged, encodeMergedProbe } from '../../../protocol/peer/peer-merged.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { MergedData } from '../../merge/index.ts';
-import type { Transport } from '../../transport/transport.ts';
-import type { Runtime } from '../../util/runtime.ts';
-import type { Journal } from './journal.ts';
+import { MERGED } from '../../machine/features.ts';
+import type { CommonParts } from '../common-parts.ts';
+import type { StoredMerged } from './merged-files.ts';
 
 /** Pause between two comparisons with a node that is not known to be equal. */
 const COMPARE_EVERY_MS = 3_000;
@@ -18,6 +19,13 @@ const ANSWER_BYTES: number = 256 << 10;
 const SPREAD_EVERY_MS = 10;
 /** The transport copies parts that are shorter than this. */
 const COPIED_BYTES: number = 32 << 10;
+/** Election timeouts within which a probe must be confirmed. */
+const PROBE_PATIENCE = 5;
+/** A probe may wait behind a snapshot on a slow network. So the patience doubles each time, up to this factor. */
+const MAX_PATIENCE = 32;
+
+/** The message about a directory that was copied or restored. */
+export const OLDER_COPY = 'the merged data comes from an older copy of the directory';
 
 /** The last comparison of this node's data with that of another one. Both numbers are versions of this node's state. */
 interface Standing {
@@ -27,21 +35,17 @@ interface Standing {
   equal: number;
 }
 
-interface SyncParts {
-  readonly data: MergedData;
-  readonly journal: Journal;
-  readonly transport: Pick<Transport, 'send' | 'flush'>;
-  readonly runtime: Runtime;
-  readonly probes: LaneProbes;
-  /** Nodes that are connected and understand merged data. */
-  peers(): readonly NodeId[];
-  /** Called with a description of what a node has. For this node itself, that covers only data on the disk. */
-  readonly heard: (from: NodeId, question: Uint8Array) => void;
-  /** Called when another node has seen the same changes but has another state. */
-  differs(peer: NodeId): void;
-  /** Called periodically after changes. Returns whether there is more to do. */
-  keepHouse(): boolean;
-  readonly id: NodeId;
+export type SyncParts = Pick<
+  CommonParts,
+  'id' | 'runtime' | 'logger' | 'transport' | 'registry' | 'connected' | 'electionTimeoutMs'
+>;
+
+/** Is called with a description of what a node has. For this node itself, that covers only data on the disk. */
+type Heard = (member: NodeId, question: Uint8Array) => void;
+
+/** Returns the nodes that are connected and understand merged data. */
+export function mergingPeers({ connected, registry }: SyncParts): NodeId[] {
+  return [...connected].filter((id) => registry.supports(id, MERGED));
 }
 
 /**
@@ -50,7 +54,13 @@ interface SyncParts {
  * send nothing.
  */
 export class MergedSync {
+  /** Nodes that have seen the same changes but have another state. */
+  readonly differing: Set<NodeId> = new Set();
+  /** Whether another node has seen changes of this one that are not in its files. */
+  isOlderCopy: boolean = false;
   readonly #parts: SyncParts;
+  readonly #stored: StoredMerged;
+  readonly #heard: Heard;
   readonly #standings = new Map<NodeId, Standing>();
   readonly #frame = new ByteWriter(4096);
   /** Changes that wait for the next message. */
@@ -58,10 +68,14 @@ export class MergedSync {
   #cancelPause: (() => void) | null = null;
   #version = 1;
   #cancelTimer: (() => void) | null = null;
+  /** By peer and lane: ends the wait for the confirmation of a probe, and how often none has come. */
+  readonly #probes = new Map<string, { cancel: (() => void) | null; missed: number }>();
   #isClosed = false;
 
-  constructor(parts: SyncParts) {
+  constructor(parts: SyncParts, stored: StoredMerged, heard: Heard) {
     this.#parts = parts;
+    this.#stored = stored;
+    this.#heard = heard;
   }
 
   /** Whether `peer` had the same data as this node when they last compared it, and nothing has changed since. */
@@ -91,7 +105,7 @@ export class MergedSync {
     if (unsent.buffer.length > ANSWER_BYTES) unsent.leave(1024);
     else unsent.clear();
     // A node whose queue is full gets nothing now, but notices later that something is missing.
-    for (const peer of this.#parts.peers()) transport.send(peer, Lane.data, [frame]);
+    for (const peer of mergingPeers(this.#parts)) transport.send(peer, Lane.data, [frame]);
     transport.flush();
     if (!this.#isClosed) this.#cancelPause = runtime.timer(SPREAD_EVERY_MS, this.#sendChanges);
   };
@@ -108,32 +122,63 @@ export class MergedSync {
   }
 
   /** Sends a node a description of what this one has, once that is on the disk. */
-  ask(peer: NodeId, question: Uint8Array = this.#parts.data.question()): void {
-    const { heard, id, journal, transport } = this.#parts;
+  ask(peer: NodeId, question: Uint8Array = this.#stored.data.question()): void {
+    const { id, transport } = this.#parts;
     this.#standingOf(peer).told = this.#version;
-    void journal.synced().then(() => {
+    void this.#stored.journal.synced().then(() => {
       if (this.#isClosed) return;
-      heard(id, question);
+      this.#heard(id, question);
       transport.send(peer, Lane.control, [this.#encode(PeerKind.mergedQuestion, [question])]);
-      this.#parts.probes.follow(peer, Lane.control);
+      this.#probe(peer, Lane.control);
       transport.flush();
     });
   }
 
+  /** Handles a question or changes of another node. Throws `PROTOCOL_ERROR`. */
+  take(from: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): void {
+    const content = decodeMerged(bytes, start, end);
+    if (kind === PeerKind.mergedQuestion) {
+      // The leader keeps the question longer than the frame exists, so it is copied.
+      this.#answer(from, Uint8Array.from(bytes.subarray(content, end)));
+      return;
+    }
+    const { changed, next } = this.#stored.data.receive(bytes, content, end);
+    if (changed) {
+      this.#stored.journal.hear(bytes, content, end);
+      this.changed();
+    }
+    if (next !== null) this.ask(from, next);
+  }
+
+  /** Called when `peer` has confirmed a probe. */
+  confirmed(peer: NodeId, lane: Lane): void {
+    this.#probes.get(`${peer} ${lane}`)?.cancel?.();
+    this.#probes.delete(`${peer} ${lane}`);
+  }
+
   /** Called with a description of what another node has. Sends what that node lacks. */
-  answer(peer: NodeId, question: Uint8Array): void {
-    const { data, heard, transport } = this.#parts;
-    heard(peer, question);
+  #answer(peer: NodeId, question: Uint8Array): void {
+    const { logger, transport } = this.#parts;
+    const { data } = this.#stored;
+    if (!this.isOlderCopy && data.hasForgotten(question)) {
+      this.isOlderCopy = true;
+      const text = `node ${peer} knows later changes of this node, and sends them. Nothing is counted twice`;
+      logger.warn({ peer }, `${OLDER_COPY}: ${text}`);
+    }
+    this.#heard(peer, question);
     const standing = this.#standingOf(peer);
     const missing = data.answer(question, ANSWER_BYTES);
     if (missing !== null) {
       transport.send(peer, Lane.bulk, [this.#encode(PeerKind.mergedChanges, [missing])]);
-      this.#parts.probes.follow(peer, Lane.bulk);
+      this.#probe(peer, Lane.bulk);
       transport.flush();
     }
     const { leads, differs } = data.compare(question);
     if (missing === null && !leads) standing.equal = this.#version;
-    if (differs) this.#parts.differs(peer);
+    if (differs && !this.differing.has(peer)) {
+      this.differing.add(peer);
+      logger.error({ peer }, `merged data differs from that of node ${peer}`);
+    }
     // The other node must learn that nothing is missing, or it would keep asking. It is told only once: if that message
     // is lost, the next comparison follows.
     if ((missing === null || leads) && standing.told !== this.#version) this.ask(peer);
@@ -143,6 +188,7 @@ export class MergedSync {
   close(): void {
     this.#isClosed = true;
     this.#cancelTimer?.();
+    for (const { cancel } of this.#probes.values()) cancel?.();
     this.#sendChanges();
   }
 
@@ -161,8 +207,11 @@ export class MergedSync {
   readonly #compare = (): void => {
     this.#cancelTimer = null;
     if (this.#isClosed) return;
-    const hasMore = this.#parts.keepHouse();
-    const apart = this.#parts.peers().filter((peer) => !this.isEqual(peer));
+    const { batch } = this.#stored.journal;
+    const at = batch.changes.position;
+    const hasMore = this.#stored.data.step(batch.changes);
+    batch.madeHere(at);
+    const apart = mergingPeers(this.#parts).filter((peer) => !this.isEqual(peer));
     for (const peer of apart) this.ask(peer);
     if (hasMore || apart.length > 0) this.#wait();
   };
@@ -177,64 +226,23 @@ export class MergedSync {
     encodeMerged(out, kind, parts);
     return out.position < COPIED_BYTES ? out.buffer.subarray(0, out.position) : out.take();
   }
-}
 
-/** A probe may wait behind a snapshot on a slow network. So the patience doubles each time, up to this factor. */
-const MAX_PATIENCE = 32;
-
-interface LaneProbesParts {
-  readonly transport: Pick<Transport, 'send' | 'flush' | 'renew'>;
-  readonly runtime: Runtime;
-  readonly patienceMs: number;
-  /** Whether a peer answers probes. */
-  readonly answers: (peer: NodeId) => boolean;
-}
-
-/**
- * Finds connections that carry no merged data. After a partition, TCP may take minutes to send again. Raft's own messages
- * reveal that (`DeadConnectionDetector`), but followers send each other none, and the bulk lane carries none at all. So
- * a probe follows the merged data on its lane, and if the peer does not confirm it in time, the connection is replaced.
- */
-export class LaneProbes {
-  readonly #parts: LaneProbesParts;
-  /** By peer and lane: ends the wait for the confirmation, and how often none has come. */
-  readonly #probes = new Map<string, { cancel: (() => void) | null; missed: number }>();
-
-  constructor(parts: LaneProbesParts) {
-    this.#parts = parts;
-  }
-
-  /** Called after something was sent on a lane, before the transport is flushed. */
-  follow(peer: NodeId, lane: Lane): void {
-    const { answers, patienceMs, runtime, transport } = this.#parts;
-    const key = `${peer} ${lane}`;
-    const probe = this.#probes.get(key) ?? { cancel: null, missed: 0 };
-    if (probe.cancel !== null || !answers(peer) || !this.#send(peer, lane, { lane, confirms: false })) return;
-    this.#probes.set(key, probe);
-    probe.cancel = runtime.timer(patienceMs * Math.min(2 ** probe.missed, MAX_PATIENCE), () => {
+  /**
+   * Finds connections that carry no merged data. After a partition, TCP may take minutes to send again. Raft's own
+   * messages reveal that (`DeadConnectionDetector`), but followers send each other none, and the bulk lane carries none
+   * at all. So a probe follows the merged data on its lane, and the connection is replaced if it is not confirmed in time.
+   */
+  #probe(peer: NodeId, lane: Lane): void {
+    const { electionTimeoutMs, registry, runtime, transport } = this.#parts;
+    const probe = this.#probes.get(`${peer} ${lane}`) ?? { cancel: null, missed: 0 };
+    if (probe.cancel !== null || this.#isClosed || !registry.supports(peer, PeerFeature.probes)) return;
+    if (!transport.send(peer, lane, peerFrame(encodeMergedProbe, { lane, confirms: false }))) return;
+    this.#probes.set(`${peer} ${lane}`, probe);
+    const patienceMs = PROBE_PATIENCE * electionTimeoutMs * Math.min(2 ** probe.missed, MAX_PATIENCE);
+    probe.cancel = runtime.timer(patienceMs, () => {
       probe.cancel = null;
       probe.missed++;
       transport.renew(peer, lane);
     });
-  }
-
-  take(from: NodeId, { lane, confirms }: MergedProbe): void {
-    if (confirms) this.#forget(`${from} ${lane}`);
-    else if (this.#send(from, Lane.control, { lane, confirms: true })) this.#parts.transport.flush();
-  }
-
-  close(): void {
-    for (const key of this.#probes.keys()) this.#forget(key);
-  }
-
-  #forget(key: string): void {
-    this.#probes.get(key)?.cancel?.();
-    this.#probes.delete(key);
-  }
-
-  #send(peer: NodeId, lane: Lane, probe: MergedProbe): boolean {
-    const out = new ByteWriter(32);
-    encodeMergedProbe(out, probe);
-    return this.#parts.transport.send(peer, lane, [out.take()]);
   }
 }

@@ -1,12 +1,11 @@
 import type { Identity } from '../../log/directory/identity.ts';
 import type { Beginning } from '../../log/directory/new-directory.ts';
+import { type SalvagedJournal, salvageJournal } from '../../log/directory/salvage-log.ts';
 import type { Disk } from '../../log/disk/disk.ts';
 import { ownerOf } from '../../log/engine/open-log-files.ts';
-import { type SalvagedJournal, salvageJournal } from '../../log/directory/salvage-log.ts';
-import { MergedData, replicaId } from '../../merge/index.ts';
+import { MergedData } from '../../merge/index.ts';
 import { JOURNAL_TERM, recordsIn } from './journal.ts';
-import { loadMerged, type MergedState, saveMerged, snapshotMeta } from './merged-files.ts';
-import { RememberedKeys } from './remembered-keys.ts';
+import { emptyMerged, loadMerged, type MergedState, saveMerged, snapshotMeta } from './merged-files.ts';
 
 /** The most bytes that are passed from one node's data to another's at once. */
 const PIECE_BYTES: number = 4 << 20;
@@ -45,11 +44,7 @@ export async function salvageMerged(
 }
 
 async function readJournalOf(journal: SalvagedJournal): Promise<MergedState> {
-  // The state makes no changes as this replica.
-  const state: MergedState = {
-    data: new MergedData({ replica: replicaId(0, new Uint8Array(12)) }),
-    keys: new RememberedKeys(),
-  };
+  const state = emptyMerged();
   const { snapshot } = journal;
   if (snapshot !== null) await loadMerged(state, asynchronous(snapshot()));
   for (const { bytes } of journal.records())

@@ -1,4 +1,10 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { IntroduceRequest, Introduction } from '../../../protocol/peer/introduction.ts';
+import { askByName } from '../../transport/ask-introduction.ts';
+import type { PeerTls } from '../../transport/tls/peer-tls.ts';
+import type { PeerNames } from '../../transport/transport.ts';
+import type { Logger } from '../../util/logger.ts';
+import { pause, type Runtime, systemRuntime, throwIfAborted } from '../../util/runtime.ts';
 
 /** Asks a node at a peer address who it is; fails with `UNREACHABLE`. */
 export type Introduce = (
@@ -10,6 +16,70 @@ export type Introduce = (
 
 /** How long a node waits for an introduction, unless it has a deadline of its own. */
 export const ASK_TIMEOUT_MS = 2_000;
+
+const PAUSE_MS = 250;
+
+/** Returns how to ask over the real network. Without `names`, the addresses are real ones. */
+export function introducer(names: PeerNames | undefined, tls: PeerTls | undefined): Introduce {
+  return (address, timeoutMs, signal, request) =>
+    askByName(names, address, { timeoutMs, signal, tls, request });
+}
+
+/** Resolves to the answer of a node, or to the reason why there is none. */
+export function answerOrReason(asked: Promise<Introduction>): Promise<Introduction | string> {
+  return asked.catch((error: unknown) => {
+    if (!CordwoodError.is(error) || error.code === 'ABORTED') throw error;
+    return error.message;
+  });
+}
+
+/** Asks all addresses at once. Resolves to the answers of members, and to the reasons why the others give none. */
+export async function askMembers(
+  introduce: Introduce,
+  addresses: Iterable<string>,
+  signal: AbortSignal | undefined,
+  request?: IntroduceRequest,
+): Promise<{ members: Introduction[]; reasons: string[] }> {
+  const asked = await Promise.allSettled(
+    Array.from(addresses, (address) => introduce(address, ASK_TIMEOUT_MS, signal, request)),
+  );
+  const members: Introduction[] = [];
+  const reasons: string[] = [];
+  for (const answer of asked) {
+    if (answer.status === 'rejected') {
+      if (!CordwoodError.is(answer.reason)) throw answer.reason;
+      reasons.push(answer.reason.message);
+    } else if (isFromMember(answer.value)) members.push(answer.value);
+    else reasons.push(`node ${answer.value.nodeId} waits to be added itself`);
+  }
+  return { members, reasons };
+}
+
+/**
+ * Calls `attempt` until it resolves to its result, instead of to a text that says what the start waits for. Each new
+ * text is logged.
+ *
+ * @throws CordwoodError `ABORTED`
+ */
+export async function keepAsking<Result extends object | number>(
+  attempt: () => Promise<Result | string>,
+  {
+    logger,
+    signal,
+    runtime = systemRuntime,
+  }: { logger: Logger; signal: AbortSignal | undefined; runtime?: Runtime },
+  level: 'info' | 'warn' = 'info',
+): Promise<Result> {
+  for (let said = ''; ;) {
+    const result = await attempt();
+    if (typeof result !== 'string') return result;
+    throwIfAborted(signal, 'the start was given up');
+    if (result !== said) logger[level]({}, (said = result));
+    // The pause differs between nodes, so that two do not keep asking at the same time.
+    await pause(runtime, PAUSE_MS * (1 + runtime.random() / 2 ** 32), signal);
+    throwIfAborted(signal, 'the start was given up');
+  }
+}
 
 /** Whether the node that answered can speak for its cluster. One that waits to be added, or has no data, cannot. */
 export function isFromMember({ config }: Introduction): boolean {

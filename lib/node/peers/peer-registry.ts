@@ -4,7 +4,6 @@ import { isMember } from '../../core/quorum.ts';
 import type { Config, Index, Member, NodeId } from '../../core/types.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { PeerContacts } from './peer-contacts.ts';
 
 /** Remembers which data directory this node has met under each id. Survives restarts. */
 export interface PeerMemory {
@@ -56,26 +55,46 @@ interface Barred {
  */
 const ANOTHER = 'another';
 
+/** No configuration has more members than this, so any peer beyond that is not a member of a newer one. */
+const MAX_GUESTS = 64;
+
+/** A peer that is not a member in this node's configuration, but may be one in the valid configuration. */
+interface Guest {
+  readonly member: Member;
+  readonly configIndex: Index;
+}
+
+/** A member that may have moved. This node tries its announced address and its known address in turn. */
+interface Moved extends Guest {
+  readonly sinceMs: number;
+}
+
 /**
- * Decides which peers this node talks to. It refuses a peer whose data directory is not the one known for its number,
- * and a peer that is not a member.
+ * Decides which peers this node talks to, and at which addresses: the members of the configuration in force, those just
+ * removed for a little longer, and members of configurations that have not arrived yet.
  *
- * The reason is that a node which lost its directory has forgotten votes and entries that others counted. Two voters
- * are a majority of three. If one of them has forgotten, they may elect a leader that lacks committed entries.
+ * It refuses a peer whose data directory is not the one known for its number, because a node that lost its directory has
+ * forgotten votes and entries that others counted. Two voters are a majority of three. If one of them has forgotten, they
+ * may elect a leader that lacks committed entries.
  */
 export class PeerRegistry {
+  /** Peers whose control lane is up. */
+  readonly connected: Set<NodeId> = new Set();
+  /** The configuration that the registry uses. It may be ahead of the core's for a moment, or throughout a quarantine. */
+  config: Config;
+  configIndex: Index;
   readonly #options: RegistryOptions;
   readonly #facts = new Map<NodeId, PeerFacts>();
-  readonly #contacts: PeerContacts;
+  readonly #guests = new Map<NodeId, Guest>();
+  readonly #leaving = new Map<NodeId, Member>();
+  readonly #moved = new Map<NodeId, Moved>();
+  #connect: (members: readonly Member[]) => void = () => undefined;
   #barred: Barred | null = null;
 
   constructor(options: RegistryOptions, config: Config, configIndex: Index) {
     this.#options = options;
-    const { id, runtime, graceMs } = options;
-    const onLeft = (left: NodeId): void => {
-      if (left === id) this.#noticeRemoval();
-    };
-    this.#contacts = new PeerContacts({ id, runtime, graceMs, onLeft }, config, configIndex);
+    this.config = config;
+    this.configIndex = configIndex;
   }
 
   /** Begins to connect. `connect` is called whenever the peers change. */
@@ -85,18 +104,8 @@ export class PeerRegistry {
         code: 'INCARNATION_CHANGED',
         message: this.#replacedMessage('an earlier start was told so'),
       });
-    this.#contacts.open(connect);
-  }
-
-  /**
-   * The configuration that the registry uses. It may be ahead of the core's for a moment, or throughout a quarantine.
-   */
-  get config(): Config {
-    return this.#contacts.config;
-  }
-
-  get configIndex(): Index {
-    return this.#contacts.configIndex;
+    this.#connect = connect;
+    this.#update();
   }
 
   /** Set once peers have made clear that this node must not take part. */
@@ -120,12 +129,15 @@ export class PeerRegistry {
 
   /** Called when the configuration in force has changed (also back, when its entry was replaced). */
   follow(config: Config, configIndex: Index): void {
-    this.#contacts.follow(config, configIndex);
-  }
-
-  /** Called when the connection to the peer is made or lost. */
-  reached(id: NodeId, isReached: boolean): void {
-    this.#contacts.reached(id, isReached);
+    for (const member of this.config.members) {
+      if (!config.members.some(({ id }) => id === member.id)) this.#letGo(member);
+    }
+    this.config = config;
+    this.configIndex = configIndex;
+    for (const known of [this.#guests, this.#moved])
+      for (const [id, { configIndex: until }] of known) if (until <= configIndex) known.delete(id);
+    for (const { id } of config.members) this.#leaving.delete(id);
+    this.#update();
   }
 
   /** Decides whether to accept a peer that has introduced itself. An accepted peer is connected when this returns. */
@@ -154,7 +166,7 @@ export class PeerRegistry {
         message: `node ${this.#options.id} cannot record who node ${other.from} is`,
       };
     }
-    this.#contacts.noteAddress(other);
+    this.#noteAddress(other);
     const { leaseMs = 0, priority = 0, features } = other;
     this.#facts.set(other.from, { leaseMs, priority, features });
     return null;
@@ -172,7 +184,7 @@ export class PeerRegistry {
     if (refusal !== null || !this.#options.isFresh() || configIndex === 0) return refusal;
     // This node may also be the one that has lost its directory. If it began its cluster alone, it asks no other node
     // by itself, so make it ask this one now.
-    if (!isMember(this.config, from)) this.#contacts.takeGuest(other);
+    if (!isMember(this.config, from)) this.#takeGuest(other);
     return null;
   }
 
@@ -223,7 +235,7 @@ export class PeerRegistry {
     this.#barred = barred;
     this.#options.onBarred();
     this.#options.logger.error({ code: barred.code }, barred.message);
-    this.#contacts.silence();
+    this.#update();
   }
 
   /** Returns why a node must not be added under `id` with this incarnation; null if there is no objection. */
@@ -257,7 +269,7 @@ export class PeerRegistry {
     if (this.#isRemoved(from)) {
       return { code: 'NODE_REMOVED', message: `node ${from} was removed from the cluster` };
     }
-    if (this.#mayBeMember(configIndex) && this.#contacts.takeGuest(other)) return null;
+    if (this.#mayBeMember(configIndex) && this.#takeGuest(other)) return null;
     return { code: 'UNKNOWN_PEER', message: `node ${from} is not a member of this cluster` };
   }
 
@@ -299,6 +311,61 @@ export class PeerRegistry {
     const { id } = this.#options;
     if (isMember(this.config, id) || !this.#isRemoved(id)) return;
     this.bar({ code: 'NODE_REMOVED', message: removedMessage(id) });
+  }
+
+  /**
+   * Connects to a peer that is not a member here. Returns false if the peer does not name its address, or if there are
+   * too many.
+   */
+  #takeGuest({ from, peerAddress, configIndex = 0 }: PeerIntroduction): boolean {
+    const hasRoom = this.#guests.has(from) || this.#guests.size < MAX_GUESTS;
+    if (peerAddress === undefined || !hasRoom) return false;
+    this.#guests.set(from, { member: { id: from, peerAddress }, configIndex });
+    this.#update();
+    return true;
+  }
+
+  /**
+   * Records that a member may have moved. If it moved while this node was away, this node knows only its old address:
+   * the member leads and gets no answer, and a majority that is up elects no leader. So this node accepts the new
+   * address if the member knows a newer configuration. But perhaps only the member itself can be reached there, so the
+   * old address is tried again, too.
+   */
+  #noteAddress({ from, peerAddress, configIndex = 0 }: PeerIntroduction): void {
+    const member = this.config.members.find(({ id }) => id === from);
+    if (member === undefined || peerAddress === undefined || peerAddress === member.peerAddress) return;
+    if (configIndex <= this.configIndex || this.connected.has(from)) return;
+    const { graceMs, runtime } = this.#options;
+    const tried = this.#moved.get(from);
+    const sinceMs = runtime.now();
+    if (tried !== undefined && sinceMs - tried.sinceMs < graceMs) return;
+    const isOld = tried === undefined || tried.member.peerAddress === member.peerAddress;
+    const next = isOld ? peerAddress : member.peerAddress;
+    this.#moved.set(from, { member: { ...member, peerAddress: next }, configIndex, sinceMs });
+    this.#update();
+  }
+
+  /** Keeps the connection to a removed member for a moment. Nothing depends on whether this works. */
+  #letGo(member: Member): void {
+    this.#leaving.set(member.id, member);
+    this.#options.runtime.timer(this.#options.graceMs, () => {
+      if (this.#leaving.get(member.id) !== member) return;
+      this.#leaving.delete(member.id);
+      if (member.id === this.#options.id) this.#noticeRemoval();
+      this.#update();
+    });
+  }
+
+  #update(): void {
+    const wanted = new Map<NodeId, Member>();
+    if (this.#barred === null) {
+      for (const [id, member] of this.#leaving) wanted.set(id, member);
+      for (const [id, { member }] of this.#guests) wanted.set(id, member);
+      for (const member of this.config.members)
+        wanted.set(member.id, this.#moved.get(member.id)?.member ?? member);
+      wanted.delete(this.#options.id);
+    }
+    this.#connect([...wanted.values()]);
   }
 }
 

@@ -9,16 +9,15 @@ import { identityIn, unusable } from '../../log/directory/data-directory.ts';
 import type { Identity } from '../../log/directory/identity.ts';
 import { makeDirectory } from '../../log/disk/node-disk.ts';
 import { builtInMachine } from '../../machine/built-in.ts';
-import { askByName } from '../../transport/ask-introduction.ts';
 import { listen } from '../../transport/sockets.ts';
 import type { PeerNames } from '../../transport/transport.ts';
 import { badOption } from '../../util/check-options.ts';
 import { type Logger, loggerOf } from '../../util/logger.ts';
-import { chooseNumber, waitForOwn } from '../auto-id/choose-number.ts';
+import { chooseNumber } from '../auto-id/choose-number.ts';
 import { placeOf } from '../auto-id/find-place.ts';
 import { findReplicaAddresses, ownMachine } from '../auto-id/own-address.ts';
 import type { NodeOptions, ReplicaPlace } from '../options/node-options.ts';
-import { ASK_TIMEOUT_MS, isFromMember } from '../peers/introduce.ts';
+import { ASK_TIMEOUT_MS, introducer, isFromMember, keepAsking } from '../peers/introduce.ts';
 import { openPeerTls } from '../peers/open-peer-tls.ts';
 import { takeOver } from '../start/take-over.ts';
 import { checkReplicaOptions, type ReplicaOptions } from './replica-options.ts';
@@ -51,7 +50,7 @@ export async function startReplica<Node>(
     const logger = loggerOf(options.logger, 0);
     const signal = options.joinSignal ?? new AbortController().signal;
     const own = await ownAddresses(options, list, logger, signal);
-    return await new PlaceSearch({ options, common, volume, list, own, logger, signal }).run(start);
+    return await new PlaceSearch({ options, common, volume, list, own, logger, signal, start }).run();
   } catch (error) {
     throw unusable(error, volume.path);
   }
@@ -66,10 +65,11 @@ async function ownAddresses(
 ): Promise<readonly string[]> {
   if (cluster === undefined) return list;
   if (peerAddress !== undefined) return [normalAddress(peerAddress)];
-  return waitForOwn(() => findReplicaAddresses(list, ownMachine), { logger, signal });
+  return keepAsking(() => findReplicaAddresses(list, ownMachine), { logger, signal }, 'warn');
 }
 
-interface Surroundings {
+interface Surroundings<Node> {
+  readonly start: (options: NodeOptions) => Promise<Node>;
   readonly options: ReplicaOptions;
   /** The options that go to the node as they are. */
   readonly common: Omit<NodeOptions, 'id' | 'cluster'>;
@@ -82,8 +82,8 @@ interface Surroundings {
 }
 
 /** The places are numbered like the list, and continue beyond it for further replicas. */
-class PlaceSearch {
-  readonly #around: Surroundings;
+class PlaceSearch<Node> {
+  readonly #around: Surroundings<Node>;
   /** The place of each own address. */
   readonly #places: readonly number[];
   /** Whether all replicas share the volume, as far as the settings tell. */
@@ -98,7 +98,7 @@ class PlaceSearch {
   /** The note of the place that this replica has taken. */
   #note: Note = {};
 
-  constructor(around: Surroundings) {
+  constructor(around: Surroundings<Node>) {
     const { list, options, own } = around;
     this.#around = around;
     this.#places = own.map((address) => placeOf(address, list) || list.length + 1);
@@ -110,20 +110,20 @@ class PlaceSearch {
     this.#takeoverMs = options.takeoverMs ?? ((nth ?? this.#instance) === undefined ? 0 : TAKEOVER_MS);
   }
 
-  async run<Node>(start: (options: NodeOptions) => Promise<Node>): Promise<Node> {
+  async run(): Promise<Node> {
     const { list, logger, signal } = this.#around;
     const takeoverMs = this.#takeoverMs;
     const takeover = { takeoverMs, logger, signal, tellPredecessor: () => this.#tellPredecessor() };
     if (this.#fixed !== null || this.#instance !== undefined) {
       const former = await takeOver(takeover, () => this.#lockFormerPlace());
-      if (former !== null) return this.#startIn(former.place, former.lock, start);
+      if (former !== null) return this.#startIn(former.place, former.lock);
     } else if (takeoverMs > 0) {
-      const listed = takeOver(takeover, () => this.#startInFirstFree(this.#places, start));
+      const listed = takeOver(takeover, () => this.#startInFirstFree(this.#places));
       const node = await listed.catch(unless('DIRECTORY_LOCKED'));
       if (node !== null) return node;
     }
     const beyond = Array.from({ length: MAX_PLACE - list.length }, (_, i) => list.length + 1 + i);
-    return this.#startInFirstFree([...this.#places, ...beyond], start);
+    return this.#startInFirstFree([...this.#places, ...beyond]);
   }
 
   /** The places in which the predecessor of this process may still run. */
@@ -149,17 +149,14 @@ class PlaceSearch {
   }
 
   /** @throws CordwoodError `DIRECTORY_LOCKED` if none is free */
-  async #startInFirstFree<Node>(
-    places: readonly number[],
-    start: (options: NodeOptions) => Promise<Node>,
-  ): Promise<Node> {
+  async #startInFirstFree(places: readonly number[]): Promise<Node> {
     const { list, volume } = this.#around;
     const used = [...(await volume.used()).keys()].filter((place) => places.includes(place));
     for (const place of new Set([...used, ...places])) {
       const lock = await volume.lock(place).catch(unless('DIRECTORY_LOCKED'));
       if (lock === null) continue;
       try {
-        return await this.#startIn(place, lock, start);
+        return await this.#startIn(place, lock);
       } catch (error) {
         // A replica with another dataDir has the address.
         const isTaken = CordwoodError.is(error) && error.code === 'ADDRESS_IN_USE' && place <= list.length;
@@ -170,12 +167,8 @@ class PlaceSearch {
     throw new CordwoodError('DIRECTORY_LOCKED', message);
   }
 
-  async #startIn<Node>(
-    place: number,
-    lock: DirectoryLock,
-    start: (options: NodeOptions) => Promise<Node>,
-  ): Promise<Node> {
-    const { common, list, logger, options, signal, volume } = this.#around;
+  async #startIn(place: number, lock: DirectoryLock): Promise<Node> {
+    const { common, list, logger, options, signal, start, volume } = this.#around;
     const write = (fields: Note): Promise<void> =>
       volume.write(place, (this.#note = { ...this.#note, ...fields }));
     const tell = (fields: Note): Promise<void> =>
@@ -290,9 +283,9 @@ class PlaceSearch {
     const secure = options.tls && (await openPeerTls(options.tls, { id: 0, logger, peerAddress: own[0]! }));
     const done = new AbortController();
     setMaxListeners(0, done.signal);
-    const asking = { timeoutMs: ASK_TIMEOUT_MS, signal: done.signal, tls: secure?.tls, request };
+    const introduce = introducer(this.#names(), secure?.tls);
     const ask = async (address: string): Promise<Introduction> => {
-      const answer = await askByName(this.#names(), address, asking);
+      const answer = await introduce(address, ASK_TIMEOUT_MS, done.signal, request);
       if (!isFromMember(answer)) throw new CordwoodError('UNREACHABLE', `${address} is not a member`);
       return answer;
     };

@@ -1,13 +1,13 @@
 import { Status } from '../../../protocol/constants.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId, Role, Term } from '../../core/types.ts';
-import type { Admission } from './admission.ts';
-import type { Forwarder } from './forwarder.ts';
+import { eventChannel } from '../../util/diagnostics.ts';
 import type { PeerSender } from '../loop/append-outbox.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import type { Replies } from '../loop/replies.ts';
-import type { Snapshots } from '../snapshots/snapshots.ts';
-import { eventChannel } from '../../util/diagnostics.ts';
+import type { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
+import type { Admission } from './admission.ts';
+import type { Forwarder } from './forwarder.ts';
 
 const roleChannel = eventChannel('cordwood:node:role');
 const electionChannel = eventChannel('cordwood:node:election');
@@ -20,7 +20,7 @@ export interface RoleWatcherParts {
   readonly forwarder: Forwarder;
   readonly peerSender: PeerSender;
   readonly replies: Replies;
-  readonly snapshots: Snapshots;
+  readonly transfers: SnapshotTransfers;
 }
 
 export interface RoleWatcherEvents {
@@ -49,7 +49,7 @@ export class RoleWatcher {
   }
 
   followRole(): void {
-    const { admission, core, pipeline, forwarder, peerSender, replies, snapshots } = this.#parts;
+    const { admission, core, pipeline, forwarder, peerSender, replies, transfers } = this.#parts;
     if (core.role === this.#role && core.term === this.#term && core.leader === this.#leader) return;
     const oldLeader = this.#leader;
     this.#role = core.role;
@@ -58,7 +58,7 @@ export class RoleWatcher {
     if (core.role !== 'leader') {
       pipeline.abandon('leadership was lost before the entry was committed');
       peerSender.clear();
-      snapshots.stopSending();
+      transfers.stop();
       pipeline.reroute((bytes, start, end, sink) => {
         // A run that came from another node is not passed on a second time. The next leader's answers would come in
         // several turns, and the node that sent the run would forget it after the first of them: the rest would be

@@ -1,26 +1,25 @@
-import { ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
+import { copyOf } from '../../../protocol/byte-writer.ts';
 import { Lane, SnapshotStatus } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import {
   CHUNK_HEADER_BYTES,
   encodeSnapshotAck,
   type SnapshotChunk,
   type SnapshotManifest,
 } from '../../../protocol/peer/peer-transfer.ts';
-import type { Index, NodeId, SnapshotMeta, Term } from '../../core/types.ts';
-import type { LogStore, SnapshotWriter } from '../../log/log-store.ts';
-import type { Transport } from '../../transport/transport.ts';
+import type { NodeId, SnapshotMeta, Term } from '../../core/types.ts';
+import type { SnapshotWriter } from '../../log/log-store.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
 import { readAll } from './snapshot-content.ts';
 
-interface SnapshotReceiverEvents {
-  readonly term: Term;
-  /** Called when a whole snapshot is durable here. Resolves to whether the state is now at least as new. */
-  received(meta: SnapshotMeta): Promise<boolean>;
-}
+export type ReceivingParts = Pick<CommonParts, 'core' | 'log' | 'transport'>;
+
+/** Called when a whole snapshot is durable here. Resolves to whether the state is now at least as new. */
+type Install = (meta: SnapshotMeta) => Promise<boolean>;
 
 interface Staging {
   readonly manifest: SnapshotManifest;
@@ -35,9 +34,8 @@ interface Staging {
  * same snapshot (index, term and digest), the transfer continues where the last one stopped.
  */
 export class SnapshotReceiver {
-  readonly #log: LogStore;
-  readonly #transport: Transport;
-  readonly #events: SnapshotReceiverEvents;
+  readonly #parts: ReceivingParts;
+  readonly #install: Install;
   #staging: Staging | null = null;
   /** A completely received snapshot that is being made durable and installed. */
   #finishing: Staging | null = null;
@@ -45,18 +43,18 @@ export class SnapshotReceiver {
   #chain: Promise<void> = Promise.resolve();
   #queuedBytes = 0;
 
-  constructor(log: LogStore, transport: Transport, events: SnapshotReceiverEvents) {
-    this.#log = log;
-    this.#transport = transport;
-    this.#events = events;
+  constructor(parts: ReceivingParts, install: Install) {
+    this.#parts = parts;
+    this.#install = install;
   }
 
   begin(from: NodeId, manifest: SnapshotManifest): void {
-    this.#enqueue(() => this.#begin(from, manifest));
+    if (this.#isFromLeader(from, manifest.leaderTerm)) this.#enqueue(() => this.#begin(from, manifest));
   }
 
   /** `bytes[start, end)` is the whole frame; its content is copied. */
   chunk(from: NodeId, chunk: SnapshotChunk, bytes: Uint8Array, start: number, end: number): void {
+    if (!this.#isFromLeader(from, chunk.leaderTerm)) return;
     // A correct sender keeps to its window. Memory is not wasted on another one.
     if (this.#queuedBytes > 16 << 20) return;
     const content = copyOf(bytes, start + CHUNK_HEADER_BYTES, end);
@@ -69,15 +67,17 @@ export class SnapshotReceiver {
 
   /**
    * Called periodically. Tells the leader that a large snapshot which is being installed is not stuck. Drops an
-   * interrupted transfer once the log has everything up to `commit`, because the snapshot would add nothing.
+   * interrupted transfer once the log has everything that is in it, because the snapshot would add nothing.
    */
-  sweep(commit: Index): void {
+  sweep(): void {
+    const { core } = this.#parts;
     const finishing = this.#finishing;
     if (finishing !== null) {
       this.#ack(finishing.from, finishing.manifest.meta, finishing.offset, SnapshotStatus.more);
     }
     const staging = this.#staging;
-    if (staging === null || staging.manifest.meta.index > commit) return;
+    // The log of a node in quarantine may lack entries that the node knows to be committed.
+    if (staging === null || core.quarantined || staging.manifest.meta.index > core.commitIndex) return;
     this.#enqueue(async () => {
       if (this.#staging === staging) await this.#drop();
     });
@@ -87,6 +87,13 @@ export class SnapshotReceiver {
     await this.#chain;
     // If the disk does not delete the file now, the next start will.
     await this.#drop().catch(() => undefined);
+  }
+
+  #isFromLeader(from: NodeId, leaderTerm: Term): boolean {
+    const { core } = this.#parts;
+    if (leaderTerm < core.term) return false;
+    core.snapshotTraffic(from, leaderTerm);
+    return true;
   }
 
   #enqueue(step: () => Promise<void>): void {
@@ -100,20 +107,14 @@ export class SnapshotReceiver {
 
   async #begin(from: NodeId, manifest: SnapshotManifest): Promise<void> {
     const { meta } = manifest;
-    const old = this.#staging;
-    if (
-      old !== null &&
-      old.manifest.digest === manifest.digest &&
-      old.manifest.meta.index === meta.index &&
-      old.manifest.meta.term === meta.term
-    ) {
-      old.from = from;
-    } else {
-      await this.#drop();
-      this.#staging = { manifest, from, writer: await this.#create(from, meta), offset: 0 };
-    }
-    this.#ack(from, meta, this.#staging!.offset, SnapshotStatus.more);
-    if (manifest.sizeBytes === this.#staging!.offset) await this.#commit(this.#staging!);
+    const old = this.#staging?.manifest;
+    const isSame =
+      old?.digest === manifest.digest && old.meta.index === meta.index && old.meta.term === meta.term;
+    if (!isSame) await this.#drop();
+    const staging = (this.#staging ??= { manifest, from, writer: await this.#create(from, meta), offset: 0 });
+    staging.from = from;
+    this.#ack(from, meta, staging.offset, SnapshotStatus.more);
+    if (manifest.sizeBytes === staging.offset) await this.#commit(staging);
   }
 
   async #chunk(from: NodeId, chunk: SnapshotChunk, content: Uint8Array): Promise<void> {
@@ -137,7 +138,7 @@ export class SnapshotReceiver {
     try {
       await staging.writer.commit(digest);
       status = SnapshotStatus.busy;
-      if (await this.#events.received(meta)) status = SnapshotStatus.installed;
+      if (await this.#install(meta)) status = SnapshotStatus.installed;
     } finally {
       this.#finishing = null;
       this.#ack(staging.from, meta, staging.offset, status);
@@ -146,7 +147,7 @@ export class SnapshotReceiver {
 
   async #create(from: NodeId, meta: SnapshotMeta): Promise<SnapshotWriter> {
     try {
-      return await this.#log.snapshots.create(meta);
+      return await this.#parts.log.snapshots.create(meta);
     } catch (error) {
       // Without an answer, the leader would wait until its timeout.
       this.#ack(from, meta, 0, SnapshotStatus.busy);
@@ -160,26 +161,20 @@ export class SnapshotReceiver {
     await staging?.writer.abort();
   }
 
-  #ack(to: NodeId, meta: SnapshotMeta, nextOffset: number, status: SnapshotStatus): void {
-    const out = new ByteWriter(64);
-    encodeSnapshotAck(out, {
-      currentTerm: this.#events.term,
-      index: meta.index,
-      term: meta.term,
-      nextOffset,
-      status,
-    });
-    this.#transport.send(to, Lane.data, [out.buffer.subarray(0, out.position)]);
-    this.#transport.flush();
+  #ack(to: NodeId, { index, term }: SnapshotMeta, nextOffset: number, status: SnapshotStatus): void {
+    const { core, transport } = this.#parts;
+    const ack = { currentTerm: core.term, index, term, nextOffset, status };
+    transport.send(to, Lane.data, peerFrame(encodeSnapshotAck, ack));
+    transport.flush();
   }
 }
 
 const installedChannel = eventChannel('cordwood:snapshot:installed');
 
 /** The parts of a node that a snapshot changes. */
-export interface InstallParts extends Pick<
+interface InstallParts extends Pick<
   CommonParts,
-  'core' | 'log' | 'state' | 'transport' | 'clock' | 'options' | 'wake' | 'failed'
+  'core' | 'log' | 'state' | 'clock' | 'options' | 'wake' | 'failed'
 > {
   readonly cache: EntryCache;
   readonly applier: Applier;
@@ -188,14 +183,8 @@ export interface InstallParts extends Pick<
 /**
  * Replaces the state with a leader's snapshot that is durable here. Resolves to whether the state is now at least as
  * new.
- *
- * @param onInstalled called as soon as the state is that of the snapshot
  */
-export async function installSnapshot(
-  meta: SnapshotMeta,
-  parts: InstallParts,
-  onInstalled: () => void,
-): Promise<boolean> {
+export async function installSnapshot(meta: SnapshotMeta, parts: InstallParts): Promise<boolean> {
   const { clock, core, log, state, cache, applier, options } = parts;
   const stored = log.snapshots.latest;
   if (stored?.meta.index !== meta.index || meta.index <= core.commitIndex)
@@ -227,7 +216,6 @@ export async function installSnapshot(
   core.snapshotInstalled();
   if (!keepsLog) cache.reset(meta.index + 1);
   applier.reset(meta.index);
-  onInstalled();
   if (installedChannel.hasSubscribers)
     installedChannel.publish({ node: options.id, index: meta.index, term: meta.term });
   if (keepsLog) log.compact(meta.index);

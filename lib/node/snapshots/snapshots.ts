@@ -1,12 +1,12 @@
 import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
-import type { SnapshotChunk, SnapshotManifest } from '../../../protocol/peer/peer-transfer.ts';
-import type { Index, NodeId } from '../../core/types.ts';
+import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { LogDamage, LogStore } from '../../log/log-store.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
+import type { CommonParts } from '../common-parts.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
-import { type InstallParts, installSnapshot, SnapshotReceiver } from './snapshot-receiver.ts';
-import { LowDiskSnapshots, type SnapshotCounts, SnapshotTaker } from './snapshot-taker.ts';
+import type { Applier } from '../loop/applier.ts';
+import { writeSnapshot } from './snapshot-content.ts';
 import { SnapshotTransfers } from './snapshot-transfers.ts';
 
 const takenChannel = eventChannel('cordwood:snapshot:taken');
@@ -23,119 +23,90 @@ const MIN_LOG_BYTES = 1 << 20;
 const RENEWAL_PAUSE = 5;
 /** Replicas apply the same entries, so without a spread all of them would write their snapshots at the same moment. */
 const SPREAD = 0.5;
+/** States from this size on are reported if the machine writes them in one piece. */
+const LARGE_STATE_BYTES = 10_000_000;
 
-export interface SnapshotsParts extends InstallParts {
-  readonly space: SpaceGuard;
+/** The pauses between snapshots on a nearly full disk. */
+const LowDisk = {
+  /** Election timeouts before the first snapshot: clients that make room may send several commands. */
+  first: 1,
+  /** Election timeouts between two snapshots. While they fail, this doubles, up to `longest`. */
+  pause: 5,
+  longest: 40,
+  /** A pause is also at least this many times as long as the last snapshot, which leaves the disk to other work. */
+  share: 20,
+} as const;
+
+export interface SnapshotCounts {
+  readonly taken: number;
+  readonly failed: number;
+  readonly running: boolean;
+  /** How long the last snapshot took; 0 if there was none. */
+  readonly lastDurationMs: number;
 }
 
-/**
- * The snapshots of one node: decides when to take one, how far to compact the log and which followers need it, and
- * installs those of leaders.
- */
+export interface SnapshotsParts extends Pick<CommonParts, 'core' | 'log' | 'state' | 'options' | 'wake'> {
+  readonly applier: Applier;
+  readonly space: SpaceGuard;
+  readonly transfers: Pick<SnapshotTransfers, 'pinned'>;
+}
+
+/** Takes the snapshots of one node, one at a time, and decides when to take one and how far to compact the log. */
 export class Snapshots {
-  readonly transfers: SnapshotTransfers;
   readonly #parts: SnapshotsParts;
-  readonly #taker: SnapshotTaker;
-  readonly #onLowDisk: LowDiskSnapshots;
-  readonly #receiver: SnapshotReceiver;
-  /** `applier.appliedBytes` when the last snapshot was begun. */
-  #bytesAtLast = 0;
+  readonly #counts = { taken: 0, failed: 0, lastDurationMs: 0 };
+  #running: Promise<void> | null = null;
+  #isAsked = false;
+  #isClosed = false;
+  /** The last snapshot that was begun. If it fails, it must not be repeated in every turn. */
+  #last = { index: 0, appliedBytes: 0 };
   #spread: number;
+  /** Why the last snapshots have failed, and how many; null after a success. */
+  #failure: { readonly error: Error; readonly inARow: number } | null = null;
+  /** When the last attempt ended and how long it took, whether or not it succeeded. */
+  #ended = { atMs: -Infinity, tookMs: 0 };
+  /** A large state is reported again when it has doubled, not with each snapshot. */
+  #reportFromBytes = LARGE_STATE_BYTES;
+
   /** Data on disk is damaged, or is in far too many files, and a snapshot must replace it. */
   #renewDue = false;
   #renewing = false;
-  /** Cancels the next attempt to replace damaged data. */
-  #cancelRenewal: () => void = () => undefined;
   /** Last entry of that data. A snapshot that does not contain it is too old to replace the data. */
   #renewThrough: Index = 0;
+  #cancelRenewal: (() => void) | null = null;
   /** The damaged data could be deleted, but a follower needs the entries after a snapshot that is being sent to it. */
   #heldBack = false;
-  /** A snapshot has been requested. */
-  #asked = false;
+
+  /**
+   * Attempts to make room since the last success. Snapshots that failed while the disk was being filled do not count:
+   * they say nothing about the room that clients have made since.
+   */
+  #triesForRoom = 0;
+  #cancelForRoom: (() => void) | null = null;
 
   constructor(parts: SnapshotsParts) {
-    const { core, log, transport, options } = parts;
     this.#parts = parts;
     this.#spread = this.#drawSpread();
-    if (isScattered(log, options.snapshotLogBytes)) {
+    if (isScattered(parts.log, parts.options.snapshotLogBytes)) {
       this.#renewDue = true;
-      this.#renewThrough = core.lastIndex;
+      this.#renewThrough = parts.core.lastIndex;
     }
-    const lastIndex = log.snapshots.latest?.meta.index ?? 0;
-    this.#taker = new SnapshotTaker(parts.state, log, options.runtime, lastIndex, {
-      taken: (meta) => {
-        options.logger.info({ index: meta.index }, 'snapshot taken');
-        if (takenChannel.hasSubscribers)
-          takenChannel.publish({ node: options.id, index: meta.index, term: meta.term });
-        this.#compact(this.#renewing);
-        if (this.#renewing) this.#cancelRenewal();
-        this.#renewing = false;
-      },
-      failed: (error) => {
-        // The log keeps all entries that the snapshot would cover. The next attempt comes with the next full log.
-        const text = `snapshot failed, and the log grows until one can be taken: ${nextStep(error)}`;
-        options.logger.error({ err: error }, text);
-        if (failedChannel.hasSubscribers) failedChannel.publish({ node: options.id, error });
-        if (this.#renewing) this.#renewLater();
-      },
-      stoodStill: (bytes, forMs) => {
-        options.logger.warn(
-          { machine: parts.state.machine.name, bytes, forMs: Math.round(forMs) },
-          'the state is large for defineMachine: each snapshot encodes it at once, and the node does nothing else ' +
-            'meanwhile. Keep less in it, or use collections (docs/embedding.md)',
-        );
-      },
-    });
-    this.#onLowDisk = new LowDiskSnapshots(this.#taker, parts.space, options, () => this.ask());
-    this.transfers = new SnapshotTransfers(
-      { log, transport, runtime: options.runtime },
-      options.electionTimeoutMs,
-      (peer) => {
-        parts.wake();
-        core.snapshotFinished(peer);
-      },
-    );
-    this.#receiver = new SnapshotReceiver(log, transport, {
-      get term() {
-        return core.term;
-      },
-      received: (meta) => installSnapshot(meta, parts, () => this.#taker.installed(meta.index)),
-    });
   }
 
-  /** Takes a snapshot if the log has grown enough since the last one. */
-  maybeTake(): void {
-    const { core, applier, log } = this.#parts;
-    if (this.#taker.running || core.installing) return;
-    if (this.#heldBack && this.transfers.pinned === Infinity) this.#compact(true);
-    const index = applier.applied;
-    // Entries that are applied but not durable here must not come back as a snapshot that is ahead of the log. The term
-    // in which they were known to be committed must be durable, too: without it, the node would follow an older leader
-    // whose entries differ there.
-    if (index > core.durableIndex || !core.hardStateDurable) return;
-    if (this.#renewDue && index > 0 && index >= this.#renewThrough) {
-      this.#renewDue = false;
-      this.#renewing = true;
-      this.#take();
-      return;
-    }
-    // After a failure, the next attempt comes on request, or when the log has grown.
-    if (this.#asked && index > (log.snapshots.latest?.meta.index ?? 0)) {
-      this.#asked = false;
-      this.#take();
-      return;
-    }
-    if (index > this.#taker.lastIndex && this.#isGrown()) this.#take();
-    else this.#onLowDisk.turn(index);
+  get counts(): SnapshotCounts {
+    return { ...this.#counts, running: this.#running !== null };
   }
 
-  /** Whether the log has grown enough since the last snapshot was begun. */
-  #isGrown(): boolean {
-    const { applier, options, log } = this.#parts;
-    const latestBytes = log.snapshots.latest?.sizeBytes ?? 0;
-    const wanted = Math.max(options.snapshotLogBytes, SNAPSHOT_RATIO * latestBytes);
-    const due = Math.min(wanted, this.#roomForLog());
-    return applier.appliedBytes - this.#bytesAtLast >= due * this.#spread;
+  /** The reason why the log cannot be shortened; null if it can. */
+  get trouble(): Finding | null {
+    if (this.#failure !== null) return failedSnapshots(this.#failure.error, this.#failure.inARow);
+    return this.#running !== null && this.#isGrown() ? warning('node', 'SNAPSHOT_SLOW', TOO_SLOW) : null;
+  }
+
+  /** Takes a snapshot as soon as one can be taken. */
+  ask(): void {
+    this.#isAsked = true;
+    this.#parts.wake();
   }
 
   /**
@@ -150,82 +121,141 @@ export class Snapshots {
     this.#parts.wake();
   }
 
+  /** Called in each turn: takes a snapshot if one is due. */
+  maybeTake(): void {
+    const { core, applier, transfers } = this.#parts;
+    if (this.#running !== null || this.#isClosed || core.installing) return;
+    if (this.#heldBack && transfers.pinned === Infinity) this.#compact(true);
+    const index = applier.applied;
+    // Entries that are applied but not durable here must not come back as a snapshot that is ahead of the log. The term
+    // in which they were known to be committed must be durable, too: without it, the node would follow an older leader
+    // whose entries differ there.
+    if (index > core.durableIndex || !core.hardStateDurable) return;
+    if (this.#renewDue && index > 0 && index >= this.#renewThrough) {
+      this.#renewDue = false;
+      this.#renewing = true;
+      this.#take();
+    } else if (this.#isAsked && index > this.#storedIndex) {
+      this.#isAsked = false;
+      this.#take();
+    } else if (this.#isNew(index) && this.#isGrown()) this.#take();
+    else if (this.#cancelForRoom === null && this.#mayMakeRoom(index)) this.#makeRoomLater(index);
+  }
+
+  /** Cancels a running snapshot and waits for its end. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#cancelRenewal?.();
+    this.#cancelForRoom?.();
+    await this.#running;
+  }
+
+  get #storedIndex(): Index {
+    return this.#parts.log.snapshots.latest?.meta.index ?? 0;
+  }
+
+  /** Whether no snapshot with the entry at `index` is stored or has been tried. */
+  #isNew(index: Index): boolean {
+    return index > this.#last.index && index > this.#storedIndex;
+  }
+
+  /** Whether the log has grown enough since the last snapshot was begun. */
+  #isGrown(): boolean {
+    const { applier, options, log } = this.#parts;
+    const latestBytes = log.snapshots.latest?.sizeBytes ?? 0;
+    const wanted = Math.max(options.snapshotLogBytes, SNAPSHOT_RATIO * latestBytes);
+    const due = Math.min(wanted, this.#roomForLog());
+    return applier.appliedBytes - this.#last.appliedBytes >= due * this.#spread;
+  }
+
   /**
-   * Schedules another attempt. The damaged data is still needed, and its damage is not reported a second time. Without
-   * another attempt, an idle node would keep running in memory but could not start again.
+   * Whether a snapshot at `index` may free disk space. Clients remove data to make room, but the disk has that space back
+   * only after the next snapshot, and their few short commands would never make the log long enough for one.
    */
-  #renewLater(): void {
-    const { runtime, electionTimeoutMs } = this.#parts.options;
-    this.#cancelRenewal();
+  #mayMakeRoom(index: Index): boolean {
+    // Without new commands, the same snapshot would find no room again.
+    if (this.#parts.space.low) return this.#isNew(index);
+    return this.#failure !== null && codeOf(this.#failure.error) === 'DISK_FULL';
+  }
+
+  #makeRoomLater(index: Index): void {
+    const { electionTimeoutMs, runtime } = this.#parts.options;
+    if (this.#failure === null) this.#triesForRoom = 0;
+    const pauseMs = Math.min(LowDisk.pause * 2 ** this.#triesForRoom, LowDisk.longest) * electionTimeoutMs;
+    const dueMs = this.#ended.atMs + Math.max(pauseMs, LowDisk.share * this.#ended.tookMs);
+    const delayMs = Math.max(LowDisk.first * electionTimeoutMs, dueMs - runtime.now());
+    this.#cancelForRoom = runtime.timer(delayMs, () => {
+      this.#cancelForRoom = null;
+      if (!this.#mayMakeRoom(index)) return;
+      this.#triesForRoom++;
+      this.ask();
+    });
+  }
+
+  #take(): void {
+    const { core, applier, options } = this.#parts;
+    const index = applier.applied;
+    const base = core.configAt(index);
+    const meta = { index, term: core.termAt(index), config: base.config, configIndex: base.index };
+    this.#last = { index, appliedBytes: applier.appliedBytes };
+    this.#spread = this.#drawSpread();
+    const startedMs = options.runtime.now();
+    const end = (report: () => void): void => {
+      const atMs = options.runtime.now();
+      this.#running = null;
+      this.#ended = { atMs, tookMs: atMs - startedMs };
+      if (!this.#isClosed) report();
+    };
+    this.#running = this.#write(meta, startedMs).then(
+      () => end(() => this.#taken(meta)),
+      (error: unknown) => end(() => this.#failed(error as Error)),
+    );
+  }
+
+  async #write(meta: SnapshotMeta, startedMs: number): Promise<void> {
+    const { log, state } = this.#parts;
+    const { logger, runtime } = this.#parts.options;
+    // Take the view before anything is awaited, because it must show exactly `meta.index`.
+    const view = state.snapshot();
+    const { bytesAtOnce: bytes = 0 } = view;
+    if (bytes >= this.#reportFromBytes) {
+      this.#reportFromBytes = 2 * bytes;
+      const forMs = Math.round(runtime.now() - startedMs);
+      logger.warn({ machine: state.machine.name, bytes, forMs }, TOO_LARGE);
+    }
+    await writeSnapshot(log.snapshots, meta, view, { runtime, isCancelled: () => this.#isClosed });
+  }
+
+  #taken({ index, term }: SnapshotMeta): void {
+    const { id, logger } = this.#parts.options;
+    this.#failure = null;
+    this.#counts.taken++;
+    this.#counts.lastDurationMs = this.#ended.tookMs;
+    logger.info({ index }, 'snapshot taken');
+    if (takenChannel.hasSubscribers) takenChannel.publish({ node: id, index, term });
+    this.#compact(this.#renewing);
+    this.#cancelRenewal?.();
+    this.#renewing = false;
+  }
+
+  /** The log keeps all entries that the snapshot would cover. The next attempt comes on request, or with the next full log. */
+  #failed(error: Error): void {
+    const { electionTimeoutMs, id, logger, runtime } = this.#parts.options;
+    this.#failure = { error, inARow: 1 + (this.#failure?.inARow ?? 0) };
+    this.#counts.failed++;
+    logger.error(
+      { err: error },
+      `snapshot failed, and the log grows until one can be taken: ${nextStep(error)}`,
+    );
+    if (failedChannel.hasSubscribers) failedChannel.publish({ node: id, error });
+    if (!this.#renewing) return;
+    // The damaged data is still needed, and its damage is not reported a second time. Without another attempt, an idle
+    // node would keep running in memory but could not start again.
+    this.#cancelRenewal?.();
     this.#cancelRenewal = runtime.timer(RENEWAL_PAUSE * electionTimeoutMs, () => {
       this.#renewDue = true;
       this.#parts.wake();
     });
-  }
-
-  /** Takes a snapshot as soon as one can be taken. */
-  ask(): void {
-    this.#asked = true;
-    this.#parts.wake();
-  }
-
-  get counts(): SnapshotCounts {
-    return this.#taker.counts;
-  }
-
-  /** The reason why the log cannot be shortened; null if it can. */
-  get trouble(): Finding | null {
-    const { failure, failedInARow, running } = this.#taker;
-    if (failure !== null) return failedSnapshots(failure, failedInARow);
-    return running && this.#isGrown() ? slowSnapshot() : null;
-  }
-
-  #take(): void {
-    const { core, applier } = this.#parts;
-    const index = applier.applied;
-    this.#bytesAtLast = applier.appliedBytes;
-    this.#spread = this.#drawSpread();
-    const base = core.configAt(index);
-    this.#taker.start({ index, term: core.termAt(index), config: base.config, configIndex: base.index });
-  }
-
-  /** Called when the follower `peer` needs entries that are compacted away. */
-  send(peer: NodeId): void {
-    this.transfers.send(peer, this.#parts.core.term);
-  }
-
-  begin(from: NodeId, manifest: SnapshotManifest): void {
-    const { core } = this.#parts;
-    if (manifest.leaderTerm < core.term) return;
-    core.snapshotTraffic(from, manifest.leaderTerm);
-    this.#receiver.begin(from, manifest);
-  }
-
-  chunk(from: NodeId, chunk: SnapshotChunk, bytes: Uint8Array, start: number, end: number): void {
-    const { core } = this.#parts;
-    if (chunk.leaderTerm < core.term) return;
-    core.snapshotTraffic(from, chunk.leaderTerm);
-    this.#receiver.chunk(from, chunk, bytes, start, end);
-  }
-
-  /** Called when this node no longer leads. */
-  stopSending(): void {
-    this.transfers.stop();
-  }
-
-  sweep(patienceMs: number): void {
-    this.transfers.sweep(patienceMs);
-    const { core } = this.#parts;
-    // The log of a node in quarantine may lack entries that the node knows to be committed.
-    this.#receiver.sweep(core.quarantined ? 0 : core.commitIndex);
-  }
-
-  async close(): Promise<void> {
-    this.stopSending();
-    await this.#taker.close();
-    this.#cancelRenewal();
-    this.#onLowDisk.close();
-    await this.#receiver.close();
   }
 
   /**
@@ -246,7 +276,7 @@ export class Snapshots {
    * should get entries, not a whole snapshot. The limit in bytes keeps a dead peer from preventing compaction.
    */
   #compact(whole: boolean): void {
-    const { applier, core, log, options } = this.#parts;
+    const { applier, core, log, options, transfers } = this.#parts;
     const snapshot = log.snapshots.latest;
     if (snapshot === null) return;
     // The newest snapshot may be a leader's that arrived while this node was writing its own, and may not be installed
@@ -257,8 +287,8 @@ export class Snapshots {
     const keepBytes = whole ? 0 : Math.min(options.snapshotLogBytes, this.#roomForLog()) / 4;
     while (through > core.prevIndex && kept < keepBytes) kept += core.sizeAt(through--);
     // A snapshot that is being sent is useless without the entries after it.
-    if (whole) this.#heldBack = this.transfers.pinned < through;
-    through = Math.min(through, this.transfers.pinned);
+    if (whole) this.#heldBack = transfers.pinned < through;
+    through = Math.min(through, transfers.pinned);
     // The core may have been compacted to this index already, while the segment that ends there was still being
     // written.
     if (through <= core.prevIndex && !whole) return;
@@ -290,11 +320,14 @@ const NEXT_STEPS: ReadonlyMap<ErrorCode, string> = new Map<ErrorCode, string>([
   ['MACHINE_FAILED', 'change the state machine so that its state can be saved'],
 ]);
 
+/** An error without a code comes from the state machine. */
+function codeOf(failure: Error): ErrorCode {
+  return CordwoodError.is(failure) ? failure.code : 'MACHINE_FAILED';
+}
+
 /** Returns what must be done so that the next snapshot can succeed. */
 function nextStep(failure: Error): string {
-  // An error without a code comes from the state machine.
-  const code = CordwoodError.is(failure) ? failure.code : 'MACHINE_FAILED';
-  return NEXT_STEPS.get(code) ?? 'restart this node';
+  return NEXT_STEPS.get(codeOf(failure)) ?? 'restart this node';
 }
 
 /** Describes failed snapshots. `inARow` is how many have failed since the last successful one. */
@@ -305,11 +338,8 @@ function failedSnapshots(failure: Error, inARow: number): Finding {
   return (inARow > 1 ? problem : warning)('node', 'SNAPSHOT_FAILED', message);
 }
 
-/** The problem if a snapshot is due while the last one has not ended. */
-const slowSnapshot = (): Finding =>
-  warning(
-    'node',
-    'SNAPSHOT_SLOW',
-    'the log grows faster than a snapshot is written: look at the disk of this node, and at what else uses it; ' +
-      'or send less',
-  );
+const TOO_SLOW =
+  'the log grows faster than a snapshot is written: look at the disk of this node, and at what else uses it; or send less';
+const TOO_LARGE =
+  'the state is large for defineMachine: each snapshot encodes it at once, and the node does nothing else meanwhile. ' +
+  'Keep less in it, or use collections (docs/embedding.md)';

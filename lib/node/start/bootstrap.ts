@@ -14,7 +14,6 @@ import { Newcomers, type NumberMemory } from '../auto-id/newcomers.ts';
 import { ClusterClock } from '../clock/cluster-clock.ts';
 import type { ProcessMemory } from '../guards/memory-guard.ts';
 import { isAlone, newestConfig, quarantineReason } from '../guards/quarantine-guard.ts';
-import { everyStep } from '../loop/every-step.ts';
 import type { MergedFiles } from '../merged/merged-files.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import type { ResolvedOptions } from '../options/options.ts';
@@ -22,9 +21,7 @@ import { movedAddress } from '../peers/cluster-list.ts';
 import type { Introduce } from '../peers/introduce.ts';
 import { mustKnowFeatures, type PeerMemory, PeerRegistry } from '../peers/peer-registry.ts';
 import { RestoreOnStart } from '../snapshots/restore-on-start.ts';
-
-/** The part of a `CertificateStore` that a node uses itself. */
-export type PeerCertificates = Pick<CertificateStore, 'current' | 'reload' | 'onReload'>;
+import type { EarlyEvents } from './early-events.ts';
 
 /** The environment in which a node runs: files and a network, real or simulated. */
 export interface Environment {
@@ -44,7 +41,7 @@ export interface Environment {
   /** Returns the findings of the node's surroundings, such as a certificate that expires soon. */
   findings?(): readonly Finding[];
   /** The certificates for connections with other nodes. Absent if there are none. */
-  readonly certificates?: PeerCertificates | undefined;
+  readonly certificates?: CertificateStore | undefined;
   /** The files in which the node keeps its merged data. Absent if it can have none. */
   readonly merged?: MergedFiles;
   /** The memory of the process. Absent if it has no limit. */
@@ -62,27 +59,22 @@ export type OpenEnvironment = (
 
 /** What a node has once its data is recovered and it listens. */
 export interface OpenedNode {
-  readonly clusterId: string;
   readonly environment: Environment;
   readonly registry: PeerRegistry;
   readonly newcomers: Newcomers;
   readonly core: RaftCore;
-  readonly log: LogStore;
   readonly transport: Transport;
   readonly state: ReplicatedState;
   readonly clock: ClusterClock;
   /** Why the node starts in quarantine; null if it does not. */
   readonly quarantine: string | null;
-  /** Closes the connections and the log, and releases the directory. */
-  close(): Promise<void>;
 }
 
 /** Recovers the state of a node and connects its parts. If that fails, everything that was opened is closed again. */
 export async function openNode(
   options: NodeOptions,
   resolved: ResolvedOptions,
-  logEvents: LogEvents,
-  transportEvents: TransportEvents,
+  events: EarlyEvents,
   open: OpenEnvironment,
 ): Promise<OpenedNode> {
   const { machine } = options;
@@ -91,10 +83,10 @@ export async function openNode(
   let environment: Environment | null = null;
   try {
     environment = await open({ ...options, onProgress: restoration.readLog }, resolved, {
-      ...logEvents,
+      ...events.ofLog,
       onSnapshots: (snapshots) => restoration.begin(snapshots),
     });
-    const parts = await assemble(environment, restoration, resolved, transportEvents);
+    const parts = await assemble(environment, restoration, resolved, events.ofPeers);
     const moved = movedAddress(parts.core.config, resolved);
     if (moved !== null) resolved.logger.warn({ code: 'NOT_REACHED' }, moved);
     return parts;
@@ -103,7 +95,8 @@ export async function openNode(
       await environment.log.close();
       await environment.release();
     }
-    if (!restoration.touched) releaseMachine(machine);
+    // A machine that has received no data can be used for another start.
+    if (!restoration.touched) claimed.delete(machine);
     throw error;
   }
 }
@@ -114,22 +107,21 @@ async function assemble(
   resolved: ResolvedOptions,
   transportEvents: TransportEvents,
 ): Promise<OpenedNode> {
-  const { clusterId, log } = environment;
+  const { log, memory } = environment;
+  const { id, logger, runtime } = resolved;
   const { covered } = log.recovery;
   if (covered !== null)
-    resolved.logger.error({ ...covered }, 'removing a damaged part of the log, which a snapshot covers');
+    logger.error({ ...covered }, 'removing a damaged part of the log, which a snapshot covers');
   const bootstrap = environment.bootstrap ?? resolved.bootstrap;
   const known = newestConfig(log.recovery, bootstrap);
-  const alone = isAlone(resolved.id, known, environment.memory);
+  const alone = isAlone(id, known, memory);
   const quarantine =
-    quarantineReason(log.recovery, alone, resolved.logger) ??
-    (await forgotten(environment.memory, log, resolved.id, bootstrap));
+    quarantineReason(log.recovery, alone, logger) ?? (await forgotten(memory, log, id, bootstrap));
   await restoration.end(log);
   const core = openCore(resolved, log, bootstrap);
   mustKnowFeatures(core.config, resolved.features);
   // The last process may have ended before it recorded this.
   environment.useFeatures?.(core.config.features ?? []);
-  const { id, logger, runtime } = resolved;
   // The registry may use another configuration than the core: in quarantine by the newest one that was found, which may
   // never have been committed, and for a moment while the core's is replaced. A voter that learns of its removal too
   // early never takes part again, and may be the one that is missing for a majority.
@@ -138,7 +130,7 @@ async function assemble(
   const registry = new PeerRegistry(
     {
       id,
-      memory: environment.memory,
+      memory,
       logger,
       runtime,
       isFresh: () => startedEmpty && !(isCommitted() && isNamed(core, id, environment.incarnation)),
@@ -157,7 +149,6 @@ async function assemble(
   const { state } = restoration;
   const clock = new ClusterClock(runtime, Math.max(log.recovery.lastTimeMs, state.timeMs));
   state.clock = clock;
-  const { memory } = environment;
   const newcomers = new Newcomers({ id, core, registry, memory, runtime, logger });
   const transport = await environment.connect(transportEvents, {
     judge: (other) => {
@@ -177,24 +168,7 @@ async function assemble(
       ...newcomers.answer(request),
     }),
   });
-  return {
-    clusterId,
-    environment,
-    registry,
-    newcomers,
-    core,
-    log,
-    transport,
-    state,
-    clock,
-    quarantine,
-    close: () =>
-      everyStep([
-        () => transport.close(),
-        // Release the directory only when nothing here can write to it any more.
-        () => log.close().then(() => environment.release()),
-      ]),
-  };
+  return { environment, registry, newcomers, core, transport, state, clock, quarantine };
 }
 
 /**
@@ -212,25 +186,16 @@ async function forgotten(
   id: NodeId,
   bootstrap: Config,
 ): Promise<string | null> {
+  const { snapshot, configs } = log.recovery;
+  // Any of these may be in force, because those in the log may become void until a leader has confirmed them.
+  const possible = [snapshot?.config ?? bootstrap, ...configs.map(({ config }) => config)];
+  const namesVoters = (config: Config): boolean =>
+    config.members.every((m) => m.id === id || m.incarnation !== undefined || !isVoter(config, m.id));
   const reason = memory.damage ?? null;
-  if (reason === null || configsIn(log.recovery, bootstrap).every((config) => namesVoters(config, id)))
-    return null;
+  if (reason === null || possible.every(namesVoters)) return null;
   // The file is written again when the first peer is met, and a crash after that must not end the quarantine.
   await log.setQuarantine(reason);
   return reason;
-}
-
-/**
- * Returns every configuration that may be in force, because those in the log may become void until a leader has
- * confirmed them.
- */
-function configsIn({ snapshot, configs }: Recovery, bootstrap: Config): readonly Config[] {
-  const base = snapshot?.config ?? bootstrap;
-  return [base, ...configs.map(({ config }) => config)];
-}
-
-function namesVoters(config: Config, id: NodeId): boolean {
-  return config.members.every((m) => m.id === id || m.incarnation !== undefined || !isVoter(config, m.id));
 }
 
 /** Whether the members have agreed that this data directory belongs to node `id`. */
@@ -239,11 +204,7 @@ function isNamed(core: RaftCore, id: NodeId, incarnation: string): boolean {
 }
 
 /** Returns how a node introduces itself to anyone who asks on its peer port. */
-function introductionOf(
-  options: ResolvedOptions,
-  environment: { readonly clusterId: string; readonly incarnation: string },
-  core: RaftCore,
-): Introduction {
+function introductionOf(options: ResolvedOptions, environment: Environment, core: RaftCore): Introduction {
   return {
     clusterId: environment.clusterId,
     nodeId: options.id,
@@ -329,9 +290,4 @@ export function claimMachine(machine: StateMachine): void {
     );
   }
   claimed.add(machine);
-}
-
-/** Frees a machine after a start that failed before the machine received any data. */
-function releaseMachine(machine: StateMachine): void {
-  claimed.delete(machine);
 }

@@ -4,14 +4,14 @@ import { hasMergedStore } from '../../log/engine/open-log-files.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import { openLogStore, openMergedStore } from '../../log/thread/thread-log-store.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
-import { askByName } from '../../transport/ask-introduction.ts';
-import { type Finding, warning } from '../../util/finding.ts';
+import { warning } from '../../util/finding.ts';
 import { processMemory } from '../guards/memory-guard.ts';
+import { everyStep } from '../loop/every-step.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import { bootstrapOf, nobody, type ResolvedOptions } from '../options/options.ts';
 import { checkList, clusterIdOf, isListBinding } from '../peers/cluster-list.ts';
-import { ASK_TIMEOUT_MS, type Introduce } from '../peers/introduce.ts';
-import { openPeerTls, type OpenPeerTls } from '../peers/open-peer-tls.ts';
+import { ASK_TIMEOUT_MS, introducer } from '../peers/introduce.ts';
+import { openPeerTls } from '../peers/open-peer-tls.ts';
 import { aboutOpenPeerPort } from '../peers/security-findings.ts';
 import type { Environment } from './bootstrap.ts';
 import { connectPeers } from './connect-peers.ts';
@@ -25,40 +25,16 @@ export async function openSystemEnvironment(
   events: LogEvents,
 ): Promise<Environment> {
   checkWorkingDirectory();
-  const secure = options.tls === undefined ? undefined : await openPeerTls(options.tls, resolved);
-  try {
-    return await openFiles(options, resolved, events, secure);
-  } catch (error) {
-    secure?.close();
-    throw error;
-  }
-}
-
-async function openFiles(
-  options: NodeOptions,
-  resolved: ResolvedOptions,
-  events: LogEvents,
-  secure: OpenPeerTls | undefined,
-): Promise<Environment> {
+  const { dataDir, joinSignal: signal, onProgress, takeoverMs = 0 } = options;
+  const { logger, minFreeBytes: lowSpaceBytes } = resolved;
+  const secure = options.tls && (await openPeerTls(options.tls, resolved));
   const tls = secure?.tls;
-  let open: readonly Finding[] = [];
-  const introduce: Introduce = (address, timeoutMs, signal, request) =>
-    askByName(resolved.place?.names, address, { timeoutMs, signal, tls, request });
+  const introduce = introducer(resolved.place?.names, tls);
   const closing = new AbortController();
   const ram = processMemory();
-  const sizes = { lowSpaceBytes: resolved.minFreeBytes, aheadBytes: resolved.logAheadBytes };
-  const takeover = {
-    takeoverMs: options.takeoverMs ?? 0,
-    logger: resolved.logger,
-    signal: options.joinSignal,
-    tellPredecessor: async () => {
-      const succeeds = identityIn(options.dataDir)?.incarnation;
-      if (succeeds !== undefined)
-        await introduce(resolved.peerAddress, ASK_TIMEOUT_MS, closing.signal, { succeeds });
-    },
-  };
+  const sizes = { lowSpaceBytes, aheadBytes: resolved.logAheadBytes };
   const wanted = {
-    path: options.dataDir,
+    path: dataDir,
     sizes,
     clusterId: clusterIdOf(resolved),
     nodeId: resolved.id,
@@ -66,25 +42,25 @@ async function openFiles(
     machine: options.machine.name,
     ...(resolved.join === null ? {} : { join: () => joinCluster(resolved, introduce) }),
   };
-  const directory = await takeOver(takeover, () => DataDirectory.open(wanted));
-  const { identity, lockRemark } = directory;
-  if (lockRemark !== null) resolved.logger[lockRemark.level]({ data: directory.path }, lockRemark.text);
-  const setup: Finding[] = lockRemark?.level === 'warn' ? [warning('disk', 'SETUP', lockRemark.text)] : [];
+  const tellPredecessor = async (): Promise<void> => {
+    const succeeds = identityIn(dataDir)?.incarnation;
+    if (succeeds !== undefined)
+      await introduce(resolved.peerAddress, ASK_TIMEOUT_MS, closing.signal, { succeeds });
+  };
+  /** What must be closed if the start fails, the last first. The thread of an open log would keep the process alive. */
+  const undo: (() => Promise<void> | void)[] = [() => secure?.close()];
   try {
-    const log = await openLogStore({
-      directory,
-      events,
-      sizes,
-      onProgress: options.onProgress,
-    });
-    try {
-      if (!directory.isNew && isListBinding(identity, log.recovery, resolved))
-        checkList(directory.path, identity, resolved);
-    } catch (error) {
-      // Close the log, because its thread would keep the process alive.
-      await log.close();
-      throw error;
-    }
+    const directory = await takeOver({ takeoverMs, logger, signal, tellPredecessor }, () =>
+      DataDirectory.open(wanted),
+    );
+    undo.unshift(() => directory.close());
+    const { identity, lockRemark } = directory;
+    if (lockRemark !== null) logger[lockRemark.level]({ data: directory.path }, lockRemark.text);
+    const findings = lockRemark?.level === 'warn' ? [warning('disk', 'SETUP', lockRemark.text)] : [];
+    const log = await openLogStore({ directory, events, sizes, onProgress });
+    undo.unshift(() => log.close());
+    if (!directory.isNew && isListBinding(identity, log.recovery, resolved))
+      checkList(directory.path, identity, resolved);
     directory.watch((error) => events.onFailure(error));
     return {
       clusterId: identity.clusterId,
@@ -98,22 +74,18 @@ async function openFiles(
         const isPlaceGiven = options.peerListen !== undefined;
         const opened = { directory, resolved, introduce, isPlaceGiven, tls, closed: closing.signal };
         const transport = await connectPeers(opened, transportEvents, policy);
-        if (tls === undefined) open = aboutOpenPeerPort(transport);
-        for (const { code, message } of open) resolved.logger.warn({ code }, message);
+        const open = tls === undefined ? aboutOpenPeerPort(transport) : [];
+        for (const { code, message } of open) logger.warn({ code }, message);
+        findings.push(...open);
         return transport;
       },
       certificates: secure?.certificates,
       ram,
       merged: {
         exists: () => hasMergedStore(new NodeDisk(), directory.path),
-        open: (mergedEvents) =>
-          openMergedStore({
-            directory,
-            events: mergedEvents,
-            sizes: { lowSpaceBytes: resolved.minFreeBytes },
-          }),
+        open: (events) => openMergedStore({ directory, events, sizes: { lowSpaceBytes } }),
       },
-      findings: () => [...setup, ...open, ...(secure?.findings() ?? [])],
+      findings: () => [...findings, ...(secure?.findings() ?? [])],
       release: () => {
         closing.abort();
         secure?.close();
@@ -121,7 +93,7 @@ async function openFiles(
       },
     };
   } catch (error) {
-    await directory.close();
+    await everyStep(undo);
     throw error;
   }
 }

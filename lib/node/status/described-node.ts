@@ -20,14 +20,16 @@ import type { Snapshots } from '../snapshots/snapshots.ts';
 
 /** A part of a node that knows by itself what is wrong with it. */
 interface Reporter {
-  findings(): readonly Finding[];
+  findings(): Iterable<Finding>;
 }
 
 /** The parts of a node from which its status, metrics, explanation and summary are made. They are only read. */
 export interface DescribedNode extends CommonParts {
   readonly startedMs: number;
-  readonly environment: Partial<Reporter>;
-  readonly shutdown: { readonly failure: Error | null };
+  readonly environment: Partial<Reporter> & {
+    readonly certificates?: Pick<CertificateStore, 'current'> | undefined;
+  };
+  readonly failure: Error | null;
 
   readonly admission: Admission;
   readonly pipeline: Pipeline;
@@ -37,8 +39,6 @@ export interface DescribedNode extends CommonParts {
   readonly takers: Takers;
   readonly snapshots: Snapshots;
   readonly merged: Reporter & { status(): MergedStatus | null };
-  /** The certificates for connections with other nodes, if there are any. */
-  readonly certificates: Pick<CertificateStore, 'current'> | undefined;
   readonly leaderWatch: LeaderWatch;
   readonly membership: Membership;
   readonly newcomers: Pick<Newcomers, 'waiting'>;

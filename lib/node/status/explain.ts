@@ -25,7 +25,7 @@ export interface Explanation {
 export function explain(node: DescribedNode, added: readonly Finding[]): Explanation {
   // Once a node has stopped, everything else is out of date.
   const findings =
-    node.shutdown.failure !== null || node.loop.stopped ? aboutNode(node) : [...aboutAll(node), ...added];
+    node.failure !== null || node.loop.stopped ? aboutNode(node) : [...aboutAll(node), ...added];
   const worst = findings.find(({ severity }) => severity === 'problem');
   return {
     id: node.options.id,
@@ -59,7 +59,7 @@ function aboutAll(node: DescribedNode): Finding[] {
 }
 
 function aboutNode(node: DescribedNode): Finding[] {
-  const { failure } = node.shutdown;
+  const { failure } = node;
   const { barred } = node.registry;
   if (failure !== null) {
     const code = CordwoodError.is(failure) ? failure.code : 'STOPPED';

@@ -74,7 +74,7 @@ export class NodeView {
     const { log, state, admission, reads, pipeline, snapshots, health, takers, wallClocks, memory } =
       this.#node;
     const merged = this.#node.merged.status();
-    const certificate = this.#node.certificates?.current;
+    const certificate = this.#node.environment.certificates?.current;
     const { segments, snapshotBytes } = log.stats;
     return {
       status: this.status(),

@@ -5,7 +5,7 @@ import type { MemoryStatus } from '../guards/memory-guard.ts';
 import type { LatencyCounts } from '../loop/latency.ts';
 import type { QuorumView } from '../members/quorum-view.ts';
 import type { MergedStatus } from '../merged/merged-service.ts';
-import type { SnapshotCounts } from '../snapshots/snapshot-taker.ts';
+import type { SnapshotCounts } from '../snapshots/snapshots.ts';
 
 export interface PeerStatus {
   readonly id: NodeId;

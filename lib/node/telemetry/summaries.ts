@@ -141,7 +141,7 @@ export interface KnownSummary {
  *
  * Asking each node for its status and explanation with admin requests would take less code, but cannot replace this:
  * released nodes send `watch` and expect summaries; a question each second would keep an idle cluster awake; and a node
- * that this one cannot reach, which is when somebody looks, is heard only through a third. `WriteReach` needs that, too.
+ * that this one cannot reach, which is when somebody looks, is heard only through a third. `HandOver` needs that, too.
  */
 export class KnownNodes {
   readonly #parts: KnownNodesParts;

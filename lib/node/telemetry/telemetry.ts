@@ -64,7 +64,7 @@ export class Telemetry {
 
   /** The name of the cluster in its certificates; null without TLS. */
   get clusterName(): string | null {
-    return this.#parts.certificates?.current.cluster ?? null;
+    return this.#parts.environment.certificates?.current.cluster ?? null;
   }
 
   /** Called in each turn, so it must be cheap. */
@@ -120,12 +120,13 @@ export class Telemetry {
 
   /** Describes this node for other nodes, and for people who look at the cluster. */
   own(): NodeSummary {
-    const { certificates, log, view } = this.#parts;
+    const { environment, log, view } = this.#parts;
     const status = view.status();
     const syncMs = this.recorder.figure('syncMs');
-    const certificatesUntil = [certificates?.current.validTo, this.clientCertificateUntil()].filter(
-      (until) => until !== undefined,
-    );
+    const certificatesUntil = [
+      environment.certificates?.current.validTo,
+      this.clientCertificateUntil(),
+    ].filter((until) => until !== undefined);
     return {
       id: status.id,
       role: status.role,

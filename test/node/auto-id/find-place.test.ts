@@ -1,5 +1,5 @@
 import t from 'tap';
-import { findPlace, placeOf, type ListedNode, type Place } from '../../../lib/node/auto-id/find-place.ts';
+import { findPlace, type ListedNode, type NextStep, placeOf } from '../../../lib/node/auto-id/find-place.ts';
 import { bootstrapOf, nobody } from '../../../lib/node/options/options.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
 
@@ -30,7 +30,7 @@ const silent = (place: number): ListedNode => ({
   said: `no answer from ${place}`,
 });
 
-const third = (answers: readonly ListedNode[], isLate = false): Place =>
+const third = (answers: readonly ListedNode[], isLate = false): NextStep =>
   findPlace({ place: 3, clusterId: 'wood' }, answers, isLate);
 
 t.test('a new cluster begins when all its nodes have answered', async (t) => {
@@ -59,7 +59,7 @@ t.test('a node that may never have taken part waits for all answers, but not for
 });
 
 t.test('a node that is not in the list belongs to a running cluster or to none', async (t) => {
-  const other = (answers: readonly ListedNode[]): Place =>
+  const other = (answers: readonly ListedNode[]): NextStep =>
     findPlace({ place: 0, clusterId: 'wood' }, answers, false);
   t.match(other([from(1, {}), silent(2), silent(3)]), { kind: 'newcomer' });
   t.match(other([undecided(1), undecided(2), undecided(3)]), { kind: 'wait', why: /nodes that are all in/ });

@@ -26,20 +26,17 @@ t.test('the address of this machine is found, by name or by number', async (t) =
 
 t.test('a name that is not known yet may become known', async (t) => {
   const own = await findOwnAddress(list, machine({ node1: '10.0.0.1' }, '10.0.0.2'));
-  t.match(own, { address: null, isOpen: true, why: 'who is node2?' });
+  t.match(own, /^waiting .*: who is node2\?$/);
   t.same(await findOwnAddress(list, machine({ node1: '10.0.0.1' }, '10.0.0.1')), { address: 'node1:1' });
 });
 
 t.test('if the own address is ambiguous, the error explains how to set it', async (t) => {
   const one = ['127.0.0.1:1', '127.0.0.1:2'];
-  t.match(await findOwnAddress(one, machine({})), {
-    isOpen: false,
-    why: /both on this machine.*--peer-address/,
+  await t.rejects(findOwnAddress(one, machine({})), {
+    code: 'BAD_OPTION',
+    message: /both on this machine.*--peer-address/,
   });
-  t.match(await findOwnAddress(['10.0.0.1:1'], machine({}, '10.0.0.9')), {
-    isOpen: true,
-    why: /--peer-address/,
-  });
+  t.match(await findOwnAddress(['10.0.0.1:1'], machine({}, '10.0.0.9')), /^waiting .*--peer-address/);
 });
 
 t.test('the addresses of replicas', async (t) => {

@@ -129,7 +129,7 @@ t.test('a member that has moved is tried at its new and its old address in turn'
   t.equal(says(7), old, 'nobody answered there');
   clock.ms += 100;
   t.equal(says(7), '10.0.0.9:1');
-  registry.reached(2, true);
+  registry.connected.add(2);
   clock.ms += 100;
   t.equal(says(8), '10.0.0.9:1', 'it answers');
   registry.follow(configOf([1, 2, 3]), 8);

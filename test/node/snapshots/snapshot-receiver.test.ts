@@ -1,14 +1,14 @@
 import t from 'tap';
+import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
+import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
+import { type ReceivingParts, SnapshotReceiver } from '../../../lib/node/snapshots/snapshot-receiver.ts';
+import type { Transport } from '../../../lib/transport/transport.ts';
+import { SnapshotStatus } from '../../../protocol/constants.ts';
 import {
   CHUNK_HEADER_BYTES,
   decodeSnapshotAck,
   type SnapshotAck,
 } from '../../../protocol/peer/peer-transfer.ts';
-import { SnapshotStatus } from '../../../protocol/constants.ts';
-import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
-import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
-import { SnapshotReceiver } from '../../../lib/node/snapshots/snapshot-receiver.ts';
-import type { Transport } from '../../../lib/transport/transport.ts';
 import { LEADER, META, settle } from '../support/snapshot-rig.ts';
 
 const CONTENT = Uint8Array.from({ length: 1000 }, (_, i) => i % 251);
@@ -43,7 +43,11 @@ function receiving() {
   let installed = 0;
   const received = (): Promise<boolean> => Promise.resolve(++installed > 0);
   const disk = new MemoryDisk();
-  const receiver = new SnapshotReceiver(openLog(disk), transport, { term: 3, received });
+  const core = { term: 3, snapshotTraffic: () => undefined };
+  const receiver = new SnapshotReceiver(
+    { core, log: openLog(disk), transport } as unknown as ReceivingParts,
+    received,
+  );
   const begin = async (digest: string): Promise<SnapshotAck> => {
     receiver.begin(LEADER, { leaderTerm: 3, meta: META, sizeBytes: CONTENT.length, digest });
     await settle();

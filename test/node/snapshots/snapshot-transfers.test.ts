@@ -16,7 +16,7 @@ async function contentOf(rig: SnapshotRig, id: number): Promise<number> {
 t.test('an interrupted transfer continues where it stopped', async (t) => {
   const rig = new SnapshotRig([2]);
   await rig.snapshot(6 * MIB);
-  rig.transfers.send(2, 3);
+  rig.transfers.send(2);
   const offsets = rig.offsets.get(2)!;
   let breaks = 0;
   for (let ms = 0; ms < 400 && rig.ended.length === 0; ms++) {
@@ -38,7 +38,7 @@ t.test('an interrupted transfer continues where it stopped', async (t) => {
 t.test('a transfer keeps to its maximum rate', async (t) => {
   const rig = new SnapshotRig([2]);
   await rig.snapshot(8 * MIB);
-  rig.transfers.send(2, 3);
+  rig.transfers.send(2);
   await settle();
   let most = 0;
   for (let ms = 1; rig.ended.length === 0 && ms < 1000; ms++) {
@@ -53,7 +53,7 @@ t.test('a transfer keeps to its maximum rate', async (t) => {
 t.test('few transfers run at a time, and the others wait', async (t) => {
   const rig = new SnapshotRig([2, 3, 4, 5]);
   await rig.snapshot(2 * MIB);
-  for (const id of [2, 3, 4, 5]) rig.transfers.send(id, 3);
+  for (const id of [2, 3, 4, 5]) rig.transfers.send(id);
   let most = 0;
   for (let ms = 0; ms < 500 && rig.ended.length < 4; ms++) {
     await rig.run(1);
@@ -68,7 +68,7 @@ t.test('a transfer is given up for lack of progress and not for taking long', as
   const rig = new SnapshotRig([2]);
   const patienceMs = 50;
   await rig.snapshot(12 * MIB);
-  rig.transfers.send(2, 3);
+  rig.transfers.send(2);
   // Longer than the patience, all in all.
   for (let ms = 0; ms < 100; ms++) {
     await rig.run(1);
@@ -113,7 +113,7 @@ t.test('a leader that takes a large snapshot in the meantime does not give up it
     answer();
   };
   const opened = standStill();
-  rig.transfers.send(2, 3);
+  rig.transfers.send(2);
   await opened;
   for (let ms = 0; ms < 10; ms++) await rig.run(1);
   t.ok(rig.bytesSent > 0);
@@ -139,11 +139,11 @@ t.test('a snapshot that takes long to install does not count as stuck', async (t
       };
     });
   await rig.snapshot(MIB);
-  rig.transfers.send(2, 3);
+  rig.transfers.send(2);
   for (let ms = 0; ms < 6 * patienceMs; ms++) {
     await rig.run(1);
     rig.transfers.sweep(patienceMs);
-    if (ms % 10 === 0) rig.followers.get(2)!.receiver.sweep(0);
+    if (ms % 10 === 0) rig.followers.get(2)!.receiver.sweep();
   }
   t.equal(await contentOf(rig, 2), MIB, 'all of it is there');
   t.same(rig.ended, [], 'and the leader waits for the rest');
@@ -156,18 +156,18 @@ t.test('the log is kept for a snapshot only while that is being sent', async (t)
   const rig = new SnapshotRig([2, 3]);
   await rig.snapshot(3 * MIB);
   t.equal(rig.transfers.pinned, Infinity);
-  rig.transfers.send(2, 3);
+  rig.transfers.send(2);
   rig.followers.get(2)!.stuck = true;
   await rig.run(5);
   t.equal(rig.transfers.pinned, Infinity, 'a follower that has not answered pins nothing');
   rig.followers.get(2)!.stuck = false;
-  rig.transfers.send(3, 3);
+  rig.transfers.send(3);
   rig.link(2, true);
   await rig.run(5);
   t.equal(rig.transfers.pinned, META.index);
   rig.followers.get(3)!.stuck = true;
   while (rig.ended.length === 0) await rig.run(1);
-  t.equal(rig.transfers.pinned, META.index, 'the other still needs what comes behind it');
+  t.equal(rig.transfers.pinned, META.index, 'the other still needs what comes after it');
   await rig.run(10);
   rig.transfers.sweep(5);
   t.equal(rig.transfers.pinned, Infinity, 'nor does one that has gone silent, after a while');
@@ -177,13 +177,13 @@ t.test('a failed transfer is not started again at once', async (t) => {
   const rig = new SnapshotRig([2]);
   // There is nothing to send.
   for (let ms = 0; ms < 3 * PAUSE_MS; ms++) {
-    rig.transfers.send(2, 3);
+    rig.transfers.send(2);
     await rig.run(1);
     rig.transfers.sweep(1000);
   }
   t.ok(rig.ended.length >= 2 && rig.ended.length <= 4, `${rig.ended.length} attempts`);
   await rig.snapshot(MIB);
-  rig.transfers.send(2, 3);
+  rig.transfers.send(2);
   for (let ms = 0; ms < 2 * PAUSE_MS; ms++) {
     await rig.run(1);
     rig.transfers.sweep(1000);
@@ -195,7 +195,7 @@ t.test('a follower without disk space for a snapshot reports that', async (t) =>
   const rig = new SnapshotRig([2]);
   await rig.snapshot(MIB);
   rig.followers.get(2)!.disk.capacityBytes = 0;
-  rig.transfers.send(2, 3);
+  rig.transfers.send(2);
   await rig.run(20);
   t.same(rig.begun, [2]);
   t.same(rig.ended, [2], 'the leader does not wait until it loses patience');
@@ -204,16 +204,18 @@ t.test('a follower without disk space for a snapshot reports that', async (t) =>
 t.test('a partial snapshot is deleted once the log makes it unnecessary', async (t) => {
   const rig = new SnapshotRig([2]);
   await rig.snapshot(6 * MIB);
-  rig.transfers.send(2, 3);
+  rig.transfers.send(2);
   await rig.run(10);
   rig.link(2, false);
-  const { disk, receiver } = rig.followers.get(2)!;
+  const { core, disk, receiver } = rig.followers.get(2)!;
   const pieces = (): string[] => disk.files().filter((file) => file.endsWith('.tmp'));
   t.equal(pieces().length, 1);
-  receiver.sweep(META.index - 1);
+  core.commitIndex = META.index - 1;
+  receiver.sweep();
   await settle();
   t.equal(pieces().length, 1, 'it may go on where it was');
-  receiver.sweep(META.index);
+  core.commitIndex = META.index;
+  receiver.sweep();
   await settle();
   t.same(pieces(), []);
 });
@@ -221,7 +223,7 @@ t.test('a partial snapshot is deleted once the log makes it unnecessary', async 
 t.test('a former leader sends nothing more', async (t) => {
   const rig = new SnapshotRig([2, 3, 4]);
   await rig.snapshot(4 * MIB);
-  for (const id of [2, 3, 4]) rig.transfers.send(id, 3);
+  for (const id of [2, 3, 4]) rig.transfers.send(id);
   await rig.run(3);
   rig.transfers.stop();
   const sent = rig.bytesSent;

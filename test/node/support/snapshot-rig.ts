@@ -1,12 +1,12 @@
-import { OVERWRITTEN } from '../../../lib/testing/cluster/sim-network.ts';
-import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import type { SnapshotMeta } from '../../../lib/core/types.ts';
-import type { LogStore } from '../../../lib/log/log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
-import type { Runtime } from '../../../lib/util/runtime.ts';
-import { SnapshotReceiver } from '../../../lib/node/snapshots/snapshot-receiver.ts';
-import { SnapshotTransfers } from '../../../lib/node/snapshots/snapshot-transfers.ts';
+import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
+import type { LogStore } from '../../../lib/log/log-store.ts';
+import { type ReceivingParts, SnapshotReceiver } from '../../../lib/node/snapshots/snapshot-receiver.ts';
+import { type SendingParts, SnapshotTransfers } from '../../../lib/node/snapshots/snapshot-transfers.ts';
+import { OVERWRITTEN } from '../../../lib/testing/cluster/sim-network.ts';
 import type { Transport } from '../../../lib/transport/transport.ts';
+import type { Runtime } from '../../../lib/util/runtime.ts';
 import { Lane, PeerKind } from '../../../protocol/constants.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import {
@@ -79,6 +79,7 @@ function openLog(disk: MemoryDisk): LogStore {
 }
 
 interface Follower {
+  readonly core: { commitIndex: number };
   readonly disk: MemoryDisk;
   readonly log: LogStore;
   readonly receiver: SnapshotReceiver;
@@ -107,18 +108,20 @@ export class SnapshotRig {
     for (const id of ids) {
       const disk = new MemoryDisk();
       const log = openLog(disk);
-      const receiver = new SnapshotReceiver(log, this.#transport(id), {
-        term: 3,
-        received: () => this.install(),
-      });
-      this.followers.set(id, { disk, log, receiver, up: true, stuck: false });
+      const core = { term: 3, commitIndex: 0, snapshotTraffic: () => undefined };
+      const parts = { core, log, transport: this.#transport(id) } as unknown as ReceivingParts;
+      const receiver = new SnapshotReceiver(parts, () => this.install());
+      this.followers.set(id, { core, disk, log, receiver, up: true, stuck: false });
       this.offsets.set(id, []);
     }
-    this.transfers = new SnapshotTransfers(
-      { log: this.leaderLog, transport: this.#transport(LEADER), runtime: this.runtime },
-      PAUSE_MS,
-      (peer) => this.ended.push(peer),
-    );
+    this.transfers = new SnapshotTransfers({
+      core: { term: 3, snapshotFinished: (peer: number) => this.ended.push(peer) },
+      log: this.leaderLog,
+      transport: this.#transport(LEADER),
+      runtime: this.runtime,
+      electionTimeoutMs: PAUSE_MS,
+      wake: () => undefined,
+    } as unknown as SendingParts);
   }
 
   /** The leader takes a snapshot of so many bytes. */
@@ -133,7 +136,7 @@ export class SnapshotRig {
   /** Breaks the connection to a follower, or mends it. */
   link(id: number, up: boolean): void {
     this.followers.get(id)!.up = up;
-    if (up) this.transfers.laneUp(id);
+    if (up) this.transfers.announce(id);
   }
 
   /** Lets so much time go by, a millisecond at a time. */

@@ -1,8 +1,8 @@
 import t from 'tap';
 
-import { Snapshots, type SnapshotsParts } from '../../../lib/node/snapshots/snapshots.ts';
 import type { SnapshotMeta } from '../../../lib/core/types.ts';
-import { SnapshotStatus } from '../../../protocol/constants.ts';
+import { Snapshots, type SnapshotsParts } from '../../../lib/node/snapshots/snapshots.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { config } from '../../log/support/log-model.ts';
 import { ManualRuntime, settle } from '../support/snapshot-rig.ts';
 
@@ -16,13 +16,13 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
   receive: () => void;
   finish: () => void;
   /** As if the disk had refused it. */
-  fail: () => void;
+  fail: (error?: Error) => void;
   runtime: ManualRuntime;
 } {
   const runtime = new ManualRuntime();
   const compacted: number[] = [];
   let finish = (): void => undefined;
-  let fail = (): void => undefined;
+  let fail = (_error: Error): void => undefined;
   const snapshots: { latest: { meta: SnapshotMeta; sizeBytes: number } | null; create: unknown } = {
     latest: null,
     create: () =>
@@ -31,9 +31,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
         abort: () => Promise.resolve(),
         commit: () =>
           new Promise<void>((resolve, reject) => {
-            fail = () => {
-              reject(new Error('no room'));
-            };
+            fail = reject;
             finish = () => {
               if ((snapshots.latest?.meta.index ?? 0) < OWN.index)
                 snapshots.latest = { meta: OWN, sizeBytes: 1 };
@@ -66,7 +64,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
       electionTimeoutMs: 1000,
       snapshotLogBytes: 64,
     },
-    transport: {},
+    transfers: { pinned: Infinity },
     wake: () => undefined,
     failed: (error: Error) => {
       throw error;
@@ -77,12 +75,12 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
     compacted,
     receive: () => (snapshots.latest = { meta: RECEIVED, sizeBytes: 1 }),
     finish: () => finish(),
-    fail: () => fail(),
+    fail: (error = new Error('no room')) => fail(error),
     runtime,
   };
 }
 
-t.test('after its own snapshot, a node compacts the log behind it', async (t) => {
+t.test('after its own snapshot, a node compacts the log up to it', async (t) => {
   const { parts, compacted, finish } = nodeThatTakesASnapshot();
   new Snapshots(parts).maybeTake();
   await settle();
@@ -147,33 +145,16 @@ t.test('damaged data is removed even if the core has already compacted that far'
 
 t.test('damaged data that a running transfer needs is removed when the transfer ends', async (t) => {
   const { parts, compacted, finish } = nodeThatTakesASnapshot();
-  const older = { meta: { ...OWN, index: 40 }, sizeBytes: 1, digest: '00'.repeat(32) };
-  const reader = {
-    snapshot: older,
-    read: () => new Promise(() => undefined),
-    close: () => Promise.resolve(),
-  };
-  Object.assign(parts.log.snapshots, { latest: older, open: () => Promise.resolve(reader) });
-  Object.assign(parts, { transport: { send: () => undefined, flush: () => undefined } });
-  Object.assign(parts.core, { snapshotFinished: () => undefined });
+  const transfers = (parts.transfers = { pinned: 40 });
   const snapshots = new Snapshots(parts);
-  snapshots.send(2);
-  await settle();
-  snapshots.transfers.acked(2, {
-    index: 40,
-    term: OWN.term,
-    status: SnapshotStatus.more,
-    nextOffset: 0,
-    currentTerm: OWN.term,
-  });
   snapshots.renew({ file: 'log', offset: 1, reason: 'for the test', coveredBy: OWN.index });
   snapshots.maybeTake();
   await settle();
   finish();
   await settle();
   snapshots.maybeTake();
-  t.strictSame(compacted, [40, 40], 'what comes behind the snapshot that is on its way is kept');
-  snapshots.stopSending();
+  t.strictSame(compacted, [40, 40], 'what comes after the snapshot that is on its way is kept');
+  transfers.pinned = Infinity;
   snapshots.maybeTake();
   t.strictSame(compacted.slice(2), [OWN.index, OWN.index]);
   snapshots.maybeTake();
@@ -259,4 +240,94 @@ t.test('no snapshot is taken before the term of its committed entries is durable
     await settle();
     t.strictSame(compacted, hardStateDurable ? [57, 57] : []);
   }
+});
+
+t.test(
+  'a state that is written in one piece is reported from 10 MB on, and again when it has doubled',
+  async (t) => {
+    const { parts, fail, runtime } = nodeThatTakesASnapshot();
+    const reports: [number, number][] = [];
+    const warn = ({ bytes, forMs }: { bytes: number; forMs: number }) => reports.push([bytes, forMs]);
+    Object.assign(parts.options.logger, { warn });
+    const snapshots = new Snapshots(parts);
+    for (const megabytes of [1, 9.9, 10, 11, 19, 20, 25, 39, 5, 41, 90, 90]) {
+      const snapshot = () => {
+        runtime.advance(100);
+        return { bytesAtOnce: megabytes * 1e6, chunks: () => [], release: () => undefined };
+      };
+      Object.assign(parts.state, { machine: { name: 'large' }, snapshot });
+      snapshots.ask();
+      snapshots.maybeTake();
+      await settle();
+      fail();
+      await settle();
+    }
+    t.same(
+      reports,
+      [10e6, 20e6, 41e6, 90e6].map((bytes) => [bytes, 100]),
+    );
+  },
+);
+
+/** A node whose disk is nearly full, and whose log is too short for a snapshot. The last one has all entries. */
+function nodeWithLowDisk() {
+  const { parts, fail, runtime } = nodeThatTakesASnapshot();
+  Object.assign(parts.options, { snapshotLogBytes: 2 ** 30 });
+  Object.assign(parts.log.snapshots, { latest: { meta: OWN, sizeBytes: 1 } });
+  const space = Object.assign(parts.space, { low: true }) as { low: boolean };
+  const applier = parts.applier as { applied: number };
+  const snapshots = new Snapshots(parts);
+  /** Lets election timeouts pass, and returns whether a snapshot is being taken then. */
+  const pass = (timeouts: number): boolean => {
+    snapshots.maybeTake();
+    runtime.advance(timeouts * 1000);
+    snapshots.maybeTake();
+    return snapshots.counts.running;
+  };
+  const failWith = async (code: 'DISK_FULL' | 'MACHINE_FAILED'): Promise<void> => {
+    await settle();
+    fail(new CordwoodError(code, 'for the test'));
+    await settle();
+  };
+  return { applier, failWith, pass, snapshots, space };
+}
+
+t.test('what clients have removed on a low disk is in a snapshot soon, and not all the time', async (t) => {
+  const { applier, failWith, pass, snapshots } = nodeWithLowDisk();
+  t.notOk(pass(100), 'nothing has changed');
+  applier.applied++;
+  t.ok(pass(1));
+  await failWith('DISK_FULL');
+  applier.applied++;
+  t.notOk(pass(9), 'one has just failed');
+  t.ok(pass(1));
+  await failWith('DISK_FULL');
+  applier.applied++;
+  pass(0);
+  await snapshots.close();
+  t.notOk(pass(100));
+});
+
+t.test('snapshots that failed while the disk was filled do not delay the one that makes room', async (t) => {
+  const { applier, failWith, pass, snapshots } = nodeWithLowDisk();
+  for (let i = 0; i < 3; i++) {
+    applier.applied++;
+    snapshots.ask();
+    snapshots.maybeTake();
+    await failWith('DISK_FULL');
+  }
+  applier.applied++;
+  t.ok(pass(5));
+});
+
+t.test('a snapshot that found no room is taken when there is some', async (t) => {
+  const { applier, failWith, pass, space } = nodeWithLowDisk();
+  applier.applied++;
+  pass(1);
+  await failWith('DISK_FULL');
+  t.notOk(pass(100), 'there is none yet');
+  space.low = false;
+  t.ok(pass(1));
+  await failWith('MACHINE_FAILED');
+  t.notOk(pass(100), 'room does not help here');
 });

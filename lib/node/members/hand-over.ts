@@ -1,0 +1,214 @@
+import type { NodeSummary } from '../../../protocol/peer/peer-summary.ts';
+import { canElect, canWrite } from '../../core/quorum.ts';
+import type { Index, NodeId } from '../../core/types.ts';
+import type { CommonParts } from '../common-parts.ts';
+import type { Health } from '../guards/health.ts';
+import type { SpaceGuard } from '../guards/space-guard.ts';
+
+// All times here are counted in election timeouts.
+
+/** A leader is unwell after this many recent stalls of its event loop. */
+const MAX_STALLS = 3;
+/**
+ * A node must have been well for this long before a leader transfers leadership to it. A node that has just started has
+ * not stalled yet, but on an overloaded machine it will.
+ */
+const RECORD = 10;
+/**
+ * A leader that is not well leads for this long before it transfers leadership, and for four times as long after each
+ * transfer. Otherwise, if all nodes are equally slow, leadership would move from node to node forever, because followers
+ * notice fewer of their own stalls.
+ */
+const MIN_UNWELL_TENURE = 10;
+const TENURE_GROWTH = 4;
+/** This long after the last transfer, the next one needs no longer wait than the first. */
+const FORGIVEN_AFTER = 1_000;
+/** A leader leads for this long before it transfers leadership to a node of higher priority. */
+const MIN_TENURE = 2;
+
+/** The pause between two transfers for each reason. */
+const PAUSES = { unwell: 5, priority: 10, space: 2, reach: 10 } as const;
+type Reason = keyof typeof PAUSES;
+
+export interface HandOverParts extends Pick<
+  CommonParts,
+  'core' | 'options' | 'registry' | 'reports' | 'liveness' | 'hibernation'
+> {
+  readonly health: Pick<Health, 'diskStalled' | 'stalls'>;
+  readonly space: Pick<SpaceGuard, 'low'>;
+  /** What the other nodes say about their connections. */
+  readonly summaries: { look(): void; of(id: NodeId): { summary: NodeSummary; atMs: number } | undefined };
+}
+
+/**
+ * Decides when a leader transfers leadership without being asked, and to whom. If no other voter would do better,
+ * leadership stays: moving it would only add to the work.
+ */
+export class HandOver {
+  readonly #parts: HandOverParts;
+  readonly #timeoutMs: number;
+  #lookDueMs = 0;
+  readonly #lastMs: Record<Reason, number> = {
+    unwell: -Infinity,
+    priority: -Infinity,
+    space: -Infinity,
+    reach: -Infinity,
+  };
+  #unwellTenure = MIN_UNWELL_TENURE;
+  #leaderSinceMs = Infinity;
+  /** Since when this leader has reached too few voters for a write. */
+  #cutOffSinceMs = Infinity;
+  /** Since when each other voter has been well, as far as this node knows. */
+  readonly #wellSinceMs = new Map<NodeId, number>();
+
+  constructor(parts: HandOverParts) {
+    this.#parts = parts;
+    this.#timeoutMs = parts.options.electionTimeoutMs;
+  }
+
+  /** Called in each turn, before the core is drained, so that what a transfer sends leaves at once. */
+  turn(now: number): void {
+    const { core, liveness, options, reports, space } = this.#parts;
+    // A leader without space refuses writes, so it does not wait for the next look.
+    if (space.low) this.#forSpace(now);
+    if (now < this.#lookDueMs) return;
+    this.#lookDueMs = now + this.#timeoutMs / 4;
+    for (const id of core.config.voters) {
+      // A voter that has not reported its health does not count as well.
+      const isWell = id !== options.id && liveness.canVote(id) && reports.of(id)?.unwell === false;
+      if (!isWell) this.#wellSinceMs.delete(id);
+      else if (!this.#wellSinceMs.has(id)) this.#wellSinceMs.set(id, now);
+    }
+    const leads = core.role === 'leader';
+    const isCutOff = leads && !canWrite(core.config, (id) => liveness.canVote(id));
+    this.#leaderSinceMs = leads ? Math.min(this.#leaderSinceMs, now) : Infinity;
+    this.#cutOffSinceMs = isCutOff ? Math.min(this.#cutOffSinceMs, now) : Infinity;
+    const trouble = this.#trouble();
+    if (trouble === null) this.#forPriority(now);
+    else this.#forHealth(now, trouble);
+    this.#forReach(now);
+  }
+
+  #trouble(): string | null {
+    const { diskStalled, stalls } = this.#parts.health;
+    if (diskStalled) return 'its disk does not answer in time';
+    return stalls >= MAX_STALLS ? 'its process keeps stalling' : null;
+  }
+
+  /** A leader that cannot sync, or whose process keeps stalling, slows down the cluster although its heartbeats look fine. */
+  #forHealth(now: number, trouble: string): void {
+    if (this.#hasLasted(this.#lastMs.unwell, FORGIVEN_AFTER, now)) this.#unwellTenure = MIN_UNWELL_TENURE;
+    if (!this.#isDue('unwell', now) || !this.#hasLasted(this.#leaderSinceMs, this.#unwellTenure, now)) return;
+    const target = this.#best(
+      (id) => this.#isFit(id, now),
+      (id) => this.#matchOf(id),
+    );
+    if (!this.#transfer('unwell', target, now)) return;
+    this.#unwellTenure *= TENURE_GROWTH;
+    this.#parts.options.logger.warn({ target }, `this leader hands over leadership: ${trouble}`);
+  }
+
+  #forPriority(now: number): void {
+    const { core, options, registry } = this.#parts;
+    if (!this.#isDue('priority', now) || !this.#hasLasted(this.#leaderSinceMs, MIN_TENURE, now)) return;
+    const priorityOf = (id: NodeId): number => registry.factsOf(id)?.priority ?? 0;
+    const isBetter = (id: NodeId): boolean =>
+      priorityOf(id) > options.priority && this.#isFit(id, now) && this.#matchOf(id) >= core.commitIndex;
+    const target = this.#best(isBetter, priorityOf);
+    if (this.#transfer('priority', target, now))
+      options.logger.info({ target }, 'this leader hands over leadership to a node of higher priority');
+  }
+
+  #forSpace(now: number): void {
+    const { options, reports } = this.#parts;
+    if (!this.#isDue('space', now)) return;
+    const target = this.#best(
+      (id) => this.#hasSpace(id),
+      (id) => reports.of(id)!.freeBytes,
+    );
+    if (this.#transfer('space', target, now))
+      options.logger.info({ target }, 'this leader hands over leadership to a node with more disk space');
+  }
+
+  /**
+   * A leader keeps its role while enough voters confirm its reads. A write may need more copies than that, or copies in
+   * other zones, and another node may reach those voters although this one does not.
+   */
+  #forReach(now: number): void {
+    const { options, summaries } = this.#parts;
+    // The connections may have been lost only just now, or may still be in the making.
+    if (!this.#isDue('reach', now) || !this.#hasLasted(this.#cutOffSinceMs, 1, now)) return;
+    summaries.look();
+    const target = this.#best(
+      (id) => this.#canLead(id),
+      () => 0,
+    );
+    if (this.#transfer('reach', target, now))
+      options.logger.warn(
+        { target },
+        'this leader hands over leadership: it reaches too few nodes for a write',
+      );
+  }
+
+  #isDue(reason: Reason, now: number): boolean {
+    const { role, transferring } = this.#parts.core;
+    return role === 'leader' && !transferring && this.#hasLasted(this.#lastMs[reason], PAUSES[reason], now);
+  }
+
+  #hasLasted(sinceMs: number, timeouts: number, now: number): boolean {
+    return now - sinceMs >= timeouts * this.#timeoutMs;
+  }
+
+  /** Returns the voter of the highest rank among the others that can vote and that `fits`; 0 if there is none. */
+  #best(fits: (id: NodeId) => boolean, rankOf: (id: NodeId) => number): NodeId {
+    const { core, liveness, options } = this.#parts;
+    const others = core.config.voters.filter((id) => id !== options.id && liveness.canVote(id) && fits(id));
+    return others.sort((a, b) => rankOf(b) - rankOf(a))[0] ?? 0;
+  }
+
+  /** Returns whether a transfer has begun. */
+  #transfer(reason: Reason, target: NodeId, now: number): boolean {
+    if (target === 0 || !this.#parts.hibernation.knowsIfLive(target)) return false;
+    this.#lastMs[reason] = now;
+    this.#parts.core.transfer(target);
+    return true;
+  }
+
+  #matchOf(id: NodeId): Index {
+    return this.#parts.core.progressOf(id)?.match ?? 0;
+  }
+
+  #hasSpace(id: NodeId): boolean {
+    return this.#parts.reports.of(id)?.low === false;
+  }
+
+  /** A node without space would refuse writes and pass leadership on, perhaps back to this one, again and again. */
+  #isFit(id: NodeId, now: number): boolean {
+    return this.#hasSpace(id) && this.#hasLasted(this.#wellSinceMs.get(id) ?? Infinity, RECORD, now);
+  }
+
+  /** Whether `id` reaches enough voters to be elected and to write. */
+  #canLead(id: NodeId): boolean {
+    const { core } = this.#parts;
+    const reaches = (other: NodeId): boolean => other === id || this.#areConnected(id, other);
+    return canElect(core.config, reaches) && canWrite(core.config, reaches);
+  }
+
+  /**
+   * Whether `id` reaches `other`. To a follower, a connection to a node that has stopped looks alive for a long time.
+   * So if this node does not reach `other` itself, `other` must also have confirmed the connection since the trouble
+   * began.
+   */
+  #areConnected(id: NodeId, other: NodeId): boolean {
+    const { liveness, options, summaries } = this.#parts;
+    if (summaries.of(id)?.summary.connected.includes(other) !== true) return false;
+    if (other === options.id || liveness.canVote(other)) return true;
+    const heard = summaries.of(other);
+    return (
+      heard !== undefined &&
+      heard.atMs >= this.#cutOffSinceMs &&
+      heard.summary.quarantine === '' &&
+      heard.summary.connected.includes(id)
+    );
+  }
+}

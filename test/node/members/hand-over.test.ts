@@ -1,0 +1,113 @@
+import t from 'tap';
+import type { NodeId, Role } from '../../../lib/core/types.ts';
+import { Health, type HealthParts } from '../../../lib/node/guards/health.ts';
+import { HandOver, type HandOverParts } from '../../../lib/node/members/hand-over.ts';
+
+/** Node 1 of three with a clock of its own; an election timeout is 1,000 ms. */
+class LoneNode {
+  nowMs = 0;
+  role: Role = 'leader';
+  readonly handedTo: NodeId[] = [];
+  readonly live = new Set<NodeId>([2, 3]);
+  readonly reports = new Map<NodeId, { unwell: boolean; low?: boolean }>();
+  readonly priorities = new Map<NodeId, number>();
+  readonly handOver: HandOver;
+  readonly health: Health;
+
+  constructor() {
+    // Getters read what the test has set meanwhile.
+    const roleOf = (): Role => this.role;
+    const parts = {
+      core: {
+        get role() {
+          return roleOf();
+        },
+        transferring: false,
+        commitIndex: 1,
+        config: { voters: [1, 2, 3], outgoing: [] },
+        progressOf: (id: NodeId) => ({ match: id }),
+        transfer: (id: NodeId) => this.handedTo.push(id),
+      },
+      options: {
+        id: 1,
+        priority: 0,
+        electionTimeoutMs: 1_000,
+        runtime: { now: () => this.nowMs },
+        logger: { warn: () => undefined, info: () => undefined },
+      },
+      registry: { factsOf: (id: NodeId) => ({ priority: this.priorities.get(id) }) },
+      reports: {
+        of: (id: NodeId) => (this.reports.has(id) ? { low: false, ...this.reports.get(id) } : undefined),
+      },
+      liveness: { canVote: (id: NodeId) => id === 1 || this.live.has(id) },
+      hibernation: { knowsIfLive: () => true },
+      space: { low: false },
+    };
+    this.health = new Health(parts as unknown as HealthParts);
+    this.handOver = new HandOver({ ...parts, health: this.health } as unknown as HandOverParts);
+  }
+
+  /** Seconds go by; in a slow one the process stands still for half of it. */
+  pass(seconds: number, slow: boolean): void {
+    for (let i = 0; i < 4 * seconds; i++) {
+      this.nowMs += 250;
+      if (slow && i % 4 === 0) this.health.stalled(500);
+      this.health.check(this.nowMs);
+      this.handOver.turn(this.nowMs);
+    }
+  }
+}
+
+t.test('a leader that keeps stalling transfers leadership to a node that has long been well', async (t) => {
+  const node = new LoneNode();
+  node.reports.set(2, { unwell: false }).set(3, { unwell: true });
+  node.pass(60, false);
+  t.strictSame(node.handedTo, []);
+  node.pass(5, true);
+  t.strictSame(node.handedTo, [2]);
+});
+
+t.test('a new leader does not transfer leadership at once, or to a node that has just started', async (t) => {
+  const node = new LoneNode();
+  node.role = 'follower';
+  node.reports.set(2, { unwell: false });
+  node.pass(60, true);
+  node.role = 'leader';
+  node.pass(9, true);
+  t.strictSame(node.handedTo, [], 'it has led for less than ten election timeouts');
+  node.live.delete(2);
+  node.pass(1, true);
+  node.live.add(2);
+  node.pass(9, true);
+  t.strictSame(node.handedTo, [], 'node 2 was away, and node 3 has said nothing of itself');
+  node.pass(3, true);
+  t.strictSame(node.handedTo, [2]);
+});
+
+t.test('if all nodes are slow, leadership soon stays where it is', async (t) => {
+  const node = new LoneNode();
+  // Followers notice less: they seem to be well.
+  node.reports.set(2, { unwell: false }).set(3, { unwell: false });
+  node.pass(30, false);
+  for (let i = 0; i < 60; i++) {
+    node.role = 'leader';
+    node.pass(15, true);
+    node.role = 'follower';
+    node.pass(15, true);
+  }
+  t.ok(node.handedTo.length < 5, `${node.handedTo.length} times in half an hour`);
+});
+
+t.test('a node with a nearly full disk does not get the leadership that it would give back', async (t) => {
+  const node = new LoneNode();
+  node.priorities.set(2, 10);
+  node.reports.set(2, { unwell: false, low: true });
+  node.pass(60, false);
+  t.strictSame(node.handedTo, [], 'not for its priority');
+  node.pass(60, true);
+  t.strictSame(node.handedTo, [], 'nor from a leader that stalls');
+  node.pass(20, false);
+  node.reports.set(2, { unwell: false, low: false });
+  node.pass(1, false);
+  t.strictSame(node.handedTo, [2]);
+});
