@@ -1,32 +1,24 @@
+import { nextTick } from 'node:process';
 import type { Writable } from 'node:stream';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Result } from '../../protocol/machines/operation.ts';
 import type { Client } from '../../lib/client/index.ts';
 import { jsonOf, scalarOf, utf8Of } from '../../lib/operations/encoded-value.ts';
 import { malformed, type OperationRequest } from '../../lib/operations/operation-request.ts';
-import { type RunOptions, emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
+import { emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
 import { COMMANDS, firstWordOf, parseLine, SHORT_LINES, usageOf } from '../../lib/operations/words.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
 import { ExitCode, oneLine, describeFailure } from '../command-line/exit-codes.ts';
-import { type DueReply, ReplyWriter, type TakenReply } from './reply-writer.ts';
+import { TO_UTF8 } from '../terminal/input.ts';
+import { printError, rescue, type Taken, visibleText } from '../terminal/print.ts';
 
-export interface LineRunnerOptions {
-  readonly client: Client;
-  readonly output: Writable;
-  readonly call: Pick<RunOptions, 'timeoutMs'>;
-  readonly json: boolean;
-  /** Whether a negative answer, such as `CONFLICT`, counts as a failure. */
-  readonly strict?: boolean | undefined;
+export interface LineOptions {
+  readonly timeout: number;
   /** Maximum number of lines in progress at a time. */
   readonly window: number;
-  /** Called for the first line whose value is not valid UTF-8, with its number, from 1. */
-  onForeign?(line: number): void;
-  /** Returns one line about the node that answers. */
-  status(): Promise<string>;
-  /** Called when there is room for more lines again. */
-  onRoom(): void;
-  /** Called when every line so far has its reply. */
-  onReply(): void;
+  readonly json?: boolean;
+  /** Whether a negative answer, such as `CONFLICT`, counts as a failure. */
+  readonly strict?: boolean;
 }
 
 /**
@@ -34,6 +26,8 @@ export interface LineRunnerOptions {
  * is always allowed, whatever its length.
  */
 const MAX_UNDER_WAY_BYTES = 16 << 20;
+/** Replies that arrive together are written together, up to this size. */
+const WRITE_BYTES = 64 << 10;
 
 const ALL_LINES = [
   ...SHORT_LINES,
@@ -48,8 +42,15 @@ const LOST_LINE = new RegExp(
 
 /** A line that has been understood. */
 interface Line {
-  readonly writes: boolean;
-  run(): Promise<string | TakenReply>;
+  /** Undefined for a line that does not reach the cluster. */
+  readonly right?: 'read' | 'write';
+  run(): Promise<Reply>;
+}
+
+interface Reply {
+  readonly text: string;
+  /** Set if the text holds what its line has taken from the cluster. */
+  readonly what?: Taken | undefined;
 }
 
 /**
@@ -60,99 +61,136 @@ interface Line {
  * progress together: when a line of the other kind comes, it waits for the lines before it.
  */
 export class LineRunner {
-  readonly #options: LineRunnerOptions;
-  readonly #replies: ReplyWriter;
-  /** Total size of the lines that have no reply yet. */
-  #lineBytes = 0;
-  /** Lines that wait for lines of the other kind to finish. */
-  #waiting: Buffer[] = [];
-  /** Number of lines so far. */
-  #count = 0;
-  #toldForeign = false;
-  #running = 0;
-  #runningWrites = false;
-  #wasFull = false;
-  #quit = false;
-  #onIdle: (() => void) | null = null;
   /** The highest exit status of any line. */
   exitCode: number = ExitCode.ok;
+  /** Called when every line so far has its reply. */
+  onAnswered: (() => void) | null = null;
+  readonly #client: Client;
+  readonly #output: Writable;
+  readonly #options: LineOptions;
+  /** The lines whose replies have not been written, in order, and their total size. */
+  readonly #due: { readonly bytes: number; reply: Reply | null }[] = [];
+  #dueBytes = 0;
+  /** What those of them do that reach the cluster. */
+  #right: Line['right'];
+  /** Whether the output is not being read. */
+  #isBlocked = false;
+  #isStopped = false;
+  #hasTaken = false;
+  #hasWarned = false;
+  /** Called when replies have been written, the output has room again, or the runner is stopped. */
+  #waiters: (() => void)[] = [];
 
-  constructor(options: LineRunnerOptions) {
+  constructor(client: Client, output: Writable, options: LineOptions) {
+    this.#client = client;
+    this.#output = output;
     this.#options = options;
-    this.#replies = new ReplyWriter(options.output, {
-      onReply: () => options.onReply(),
-      onWritten: () => {
-        this.#room();
-        this.#checkIdle();
-      },
-    });
+    // An output that has ended takes everything, and tells the writer that it is lost.
+    for (const event of ['drain', 'error', 'close'])
+      output.on(event, () => {
+        this.#isBlocked = false;
+        this.#wake();
+      });
   }
 
-  /** Whether to stop sending lines for now: too many are in progress, or the output is not being read. */
-  get full(): boolean {
-    const full =
-      this.#replies.isBlocked ||
-      this.#waiting.length > 0 ||
-      this.#replies.due >= this.#options.window ||
-      this.#lineBytes >= MAX_UNDER_WAY_BYTES;
-    if (full) this.#wasFull = true;
-    return full;
+  /** Starts each line as soon as there is room for it. Resolves after the last one, `quit` or `stop`. */
+  async run(input: AsyncIterable<readonly Buffer[]>): Promise<void> {
+    let number = 0;
+    for await (const lines of input)
+      for (const bytes of lines) {
+        const line = this.#understand(bytes, ++number);
+        while (line !== null && !this.#isStopped && !this.#hasRoomFor(line)) await this.#change();
+        if (this.#isStopped) return;
+        if (line !== null) this.#start(line, bytes.length);
+      }
   }
 
-  /** Whether the line `quit` has come: lines after it are not carried out. */
-  get quit(): boolean {
-    return this.#quit;
-  }
-
-  /** Carries out no further lines, as after `quit`. */
+  /** Carries out no further lines. */
   stop(): void {
-    this.#quit = true;
-    this.#waiting = [];
+    this.#isStopped = true;
+    this.#wake();
   }
 
-  take(line: Buffer): void {
-    if (this.#quit) return;
-    this.#count++;
-    if (this.#waiting.length > 0) this.#waiting.push(line);
-    else if (!this.#start(line)) this.#waiting.push(Buffer.from(line));
+  /** Resolves when every line has its reply and the output has taken it. */
+  async idle(): Promise<void> {
+    while (this.#due.length > 0 || this.#isBlocked) await this.#change();
   }
 
-  /** Resolves when every line has its reply and the reply has been handed to the output. */
-  idle(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#onIdle = resolve;
-      this.#checkIdle();
-    });
+  #change(): Promise<void> {
+    return new Promise((resolve) => this.#waiters.push(resolve));
   }
 
-  /** Returns false if the line must wait for others to finish. */
-  #start(line: Buffer): boolean {
-    let command: Line | null;
-    try {
-      command = this.#parse(line.at(-1) === 0x0d ? line.subarray(0, -1) : line);
-    } catch (error) {
-      this.#replies.settle(this.#replies.reserve(), this.#failure(error));
-      return true;
-    }
-    if (command === null) return true;
-    const { writes } = command;
-    if (this.#running > 0 && this.#runningWrites !== writes) return false;
-    this.#runningWrites = writes;
-    this.#running++;
-    const { length } = line;
-    this.#lineBytes += length;
-    const due = this.#replies.reserve();
-    const finish = (reply: string | TakenReply): void => {
-      this.#lineBytes -= length;
-      this.#finish(due, reply);
+  #wake(): void {
+    for (const resolve of this.#waiters.splice(0)) resolve();
+  }
+
+  #hasRoomFor({ right = this.#right }: Line): boolean {
+    const { length } = this.#due;
+    if (this.#isBlocked || length >= this.#options.window || this.#dueBytes >= MAX_UNDER_WAY_BYTES)
+      return false;
+    return length === 0 || right === this.#right;
+  }
+
+  #start(line: Line, bytes: number): void {
+    const due = { bytes, reply: null as Reply | null };
+    this.#due.push(due);
+    this.#dueBytes += bytes;
+    this.#right = line.right ?? this.#right;
+    const settle = (reply: Reply): void => {
+      due.reply = reply;
+      // After the microtasks in which the client settles the other calls of this turn, so that there is one write.
+      if (this.#due[0] === due) nextTick(() => this.#writeReplies());
     };
-    command.run().then(finish, (error: unknown) => finish(this.#failure(error)));
-    return true;
+    line.run().then(settle, (error: unknown) => settle(this.#failure(error)));
+  }
+
+  /** Writes the replies that wait for no earlier one. */
+  #writeReplies(): void {
+    const missing = this.#due.findIndex(({ reply }) => reply === null);
+    let text = '';
+    let replies: Reply[] = [];
+    for (const { bytes, reply } of this.#due.splice(0, missing === -1 ? Infinity : missing)) {
+      if (text.length >= WRITE_BYTES) {
+        this.#write(text, replies);
+        [text, replies] = ['', []];
+      }
+      text += `${reply!.text}\n`;
+      replies.push(reply!);
+      this.#dueBytes -= bytes;
+    }
+    this.#write(text, replies);
+    if (this.#due.length === 0) this.onAnswered?.();
+    this.#wake();
+  }
+
+  #write(text: string, replies: readonly Reply[]): void {
+    const output = this.#output;
+    const taken = replies.filter(({ what }) => what !== undefined);
+    this.#hasTaken ||= taken.length > 0;
+    const onWritten = (error: Error | null | undefined): void => {
+      // Also without anything taken in this write: earlier replies may still be in the pipe.
+      if (error && this.#hasTaken)
+        rescue(
+          error,
+          taken.map((one) => ({ text: `${one.text}\n`, what: one.what! })),
+        );
+    };
+    const isTerminal = 'isTTY' in output && output.isTTY === true;
+    if (!output.write(isTerminal ? visibleText(text) : text, onWritten)) this.#isBlocked = true;
+  }
+
+  #understand(line: Buffer, number: number): Line | null {
+    try {
+      return this.#parse(line.at(-1) === 0x0d ? line.subarray(0, -1) : line, number);
+    } catch (error) {
+      return { run: () => Promise.reject(error as Error) };
+    }
   }
 
   /** Returns null for a line that has no reply. Throws `MALFORMED`. */
-  #parse(line: Buffer): Line | null {
-    const { client, call, json } = this.#options;
+  #parse(line: Buffer, number: number): Line | null {
+    const client = this.#client;
+    const { timeout: timeoutMs, json = false } = this.#options;
     const [word] = firstWordOf(line);
     if (word === '') return null;
     if (line.includes(0x0d) && LOST_LINE.test(line.toString('latin1')))
@@ -160,21 +198,29 @@ export class LineRunner {
     const request = parseLine(line);
     if (request !== undefined) {
       const value = request.fields['value'] as Uint8Array | undefined;
-      if (value !== undefined && !this.#toldForeign && scalarOf(value).type === 'bin') {
-        this.#toldForeign = true;
-        this.#options.onForeign?.(this.#count);
+      if (value !== undefined && !this.#hasWarned && scalarOf(value).type === 'bin') {
+        this.#hasWarned = true;
+        printError(
+          `warning: line ${number} is not UTF-8: its value is stored as bytes. If it is text, ${TO_UTF8}`,
+        );
       }
-      return { writes: request.operation.right === 'write', run: () => replyTo(client, request, call, json) };
+      return {
+        right: request.operation.right,
+        run: async () => replyOf(request, await runWhole(client, request, { timeoutMs }), json),
+      };
     }
-    if (word === 'status') return { writes: false, run: () => this.#options.status() };
-    if (word === 'help')
-      return { writes: false, run: async () => (json ? JSON.stringify({ help: HELP }) : HELP) };
+    if (word === 'status')
+      return {
+        right: 'read',
+        run: async () => ({ text: JSON.stringify(await client.status({ timeoutMs })) }),
+      };
+    if (word === 'help') return { run: async () => ({ text: json ? JSON.stringify({ help: HELP }) : HELP }) };
     if (word !== 'quit') throw malformed(`unknown command ${JSON.stringify(word)}; try help`);
-    this.#quit = true;
+    this.#isStopped = true;
     return null;
   }
 
-  #failure(error: unknown): string {
+  #failure(error: unknown): Reply {
     const { exitCode } = describeFailure(error);
     // "There is no such stack" and "another holds the lock" are ordinary answers, unless the script asks otherwise.
     if (exitCode !== ExitCode.negative || this.#options.strict === true)
@@ -182,52 +228,19 @@ export class LineRunner {
     const code = CordwoodError.is(error) ? error.code : 'INTERNAL';
     const outcome = CordwoodError.is(error) ? error.outcome : 'unknown';
     const message = oneLine(error instanceof Error ? error.message : String(error));
-    if (this.#options.json) return JSON.stringify({ error: { code, message, outcome } });
-    return `ERR ${code} ${message}${outcome === 'unknown' ? ' (outcome unknown)' : ''}`;
-  }
-
-  #finish(due: DueReply, reply: string | TakenReply): void {
-    this.#running--;
-    this.#replies.settle(due, reply);
-    if (this.#running === 0 && this.#waiting.length > 0) this.#startWaiting();
-    this.#room();
-    this.#checkIdle();
-  }
-
-  #startWaiting(): void {
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    this.#count -= waiting.length;
-    for (const line of waiting) this.take(line);
-  }
-
-  #room(): void {
-    if (!this.#wasFull || this.full) return;
-    this.#wasFull = false;
-    this.#options.onRoom();
-  }
-
-  #checkIdle(): void {
-    if (this.#onIdle === null || this.#waiting.length > 0 || !this.#replies.isDone) return;
-    const resolve = this.#onIdle;
-    this.#onIdle = null;
-    resolve();
+    if (this.#options.json === true) return { text: JSON.stringify({ error: { code, message, outcome } }) };
+    return { text: `ERR ${code} ${message}${outcome === 'unknown' ? ' (outcome unknown)' : ''}` };
   }
 }
 
-/** Carries out a line of `cordwood nc`. Resolves to its reply, which is a single line. */
-async function replyTo(
-  client: Client,
-  request: OperationRequest,
-  call: RunOptions,
-  isJson: boolean,
-): Promise<string | TakenReply> {
-  const result = await runWhole(client, request, call);
-  if (result === null) return isJson ? '{"empty":true}' : `ERR EMPTY ${oneLine(emptyText(request))}`;
+/** Returns the reply to a result, which is a single line. */
+function replyOf(request: OperationRequest, result: Result | null, isJson: boolean): Reply {
+  if (result === null)
+    return { text: isJson ? '{"empty":true}' : `ERR EMPTY ${oneLine(emptyText(request))}` };
   const { operation, fields, view } = request;
   const own = view.reply?.({ ...(fields as Result), ...result }, isJson);
   const text = own ?? (isJson ? jsonText(shownOf(request, result)) : textOf(request, result));
-  return operation.removes === undefined ? text : { text, what: operation.removes };
+  return { text, what: operation.removes };
 }
 
 /** What would take several lines is shown as JSON. */

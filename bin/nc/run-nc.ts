@@ -7,15 +7,11 @@ import { connectOptions } from '../cluster/connect-options.ts';
 import { GRACE_MS, untilStopped } from '../cluster/with-client.ts';
 import type { ConnectionOptions } from '../command-line/cluster-options.ts';
 import { UsageError } from '../command-line/exit-codes.ts';
-import { CommandText, TO_UTF8 } from '../terminal/input.ts';
-import { LineRunner } from './line-runner.ts';
+import { CommandText } from '../terminal/input.ts';
+import { type LineOptions, LineRunner } from './line-runner.ts';
 
-export interface NcOptions extends ConnectionOptions {
-  readonly timeout: number;
-  readonly window: number;
-  readonly json?: boolean;
+export interface NcOptions extends ConnectionOptions, LineOptions {
   readonly hex?: boolean;
-  readonly strict?: boolean;
 }
 
 /** The largest frame a node accepts, with some room for the command's words. */
@@ -60,27 +56,11 @@ export async function converse(
   client: Client,
   input: Readable,
   output: Writable,
-  options: Pick<NcOptions, 'timeout' | 'window' | 'json' | 'strict'>,
+  options: LineOptions,
   interactive: boolean,
   stopping?: AbortSignal,
 ): Promise<number> {
-  let onRoom = (): void => {};
-  let prompt = (): void => {};
-  const runner = new LineRunner({
-    client,
-    output,
-    call: { timeoutMs: options.timeout },
-    json: options.json === true,
-    strict: options.strict,
-    onForeign: (line) =>
-      void process.stderr.write(
-        `cordwood: warning: line ${line} is not UTF-8: its value is stored as bytes. If it is text, ${TO_UTF8}\n`,
-      ),
-    window: options.window,
-    status: async () => JSON.stringify(await client.status({ timeoutMs: options.timeout })),
-    onRoom: () => onRoom(),
-    onReply: () => prompt(),
-  });
+  const runner = new LineRunner(client, output, options);
   const closed = new Promise<'closed'>((resolve) => {
     output.once('close', () => resolve('closed'));
     output.once('error', () => resolve('closed'));
@@ -93,12 +73,14 @@ export async function converse(
     runner.stop();
     return client.finish(new CordwoodError('CLOSED', why), GRACE_MS);
   };
-  const served = interactive
-    ? converseInteractively(runner, input, output, {
-        setPrompt: (show) => (prompt = show),
-        onInterrupt: () => void leave('the command was stopped by Ctrl-C'),
-      })
-    : readLines(runner, input, (resume) => (onRoom = resume));
+  const lines = interactive
+    ? typedLines(runner, input, output, () => void leave('the command was stopped by Ctrl-C'))
+    : splitLines(inUtf8(input), MAX_LINE_BYTES);
+  // If the input fails, the lines before are still answered.
+  const served = runner.run(lines).then(
+    () => null,
+    (error: unknown) => error as Error,
+  );
   void stopped.then(() => runner.stop());
   const answered = Promise.race([served, stopped]).then((why) => runner.idle().then(() => why));
   try {
@@ -115,139 +97,64 @@ export async function converse(
   }
 }
 
-/**
- * Passes lines from a stream to the runner, and pauses the stream while the runner is full. Resolves when the last line
- * has been accepted: to null, or to the reason why no more can be. Accepted lines are carried out in either case.
- */
-function readLines(
-  runner: LineRunner,
-  input: Readable,
-  setResume: (resume: () => void) => void,
-): Promise<Error | null> {
-  return new Promise((resolve) => {
-    const splitter = new LineSplitter(MAX_LINE_BYTES);
-    const text = new CommandText();
-    let lines: Buffer[] = [];
-    let next = 0;
-    let ended = false;
-    let failure: Error | null = null;
-    const drain = (): void => {
-      while (next < lines.length && !runner.full) {
-        runner.take(lines[next++]!);
-        if (runner.quit) {
-          resolve(null);
-          return;
-        }
-      }
-      if (next < lines.length) return;
-      lines = [];
-      next = 0;
-      if (ended) resolve(failure);
-      else input.resume();
-    };
-    setResume(drain);
-    const end = (why: Error | null): void => {
-      if (ended) return;
-      ended = true;
-      failure = why;
-      drain();
-    };
-    input.on('data', (chunk: Buffer) => {
-      lines = lines.slice(next).concat(splitter.push(text.push(chunk)));
-      next = 0;
-      input.pause();
-      if (splitter.overlong) end(new UsageError(`a line is longer than ${MAX_LINE_BYTES} bytes`));
-      else drain();
-    });
-    input.once('end', () => {
-      lines.push(...splitter.push(text.end()));
-      const last = splitter.end();
-      if (last !== null) lines.push(last);
-      end(null);
-    });
-    input.once('error', end);
-  });
-}
-
-function converseInteractively(
+/** Yields the lines that a person types, and shows the prompt whenever all of them have their replies. */
+async function* typedLines(
   runner: LineRunner,
   input: Readable,
   output: Writable,
-  { setPrompt, onInterrupt }: { setPrompt: (show: () => void) => void; onInterrupt: () => void },
-): Promise<null> {
-  return new Promise((resolve) => {
-    const editor = createInterface({ input, output, prompt: 'cordwood> ', terminal: true });
-    setPrompt(() => editor.prompt());
-    editor.on('line', (line) => {
-      const before = line.trim() === '';
-      runner.take(Buffer.from(line));
-      if (runner.quit) editor.close();
-      else if (before) editor.prompt();
-    });
-    editor.once('SIGINT', () => {
-      onInterrupt();
-      editor.close();
-    });
-    editor.once('close', () => resolve(null));
-    editor.prompt();
+  onInterrupt: () => void,
+): AsyncGenerator<Buffer[], void, undefined> {
+  const editor = createInterface({ input, output, prompt: 'cordwood> ', terminal: true });
+  runner.onAnswered = () => editor.prompt();
+  editor.once('close', () => (runner.onAnswered = null));
+  editor.once('SIGINT', () => {
+    onInterrupt();
+    editor.close();
   });
+  editor.prompt();
+  try {
+    for await (const line of editor) {
+      if (line.trim() === '') runner.onAnswered?.();
+      yield [Buffer.from(line)];
+    }
+  } finally {
+    editor.close();
+  }
 }
 
-/** Splits a stream of bytes into lines. Holds one unfinished line, and at most `maxLineBytes` of it. */
-export class LineSplitter {
-  readonly #maxLineBytes: number;
-  #pending: Buffer[] = [];
-  #pendingBytes = 0;
-  #overlong = false;
+async function* inUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
+  const text = new CommandText();
+  for await (const chunk of input) yield text.push(chunk);
+  yield text.end();
+}
 
-  constructor(maxLineBytes: number) {
-    this.#maxLineBytes = maxLineBytes;
-  }
-
-  /**
-   * Set if a line was too long. No more lines follow, because they could not be distinguished from the rest of that
-   * one.
-   */
-  get overlong(): boolean {
-    return this.#overlong;
-  }
-
-  /** Returns the lines that `chunk` completes, without line breaks. Lines that lie within `chunk` are views on it. */
-  push(chunk: Buffer): Buffer[] {
+/**
+ * Yields the lines that each chunk completes, without line breaks.
+ *
+ * @throws UsageError after the lines before one that is too long; what follows could not be told from the rest of that one
+ */
+export async function* splitLines(
+  chunks: AsyncIterable<Buffer>,
+  maxLineBytes: number,
+): AsyncGenerator<Buffer[], void, undefined> {
+  /** The pieces of the line that has begun. */
+  let pieces: Buffer[] = [];
+  let lineBytes = 0;
+  for await (const chunk of chunks) {
     const lines: Buffer[] = [];
-    let start = 0;
-    while (!this.#overlong) {
-      const newline = chunk.indexOf(0x0a, start);
-      const end = newline === -1 ? chunk.length : newline;
-      if (this.#pendingBytes + end - start > this.#maxLineBytes) {
-        this.#overlong = true;
-        this.#pending = [];
-      } else if (newline === -1) {
-        this.#keep(chunk.subarray(start));
-        break;
-      } else lines.push(this.#complete(chunk.subarray(start, end)));
+    for (let start = 0; start < chunk.length;) {
+      const end = chunk.indexOf(0x0a, start);
+      const piece = chunk.subarray(start, end === -1 ? undefined : end);
+      pieces.push(piece);
+      lineBytes += piece.length;
+      if (end === -1 || lineBytes > maxLineBytes) break;
+      lines.push(pieces.length === 1 ? piece : Buffer.concat(pieces));
+      pieces = [];
+      lineBytes = 0;
       start = end + 1;
     }
-    return lines;
+    yield lines;
+    if (lineBytes > maxLineBytes) throw new UsageError(`a line is longer than ${maxLineBytes} bytes`);
   }
-
-  /** Returns the last line if the stream did not end with a line break. */
-  end(): Buffer | null {
-    return this.#overlong || this.#pendingBytes === 0 ? null : this.#complete(Buffer.alloc(0));
-  }
-
-  #complete(tail: Buffer): Buffer {
-    if (this.#pendingBytes === 0) return tail;
-    this.#keep(tail);
-    const line = Buffer.concat(this.#pending);
-    this.#pending = [];
-    this.#pendingBytes = 0;
-    return line;
-  }
-
-  #keep(part: Buffer): void {
-    if (part.length === 0) return;
-    this.#pending.push(part);
-    this.#pendingBytes += part.length;
-  }
+  if (lineBytes > 0) yield [Buffer.concat(pieces)];
 }

@@ -1,5 +1,6 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
+import { Readable } from 'node:stream';
 import t from 'tap';
 import { addressList, clientPorts, clusterAddresses } from '../../bin/cluster/addresses.ts';
 import { type FoundNode, withoutGuesses } from '../../bin/cluster/find-nodes.ts';
@@ -13,8 +14,8 @@ import {
 } from '../../bin/command-line/exit-codes.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
 import { humanLine } from '../../bin/node/node-log.ts';
-import { LineSplitter } from '../../bin/nc/run-nc.ts';
 import { onlyReads } from '../../bin/main.ts';
+import { splitLines } from '../../bin/nc/run-nc.ts';
 import { nodeSettings } from '../../bin/node/node-settings.ts';
 import { type NumberedOptions, proxyNetworks } from '../../bin/node/start-options.ts';
 import { joinLists } from '../../bin/command-line/arguments.ts';
@@ -203,40 +204,47 @@ t.test('log lines are readable for people', async (t) => {
 });
 
 t.test('lines are split in the same way however they arrive', async (t) => {
-  fc.assert(
-    fc.property(
+  /** Resolves to the lines, followed by the message of the error if there is one. */
+  const split = async (chunks: readonly (string | Buffer)[], maxLineBytes: number): Promise<string[]> => {
+    const found: string[] = [];
+    try {
+      for await (const lines of splitLines(
+        Readable.from(chunks.map((one) => Buffer.from(one))),
+        maxLineBytes,
+      ))
+        found.push(...lines.map(String));
+    } catch (error) {
+      found.push((error as Error).message);
+    }
+    return found;
+  };
+  await fc.assert(
+    fc.asyncProperty(
       fc.array(
         fc.string({ maxLength: 20 }).map((s) => s.replace(/\n/g, '')),
         { minLength: 1 },
       ),
       fc.array(fc.nat(30)),
-      (lines, cuts) => {
+      async (lines, cuts) => {
         const bytes = Buffer.from(lines.join('\n'));
-        const splitter = new LineSplitter(1_000);
-        const found: string[] = [];
         let at = 0;
-        for (const cut of [...cuts, bytes.length]) {
-          for (const line of splitter.push(bytes.subarray(at, at + cut))) found.push(line.toString());
-          at += cut;
-        }
-        const last = splitter.end();
-        if (last !== null) found.push(last.toString());
+        const found = await split(
+          [...cuts, bytes.length].map((cut) => bytes.subarray(at, (at += cut))),
+          1_000,
+        );
         // An empty last line is no line.
         const expected = lines.at(-1) === '' ? lines.slice(0, -1) : lines;
         return JSON.stringify(found) === JSON.stringify(expected);
       },
     ),
   );
-  const splitter = new LineSplitter(10);
-  splitter.push(Buffer.alloc(10, 0x61));
-  t.notOk(splitter.overlong);
-  t.same(splitter.push(Buffer.from('b\nc\n')), []);
-  t.ok(splitter.overlong);
-  t.same(splitter.push(Buffer.from('d\n')), []);
-  t.equal(splitter.end(), null);
-  const whole = new LineSplitter(3);
-  t.same(whole.push(Buffer.from('abc\nabcd\ne\n')).map(String), ['abc'], 'what came before is not lost');
-  t.ok(whole.overlong);
+  t.same(await split(['a'.repeat(10)], 10), ['a'.repeat(10)]);
+  t.same(await split(['a'.repeat(10), 'b\nc\n', 'd\n'], 10), ['a line is longer than 10 bytes']);
+  t.same(
+    await split(['abc\nabcd\ne\n'], 3),
+    ['abc', 'a line is longer than 3 bytes'],
+    'what came before is not lost',
+  );
 });
 
 t.test('the options of the command become the options of a node', async (t) => {
