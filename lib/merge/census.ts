@@ -1,28 +1,29 @@
 import { encodeRetire, encodeSettle } from './decisions.ts';
+import type { MergeState } from './merge-state.ts';
 import type { MergedData } from './merged-data.ts';
 import { Question } from './question.ts';
-import type { Replica } from './replicas.ts';
+import type { KnownReplica } from './replicas.ts';
 
 /**
  * Determines on the leader which decisions are due: which replicas have ended, and which dropped names can be forgotten
  * because no missing change could bring them back. This requires a question from every member.
  */
 export class Census {
-  readonly #data: MergedData;
+  readonly #state: MergeState;
   readonly #questions = new Map<number, Question>();
   /**
    * The highest change numbers seen on any member at the moment when all members knew the decisions up to `decision`.
    */
-  #settling: { decision: number; seen: Map<Replica, number> } | null = null;
+  #settling: { decision: number; seen: Map<KnownReplica, number> } | null = null;
 
-  /** `data`: the leader's merged data. */
-  constructor(data: MergedData) {
-    this.#data = data;
+  /** Takes the leader's merged data. */
+  constructor({ state }: MergedData) {
+    this.#state = state;
   }
 
   /** Stores the latest question of a member or of this node itself. */
   heard(member: number, question: Uint8Array): void {
-    this.#questions.set(member, new Question(question, this.#data.progress.replicas));
+    this.#questions.set(member, new Question(question, this.#state.replicas));
   }
 
   /** Forgets a member's question, for example because its connection ended. */
@@ -41,7 +42,7 @@ export class Census {
     const questions = members.map((member) => this.#questions.get(member));
     const heard = questions.filter((question) => question !== undefined);
     if (heard.length < questions.length || heard.length === 0) return [];
-    const due = this.#data.progress.replicas.list
+    const due = this.#state.replicas.list
       .filter((replica) => hasEnded(replica, heard))
       .map((replica) => encodeRetire(replica.id, replica.seen));
     const settled = this.#settled(heard);
@@ -50,12 +51,16 @@ export class Census {
 
   /** Returns the decision up to which dropped names can be forgotten; 0: nothing has changed. */
   #settled(heard: readonly Question[]): number {
-    const { replicas, lastDrop, settled } = this.#data.progress;
+    const { replicas, decisions } = this.#state;
+    const { latestDrop: lastDrop, settled } = decisions;
     const known = Math.min(...heard.map(({ vector }) => vector.decision));
     if (lastDrop <= settled || known < lastDrop) return 0;
     // Every change that was made without knowledge of the drop has a number up to these.
     if (this.#settling?.decision !== lastDrop) {
-      const seen = replicas.list.map((replica): [Replica, number] => [replica, seenAnywhere(replica, heard)]);
+      const seen = replicas.list.map((replica): [KnownReplica, number] => [
+        replica,
+        seenAnywhere(replica, heard),
+      ]);
       this.#settling = { decision: lastDrop, seen: new Map(seen) };
     }
     const isSeen = [...this.#settling.seen].every(([replica, number]) =>
@@ -66,7 +71,7 @@ export class Census {
 }
 
 /** Whether no member uses this replica any more, and all members have all of its changes. */
-function hasEnded(replica: Replica, heard: readonly Question[]): boolean {
+function hasEnded(replica: KnownReplica, heard: readonly Question[]): boolean {
   const { retiredBy, seen, id } = replica;
   return (
     retiredBy === 0 &&
@@ -77,6 +82,6 @@ function hasEnded(replica: Replica, heard: readonly Question[]): boolean {
   );
 }
 
-function seenAnywhere(replica: Replica, heard: readonly Question[]): number {
+function seenAnywhere(replica: KnownReplica, heard: readonly Question[]): number {
   return Math.max(...heard.map(({ vector }) => vector.seenOf(replica)));
 }

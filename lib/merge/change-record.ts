@@ -1,7 +1,7 @@
 import { type ByteWriter, getU64 } from '../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { MergedKind } from '../../protocol/machines/merged.ts';
-import { type Replica, REPLICA_BYTES } from './replicas.ts';
+import { type KnownReplica, REPLICA_BYTES } from './replicas.ts';
 import type { Version } from './versions.ts';
 
 /**
@@ -52,7 +52,7 @@ const REFERENCE_BYTES: number = REPLICA_BYTES + 8;
 interface ChangeHead {
   readonly kind: MergedKind;
   readonly op: ChangeOp;
-  readonly replica: Replica;
+  readonly replica: KnownReplica;
   readonly number: number;
   readonly decision: number;
 }

@@ -1,11 +1,8 @@
 import { copyOf } from '../../protocol/byte-writer.ts';
 import { MergedKind } from '../../protocol/machines/merged.ts';
-import type { Decisions } from './decisions.ts';
-import type { MergedStore } from './merged-store.ts';
+import type { MergeState } from './merge-state.ts';
 import { comparePositions, EARLY, type Position, PositionWalk } from './position.ts';
-import type { RecentChanges } from './recent-changes.ts';
-import type { Replica } from './replicas.ts';
-import type { SeenChanges } from './seen-changes.ts';
+import type { KnownReplica } from './replicas.ts';
 import { type ComparisonProgress, type Removed, type SliceItem, SliceReader } from './slice.ts';
 import type { Sums } from './sums.ts';
 import type { Vector } from './vector.ts';
@@ -13,13 +10,6 @@ import type { Version } from './versions.ts';
 
 /** How many entries are compared at once. */
 const MAX_STEP = 10_000;
-
-export interface ComparedState {
-  readonly store: MergedStore;
-  readonly seen: SeenChanges;
-  readonly decisions: Decisions;
-  readonly recent: RecentChanges;
-}
 
 /**
  * Adopts the state of a node that has more changes than it can send one by one. The state arrives in slices. For each
@@ -29,18 +19,18 @@ export interface ComparedState {
  * key that has been compared, must not bring back a value that the other node knows to be removed.
  */
 export class Comparison {
-  readonly #state: ComparedState;
+  readonly #state: MergeState;
   #start: Vector | null = null;
   #settled = 0;
   /** How far the comparison has come. This is sent to the other node. */
   progress: ComparisonProgress | null = null;
 
-  constructor(state: ComparedState) {
+  constructor(state: MergeState) {
     this.#state = state;
   }
 
   /** Whether the other node knows that the version which a change wrote at `position` was removed. */
-  hasRemoved(replica: Replica, number: number, position: Position): boolean {
+  hasRemoved(replica: KnownReplica, number: number, position: Position): boolean {
     const { progress } = this;
     if (progress === null || this.#start === null || !this.#start.has(replica, number)) return false;
     return comparePositions(position, progress.from) <= 0;
@@ -48,21 +38,17 @@ export class Comparison {
 
   /** Processes a slice. Returns false if it does not continue the comparison. */
   take(bytes: Uint8Array, at: number, end: number): boolean {
-    const { seen, decisions } = this.#state;
-    const slice = new SliceReader(bytes, at, end, seen.replicas);
+    const { replicas, decisions } = this.#state;
+    const slice = new SliceReader(bytes, at, end, replicas);
     if (slice.vector.decision !== decisions.latest) return false;
     if (slice.from === null) {
       this.#start = slice.start;
       this.#settled = slice.settled;
     } else if (!this.#isNext(slice, slice.from)) return false;
-    for (const replica of seen.replicas.list)
-      replica.told = Math.max(replica.told, slice.vector.seenOf(replica));
+    for (const replica of replicas.list) replica.told = Math.max(replica.told, slice.vector.seenOf(replica));
     const reached = this.#compare(slice);
-    if (reached !== null) {
-      this.progress = { from: reached, start: copyOf(slice.startBytes) };
-      return true;
-    }
-    this.#finish(slice.start);
+    if (reached === null) this.#finish(slice.start);
+    else this.progress = { from: reached, start: copyOf(slice.startBytes) };
     return true;
   }
 
@@ -128,14 +114,14 @@ export class Comparison {
    * dropped.
    */
   #takeSums(others: Sums | null, vector: Vector): void {
-    const { store, seen } = this.#state;
+    const { store, replicas } = this.#state;
     const sums = store.sums();
     sums.parts = sums.parts.filter(
       ({ replica, number }) =>
         !vector.has(replica, number) || others?.parts.some((part) => part.replica === replica) === true,
     );
     if (others !== null) sums.merge(others);
-    else if (sums.folded <= vector.foldable(seen.replicas)) {
+    else if (sums.folded <= vector.foldable(replicas)) {
       sums.base = 0n;
       if (sums.parts.length === 0) {
         store.drop();
@@ -168,14 +154,14 @@ export class Comparison {
 
   /** Records that this node now has everything that the other node had when the comparison began. */
   #finish(start: Vector): void {
-    const { seen, recent, decisions } = this.#state;
-    for (const replica of seen.replicas.list) {
+    const { seen, recent, replicas, decisions } = this.#state;
+    for (const replica of replicas.list) {
       const number = start.seenOf(replica);
       if (number <= replica.seen) continue;
       seen.advance(replica, number);
       recent.skip(replica.slot, number);
     }
-    seen.replicas.fold(decisions.latest);
+    replicas.fold(decisions.latest);
     decisions.settle(this.#settled);
     this.stop();
   }

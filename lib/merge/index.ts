@@ -4,12 +4,7 @@
  * `lib/node/merged` keeps it on disk and exchanges it with the other nodes.
  */
 export { Census } from './census.ts';
-export { encodeDrop, encodeRetire, encodeSettle } from './decisions.ts';
-export {
-  MergedData,
-  type MergedOptions,
-  type MergedView,
-  type Received,
-  type Relation,
-} from './merged-data.ts';
-export { nodeOfReplica, replicaId } from './replicas.ts';
+export { encodeDrop } from './decisions.ts';
+export type { MergedView } from './merge-state.ts';
+export { MergedData, type MergedOptions } from './merged-data.ts';
+export { replicaId } from './replicas.ts';

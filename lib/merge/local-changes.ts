@@ -10,10 +10,13 @@ import {
 import { writeValue } from '../../protocol/msgpack/msgpack.ts';
 import { CommandReader, type Slot } from '../bytes/command-reader.ts';
 import { writeBool, writeNil, writeText } from '../bytes/msgpack-in-place.ts';
-import type { ChangeTaker, WholeState } from './change-taker.ts';
-import { CONTAINER_BYTES } from './merged-store.ts';
 import { beginChange, ChangeOp, ChangeReader, endChange, writeKeyChange } from './change-record.ts';
-import type { Replica } from './replicas.ts';
+import type { Comparison } from './comparison.ts';
+import type { MergeState } from './merge-state.ts';
+import { CONTAINER_BYTES } from './merged-store.ts';
+import type { KnownReplica } from './replicas.ts';
+import { writeBig } from './sums.ts';
+import { takeChange } from './take-change.ts';
 import type { Version } from './versions.ts';
 
 const MAX_TOTAL = BigInt(Number.MAX_SAFE_INTEGER);
@@ -24,9 +27,8 @@ const NO_VALUE = new Uint8Array(0);
  * another node.
  */
 export class LocalChanges {
-  readonly #state: WholeState;
-  readonly #taker: ChangeTaker;
-  readonly #replica: () => Replica;
+  readonly #state: MergeState;
+  readonly #comparison: Comparison;
   readonly #maxBytes: number;
   readonly #name = Buffer.alloc(MAX_MERGED_NAME_BYTES);
   #nameEnd = 0;
@@ -50,11 +52,9 @@ export class LocalChanges {
   /** The last key that `concede` examined. */
   #conceded: Uint8Array | undefined;
 
-  /** `replica` returns the replica on whose behalf changes are made. */
-  constructor(state: WholeState, taker: ChangeTaker, replica: () => Replica, maxBytes: number) {
+  constructor(state: MergeState, comparison: Comparison, maxBytes: number) {
     this.#state = state;
-    this.#taker = taker;
-    this.#replica = replica;
+    this.#comparison = comparison;
     this.#maxBytes = maxBytes;
   }
 
@@ -99,7 +99,7 @@ export class LocalChanges {
    * replica has ended. Only the valid value is kept. Examines up to `limit` keys, and returns whether there are more.
    */
   concede(limit: number, changes: ByteWriter): boolean {
-    const { store, seen } = this.#state;
+    const { store, replicas } = this.#state;
     const cursor = store.contested.cursor({ from: this.#conceded });
     for (; limit > 0; limit--) {
       if (!cursor.next()) {
@@ -114,9 +114,7 @@ export class LocalChanges {
       this.#conceded = copyOf(key.buffer, 0, key.position);
       store.select(MergedKind.map, this.#name, 0, this.#nameEnd);
       const lost = store.versions(this.#key, 0, this.#keyEnd).slice(1);
-      const own = lost.filter(
-        ({ replica }) => replica === this.#replica() || seen.replicas.isClosed(replica),
-      );
+      const own = lost.filter(({ replica }) => replica === this.#replica() || replicas.isClosed(replica));
       if (own.length > 0) this.#remove(MergedKind.map, own, changes);
     }
     return true;
@@ -138,11 +136,7 @@ export class LocalChanges {
     }
     if (this.#isOpen && this.#endsWithCounter(changes)) this.#grow(BigInt(by));
     else {
-      this.#change(MergedKind.counter, ChangeOp.add, changes, () => {
-        changes.ensure(8);
-        changes.view.setBigInt64(changes.position, BigInt(by), true);
-        changes.position += 8;
-      });
+      this.#change(MergedKind.counter, ChangeOp.add, changes, () => writeBig(changes, BigInt(by)));
       this.#isOpen = true;
     }
     writeValue(answer, Number(total));
@@ -222,7 +216,16 @@ export class LocalChanges {
     const at = beginChange(changes, { kind, op, replica, number, decision }, this.#name, 0, this.#nameEnd);
     writeBody();
     endChange(changes, at);
-    this.#taker.take(this.#reader.read(changes.buffer, changes.view, at, changes.position));
+    takeChange(
+      this.#state,
+      this.#comparison,
+      this.#reader.read(changes.buffer, changes.view, at, changes.position),
+    );
+  }
+
+  /** Returns the replica that this node writes as. It enters the table only when it is needed. */
+  #replica(): KnownReplica {
+    return this.#state.replicas.at(this.#state.replica, 0);
   }
 
   #isFull(more: number): boolean {

@@ -1,18 +1,14 @@
 import { ByteWriter, viewOf } from '../../protocol/byte-writer.ts';
-import { ChunkReader, damaged } from '../bytes/chunk-reader.ts';
-import { readMap, writeMap } from '../bytes/keyed/keyed-snapshot.ts';
-import { ChangeTaker, type WholeState } from './change-taker.ts';
-import { Comparison } from './comparison.ts';
-import { Decisions, writeDecisions } from './decisions.ts';
-import { LocalChanges } from './local-changes.ts';
-import { MergedQueries } from './merged-queries.ts';
-import { MergedStore } from './merged-store.ts';
-import { Question, writeQuestion } from './question.ts';
-import { RecentChanges } from './recent-changes.ts';
 import { ChangeReader, malformed, RECORD_BYTES, recordEnd, RecordType } from './change-record.ts';
-import { nodeOfReplica, REPLICA_BYTES, Replicas } from './replicas.ts';
-import { SeenChanges } from './seen-changes.ts';
+import { Comparison } from './comparison.ts';
+import { writeDecisions } from './decisions.ts';
+import { LocalChanges } from './local-changes.ts';
+import { type MergedView, MergeState } from './merge-state.ts';
+import { MergedQueries } from './merged-queries.ts';
+import { Question, writeQuestion } from './question.ts';
+import { nodeOfReplica } from './replicas.ts';
 import { writeSlice } from './slice.ts';
+import { takeChange } from './take-change.ts';
 
 const DEFAULT_MAX_BYTES = 256 * 1024 ** 2;
 const DEFAULT_RECENT_BYTES = 16 * 1024 ** 2;
@@ -60,58 +56,39 @@ export interface Relation {
  * the other nodes get the same bytes, and a journal is replayed with `receive`.
  */
 export class MergedData {
-  readonly #replicas = new Replicas();
-  readonly #store = new MergedStore(this.#replicas);
-  readonly #state: WholeState;
-  readonly #taker: ChangeTaker;
+  /** @internal For `Census`. */
+  readonly state: MergeState;
+  readonly #comparison: Comparison;
   readonly #local: LocalChanges;
-  readonly #queries = new MergedQueries(this.#store);
+  readonly #queries: MergedQueries;
   readonly #reader = new ChangeReader();
-  readonly #replica: Uint8Array;
   #idleQuestions = 0;
 
   constructor({ replica, maxBytes = DEFAULT_MAX_BYTES, recentBytes = DEFAULT_RECENT_BYTES }: MergedOptions) {
-    if (replica.length !== REPLICA_BYTES) throw new TypeError(`A replica's id has ${REPLICA_BYTES} bytes.`);
-    this.#replica = replica;
-    const store = this.#store;
-    const seen = new SeenChanges(this.#replicas, store.early);
-    const recent = new RecentChanges(recentBytes);
-    const decisions = new Decisions(store, this.#replicas, recent);
-    const comparison = new Comparison({ store, seen, decisions, recent });
-    this.#state = { store, seen, decisions, recent, comparison };
-    this.#taker = new ChangeTaker(this.#state);
-    this.#local = new LocalChanges(
-      this.#state,
-      this.#taker,
-      () => this.#replicas.at(this.#replica, 0),
-      maxBytes,
-    );
+    this.state = new MergeState(replica, recentBytes);
+    this.#comparison = new Comparison(this.state);
+    this.#local = new LocalChanges(this.state, this.#comparison, maxBytes);
+    this.#queries = new MergedQueries(this.state.store);
   }
 
   /** Size of all names, keys and values with their metadata, in bytes. */
   get bytes(): number {
-    return this.#store.bytes;
+    return this.state.store.bytes;
   }
 
   /** Number of counters, sets and maps. */
   get names(): number {
-    return this.#store.names.count;
+    return this.state.store.names.count;
   }
 
   /** Number of the last decision that was carried out. */
   get lastDecision(): number {
-    return this.#state.decisions.latest;
-  }
-
-  /** @internal For `Census`. */
-  get progress(): { readonly replicas: Replicas; readonly lastDrop: number; readonly settled: number } {
-    const { latestDrop, settled } = this.#state.decisions;
-    return { replicas: this.#replicas, lastDrop: latestDrop, settled };
+    return this.state.decisions.latest;
   }
 
   /** A hash of two words, which is equal on nodes with equal data. */
   get hash(): readonly [number, number] {
-    return this.#store.hash;
+    return this.state.store.hash;
   }
 
   /**
@@ -140,7 +117,8 @@ export class MergedData {
   /** Applies records from another node or from the journal. Throws `PROTOCOL_ERROR` if they are malformed. */
   receive(bytes: Uint8Array, start = 0, end: number = bytes.length): Received {
     this.#local.seal();
-    const { decisions, comparison } = this.#state;
+    const { decisions } = this.state;
+    const comparison = this.#comparison;
     const view = viewOf(bytes);
     let changed = false;
     let asks = false;
@@ -148,7 +126,7 @@ export class MergedData {
       const next = recordEnd(view, at, end);
       const type = bytes[at + 4]!;
       if (type === RecordType.change) {
-        const taken = this.#taker.take(this.#reader.read(bytes, view, at, next));
+        const taken = takeChange(this.state, comparison, this.#reader.read(bytes, view, at, next));
         changed ||= taken === 'new';
         asks ||= taken === 'early';
       } else if (type === RecordType.decision) {
@@ -169,32 +147,25 @@ export class MergedData {
 
   /** Returns a question: a description of what this node has. Other nodes answer it with what is missing. */
   question(): Uint8Array {
-    if (++this.#idleQuestions > MAX_IDLE_QUESTIONS) this.#state.comparison.stop();
+    if (++this.#idleQuestions > MAX_IDLE_QUESTIONS) this.#comparison.stop();
     return this.#ask(false);
   }
 
   /** Returns the records that the asking node lacks, at most about `maxBytes`; null if it lacks nothing. */
   answer(question: Uint8Array, maxBytes: number): Uint8Array | null {
     this.#local.seal();
-    const { seen, decisions, recent } = this.#state;
-    const { vector, settled, progress, isComparing } = new Question(question, this.#replicas, this.#replica);
+    const { decisions, recent, replica, replicas, store } = this.state;
+    const { vector, settled, progress, isComparing } = new Question(question, replicas, replica);
     if (vector.decision > decisions.latest) return null;
     const out = new ByteWriter(1024);
     if (vector.decision < decisions.latest) decisions.writeAfter(out, vector.decision);
     const lacking = this.#lacking(vector);
     // After many overwrites, the state is shorter than the changes that led to it.
-    const isLong = lacking.count * CHANGE_BYTES > this.#store.bytes + maxBytes && !isComparing;
+    const isLong = lacking.count * CHANGE_BYTES > store.bytes + maxBytes && !isComparing;
     if (progress !== null || settled < decisions.settled || !lacking.isRecent || isLong) {
-      const source = {
-        replica: this.#replica,
-        store: this.#store,
-        seen,
-        replicas: this.#replicas,
-        decisions,
-      };
-      if (progress !== null || !isComparing) writeSlice(out, source, vector, progress, maxBytes);
+      if (progress !== null || !isComparing) writeSlice(out, this.state, vector, progress, maxBytes);
     } else if (lacking.count > 0) {
-      const seenOf = (slot: number): number => vector.seenOf(this.#replicas.list[slot]!);
+      const seenOf = (slot: number): number => vector.seenOf(replicas.list[slot]!);
       if (!recent.copyTo(out, maxBytes, lacking.count, seenOf)) out.u32(RECORD_BYTES).u32(RecordType.more);
     }
     return out.position === 0 ? null : out.take();
@@ -202,14 +173,14 @@ export class MergedData {
 
   /** Compares the asking node's data with this node's. */
   compare(question: Uint8Array): Relation {
-    const { vector, settled, hash } = new Question(question, this.#replicas);
-    const { decisions } = this.#state;
+    const { decisions, replicas } = this.state;
+    const { vector, settled, hash } = new Question(question, replicas);
     const lacks =
       vector.decision < decisions.latest || settled < decisions.settled || this.#lacking(vector).count > 0;
     const leads =
       vector.decision > decisions.latest ||
-      this.#replicas.list.some((replica) => vector.seenOf(replica) > replica.seen);
-    const own = lacks || leads ? null : new Question(this.#ask(false), this.#replicas).hash;
+      replicas.list.some((replica) => vector.seenOf(replica) > replica.seen);
+    const own = lacks || leads ? null : new Question(this.#ask(false), replicas).hash;
     return { lacks, leads, differs: hash !== null && own !== null && hash !== own };
   }
 
@@ -218,9 +189,9 @@ export class MergedData {
    * node was started with older files.
    */
   hasForgotten(question: Uint8Array): boolean {
-    const { vector } = new Question(question, this.#replicas);
-    const node = nodeOfReplica(this.#replica);
-    return this.#replicas.list.some(
+    const { vector } = new Question(question, this.state.replicas);
+    const node = nodeOfReplica(this.state.replica);
+    return this.state.replicas.list.some(
       (replica) => nodeOfReplica(replica.id) === node && vector.seenOf(replica) > replica.seen,
     );
   }
@@ -232,7 +203,7 @@ export class MergedData {
    */
   decide(number: number, decision: Uint8Array): Uint8Array | null {
     this.#local.seal();
-    const { decisions } = this.#state;
+    const { decisions } = this.state;
     const out = new ByteWriter(64);
     writeDecisions(out, number - 1, number, [{ number, content: decision }]);
     const record = out.take();
@@ -244,115 +215,35 @@ export class MergedData {
    * lost to others. May append records to `changes`. Returns whether there is more to do.
    */
   step(changes: ByteWriter): boolean {
-    return this.#store.sweep(STEP) || this.#local.concede(STEP, changes);
+    return this.state.store.sweep(STEP) || this.#local.concede(STEP, changes);
   }
 
   /** Returns a view of the current state, in constant time. The data can still change while the view is open. */
   save(): MergedView {
     this.#local.seal();
-    return viewSnapshot(this.#store, this.#replicas, this.#state.decisions);
+    return this.state.save();
   }
 
   /** Reads the output of `save` into empty data. Rejects with `SNAPSHOT_DAMAGED`. */
-  async load(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    await readSnapshot(chunks, this.#store, this.#replicas, this.#state.decisions);
-    for (const { slot, seen } of this.#replicas.list) this.#state.recent.skip(slot, seen);
+  load(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    return this.state.load(chunks);
   }
 
   #ask(continues: boolean): Uint8Array {
     this.#local.seal();
-    const { decisions, comparison } = this.#state;
-    const replicas = this.#replicas;
-    return writeQuestion(
-      {
-        replica: this.#replica,
-        replicas,
-        decisions,
-        hash: replicas.list.every(({ seen, told }) => seen >= told) ? this.#store.hash : null,
-        isComparing: comparison.progress !== null,
-      },
-      continues ? comparison.progress : null,
-    );
+    return writeQuestion(this.state, this.#comparison.progress, continues);
   }
 
   /** Returns how many changes a node lacks, and whether all of them are still kept as recent changes. */
   #lacking(vector: Question['vector']): { count: number; isRecent: boolean } {
     let count = 0;
     let isRecent = true;
-    for (const replica of this.#replicas.list) {
+    for (const replica of this.state.replicas.list) {
       const seen = vector.seenOf(replica);
       if (seen >= replica.seen) continue;
       count += replica.seen - seen;
-      isRecent &&= this.#state.recent.has(replica.slot, seen);
+      isRecent &&= this.state.recent.has(replica.slot, seen);
     }
     return { count, isRecent };
-  }
-}
-
-/*
- * | format u32 | container u32 | hash u32 | hash u32 | latest u64 | latestDrop u64 | settled u64 | replicas u32 |
- * | { id 16 | seen u64 | told u64 | retiredBy u64 | last u64 } … | maps … |
- *
- * The maps are those of the store, in the order of their creation and in the format of `keyed-snapshot.ts`.
- */
-const FORMAT = 1;
-
-/** The state at one moment. */
-export interface MergedView {
-  /** Yields the content in chunks, each valid until the next one is requested. */
-  chunks(): Iterable<Uint8Array>;
-  /** Releases the view. Until then, it retains old copies of data that has changed since. */
-  release(): void;
-}
-
-function viewSnapshot(store: MergedStore, replicas: Replicas, decisions: Decisions): MergedView {
-  const out = new ByteWriter(1024);
-  out.u32(FORMAT).u32(store.nextContainer).u32(store.hash[0]).u32(store.hash[1]);
-  out.u64(decisions.latest).u64(decisions.latestDrop).u64(decisions.settled).u32(replicas.list.length);
-  for (const { id, seen, told, retiredBy, last } of replicas.list)
-    out.bytes(id).u64(seen).u64(told).u64(retiredBy).u64(last);
-  const head = out.take();
-  const view = store.store.view();
-  return {
-    *chunks() {
-      yield head;
-      for (const map of view.maps) yield* writeMap(map);
-    },
-    release() {
-      view.release();
-    },
-  };
-}
-
-async function readSnapshot(
-  chunks: AsyncIterable<Uint8Array>,
-  store: MergedStore,
-  replicas: Replicas,
-  decisions: Decisions,
-): Promise<void> {
-  if (replicas.list.length > 0) throw new TypeError('A snapshot is read into data that is empty.');
-  const reader = new ChunkReader(chunks);
-  try {
-    const format = await reader.u32();
-    if (format !== FORMAT) throw damaged(`format ${format} of merged data is unknown`);
-    store.nextContainer = await reader.u32();
-    store.hash = [await reader.u32(), await reader.u32()];
-    decisions.latest = await reader.u64();
-    decisions.latestDrop = await reader.u64();
-    decisions.settled = await reader.u64();
-    for (let left = await reader.u32(); left > 0; left--) {
-      await reader.fill(REPLICA_BYTES);
-      const replica = replicas.at(reader.buffer, reader.at);
-      reader.at += REPLICA_BYTES;
-      replica.seen = await reader.u64();
-      replica.told = await reader.u64();
-      replica.retiredBy = await reader.u64();
-      replica.last = await reader.u64();
-    }
-    replicas.restored(decisions.latest);
-    for (const map of store.maps) await readMap(reader, map);
-    if (!(await reader.atEnd())) throw damaged('bytes after the merged data');
-  } finally {
-    await reader.close();
   }
 }

@@ -7,7 +7,7 @@ import type { KeyedMap } from '../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../bytes/keyed/keyed-store.ts';
 import type { Replicas } from './replicas.ts';
 import { Sums } from './sums.ts';
-import { compareVersions, readVersions, type Version, writeVersions } from './versions.ts';
+import { compareVersions, readVersions, type Version, writeVersion } from './versions.ts';
 
 /** The head of a name: `| container u32 | size u32 | hash u32 | hash u32 |`. */
 const HEAD_BYTES = 16;
@@ -116,7 +116,7 @@ export class MergedStore {
     const old = this.#old;
     old.clear();
     if (!entries.get(old, this.#key, 0, this.#keyEnd)) return [];
-    return readVersions(old.buffer, old.view, old.position, this.#replicas.list);
+    return readVersions(old.buffer, old.view, 0, old.position, this.#replicas.list);
   }
 
   /** Replaces the versions of the selected key. `before` are its present versions. */
@@ -129,7 +129,8 @@ export class MergedStore {
     else {
       const out = this.#new;
       out.clear();
-      writeVersions(out, after.length > 1 ? after.sort(compareVersions) : after);
+      if (after.length > 1) after.sort(compareVersions);
+      for (const version of after) writeVersion(out, version, version.replica.slot, true);
       entries.set(this.#key, 0, this.#keyEnd, out.buffer, 0, out.position);
     }
     this.#account(before, after);

@@ -1,8 +1,7 @@
 import { ByteWriter, copyOf, getU64, readU32, viewOf } from '../../protocol/byte-writer.ts';
-import type { Decisions } from './decisions.ts';
-import type { StateHash } from './merged-store.ts';
-import { readPosition, writePosition } from './position.ts';
 import { malformed } from './change-record.ts';
+import type { MergeState } from './merge-state.ts';
+import { readPosition, writePosition } from './position.ts';
 import { copyReplica, isReplicaAt, REPLICA_BYTES, type Replicas } from './replicas.ts';
 import type { ComparisonProgress } from './slice.ts';
 import { Vector, writeVector } from './vector.ts';
@@ -27,20 +26,16 @@ const Flag = {
   hashed: 2,
 } as const;
 
-export interface AskingState {
-  readonly replica: Uint8Array;
-  readonly replicas: Replicas;
-  readonly decisions: Decisions;
-  readonly hash: StateHash | null;
-  readonly isComparing: boolean;
-}
-
+/** @param continues whether the question asks for the next slice of `comparison`, which is null if none is in progress */
 export function writeQuestion(
-  { replica, replicas, decisions, hash, isComparing }: AskingState,
-  progress: ComparisonProgress | null,
+  { replica, replicas, decisions, store }: MergeState,
+  comparison: ComparisonProgress | null,
+  continues: boolean,
 ): Uint8Array {
+  const hash = replicas.list.every(({ seen, told }) => seen >= told) ? store.hash : null;
+  const progress = continues ? comparison : null;
   const out = new ByteWriter(256);
-  const flags = (isComparing ? Flag.comparing : 0) | (hash === null ? 0 : Flag.hashed);
+  const flags = (comparison === null ? 0 : Flag.comparing) | (hash === null ? 0 : Flag.hashed);
   out.u8(FORMAT).u8(flags).u16(0);
   out
     .u32(hash?.[0] ?? 0)

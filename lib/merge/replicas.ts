@@ -40,7 +40,7 @@ export function isReplicaAt(id: Uint8Array, bytes: Uint8Array, at: number): bool
 }
 
 /** One run of a node, and what is known here of its changes. */
-export interface Replica {
+export interface KnownReplica {
   /** Its index in the table, by which values in memory refer to it. */
   readonly slot: number;
   readonly id: Uint8Array;
@@ -62,19 +62,19 @@ export interface Replica {
  * again.
  */
 export class Replicas {
-  readonly list: Replica[] = [];
+  readonly list: KnownReplica[] = [];
   /**
    * For retirements up to this decision, this node has all changes of the retired replicas, so their counts can be
    * added up.
    */
   foldable = 0;
-  readonly #byId = new Map<string, Replica>();
+  readonly #byId = new Map<string, KnownReplica>();
   /** Retired replicas that are not foldable yet, in the order of their decisions. */
-  #unfolded: Replica[] = [];
-  #last: Replica | null = null;
+  #unfolded: KnownReplica[] = [];
+  #last: KnownReplica | null = null;
 
   /** Returns the replica with the id at `bytes[at]`, and adds it to the table if it is new. */
-  at(bytes: Uint8Array, at: number): Replica {
+  at(bytes: Uint8Array, at: number): KnownReplica {
     const last = this.#last;
     if (last !== null && isReplicaAt(last.id, bytes, at)) return last;
     const key = replicaKey(bytes, at);
@@ -82,11 +82,11 @@ export class Replicas {
   }
 
   /** Whether a replica is retired and all of its changes are here. */
-  isClosed(replica: Replica): boolean {
+  isClosed(replica: KnownReplica): boolean {
     return replica.retiredBy > 0 && replica.seen >= replica.last;
   }
 
-  retire(replica: Replica, decision: number, last: number): void {
+  retire(replica: KnownReplica, decision: number, last: number): void {
     if (replica.retiredBy > 0) return;
     replica.retiredBy = decision;
     replica.last = last;
@@ -108,9 +108,17 @@ export class Replicas {
     this.fold(decision);
   }
 
-  #enter(key: string, id: Uint8Array): Replica {
+  #enter(key: string, id: Uint8Array): KnownReplica {
     const mark = readU32(id, 4) ^ readU32(id, 8);
-    const replica: Replica = { slot: this.list.length, id, mark, seen: 0, told: 0, retiredBy: 0, last: 0 };
+    const replica: KnownReplica = {
+      slot: this.list.length,
+      id,
+      mark,
+      seen: 0,
+      told: 0,
+      retiredBy: 0,
+      last: 0,
+    };
     this.list.push(replica);
     this.#byId.set(key, replica);
     return replica;

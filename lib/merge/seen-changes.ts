@@ -2,7 +2,7 @@ import { ByteWriter } from '../../protocol/byte-writer.ts';
 import type { KeyedCursor } from '../bytes/keyed/keyed-cursor.ts';
 import type { KeyedMap } from '../bytes/keyed/keyed-map.ts';
 import { type Position, writePosition } from './position.ts';
-import type { Replica, Replicas } from './replicas.ts';
+import type { KnownReplica } from './replicas.ts';
 
 const KEY_BYTES = 12;
 
@@ -12,29 +12,27 @@ const KEY_BYTES = 12;
  * remains of removed values.
  */
 export class SeenChanges {
-  readonly replicas: Replicas;
   readonly #early: KeyedMap;
   readonly #key = new DataView(new ArrayBuffer(KEY_BYTES));
   readonly #place = new ByteWriter(1024);
   readonly #bytes = new Uint8Array(this.#key.buffer);
 
   /** `early` stores removals that arrived too early: `| slot u32 | number u64 |`, big-endian → position. */
-  constructor(replicas: Replicas, early: KeyedMap) {
-    this.replicas = replicas;
+  constructor(early: KeyedMap) {
     this.#early = early;
   }
 
   /** Whether the state includes a change. If it does and the change's version is absent, the version was removed. */
-  has(replica: Replica, number: number): boolean {
+  has(replica: KnownReplica, number: number): boolean {
     return number <= replica.seen || this.isRemovedEarly(replica, number);
   }
 
-  isRemovedEarly({ slot }: Replica, number: number): boolean {
+  isRemovedEarly({ slot }: KnownReplica, number: number): boolean {
     return this.#early.count > 0 && this.#early.find(this.#keyOf(slot, number));
   }
 
   /** Records that the version which a change wrote at `position` was removed. */
-  remove({ slot, seen }: Replica, number: number, position: Position): void {
+  remove({ slot, seen }: KnownReplica, number: number, position: Position): void {
     if (number <= seen) return;
     const place = this.#place;
     place.clear();
@@ -48,7 +46,7 @@ export class SeenChanges {
   }
 
   /** Records that all changes of a replica up to a number are contained. */
-  advance(replica: Replica, to: number): void {
+  advance(replica: KnownReplica, to: number): void {
     if (to <= replica.seen) return;
     const early = this.#early;
     if (early.count > 0) {

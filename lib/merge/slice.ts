@@ -2,15 +2,13 @@ import { ByteWriter, copyOf, getU64, viewOf } from '../../protocol/byte-writer.t
 import { MergedKind } from '../../protocol/machines/merged.ts';
 import { bigEndian } from '../../protocol/msgpack/msgpack-scan.ts';
 import type { KeyedCursor } from '../bytes/keyed/keyed-cursor.ts';
-import type { Decisions } from './decisions.ts';
-import type { MergedStore } from './merged-store.ts';
-import { EARLY, type Position, PositionWalk, readPosition, writePosition } from './position.ts';
 import { malformed, RecordType } from './change-record.ts';
-import { type Replica, REPLICA_BYTES, type Replicas } from './replicas.ts';
-import type { SeenChanges } from './seen-changes.ts';
+import type { MergeState } from './merge-state.ts';
+import { EARLY, type Position, PositionWalk, readPosition, writePosition } from './position.ts';
+import { type KnownReplica, REPLICA_BYTES, type Replicas } from './replicas.ts';
 import { Sums } from './sums.ts';
 import { Vector, writeVector } from './vector.ts';
-import type { Version } from './versions.ts';
+import { readVersions, type Version, writeVersion } from './versions.ts';
 
 /*
  * A slice of a node's state, for a node that has missed more changes than are kept:
@@ -22,24 +20,11 @@ import type { Version } from './versions.ts';
  *   replicas: | count u32 | id 16 … |
  *   item:     | position | bytes u32 | sums or versions … |, preceded by removals that arrived too early on the node itself:
  *             | position | bytes u32 | index u32 | number u64 | position of what is removed |
- * A version has the same format as in memory, but its slot is an index into `replicas`. If the receiver has already
- * seen it, its length is NO_VALUE and its value is omitted.
+ * A version has the same format as in memory, but its slot is an index into `replicas`.
  */
 const HEADER_BYTES = 16;
-const VERSION_BYTES = 24;
-const NO_VALUE = 0xffffffff;
 const LAST = 1;
 const NOTHING = new Uint8Array(0);
-
-/** The data from which a slice is made. */
-export interface SliceSource {
-  /** The replica that the node writes as. */
-  readonly replica: Uint8Array;
-  readonly store: MergedStore;
-  readonly seen: SeenChanges;
-  readonly replicas: Replicas;
-  readonly decisions: Decisions;
-}
 
 /** The state of a comparison: the position reached, and `start`, which only the node that began it accepts. */
 export interface ComparisonProgress {
@@ -50,15 +35,15 @@ export interface ComparisonProgress {
 /** Writes the next slice for a node whose vector is `asker`. `progress` is null for the first slice. */
 export function writeSlice(
   out: ByteWriter,
-  source: SliceSource,
+  source: MergeState,
   asker: Vector,
   progress: ComparisonProgress | null,
   maxBytes: number,
 ): void {
   const { store, seen, replicas, decisions } = source;
   const items = new ByteWriter(4096);
-  const indexes = new Map<Replica, number>();
-  const indexOf = (replica: Replica): number => {
+  const indexes = new Map<KnownReplica, number>();
+  const indexOf = (replica: KnownReplica): number => {
     const index = indexes.get(replica) ?? indexes.size;
     indexes.set(replica, index);
     return index;
@@ -100,8 +85,8 @@ export function writeSlice(
 function writeEarly(
   out: ByteWriter,
   { key, entry }: KeyedCursor,
-  replicas: readonly Replica[],
-  indexOf: (replica: Replica) => number,
+  replicas: readonly KnownReplica[],
+  indexOf: (replica: KnownReplica) => number,
 ): Position {
   const name = copyOf(key.buffer, 0, key.position);
   const position: Position = { kind: EARLY, name, key: NOTHING };
@@ -117,9 +102,9 @@ function writeEarly(
 function writeItem(
   out: ByteWriter,
   position: Position,
-  { store, replicas }: SliceSource,
+  { store, replicas }: MergeState,
   asker: Vector,
-  indexOf: (replica: Replica) => number,
+  indexOf: (replica: KnownReplica) => number,
 ): void {
   const { kind, name, key } = position;
   if (kind === EARLY) return;
@@ -132,11 +117,8 @@ function writeItem(
     sums.fold(replicas);
     sums.write(out, indexOf);
   } else {
-    for (const { replica, number, stamp, bytes, start, end } of store.versions(key, 0, key.length)) {
-      out.u32(indexOf(replica)).u64(number).u64(stamp);
-      if (asker.has(replica, number)) out.u32(NO_VALUE);
-      else out.u32(end - start).bytes(bytes, start, end);
-    }
+    for (const version of store.versions(key, 0, key.length))
+      writeVersion(out, version, indexOf(version.replica), !asker.has(version.replica, version.number));
   }
   out.patchU32(at, out.position - at - 4);
 }
@@ -153,7 +135,7 @@ export interface SliceItem {
 }
 
 export interface Removed {
-  readonly replica: Replica;
+  readonly replica: KnownReplica;
   readonly number: number;
   readonly position: Position;
 }
@@ -168,7 +150,7 @@ export class SliceReader {
   readonly upTo: Position | null;
   readonly #bytes: Uint8Array;
   readonly #view: DataView;
-  readonly #replicas: Replica[] = [];
+  readonly #replicas: KnownReplica[] = [];
   #at: number;
   readonly #end: number;
 
@@ -207,26 +189,12 @@ export class SliceReader {
       const number = getU64(view, start + 4);
       return { position, sums: null, versions: [], removed: { replica, number, position: removed } };
     }
-    if (position.kind !== MergedKind.counter)
-      return { position, sums: null, versions: this.#versions(start, end), removed: null };
+    if (position.kind !== MergedKind.counter) {
+      const versions = readVersions(this.#bytes, view, start, end, this.#replicas);
+      return { position, sums: null, versions, removed: null };
+    }
     const value = new DataView(view.buffer, view.byteOffset + start, end - start);
     const sums = new Sums().read(value, end - start, this.#replicas);
     return { position, sums, versions: [], removed: null };
-  }
-
-  #versions(at: number, end: number): Version[] {
-    const versions: Version[] = [];
-    const bytes = this.#bytes;
-    const view = this.#view;
-    while (at < end) {
-      const length = view.getUint32(at + 20, true);
-      const start = length === NO_VALUE ? -1 : at + VERSION_BYTES;
-      const next = at + VERSION_BYTES + (length === NO_VALUE ? 0 : length);
-      const replica = this.#replicas[view.getUint32(at, true)]!;
-      const number = getU64(view, at + 4);
-      versions.push({ replica, number, stamp: getU64(view, at + 12), bytes, start, end: next });
-      at = next;
-    }
-    return versions;
   }
 }

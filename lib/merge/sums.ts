@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../../protocol/byte-writer.ts';
 import { getU64 } from '../../protocol/byte-writer.ts';
-import type { Replica, Replicas } from './replicas.ts';
+import type { KnownReplica, Replicas } from './replicas.ts';
 
 /*
  * The format of a counter in memory:
@@ -15,7 +15,7 @@ const PART_BYTES = 20;
 
 /** The total that one replica has added to a counter. */
 export interface Part {
-  readonly replica: Replica;
+  readonly replica: KnownReplica;
   number: number;
   sum: bigint;
 }
@@ -27,7 +27,7 @@ export class Sums {
   parts: Part[] = [];
 
   /** Decodes the output of `write` in `view[0, end)`. */
-  read(view: DataView, end: number, replicas: readonly Replica[]): this {
+  read(view: DataView, end: number, replicas: readonly KnownReplica[]): this {
     this.folded = end === 0 ? 0 : getU64(view, 0);
     this.base = end === 0 ? 0n : view.getBigInt64(8, true);
     this.parts = [];
@@ -39,7 +39,7 @@ export class Sums {
   }
 
   /** Writes the counter. `slotOf` returns the number by which the reader knows a replica. */
-  write(out: ByteWriter, slotOf: (replica: Replica) => number = ({ slot }) => slot): void {
+  write(out: ByteWriter, slotOf: (replica: KnownReplica) => number = ({ slot }) => slot): void {
     out.u64(this.folded);
     writeBig(out, this.base);
     for (const { replica, number, sum } of this.parts) {
@@ -55,7 +55,7 @@ export class Sums {
   }
 
   /** Adds `by` as change `number` of a replica, unless the counter already contains that change. */
-  add(replica: Replica, number: number, by: bigint): void {
+  add(replica: KnownReplica, number: number, by: bigint): void {
     if (replica.retiredBy > 0 && replica.retiredBy <= this.folded) return;
     const part = this.#partOf(replica);
     if (part.number >= number) return;
@@ -64,7 +64,7 @@ export class Sums {
   }
 
   /** Increases the last change of a replica by `by`. */
-  grow(replica: Replica, by: bigint): void {
+  grow(replica: KnownReplica, by: bigint): void {
     const part = this.#partOf(replica);
     part.sum = BigInt.asIntN(64, part.sum + by);
   }
@@ -100,14 +100,14 @@ export class Sums {
     return retiredBy > 0 && retiredBy <= this.folded;
   }
 
-  #partOf(replica: Replica): Part {
+  #partOf(replica: KnownReplica): Part {
     let part = this.parts.find((candidate) => candidate.replica === replica);
     if (part === undefined) this.parts.push((part = { replica, number: 0, sum: 0n }));
     return part;
   }
 }
 
-function writeBig(out: ByteWriter, value: bigint): void {
+export function writeBig(out: ByteWriter, value: bigint): void {
   out.ensure(8);
   out.view.setBigInt64(out.position, value, true);
   out.position += 8;

@@ -1,5 +1,5 @@
 import { type ByteWriter, getU64, viewOf } from '../../protocol/byte-writer.ts';
-import { type Replica, REPLICA_BYTES, type Replicas } from './replicas.ts';
+import { type KnownReplica, REPLICA_BYTES, type Replicas } from './replicas.ts';
 
 const HEADER_BYTES = 12;
 const ENTRY_BYTES = REPLICA_BYTES + 8;
@@ -24,7 +24,7 @@ export class Vector {
   }
 
   /** Returns the number up to which the node has all changes of a replica. */
-  seenOf({ slot, retiredBy, last }: Replica): number {
+  seenOf({ slot, retiredBy, last }: KnownReplica): number {
     return this.#seen.get(slot) ?? (retiredBy > 0 && retiredBy <= this.decision ? last : 0);
   }
 
@@ -39,7 +39,7 @@ export class Vector {
   }
 
   /** Whether the node has a change. */
-  has(replica: Replica, number: number): boolean {
+  has(replica: KnownReplica, number: number): boolean {
     return number <= this.seenOf(replica);
   }
 }

@@ -60,7 +60,7 @@ import { Snapshots } from '../snapshots/snapshots.ts';
 import type { Environment, OpenedNode } from '../start/bootstrap.ts';
 import type { LogNews } from '../start/early-events.ts';
 import { NodeView } from '../status/node-view.ts';
-import type { KnownNodes } from '../telemetry/summaries.ts';
+import type { Summaries } from '../telemetry/summaries.ts';
 import { Telemetry } from '../telemetry/telemetry.ts';
 import { MachineTimer, WallTimer } from './machine-timer.ts';
 
@@ -197,7 +197,7 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   // What programs and operators ask of the node.
   readonly view: NodeView = new NodeView(this);
   readonly telemetry: Telemetry = new Telemetry(this);
-  readonly summaries: KnownNodes = this.telemetry.known;
+  readonly summaries: Summaries = this.telemetry.summaries;
   readonly handOver: HandOver = new HandOver(this);
   readonly admin: Admin = new Admin(this);
   readonly requests: ClientRequests = new ClientRequests(this);
@@ -244,7 +244,8 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   onSpace(space: DiskSpace): void {
     if (!this.space.take(space)) return;
     this.reportSender.send();
-    this.telemetry.followSpace(this.space.low);
+    const state = this.space.low ? 'is nearly full' : 'has room again';
+    this.telemetry.events.add('node', `the disk of node ${this.id} ${state}`);
     this.loop.wake();
   }
 

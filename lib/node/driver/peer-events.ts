@@ -5,7 +5,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { APPEND_HEADER_BYTES, decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import { decodeClock, decodeReport } from '../../../protocol/peer/peer-report.ts';
-import { decodeSummary, decodeWatch } from '../../../protocol/peer/peer-summary.ts';
+import { decodeWatch } from '../../../protocol/peer/peer-summary.ts';
 import {
   decodeForward,
   decodeSnapshotAck,
@@ -168,18 +168,12 @@ export class PeerEvents implements TransportEvents {
         this.#driver.wallClocks.take(from, decodeClock(bytes, start, end));
         loop.wake();
         break;
-      case PeerKind.watch: {
-        const watch = decodeWatch(bytes, start, end);
-        telemetry.known.askFor(watch.beyond ?? []);
-        telemetry.sender.watchedBy(from, watch);
+      case PeerKind.watch:
+        telemetry.summaries.takeWatch(from, decodeWatch(bytes, start, end));
         break;
-      }
-      case PeerKind.summary: {
-        const [summary, theirNowMs] = decodeSummary(bytes, start, end);
-        telemetry.known.take(summary, theirNowMs);
-        telemetry.sender.passOn(summary.id, bytes, start, end);
+      case PeerKind.summary:
+        telemetry.summaries.takeSummary(bytes, start, end);
         break;
-      }
       case PeerKind.snapshotBegin: {
         const manifest = decodeSnapshotBegin(bytes, start, end);
         this.#driver.catchUp.hearOf(manifest.meta.index);

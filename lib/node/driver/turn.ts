@@ -93,7 +93,7 @@ export class Turn implements TurnSteps {
   /** Called when there are no more turns. */
   cancel(): void {
     this.#timer.cancel();
-    this.#driver.telemetry.close();
+    this.#driver.summaries.close();
   }
 
   #advanceClock(now: number): void {

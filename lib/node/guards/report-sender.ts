@@ -1,8 +1,8 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane } from '../../../protocol/constants.ts';
+import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
-import { encodeReport } from '../../../protocol/peer/peer-report.ts';
-import type { Config, Index } from '../../core/types.ts';
+import { encodeReport, type PeerReport } from '../../../protocol/peer/peer-report.ts';
+import type { Config } from '../../core/types.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { AnswerCheck } from './answer-check.ts';
 import type { Health } from './health.ts';
@@ -32,14 +32,19 @@ export interface ReportSenderParts extends Pick<
  */
 export class ReportSender {
   readonly #parts: ReportSenderParts;
+  /** The last report, when it was sent, and to the members of which configuration. */
+  #told: PeerReport = {
+    low: false,
+    unwell: false,
+    quarantined: false,
+    freeBytes: 0,
+    checkIndex: 0,
+    answersHash: 0,
+    identities: 0,
+    memoryFull: false,
+  };
   #toldMs = -Infinity;
-  #toldIndex: Index = 0;
   #toldConfig: Config | null = null;
-  #toldRoom = 0;
-  #toldUnwell = false;
-  #toldIdentities = 0;
-  #toldQuarantined = false;
-  #toldMemoryFull = false;
 
   constructor(parts: ReportSenderParts) {
     this.#parts = parts;
@@ -53,9 +58,9 @@ export class ReportSender {
   get isUrgent(): boolean {
     const { core, memory, reports } = this.#parts;
     return (
-      memory.full !== this.#toldMemoryFull ||
-      core.quarantined !== this.#toldQuarantined ||
-      reports.ownIdentities !== this.#toldIdentities
+      memory.full !== this.#told.memoryFull ||
+      core.quarantined !== this.#told.quarantined ||
+      reports.ownIdentities !== this.#told.identities
     );
   }
 
@@ -65,14 +70,14 @@ export class ReportSender {
    */
   sendIfDue(now: number): void {
     const { answers, core, health, space, options } = this.#parts;
-    const room = Math.floor(space.freeBytes / ROOM_STEP_BYTES);
+    const stepOf = (bytes: number): number => Math.floor(bytes / ROOM_STEP_BYTES);
     // A new configuration is also a reason to report: a new member may have connected before it was a member, and got
     // no report then.
     const isNews =
       space.low ||
-      answers.lastIndex !== this.#toldIndex ||
-      room !== this.#toldRoom ||
-      health.unwell !== this.#toldUnwell ||
+      answers.lastIndex !== this.#told.checkIndex ||
+      stepOf(space.freeBytes) !== stepOf(this.#told.freeBytes) ||
+      health.unwell !== this.#told.unwell ||
       core.config !== this.#toldConfig;
     if (isNews || now - this.#toldMs >= QUIET_TIMEOUTS * options.electionTimeoutMs) this.send();
   }
@@ -82,28 +87,21 @@ export class ReportSender {
     const { answers, core, transport, options, health, space, connected, reports, memory, registry } =
       this.#parts;
     this.#toldMs = options.runtime.now();
-    this.#toldIndex = answers.lastIndex;
     this.#toldConfig = core.config;
-    this.#toldRoom = Math.floor(space.freeBytes / ROOM_STEP_BYTES);
-    this.#toldUnwell = health.unwell;
-    this.#toldIdentities = reports.ownIdentities;
-    this.#toldQuarantined = core.quarantined;
-    this.#toldMemoryFull = memory.full;
-    const report = {
+    this.#told = {
       low: space.low,
-      unwell: this.#toldUnwell,
-      quarantined: this.#toldQuarantined,
+      unwell: health.unwell,
+      quarantined: core.quarantined,
       freeBytes: space.freeBytes,
       checkIndex: answers.lastIndex,
       answersHash: answers.lastSum,
-      identities: this.#toldIdentities,
+      identities: reports.ownIdentities,
+      memoryFull: memory.full,
     };
     for (const { id } of core.config.members) {
       if (id === options.id) continue;
       const memoryFull = memory.full && registry.supports(id, PeerFeature.memory);
-      const out = new ByteWriter(64);
-      encodeReport(out, { ...report, memoryFull });
-      if (transport.send(id, Lane.control, [out.buffer.subarray(0, out.position)])) continue;
+      if (transport.send(id, Lane.control, peerFrame(encodeReport, { ...this.#told, memoryFull }))) continue;
       // The peer's queue is full, so the next check tries again. A node that is not connected gets a report when it
       // connects.
       if (connected.has(id)) this.#toldMs = -Infinity;

@@ -9,7 +9,7 @@ import {
 } from '../../../protocol/peer/peer-merged.ts';
 import type { NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
-import type { MergedView } from '../../merge/merged-data.ts';
+import type { MergedView } from '../../merge/merge-state.ts';
 import { replicaId } from '../../merge/replicas.ts';
 import { type Finding, info, problem, warning } from '../../util/finding.ts';
 import type { CommonParts } from '../common-parts.ts';

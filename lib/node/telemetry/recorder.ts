@@ -93,17 +93,12 @@ export class Recorder {
     this.#isOld = first.commitIndex - first.behind < first.lastIndex;
   }
 
-  /** When the current second ends. Call `record` in the first turn after that. */
-  get dueMs(): number {
-    return this.#dueMs;
-  }
-
   /** Called when this process has just been stalled. It has no figures for that time. */
   stalled(nowMs: number, durationMs: number): void {
     this.#stall = { fromMs: nowMs - durationMs, toMs: nowMs };
   }
 
-  /** Records the seconds that have passed. */
+  /** Records the seconds that have passed. Called in each turn. */
   record(nowMs: number): void {
     if (nowMs < this.#dueMs) return;
     const measured = this.#measure();

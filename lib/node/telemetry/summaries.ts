@@ -1,22 +1,26 @@
 import { ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
 import { Lane } from '../../../protocol/constants.ts';
+import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import {
+  decodeSummary,
   encodeSummary,
   encodeSummaryBody,
   encodeWatch,
-  type NodeEvent,
   type NodeSummary,
   type Watch,
 } from '../../../protocol/peer/peer-summary.ts';
 import type { Index, NodeId } from '../../core/types.ts';
-import type { Transport } from '../../transport/transport.ts';
-import type { Runtime } from '../../util/runtime.ts';
 import { SAME_CLOCK_MS } from '../clock/wall-clocks.ts';
 import type { CommonParts } from '../common-parts.ts';
+import type { EventLog } from './event-log.ts';
 
 /** A summary is sent at most this often, and only if something has changed. */
-export const SUMMARY_EVERY_MS = 1_000;
+const SUMMARY_EVERY_MS = 1_000;
+/** After a request, the other nodes send their summaries for this long. */
+const WATCH_MS = 60_000;
+/** The request is renewed before that time is over, but so rarely that an idle cluster hardly notices. */
+const RENEW_MS = 45_000;
 
 interface Watcher {
   readonly untilMs: number;
@@ -27,130 +31,43 @@ interface Watcher {
   events: number;
 }
 
-interface SummarySenderParts {
-  readonly runtime: Runtime;
-  readonly transport: Pick<Transport, 'send' | 'flush'>;
-  readonly events: { readonly version: number; list(): NodeEvent[] };
-  /** Returns the summary of this node, without its events. */
-  readonly summary: () => NodeSummary;
-}
-
-/**
- * Sends this node's summary to other nodes while somebody looks at the cluster through them. Otherwise, nothing is
- * computed. An idle cluster stays idle: a node checks for changes in its turns, and needs a timer only for a change
- * right after the last check.
- */
-export class SummarySender {
-  readonly #parts: SummarySenderParts;
-  readonly #watchers = new Map<NodeId, Watcher>();
-  #dueMs = 0;
-  #cancelTimer: (() => void) | null = null;
-
-  constructor(parts: SummarySenderParts) {
-    this.#parts = parts;
-  }
-
-  /** Whether any node has requested summaries. */
-  get isWatched(): boolean {
-    return this.#watchers.size > 0;
-  }
-
-  /** Called when `peer` has sent a request: it gets the whole summary now, and each change from then on. */
-  watchedBy(peer: NodeId, { forMs, beyond }: Watch): void {
-    const old = this.#watchers.get(peer);
-    const untilMs = this.#parts.runtime.now() + forMs;
-    this.#watchers.set(peer, { untilMs, beyond: beyond ?? old?.beyond ?? [], body: null, events: -1 });
-    this.#tell();
-  }
-
-  /** Called in each turn while this node is watched. */
-  turn(nowMs: number): void {
-    if (nowMs >= this.#dueMs) this.#tell();
-    else this.#cancelTimer ??= this.#parts.runtime.timer(Math.ceil(this.#dueMs - nowMs), () => this.#tell());
-  }
-
-  /** Passes the summary of node `id`, the frame `bytes[start, end)`, on to the nodes that are not connected to it. */
-  passOn(id: NodeId, bytes: Uint8Array, start: number, end: number): void {
-    for (const [peer, { beyond }] of this.#watchers)
-      if (beyond.includes(id)) this.#parts.transport.send(peer, Lane.control, [copyOf(bytes, start, end)]);
-    this.#parts.transport.flush();
-  }
-
-  lost(peer: NodeId): void {
-    this.#watchers.delete(peer);
-  }
-
-  close(): void {
-    this.#watchers.clear();
-    this.#cancelTimer?.();
-  }
-
-  #tell(): void {
-    const { runtime, transport, events, summary } = this.#parts;
-    this.#cancelTimer?.();
-    this.#cancelTimer = null;
-    const now = runtime.now();
-    this.#dueMs = now + SUMMARY_EVERY_MS;
-    for (const [peer, { untilMs }] of this.#watchers) if (now >= untilMs) this.#watchers.delete(peer);
-    if (this.#watchers.size === 0) return;
-    const own = summary();
-    const body = bodyOf(own);
-    let full: Uint8Array | null = null;
-    for (const [peer, watcher] of this.#watchers) {
-      const hasNews = watcher.events !== events.version;
-      if (!hasNews && watcher.body !== null && Buffer.compare(watcher.body, body) === 0) continue;
-      if (hasNews) full ??= bodyOf({ ...own, events: events.list() });
-      const out = new ByteWriter(body.length + 64);
-      encodeSummary(out, Math.round(runtime.wallNow()), hasNews ? full! : body);
-      // If the peer's queue is full, it gets the summary next time.
-      if (!transport.send(peer, Lane.control, [out.take()])) continue;
-      watcher.body = body;
-      watcher.events = events.version;
-    }
-    transport.flush();
-  }
-}
-
-function bodyOf(summary: NodeSummary): Uint8Array {
-  const out = new ByteWriter(1024);
-  encodeSummaryBody(out, summary);
-  return out.take();
-}
-
-/** After a request, the other nodes send their summaries for this long. */
-const WATCH_MS = 60_000;
-/** The request is renewed before that time is over, but so rarely that an idle cluster hardly notices. */
-const RENEW_MS = 45_000;
-
-export type KnownNodesParts = Pick<
+export type SummariesParts = Pick<
   CommonParts,
   'id' | 'core' | 'runtime' | 'transport' | 'registry' | 'connected'
 >;
 
-/** A node's description of itself, and when it arrived. */
-export interface KnownSummary {
+/** A node's description of itself, when it arrived on this node's monotonic clock, and the commit index at that time. */
+interface KnownSummary {
   readonly summary: NodeSummary;
-  /** When the summary arrived, on this node's monotonic clock, and the commit index at that time. */
   readonly atMs: number;
   readonly commitIndex: Index;
 }
 
 /**
- * The other nodes' descriptions of themselves. They are requested only while somebody looks at the cluster through this
- * node.
+ * Exchanges summaries with the other nodes, while somebody looks at the cluster through one of them. Otherwise, nothing is
+ * computed. An idle cluster stays idle: a node checks for changes in its turns, and needs a timer only for a change right
+ * after the last check.
  *
  * Asking each node for its status and explanation with admin requests would take less code, but cannot replace this:
  * released nodes send `watch` and expect summaries; a question each second would keep an idle cluster awake; and a node
  * that this one cannot reach, which is when somebody looks, is heard only through a third. `HandOver` needs that, too.
  */
-export class KnownNodes {
-  readonly #parts: KnownNodesParts;
+export class Summaries {
+  readonly #parts: SummariesParts;
+  readonly #events: EventLog;
+  readonly #own: () => NodeSummary;
+  readonly #watchers = new Map<NodeId, Watcher>();
+  #dueMs = 0;
+  #cancelTimer: (() => void) | null = null;
   readonly #known = new Map<NodeId, KnownSummary>();
   /** When each node was asked, and which other nodes' summaries it was asked to pass on. */
   readonly #asked = new Map<NodeId, { readonly atMs: number; readonly beyond: string }>();
 
-  constructor(parts: KnownNodesParts) {
+  /** @param own returns the summary of this node, without its events */
+  constructor(parts: SummariesParts, events: EventLog, own: () => NodeSummary) {
     this.#parts = parts;
+    this.#events = events;
+    this.#own = own;
   }
 
   /** Called when somebody looks at the cluster: makes sure that the other nodes send their summaries. */
@@ -162,21 +79,39 @@ export class KnownNodes {
     const wanted = beyond.join();
     for (const id of others) {
       const asked = this.#asked.get(id);
-      if (!this.#mayAsk(id) || (asked?.beyond === wanted && now - asked.atMs < RENEW_MS)) continue;
+      if (asked?.beyond === wanted && now - asked.atMs < RENEW_MS) continue;
       if (this.#ask(id, beyond)) this.#asked.set(id, { atMs: now, beyond: wanted });
     }
     transport.flush();
   }
 
-  /** Requests the summaries of `ids`, so that this node can pass them on. */
-  askFor(ids: readonly NodeId[]): void {
-    for (const id of ids) if (this.#mayAsk(id)) this.#ask(id);
-    this.#parts.transport.flush();
+  of(id: NodeId): KnownSummary | undefined {
+    return this.#known.get(id);
   }
 
-  /** @param theirNowMs the clock of the node that describes itself */
-  take(summary: NodeSummary, theirNowMs: number): void {
+  /** Returns how many committed entries a node has not applied; null if that is not known. */
+  behindOf(id: NodeId): number | null {
     const { core, runtime } = this.#parts;
+    const known = this.#known.get(id);
+    if (known === undefined) return null;
+    // If there has been time for another summary, that node has applied nothing more, whatever was committed since.
+    const { commitIndex } = runtime.now() - known.atMs < 2 * SUMMARY_EVERY_MS ? known : core;
+    return Math.max(0, commitIndex - known.summary.appliedIndex);
+  }
+
+  /** Handles a request of `peer`: it gets the whole summary now, and each change from then on. */
+  takeWatch(peer: NodeId, { forMs, beyond }: Watch): void {
+    for (const id of beyond ?? []) this.#ask(id);
+    const old = this.#watchers.get(peer);
+    const untilMs = this.#parts.runtime.now() + forMs;
+    this.#watchers.set(peer, { untilMs, beyond: beyond ?? old?.beyond ?? [], body: null, events: -1 });
+    this.#tell();
+  }
+
+  /** Handles the frame of a summary, and passes it on to the watchers that are not connected to its node. */
+  takeSummary(bytes: Uint8Array, start: number, end: number): void {
+    const { core, runtime, transport } = this.#parts;
+    const [summary, theirNowMs] = decodeSummary(bytes, start, end);
     const aheadMs = theirNowMs - Math.round(runtime.wallNow());
     const offMs = Math.abs(aheadMs) < SAME_CLOCK_MS ? 0 : aheadMs;
     const events =
@@ -187,25 +122,64 @@ export class KnownNodes {
       atMs: runtime.now(),
       commitIndex: core.commitIndex,
     });
+    for (const [peer, { beyond }] of this.#watchers)
+      if (beyond.includes(summary.id)) transport.send(peer, Lane.control, [copyOf(bytes, start, end)]);
+    transport.flush();
   }
 
-  of(id: NodeId): KnownSummary | undefined {
-    return this.#known.get(id);
+  /** Called in each turn, so it must be cheap. */
+  turn(nowMs: number): void {
+    if (this.#watchers.size === 0) return;
+    if (nowMs >= this.#dueMs) this.#tell();
+    else this.#cancelTimer ??= this.#parts.runtime.timer(Math.ceil(this.#dueMs - nowMs), () => this.#tell());
   }
 
-  /** Called when the connection to `peer` is lost: the peer then forgets this node's request. */
+  /** Called when the connection to `peer` is lost. Both nodes then forget the other's request. */
   lost(peer: NodeId): void {
+    this.#watchers.delete(peer);
     this.#asked.delete(peer);
   }
 
-  #mayAsk(id: NodeId): boolean {
-    const { connected, registry } = this.#parts;
-    return connected.has(id) && registry.supports(id, PeerFeature.summaries);
+  close(): void {
+    this.#watchers.clear();
+    this.#cancelTimer?.();
   }
 
+  /** Requests the summaries of a node. Returns whether the request was sent. */
   #ask(id: NodeId, beyond?: readonly NodeId[]): boolean {
-    const out = new ByteWriter(64);
-    encodeWatch(out, { forMs: WATCH_MS, beyond });
-    return this.#parts.transport.send(id, Lane.control, [out.take()]);
+    const { connected, registry, transport } = this.#parts;
+    if (!connected.has(id) || !registry.supports(id, PeerFeature.summaries)) return false;
+    return transport.send(id, Lane.control, peerFrame(encodeWatch, { forMs: WATCH_MS, beyond }));
   }
+
+  #tell(): void {
+    const { runtime, transport } = this.#parts;
+    const events = this.#events;
+    this.#cancelTimer?.();
+    this.#cancelTimer = null;
+    const now = runtime.now();
+    this.#dueMs = now + SUMMARY_EVERY_MS;
+    for (const [peer, { untilMs }] of this.#watchers) if (now >= untilMs) this.#watchers.delete(peer);
+    if (this.#watchers.size === 0) return;
+    const own = this.#own();
+    const body = bodyOf(own);
+    let full: Uint8Array | null = null;
+    for (const [peer, watcher] of this.#watchers) {
+      const hasNews = watcher.events !== events.version;
+      if (!hasNews && watcher.body !== null && Buffer.compare(watcher.body, body) === 0) continue;
+      if (hasNews) full ??= bodyOf({ ...own, events: events.list() });
+      const frame = peerFrame(encodeSummary, Math.round(runtime.wallNow()), hasNews ? full! : body);
+      // If the peer's queue is full, it gets the summary next time.
+      if (!transport.send(peer, Lane.control, frame)) continue;
+      watcher.body = body;
+      watcher.events = events.version;
+    }
+    transport.flush();
+  }
+}
+
+function bodyOf(summary: NodeSummary): Uint8Array {
+  const out = new ByteWriter(1024);
+  encodeSummaryBody(out, summary);
+  return out.take();
 }

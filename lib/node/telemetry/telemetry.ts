@@ -1,30 +1,14 @@
-import type { EventKind, NodeEvent, NodeSummary } from '../../../protocol/peer/peer-summary.ts';
+import type { NodeSummary } from '../../../protocol/peer/peer-summary.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { Runtime } from '../../util/runtime.ts';
 import type { DescribedNode } from '../status/described-node.ts';
 import type { NodeView } from '../status/node-view.ts';
 import type { MembersView } from '../status/status.ts';
+import { EventLog } from './event-log.ts';
 import { type Measured, Recorder } from './recorder.ts';
-import {
-  KnownNodes,
-  type KnownNodesParts,
-  type KnownSummary,
-  SUMMARY_EVERY_MS,
-  SummarySender,
-} from './summaries.ts';
+import { Summaries } from './summaries.ts';
 
-type ViewedNode = DescribedNode & KnownNodesParts & { readonly view: NodeView };
-
-/** Another node, as this one knows it. */
-interface KnownNode {
-  /** The node's latest description of itself; null if there is no recent one. */
-  readonly summary: NodeSummary | null;
-  /** How many committed entries the node had not applied according to its latest summary; null if that is not known. */
-  readonly behind: number | null;
-  /** How long ago this node last received anything from it; null if it never did. */
-  readonly heardMs: number | null;
-}
+type ViewedNode = DescribedNode & { readonly view: NodeView };
 
 /**
  * All that a node knows about the cluster without asking: its own state, the summaries of the others, recent events,
@@ -33,8 +17,7 @@ interface KnownNode {
 export class Telemetry {
   readonly events: EventLog;
   readonly recorder: Recorder;
-  readonly known: KnownNodes;
-  readonly sender: SummarySender;
+  readonly summaries: Summaries;
   /** When the certificate for clients expires. Set by the server in front of the node. */
   clientCertificateUntil: () => number | undefined = () => undefined;
   readonly #parts: ViewedNode;
@@ -43,20 +26,13 @@ export class Telemetry {
   #leader: NodeId = 0;
   #voters = '';
   #quarantined = false;
-  #isLow = false;
 
   constructor(parts: ViewedNode) {
     const { id, core, runtime } = parts;
     this.#parts = parts;
     this.events = new EventLog(runtime);
     this.recorder = new Recorder(runtime, () => measureNode(parts));
-    this.known = new KnownNodes(parts);
-    this.sender = new SummarySender({
-      runtime,
-      transport: parts.transport,
-      events: this.events,
-      summary: () => this.own(),
-    });
+    this.summaries = new Summaries(parts, this.events, () => this.own());
     this.#startedAt = Math.round(runtime.wallNow());
     this.#voters = votersOf(core);
     this.events.add('restart', `node ${id} has started`);
@@ -69,9 +45,9 @@ export class Telemetry {
 
   /** Called in each turn, so it must be cheap. */
   turn(nowMs: number): void {
-    if (nowMs >= this.recorder.dueMs) this.recorder.record(nowMs);
+    this.recorder.record(nowMs);
     if (this.#parts.core.quarantined !== this.#quarantined) this.#followQuarantine();
-    if (this.sender.isWatched) this.sender.turn(nowMs);
+    this.summaries.turn(nowMs);
   }
 
   /** Called when the node may have another leader. */
@@ -91,14 +67,6 @@ export class Telemetry {
     this.events.add('members', voters);
   }
 
-  /** @param isLow whether the disk is nearly full */
-  followSpace(isLow: boolean): void {
-    if (isLow === this.#isLow) return;
-    this.#isLow = isLow;
-    const text = isLow ? 'is nearly full' : 'has room again';
-    this.events.add('node', `the disk of node ${this.#parts.id} ${text}`);
-  }
-
   /** Called when `peer` has sent something that does not concern the log. */
   heard(peer: NodeId): void {
     this.#heardMs.set(peer, this.#parts.runtime.now());
@@ -109,9 +77,7 @@ export class Telemetry {
     const { id } = this.#parts;
     this.heard(peer);
     this.events.add('connection', `node ${id} has ${isReached ? 'reached' : 'lost'} node ${peer}`, peer);
-    if (isReached) return;
-    this.known.lost(peer);
-    this.sender.lost(peer);
+    if (!isReached) this.summaries.lost(peer);
   }
 
   members(): MembersView {
@@ -149,44 +115,21 @@ export class Telemetry {
     };
   }
 
-  /** Records the seconds that have passed, even if there was no turn since. Call it before you read the recorder. */
-  catchUp(): void {
-    this.recorder.record(this.#parts.runtime.now());
-  }
-
-  /** Returns what is known about another node. */
-  of(id: NodeId): KnownNode {
+  /** Returns how long ago this node last received anything from another one; null if it never did. */
+  silenceMsOf(id: NodeId): number | null {
     const { core, runtime } = this.#parts;
-    const now = runtime.now();
-    const known = this.known.of(id);
-    const toldMs = Math.max(known?.atMs ?? -Infinity, this.#heardMs.get(id) ?? -Infinity);
-    // The core also starts this time for a node that has never answered.
-    const heardMs =
-      toldMs === -Infinity
-        ? toldMs
-        : Math.max(
-            toldMs,
-            core.progressOf(id)?.lastActiveMs ?? -Infinity,
-            id === core.leader ? core.state.lastLeaderContactMs : -Infinity,
-          );
-    return {
-      summary: known?.summary ?? null,
-      behind: known === undefined ? null : this.#behind(known, now),
-      heardMs: heardMs === -Infinity ? null : Math.max(0, Math.round(now - heardMs)),
-    };
+    const toldMs = Math.max(this.summaries.of(id)?.atMs ?? -Infinity, this.#heardMs.get(id) ?? -Infinity);
+    // The core also starts its times for a node that has never answered.
+    if (toldMs === -Infinity) return null;
+    const ledMs = id === core.leader ? core.state.lastLeaderContactMs : -Infinity;
+    const heardMs = Math.max(toldMs, ledMs, core.progressOf(id)?.lastActiveMs ?? -Infinity);
+    return Math.max(0, Math.round(runtime.now() - heardMs));
   }
 
-  /**
-   * Compares a summary with what was committed when it arrived. If there has been time for another summary since, it is
-   * compared with what is committed now, because that node has applied nothing more.
-   */
-  #behind({ atMs, commitIndex, summary }: KnownSummary, now: number): number {
-    const isNew = now - atMs < 2 * SUMMARY_EVERY_MS;
-    return Math.max(0, (isNew ? commitIndex : this.#parts.core.commitIndex) - summary.appliedIndex);
-  }
-
-  close(): void {
-    this.sender.close();
+  /** Returns the recorder with all seconds that have passed, even if there was no turn since. */
+  recorded(): Recorder {
+    this.recorder.record(this.#parts.runtime.now());
+    return this.recorder;
   }
 
   #followQuarantine(): void {
@@ -222,43 +165,4 @@ function measureNode(node: DescribedNode): Measured {
     lastIndex: core.lastIndex,
     diskFreeBytes: space.freeBytes,
   };
-}
-
-/** Number of events kept of each kind. A kind that floods the log thus does not push out the others. */
-const KEPT = 30;
-/** If an event is repeated within this time, it is counted and not listed again. */
-const REPEAT_MS = 60_000;
-const REPEATED: readonly EventKind[] = ['connection', 'refusal', 'login', 'reload'];
-
-/** Remembers the recent events of a node, for people who ask later. */
-export class EventLog {
-  readonly #runtime: Pick<Runtime, 'wallNow'>;
-  readonly #events = new Map<EventKind, NodeEvent[]>();
-  #version = 0;
-
-  constructor(runtime: Pick<Runtime, 'wallNow'>) {
-    this.#runtime = runtime;
-  }
-
-  /** Increases with each change. */
-  get version(): number {
-    return this.#version;
-  }
-
-  /** @param about the other node that the event concerns, if there is one */
-  add(kind: EventKind, text: string, about?: NodeId): void {
-    this.#version++;
-    const time = Math.round(this.#runtime.wallNow());
-    let events = this.#events.get(kind);
-    if (events === undefined) this.#events.set(kind, (events = []));
-    const at = REPEATED.includes(kind) ? events.findLastIndex((event) => event.text === text) : -1;
-    const [repeated] = at !== -1 && time - events[at]!.time < REPEAT_MS ? events.splice(at, 1) : [];
-    events.push({ time, kind, text, about, times: 1 + (repeated?.times ?? 0) });
-    if (events.length > KEPT) events.shift();
-  }
-
-  /** Returns the remembered events, oldest first. */
-  list(): NodeEvent[] {
-    return [...this.#events.values()].flat().sort((a, b) => a.time - b.time);
-  }
 }

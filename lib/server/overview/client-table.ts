@@ -23,7 +23,7 @@ export interface ListedConnection {
 }
 
 /** All connections from one address with one name. */
-interface Client {
+interface ListedClient {
   readonly key: string;
   readonly caller: ListedCaller | null;
   readonly address: string;
@@ -36,8 +36,8 @@ interface Client {
 }
 
 /** The client for which a connection is counted, and its number of requests at the last call of `look`. */
-interface Place {
-  client: Client;
+interface Counted {
+  client: ListedClient;
   caller: ListedCaller | null;
   address: string;
   seen: number;
@@ -52,12 +52,13 @@ const WATCHED_MS = 10_000;
 /**
  * The clients of a server, with the number of their requests since the last call of `look`. If nobody looks at the
  * overview, the table only records who is connected. There may be tens of thousands of connections, so each connection
- * refers to its client, and `look` compares no names.
+ * refers to its client, and `look` compares no names. Grouping them anew at each look is shorter, but takes ten times
+ * as long, every second, on the thread that serves them.
  */
 export class ClientTable {
   readonly #now: () => number;
-  readonly #places = new Map<ListedConnection, Place>();
-  readonly #clients = new Map<string, Client>();
+  readonly #open = new Map<ListedConnection, Counted>();
+  readonly #clients = new Map<string, ListedClient>();
   #gone = 0;
   #lookedMs = -Infinity;
 
@@ -72,36 +73,36 @@ export class ClientTable {
 
   opened(connection: ListedConnection): void {
     const { caller, address } = connection;
-    this.#places.set(connection, { client: this.#join(connection), caller, address, seen: 0 });
+    this.#open.set(connection, { client: this.#join(connection), caller, address, seen: 0 });
   }
 
   closed(connection: ListedConnection): void {
-    const place = this.#places.get(connection);
-    if (place === undefined) return;
-    this.#follow(connection, place);
-    this.#places.delete(connection);
-    this.#leave(place.client, this.isWatched && this.#gone < MAX_GONE);
+    const counted = this.#open.get(connection);
+    if (counted === undefined) return;
+    this.#follow(connection, counted);
+    this.#open.delete(connection);
+    this.#leave(counted.client, this.isWatched && this.#gone < MAX_GONE);
   }
 
   /** Starts to count requests. */
   watch(): void {
-    for (const [connection, place] of this.#places) place.seen = connection.requests;
+    for (const [connection, counted] of this.#open) counted.seen = connection.requests;
     this.#begin();
   }
 
   /** Returns the connected clients, and the number of their requests since the last call. */
   look(): OverviewClients {
     let [tls, anonymous] = [0, 0];
-    for (const [connection, place] of this.#places) {
-      this.#follow(connection, place);
+    for (const [connection, counted] of this.#open) {
+      this.#follow(connection, counted);
       if (connection.isEncrypted) tls++;
-      if (place.caller === null || place.caller.via === 'none') anonymous++;
+      if (counted.caller === null || counted.caller.via === 'none') anonymous++;
     }
     const seconds = Math.max(0.001, (this.#now() - this.#lookedMs) / 1000);
     const busiest = largest(this.#clients.values(), MOST_LISTED).map((client) => describe(client, seconds));
     const more = this.#clients.size - busiest.length;
     this.#begin();
-    return { plain: this.#places.size - tls, tls, anonymous, busiest, more };
+    return { plain: this.#open.size - tls, tls, anonymous, busiest, more };
   }
 
   #begin(): void {
@@ -115,20 +116,20 @@ export class ClientTable {
   }
 
   /** Counts a connection's requests since the last call of `look` for its current client. */
-  #follow(connection: ListedConnection, place: Place): void {
+  #follow(connection: ListedConnection, counted: Counted): void {
     const { address, caller, requests } = connection;
-    if (caller !== place.caller || address !== place.address) {
-      this.#leave(place.client, false);
-      place.client = this.#join(connection);
-      place.caller = caller;
-      place.address = address;
+    if (caller !== counted.caller || address !== counted.address) {
+      this.#leave(counted.client, false);
+      counted.client = this.#join(connection);
+      counted.caller = caller;
+      counted.address = address;
     }
-    place.client.requests += requests - place.seen;
-    place.seen = requests;
-    if (connection.takeHeldBack()) place.client.heldBack = true;
+    counted.client.requests += requests - counted.seen;
+    counted.seen = requests;
+    if (connection.takeHeldBack()) counted.client.heldBack = true;
   }
 
-  #join({ address, caller, isEncrypted, protocol }: ListedConnection): Client {
+  #join({ address, caller, isEncrypted, protocol }: ListedConnection): ListedClient {
     const key = `${address} ${protocol} ${isEncrypted} ${caller?.via} ${caller?.name}`;
     let client = this.#clients.get(key);
     if (client === undefined) {
@@ -143,7 +144,7 @@ export class ClientTable {
    * @param isKept whether the next call of `look` must report the client's requests, even if this was its last
    * connection
    */
-  #leave(client: Client, isKept: boolean): void {
+  #leave(client: ListedClient, isKept: boolean): void {
     client.connections--;
     if (client.connections > 0) return;
     if (isKept) this.#gone++;
@@ -152,8 +153,8 @@ export class ClientTable {
 }
 
 /** Returns the busiest clients, without sorting them all: there may be tens of thousands. */
-function largest(clients: Iterable<Client>, most: number): Client[] {
-  const found: Client[] = [];
+function largest(clients: Iterable<ListedClient>, most: number): ListedClient[] {
+  const found: ListedClient[] = [];
   for (const client of clients) {
     if (found.length === most && !isBusier(client, found.at(-1)!)) continue;
     if (found.length === most) found.pop();
@@ -164,11 +165,11 @@ function largest(clients: Iterable<Client>, most: number): Client[] {
   return found;
 }
 
-function isBusier(a: Client, b: Client): boolean {
+function isBusier(a: ListedClient, b: ListedClient): boolean {
   return a.requests > b.requests || (a.requests === b.requests && a.connections > b.connections);
 }
 
-function describe(client: Client, seconds: number): OverviewClient {
+function describe(client: ListedClient, seconds: number): OverviewClient {
   const { address, caller, connections, heldBack, isEncrypted, protocol, requests } = client;
   return {
     identity: caller?.name ?? null,
@@ -191,33 +192,25 @@ export function listedCaller(pass: Pass | null): ListedCaller | null {
 export class HttpClient implements ListedConnection {
   readonly protocol = 'http';
   readonly isEncrypted: boolean;
+  address: string;
+  requests = 0;
   readonly #pass: Pass | null;
-  #address: string;
-  #requests = 0;
   #isHeldBack = false;
 
   constructor(socket: Socket, pass: Pass | null) {
     this.isEncrypted = isEncrypted(socket);
     this.#pass = pass;
-    this.#address = remoteOf(socket).address;
+    this.address = remoteOf(socket).address;
   }
 
   get caller(): ListedCaller | null {
     return listedCaller(this.#pass);
   }
 
-  get address(): string {
-    return this.#address;
-  }
-
-  get requests(): number {
-    return this.#requests;
-  }
-
   /** Counts a request. @param address of the client that sent it, because a proxy has many clients */
   asked(address: string): void {
-    this.#address = address;
-    this.#requests++;
+    this.address = address;
+    this.requests++;
   }
 
   /** Called when a request was refused because the client sends too many. */

@@ -1,9 +1,9 @@
 import type { NodeEvent, NodeSummary, SummaryFinding } from '../../../protocol/peer/peer-summary.ts';
-import type { Config, NodeId } from '../../core/types.ts';
+import type { NodeId } from '../../core/types.ts';
+import type { Requests } from '../../node/api/requests.ts';
 import { spareText, spareVoters, type SpareVoters } from '../../node/members/quorum-view.ts';
 import type { MergedStatus } from '../../node/merged/merged-service.ts';
-import type { MembersView, NodeStatus } from '../../node/status/status.ts';
-import type { Recorder } from '../../node/telemetry/recorder.ts';
+import type { MembersView, MemberView, NodeStatus } from '../../node/status/status.ts';
 import type { Telemetry } from '../../node/telemetry/telemetry.ts';
 import { adviceFor } from './finding-advice.ts';
 import type {
@@ -13,51 +13,51 @@ import type {
   OverviewFinding,
   OverviewHealth,
   OverviewNode,
-  OverviewSpare,
 } from './overview.ts';
 
 /** The overview contains the newest events, the history contains all. */
 const MOST_EVENTS = 50;
 
-/** The data from which an overview is made. */
-interface OverviewSources {
-  readonly status: NodeStatus;
-  readonly telemetry: Telemetry;
-  readonly findings: OverviewFindings;
-  readonly clients: OverviewClients;
-  readonly merged: MergedStatus | null;
-  /** Milliseconds since 1970. */
-  readonly time: number;
-}
-
-/** Creates the overview from the information that the answering node has. Also returns all events, newest first. */
-export function makeOverview(sources: OverviewSources): [Overview, events: readonly OverviewEvent[]] {
-  const { status, telemetry, clients, time } = sources;
-  const cluster = knownCluster(telemetry, status);
+/**
+ * Creates the overview from the information that the answering node has. Also returns all events, newest first.
+ */
+export function makeOverview(
+  node: Requests,
+  telemetry: Telemetry,
+  known: OverviewFindings,
+  clients: OverviewClients,
+): [Overview, events: readonly OverviewEvent[]] {
+  const time = Date.now();
+  const cluster = knownCluster(telemetry, node.status());
+  const { leader, own, spare } = cluster;
+  const { changing, clusterId: id, configIndex, quorum } = cluster.view;
   const events = overviewEvents(telemetry.events.list(), cluster);
-  const findings = sources.findings.list(cluster, events, time);
-  const { changing, clusterId, configIndex } = cluster.view;
-  const made = {
-    node: status.id,
+  const findings = known.list(cluster, events, time);
+  const overview = {
+    node: own.id,
     time,
     cluster: {
-      id: clusterId,
+      id,
       name: telemetry.clusterName,
-      leader: cluster.leader || null,
-      term: status.term,
+      leader: leader || null,
+      term: own.term,
       configIndex,
       changing,
     },
     health: overviewHealth(cluster, findings),
     findings,
-    nodes: overviewNodes(cluster, telemetry.recorder),
-    quorum: cluster.view.quorum,
-    mayFail: overviewSpare(cluster),
-    ...mergedOf(sources.merged),
+    nodes: cluster.members.map((member) => overviewNode(member, leader, telemetry)),
+    quorum,
+    mayFail: {
+      voters: Math.max(0, spare.any),
+      besidesLeader: Math.max(0, leader === 0 ? spare.any : spare.besidesLeader),
+      text: spareText(spare, leader),
+    },
+    ...mergedOf(node.merged?.() ?? null),
     events: events.slice(0, MOST_EVENTS),
     clients,
   };
-  return [made, events];
+  return [overview, events];
 }
 
 function mergedOf(merged: MergedStatus | null): Pick<Overview, 'merged'> {
@@ -131,63 +131,37 @@ function sentenceFor(
   return `${works}${canWrite ? ', but ' : ': '}${whose}${worst.message}.`;
 }
 
-/** Describes how many more voters may fail. */
-function overviewSpare({ spare, leader }: KnownCluster): OverviewSpare {
-  const besidesLeader = leader === 0 ? spare.any : spare.besidesLeader;
+function overviewNode(member: KnownMember, leader: NodeId, telemetry: Telemetry): OverviewNode {
+  const { id, isCurrent, summary } = member;
+  // The role and the disk of a lost node are no longer what it last said.
+  const current = isCurrent ? summary : null;
+  // Without a leader, this node does not know which entries have been committed since a node was lost.
+  const behind = isCurrent || leader !== 0 ? member.behind : null;
   return {
-    voters: Math.max(0, spare.any),
-    besidesLeader: Math.max(0, besidesLeader),
-    text: spareText(spare, leader),
+    id,
+    address: member.peerAddress,
+    clientAddress: member.clientAddress,
+    role: current?.role ?? (id === leader ? 'leader' : null),
+    voter: member.kind === 'voter',
+    zone: member.zone,
+    reachable: member.isReached,
+    reachedBy: member.reachedBy,
+    heardMs: member.heardMs,
+    behindEntries: behind,
+    behindMs:
+      behind === null || behind === 0 ? behind : telemetry.recorder.committedForMs(summary!.appliedIndex + 1),
+    diskFreeBytes: summary?.diskFreeBytes || null,
+    diskUsedBytes: summary?.diskUsedBytes ?? null,
+    syncMs: (current?.syncUs ?? 0) / 1000 || null,
+    version: summary?.version ?? null,
+    certificateUntil: summary?.certificateUntil || null,
+    startedAt: summary?.startedAt ?? null,
+    quarantine: summary?.quarantine || null,
   };
 }
 
-/** Describes each member, including how far it is behind. */
-function overviewNodes(cluster: KnownCluster, recorder: Recorder): OverviewNode[] {
-  return cluster.members.map((member): OverviewNode => {
-    const { id, isCurrent, summary } = member;
-    // Without a leader, this node does not know which entries have been committed since a node was lost.
-    const behindEntries = isCurrent || cluster.leader !== 0 ? member.behind : null;
-    return {
-      id,
-      address: member.peerAddress,
-      clientAddress: member.clientAddress,
-      role: roleOf(member, cluster.leader),
-      voter: member.isVoter,
-      zone: member.zone,
-      reachable: member.isReached,
-      reachedBy: member.reachedBy,
-      heardMs: member.heardMs,
-      behindEntries,
-      behindMs:
-        behindEntries === null || summary === null
-          ? null
-          : behindEntries === 0
-            ? 0
-            : recorder.committedForMs(summary.appliedIndex + 1),
-      diskFreeBytes: summary?.diskFreeBytes || null,
-      diskUsedBytes: summary?.diskUsedBytes ?? null,
-      syncMs: isCurrent && summary !== null && summary.syncUs > 0 ? summary.syncUs / 1000 : null,
-      version: summary?.version ?? null,
-      certificateUntil: summary?.certificateUntil || null,
-      startedAt: summary?.startedAt ?? null,
-      quarantine: summary?.quarantine || null,
-    };
-  });
-}
-
-/** The former role of a lost node says nothing about its current one. */
-function roleOf({ id, isCurrent, summary }: KnownMember, leader: number): OverviewNode['role'] {
-  if (isCurrent && summary !== null) return summary.role;
-  return id === leader ? 'leader' : null;
-}
-
 /** A member of the cluster, as known to the answering node. */
-interface KnownMember {
-  readonly id: NodeId;
-  readonly peerAddress: string;
-  readonly clientAddress: string | null;
-  readonly isVoter: boolean;
-  readonly zone: string | null;
+interface KnownMember extends MemberView {
   /** The member's latest summary of itself; null if there is none yet. */
   readonly summary: NodeSummary | null;
   /** Whether the summary is current. Otherwise it dates from before all nodes lost contact with the member. */
@@ -203,6 +177,8 @@ interface KnownMember {
 /** Everything that the answering node knows about its cluster. */
 interface KnownCluster {
   readonly own: NodeSummary;
+  /** The summaries of the other nodes, as far as they are current. */
+  readonly others: readonly NodeSummary[];
   readonly members: readonly KnownMember[];
   readonly view: MembersView;
   /**
@@ -217,71 +193,51 @@ interface KnownCluster {
 function knownCluster(telemetry: Telemetry, status: NodeStatus): KnownCluster {
   const own = telemetry.own();
   const view = telemetry.members();
-  const others = view.members
-    .filter(({ id }) => id !== own.id)
-    .map(({ id, live }) => ({ id, live, ...telemetry.of(id) }));
+  const { summaries } = telemetry;
   /** The connections of each node that at least one node reaches. */
   const connections = new Map<NodeId, readonly NodeId[]>([[own.id, own.connected]]);
   // The nodes that this one reaches report which nodes they reach, and so on. So if two nodes cannot reach each other,
   // a third one provides the connection. A node of an earlier version reports nothing.
   for (let size = 0; size < connections.size;) {
     size = connections.size;
-    for (const { id, summary } of others)
+    for (const { id } of view.members)
       if (!connections.has(id) && [...connections.values()].some((ids) => ids.includes(id)))
-        connections.set(id, summary?.connected ?? []);
+        connections.set(id, summaries.of(id)?.summary.connected ?? []);
   }
   const areConnected = (a: NodeId, b: NodeId): boolean =>
     connections.get(a)?.includes(b) === true || connections.get(b)?.includes(a) === true;
   const members = view.members.map((member): KnownMember => {
-    const { id, peerAddress, clientAddress, zone } = member;
-    const other = others.find((each) => each.id === id);
-    const reachedBy = [...connections.keys()].filter((by) => by !== id && areConnected(by, id));
+    const { id } = member;
+    const isOwn = id === own.id;
+    const summary = isOwn ? own : (summaries.of(id)?.summary ?? null);
     return {
-      id,
-      peerAddress,
-      clientAddress: clientAddress || other?.summary?.clientAddress || null,
-      isVoter: member.kind === 'voter',
-      zone,
-      summary: other === undefined ? own : other.summary,
+      ...member,
+      clientAddress: member.clientAddress || summary?.clientAddress || null,
+      summary,
       isCurrent: connections.has(id),
-      isReached: other === undefined || (other.live && own.connected.includes(id)),
-      reachedBy: reachedBy.sort((a, b) => a - b),
-      heardMs: other === undefined ? 0 : other.heardMs,
-      behind: other === undefined ? status.commitIndex - status.appliedIndex : other.behind,
+      isReached: isOwn || (member.live && own.connected.includes(id)),
+      reachedBy: [...connections.keys()]
+        .filter((by) => by !== id && areConnected(by, id))
+        .sort((a, b) => a - b),
+      heardMs: isOwn ? 0 : telemetry.silenceMsOf(id),
+      behind: isOwn ? status.commitIndex - status.appliedIndex : summaries.behindOf(id),
     };
   });
-  const leader = leaderOf(own, members);
-  return { own, members, view, leader, spare: spareOf(status.config, members, leader) };
-}
-
-/** A node that is in quarantine or isolated may not know the leader that the others follow. */
-function leaderOf(own: NodeSummary, members: readonly KnownMember[]): NodeId {
-  if (own.leader !== 0) return own.leader;
   const current = members.flatMap(({ summary, isCurrent }) =>
     summary !== null && isCurrent ? [summary] : [],
   );
   const term = Math.max(...current.map((summary) => summary.term));
-  return current.find((summary) => summary.term === term && summary.leader !== 0)?.leader ?? 0;
-}
-
-function spareOf(config: Config, members: readonly KnownMember[], leader: NodeId): SpareVoters {
-  const isUp = (id: NodeId): boolean => {
-    const member = members.find((each) => each.id === id);
-    if (member === undefined || (member.summary?.quarantine ?? '') !== '') return false;
-    return member.isReached || member.reachedBy.length > 0;
-  };
-  return spareVoters(config, isUp, leader || null);
+  // A node that is in quarantine or isolated may not know the leader that the others follow.
+  const leader = own.leader || (current.find((one) => one.term === term && one.leader !== 0)?.leader ?? 0);
+  const up = members.filter((one) => !one.summary?.quarantine && (one.isReached || one.reachedBy.length > 0));
+  const spare = spareVoters(status.config, (id) => up.some((one) => one.id === id), leader || null);
+  return { own, others: current.filter((one) => one !== own), members, view, leader, spare };
 }
 
 /** The variable in which `cordwood local up` tells its nodes its own directory. */
 const LOCAL_DATA = 'CORDWOOD_SUPERVISED_FROM';
 
 const ORDER = { problem: 0, warning: 1, info: 2 } as const;
-/**
- * The levels of findings that are also taken from other nodes. Information without a problem is only shown for the
- * answering node.
- */
-const OF_OTHERS_TOO = ['problem', 'warning'];
 /** The topics of findings about the whole cluster, for which the report of one node is enough. */
 const SHARED = ['leader', 'members'];
 
@@ -349,19 +305,11 @@ export class OverviewFindings {
 /** If calls are further apart than this, a finding may have gone and returned in between. */
 const WATCHED_MS = 5_000;
 
-/** Lists the findings of all nodes, those of the answering node first. */
-function reported({ own, members }: KnownCluster): Reported[] {
-  const others = members.flatMap(({ summary, isCurrent }) =>
-    summary === null || !isCurrent || summary.id === own.id ? [] : [summary],
-  );
-  return [
-    ...own.findings.map((finding) => ({ ...finding, node: own.id })),
-    ...others.flatMap(({ id, findings }) =>
-      findings
-        .filter(({ severity }) => OF_OTHERS_TOO.includes(severity))
-        .map((finding) => ({ ...finding, node: id })),
-    ),
-  ];
+/** Lists the findings of all nodes, those of the answering node first. Of the others, it leaves out what only informs. */
+function reported({ own, others }: KnownCluster): Reported[] {
+  return [own, ...others]
+    .flatMap(({ id, findings }) => findings.map((finding) => ({ ...finding, node: id })))
+    .filter(({ node, severity }) => node === own.id || severity !== 'info');
 }
 
 function keyOf({ code, node, peer, topic }: Reported): string {

@@ -4,24 +4,19 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Requests } from '../../node/api/requests.ts';
 import { type Figure, FIGURES, KEPT_SECONDS, type Recorder, STEP_MS } from '../../node/telemetry/recorder.ts';
 import type { Telemetry } from '../../node/telemetry/telemetry.ts';
-import { JSON_TYPE } from '../http/content-types.ts';
 import { errorReply, jsonReply, type Reply } from '../http/http-reply.ts';
 import type { Route } from '../http/http-routes.ts';
 import type { ClientTable } from './client-table.ts';
 import { makeOverview, OverviewFindings } from './make-overview.ts';
-import type {
-  Overview,
-  OverviewEvent,
-  OverviewFigures,
-  OverviewHistory,
-  OverviewMessage,
-} from './overview.ts';
+import type { Overview, OverviewEvent, OverviewHistory, OverviewMessage } from './overview.ts';
 
 const EVERY_MS = 1_000;
 /** A change of the leader is reported at once, but no more often than this. */
 const PAUSE_MS = 100;
 /** How long the first overview waits for the summaries of the other nodes, and for requests of clients. */
 const FIRST_LOOK_MS = 250;
+/** Events that explain why the figures change. */
+const MARKS: readonly OverviewEvent['kind'][] = ['leader', 'restart', 'members'];
 
 interface Made {
   readonly atMs: number;
@@ -58,12 +53,16 @@ export class OverviewFeed {
     return this.#make().overview;
   }
 
-  /** Returns the last 15 minutes as JSON. */
-  async history(): Promise<string> {
+  /** Returns all figures that the node has recorded. */
+  async history(): Promise<OverviewHistory> {
     await this.#warmUp();
     const { events } = this.#make();
-    this.#telemetry.catchUp();
-    return JSON.stringify(overviewHistory(this.#node.id, this.#telemetry.recorder, events));
+    const recorder = this.#telemetry.recorded();
+    const from = recorder.newestMs - (KEPT_SECONDS - 1) * STEP_MS;
+    const agos = Array.from({ length: KEPT_SECONDS }, (_, i) => KEPT_SECONDS - 1 - i);
+    const figures = byFigure((name) => agos.map((ago) => figureOf(recorder, name, ago)));
+    const marks = events.filter(({ kind, time }) => time >= from && MARKS.includes(kind)).reverse();
+    return { node: this.#node.id, from, stepMs: STEP_MS, figures, marks };
   }
 
   /**
@@ -108,9 +107,8 @@ export class OverviewFeed {
 
   #message(): Buffer {
     const { overview } = this.#make();
-    this.#telemetry.catchUp();
-    const { recorder } = this.#telemetry;
-    const newest = { time: recorder.newestMs, figures: newestFigures(recorder) };
+    const recorder = this.#telemetry.recorded();
+    const newest = { time: recorder.newestMs, figures: byFigure((name) => figureOf(recorder, name, 0)) };
     const message: OverviewMessage = { type: 'overview', overview, newest };
     return Buffer.from(JSON.stringify(message));
   }
@@ -120,15 +118,13 @@ export class OverviewFeed {
     const leader = this.#node.leader?.id;
     const made = this.#made;
     if (made !== null && now - made.atMs < EVERY_MS - PAUSE_MS && made.leader === leader) return made;
-    this.#telemetry.known.look();
-    const [overview, events] = makeOverview({
-      status: this.#node.status(),
-      telemetry: this.#telemetry,
-      findings: this.#findings,
-      clients: this.#clients.look(),
-      merged: this.#node.merged?.() ?? null,
-      time: Date.now(),
-    });
+    this.#telemetry.summaries.look();
+    const [overview, events] = makeOverview(
+      this.#node,
+      this.#telemetry,
+      this.#findings,
+      this.#clients.look(),
+    );
     this.#made = { atMs: now, leader, overview, events };
     return this.#made;
   }
@@ -137,45 +133,20 @@ export class OverviewFeed {
   async #warmUp(): Promise<void> {
     if (this.#clients.isWatched) return;
     this.#clients.watch();
-    this.#telemetry.known.look();
+    this.#telemetry.summaries.look();
     await delay(FIRST_LOOK_MS);
   }
 }
 
-/** Events that explain why the figures change. */
-const MARKS: readonly OverviewEvent['kind'][] = ['leader', 'restart', 'members'];
-const SHARES: readonly Figure[] = ['busy'];
-
-/** Returns all figures that a node has recorded. @param events newest first */
-function overviewHistory(
-  node: number,
-  recorder: Recorder,
-  events: readonly OverviewEvent[],
-): OverviewHistory {
-  const from = recorder.newestMs - (KEPT_SECONDS - 1) * STEP_MS;
-  const figures = FIGURES.map((name) => [
-    name,
-    Array.from({ length: KEPT_SECONDS }, (_, i) => figureOf(recorder, name, KEPT_SECONDS - 1 - i)),
-  ]);
-  return {
-    node,
-    from,
-    stepMs: STEP_MS,
-    figures: Object.fromEntries(figures) as OverviewHistory['figures'],
-    marks: events.filter(({ kind, time }) => time >= from && MARKS.includes(kind)).reverse(),
-  };
-}
-
-/** Returns the figures of the last complete second. */
-function newestFigures(recorder: Recorder): OverviewFigures {
-  return Object.fromEntries(FIGURES.map((name) => [name, figureOf(recorder, name, 0)])) as never;
+function byFigure<Value>(valueOf: (name: Figure) => Value): Record<Figure, Value> {
+  return Object.fromEntries(FIGURES.map((name) => [name, valueOf(name)])) as Record<Figure, Value>;
 }
 
 function figureOf(recorder: Recorder, name: Figure, ago: number): number | null {
   const value = recorder.figure(name, ago);
   if (Number.isNaN(value)) return null;
   // Three digits are as precise as a chart can show.
-  if (SHARES.includes(name) || name.endsWith('Ms')) return Number(value.toPrecision(3));
+  if (name === 'busy' || name.endsWith('Ms')) return Number(value.toPrecision(3));
   return value;
 }
 
@@ -195,10 +166,6 @@ export function overviewRoutes(feed: OverviewFeed | null): Route[] {
   });
   return [
     route('/v1/overview', async (feed) => jsonReply(200, await feed.overview())),
-    route('/v1/overview/history', async (feed) => ({
-      status: 200,
-      type: JSON_TYPE,
-      body: `${await feed.history()}\n`,
-    })),
+    route('/v1/overview/history', async (feed) => jsonReply(200, await feed.history())),
   ];
 }

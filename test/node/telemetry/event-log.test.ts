@@ -1,5 +1,5 @@
 import t from 'tap';
-import { EventLog } from '../../../lib/node/telemetry/telemetry.ts';
+import { EventLog } from '../../../lib/node/telemetry/event-log.ts';
 
 t.test('repeated refusals are counted, and do not push out elections', async (t) => {
   let now = 1_000;

@@ -1,13 +1,15 @@
 // How nodes describe themselves to each other: who is asked, and when something is sent.
 import t from 'tap';
-import { KnownNodes, type KnownNodesParts, SummarySender } from '../../../lib/node/telemetry/summaries.ts';
-import { EventLog } from '../../../lib/node/telemetry/telemetry.ts';
+import { EventLog } from '../../../lib/node/telemetry/event-log.ts';
+import { Summaries, type SummariesParts } from '../../../lib/node/telemetry/summaries.ts';
 import { PeerKind } from '../../../protocol/constants.ts';
-import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
+import { peerFrame, peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import {
   decodeSummary,
   decodeWatch,
+  encodeSummary,
+  encodeSummaryBody,
   type NodeSummary,
   type Watch,
 } from '../../../protocol/peer/peer-summary.ts';
@@ -30,6 +32,14 @@ const summary: NodeSummary = {
   quarantine: '',
   findings: [],
 };
+
+function summariesOf(parts: { runtime: ManualRuntime } & Record<string, unknown>): Summaries {
+  return new Summaries(parts as unknown as SummariesParts, new EventLog(parts.runtime), () => summary);
+}
+
+function frameOf(one: NodeSummary, nowMs: number): Uint8Array {
+  return peerFrame(encodeSummary, nowMs, peerFrame(encodeSummaryBody, one)[0]!)[0]!;
+}
 
 /** A transport that keeps what is sent. */
 function mailbox() {
@@ -57,9 +67,15 @@ t.test('a node reports changes at most once a second, and needs no timer when id
   const events = new EventLog(runtime);
   events.add('restart', 'it has started');
   let own = summary;
-  const sender = new SummarySender({ runtime, transport, events, summary: () => own });
-  t.notOk(sender.isWatched);
-  sender.watchedBy(2, { forMs: 60_000 });
+  let made = 0;
+  const sender = new Summaries(
+    { runtime, transport } as unknown as SummariesParts,
+    events,
+    () => (made++, own),
+  );
+  sender.turn(runtime.now());
+  t.equal(made, 0, 'nobody looks');
+  sender.takeWatch(2, { forMs: 60_000 });
   t.match(summaries(), [[2, { appliedIndex: 5, events: [{ kind: 'restart' }] }]]);
 
   own = { ...summary, appliedIndex: 6 };
@@ -76,33 +92,30 @@ t.test('a node reports changes at most once a second, and needs no timer when id
   sender.turn(runtime.now());
   t.equal(sent.length, 0, 'nothing has changed');
 
-  sender.watchedBy(2, { forMs: 60_000 });
+  sender.takeWatch(2, { forMs: 60_000 });
   t.equal(summaries().length, 1, 'whoever asks again may have forgotten it');
   runtime.advance(60_001);
   own = summary;
   sender.turn(runtime.now());
   t.equal(sent.length, 0);
-  t.notOk(sender.isWatched, 'nobody looks any more');
+  made = 0;
+  sender.turn(runtime.now() + 5_000);
+  t.equal(made, 0, 'nobody looks any more');
 });
 
 t.test('summaries are passed on to nodes that asked for them', async (t) => {
   const runtime = new ManualRuntime();
   const { transport, sent, summaries } = mailbox();
-  const sender = new SummarySender({
-    runtime,
-    transport,
-    events: new EventLog(runtime),
-    summary: () => summary,
-  });
-  sender.watchedBy(2, { forMs: 60_000, beyond: [3] });
-  sender.watchedBy(4, { forMs: 60_000, beyond: [] });
-  sender.watchedBy(2, { forMs: 60_000 });
-  const [, frame] = sent[0]!;
+  const sender = summariesOf({ runtime, transport, connected: new Set(), core: {} });
+  sender.takeWatch(2, { forMs: 60_000, beyond: [3] });
+  sender.takeWatch(4, { forMs: 60_000, beyond: [] });
+  sender.takeWatch(2, { forMs: 60_000 });
+  const frame = frameOf({ ...summary, id: 3 }, 0);
   summaries();
-  sender.passOn(3, frame, 0, frame.length);
-  t.match(summaries(), [[2, { id: 1 }]], 'a question without a list keeps the old one');
+  sender.takeSummary(frame, 0, frame.length);
+  t.match(summaries(), [[2, { id: 3 }]], 'a question without a list keeps the old one');
   sender.lost(2);
-  sender.passOn(3, frame, 0, frame.length);
+  sender.takeSummary(frame, 0, frame.length);
   t.equal(sent.length, 0);
 });
 
@@ -111,7 +124,7 @@ t.test('summaries are requested only from nodes that support them, and rarely', 
   const { transport, questions } = mailbox();
   const connected = new Set([2, 3]);
   const members = [1, 2, 3, 4].map((id) => ({ id, peerAddress: `n${id}:1` }));
-  const nodes = new KnownNodes({
+  const nodes = summariesOf({
     id: 1,
     runtime,
     transport,
@@ -119,7 +132,7 @@ t.test('summaries are requested only from nodes that support them, and rarely', 
     core: { config: { members }, commitIndex: 0 },
     // Node 3 runs an earlier version.
     registry: { supports: (id: number, feature: string) => id !== 3 && feature === PeerFeature.summaries },
-  } as unknown as KnownNodesParts);
+  });
   nodes.look();
   t.strictSame(questions(), [[2, { forMs: 60_000, beyond: [4] }]]);
   for (let second = 0; second < 40; second++) {
@@ -140,18 +153,22 @@ t.test('summaries are requested only from nodes that support them, and rarely', 
     ],
     'nobody is out of reach any more',
   );
-  nodes.askFor([3, 4]);
+  nodes.takeWatch(2, { forMs: 1, beyond: [3, 4] });
   t.strictSame(questions(), [[4, { forMs: 60_000 }]]);
 });
 
 t.test('differences between clocks are corrected', async (t) => {
   const runtime = new ManualRuntime();
   runtime.advance(10_000_000);
-  const nodes = new KnownNodes({ runtime, core: { commitIndex: 7 } } as unknown as KnownNodesParts);
+  const nodes = summariesOf({ runtime, transport: mailbox().transport, core: { commitIndex: 7 } });
   const event = { kind: 'restart', text: 'it has started', times: 1 } as const;
   const told = { ...summary, id: 2, startedAt: 13_600_000, events: [{ ...event, time: 13_600_000 }] };
-  nodes.take(told, 13_610_000);
+  const take = (one: NodeSummary, nowMs: number): void => {
+    const frame = frameOf(one, nowMs);
+    nodes.takeSummary(frame, 0, frame.length);
+  };
+  take(told, 13_610_000);
   t.match(nodes.of(2)?.summary, { startedAt: 9_990_000, events: [{ time: 9_990_000 }] });
-  nodes.take({ ...told, events: undefined }, 13_610_000);
+  take({ ...told, events: undefined }, 13_610_000);
   t.equal(nodes.of(2)?.summary.events?.length, 1, 'they are still the same');
 });
