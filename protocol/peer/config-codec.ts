@@ -36,34 +36,23 @@ function settingsOf(config: Config): Record<string, unknown> | null {
   const { features, copies, zones, outgoingCopies, members, decisions } = config;
   const memberZones = members.flatMap(({ id, zone }) => (zone === undefined ? [] : [[id, zone]]));
   const settings = {
-    ...(features === undefined ? {} : { features }),
-    ...(copies === undefined ? {} : { copies }),
-    ...(zones === undefined ? {} : { zones }),
-    ...(outgoingCopies === undefined ? {} : { outgoingCopies }),
-    ...(memberZones.length === 0 ? {} : { memberZones }),
-    ...(decisions === undefined ? {} : { decisions: decisions.map(({ number, what }) => [number, what]) }),
+    features,
+    copies,
+    zones,
+    outgoingCopies,
+    memberZones: memberZones.length === 0 ? undefined : memberZones,
+    decisions: decisions?.map(({ number, what }) => [number, what]),
   };
-  return Object.keys(settings).length === 0 ? null : settings;
+  // Those that are undefined are not written.
+  return Object.values(settings).some((value) => value !== undefined) ? settings : null;
 }
 
 /** Returns the configuration in the form that every version can read. */
-export function withoutSettings({
-  voters,
-  outgoing,
-  learners,
-  learnersNext,
-  members,
-  retired,
-}: Config): Config {
+export function withoutSettings(config: Config): Config {
+  const { voters, outgoing, learners, learnersNext, members, retired } = config;
   const plain = members.map(({ zone: _, ...member }) => member);
-  return {
-    voters,
-    outgoing,
-    learners,
-    learnersNext,
-    members: plain,
-    ...(retired === undefined ? {} : { retired }),
-  };
+  const known = { voters, outgoing, learners, learnersNext, members: plain };
+  return retired === undefined ? known : { ...known, retired };
 }
 
 /**

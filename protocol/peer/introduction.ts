@@ -1,25 +1,15 @@
 import type { Config } from '../../lib/core/types.ts';
-import { ByteWriter } from '../byte-writer.ts';
-import { encodePreamble } from '../client/client-codec.ts';
 import { encodeConfig, featuresOf, withoutSettings } from './config-codec.ts';
 import {
   MAX_ADDRESS_LENGTH,
   PEER_HEADER_BYTES,
-  PEER_MAGIC,
   PeerKind,
   PREAMBLE_BYTES,
   PROTOCOL_VERSION,
 } from '../constants.ts';
-import { type DecodedMap, writeValue } from '../msgpack/msgpack.ts';
+import type { DecodedMap } from '../msgpack/msgpack.ts';
 import { configIn } from './peer-codec.ts';
-import {
-  beginPeerFrame,
-  decodeMap,
-  encodeMap,
-  peerError,
-  peerFrameKind,
-  sealPeerFrame,
-} from './peer-frame.ts';
+import { decodeMap, mapFrame, openingFrame, peerError, peerFrameKind } from './peer-frame.ts';
 
 /** Largest introduction accepted: many times the size of the largest cluster's configuration. */
 export const MAX_INTRODUCTION_BYTES: number = 256 << 10;
@@ -77,10 +67,7 @@ export interface IntroduceRequest {
 
 /** Returns the preamble and the request for an introduction, which are sent first on a new connection. */
 export function encodeIntroduce(request: IntroduceRequest = {}): Uint8Array {
-  const out = new ByteWriter(64);
-  out.bytes(encodePreamble(PEER_MAGIC, PROTOCOL_VERSION, PROTOCOL_VERSION));
-  encodeMap(out, PeerKind.introduce, request);
-  return out.take();
+  return openingFrame(PeerKind.introduce, request, { lowest: PROTOCOL_VERSION, highest: PROTOCOL_VERSION });
 }
 
 /**
@@ -116,15 +103,10 @@ export function isIntroduce(bytes: Uint8Array): boolean {
 }
 
 export function encodeIntroduction(introduction: Introduction): Uint8Array {
-  const out = new ByteWriter(1024);
-  const frame = beginPeerFrame(out, PeerKind.introduction);
   const { config } = introduction;
   // Nodes of all versions may ask, and must be able to read the members.
   const plain = encodeConfig(withoutSettings(config));
-  const active = config.features === undefined ? {} : { activeFeatures: config.features };
-  writeValue(out, { ...introduction, config: plain, ...active });
-  sealPeerFrame(out, frame);
-  return out.take();
+  return mapFrame(PeerKind.introduction, { ...introduction, config: plain, activeFeatures: config.features });
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */

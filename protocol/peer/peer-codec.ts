@@ -1,12 +1,13 @@
-import type { Append, Config, EntryKind, EntryMeta, Message } from '../../lib/core/types.ts';
+import type { Append, AppendAck, Config, EntryKind, EntryMeta, Message } from '../../lib/core/types.ts';
 import { type ByteWriter, readU32 } from '../byte-writer.ts';
 import { decodeConfig } from './config-codec.ts';
-import { MAX_REST_MS, PeerKind, RECORD_HEADER_BYTES } from '../constants.ts';
+import { MAX_REST_MS, PEER_HEADER_BYTES, PeerKind, RECORD_HEADER_BYTES } from '../constants.ts';
 import { CordwoodError } from '../errors.ts';
 import { skipValue } from '../msgpack/msgpack-scan.ts';
 import {
   beginPeerFrame,
   checkPeerFrame,
+  checkPlainFrame,
   peerError,
   peerFrameKind,
   readField,
@@ -21,27 +22,32 @@ export const APPEND_HEADER_BYTES = 56;
 
 const CONFIG_ENTRY: typeof EntryKind.config = 2;
 
-/** Bits of `flags`. */
-const PRE = 1;
-const TRANSFER = 2;
-const GRANTED = 2;
-const REJECTED = 1;
-const OK = 1;
+type SmallMessage = Exclude<Message, Append | AppendAck>;
 
-/** Size of the whole frame for each kind of fixed size. */
-const FRAME_BYTES = {
-  [PeerKind.appendAck]: 56,
-  [PeerKind.heartbeat]: 56,
-  [PeerKind.heartbeatAck]: 40,
-  [PeerKind.voteRequest]: 40,
-  [PeerKind.voteResponse]: 24,
-  [PeerKind.timeoutNow]: 24,
-  [PeerKind.readRequest]: 32,
-  [PeerKind.readResponse]: 40,
-  [PeerKind.lostLog]: 32,
-  [PeerKind.refetch]: 40,
-  [PeerKind.rouse]: 24,
-} as const;
+/** The fields of a frame after its header, eight bytes each, and the bits of its `flags`, lowest first. */
+interface Layout<Name = string> {
+  readonly fields: readonly Name[];
+  readonly flags?: readonly Name[];
+}
+
+/** Appends and their acks are not listed: each write takes them, so they have code of their own. */
+const LAYOUTS: { readonly [M in SmallMessage as M['kind']]: Layout<keyof M> } = {
+  heartbeat: { fields: ['term', 'commit', 'readSeq', 'sentAtMs', 'restMs'] },
+  heartbeatAck: { fields: ['term', 'readSeq', 'sentAtMs'] },
+  voteRequest: { fields: ['term', 'lastIndex', 'lastTerm'], flags: ['pre', 'transfer'] },
+  voteResponse: { fields: ['term'], flags: ['pre', 'granted'] },
+  timeoutNow: { fields: ['term'] },
+  readRequest: { fields: ['term', 'token'] },
+  readResponse: { fields: ['term', 'token', 'index'], flags: ['ok'] },
+  lostLog: { fields: ['term', 'nonce'] },
+  refetch: { fields: ['term', 'nonce', 'index'] },
+  rouse: { fields: ['term'] },
+};
+/** The only field that is a double. All others are u64. */
+const FLOAT_FIELD = 'sentAtMs';
+const NAMES = new Map<number, SmallMessage['kind']>(
+  (Object.keys(LAYOUTS) as SmallMessage['kind'][]).map((name) => [PeerKind[name], name]),
+);
 
 /**
  * Appends the frame of a message to `out`, including an `append` without entries. Appends with entries use
@@ -54,61 +60,20 @@ export function encodeMessage(message: Message, out: ByteWriter): void {
     encodeAppendHeader(message, 0, 0, out);
     return;
   }
-  let start: number;
-  switch (message.kind) {
-    case 'appendAck':
-      start = beginPeerFrame(out, PeerKind.appendAck, message.rejected ? REJECTED : 0);
-      out.u64(message.term).u64(message.match).u64(message.prevIndex);
-      out.u64(message.hintIndex).u64(message.hintTerm);
-      break;
-    case 'heartbeat':
-      start = beginPeerFrame(out, PeerKind.heartbeat);
-      out.u64(message.term).u64(message.commit).u64(message.readSeq);
-      writeFloat(out, message.sentAtMs);
-      out.u64(message.restMs);
-      break;
-    case 'heartbeatAck':
-      start = beginPeerFrame(out, PeerKind.heartbeatAck);
-      out.u64(message.term).u64(message.readSeq);
-      writeFloat(out, message.sentAtMs);
-      break;
-    case 'voteRequest':
-      start = beginPeerFrame(
-        out,
-        PeerKind.voteRequest,
-        (message.pre ? PRE : 0) | (message.transfer ? TRANSFER : 0),
-      );
-      out.u64(message.term).u64(message.lastIndex).u64(message.lastTerm);
-      break;
-    case 'voteResponse':
-      start = beginPeerFrame(
-        out,
-        PeerKind.voteResponse,
-        (message.pre ? PRE : 0) | (message.granted ? GRANTED : 0),
-      );
-      out.u64(message.term);
-      break;
-    case 'timeoutNow':
-    case 'rouse':
-      start = beginPeerFrame(out, PeerKind[message.kind]);
-      out.u64(message.term);
-      break;
-    case 'readRequest':
-      start = beginPeerFrame(out, PeerKind.readRequest);
-      out.u64(message.term).u64(message.token);
-      break;
-    case 'readResponse':
-      start = beginPeerFrame(out, PeerKind.readResponse, message.ok ? OK : 0);
-      out.u64(message.term).u64(message.token).u64(message.index);
-      break;
-    case 'lostLog':
-      start = beginPeerFrame(out, PeerKind.lostLog);
-      out.u64(message.term).u64(message.nonce);
-      break;
-    case 'refetch':
-      start = beginPeerFrame(out, PeerKind.refetch);
-      out.u64(message.term).u64(message.nonce).u64(message.index);
-      break;
+  if (message.kind === 'appendAck') {
+    const start = beginPeerFrame(out, PeerKind.appendAck, message.rejected ? 1 : 0);
+    out.u64(message.term).u64(message.match).u64(message.prevIndex);
+    out.u64(message.hintIndex).u64(message.hintTerm);
+    sealPeerFrame(out, start);
+    return;
+  }
+  const { fields, flags = [] }: Layout = LAYOUTS[message.kind];
+  const values = message as unknown as Readonly<Record<string, number>>;
+  const bits = flags.reduce((sum, name, bit) => sum | (values[name] ? 1 << bit : 0), 0);
+  const start = beginPeerFrame(out, PeerKind[message.kind], bits);
+  for (const name of fields) {
+    if (name === FLOAT_FIELD) writeFloat(out, values[name]!);
+    else out.u64(values[name]!);
   }
   sealPeerFrame(out, start);
 }
@@ -146,99 +111,58 @@ export function decodeMessage(bytes: Uint8Array, start: number, end: number): Me
   if (end - start < 16) throw peerError('frame is cut short');
   const kind = peerFrameKind(bytes, start);
   if (kind === PeerKind.append) return decodeAppend(bytes, start, end);
-  if (!isMessageKind(kind)) throw peerError(`kind ${kind} is not a message`);
-  const frameBytes = FRAME_BYTES[kind as keyof typeof FRAME_BYTES];
-  if (end - start !== frameBytes)
-    throw peerError(`frame of kind ${kind} has ${end - start} bytes instead of ${frameBytes}`);
-  checkPeerFrame(bytes, start, end, end);
-  const flags = bytes[start + 5]!;
-  if (readU32(bytes, start + 12) !== 0) throw peerError('reserved bytes are not zero');
-
-  const term = readField(bytes, start + 16);
-  switch (kind as keyof typeof FRAME_BYTES) {
-    case PeerKind.appendAck:
-      return {
-        kind: 'appendAck',
-        term,
-        match: readField(bytes, start + 24),
-        rejected: flagsOf(flags, REJECTED) !== 0,
-        prevIndex: readField(bytes, start + 32),
-        hintIndex: readField(bytes, start + 40),
-        hintTerm: readField(bytes, start + 48),
-      };
-    case PeerKind.heartbeat:
-      flagsOf(flags, 0);
-      return {
-        kind: 'heartbeat',
-        term,
-        commit: readField(bytes, start + 24),
-        readSeq: readField(bytes, start + 32),
-        sentAtMs: readFloat(bytes, start + 40),
-        restMs: restOf(readField(bytes, start + 48)),
-      };
-    case PeerKind.heartbeatAck:
-      flagsOf(flags, 0);
-      return {
-        kind: 'heartbeatAck',
-        term,
-        readSeq: readField(bytes, start + 24),
-        sentAtMs: readFloat(bytes, start + 32),
-      };
-    case PeerKind.voteRequest:
-      return {
-        kind: 'voteRequest',
-        term,
-        pre: (flagsOf(flags, PRE | TRANSFER) & PRE) !== 0,
-        lastIndex: readField(bytes, start + 24),
-        lastTerm: readField(bytes, start + 32),
-        transfer: (flags & TRANSFER) !== 0,
-      };
-    case PeerKind.voteResponse:
-      return {
-        kind: 'voteResponse',
-        term,
-        pre: (flagsOf(flags, PRE | GRANTED) & PRE) !== 0,
-        granted: (flags & GRANTED) !== 0,
-      };
-    case PeerKind.timeoutNow:
-      flagsOf(flags, 0);
-      return { kind: 'timeoutNow', term };
-    case PeerKind.rouse:
-      flagsOf(flags, 0);
-      return { kind: 'rouse', term };
-    case PeerKind.readRequest:
-      flagsOf(flags, 0);
-      return { kind: 'readRequest', term, token: readField(bytes, start + 24) };
-    case PeerKind.readResponse:
-      return {
-        kind: 'readResponse',
-        term,
-        token: readField(bytes, start + 24),
-        index: readField(bytes, start + 32),
-        ok: flagsOf(flags, OK) !== 0,
-      };
-    case PeerKind.lostLog:
-      flagsOf(flags, 0);
-      return { kind: 'lostLog', term, nonce: readField(bytes, start + 24) };
-    case PeerKind.refetch:
-      flagsOf(flags, 0);
-      return {
-        kind: 'refetch',
-        term,
-        nonce: readField(bytes, start + 24),
-        index: readField(bytes, start + 32),
-      };
-  }
+  if (kind === PeerKind.appendAck) return decodeAppendAck(bytes, start, end);
+  const name = NAMES.get(kind);
+  if (name === undefined) throw peerError(`kind ${kind} is not a message`);
+  const { fields, flags = [] }: Layout = LAYOUTS[name];
+  const bits = checkFixedFrame(bytes, start, end, fields.length, flags.length);
+  const values: Record<string, unknown> = { kind: name };
+  for (const [place, field] of fields.entries())
+    values[field] = (field === FLOAT_FIELD ? readFloat : readField)(
+      bytes,
+      start + PEER_HEADER_BYTES + 8 * place,
+    );
+  for (const [bit, flag] of flags.entries()) values[flag] = (bits & (1 << bit)) !== 0;
+  const message = values as unknown as SmallMessage;
+  if (message.kind === 'heartbeat' && message.restMs > MAX_REST_MS)
+    throw peerError(`heartbeat: a rest of ${message.restMs} ms is too long`);
+  return message;
 }
 
-function restOf(ms: number): number {
-  if (ms > MAX_REST_MS) throw peerError(`heartbeat: a rest of ${ms} ms is too long`);
-  return ms;
+/** Checks a frame that has so many fields and flags, and returns its flags. */
+function checkFixedFrame(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  fields: number,
+  flags: number,
+): number {
+  const frameBytes = PEER_HEADER_BYTES + 8 * fields;
+  if (end - start !== frameBytes)
+    throw peerError(
+      `frame of kind ${peerFrameKind(bytes, start)} has ${end - start} bytes instead of ${frameBytes}`,
+    );
+  checkPlainFrame(bytes, start, end);
+  if (bytes[start + 5]! >> flags !== 0) throw peerError('unknown flags');
+  return bytes[start + 5]!;
+}
+
+function decodeAppendAck(bytes: Uint8Array, start: number, end: number): AppendAck {
+  const rejected = checkFixedFrame(bytes, start, end, 5, 1) !== 0;
+  return {
+    kind: 'appendAck',
+    term: readField(bytes, start + 16),
+    match: readField(bytes, start + 24),
+    rejected,
+    prevIndex: readField(bytes, start + 32),
+    hintIndex: readField(bytes, start + 40),
+    hintTerm: readField(bytes, start + 48),
+  };
 }
 
 function decodeAppend(bytes: Uint8Array, start: number, end: number): Append {
   checkPeerFrame(bytes, start, end, start + APPEND_HEADER_BYTES);
-  flagsOf(bytes[start + 5]!, 0);
+  if (bytes[start + 5] !== 0) throw peerError('unknown flags');
   const count = readU32(bytes, start + 12);
   const term = readField(bytes, start + 16);
   const prevIndex = readField(bytes, start + 24);
@@ -284,10 +208,4 @@ export function configIn(bytes: Uint8Array, start: number, end: number): Config 
     if (!CordwoodError.is(cause)) throw cause;
     throw new CordwoodError('PROTOCOL_ERROR', `peer: ${cause.message}`, { cause });
   }
-}
-
-/** Returns `flags` if only `allowed` bits are set; throws otherwise. */
-function flagsOf(flags: number, allowed: number): number {
-  if ((flags & ~allowed) !== 0) throw peerError('unknown flags');
-  return flags;
 }

@@ -1,8 +1,9 @@
 import { ByteWriter, readU32, readU64, writeU32 } from '../byte-writer.ts';
-import { PEER_HEADER_BYTES, type PeerKind } from '../constants.ts';
+import { PEER_HEADER_BYTES, PEER_MAGIC, type PeerKind, type VersionRange } from '../constants.ts';
 import { crcOf } from '../crc.ts';
 import { CordwoodError } from '../errors.ts';
 import { decodeFields, type DecodedMap, writeValue } from '../msgpack/msgpack.ts';
+import { encodePreamble } from '../client/client-codec.ts';
 
 /** Begins a frame to a peer and returns its start; `sealPeerFrame` completes it. */
 export function beginPeerFrame(out: ByteWriter, kind: PeerKind, flags = 0, extra = 0): number {
@@ -50,11 +51,29 @@ export function peerFrame<Fields extends unknown[]>(
   return [out.buffer.subarray(0, out.position)];
 }
 
+/** Checks the header, the checksum over the whole frame, and that there is no `extra`. */
+export function checkPlainFrame(bytes: Uint8Array, start: number, end: number): void {
+  checkPeerFrame(bytes, start, end, end);
+  if (readU32(bytes, start + 12) !== 0) throw peerError('reserved bytes are not zero');
+}
+
 /** Writes a frame whose body is a map. */
 export function encodeMap(out: ByteWriter, kind: PeerKind, map: object): void {
   const frame = beginPeerFrame(out, kind);
   writeValue(out, map);
   sealPeerFrame(out, frame);
+}
+
+/** Returns a frame whose body is a map. */
+export function mapFrame(kind: PeerKind, map: object): Uint8Array {
+  const out = new ByteWriter(512);
+  encodeMap(out, kind, map);
+  return out.take();
+}
+
+/** Like `mapFrame`, for the first frame of a connection: the preamble comes before it. */
+export function openingFrame(kind: PeerKind, map: object, { lowest, highest }: VersionRange): Uint8Array {
+  return Buffer.concat([encodePreamble(PEER_MAGIC, lowest, highest), mapFrame(kind, map)]);
 }
 
 /** Checks a frame whose body is a map, and returns its fields. `what` names the frame in errors. */

@@ -1,9 +1,6 @@
-import { ByteWriter } from '../byte-writer.ts';
-import { encodePreamble } from '../client/client-codec.ts';
 import {
   Lane,
   PEER_HEADER_BYTES,
-  PEER_MAGIC,
   PeerKind,
   PREAMBLE_BYTES,
   spokenVersions,
@@ -11,7 +8,7 @@ import {
   MAX_ADDRESS_LENGTH,
 } from '../constants.ts';
 import type { DecodedMap } from '../msgpack/msgpack.ts';
-import { decodeMap, encodeMap, peerError, peerFrameKind } from './peer-frame.ts';
+import { decodeMap, mapFrame, openingFrame, peerError, peerFrameKind } from './peer-frame.ts';
 
 /** Largest frame of a handshake. No more than this is kept for a connection that has not identified itself. */
 export const MAX_HANDSHAKE_BYTES = 4096;
@@ -86,10 +83,7 @@ export interface PeerRefusal {
 
 /** Returns the preamble and hello, which are sent first on a new connection. */
 export function encodeHello(hello: Hello, spoken: VersionRange = spokenVersions): Uint8Array {
-  const out = new ByteWriter(512);
-  out.bytes(encodePreamble(PEER_MAGIC, spoken.lowest, spoken.highest));
-  encodeMap(out, PeerKind.hello, { ...hello });
-  return out.take();
+  return openingFrame(PeerKind.hello, hello, spoken);
 }
 
 /**
@@ -97,19 +91,15 @@ export function encodeHello(hello: Hello, spoken: VersionRange = spokenVersions)
  * has dialled.
  */
 export function encodeObjection(refusal: PeerRefusal, spoken: VersionRange = spokenVersions): Uint8Array {
-  return Buffer.concat([encodePreamble(PEER_MAGIC, spoken.lowest, spoken.highest), encodeRefused(refusal)]);
+  return openingFrame(PeerKind.refused, { code: refusal.code, message: refusal.message }, spoken);
 }
 
 export function encodePeerWelcome(welcome: PeerWelcome): Uint8Array {
-  const out = new ByteWriter(512);
-  encodeMap(out, PeerKind.welcome, { ...welcome });
-  return out.take();
+  return mapFrame(PeerKind.welcome, welcome);
 }
 
-export function encodeRefused(refusal: PeerRefusal): Uint8Array {
-  const out = new ByteWriter(256);
-  encodeMap(out, PeerKind.refused, { code: refusal.code, message: refusal.message });
-  return out.take();
+export function encodeRefused({ code, message }: PeerRefusal): Uint8Array {
+  return mapFrame(PeerKind.refused, { code, message });
 }
 
 /**

@@ -2,9 +2,16 @@ import type { SnapshotMeta } from '../../lib/core/types.ts';
 import { type ByteWriter, readU32 } from '../byte-writer.ts';
 import { encodeConfig } from './config-codec.ts';
 import { PEER_HEADER_BYTES, PeerKind, SnapshotStatus } from '../constants.ts';
-import { decodeFields, writeValue } from '../msgpack/msgpack.ts';
+import { decodeFields } from '../msgpack/msgpack.ts';
 import { configIn } from './peer-codec.ts';
-import { beginPeerFrame, checkPeerFrame, peerError, readField, sealPeerFrame } from './peer-frame.ts';
+import {
+  beginPeerFrame,
+  checkPlainFrame,
+  encodeMap,
+  peerError,
+  readField,
+  sealPeerFrame,
+} from './peer-frame.ts';
 
 /*
  * Frames between nodes that the core does not see: forwarded requests and snapshots.
@@ -77,7 +84,7 @@ function encodeRun(
  */
 export function decodeForward(bytes: Uint8Array, start: number, end: number): number {
   if (end - start < FORWARD_HEADER_BYTES) throw peerError('forward is cut short');
-  checkPlain(bytes, start, end);
+  checkPlainFrame(bytes, start, end);
   const mostMore = bytes[start + 4] === PeerKind.forwardReply ? 1 : 0;
   if (bytes[start + 5] !== 0 || readU32(bytes, start + PEER_HEADER_BYTES + 4) > mostMore) {
     throw peerError('forward: reserved bytes are not zero');
@@ -102,8 +109,7 @@ export interface SnapshotManifest {
 
 export function encodeSnapshotBegin(out: ByteWriter, manifest: SnapshotManifest): void {
   const { meta } = manifest;
-  const frame = beginPeerFrame(out, PeerKind.snapshotBegin);
-  writeValue(out, {
+  encodeMap(out, PeerKind.snapshotBegin, {
     leaderTerm: manifest.leaderTerm,
     index: meta.index,
     term: meta.term,
@@ -112,13 +118,12 @@ export function encodeSnapshotBegin(out: ByteWriter, manifest: SnapshotManifest)
     sizeBytes: manifest.sizeBytes,
     digest: manifest.digest,
   });
-  sealPeerFrame(out, frame);
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeSnapshotBegin(bytes: Uint8Array, start: number, end: number): SnapshotManifest {
   if (end - start < PEER_HEADER_BYTES) throw peerError('snapshotBegin is cut short');
-  checkPlain(bytes, start, end);
+  checkPlainFrame(bytes, start, end);
   const fields = decodeFields(bytes, start + PEER_HEADER_BYTES, end, 'snapshotBegin');
   const config = fields.get('config');
   if (!(config instanceof Uint8Array)) throw peerError('snapshotBegin: no configuration');
@@ -153,7 +158,7 @@ export function encodeSnapshotChunk(out: ByteWriter, chunk: SnapshotChunk, conte
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeSnapshotChunk(bytes: Uint8Array, start: number, end: number): SnapshotChunk {
   if (end - start < CHUNK_HEADER_BYTES) throw peerError('snapshotChunk is cut short');
-  checkPlain(bytes, start, end);
+  checkPlainFrame(bytes, start, end);
   if (bytes[start + 5] !== 0) throw peerError('unknown flags');
   return {
     leaderTerm: readField(bytes, start + 16),
@@ -182,7 +187,7 @@ export function encodeSnapshotAck(out: ByteWriter, ack: SnapshotAck): void {
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeSnapshotAck(bytes: Uint8Array, start: number, end: number): SnapshotAck {
   if (end - start !== ACK_BYTES) throw peerError('snapshotAck has a wrong length');
-  checkPlain(bytes, start, end);
+  checkPlainFrame(bytes, start, end);
   const status = bytes[start + 5]!;
   if (status > SnapshotStatus.busy) throw peerError('snapshotAck: unknown status');
   return {
@@ -192,10 +197,4 @@ export function decodeSnapshotAck(bytes: Uint8Array, start: number, end: number)
     nextOffset: readField(bytes, start + 40),
     status: status as SnapshotStatus,
   };
-}
-
-/** Checks the header, the checksum over the whole frame, and that there is no `extra`. */
-function checkPlain(bytes: Uint8Array, start: number, end: number): void {
-  checkPeerFrame(bytes, start, end, end);
-  if (readU32(bytes, start + 12) !== 0) throw peerError('reserved bytes are not zero');
 }

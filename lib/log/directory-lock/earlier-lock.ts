@@ -4,6 +4,7 @@ import { LOG_DIRECTORY } from '../engine/open-log-files.ts';
 import { VOTE_FILE } from '../recovery/vote-file.ts';
 import { hasNumber, startOf } from './process-mark.ts';
 import { listenAlone, type LiveSocket } from './live-socket.ts';
+import { attempt, systemError } from '../disk/disk-error.ts';
 
 /** A node that serves clients writes more often than this. */
 const WATCH_MS = 1_000;
@@ -33,13 +34,9 @@ function isWriter(pid: number, writtenMs: number): boolean {
 function hasFilesOpen(directory: string, pid: number): boolean {
   if (pid === process.pid) return false;
   const open = `/proc/${pid}/fd`;
-  let names: string[];
-  try {
-    names = fs.readdirSync(open);
-  } catch {
-    // There is no such process, or it belongs to another user.
-    return false;
-  }
+  // There may be no such process, or it may belong to another user.
+  const names = attempt(() => fs.readdirSync(open));
+  if (names === null) return false;
   const files = new Set(filesOf(directory).map(idOf));
   return names.some((name) => {
     const id = idOf(`${open}/${name}`);
@@ -69,12 +66,8 @@ function filesOf(directory: string): string[] {
 }
 
 function idOf(file: string): string | null {
-  try {
-    const { dev, ino } = fs.statSync(file, { bigint: true });
-    return `${dev.toString()}:${ino.toString()}`;
-  } catch {
-    return null;
-  }
+  const status = attempt(() => fs.statSync(file, { bigint: true }));
+  return status === null ? null : `${status.dev}:${status.ino}`;
 }
 
 /** Length of the address field: libuv before 1.48 (Node 20) pads a shorter name with zeros up to it. */
@@ -96,7 +89,7 @@ export async function holdAbstractNames(directory: string): Promise<LiveSocket |
   const long = await listenAlone(`\0${name}`.padEnd(FIELD_BYTES, '\0'));
   try {
     if (padsNames()) {
-      if (isInUse(name)) throw Object.assign(new Error(`@${name} is in use`), { code: 'EADDRINUSE' });
+      if (isInUse(name)) throw systemError('EADDRINUSE', `@${name} is in use`);
       return long;
     }
     const short = await listenAlone(`\0${name}`);
@@ -118,11 +111,5 @@ function padsNames(): boolean {
 
 /** The kernel's list shows the zero byte with which an abstract name begins as `@`, and each padding zero too. */
 function isInUse(name: string): boolean {
-  let list: string;
-  try {
-    list = fs.readFileSync('/proc/net/unix', 'latin1');
-  } catch {
-    return false;
-  }
-  return list.includes(` @${name}\n`);
+  return attempt(() => fs.readFileSync('/proc/net/unix', 'latin1'))?.includes(` @${name}\n`) === true;
 }

@@ -4,7 +4,7 @@ import os from 'node:os';
 import { spawnSync } from 'node:child_process';
 import { performance } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
-import { isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
+import { attempt, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
 import { isShared } from '../disk/file-system.ts';
 import { isListening, listenAlone, type LiveSocket, shortPathTo } from './live-socket.ts';
 import { isAlive, markOf, type ProcessMark } from './process-mark.ts';
@@ -14,6 +14,9 @@ import { CordwoodError } from '../../../protocol/errors.ts';
  * How a claim shows that its process is alive. `socket`: the process listens on it; `flock`: the process holds a lock
  * on the file; `process`: the file contains the process id, which only processes in the same machine and container can
  * check.
+ *
+ * None can replace another: only a socket needs no other program and is seen from every container, only `flock` is seen
+ * from other machines, and the process id works where neither does.
  */
 export type ClaimKind = 'socket' | 'flock' | 'process';
 
@@ -98,7 +101,8 @@ async function showLife(directory: string, name: string, kinds: readonly ClaimKi
     const life = kind === 'socket' ? await listen(directory, name) : lockFile(directory, name);
     if (life !== null) return life;
   }
-  return note(directory, name);
+  fs.closeSync(writeClaim(`${directory}/${name}`, false));
+  return { kind: 'process', end: () => Promise.resolve() };
 }
 
 /** Returns null if this directory cannot hold sockets. */
@@ -110,7 +114,8 @@ async function listen(directory: string, name: string): Promise<Life | null> {
   try {
     if (onWindows) fs.writeFileSync(file, '', { flag: 'wx' });
     socket = await listenAlone(address);
-    letOthersAsk(file);
+    // Every user who may enter the directory may connect. One who cannot would assume that the claim is alive.
+    attempt(() => fs.chmodSync(file, 0o666));
     // Some file systems accept a socket but do not find it again: other processes would take it for dead.
     if (await isListening(address)) return { kind: 'socket', end: socket.close };
   } catch (error) {
@@ -122,15 +127,6 @@ async function listen(directory: string, name: string): Promise<Life | null> {
   await socket?.close();
   remove(file);
   return null;
-}
-
-/** Lets every user connect. Only users who may enter the directory get this far. */
-function letOthersAsk(socket: string): void {
-  try {
-    fs.chmodSync(socket, 0o666);
-  } catch {
-    // Another user who cannot connect assumes that the claim is alive.
-  }
 }
 
 /** On Windows, sockets have no files: an empty file stands for a pipe of the same name. */
@@ -150,20 +146,11 @@ interface ClaimText extends ProcessMark {
 function lockFile(directory: string, name: string): Life | null {
   const file = `${directory}/${name}`;
   const fd = writeClaim(file, true);
-  if (lockOpenFile(fd, 'exclusive') === 'locked' && isFileAlive(file) === true) {
-    const end = async (): Promise<void> => {
-      fs.closeSync(fd);
-    };
-    return { kind: 'flock', end };
-  }
+  if (lockOpenFile(fd, 'exclusive') === 'locked' && isFileAlive(file) === true)
+    return { kind: 'flock', end: async () => fs.closeSync(fd) };
   fs.closeSync(fd);
   remove(file);
   return null;
-}
-
-function note(directory: string, name: string): Life {
-  fs.closeSync(writeClaim(`${directory}/${name}`, false));
-  return { kind: 'process', end: () => Promise.resolve() };
 }
 
 function writeClaim(file: string, locked: boolean): number {
@@ -224,11 +211,7 @@ function isFileAlive(file: string): boolean | null {
 
 /** Removes a file if possible. A failing disk often becomes read-only, but a claim left on it is dead anyway. */
 function remove(file: string): void {
-  try {
-    fs.rmSync(file, { force: true });
-  } catch {
-    // The file stays.
-  }
+  attempt(() => fs.rmSync(file, { force: true }));
 }
 
 /**
@@ -241,13 +224,11 @@ function remove(file: string): void {
 function lockOpenFile(fd: number, mode: 'exclusive' | 'shared'): 'locked' | 'busy' | 'unsupported' {
   if (process.platform === 'win32') return 'unsupported';
   const flag = mode === 'exclusive' ? '-x' : '-s';
-  try {
-    const { status } = spawnSync('flock', [flag, '-n', '3'], { stdio: ['ignore', 'ignore', 'ignore', fd] });
-    return status === 0 ? 'locked' : status === 1 ? 'busy' : 'unsupported';
-  } catch {
-    // Node's own permissions (`--permission`) may forbid starting other programs.
-    return 'unsupported';
-  }
+  // Node's own permissions (`--permission`) may forbid starting other programs.
+  const run = attempt(() =>
+    spawnSync('flock', [flag, '-n', '3'], { stdio: ['ignore', 'ignore', 'ignore', fd] }),
+  );
+  return run?.status === 0 ? 'locked' : run?.status === 1 ? 'busy' : 'unsupported';
 }
 
 /** How long a process that wants the directory waits for rivals that neither take it nor give up. */
@@ -321,11 +302,8 @@ function rankOf(name: string): string {
 }
 
 function markHeld(file: string): void {
-  try {
-    fs.chmodSync(file, fs.statSync(file).mode | HOLDS);
-  } catch {
-    // On a file system without modes, rivals wait for the full time before they are refused.
-  }
+  // On a file system without modes, rivals wait for the full time before they are refused.
+  attempt(() => fs.chmodSync(file, fs.statSync(file).mode | HOLDS));
 }
 
 function isHeld(file: string): boolean {
@@ -370,30 +348,18 @@ export function writeLockNote(directory: string): () => void {
   const { ino } = fs.statSync(file, { bigint: true });
   return () => {
     // If the directory was moved, another node may have its own note there.
-    if (inodeOf(file) === ino) remove(file);
+    if (attempt(() => fs.statSync(file, { bigint: true }))?.ino === ino) remove(file);
   };
 }
 
 /** Returns null if there is no readable note. */
 export function readLockNote(directory: string): LockNote | null {
   const file = `${directory}/LOCK`;
-  try {
-    const status = fs.lstatSync(file);
-    // Reading a device or a pipe might never end.
-    if (!status.isFile()) return null;
-    const [number = '', host = ''] = fs.readFileSync(file, 'utf8').split('\n');
-    const pid = Number.parseInt(number, 10);
-    if (!Number.isSafeInteger(pid) || pid <= 0) return null;
-    return { pid, host: host === '' ? null : host, writtenMs: status.mtimeMs };
-  } catch {
-    return null;
-  }
-}
-
-function inodeOf(file: string): bigint | undefined {
-  try {
-    return fs.statSync(file, { bigint: true }).ino;
-  } catch {
-    return undefined;
-  }
+  const status = attempt(() => fs.lstatSync(file));
+  // Reading a device or a pipe might never end.
+  if (status?.isFile() !== true) return null;
+  const [number = '', host = ''] = attempt(() => fs.readFileSync(file, 'utf8'))?.split('\n') ?? [];
+  const pid = Number.parseInt(number, 10);
+  if (!Number.isSafeInteger(pid) || pid <= 0) return null;
+  return { pid, host: host === '' ? null : host, writtenMs: status.mtimeMs };
 }

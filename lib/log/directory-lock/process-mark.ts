@@ -1,6 +1,7 @@
 import { spawnSync } from 'node:child_process';
 import fs from 'node:fs';
 import os from 'node:os';
+import { attempt } from '../disk/disk-error.ts';
 
 /** Identifies a process, so that a later one with the same id is not mistaken for it. */
 export interface ProcessMark {
@@ -58,12 +59,4 @@ function startByPs(pid: number): string | null {
   const env = { PATH: '/bin:/usr/bin', LC_ALL: 'C', TZ: 'UTC' };
   const { status, stdout } = spawnSync('ps', ['-o', 'lstart=', '-p', String(pid)], { env, encoding: 'utf8' });
   return status === 0 && stdout.trim() !== '' ? `${stdout.trim()} UTC` : null;
-}
-
-function attempt<T>(read: () => T): T | null {
-  try {
-    return read();
-  } catch {
-    return null;
-  }
 }

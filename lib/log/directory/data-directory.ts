@@ -70,18 +70,7 @@ export class DataDirectory {
    * cannot be created or written to), `DISK_FULL` or `LOG_FAILED`.
    */
   static async open(options: DataDirectoryOptions): Promise<DataDirectory> {
-    const directory = path.resolve(options.path);
-    try {
-      return await DataDirectory.#open(directory, options);
-    } catch (error) {
-      throw unusable(error, directory);
-    }
-  }
-
-  static async #open(directory: string, options: DataDirectoryOptions): Promise<DataDirectory> {
-    makeDirectory(directory);
-    const lock = await lockDirectory(directory);
-    try {
+    return withLock(options.path, async (directory, lock) => {
       const disk = new NodeDisk();
       const isNew =
         !disk.exists(`${directory}/${IDENTITY_FILE}`) ||
@@ -91,10 +80,7 @@ export class DataDirectory {
         : readIdentity(disk, directory);
       check(identity, options, directory);
       return new DataDirectory(directory, identity, new PeerFile(disk, directory), isNew, lock);
-    } catch (error) {
-      await lock.release();
-      throw error;
-    }
+    });
   }
 
   private constructor(
@@ -177,6 +163,23 @@ export class DataDirectory {
     } catch (error) {
       return CordwoodError.is(error) && error.code === 'DIRECTORY_LOCKED' ? error : null;
     }
+  }
+}
+
+/** Makes a directory if it is missing, locks it, and calls `use`. If that fails, the lock is released. */
+async function withLock<T>(
+  where: string,
+  use: (directory: string, lock: DirectoryLock) => Promise<T>,
+): Promise<T> {
+  const directory = path.resolve(where);
+  let lock: DirectoryLock | undefined;
+  try {
+    makeDirectory(directory);
+    lock = await lockDirectory(directory);
+    return await use(directory, lock);
+  } catch (error) {
+    await lock?.release();
+    throw unusable(error, directory);
   }
 }
 
@@ -353,21 +356,12 @@ export async function fillDirectory(
   machine: string,
   choose: () => Promise<NewcomerIdentity | null>,
 ): Promise<void> {
-  const directory = path.resolve(where);
-  try {
-    makeDirectory(directory);
-    const lock = await lockDirectory(directory);
-    try {
-      const disk = new NodeDisk();
-      // Check this first, so that the node does not get a number that it could not keep.
-      refuseForeign(disk, directory);
-      const chosen = await choose();
-      if (chosen === null) return;
-      createDirectory(disk, directory, { ...chosen, machine }, chosen, chosen.incarnation);
-    } finally {
-      await lock.release();
-    }
-  } catch (error) {
-    throw unusable(error, directory);
-  }
+  await withLock(where, async (directory, lock) => {
+    const disk = new NodeDisk();
+    // Check this first, so that the node does not get a number that it could not keep.
+    refuseForeign(disk, directory);
+    const chosen = await choose();
+    if (chosen !== null) createDirectory(disk, directory, { ...chosen, machine }, chosen, chosen.incarnation);
+    await lock.release();
+  });
 }

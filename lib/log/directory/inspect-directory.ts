@@ -88,7 +88,7 @@ export function inspectDirectory(
   refuseOtherDirectory(disk, path);
   const problems: LogDamage[] = [];
   const logDirectory = `${path}/${LOG_DIRECTORY}`;
-  const identity = attempt(problems, `${path}/${IDENTITY_FILE}`, () => readIdentity(disk, path));
+  const identity = readOrReport(problems, `${path}/${IDENTITY_FILE}`, () => readIdentity(disk, path));
   const hasLog = disk.exists(logDirectory);
   // If the identity is missing, the files' own owner field is used, so that their checksums can still be verified.
   const owner =
@@ -98,7 +98,7 @@ export function inspectDirectory(
   const merged = hasMergedStore(disk, path)
     ? inspectFiles(disk, `${path}/${MERGED_DIRECTORY}`, owner, problems)
     : null;
-  const met = attempt(problems, `${path}/peers`, () => new PeerFile(disk, path));
+  const met = readOrReport(problems, `${path}/peers`, () => new PeerFile(disk, path));
   const peers = met?.known ?? [];
   if (typeof met?.damage === 'string') {
     problems.push({ file: `${path}/peers`, offset: 0, reason: met.damage });
@@ -128,7 +128,7 @@ function inspectFiles(
   const hasLog = disk.exists(logDirectory);
   const snapshots = inspectSnapshots(disk, `${path}/${SNAPSHOT_DIRECTORY}`, owner);
   const { latest, unreadable } = summarize(snapshots);
-  const votes = attempt(problems, `${path}/${VOTE_FILE}`, () => VoteFile.open(disk, path, owner)) ?? '';
+  const votes = readOrReport(problems, `${path}/${VOTE_FILE}`, () => VoteFile.open(disk, path, owner)) ?? '';
 
   const found = findLog(disk, logDirectory, owner);
   const rest = recoverFromSnapshot(disk, logDirectory, owner, latest?.meta ?? null, found);
@@ -177,7 +177,7 @@ export function refuseOtherDirectory(disk: Disk, path: string): void {
   );
 }
 
-function attempt<T>(problems: LogDamage[], file: string, read: () => T): T | null {
+function readOrReport<T>(problems: LogDamage[], file: string, read: () => T): T | null {
   try {
     return read();
   } catch (error) {

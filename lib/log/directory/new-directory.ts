@@ -12,6 +12,7 @@ import type { LogSlice } from '../log-store.ts';
 import { LOG_DIRECTORY, MERGED_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
 import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
+import { attempt } from '../disk/disk-error.ts';
 
 /** The initial state of the data directories of a new cluster. */
 export interface Beginning {
@@ -88,19 +89,11 @@ export function writeNewDirectory(
     if (isNew) fs.rmSync(directory, { recursive: true, force: true });
     throw error;
   }
-  removeRest(unfinished);
+  // The new directory is whole, so a file that cannot be removed now does no harm.
+  attempt(() => fs.rmSync(unfinished, { recursive: true, force: true }));
   // Left behind by version 0.1.0 if it was interrupted.
-  removeRest(`${directory}.unfinished`);
+  attempt(() => fs.rmSync(`${directory}.unfinished`, { recursive: true, force: true }));
   return identity;
-}
-
-/** Removes what is left over. The new directory is whole, so a file that cannot be removed now does no harm. */
-function removeRest(directory: string): void {
-  try {
-    fs.rmSync(directory, { recursive: true, force: true });
-  } catch {
-    // The file stays.
-  }
 }
 
 /** Removes what an interrupted call has left. The mark that it is unfinished goes last. */

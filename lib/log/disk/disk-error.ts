@@ -69,7 +69,21 @@ export function diskErrorCode(error: unknown): string | undefined {
   return typeof error.code === 'string' ? error.code : undefined;
 }
 
+/** Makes an error like those of the operating system. */
+export function systemError(code: string, message: string): Error {
+  return Object.assign(new Error(message), { code });
+}
+
 /** The error of a call on a log that has been closed. */
 export function logClosed(): CordwoodError {
   return new CordwoodError('CLOSED', 'the log is closed');
+}
+
+/** Returns what `action` returns; null if it throws. For things that the system may not tell or allow. */
+export function attempt<T>(action: () => T): T | null {
+  try {
+    return action();
+  } catch {
+    return null;
+  }
 }

@@ -1,4 +1,4 @@
-import { isDiskFull } from './disk-error.ts';
+import { isDiskFull, systemError } from './disk-error.ts';
 
 export type OpenMode = 'read' | 'write' | 'create';
 
@@ -44,6 +44,19 @@ export interface Disk {
   syncDirectory(path: string): void;
 }
 
+/** Calls `use` with the file `fd`, which has just been opened, and closes it whatever happens. */
+export function withFile<T>(disk: Disk, fd: number, use: (fd: number) => T): T {
+  try {
+    return use(fd);
+  } finally {
+    disk.close(fd);
+  }
+}
+
+export function sizeOfFile(disk: Disk, path: string): number {
+  return withFile(disk, disk.open(path, 'read'), (fd) => disk.size(fd));
+}
+
 /** Writes all parts, in as many calls as the disk needs. Returns the number of bytes. */
 export function writeFully(disk: Disk, fd: number, parts: readonly Uint8Array[], position: number): number {
   let total = 0;
@@ -51,7 +64,7 @@ export function writeFully(disk: Disk, fd: number, parts: readonly Uint8Array[],
   let done = disk.write(fd, parts, position);
   while (done < total) {
     const more = disk.write(fd, partsAfter(parts, done), position + done);
-    if (more <= 0) throw Object.assign(new Error('the disk accepts no more bytes'), { code: 'EIO' });
+    if (more <= 0) throw systemError('EIO', 'the disk accepts no more bytes');
     done += more;
   }
   return done;
@@ -110,18 +123,19 @@ export function readFully(
   return done;
 }
 
+/** Returns `length` bytes of a file, fewer only at its end. */
+export function readAt(disk: Disk, fd: number, position: number, length: number): Uint8Array {
+  const bytes = new Uint8Array(length);
+  return bytes.subarray(0, readFully(disk, fd, bytes, 0, length, position));
+}
+
 /** Reads the whole of a small file; refuses one larger than `maxBytes`. */
 export function readSmallFile(disk: Disk, path: string, maxBytes: number): Uint8Array {
-  const fd = disk.open(path, 'read');
-  try {
+  return withFile(disk, disk.open(path, 'read'), (fd) => {
     const size = disk.size(fd);
-    if (size > maxBytes)
-      throw Object.assign(new Error(`${path} is larger than it can be`), { code: 'EFBIG' });
-    const bytes = new Uint8Array(size);
-    return bytes.subarray(0, readFully(disk, fd, bytes, 0, size, 0));
-  } finally {
-    disk.close(fd);
-  }
+    if (size > maxBytes) throw systemError('EFBIG', `${path} is larger than it can be`);
+    return readAt(disk, fd, 0, size);
+  });
 }
 
 /**
@@ -131,13 +145,10 @@ export function readSmallFile(disk: Disk, path: string, maxBytes: number): Uint8
 export function replaceSmallFile(disk: Disk, directory: string, name: string, content: Uint8Array): void {
   const temporary = `${directory}/${name}.tmp`;
   if (disk.exists(temporary)) disk.unlink(temporary);
-  const fd = disk.open(temporary, 'create');
-  try {
+  withFile(disk, disk.open(temporary, 'create'), (fd) => {
     writeFully(disk, fd, [content], 0);
     disk.datasync(fd);
-  } finally {
-    disk.close(fd);
-  }
+  });
   disk.rename(temporary, `${directory}/${name}`);
   disk.syncDirectory(directory);
 }

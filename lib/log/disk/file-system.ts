@@ -1,6 +1,6 @@
 import fs from 'node:fs';
 import type { DiskSpace } from './disk.ts';
-import { diskErrorCode, withPath } from './disk-error.ts';
+import { attempt, diskErrorCode, withPath } from './disk-error.ts';
 
 /** Values of `f_type` from statfs(2) on Linux. */
 const EXT = 0xef53;
@@ -53,14 +53,9 @@ function blockBytes({ type, bsize }: fs.StatsFs, directory: string): number {
 
 /** The directory in which the overlay file system that holds `directory` stores writes; null: not known. */
 function upperDirectory(directory: string): string | null {
-  let mounts: string;
-  let inside: string;
-  try {
-    mounts = fs.readFileSync('/proc/self/mountinfo', 'utf8');
-    inside = `${fs.realpathSync(directory)}/`;
-  } catch {
-    return null;
-  }
+  const mounts = attempt(() => fs.readFileSync('/proc/self/mountinfo', 'utf8'));
+  const inside = attempt(() => `${fs.realpathSync(directory)}/`);
+  if (mounts === null || inside === null) return null;
   let nearest = '';
   let upper: string | null = null;
   for (const line of mounts.split('\n')) {

@@ -1,5 +1,5 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
-import { diskErrorCode } from './disk-error.ts';
+import { diskErrorCode, systemError } from './disk-error.ts';
 import type { Disk, DiskSpace, OpenMode } from './disk.ts';
 
 /** A call that is about to be made on a `MemoryDisk`. */
@@ -70,7 +70,7 @@ export class MemoryDisk implements Disk {
       if (!this.#directories.has(parent(path))) throw failure('ENOENT', path);
       // A name takes room too: many file systems cannot create one once they are full.
       if (this.space().freeBytes === 0) throw failure('ENOSPC', path);
-      file = emptyFile();
+      file = new MemoryFile();
       this.#names.set(path, file);
       this.#nameChanges.push({ kind: 'add', path, file });
     }
@@ -86,14 +86,14 @@ export class MemoryDisk implements Disk {
   }
 
   size(fd: number): number {
-    return this.#opened(fd).file.liveBytes;
+    return this.#opened(fd).file.live.length;
   }
 
   read(fd: number, into: Uint8Array, offset: number, length: number, position: number): number {
     const { path, file } = this.#opened(fd);
     const limit = this.#call('read', path, length);
-    const count = Math.max(0, Math.min(length, limit, file.liveBytes - position));
-    into.set(file.live.subarray(position, position + count), offset);
+    const count = Math.max(0, Math.min(length, limit, file.live.length - position));
+    into.set(file.live.bytes.subarray(position, position + count), offset);
     return count;
   }
 
@@ -105,26 +105,16 @@ export class MemoryDisk implements Disk {
     // A direct write reaches the disk in whole pages, with zeros after the end. Pages are small here, as all files are.
     const padding =
       direct && count === total ? (SECTOR_BYTES - ((position + count) % SECTOR_BYTES)) % SECTOR_BYTES : 0;
-    const growth = position + count + padding - file.liveBytes;
+    const growth = position + count + padding - file.live.length;
     if (growth > 0 && growth > this.space().freeBytes) throw failure('ENOSPC', path);
-    const bytes = new Uint8Array(total + padding);
-    let at = 0;
-    for (const part of parts) {
-      bytes.set(part, at);
-      at += part.length;
-    }
-    const write: Write = { position, bytes: bytes.subarray(0, count + padding) };
-    file.pending.push(write);
-    ({ bytes: file.live, length: file.liveBytes } = place(file.live, file.liveBytes, write));
+    file.write({ position, bytes: Buffer.concat(parts, count + padding) });
     return count;
   }
 
   truncate(fd: number, bytes: number): void {
     const { path, file } = this.#opened(fd);
     this.#call('truncate', path, bytes);
-    file.live.fill(0, bytes, file.liveBytes);
-    file.liveBytes = Math.min(file.liveBytes, bytes);
-    file.pending.push({ position: bytes, bytes: new Uint8Array(0), cuts: true });
+    file.write({ position: bytes, bytes: null });
   }
 
   datasync(fd: number): void {
@@ -136,7 +126,7 @@ export class MemoryDisk implements Disk {
       if (diskErrorCode(error) === 'EIO') file.pending = [];
       throw error;
     }
-    for (const write of file.pending) keep(file, write);
+    for (const write of file.pending) file.durable.apply(write);
     file.pending = [];
   }
 
@@ -176,7 +166,7 @@ export class MemoryDisk implements Disk {
 
   space(): DiskSpace {
     let used = 0;
-    for (const file of this.#names.values()) used += file.liveBytes;
+    for (const file of this.#names.values()) used += file.live.length;
     return { freeBytes: Math.max(0, this.capacityBytes - used), totalBytes: this.capacityBytes };
   }
 
@@ -200,12 +190,7 @@ export class MemoryDisk implements Disk {
     this.#nameChanges = [];
     this.#open.clear();
     const files = new Set([...this.#names.values(), ...this.#durableNames.values()]);
-    for (const file of files) {
-      for (const write of file.pending) tear(file, write, choose);
-      file.pending = [];
-      file.live = copyOf(file.durable);
-      file.liveBytes = file.durableBytes;
-    }
+    for (const file of files) file.crash(choose);
     this.#names = new Map(this.#durableNames);
   }
 
@@ -223,32 +208,24 @@ export class MemoryDisk implements Disk {
   content(path: string): Uint8Array {
     const file = this.#names.get(path);
     if (file === undefined) throw failure('ENOENT', path);
-    return copyOf(file.live, 0, file.liveBytes);
+    return copyOf(file.live.bytes, 0, file.live.length);
   }
 
   /** Simulates bit rot: flips bits of one byte without any call on the disk. */
   corrupt(path: string, offset: number, mask: number): void {
     const file = this.#names.get(path);
-    if (file === undefined || offset >= file.liveBytes) throw failure('ENOENT', path);
-    file.live[offset]! ^= mask;
-    if (offset < file.durableBytes) file.durable[offset]! ^= mask;
+    if (file === undefined || offset >= file.live.length) throw failure('ENOENT', path);
+    file.live.bytes[offset]! ^= mask;
+    if (offset < file.durable.length) file.durable.bytes[offset]! ^= mask;
   }
 
   /** Returns a separate disk with the same durable and live content. */
   clone(): MemoryDisk {
     const copy = new MemoryDisk();
     for (const path of this.#directories) copy.#directories.add(path);
-    for (const [path, file] of this.#names) {
-      const cloned: MemoryFile = {
-        ...file,
-        live: copyOf(file.live),
-        durable: copyOf(file.live),
-        pending: [],
-      };
-      cloned.durableBytes = file.liveBytes;
-      copy.#names.set(path, cloned);
-      copy.#durableNames.set(path, cloned);
-    }
+    for (const [path, { live }] of this.#names)
+      copy.#names.set(path, new MemoryFile(live.copy(), live.copy()));
+    copy.#durableNames = new Map(copy.#names);
     return copy;
   }
 
@@ -261,12 +238,9 @@ export class MemoryDisk implements Disk {
     copy.capacityBytes = this.capacityBytes;
     const copies = new Map<MemoryFile, MemoryFile>();
     const fileCopy = (file: MemoryFile): MemoryFile => {
-      let copied = copies.get(file);
-      if (copied === undefined) {
-        copied = copyFile(file);
-        copies.set(file, copied);
-      }
-      return copied;
+      if (!copies.has(file))
+        copies.set(file, new MemoryFile(file.live.copy(), file.durable.copy(), [...file.pending]));
+      return copies.get(file)!;
     };
     for (const path of this.#directories) copy.#directories.add(path);
     for (const [path, file] of this.#names) copy.#names.set(path, fileCopy(file));
@@ -304,7 +278,7 @@ function parent(path: string): string {
 }
 
 function failure(code: string, path: string): Error {
-  return Object.assign(new Error(`${code}: ${path}`), { code });
+  return systemError(code, `${code}: ${path}`);
 }
 
 /** The unit in which a crash tears writes. */
@@ -313,72 +287,70 @@ const SECTOR_BYTES = 512;
 /** A change to a file that may not have reached the disk yet. */
 interface Write {
   readonly position: number;
-  readonly bytes: Uint8Array;
-  /** If set, the write truncates the file at `position` instead. */
-  readonly cuts?: true;
+  /** Null: the file is truncated at `position`. */
+  readonly bytes: Uint8Array | null;
+}
+
+/** The content of a file: the first `length` of `bytes`. The others are zeros. */
+class Content {
+  bytes: Uint8Array = new Uint8Array(0);
+  length = 0;
+
+  copy(): Content {
+    return Object.assign(new Content(), { bytes: copyOf(this.bytes), length: this.length });
+  }
+
+  apply({ position, bytes }: Write): void {
+    if (bytes === null) {
+      this.bytes.fill(0, position, this.length);
+      this.length = Math.min(this.length, position);
+      return;
+    }
+    this.length = Math.max(this.length, position + bytes.length);
+    if (this.length > this.bytes.length) {
+      const grown = new Uint8Array(Math.max(this.length, this.bytes.length * 2));
+      grown.set(this.bytes);
+      this.bytes = grown;
+    }
+    this.bytes.set(bytes, position);
+  }
 }
 
 /** A file of a `MemoryDisk`: what reads see, what survives any crash, and the writes in between. */
-interface MemoryFile {
-  /** The content that reads see. */
-  live: Uint8Array;
-  liveBytes: number;
-  /** The content that survives any crash. */
-  durable: Uint8Array;
-  durableBytes: number;
+class MemoryFile {
+  live: Content;
+  readonly durable: Content;
   pending: Write[];
-}
 
-function emptyFile(): MemoryFile {
-  return { live: new Uint8Array(0), liveBytes: 0, durable: new Uint8Array(0), durableBytes: 0, pending: [] };
-}
-
-/** Returns a separate file in the same state. */
-function copyFile(file: MemoryFile): MemoryFile {
-  return { ...file, live: copyOf(file.live), durable: copyOf(file.durable), pending: [...file.pending] };
-}
-
-/** Applies `write` to the first `length` bytes of `target`, which is replaced if it is too short. */
-function place(target: Uint8Array, length: number, write: Write): { bytes: Uint8Array; length: number } {
-  const end = write.position + write.bytes.length;
-  let bytes = target;
-  if (end > bytes.length) {
-    bytes = new Uint8Array(Math.max(end, bytes.length * 2));
-    bytes.set(target.subarray(0, length));
+  constructor(live = new Content(), durable = new Content(), pending: Write[] = []) {
+    this.live = live;
+    this.durable = durable;
+    this.pending = pending;
   }
-  bytes.set(write.bytes, write.position);
-  return { bytes, length: Math.max(length, end) };
-}
 
-/** Applies `write` to the durable content. */
-function keep(file: MemoryFile, write: Write): void {
-  if (write.cuts === true) {
-    file.durable.fill(0, write.position, file.durableBytes);
-    file.durableBytes = Math.min(file.durableBytes, write.position);
-    return;
+  write(write: Write): void {
+    this.pending.push(write);
+    this.live.apply(write);
   }
-  ({ bytes: file.durable, length: file.durableBytes } = place(file.durable, file.durableBytes, write));
+
+  crash(choose: (below: number) => number): void {
+    for (const write of this.pending) for (const part of torn(write, choose)) this.durable.apply(part);
+    this.pending = [];
+    this.live = this.durable.copy();
+  }
 }
 
-/** Simulates a crash during `write`: all of it reaches the disk, or nothing, or the first sectors, or any of them. */
-function tear(file: MemoryFile, write: Write, choose: (below: number) => number): void {
+/** Returns what reaches the disk of a write that a crash interrupts: nothing, all, the first sectors, or any of them. */
+function torn(write: Write, choose: (below: number) => number): Write[] {
+  const { position, bytes } = write;
   const fate = choose(4);
-  if (fate === 0) return;
-  if (write.cuts === true) {
-    keep(file, write);
-    return;
+  if (fate === 0) return [];
+  if (bytes === null) return [write];
+  const sectors: Write[] = [];
+  for (let at = position - (position % SECTOR_BYTES); at < position + bytes.length; at += SECTOR_BYTES) {
+    const start = Math.max(at, position);
+    sectors.push({ position: start, bytes: bytes.subarray(start - position, at + SECTOR_BYTES - position) });
   }
-  const sectors =
-    Math.ceil((write.position + write.bytes.length) / SECTOR_BYTES) -
-    Math.floor(write.position / SECTOR_BYTES);
-  const kept = fate === 1 ? sectors : fate === 2 ? choose(sectors + 1) : sectors;
-  let start = 0;
-  for (let sector = 0; sector < kept; sector++) {
-    const boundary = (Math.floor((write.position + start) / SECTOR_BYTES) + 1) * SECTOR_BYTES;
-    const end = Math.min(write.bytes.length, boundary - write.position);
-    if (fate !== 3 || choose(2) === 1) {
-      keep(file, { position: write.position + start, bytes: write.bytes.subarray(start, end) });
-    }
-    start = end;
-  }
+  if (fate === 1) return sectors;
+  return fate === 2 ? sectors.slice(0, choose(sectors.length + 1)) : sectors.filter(() => choose(2) === 1);
 }

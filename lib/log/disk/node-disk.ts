@@ -1,9 +1,9 @@
 import fs from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { DirectFile, DirectStage } from './direct-file.ts';
-import { diskErrorCode, isOutOfFiles, withPath } from './disk-error.ts';
+import { diskErrorCode, isOutOfFiles, systemError, withPath } from './disk-error.ts';
 import { honoursOpenFlags, spaceOf, syncNames } from './file-system.ts';
-import type { Disk, DiskSpace, OpenMode } from './disk.ts';
+import { type Disk, type DiskSpace, type OpenMode, withFile } from './disk.ts';
 
 /** The machine's file system. Files are readable and writable by their owner only. */
 export class NodeDisk implements Disk {
@@ -137,15 +137,10 @@ export class NodeDisk implements Disk {
   syncDirectory(path: string): void {
     // Windows cannot open a directory as a file; NTFS journals names by itself.
     if (process.platform === 'win32') return;
-    const fd = this.#open(path, 'r');
-    try {
-      const answer = syncNames(fd, path);
-      if (answer === null || this.#saidUnsynced) return;
-      this.#saidUnsynced = true;
-      this.onUnsynced(path, answer);
-    } finally {
-      this.close(fd);
-    }
+    const answer = withFile(this, this.#open(path, 'r'), (fd) => syncNames(fd, path));
+    if (answer === null || this.#saidUnsynced) return;
+    this.#saidUnsynced = true;
+    this.onUnsynced(path, answer);
   }
 
   #open(path: string, flags: string | number, mode?: number): number {
@@ -166,8 +161,7 @@ export class NodeDisk implements Disk {
   /** Does something with an open file, and names the file in its errors. */
   #about<T>(fd: number, action: (file: OpenFile) => T): T {
     const file = this.#files.get(fd);
-    if (file === undefined)
-      throw Object.assign(new Error(`EBADF: file ${fd} is not open`), { code: 'EBADF' });
+    if (file === undefined) throw systemError('EBADF', `file ${fd} is not open`);
     try {
       return action(file);
     } catch (error) {

@@ -2,7 +2,7 @@ import { randomFillSync } from 'node:crypto';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { HardState, Index, Term } from '../../core/types.ts';
 import { diskError } from '../disk/disk-error.ts';
-import { type Disk, type DiskSpace, readFully, untilRoom, writeFully } from '../disk/disk.ts';
+import { type Disk, type DiskSpace, readAt, untilRoom, withFile, writeFully } from '../disk/disk.ts';
 import { readEntries } from '../segments/log-reader.ts';
 import { missingLog, type RecoveredLog, recoverLog } from '../recovery/log-recovery.ts';
 import type { LogSizes } from '../log-options.ts';
@@ -30,9 +30,9 @@ export interface EngineOptions {
  * the first error, every call throws that error.
  */
 export class LogEngine {
+  readonly image: LogImage;
   readonly #disk: Disk;
   readonly #directory: string;
-  readonly #image: LogImage;
   readonly #writer: SegmentWriter;
   readonly #preallocation: Preallocation;
   readonly #state: NodeState;
@@ -79,14 +79,14 @@ export class LogEngine {
       this.#preallocation.make(),
     );
     this.#preallocation = new Preallocation(disk, directory, options.sizes, options.waitForRoom);
-    this.#image = recovered?.image ?? new LogImage();
+    this.image = recovered?.image ?? new LogImage();
     this.#state = new NodeState(recovered?.hardState ?? { term: 0, vote: 0 });
     this.#tail = new LogTail(
       {
         directory,
         owner: options.owner,
         random: options.random ?? randomFillSync,
-        image: this.#image,
+        image: this.image,
         writer: this.#writer,
         preallocation: this.#preallocation,
         state: this.#state,
@@ -96,10 +96,6 @@ export class LogEngine {
     this.#damage = recovered?.damage ?? null;
     this.#obsolete = [...(recovered?.obsolete ?? [])];
     this.#removeObsolete();
-  }
-
-  get image(): LogImage {
-    return this.#image;
   }
 
   get hardState(): HardState {
@@ -136,7 +132,7 @@ export class LogEngine {
 
   /** Number of segments, and their size including spares. */
   get stats(): SegmentStats {
-    const { segments } = this.#image;
+    const { segments } = this.image;
     return {
       segments: segments.length,
       logBytes: segments.reduce((sum, s) => sum + s.fileBytes, this.#preallocation.bytes),
@@ -145,7 +141,7 @@ export class LogEngine {
 
   /** The same number as in `stats`, which is too expensive to compute for each write. */
   get segments(): number {
-    return this.#image.segments.length;
+    return this.image.segments.length;
   }
 
   /**
@@ -187,7 +183,7 @@ export class LogEngine {
 
   read(from: Index, to: Index, maxBytes: number, into: Uint8Array | null = null): LogSlice {
     if (this.#failure !== null) throw this.#failure;
-    return readEntries(this.#disk, this.#image, from, to, maxBytes, into);
+    return readEntries(this.#disk, this.image, from, to, maxBytes, into);
   }
 
   /**
@@ -196,10 +192,10 @@ export class LogEngine {
    */
   compact(through: Index): boolean {
     return this.#run(() => {
-      const { segments, current, lastIndex } = this.#image;
-      if (this.#damage !== null || !this.#image.canDrop(Math.min(through, lastIndex))) return false;
+      const { segments, current, lastIndex } = this.image;
+      if (this.#damage !== null || !this.image.canDrop(Math.min(through, lastIndex))) return false;
       if (!this.#preallocation.recycle(segments[0]!, current)) return false;
-      this.#image.drop();
+      this.image.drop();
       return true;
     });
   }
@@ -214,7 +210,7 @@ export class LogEngine {
     return this.#run(() => {
       this.#noteReach();
       if (this.#damage !== null || this.#tail.rollsFirst) return false;
-      return this.#preallocation.prepare(this.#image.current, this.#writer);
+      return this.#preallocation.prepare(this.image.current, this.#writer);
     });
   }
 
@@ -225,7 +221,7 @@ export class LogEngine {
    * after the damage.
    */
   leave(damage: LogDamage): LogDamage {
-    const { segments, lastIndex, lastTerm } = this.#image;
+    const { segments, lastIndex, lastTerm } = this.image;
     const at = segments.findIndex(({ path }) => path === damage.file);
     if (at < 0 || this.#damage !== null) return damage;
     const next = segments[at + 1];
@@ -239,7 +235,7 @@ export class LogEngine {
     } catch {
       // The next call on the log reports the error.
     }
-    return this.#image.current === segments[at] ? damage : { ...damage, coveredBy: lastIndex };
+    return this.image.current === segments[at] ? damage : { ...damage, coveredBy: lastIndex };
   }
 
   /** Marks the log as closed cleanly: everything before the mark was durable, so no part of it is a torn tail. */
@@ -321,19 +317,16 @@ export class LogEngine {
 function rewriteLastBlock(disk: Disk, directory: string, recovered: RecoveredLog): void {
   const segment = recovered.image.current;
   const { lastBlockOffset } = recovered;
-  const fd = disk.open(segment.path, 'write');
-  try {
-    const bytes = new Uint8Array(segment.writeOffset - lastBlockOffset);
-    if (readFully(disk, fd, bytes, 0, bytes.length, lastBlockOffset) !== bytes.length) {
+  withFile(disk, disk.open(segment.path, 'write'), (fd) => {
+    const length = segment.writeOffset - lastBlockOffset;
+    const bytes = readAt(disk, fd, lastBlockOffset, length);
+    if (bytes.length < length)
       throw new CordwoodError('LOG_FAILED', `${segment.path} became shorter while it was read`);
-    }
     untilRoom(
       () => writeFully(disk, fd, [bytes], lastBlockOffset),
       () => new Reserve(disk, directory, 0).release(),
     );
     disk.datasync(fd);
-  } finally {
-    disk.close(fd);
-  }
+  });
   disk.syncDirectory(directory);
 }

@@ -1,5 +1,13 @@
-import { isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
-import { type Disk, type DiskSpace, lowMark, removeForRoom, writeFully } from '../disk/disk.ts';
+import { attempt, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
+import {
+  type Disk,
+  type DiskSpace,
+  lowMark,
+  removeForRoom,
+  sizeOfFile,
+  withFile,
+  writeFully,
+} from '../disk/disk.ts';
 import type { LogSizes } from '../log-options.ts';
 import type { Segment } from '../segments/log-image.ts';
 import type { OpenSpare, SegmentWriter } from '../segments/segment-writer.ts';
@@ -34,7 +42,6 @@ export class Preallocation {
     this.#wait = wait;
     this.#reserve = new Reserve(disk, directory, sizes.reserveBytes);
     this.spares = new SpareSegments(disk, directory, sizes.spareSegments);
-    this.spares.adopt(disk.readdir(directory));
   }
 
   /** Size of the files kept beside the segments. */
@@ -52,7 +59,8 @@ export class Preallocation {
    * to prepare anything ahead, what was prepared is released.
    */
   check(): DiskSpace | null {
-    const space = this.#look();
+    // A failed check says nothing about the log's own files: if they have a problem, writing to them will show it.
+    const space = attempt(() => this.#disk.space(this.#directory)) ?? this.#space;
     if (space === null) return null;
     this.#space = space;
     this.#isScarce = space.freeBytes < lowMark(space, this.#sizes.lowSpaceBytes);
@@ -115,15 +123,6 @@ export class Preallocation {
     return Math.max(minSegmentBytes, Math.min(maxSegmentBytes, filled ? capacityBytes * 2 : capacityBytes));
   }
 
-  /** A failed check says nothing about the log's own files: if they have a problem, writing to them will show it. */
-  #look(): DiskSpace | null {
-    try {
-      return this.#disk.space(this.#directory);
-    } catch {
-      return this.#space;
-    }
-  }
-
   /** Whether there is enough room to create a spare: the disk must not count as nearly full because of it. */
   #isEnoughFor(bytes: number): boolean {
     const space = this.#space;
@@ -148,10 +147,7 @@ export class Reserve {
     this.#disk = disk;
     this.#path = `${directory}/${NAME}`;
     this.#wantedBytes = wantedBytes;
-    if (!disk.exists(this.#path)) return;
-    const fd = disk.open(this.#path, 'read');
-    this.#bytes = disk.size(fd);
-    disk.close(fd);
+    if (disk.exists(this.#path)) this.#bytes = sizeOfFile(disk, this.#path);
   }
 
   get bytes(): number {
@@ -164,8 +160,7 @@ export class Reserve {
     if (missing <= 0) return false;
     const fd = this.#disk.open(this.#path, this.#disk.exists(this.#path) ? 'write' : 'create');
     try {
-      const piece = missing < zeros.length ? zeros.subarray(0, missing) : zeros;
-      this.#bytes += writeFully(this.#disk, fd, [piece], this.#bytes);
+      this.#bytes += writeFully(this.#disk, fd, [zeros.subarray(0, missing)], this.#bytes);
     } catch (error) {
       if (!isDiskFull(error)) throw error;
       return false;
@@ -202,20 +197,15 @@ class SpareSegments {
   #spares: Spare[] = [];
   #nextName = 1;
 
+  /** Takes over the spares that an earlier run left. */
   constructor(disk: Disk, directory: string, limit: number) {
     this.#disk = disk;
     this.#directory = directory;
     this.#limit = limit;
-  }
-
-  /** Takes over the spares that an earlier run left. */
-  adopt(names: readonly string[]): void {
-    for (const name of names) {
+    for (const name of disk.readdir(directory)) {
       if (!name.endsWith(SUFFIX)) continue;
       const path = `${this.#directory}/${name}`;
-      const fd = this.#disk.open(path, 'read');
-      const fileBytes = this.#disk.size(fd);
-      this.#disk.close(fd);
+      const fileBytes = sizeOfFile(this.#disk, path);
       if (this.#spares.length < this.#limit) this.#spares.push({ path, fileBytes });
       else this.#disk.unlink(path);
       this.#nextName = Math.max(this.#nextName, (Number.parseInt(name, 10) || 0) + 1);
@@ -251,15 +241,10 @@ class SpareSegments {
     // The fullest spare comes last and is taken first; zeros that are still missing are written when they are needed.
     this.#spares.sort((a, b) => a.fileBytes - b.fileBytes);
     while (this.#spares.length > 0) {
-      const spare = this.#spares.pop()!;
-      if (spare.fileBytes <= capacityBytes) {
-        return {
-          path: spare.path,
-          fd: this.#disk.openDirect(spare.path, 'write', true),
-          fileBytes: spare.fileBytes,
-        };
-      }
-      this.#disk.unlink(spare.path);
+      const { path, fileBytes } = this.#spares.pop()!;
+      if (fileBytes <= capacityBytes)
+        return { path, fd: this.#disk.openDirect(path, 'write', true), fileBytes };
+      this.#disk.unlink(path);
     }
     const path = this.#newPath();
     return { path, fd: this.#disk.openDirect(path, 'create', true), fileBytes: 0 };
@@ -275,15 +260,11 @@ class SpareSegments {
       this.#spares.push({ path, fileBytes: 0 });
       return true;
     }
-    const missing = capacityBytes - spare.fileBytes;
-    const fd = this.#disk.openDirect(spare.path, 'write');
-    try {
-      const chunk = missing < zeros.length ? zeros.subarray(0, missing) : zeros;
-      spare.fileBytes += writeFully(this.#disk, fd, [chunk], spare.fileBytes);
+    const piece = zeros.subarray(0, capacityBytes - spare.fileBytes);
+    withFile(this.#disk, this.#disk.openDirect(spare.path, 'write'), (fd) => {
+      spare.fileBytes += writeFully(this.#disk, fd, [piece], spare.fileBytes);
       this.#disk.datasync(fd);
-    } finally {
-      this.#disk.close(fd);
-    }
+    });
     return true;
   }
 

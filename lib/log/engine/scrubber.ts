@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { diskErrorCode, UNREADABLE } from '../disk/disk-error.ts';
+import { attempt, diskErrorCode, UNREADABLE } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import type { LogEngine } from './log-engine.ts';
 import type { LogDamage } from '../log-store.ts';
@@ -56,7 +56,8 @@ export class Scrubber {
     for (;;) {
       this.#rounds++;
       const segments = [...this.#engine.image.segments];
-      const snapshots = this.#listSnapshots();
+      // If the directory cannot be listed now, it is checked in the next round.
+      const snapshots = attempt(() => snapshotsIn(this.#disk, this.#snapshots)) ?? [];
       for (const segment of segments) yield* this.#check(segment.path, this.#readSegment(segment));
       for (const path of snapshots) yield* this.#check(path, this.#readSnapshot(path));
       try {
@@ -65,15 +66,6 @@ export class Scrubber {
         // The next regular access reports what is wrong with the disk.
       }
       yield;
-    }
-  }
-
-  /** If the directory cannot be listed now, it is checked in the next round. */
-  #listSnapshots(): string[] {
-    try {
-      return snapshotsIn(this.#disk, this.#snapshots);
-    } catch {
-      return [];
     }
   }
 

@@ -2,7 +2,7 @@ import { crc32 } from '../../../protocol/crc.ts';
 import { readU32, readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
 import type { HardState } from '../../core/types.ts';
 import { diskErrorCode, isDiskFull, unreadable } from '../disk/disk-error.ts';
-import { type Disk, readFully, untilRoom, writeFully } from '../disk/disk.ts';
+import { type Disk, readAt, untilRoom, withFile, writeFully } from '../disk/disk.ts';
 
 export const VOTE_FILE = 'vote';
 
@@ -183,39 +183,31 @@ interface Copy {
 
 /** Reads both copies; null stands for one that cannot be used. */
 function readCopies(disk: Disk, path: string, owner: number): (Copy | null)[] {
-  const fd = disk.open(path, 'read');
-  try {
-    return [0, COPY_DISTANCE].map((position) => {
-      const bytes = new Uint8Array(COPY_BYTES);
-      try {
-        if (readFully(disk, fd, bytes, 0, COPY_BYTES, position) !== COPY_BYTES) return null;
-      } catch (error) {
-        if (diskErrorCode(error) !== 'EIO') throw error;
-        return null;
-      }
-      return decode(bytes, owner);
-    });
-  } finally {
-    disk.close(fd);
-  }
+  const copies = readParts(disk, path, [0, COPY_DISTANCE], COPY_BYTES);
+  return copies.map((bytes) => (bytes === null ? null : decode(bytes, owner)));
 }
 
 /** Reads the recorded length of the log; 0 if no record verifies. */
 function readReach(disk: Disk, path: string, owner: number): number {
-  const fd = disk.open(path, 'read');
-  try {
-    const b = new Uint8Array(REACH_BYTES);
-    if (readFully(disk, fd, b, 0, REACH_BYTES, REACH_OFFSET) !== REACH_BYTES) return 0;
-    if (readU32(b, 0) !== REACH_MAGIC || readU32(b, 8) !== owner || crc32(b.subarray(8)) !== readU32(b, 4))
-      return 0;
-    const lastBlock = readU64(b, 16);
-    return lastBlock > Number.MAX_SAFE_INTEGER ? 0 : lastBlock;
-  } catch (error) {
-    if (diskErrorCode(error) !== 'EIO') throw error;
-    return 0;
-  } finally {
-    disk.close(fd);
-  }
+  const [b] = readParts(disk, path, [REACH_OFFSET], REACH_BYTES);
+  if (!b || readU32(b, 0) !== REACH_MAGIC || readU32(b, 8) !== owner) return 0;
+  const lastBlock = readU64(b, 16);
+  return crc32(b.subarray(8)) === readU32(b, 4) && lastBlock <= Number.MAX_SAFE_INTEGER ? lastBlock : 0;
+}
+
+/** Reads `length` bytes at each position; null stands for a part that is cut short, or that the disk cannot read. */
+function readParts(disk: Disk, path: string, positions: number[], length: number): (Uint8Array | null)[] {
+  return withFile(disk, disk.open(path, 'read'), (fd) =>
+    positions.map((position) => {
+      try {
+        const bytes = readAt(disk, fd, position, length);
+        return bytes.length === length ? bytes : null;
+      } catch (error) {
+        if (diskErrorCode(error) !== 'EIO') throw error;
+        return null;
+      }
+    }),
+  );
 }
 
 function encode(b: Uint8Array, state: VoteState, generation: number, owner: number): void {

@@ -92,18 +92,7 @@ export class LogImage {
 
   /** Returns the segment whose live entries include `index`. */
   find(index: Index): Segment | undefined {
-    let low = 0;
-    let high = this.segments.length - 1;
-    // Live ranges ascend, but a segment may have none: fall back to its neighbours.
-    while (low < high) {
-      const middle = (low + high + 1) >>> 1;
-      const segment = this.segments[middle]!;
-      if (segment.count === 0) return this.segments.find((candidate) => candidate.has(index));
-      if (segment.first <= index) low = middle;
-      else high = middle - 1;
-    }
-    const segment = this.segments[low];
-    return segment?.has(index) === true ? segment : this.segments.find((candidate) => candidate.has(index));
+    return this.segments.findLast((segment) => segment.has(index));
   }
 
   /** Returns the sizes of all entries, in ascending order of index. */

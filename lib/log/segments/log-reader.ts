@@ -1,7 +1,7 @@
 import { recordIndex, recordTerm } from '../../../protocol/record.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';
-import { type Disk, readFully } from '../disk/disk.ts';
+import { type Disk, readFully, withFile } from '../disk/disk.ts';
 import type { LogImage, Segment } from './log-image.ts';
 import type { LogSlice } from '../log-store.ts';
 import { verifyRecord } from './log-record.ts';
@@ -27,94 +27,60 @@ export function readEntries(
       `entries ${from} to ${to} are not in the log (${image.prevIndex + 1} to ${image.lastIndex})`,
     );
   }
-  let last = from - 1;
-  let bytes = 0;
-  /** Upper bound for the bytes that lie between the entries and are read with them. */
-  let gaps = 0;
-  let end = 0;
-  let segment = segmentOf(image, from);
-  while (last < to) {
-    if (!segment.has(last + 1)) segment = segmentOf(image, last + 1);
-    const size = segment.sizeOf(last + 1);
-    if (last >= from && bytes + size > maxBytes) break;
-    const offset = segment.offsetOf(last + 1);
-    if (isOneRead(end, offset)) gaps += offset - end;
-    end = offset + size;
-    bytes += size;
-    last++;
-  }
-  const room = bytes + gaps;
+  const stretches = stretchesOf(image, from, to, maxBytes);
+  const room = stretches.reduce((sum, { start, end }) => sum + end - start, 0);
   const out = into !== null && into.length >= room ? into : new Uint8Array(room);
   let at = 0;
-  for (let index = from; index <= last;) {
-    segment = segmentOf(image, index);
-    const until = Math.min(last, segment.first + segment.count - 1);
-    at = readRun(disk, segment, index, until, out, at);
-    index = until + 1;
+  for (const segment of new Set(stretches.map((stretch) => stretch.segment))) {
+    withFile(disk, disk.open(segment.path, 'read'), (fd) => {
+      for (const stretch of stretches)
+        if (stretch.segment === segment) at = readStretch(disk, fd, stretch, out, at);
+    });
   }
-  const slice = out.subarray(0, bytes);
-  verify(image, from, last, slice);
-  return { first: from, last, bytes: slice };
+  const slice = { first: from, last: stretches.at(-1)!.last, bytes: out.subarray(0, at) };
+  verify(image, slice);
+  return slice;
 }
 
-/** Whether an entry at `offset` is read together with the one before it, which ends at `end`. */
-function isOneRead(end: number, offset: number): boolean {
-  return offset >= end && offset - end <= MAX_GAP_BYTES;
+/** Entries that are fetched with one read. They are in the bytes `[start, end)` of a segment. */
+interface Stretch {
+  readonly segment: Segment;
+  readonly first: Index;
+  last: Index;
+  readonly start: number;
+  end: number;
 }
 
-function segmentOf(image: LogImage, index: Index): Segment {
-  const segment = image.find(index);
-  if (segment === undefined) throw new CordwoodError('LOG_DAMAGED', `entry ${index} is in no segment`);
-  return segment;
-}
-
-/** Copies entries of one segment to `out`; returns where they end there. */
-function readRun(
-  disk: Disk,
-  segment: Segment,
-  from: Index,
-  to: Index,
-  out: Uint8Array,
-  start: number,
-): number {
-  const fd = disk.open(segment.path, 'read');
-  try {
-    let at = start;
-    for (let index = from; index <= to;) {
-      const first = index;
-      let end = segment.offsetOf(index) + segment.sizeOf(index);
-      while (++index <= to) {
-        const offset = segment.offsetOf(index);
-        if (!isOneRead(end, offset)) break;
-        end = offset + segment.sizeOf(index);
-      }
-      at = readStretch(disk, fd, segment, first, index - 1, end, out, at);
-    }
-    return at;
-  } finally {
-    disk.close(fd);
-  }
-}
-
-/** Makes a single read, then moves the entries together, so that block headers and terms between them drop out. */
-function readStretch(
-  disk: Disk,
-  fd: number,
-  segment: Segment,
-  from: Index,
-  to: Index,
-  end: number,
-  out: Uint8Array,
-  start: number,
-): number {
-  const offset = segment.offsetOf(from);
-  const length = end - offset;
-  if (readFully(disk, fd, out, start, length, offset) !== length) {
-    throw new CordwoodError('LOG_DAMAGED', `${segment.path} ends before entry ${to}`);
-  }
-  let at = start;
+function stretchesOf(image: LogImage, from: Index, to: Index, maxBytes: number): Stretch[] {
+  const stretches: Stretch[] = [];
+  let bytes = 0;
   for (let index = from; index <= to; index++) {
-    const found = start + segment.offsetOf(index) - offset;
+    const stretch = stretches.at(-1);
+    const segment = stretch?.segment.has(index) === true ? stretch.segment : image.find(index);
+    if (segment === undefined) throw new CordwoodError('LOG_DAMAGED', `entry ${index} is in no segment`);
+    const start = segment.offsetOf(index);
+    const end = start + segment.sizeOf(index);
+    bytes += end - start;
+    if (index > from && bytes > maxBytes) break;
+    if (stretch?.segment === segment && start - stretch.end <= MAX_GAP_BYTES) {
+      stretch.last = index;
+      stretch.end = end;
+    } else stretches.push({ segment, first: index, last: index, start, end });
+  }
+  return stretches;
+}
+
+/**
+ * Reads a stretch to `out` at `into`, then moves its entries together, so that block headers and terms between them drop
+ * out. Returns where they end.
+ */
+function readStretch(disk: Disk, fd: number, stretch: Stretch, out: Uint8Array, into: number): number {
+  const { segment, first, last, start, end } = stretch;
+  if (readFully(disk, fd, out, into, end - start, start) !== end - start)
+    throw new CordwoodError('LOG_DAMAGED', `${segment.path} ends before entry ${last}`);
+  let at = into;
+  for (let index = first; index <= last; index++) {
+    const found = into + segment.offsetOf(index) - start;
     const size = segment.sizeOf(index);
     if (found !== at) out.copyWithin(at, found, found + size);
     at += size;
@@ -122,9 +88,9 @@ function readStretch(
   return at;
 }
 
-function verify(image: LogImage, from: Index, last: Index, bytes: Uint8Array): void {
+function verify(image: LogImage, { first, last, bytes }: LogSlice): void {
   let at = 0;
-  for (let index = from; index <= last; index++) {
+  for (let index = first; index <= last; index++) {
     const size = verifyRecord(bytes, at, bytes.length);
     if (size === 0 || recordIndex(bytes, at) !== index || recordTerm(bytes, at) !== image.termAt(index)) {
       throw new CordwoodError('LOG_DAMAGED', `entry ${index} no longer matches its checksum`);

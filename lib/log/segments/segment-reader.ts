@@ -15,7 +15,7 @@ import {
   type SegmentHeader,
   segmentSequence,
 } from './segment-format.ts';
-import { unreadable } from '../disk/disk-error.ts';
+import { systemError, unreadable } from '../disk/disk-error.ts';
 
 /** Large enough for a disk to run at its sequential speed, and small enough for the processor's caches. */
 const WINDOW_BYTES = 1 << 20;
@@ -206,7 +206,7 @@ export class SegmentReader {
 }
 
 function cutShort(): Error {
-  return Object.assign(new Error('a segment ended while it was read'), { code: 'EIO' });
+  return systemError('EIO', 'a segment ended while it was read');
 }
 
 /** The segment files in a directory, in the order of the log. */

@@ -1,4 +1,4 @@
-import { type Disk, untilRoom, writeFully } from '../disk/disk.ts';
+import { type Disk, untilRoom, withFile, writeFully } from '../disk/disk.ts';
 import type { Segment } from './log-image.ts';
 import { encodeSegmentHeader } from './segment-format.ts';
 
@@ -14,9 +14,10 @@ export interface OpenSpare {
 
 /** The writing end of the log: writes to the current segment's file and creates the next one. */
 export class SegmentWriter {
+  /** A piece of zeros, in the size with which files are filled. */
+  readonly zeros: Uint8Array;
   readonly #disk: Disk;
   readonly #directory: string;
-  readonly #zeros: Uint8Array;
   readonly #makeRoom: () => boolean;
   /** The current segment's descriptor, once it has been written to. */
   #fd = -1;
@@ -27,12 +28,7 @@ export class SegmentWriter {
     this.#makeRoom = makeRoom;
     this.#disk = disk;
     this.#directory = directory;
-    this.#zeros = new Uint8Array(fillBytes);
-  }
-
-  /** A piece of zeros, in the size with which files are filled. */
-  get zeros(): Uint8Array {
-    return this.#zeros;
+    this.zeros = new Uint8Array(fillBytes);
   }
 
   /** Writes a block after the last one of the current segment. It is durable after `datasync`. */
@@ -86,11 +82,7 @@ export class SegmentWriter {
    */
   markEnd(segment: Segment, mark: readonly Uint8Array[]): void {
     const fd = this.#disk.open(segment.path, 'write');
-    try {
-      this.#write(segment, fd, mark, mark, segment.writeOffset);
-    } finally {
-      this.#disk.close(fd);
-    }
+    withFile(this.#disk, fd, () => this.#write(segment, fd, mark, mark, segment.writeOffset));
   }
 
   /** Adds one piece of zeros to the current segment. Returns false if there are enough for `aheadBytes` of log. */
@@ -98,7 +90,7 @@ export class SegmentWriter {
     const capacity = segment.header.capacityBytes;
     if (segment.fileBytes >= Math.min(capacity, segment.writeOffset + aheadBytes)) return false;
     const fd = this.#open(segment);
-    const piece = this.#zeros.subarray(0, Math.min(this.#zeros.length, capacity - segment.fileBytes));
+    const piece = this.zeros.subarray(0, Math.min(this.zeros.length, capacity - segment.fileBytes));
     segment.fileBytes += writeFully(this.#disk, fd, [piece], segment.fileBytes);
     this.#disk.datasync(fd);
     return true;
@@ -144,9 +136,9 @@ export class SegmentWriter {
    */
   #withZeros(parts: readonly Uint8Array[], segment: Segment, end: number): readonly Uint8Array[] {
     if (end <= segment.fileBytes) return parts;
-    const fill = this.#zeros.length;
+    const fill = this.zeros.length;
     if ((end - segment.writeOffset) * SMALL_SHARE > fill) return parts;
     const target = Math.min(segment.header.capacityBytes, (Math.floor(end / fill) + 1) * fill);
-    return target === end ? parts : [...parts, this.#zeros.subarray(0, target - end)];
+    return target === end ? parts : [...parts, this.zeros.subarray(0, target - end)];
   }
 }

@@ -1,7 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { readU32, readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
+import { readU64, writeU32, writeU64 } from '../../../protocol/byte-writer.ts';
 import { crcOf } from '../../../protocol/crc.ts';
-import { type Disk, readFully } from '../disk/disk.ts';
+import { type Disk, readAt, withFile } from '../disk/disk.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { contentOf, type FilePart, SnapshotFileReader } from './snapshot-file.ts';
 import type { SnapshotOrigin } from './snapshot-format.ts';
@@ -24,7 +24,9 @@ export class BackupFile {
    * @throws CordwoodError `SNAPSHOT_DAMAGED` if it is not a backup, or not whole
    */
   static open(disk: Disk, path: string): BackupFile {
-    const other = notABackup(headOf(disk, path));
+    const other = notABackup(
+      withFile(disk, disk.open(path, 'read'), (fd) => readAt(disk, fd, 0, HEAD_BYTES)),
+    );
     if (other !== null) throw new CordwoodError('SNAPSHOT_DAMAGED', `${path}: ${other}`);
     const parts = partsOf(disk, path);
     const reader = new SnapshotFileReader(disk, path, false, parts?.state);
@@ -67,16 +69,6 @@ export class BackupFile {
   close(): void {
     this.#reader.close();
     this.#merged?.close();
-  }
-}
-
-function headOf(disk: Disk, path: string): Uint8Array {
-  const bytes = new Uint8Array(HEAD_BYTES);
-  const fd = disk.open(path, 'read');
-  try {
-    return bytes.subarray(0, disk.read(fd, bytes, 0, HEAD_BYTES, 0));
-  } finally {
-    disk.close(fd);
   }
 }
 
@@ -129,15 +121,12 @@ export function encodeMergedEnd(start: number): Uint8Array {
 
 /** Returns the two parts of a backup; null: it has no merged data. */
 function partsOf(disk: Disk, path: string): { readonly state: FilePart; readonly merged: FilePart } | null {
-  const fd = disk.open(path, 'read');
-  try {
+  return withFile(disk, disk.open(path, 'read'), (fd) => {
     const end = disk.size(fd) - END_BYTES;
-    const bytes = new Uint8Array(END_BYTES);
-    if (end < 0 || readFully(disk, fd, bytes, 0, END_BYTES, end) < END_BYTES) return null;
+    if (end < 0) return null;
+    const bytes = readAt(disk, fd, end, END_BYTES);
     const start = readU64(bytes, 0);
-    if (readU32(bytes, 8) !== MAGIC || readU32(bytes, 12) !== crcOf(bytes, 0, 12) || start > end) return null;
+    if (start > end || Buffer.compare(bytes, encodeMergedEnd(start)) !== 0) return null;
     return { state: { start: 0, end: start }, merged: { start, end } };
-  } finally {
-    disk.close(fd);
-  }
+  });
 }

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { copyBytes, readU32, writeU32 } from '../../../protocol/byte-writer.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
-import { type Disk, readFully, writeFully } from '../disk/disk.ts';
+import { type Disk, readAt, readFully, writeFully } from '../disk/disk.ts';
 import type { StoredSnapshot } from '../log-store.ts';
 import {
   CHUNK_BYTES,
@@ -129,8 +129,7 @@ export class SnapshotFileReader {
   #bytes(position: number, length: number): Uint8Array {
     if (position < 0 || length <= 0 || position + length > this.fileBytes)
       throw new CordwoodError('SNAPSHOT_DAMAGED', `${this.path} is cut short`);
-    const bytes = new Uint8Array(length);
-    return bytes.subarray(0, readFully(this.#disk, this.#fd, bytes, 0, length, this.#start + position));
+    return readAt(this.#disk, this.#fd, this.#start + position, length);
   }
 }
 
