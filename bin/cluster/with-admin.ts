@@ -1,38 +1,26 @@
-import { type ChangeCallOptions, Client, type ClusterAdmin } from '../../lib/client/index.ts';
+import type { ChangeCallOptions, ClusterAdmin } from '../../lib/client/index.ts';
 import type { ChangeResult } from '../../lib/node/members/membership-change.ts';
-import type { ConnectionOptions } from '../command-line/cluster-options.ts';
+import type { ClusterOptions } from '../command-line/cluster-options.ts';
 import { oneLine } from '../command-line/exit-codes.ts';
 import { printError, printLine } from '../terminal/print.ts';
-import { connectOptions } from './connect-options.ts';
+import { whileConnected } from './with-client.ts';
 
 /** Options of every command that changes the cluster. */
-export interface ChangeCommandOptions extends ConnectionOptions {
-  readonly json?: boolean;
-  readonly timeout: number;
+export interface ChangeCommandOptions extends ClusterOptions {
   readonly dryRun?: boolean;
   readonly force?: boolean;
   readonly ifIndex?: number;
 }
 
 /** Connects, runs `work`, and closes the connection in any case. */
-export async function withAdmin<T>(
-  options: ConnectionOptions & { readonly timeout: number },
-  work: (admin: ClusterAdmin) => Promise<T>,
-): Promise<T> {
-  const client = await Client.connect({
-    ...connectOptions(options),
-    timeoutMs: options.timeout,
+export function withAdmin<T>(options: ClusterOptions, work: (admin: ClusterAdmin) => Promise<T>): Promise<T> {
+  return whileConnected(options, (client) => work(client.admin), {
     connectTimeoutMs: Math.min(options.timeout, 5_000),
     session: false,
     // Any node forwards the request. If the client switched to the leader, it would give up the connection on which the
     // answer arrives.
     preferLeader: false,
   });
-  try {
-    return await work(client.admin);
-  } finally {
-    await client.close();
-  }
 }
 
 /**

@@ -1,10 +1,10 @@
-import { Client } from '../../lib/client/index.ts';
+import { Client, type ClientOptions } from '../../lib/client/index.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
 import { connectOptions } from './connect-options.ts';
 import { StopSignals } from '../terminal/stop-signals.ts';
 
-type Work = (client: Client, call: { readonly timeoutMs: number }) => Promise<void>;
+type Work<T = void> = (client: Client, call: { readonly timeoutMs: number }) => Promise<T>;
 
 /** Connects according to the options of a command, runs `work` until a signal comes, and closes the connection. */
 export function withClient(options: ClusterOptions, work: Work): Promise<void> {
@@ -12,21 +12,26 @@ export function withClient(options: ClusterOptions, work: Work): Promise<void> {
 }
 
 /** Like `withClient`, for `work` that decides itself what signals mean. */
-export async function whileConnected(options: ClusterOptions, work: Work): Promise<void> {
+export async function whileConnected<T>(
+  options: ClusterOptions,
+  work: Work<T>,
+  more?: Partial<ClientOptions>,
+): Promise<T> {
   const timeoutMs = options.timeout;
   const client = await Client.connect({
     ...connectOptions(options),
     timeoutMs,
     connectTimeoutMs: timeoutMs,
+    ...more,
   });
   try {
-    await work(client, { timeoutMs });
+    return await work(client, { timeoutMs });
   } finally {
     await client.close();
   }
 }
 
-/** How long a command waits for the answers to what it has sent, once nobody wants it to continue. */
+/** How long a command waits for the answers to what it has sent, after it was told to stop. */
 export const GRACE_MS = 5_000;
 
 /**

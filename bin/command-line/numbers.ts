@@ -25,7 +25,7 @@ export interface TimeRange {
   readonly max: number;
   /** What a number without a unit means; the result has it, too, and so do `min` and `max`. Default: `ms`. */
   readonly unit?: 'ms' | 's';
-  /** Where to say that a short time may have been meant in seconds. Default: nothing is said. */
+  /** Gets a warning if a short time may have been meant in seconds. Default: no warning. */
   readonly warn?: (text: string) => void;
 }
 
@@ -33,7 +33,7 @@ export interface TimeRange {
 export function time(what: string, { min, max, unit = 'ms', warn }: TimeRange): (text: string) => number {
   return (text) => {
     const value = millisecondsOf(text, unit) / (unit === 's' ? 1000 : 1);
-    // Also if it is no number.
+    // Written this way round, the test also refuses NaN.
     if (!(value >= min && value <= max)) {
       const range = `from ${min} to ${max} ${unit === 's' ? 'seconds' : 'milliseconds'}`;
       throw new UsageError(`${what} must be a time ${range}, such as 30s or 5m, not "${text}"`);

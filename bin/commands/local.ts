@@ -2,11 +2,19 @@ import { type Command, Option } from 'commander';
 import { DEFAULT_LOCAL_DATA, MAX_LOCAL_NODES } from '../cluster/addresses.ts';
 import { LOG_LEVELS } from '../node/start-options.ts';
 import { integer } from '../command-line/numbers.ts';
+import type { UpOptions } from '../local/run-local.ts';
 
-interface DataOption {
-  readonly data: string;
-  readonly json?: boolean;
-}
+/** The commands for a cluster that is running. */
+const CONTROLS = [
+  ['stop', 'shut a node down cleanly', 'Shuts a node down cleanly.'],
+  ['start', 'start a stopped node', 'Starts a stopped node.'],
+  ['restart', 'stop a node and start it again', 'Stops a node and starts it again.'],
+  ['status', 'show the state of each node', 'Shows the state of each node.'],
+  ['down', 'stop the whole cluster', 'Stops all nodes and the `cordwood local up` that runs them.'],
+] as const;
+
+const dataOption = (): Option =>
+  new Option('--data <dir>', 'directory that holds the data of all nodes').default(DEFAULT_LOCAL_DATA);
 
 export function register(program: Command): void {
   const local = program
@@ -22,7 +30,7 @@ export function register(program: Command): void {
       'number of nodes (default: 5, or the number of nodes in --data)',
       integer('--nodes', 1, MAX_LOCAL_NODES),
     )
-    .option('--data <dir>', 'directory that holds the data of all nodes', DEFAULT_LOCAL_DATA)
+    .addOption(dataOption())
     .option(
       '--base-port <port>',
       'client port of node 1; each further node uses the port 10 above (default: 12380, 22380, … 52380)',
@@ -33,40 +41,22 @@ export function register(program: Command): void {
         .choices(LOG_LEVELS)
         .default('info'),
     )
-    .action(async (options: { nodes?: number; data: string; basePort?: number; logLevel: string }) => {
+    .action(async (options: UpOptions) => {
       const { runLocal } = await import('../local/run-local.ts');
       process.exitCode = await runLocal(options);
     });
-  for (const [name, summary, description] of [
-    ['stop', 'shut a node down cleanly', 'Shuts a node down cleanly.'],
-    ['start', 'start a stopped node', 'Starts a stopped node.'],
-    ['restart', 'stop a node and start it again', 'Stops a node and starts it again.'],
-  ] as const) {
-    local
-      .command(name)
-      .summary(summary)
-      .description(description)
-      .argument('<id>', 'number of the node', integer('the node', 1, MAX_LOCAL_NODES))
-      .option('--data <dir>', 'directory that holds the data of all nodes', DEFAULT_LOCAL_DATA)
+  for (const [name, summary, description] of CONTROLS) {
+    const command = local.command(name).summary(summary).description(description);
+    if (name !== 'status' && name !== 'down')
+      command.argument('<id>', 'number of the node', integer('the node', 1, MAX_LOCAL_NODES));
+    command
+      .addOption(dataOption())
       .option('--json', 'print the reply as JSON')
-      .action(async (id: number, options: DataOption) => {
+      .action(async () => {
+        const { data, json = false } = command.opts<{ data: string; json?: boolean }>();
+        const [id] = command.processedArgs as number[];
         const { controlLocal } = await import('../local/run-local.ts');
-        process.exitCode = await controlLocal(options.data, { command: name, id }, options.json === true);
-      });
-  }
-  for (const [name, summary, description] of [
-    ['status', 'show the state of each node', 'Shows the state of each node.'],
-    ['down', 'stop the whole cluster', 'Stops all nodes and the `cordwood local up` that runs them.'],
-  ] as const) {
-    local
-      .command(name)
-      .summary(summary)
-      .description(description)
-      .option('--data <dir>', 'directory that holds the data of all nodes', DEFAULT_LOCAL_DATA)
-      .option('--json', 'print the reply as JSON')
-      .action(async (options: DataOption) => {
-        const { controlLocal } = await import('../local/run-local.ts');
-        process.exitCode = await controlLocal(options.data, { command: name }, options.json === true);
+        process.exitCode = await controlLocal(data, { command: name, id }, json);
       });
   }
 }

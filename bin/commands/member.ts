@@ -13,7 +13,6 @@ const changeMembers: typeof change = async (...args) =>
 /** Parses a list of node ids such as `1,2,4`, for commander. */
 const ids = (text: string): number[] => text.split(',').map((part) => nodeId(part.trim()));
 const nodeId = integer('a node id', 1, Number.MAX_SAFE_INTEGER);
-const count = (option: string): ((text: string) => number) => integer(option, 1, MAX_MEMBERS);
 const copies = (text: string): number | 'majority' =>
   text === 'majority' ? text : integer('--copies', 1, MAX_MEMBERS, '"majority" or ')(text);
 
@@ -59,12 +58,7 @@ export function register(program: Command): void {
       .option('--zone <name>', 'place that may fail as a whole, such as a rack or a data center'),
   ).action(async (id: number, address: string, options: AddOptions) => {
     const { learner, zone } = options;
-    const member = {
-      id,
-      address: peerAddress(address, 'host:port'),
-      learner,
-      ...(zone === undefined ? {} : { zone }),
-    };
+    const member = { id, address: peerAddress(address, 'host:port'), learner, zone };
     await changeMembers(options, (admin, call) => admin.add(member, call));
   });
   changes(
@@ -97,17 +91,9 @@ export function register(program: Command): void {
       .argument('[new]', 'number of the new node (default: the only one that waits to be added)', nodeId)
       .argument('[host:port]', 'address where the other nodes reach it, if it does not wait'),
   ).action(
-    async (
-      old: number,
-      by: number | undefined,
-      address: string | undefined,
-      options: ChangeCommandOptions,
-    ) => {
-      const replacement = {
-        ...(by === undefined ? {} : { by }),
-        ...(address === undefined ? {} : { address: peerAddress(address, 'host:port') }),
-      };
-      await changeMembers(options, (admin, call) => admin.replace(old, replacement, call));
+    async (old: number, by: number | undefined, at: string | undefined, options: ChangeCommandOptions) => {
+      const address = at === undefined ? undefined : peerAddress(at, 'host:port');
+      await changeMembers(options, (admin, call) => admin.replace(old, { by, address }, call));
     },
   );
   changes(
@@ -122,7 +108,7 @@ export function register(program: Command): void {
       .option('--voters <ids>', 'numbers of the voters: 1,2,4', ids)
       .option('--learners <ids>', 'numbers of the learners', ids)
       .option('--copies <n>', 'how many voters must have a write on disk, or "majority"', copies)
-      .option('--zones <n>', 'in how many zones these voters must be', count('--zones'))
+      .option('--zones <n>', 'in how many zones these voters must be', integer('--zones', 1, MAX_MEMBERS))
       .option('--zone <id=name,...>', 'zones of members: 1=a,2=b', zonesOf),
   ).action(async (given: string[], options: SetOptions) => {
     const { voters, learners, copies, zones, zone = [] } = options;

@@ -19,7 +19,7 @@ const SILENCE_MS = 10_000;
 /** A request on the control socket: one JSON line, answered with one JSON line. */
 export interface ControlRequest {
   readonly command: 'stop' | 'start' | 'restart' | 'status' | 'down';
-  readonly id?: number;
+  readonly id?: number | undefined;
 }
 
 export interface ControlReply {

@@ -1,4 +1,5 @@
 import path from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { checkWorkingDirectory, useInstead } from '../../lib/log/working-directory.ts';
 import { RaftNode } from '../../lib/node/node.ts';
@@ -110,7 +111,7 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     await drained();
     process.stderr.write(`${line}\n`);
     // The node may no longer be able to close cleanly, but its open resources must not keep the process alive.
-    await Promise.race([closeAfterFault(server, node), delay(2_000)]);
+    await Promise.race([closeAfterFault(server, node), delay(2_000, null, { ref: false })]);
     return exitCode === ExitCode.usage ? exitCode : ExitCode.failed;
   } finally {
     supervisor.detach();
@@ -167,8 +168,4 @@ async function closeAfterFault(server: Server | undefined, node: RaftNode | unde
   } catch (error) {
     if (!CordwoodError.is(error)) throw error;
   }
-}
-
-function delay(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms).unref());
 }

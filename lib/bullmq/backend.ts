@@ -44,7 +44,7 @@ interface Finished {
   finishedOn: number;
 }
 
-/** A bulk is sent in pieces of at most so many jobs and characters, which fit into a request of 4 MiB. */
+/** A bulk is sent in pieces of at most this many jobs and characters, which fit into a request of 4 MiB. */
 const PIECE_JOBS = 1000;
 const PIECE_CHARACTERS = 1 << 20;
 /** Jobs that one command of `drain` removes. */

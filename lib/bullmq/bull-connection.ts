@@ -17,7 +17,7 @@ export type InputsOf<Rule> = Rule extends (store: never, queue: never, ...inputs
 
 const connections = new WeakMap<object, BullConnection>();
 
-/** The way to the `BullPart` of a cluster, for all backends with the same `connection` option. */
+/** The connection to the `BullPart` of a cluster, shared by all backends with the same `connection` option. */
 export class BullConnection {
   readonly #options: ClientOptions | null;
   #client: Client | null;
@@ -31,7 +31,7 @@ export class BullConnection {
     this.#options = isClient ? null : given;
   }
 
-  /** Each call needs one of `release`. */
+  /** Call `release` once for each call of this. */
   static acquire(given: unknown): BullConnection {
     if (!isConnection(given))
       throw badArgument(
@@ -104,7 +104,7 @@ export class BullConnection {
     return this.#call('ask', [BULL_OP, 'rules'], { level: 'local' });
   }
 
-  /** Asks the cluster to go by the newest rules that the node has. It refuses until all its nodes have them. */
+  /** Asks the cluster to adopt the newest rules that the node has. It refuses until all its nodes have them. */
   async adoptNewestRules(): Promise<void> {
     try {
       const { inForce, newest } = await this.#rules();

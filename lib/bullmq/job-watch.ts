@@ -8,7 +8,7 @@ export const ANSWER_MS = 5000;
 const RETRY_MS = 250;
 const NOTHING_SEEN: Outlook = [-1, false, 0];
 
-/** Gets when to look for a job, in milliseconds since 1970: 0 is now. */
+/** Called with the time at which to look for a job, in milliseconds since 1970; 0 means now. */
 export type OnJobDue = (atMs: number) => void;
 
 const watches = new WeakMap<BullConnection, Map<string, JobWatch>>();
@@ -30,7 +30,7 @@ export class JobWatch {
     this.#queue = queue;
   }
 
-  /** Each call needs one of `release`. */
+  /** Call `release` once for each call of this. */
   static acquire(connection: BullConnection, queue: string): JobWatch {
     const byQueue = watches.get(connection) ?? new Map<string, JobWatch>();
     const watch = byQueue.get(queue) ?? new JobWatch(connection, queue);
@@ -54,7 +54,7 @@ export class JobWatch {
     this.#waiters.delete(waiter);
   }
 
-  /** Forgets what it has told, because the worker that knew it stops. */
+  /** Asks the cluster anew, because a worker that stops may have been woken for a job that it will not take. */
   restart(): void {
     this.#asking?.abort();
     this.#asking = null;

@@ -10,7 +10,7 @@ import { type BullConnection, connectionClosed, type InputsOf } from './bull-con
 import { ANSWER_MS, JobWatch, type OnJobDue } from './job-watch.ts';
 import { toEntries, toEventId } from './translate.ts';
 
-/** Workers and readers of events announce themselves so often, and are listed for three times as long. */
+/** Workers and readers of events announce themselves at this interval, and are listed for three times as long. */
 const ANNOUNCE_MS = 20_000;
 /** How long closing waits for the cluster to take one of them off the list. */
 const LEAVE_MS = 1000;
@@ -79,7 +79,7 @@ export class QueueLink extends EventEmitter {
     return `${this.prefix}:${Buffer.from(this.#name).toString('base64')}${suffix}`;
   }
 
-  /** BullMQ calls this before each job ends, so it keeps its promise. */
+  /** BullMQ calls this before each job ends, so the promise is cached. */
   waitUntilReady(): Promise<void> {
     return (this.#ready ??= this.connection.connect().then(
       async () => {

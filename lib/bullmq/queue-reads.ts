@@ -59,10 +59,10 @@ export class QueueReads extends QueueLink {
   async getRanges(types: JobType[], start = 0, end = 1, asc = false): Promise<[string][]> {
     const lists = types.map(toList);
     const ranges = await this.ask('ids', lists, start, end, !asc);
-    // BullMQ turns these lists round itself. It finds them by their position among the types that it knows.
+    // BullMQ reverses these lists itself. It finds them by their position among the types that it knows.
     const known = lists.filter((list) => list !== null);
-    const isTurned = (at: number): boolean => asc && (known[at] === List.wait || known[at] === List.active);
-    return ranges.map((ids, at) => (isTurned(at) ? ids.reverse() : ids)) as [string][];
+    const isReversed = (at: number): boolean => asc && (known[at] === List.wait || known[at] === List.active);
+    return ranges.map((ids, at) => (isReversed(at) ? ids.reverse() : ids)) as [string][];
   }
 
   getDependencyCounts(jobId: string, types: string[]): Promise<number[]> {

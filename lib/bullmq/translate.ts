@@ -16,7 +16,7 @@ import {
   type StoredJob,
 } from '../machine/bullmq/calls.ts';
 
-/* Between BullMQ's values and those of the part. Only types are imported from BullMQ, so any version 6 will do. */
+/* Conversions between BullMQ's values and those of the part. Only types are imported from BullMQ, so any version 6 will do. */
 
 /** Returns any value as a text that UTF-8 can hold, as a Redis client sends it. */
 export function toText(value: unknown): string {
@@ -148,7 +148,7 @@ export function toSchedulerFields(scheduler: Scheduler | null): Record<string, s
   );
 }
 
-/** Returns null for a list that there never is, such as `paused`. */
+/** Returns null for a list that does not exist here, such as `paused`. */
 export function toList(state: string): List | null {
   const list = LISTS.indexOf((state === 'waiting' ? 'wait' : state) as (typeof LISTS)[number]);
   return list < 0 ? null : (list as List);

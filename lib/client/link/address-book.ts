@@ -38,7 +38,7 @@ interface Entry {
   detours: number;
   /** The client does not switch to it again before this time. */
   switchAt: number;
-  /** The error of the last try if another one would fail in the same way. */
+  /** The error of the last try, if a retry would fail in the same way. */
   lasting: ErrorCode | null;
 }
 

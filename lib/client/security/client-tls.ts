@@ -15,6 +15,7 @@ import {
   secureOptions,
 } from '../../transport/certificates/read-certificates.ts';
 import { dialSecurely } from '../../transport/sockets.ts';
+import { setNewest } from '../../util/recently-used.ts';
 import { sharedFiles } from './shared-files.ts';
 
 /** How a client encrypts its connections. `ca`, `cert` and `key` are paths, or contents in PEM. */
@@ -162,12 +163,7 @@ const contexts = new Map<string, ClientContext>();
  */
 function clientContext(pems: ClientPems): ClientContext {
   const key = JSON.stringify([pems.ca, pems.cert, pems.key]);
-  const made = contexts.get(key) ?? makeContext(pems);
-  // A map keeps the order of insertion.
-  contexts.delete(key);
-  contexts.set(key, made);
-  if (contexts.size > MAX_CONTEXTS) contexts.delete(contexts.keys().next().value!);
-  return made;
+  return setNewest(contexts, key, contexts.get(key) ?? makeContext(pems), MAX_CONTEXTS);
 }
 
 function makeContext({ ca, cert, key }: ClientPems): ClientContext {

@@ -1,5 +1,6 @@
 import { stat } from 'node:fs/promises';
 import { type FileReading, readFile } from '../../transport/certificates/polled-files.ts';
+import { setNewest } from '../../util/recently-used.ts';
 
 /** How many files are remembered; the most recently used stay. */
 const MAX_FILES = 256;
@@ -38,7 +39,8 @@ export class SharedFiles {
 
   /** @throws CordwoodError `BAD_OPTION` if the file cannot be read */
   read(path: string): Promise<FileReading> {
-    const file = this.#fileAt(path);
+    const file = this.#files.get(path) ?? { stamp: null, reading: null, next: null, last: Promise.resolve() };
+    setNewest(this.#files, path, file, MAX_FILES);
     if (file.next === null) {
       file.next = file.last.then(() => {
         file.next = null;
@@ -47,20 +49,6 @@ export class SharedFiles {
       file.last = file.next.catch(() => undefined);
     }
     return file.next;
-  }
-
-  #fileAt(path: string): SharedFile {
-    const file = this.#files.get(path) ?? {
-      stamp: null,
-      reading: null,
-      next: null,
-      last: Promise.resolve(),
-    };
-    // A map keeps the order of insertion: the file that was not used for longest comes first.
-    this.#files.delete(path);
-    this.#files.set(path, file);
-    if (this.#files.size > MAX_FILES) this.#files.delete(this.#files.keys().next().value!);
-    return file;
   }
 
   async #check(path: string, file: SharedFile): Promise<FileReading> {

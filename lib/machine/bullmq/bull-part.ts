@@ -82,7 +82,7 @@ const WAITS = {
   },
 };
 
-/** The part of a release. Tests make those of later ones. */
+/** The part, with the rules up to a version. Tests use it to stand in for later releases. */
 export class RulesPart extends CollectionPart {
   constructor(newestRules: number, commands: Commands) {
     const later = Array.from({ length: newestRules - 1 }, (_, at) => at + 2);
@@ -108,7 +108,7 @@ export class RulesPart extends CollectionPart {
     super(definition as unknown as CollectionDefinition, { op: BULL_OP, features });
   }
 
-  /** With names of their own, because other parts have keys and bytes too. */
+  /** The names get a prefix, because other parts have keys and bytes too. */
   override counts(): Readonly<Record<string, number>> {
     return Object.fromEntries(
       Object.entries(super.counts()).map(([name, count]) => [`bullmq_${name}`, count]),

@@ -1,6 +1,6 @@
 /*
  * What the store in `lib/bullmq` and the part say to each other. Commands stay in logs, so nothing here may change its
- * meaning. What every job passes through is a list, because names of properties would take longer than the values.
+ * meaning. The messages that every job needs are arrays, because property names would cost more than the values.
  */
 
 /** The number with which all commands and queries of the part begin. */
@@ -50,7 +50,7 @@ export const Refusal = {
 } as const;
 export type Refusal = (typeof Refusal)[keyof typeof Refusal];
 
-/** How a child stands with its parent, by BullMQ's names. The letters are parts of keys. */
+/** The state of a child as its parent sees it, by BullMQ's names. The letters are parts of keys. */
 export const Standing = { unprocessed: 'u', processed: 'p', ignored: 'i', failed: 'f' } as const;
 export type Standing = (typeof Standing)[keyof typeof Standing];
 
@@ -98,7 +98,7 @@ export type NewJob = readonly [
   placement: Placement | null,
 ];
 
-/** What most jobs do not have. */
+/** The optional fields of a job. */
 export interface JobDetails {
   parent?: Parent | undefined;
   /** Whether a child was ever linked to it. */
@@ -185,7 +185,7 @@ export interface Iteration {
   readonly lifo: boolean;
 }
 
-/** An event's name, its job, and then names and values of further fields in turns. */
+/** An event's name, its job, and then alternating names and values of further fields. */
 export type QueueEvent = readonly [event: string, jobId: string | null, ...fields: (string | number)[]];
 
 /** The id of an event, `<ms>-<number>`. */
@@ -194,5 +194,5 @@ export type EventId = readonly [ms: number, number: number];
 /** Events of one command as a JSON list of `QueueEvent`, with the id of the last one. */
 export type EventRun = readonly [...last: EventId, events: string];
 
-/** What a worker that waits wants to know. `revision` is that of the queue's last change. */
+/** What an idle worker needs to know about a queue. `revision` is that of the queue's last change. */
 export type Outlook = readonly [revision: number, hasJob: boolean, delayedUntil: number];

@@ -125,7 +125,7 @@ export type JobRow = readonly [
   details: JobDetails | null,
 ];
 
-/** What seldom changes and may be large is stored by itself. */
+/** The fields that seldom change and may be large. They are stored apart from the row. */
 export type JobContent = readonly [name: string, data: string, options: string];
 
 export class JobRecord {
@@ -237,7 +237,7 @@ export function sortable(number: number): string {
   );
 }
 
-/** Returns the number of which `sortable` has made the text at `at`. */
+/** Reads the number that `sortable` has encoded at `at`. */
 export function numberAt(text: string, at: number): number {
   let number = 0;
   for (let i = at; i < at + SORTABLE_LENGTH; i++) number = number * 128 + text.charCodeAt(i);
@@ -246,7 +246,7 @@ export function numberAt(text: string, at: number): number {
 
 /* A client may send anything. What is stored passes these checks, because later commands and `tick` rely on it. */
 
-/** Returns a number as a whole one from 0 on. */
+/** Rounds a number down, and limits it to the safe integers from 0 up. */
 export function whole(given: unknown): number {
   if (typeof given !== 'number' || Number.isNaN(given)) throw new CommandError('A number is expected.');
   return given <= 0 ? 0 : Math.min(Math.floor(given), Number.MAX_SAFE_INTEGER);

@@ -54,7 +54,7 @@ export const Lease = { deduplication: 'd', client: 'c' } as const;
 
 /** Events in one entry. Each entry is read and trimmed whole. */
 const MAX_RUN = 128;
-/** So many events more than the maximum are kept, and trimmed together when there are twice as many. */
+/** This many events beyond the maximum are kept, and trimmed together when there are twice as many. */
 const SPARE_EVENTS = 100;
 
 /**

@@ -54,7 +54,7 @@ export function complete(
   reportCompletion(store, job, result, endMs);
   end(store, job, List.completed, endMs, retention, points);
   queue.emit(['completed', job.id, 'returnvalue', result, 'prev', 'active']);
-  return goOn(store, queue, endMs, taker);
+  return takeNext(store, queue, endMs, taker);
 }
 
 /** Fails a job for good. `attempts` is the number that its options allow. */
@@ -82,7 +82,7 @@ export function fail(
   queue.emit(['failed', job.id, 'failedReason', reason, 'prev', 'active']);
   if (job.attemptsMade >= attempts)
     queue.emit(['retries-exhausted', job.id, 'attemptsMade', job.attemptsMade]);
-  return goOn(store, queue, endMs, taker);
+  return takeNext(store, queue, endMs, taker);
 }
 
 /** Returns the job if it is active and `token` may end that. */
@@ -138,7 +138,12 @@ function countEnd(store: Store, queue: QueueRecord, list: List, endMs: number, m
   points.set(key, zeros.concat(count - pointCount, points.get(key) ?? []).slice(0, maxPoints));
 }
 
-function goOn(store: Store, queue: QueueRecord, atMs: number, taker: JobTaker | null): StoredJob | NoJob | 0 {
+function takeNext(
+  store: Store,
+  queue: QueueRecord,
+  atMs: number,
+  taker: JobTaker | null,
+): StoredJob | NoJob | 0 {
   const next = taker === null ? null : moves.take(store, queue, atMs, taker);
   if (next === null && !queue.hasWaiting && queue.count(List.active) === 0) queue.emit(['drained', null]);
   return next ?? 0;

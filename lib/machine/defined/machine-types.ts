@@ -51,7 +51,7 @@ export type WaitFunctions<State, Queries extends QueryFunctions<State>> = {
 /** A machine whose commands and queries have names and types, which `Client.for` uses. */
 export interface TypedMachine<Commands, Queries> extends StateMachine, TypedCalls<Commands, Queries> {}
 
-/** What `Client.for` knows a machine or a part by. */
+/** The type from which `Client.for` learns the calls of a machine or a part. */
 export interface TypedCalls<Commands, Queries> {
   /** Exists only as a type. */
   readonly [callsOf]?: { readonly commands: Commands; readonly queries: Queries } | undefined;

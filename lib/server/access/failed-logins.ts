@@ -1,5 +1,6 @@
 import { performance } from 'node:perf_hooks';
 import { networkOf } from '../../../protocol/address.ts';
+import { setNewest } from '../../util/recently-used.ts';
 
 /** This many failures are answered at once; after that, one each second. */
 const FREE = 5;
@@ -33,12 +34,7 @@ export class FailedLogins {
     const due = Math.max(this.#dueMs.get(key) ?? 0, now);
     const waitMs = Math.max(0, due - now - (FREE - 1) * EVERY_MS);
     if (waitMs > MAX_WAIT_MS) return null;
-    this.#dueMs.delete(key);
-    this.#dueMs.set(key, due + EVERY_MS);
-    for (const oldest of this.#dueMs.keys()) {
-      if (this.#dueMs.size <= MAX_ADDRESSES) break;
-      this.#dueMs.delete(oldest);
-    }
+    setNewest(this.#dueMs, key, due + EVERY_MS, MAX_ADDRESSES);
     return waitMs;
   }
 }

@@ -97,19 +97,16 @@ const MAX_SLEEP_MS = 1_000;
 export class RateBucket {
   readonly #rateNow: () => Rate | null;
   readonly #waiting = new Set<() => void>();
-  #rate: Rate;
-  #requests: number;
-  #bytes: number;
-  #atMs: number;
+  #rate: Rate = UNLIMITED;
+  #requests = Infinity;
+  #bytes = Infinity;
+  #atMs = 0;
   #timer: NodeJS.Timeout | null = null;
 
   /** @param rateNow returns the current rate; null if there is none any more */
   constructor(rateNow: () => Rate | null) {
     this.#rateNow = rateNow;
-    this.#rate = rateNow() ?? UNLIMITED;
-    this.#requests = this.#rate.requestsPerSecond;
-    this.#bytes = this.#rate.bytesPerSecond;
-    this.#atMs = performance.now();
+    this.#fill();
   }
 
   /** Whether this bucket is in the same state as a new one. */
@@ -166,8 +163,8 @@ export class RateBucket {
     const now = performance.now();
     const seconds = (now - this.#atMs) / 1_000;
     this.#atMs = now;
-    this.#requests = filled(this.#requests, this.#rate.requestsPerSecond, rate.requestsPerSecond, seconds);
-    this.#bytes = filled(this.#bytes, this.#rate.bytesPerSecond, rate.bytesPerSecond, seconds);
+    this.#requests = filled(this.#requests, rate.requestsPerSecond, seconds);
+    this.#bytes = filled(this.#bytes, rate.bytesPerSecond, seconds);
     this.#rate = rate;
   }
 
@@ -193,10 +190,9 @@ export class RateBucket {
 
 const UNLIMITED: Rate = { requestsPerSecond: Infinity, bytesPerSecond: Infinity };
 
-function filled(level: number, oldRate: number, rate: number, seconds: number): number {
-  if (rate === Infinity) return Infinity;
-  // A new limit starts with a full bucket.
-  return oldRate === Infinity ? rate : Math.min(rate, level + seconds * rate);
+/** Without a limit the level is infinite, so a new limit starts with a full bucket. */
+function filled(level: number, rate: number, seconds: number): number {
+  return rate === Infinity ? Infinity : Math.min(rate, level + seconds * rate);
 }
 
 function missingMs(level: number, rate: number, debtSeconds: number): number {

@@ -32,7 +32,7 @@ export class WaitingTakes implements Sink {
     const { buffer, position } = this.out;
     for (let at = 0; at < position;) {
       const end = at + readU32(buffer, at) + 4;
-      // The node also answers clients that have gone, and a request that was refused has its answer.
+      // The node also answers clients that have gone, and a refused request must not get a second answer.
       if (this.#ids.delete(frameRequestId(buffer, at))) this.#connection.out.bytes(buffer, at, end);
       at = end;
     }
@@ -40,7 +40,7 @@ export class WaitingTakes implements Sink {
     this.#connection.flush();
   }
 
-  /** Answers all of them with the reason. The node calls the next client instead. */
+  /** Refuses all waiting requests. What they waited for goes to the next client. */
   refuse({ code, message }: ErrorBody): void {
     if (this.#ids.size === 0) return;
     this.close();
@@ -50,7 +50,7 @@ export class WaitingTakes implements Sink {
     this.#connection.flush();
   }
 
-  /** Called when nobody is there any more whom the node could call. */
+  /** Ends the waits in the node, without an answer. */
   close(): void {
     this.#node.detach(this);
     this.out.clear();

@@ -5,6 +5,7 @@ import type { SecureContextOptions, TLSSocket } from 'node:tls';
 import { networkOf } from '../../../protocol/address.ts';
 import { TlsAcceptor } from '../../transport/tls/tls-acceptor.ts';
 import { readEarly, writeInPieces } from '../../transport/tls/tls-socket.ts';
+import { setNewest } from '../../util/recently-used.ts';
 import { inputDeadline } from '../connections/read-turns.ts';
 import { remoteOf } from '../proxies.ts';
 
@@ -104,7 +105,8 @@ export class Handshakes {
       }),
     };
     this.#open.add(handshake);
-    this.#queueFor(party).add(party, handshake);
+    const hasFailed = handshake.openedAt - (this.#failedAt.get(party) ?? -Infinity) < REMEMBERED_MS;
+    (hasFailed ? this.#waitingLast : this.#waiting).add(party, handshake);
     socket.once('close', () => this.#end(handshake));
     this.#schedule();
   }
@@ -154,8 +156,7 @@ export class Handshakes {
 
   #failed(handshake: Handshake, reason: string): void {
     if (!this.#end(handshake)) return;
-    if (this.#failedAt.size >= MAX_REMEMBERED) this.#failedAt.clear();
-    this.#failedAt.set(handshake.party, performance.now());
+    setNewest(this.#failedAt, handshake.party, performance.now(), MAX_REMEMBERED);
     this.#onFailure(handshake.remote, reason);
   }
 
@@ -176,14 +177,6 @@ export class Handshakes {
     this.#running--;
     this.#schedule();
   }
-
-  #queueFor(party: string): FairQueue<Handshake> {
-    const failedAt = this.#failedAt.get(party);
-    if (failedAt === undefined) return this.#waiting;
-    if (performance.now() - failedAt < REMEMBERED_MS) return this.#waitingLast;
-    this.#failedAt.delete(party);
-    return this.#waiting;
-  }
 }
 
 /** The TLS alerts that clients send when they refuse a certificate. */
@@ -201,8 +194,8 @@ function reasonOf({ code = '', message }: NodeJS.ErrnoException): string {
 /** If fewer items than this were removed, it is not worth rebuilding the list. */
 const MAX_GONE = 64;
 
-/** The items of one party. */
-class Stack<Item> {
+/** The items of one party: a stack from which any item can be removed in constant time. */
+class PartyItems<Item> {
   readonly waiting: Set<Item> = new Set<Item>();
   /** In the order of arrival, including some that no longer wait. */
   #items: Item[] = [];
@@ -233,7 +226,7 @@ class Stack<Item> {
  * about to give up: in the order of arrival, all work would be done for clients that have just left.
  */
 export class FairQueue<Item> {
-  readonly #parties = new Map<string, Stack<Item>>();
+  readonly #parties = new Map<string, PartyItems<Item>>();
 
   get isEmpty(): boolean {
     return this.#parties.size === 0;
@@ -241,7 +234,7 @@ export class FairQueue<Item> {
 
   add(party: string, item: Item): void {
     let items = this.#parties.get(party);
-    if (items === undefined) this.#parties.set(party, (items = new Stack()));
+    if (items === undefined) this.#parties.set(party, (items = new PartyItems()));
     items.push(item);
   }
 
