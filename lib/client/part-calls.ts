@@ -1,13 +1,20 @@
 import type { ByteWriter } from '../../protocol/byte-writer.ts';
 import { Status } from '../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../protocol/errors.ts';
-import type { Fields, Operation, Result } from '../../protocol/machines/operation.ts';
+import {
+  afterOf,
+  type Datum,
+  type Fields,
+  type Operation,
+  type Result,
+} from '../../protocol/machines/operation.ts';
 import { machineError } from '../machine/shared/answer-value.ts';
-import { AS_OBJECTS, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
+import { AS_OBJECTS, asRecord, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
 import type { Runtime } from '../util/runtime.ts';
 import type { Decode } from './calls/call.ts';
 import { keyOfStep } from './calls/keyed-steps.ts';
 import type { CommandOptions, QueryOptions, TakeOptions } from './options.ts';
+import { isPassing } from './persist.ts';
 
 /** How the handles of maps, locks and counters send their requests. */
 export interface PartCalls {
@@ -52,7 +59,7 @@ export function call<T>(
   fields: Fields,
   options: TakeOptions | QueryOptions | undefined,
 ): Promise<T> {
-  const decode = decoderOf(operation) as Decode<T>;
+  const decode = decoderOf<T>(operation);
   const writeBody = (out: ByteWriter): void => {
     writeRequest(out, operation, fields, AS_OBJECTS);
   };
@@ -61,14 +68,17 @@ export function call<T>(
     : calls.read(options, decode, writeBody);
 }
 
-/** Like `call`, for an operation that takes several commands or queries (`run`). */
-export function callInSteps<T>(
+/** Like `call`, for an operation that takes several commands or queries (`run`). Resolves to the first field of its result. */
+export async function callInSteps<T>(
   calls: Calls,
   operation: Operation,
   fields: Fields,
-  options: CommandOptions | QueryOptions | undefined,
+  options: CommandOptions | QueryOptions = {},
 ): Promise<T> {
-  return runSteps(operation, fields, options ?? {}, (...step) => call(calls, ...step)) as Promise<T>;
+  const result = await runSteps(operation, fields, options, async (step, given, how) =>
+    asRecord(step, await call(calls, step, given, how)),
+  );
+  return Object.values(result!)[0] as T;
 }
 
 /**
@@ -76,13 +86,13 @@ export function callInSteps<T>(
  * repeated gets the answers of the steps that were taken before.
  */
 export function runSteps<Options extends CommandOptions>(
-  { run }: Operation,
+  operation: Operation,
   fields: Fields,
   options: Options,
   send: (operation: Operation, fields: Fields, options: Options) => Promise<Result | null>,
 ): Promise<Result | null> {
   let commands = 0;
-  return run!(fields, async (step, given) => {
+  return operation.run!(operation, fields, async (step, given) => {
     if (step.right === 'read') return send(step, given, options);
     const taken = commands++;
     try {
@@ -101,9 +111,10 @@ export function runSteps<Options extends CommandOptions>(
 /** Made once for each operation. */
 const decoders = new Map<Operation, Decode<unknown>>();
 
-function decoderOf(operation: Operation): Decode<unknown> {
+/** Returns what `call` decodes the answers with, for requests that are written by hand. */
+export function decoderOf<T>(operation: Operation): Decode<T> {
   let decode = decoders.get(operation);
-  if (decode !== undefined) return decode;
+  if (decode !== undefined) return decode as Decode<T>;
   const { answers, confirms, unless, notFound, empty } = operation;
   decode = (status, bytes, start, end) => {
     if (status === Status.ok)
@@ -116,7 +127,7 @@ function decoderOf(operation: Operation): Decode<unknown> {
     throw machineError(status, bytes, start, end);
   };
   decoders.set(operation, decode);
-  return decode;
+  return decode as Decode<T>;
 }
 
 /** Yields the answers of an operation that lists something, page by page; none if there is nothing of that name. */
@@ -126,7 +137,6 @@ export async function* listPages<Page>(
   fields: Fields,
   options: QueryOptions | undefined,
 ): AsyncGenerator<Page, void, undefined> {
-  const { pagedBy = '' } = operation;
   for (let { after } = fields; ;) {
     const page = await call<Result | undefined>(calls, operation, { ...fields, after }, options).catch(
       unlessNotFound,
@@ -134,7 +144,7 @@ export async function* listPages<Page>(
     if (page === undefined) return;
     // Read first, because the caller may change its page.
     const last = itemsIn(operation, page).at(-1);
-    after = pagedBy === '' ? last : (last as Result | undefined)?.[pagedBy];
+    after = last && afterOf(operation, last);
     // An answer that is only a list does not say whether more follows.
     const isLast = last === undefined || (!Array.isArray(page) && page['more'] !== true);
     yield page as Page;
@@ -153,8 +163,8 @@ export async function* listItems<Item>(
     yield* itemsIn(operation, page) as Item[];
 }
 
-function itemsIn({ lists }: Operation, page: Result): unknown[] {
-  return (Array.isArray(page) ? page : page[lists!]) as unknown[];
+function itemsIn({ lists }: Operation, page: Result): Datum[] {
+  return (Array.isArray(page) ? page : page[lists!]) as Datum[];
 }
 
 /**
@@ -174,6 +184,22 @@ export function withoutFields<Options extends object>(
     else (others ??= {} as Options)[name] = options[name];
   }
   return hasField ? others : options;
+}
+
+/** How much later a node's answer to a query that waits may come. */
+const PATIENCE_MS = 10_000;
+
+/** Returns the options of a query that waits for a change. Only a node's own state can be waited for. */
+export function whileWaiting(
+  waitMs: number,
+  signal: AbortSignal | undefined,
+): { readonly level: 'local'; readonly signal: AbortSignal | undefined; readonly timeoutMs: number } {
+  return { level: 'local', signal, timeoutMs: waitMs + PATIENCE_MS };
+}
+
+/** For `catch` of a wait for news about a job. The node may be out of date, so any answer merely says to ask again. */
+export function askAgain(error: unknown): void {
+  if (!isPassing(error)) unlessNotFound(error);
 }
 
 /** Returns the `limit` for the option `pageSize`. */

@@ -2,6 +2,7 @@ import { Maps } from '../../protocol/machines/maps.ts';
 import type { Result } from '../../protocol/machines/operation.ts';
 import type { Client, ReadLevelName } from '../client/index.ts';
 import { requireReached } from '../client/maps/watch-map.ts';
+import { whileWaiting } from '../client/part-calls.ts';
 import { isPassing } from '../client/persist.ts';
 import { type RunOptions, runOperation } from './run-operation.ts';
 
@@ -15,7 +16,6 @@ export interface Change extends Result {
 
 /** Longest time without an answer, because proxies close connections that are silent for longer. */
 const WAIT_MS = 15_000;
-const PATIENCE_MS = 10_000;
 
 /** Follows the changes of a map for a door. They are read from the node as they are asked for, and not buffered. */
 export class MapChanges {
@@ -51,7 +51,7 @@ export class MapChanges {
 
   /** Returns the next changes; none if nothing has changed for a while. */
   async next(signal?: AbortSignal): Promise<readonly Change[]> {
-    const call = { signal, timeoutMs: WAIT_MS + PATIENCE_MS, level: 'local' } as const;
+    const call = whileWaiting(WAIT_MS, signal);
     const { position, changes } = await this.#ask({ position: this.position, waitMs: WAIT_MS }, call);
     this.position = position;
     return changes;

@@ -1,6 +1,6 @@
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import type { Field } from '../../protocol/machines/fields.ts';
+import { type Field, fieldsOf } from '../../protocol/machines/fields.ts';
 import type { DoorView, Fields, Operation } from '../../protocol/machines/operation.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { encodeJsonText } from '../../protocol/msgpack/json-reader.ts';
@@ -11,12 +11,20 @@ import { textValue } from './encoded-value.ts';
 /** The ways to ask. `command` is also that of RESP, and of the lines of `cordwood nc` that are not short forms. */
 export type Door = 'http' | 'command' | 'line';
 
+/** How a door shows the results of an operation, with the defaults filled in. */
+export interface ResultView extends DoorView {
+  /** The members of the JSON object, each with the field that it shows; undefined: the whole result. */
+  readonly members: readonly (readonly [name: string, field: string])[] | undefined;
+  /** The text of a result that is not a list. */
+  readonly template: NonNullable<DoorView['text']>;
+}
+
 export interface OperationRequest {
   /** The operation that serves the request, which may be a variant of the one that was named. */
   readonly operation: Operation;
   readonly fields: Fields;
   /** How its result is shown. */
-  readonly view: DoorView;
+  readonly view: ResultView;
   /** Given with `--key`. */
   readonly idempotencyKey?: string;
 }
@@ -43,7 +51,7 @@ export function requestOf(
     if (stray !== undefined) throw malformed(`${label(stray)} cannot be used ${when}`);
   }
   const view = viewOf(operation, door);
-  const fields: Record<string, unknown> = { ...view.defaults, ...given };
+  const fields: Record<string, unknown> = Object.assign({}, view.defaults, given);
   for (const field of operation.takes) {
     if (field.name in fields) continue;
     if (field.isOptional !== true) throw malformed(`${label(field)} is missing`);
@@ -58,27 +66,35 @@ function variantOf(operation: Operation, fields: Fields): Operation {
   return operation;
 }
 
-const views: Readonly<Record<Door, Map<Operation, DoorView>>> = {
+const views: Readonly<Record<Door, Map<Operation, ResultView>>> = {
   http: new Map(),
   command: new Map(),
   line: new Map(),
 };
 
 /** Returns how a door shows the results of an operation. */
-export function viewOf(operation: Operation, door: Door): DoorView {
+export function viewOf(operation: Operation, door: Door): ResultView {
   let view = views[door].get(operation);
   if (view === undefined) {
-    const { shows, text, lists, at = {} } = operation;
-    view = {
-      ...(shows === undefined ? {} : { shows }),
-      ...(text === undefined ? {} : { text }),
-      isJson: lists !== undefined,
-      ...(door === 'line' ? at.command : {}),
-      ...at[door],
-    };
-    views[door].set(operation, view);
+    const { lists, at = {} } = operation;
+    const own = { isJson: lists !== undefined, ...(door === 'line' ? at.command : {}), ...at[door] };
+    views[door].set(operation, (view = viewWith(operation, own)));
   }
   return view;
+}
+
+/** Returns the view of the table, changed by a door's own. */
+export function viewWith(operation: Operation, own: DoorView): ResultView {
+  const { answers, confirms } = operation;
+  const { shows = operation.shows ?? confirms, text = operation.text } = own;
+  const members = shows?.split(' ').map((member) => member.split('='));
+  const columns = fieldsOf(answers).map(({ name }) => `{${name}}`);
+  return {
+    ...own,
+    ...(text === undefined ? {} : { text }),
+    members: members?.map(([name, field = name]) => [name!, field!]),
+    template: text ?? confirms ?? columns.join('\t'),
+  };
 }
 
 const UNITS: Readonly<Record<string, number>> = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };

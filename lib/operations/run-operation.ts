@@ -6,18 +6,23 @@ import { type Field, fieldsOf, isOneField } from '../../protocol/machines/fields
 import { LockOp, Locks, MAX_LOCK_OWNER_BYTES } from '../../protocol/machines/locks.ts';
 import { Maps, MAX_WAIT_MS } from '../../protocol/machines/maps.ts';
 import { Merged, type MergedKindName } from '../../protocol/machines/merged.ts';
-import type { Datum, Fields, Operation, Result } from '../../protocol/machines/operation.ts';
-import { jobFailed, Queues, withStackApart } from '../../protocol/machines/queues.ts';
+import {
+  afterOf,
+  type Datum,
+  type Fields,
+  type Operation,
+  type Result,
+} from '../../protocol/machines/operation.ts';
+import { jobFailed, Queues } from '../../protocol/machines/queues.ts';
 import { Stacks } from '../../protocol/machines/stacks.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { Answer, Client, ReadLevelName } from '../client/index.ts';
 import { claimForOwner, type OwnerRequest } from '../client/locks/claim-for-owner.ts';
-import { runSteps } from '../client/part-calls.ts';
-import { isPassing } from '../client/persist.ts';
+import { askAgain, runSteps, whileWaiting } from '../client/part-calls.ts';
 import { type MapTransaction, writeTransaction } from '../client/maps/map-codec.ts';
 import { nextTimeOf, ruleOf, type SentRule } from '../machine/queues/recurrence.ts';
 import { machineError } from '../machine/shared/answer-value.ts';
-import { AS_BYTES, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
+import { AS_BYTES, asRecord, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
 import { systemRuntime } from '../util/runtime.ts';
 import { malformed, type OperationRequest } from './operation-request.ts';
 
@@ -131,7 +136,7 @@ async function send(
       ? items.at(-1)
       : undefined;
     delete result['more'];
-    result['next'] = last === undefined ? null : pagedBy === '' ? last : (last as Result)[pagedBy];
+    result['next'] = last === undefined ? null : afterOf(operation, last);
   }
   if ('unheard' in answer) result['unheard'] = answer.unheard as number[];
   return result;
@@ -160,7 +165,7 @@ function askMerged(
   { timeoutMs, idempotencyKey, signal, onCommand }: RunOptions,
 ): Promise<Answer & { readonly unheard: readonly number[] }> {
   if (operation.right === 'write') onCommand?.(body);
-  return calls.of(operation).write(
+  return (operation === Merged.add ? calls.additions : calls)[operation.right](
     { timeoutMs, signal, idempotencyKey },
     (status, bytes, start, end) => ({ status, body: copyOf(bytes, start, end), unheard: calls.unheard }),
     (request) => request.bytes(body),
@@ -181,8 +186,7 @@ function resultOf(
     answer.status === Status.ok && notFound !== undefined && shape?.type === 'flag' && body[0] === FALSE;
   const status = isNo ? Status.notFound : answer.status;
   if (status === Status.ok) {
-    const content = answers && readAnswer(answers, body, 0, body.length, AS_BYTES);
-    const result = (shape === null ? (content ?? {}) : { [shape.name]: content }) as Record<string, Datum>;
+    const result = asRecord(operation, answers && readAnswer(answers, body, 0, body.length, AS_BYTES));
     if (confirms !== undefined) result[confirms] = true;
     return result;
   }
@@ -258,12 +262,10 @@ async function job(client: Client, { waitMs = 0, ...fields }: Fields, call: RunO
   for (;;) {
     const found = (await send(client, Queues.job, fields, call))!;
     const leftMs = Math.min(Math.ceil(untilMs - systemRuntime.now()), MAX_WAIT_MS);
-    if (found['state'] === 'done' || found['state'] === 'failed' || leftMs <= 0) return withStackApart(found);
-    // Only a node's own state can be waited for. It may be out of date, so the answer is merely a signal to ask again.
-    const patient = { ...call, timeoutMs: leftMs + LATE_MS, level: 'local' } as const;
-    await send(client, Queues.job, { ...fields, waitMs: leftMs }, patient).catch((error: unknown) => {
-      if (!isPassing(error) && !(CordwoodError.is(error) && error.code === 'NOT_FOUND')) throw error;
-    });
+    if (found['state'] === 'done' || found['state'] === 'failed' || leftMs <= 0) return found;
+    await send(client, Queues.job, { ...fields, waitMs: leftMs }, whileWaiting(leftMs, call.signal)).catch(
+      askAgain,
+    );
   }
 }
 
@@ -283,7 +285,7 @@ async function schedule(client: Client, fields: Fields, call: RunOptions): Promi
     throw malformed((error as Error).message);
   }
   const { nextMs } = (await send(client, Queues.schedule, { ...fields, rule }, call))!;
-  return { name: fields['schedule'] as string, nextMs: nextTimeOf(rule, nextMs as number | null) };
+  return { nextMs: nextTimeOf(rule, nextMs as number | null) };
 }
 
 async function transact(client: Client, fields: Fields, call: RunOptions): Promise<Result | null> {

@@ -1,5 +1,4 @@
-import { fieldsOf } from '../../protocol/machines/fields.ts';
-import type { Datum, Operation, Result } from '../../protocol/machines/operation.ts';
+import type { Datum, DoorView, Fields, Result } from '../../protocol/machines/operation.ts';
 import { oneLine } from '../util/text.ts';
 import { arrayItems, jsonOf, utf8Of, valueBytes } from './encoded-value.ts';
 import type { OperationRequest } from './operation-request.ts';
@@ -10,11 +9,14 @@ import { itemsOf } from './run-operation.ts';
 type Cell = (datum: Datum | undefined) => string;
 
 /** Returns the object that the JSON of a result has. */
-export function shownOf({ operation: { confirms }, fields, view }: OperationRequest, result: Result): Result {
-  const shows = view.shows ?? confirms;
-  if (shows === undefined) return result;
+export function shownOf({ fields, view: { members } }: OperationRequest, result: Result): Result {
+  if (members === undefined) return result;
   const shown: Record<string, Datum | undefined> = {};
-  for (const name of shows.split(' ')) shown[name] = name in result ? result[name] : (fields[name] as Datum);
+  for (const [name, field] of members) {
+    const datum = field in result ? result[field] : (fields[field] as Datum);
+    // Version 0.1.0 left out what has another name now, if there was nothing to say.
+    shown[name] = field === name ? datum : (datum ?? undefined);
+  }
   return shown;
 }
 
@@ -67,7 +69,7 @@ export function jsonText(datum: Datum): string {
 export function bareValues(request: OperationRequest, result: Result): Uint8Array[] | null {
   if (request.operation.lists !== undefined) return null;
   const { value, values } = result;
-  const text = templateOf(request);
+  const text = request.view.template;
   if (text === '{value}' && value instanceof Uint8Array) return [value];
   return text === '{values}' ? arrayItems(values as Uint8Array) : null;
 }
@@ -80,8 +82,7 @@ export function textLines(request: OperationRequest, result: Result, cell: Cell 
   const { operation, fields, view } = request;
   const bare = bareValues(request, result);
   if (bare !== null) return bare.map(cell);
-  if (operation.lists === undefined)
-    return [filled(templateOf(request), { ...(fields as Result), ...result }, cell)];
+  if (operation.lists === undefined) return [filled(view.template, result, cell, fields)];
   return itemsOf(operation, result).map((item) => {
     if (typeof item !== 'object') return cell(item);
     const row = item as Result;
@@ -89,26 +90,18 @@ export function textLines(request: OperationRequest, result: Result, cell: Cell 
   });
 }
 
-const templates = new Map<Operation, string>();
-
-function templateOf({ operation, view }: OperationRequest): string | ((result: Result) => string) {
-  if (view.text !== undefined) return view.text;
-  let template = operation.confirms ?? templates.get(operation);
-  if (template === undefined) {
-    template = fieldsOf(operation.answers)
-      .map(({ name }) => `{${name}}`)
-      .join('\t');
-    templates.set(operation, template);
-  }
-  return template;
-}
-
-/** A field that is missing takes its tab with it. */
-function filled(template: string | ((result: Result) => string), result: Result, cell: Cell): string {
+/** A field that the result lacks is taken from the request. One that both lack takes its tab with it. */
+function filled(
+  template: NonNullable<DoorView['text']>,
+  result: Result,
+  cell: Cell,
+  fields: Fields = {},
+): string {
   if (typeof template !== 'string') return template(result);
-  return template.replace(/(\t?)\{(\w+)\}/g, (_, tab: string, name: string) =>
-    result[name] === undefined ? '' : tab + cell(result[name]),
-  );
+  return template.replace(/(\t?)\{(\w+)\}/g, (_, tab: string, name: string) => {
+    const datum = name in result ? result[name] : (fields[name] as Datum | undefined);
+    return datum === undefined ? '' : tab + cell(datum);
+  });
 }
 
 /** Returns a part of a result as text on one line. */

@@ -81,8 +81,6 @@ export const Counters: Operations<keyof typeof CounterOp> = operations(
       summary: 'list the counters',
       help: 'Prints one line for each counter: value, tab, name.',
       answers: list('counters', [text('name'), value]),
-      lists: 'counters',
-      pagedBy: 'name',
       text: '{value}\t{name}',
       http: 'GET /v1/counters',
       command: 'counter list [prefix]',

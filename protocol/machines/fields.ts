@@ -45,6 +45,8 @@ export interface FieldDetails {
   readonly since?: 2;
   /** In an answer: nil is shown as null. (An optional field is left out then.) */
   readonly isNullable?: boolean;
+  /** In a record of an answer: the text is shown as several fields, of which `adds` are those besides itself. */
+  readonly split?: { readonly adds: readonly Field[]; readonly by: (text: string) => object };
 }
 
 export interface Field extends FieldDetails {
@@ -137,5 +139,7 @@ export function isOneField(shape: Shape): shape is Field {
 
 /** Returns the fields that a result of this shape has. */
 export function fieldsOf(shape: Shape | undefined): readonly Field[] {
-  return [shape ?? []].flat().flatMap((one) => (one.name === '' ? fieldsOf(one.of) : [one]));
+  return [shape ?? []]
+    .flat()
+    .flatMap((one) => (one.name === '' ? fieldsOf(one.of) : [one, ...(one.split?.adds ?? [])]));
 }

@@ -11,16 +11,7 @@ import {
   time,
   value,
 } from './fields.ts';
-import {
-  type Fields,
-  type Operation,
-  type Operations,
-  operations,
-  read,
-  type Result,
-  type Send,
-  write,
-} from './operation.ts';
+import { inPieces, type Operations, operations, read, type Result, write } from './operation.ts';
 
 /** Operations on maps. The body of a command or query is a msgpack array that begins with one of these. */
 export const MapOp = {
@@ -85,6 +76,7 @@ export const TRANSACTION_STEPS: Readonly<Record<'condition' | 'put' | 'deletion'
   deletion: [name, key],
 };
 const notFound = 'the map {name} has no key {key}';
+const toLastKey = inPieces((piece) => piece['after'] === undefined);
 
 export const Maps: Operations<keyof typeof MapOp> = operations(
   {
@@ -135,8 +127,6 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       help: 'Prints one line for each key: revision, tab, key. Without a map: the maps and their sizes.',
       variants: { maps: (fields) => !('name' in fields) },
       answers: [revision, flag('more'), list('entries', entry)],
-      lists: 'entries',
-      pagedBy: 'key',
       text: '{revision}\t{key}\t{value}',
       http: 'GET /v1/maps/:name',
       command: 'map list [name] [prefix]',
@@ -150,8 +140,6 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       summary: 'list the maps',
       help: 'Prints one line for each map: number of keys, tab, name.',
       answers: list('maps', [text('name'), integer('size')]),
-      lists: 'maps',
-      pagedBy: 'name',
       text: '{size}\t{name}',
       http: 'GET /v1/maps',
       command: 'map names [prefix]',
@@ -160,7 +148,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       summary: 'print the number of keys',
       takes: [name, { ...prefix, help: 'count only keys that begin with this' }],
       answers: [integer('count'), optional(text('after'))],
-      run: (fields, send) => inPieces(Maps.count, 'count', fields, send),
+      run: toLastKey,
       shows: 'count',
       http: 'GET /v1/maps/:name?count',
       command: 'map count <name> [prefix]',
@@ -174,7 +162,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       makesRoom: true,
       takes: [name, cleared, ifLock],
       answers: [integer('deleted'), optional(text('after'))],
-      run: (fields, send) => inPieces(Maps.clear, 'deleted', fields, send),
+      run: toLastKey,
       shows: 'deleted',
       http: 'DELETE /v1/maps/:name',
       command: 'map clear <name> [prefix]',
@@ -197,14 +185,3 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     ),
   },
 );
-
-/** Repeats an operation that does a piece of its work and says where to continue, and adds up the field `sum`. */
-async function inPieces(operation: Operation, sum: string, fields: Fields, send: Send): Promise<Result> {
-  let total = 0;
-  for (let after: unknown; ;) {
-    const piece = (await send(operation, { ...fields, after }))!;
-    total += piece[sum] as number;
-    after = piece['after'];
-    if (after === undefined) return { [sum]: total };
-  }
-}

@@ -1,4 +1,4 @@
-import type { Field, Shape } from './fields.ts';
+import { type Field, fieldsOf, type Shape } from './fields.ts';
 
 /*
  * Each kind of data has one table that says what its operations are called, take, answer and refuse. The machine's
@@ -29,7 +29,7 @@ export type Send = (operation: Operation, fields: Fields) => Promise<Result | nu
 
 /** How a result is shown. It may also name the fields of the request. */
 export interface View {
-  /** The members of the JSON object, such as `name size`. Default: the whole result. */
+  /** The members of the JSON object, such as `name size`; `jobs=retried` renames one. Default: the whole result. */
   readonly shows?: string;
   /** The text, such as `{size}\t{name}`; for a list, that of each item. Default: all fields, with tabs between. */
   readonly text?: string | ((result: Result) => string);
@@ -72,9 +72,9 @@ export interface Declaration extends View {
   readonly notFound?: string;
   readonly conflict?: string;
   readonly empty?: string;
-  /** The field of the result that is a list, and so is printed item by item. */
+  /** The field of the result that is printed item by item. Default: the list of an operation that takes `after`. */
   readonly lists?: string;
-  /** The list comes in pages: this field of its last item is the `after` of the next page ('': the item itself). */
+  /** This field of a page's last item is the `after` of the next page. Default: the first one of such a list. */
   readonly pagedBy?: string;
   /** What the result holds that exists nowhere else, so that a door must not lose it. */
   readonly removes?: 'value' | 'job';
@@ -82,7 +82,7 @@ export interface Declaration extends View {
   /** Other operations of the table that serve a request with certain fields, such as `popMany` for a `count`. */
   readonly variants?: Readonly<Record<string, (fields: Fields) => boolean>>;
   /** Carries out an operation that is not simply one command or query. It may throw a `CordwoodError`. */
-  readonly run?: (fields: Fields, send: Send) => Promise<Result | null>;
+  readonly run?: (operation: Operation, fields: Fields, send: Send) => Promise<Result | null>;
   /** The result of `run`, if it has other fields than `answers`. */
   readonly yields?: Shape;
 
@@ -156,6 +156,7 @@ export function operations<Name extends string>(
     const audit = head.name === '' ? name : `${head.name}.${name}`;
     made[name as Name] = {
       ...(op === undefined ? {} : { op }),
+      ...pagingOf(one),
       takes: one.sends,
       ...one,
       table,
@@ -164,6 +165,33 @@ export function operations<Name extends string>(
     };
   }
   return made;
+}
+
+function pagingOf({ sends, answers }: Declared): Pick<Declaration, 'lists' | 'pagedBy'> {
+  const list = fieldsOf(answers).find(({ type }) => type === 'list');
+  if (list === undefined || !sends.some(({ name }) => name === 'after')) return {};
+  return { lists: list.name, pagedBy: fieldsOf(list.of)[0]!.name };
+}
+
+/** Returns the `after` of the page that follows an item. An item with only one field is that field's content. */
+export function afterOf({ pagedBy }: Operation, item: Datum): Datum {
+  return typeof item === 'object' ? (item as Result)[pagedBy!]! : item;
+}
+
+/**
+ * A `run` for an operation that does only a piece of its work, because one long step would stop the heartbeats. It is
+ * repeated from the `after` of its answer until a piece is the last one. The result is the sum of their first fields.
+ */
+export function inPieces(isLast: (piece: Result, done: number) => boolean): NonNullable<Declaration['run']> {
+  return async (operation, fields, send) => {
+    const { name } = fieldsOf(operation.answers)[0]!;
+    for (let sum = 0, after: unknown; ;) {
+      const piece = (await send(operation, { after, ...fields }))!;
+      sum += piece[name] as number;
+      if (isLast(piece, piece[name] as number)) return { [name]: sum };
+      after = piece['after'];
+    }
+  };
 }
 
 /** Returns the table that has these operations. */

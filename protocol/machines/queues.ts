@@ -13,16 +13,7 @@ import {
   value,
   values,
 } from './fields.ts';
-import {
-  type Fields,
-  type Operation,
-  type Operations,
-  operations,
-  read,
-  type Result,
-  type Send,
-  write,
-} from './operation.ts';
+import { inPieces, type Operations, operations, read, type Result, write } from './operation.ts';
 
 /** Operations on queues. The body of a command or query is a msgpack array that begins with one of these. */
 export const QueueOp = {
@@ -143,6 +134,16 @@ export const QUEUE_SETTINGS: readonly Field[] = [
 export const FIRST_SETTINGS = 5;
 
 const counts = ['waiting', 'delayed', 'taken', 'failed'].map((field) => integer(field));
+/** A worker sends the reason of a failure with the lines of its stack after it. */
+const reason = text('reason', {
+  split: {
+    adds: [optional(text('stack'))],
+    by: (sent) => {
+      const at = sent.indexOf('\n    at ');
+      return at === -1 ? { reason: sent } : { reason: sent.slice(0, at), stack: sent.slice(at + 1) };
+    },
+  },
+});
 const job = [
   id,
   state,
@@ -152,11 +153,10 @@ const job = [
   optional(key),
   optional(group),
   integer('priority', { min: -MAX_PRIORITY }),
-  optional(text('reason')),
+  optional(reason),
   ...['progress', 'value', 'result'].map((field) => ({ ...value(), name: field })),
 ];
-const failure = [id, integer('tries'), integer('failedMs'), text('reason'), value()];
-const stack = optional(text('stack'));
+const forAllFailed = inPieces((_, moved) => moved < MOVED_AT_ONCE);
 const notFound = 'there is no queue {name}';
 /** Doors differ in what version 0.1.0 answered about a worker's job. */
 const AT_WORKERS = { http: { isJson: true }, line: { shows: 'id', text: 'ok' } } as const;
@@ -206,8 +206,8 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     pushMany: write([name, values({ min: 1, max: MAX_JOBS_AT_ONCE }), delayMs, ...JOB_OPTIONS], {
       summary: 'add several jobs',
       answers: id,
-      run: async (fields, send) => {
-        const first = (await send(Queues.pushMany, fields))!['id'] as number;
+      run: async (pushMany, fields, send) => {
+        const first = (await send(pushMany, fields))!['id'] as number;
         const ids = Array.from({ length: countOf(fields['values'] as Uint8Array) }, (_, i) => first + i);
         return { ids, jobs: ids.map((one) => ({ id: one })) };
       },
@@ -261,12 +261,11 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       summary: 'keep a job for longer',
       makesRoom: true,
       answers: time('leaseMs'),
-      run: (fields, send) => withAlias(send(Queues.extend, fields), 'leaseMs', 'nextMs'),
       shows: 'id leaseMs',
       text: 'yours for {leaseMs} ms',
       http: 'POST /v1/queues/:name/jobs/:id/:action=extend',
       command: 'queue extend <name> <id> <token>',
-      at: { ...AS_JSON, command: { shows: 'id nextMs leaseMs' } },
+      at: { ...AS_JSON, command: { shows: 'id nextMs=leaseMs leaseMs' } },
     }),
     progress: write(
       [name, id, token, value({ max: MAX_PROGRESS_BYTES, word: 'progress', json: 'progress' })],
@@ -296,13 +295,12 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       help: 'Says that a job has failed. It is tried again after a pause, or joins the failed jobs.',
       makesRoom: true,
       answers: time('retryMs', { isNullable: true }),
-      run: (fields, send) => withAlias(send(Queues.fail, fields), 'retryMs', 'nextMs'),
       shows: 'id retryMs',
       text: ({ retryMs }) => (retryMs === null ? 'failed for good' : `again in ${retryMs as number} ms`),
       http: 'POST /v1/queues/:name/jobs/:id/:action=fail',
       command: 'queue fail <name> <id> <token>',
       line: 'fail <name> <id> <token> [reason...]',
-      at: { ...AT_WORKERS, command: { shows: 'id nextMs retryMs' } },
+      at: { ...AT_WORKERS, command: { shows: 'id nextMs=retryMs retryMs' } },
     }),
     cancel: write([name, optional(key), optional(id)], {
       summary: 'cancel a job',
@@ -318,7 +316,6 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       help: 'Prints number, state, tries and value of a job; with --json also its progress, result and last failure.',
       takes: [name, id, patience],
       answers: job,
-      yields: [...job, stack],
       text: '{id}\t{state}\t{tries}\t{value}',
       http: 'GET /v1/queues/:name/jobs/:id',
       command: 'queue job <name> <id>',
@@ -336,11 +333,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       summary: 'list the jobs in a state',
       help: 'Prints one line for each job, the oldest first: number, tries, value.',
       answers: [flag('more'), list('jobs', job)],
-      run: (fields, send) => withStacksApart(send(Queues.jobs, fields)),
-      yields: list('jobs', [...job, stack]),
       notFound,
-      lists: 'jobs',
-      pagedBy: 'id',
       text: '{id}\t{tries}\t{value}',
       http: 'GET /v1/queues/:name/jobs',
       command: 'queue jobs <name> [state]',
@@ -349,8 +342,6 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       summary: 'list the queues',
       help: 'Prints one line for each queue: waiting, delayed, taken and failed jobs, and its name.',
       answers: [flag('more'), list('queues', [text('name'), ...counts])],
-      lists: 'queues',
-      pagedBy: 'name',
       text: '{waiting}\t{delayed}\t{taken}\t{failed}\t{name}',
       http: 'GET /v1/queues',
       command: 'queue list [prefix]',
@@ -374,12 +365,11 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       summary: 'change the settings',
       help: 'Changes settings. Those that are left out stay as they are.',
       takes: [name, ...QUEUE_SETTINGS],
-      run: async (fields, send) => {
+      run: async (set, fields, send) => {
         const settings = QUEUE_SETTINGS.map((setting) => fields[setting.name] ?? null);
         // Nodes of earlier versions accept only the first ones.
         while (settings.length > FIRST_SETTINGS && settings.at(-1) === null) settings.pop();
-        await send(Queues.set, { name: fields['name'], settings });
-        return {};
+        return send(set, { name: fields['name'], settings });
       },
       shows: ['name', ...QUEUE_SETTINGS.map((setting) => setting.name)].join(' '),
       text: 'set',
@@ -415,8 +405,6 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
         ]),
       ],
       notFound,
-      lists: 'groups',
-      pagedBy: 'name',
       text: '{waiting}\t{taken}\t{name}',
       http: 'GET /v1/queues/:name/groups',
       command: 'queue groups <name> [prefix]',
@@ -424,11 +412,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     failed: read([name, ...jobPage], {
       summary: 'list the jobs that failed for good',
       help: 'Prints one line for each job that failed for good: number, tries, reason, value.',
-      answers: [flag('more'), list('jobs', failure)],
-      run: (fields, send) => withStacksApart(send(Queues.failed, fields)),
-      yields: list('jobs', [...failure, stack]),
-      lists: 'jobs',
-      pagedBy: 'id',
+      answers: [flag('more'), list('jobs', [id, integer('tries'), integer('failedMs'), reason, value()])],
       text: '{id}\t{tries}\t{reason}\t{value}',
       http: 'GET /v1/queues/:name/failed',
       command: 'queue failed <name>',
@@ -439,11 +423,10 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       makesRoom: true,
       takes: [name, optional(id)],
       answers: integer('retried'),
-      run: (fields, send) => moveAll(Queues.retry, 'retried', fields, send),
-      shows: 'retried',
+      run: forAllFailed,
       http: 'POST /v1/queues/:name/failed/retry',
       command: 'queue retry <name> [id]',
-      at: { ...AS_JSON, command: { shows: 'jobs retried' } },
+      at: { ...AS_JSON, command: { shows: 'jobs=retried retried' } },
     }),
     discard: write([name, optional(id), limit], {
       summary: 'remove jobs',
@@ -451,11 +434,10 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       makesRoom: true,
       takes: [name, optional(id)],
       answers: integer('discarded'),
-      run: (fields, send) => moveAll(Queues.discard, 'discarded', fields, send),
-      shows: 'discarded',
+      run: forAllFailed,
       http: ['DELETE /v1/queues/:name/jobs/:id', 'DELETE /v1/queues/:name/failed'],
       command: 'queue discard <name> [id]',
-      at: { ...AS_JSON, command: { shows: 'jobs discarded' } },
+      at: { ...AS_JSON, command: { shows: 'jobs=discarded discarded' } },
     }),
     drop: write([name], {
       summary: 'remove a queue with all its jobs',
@@ -481,7 +463,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       ],
       answers: integer('nextMs', { isNullable: true }),
       yields: integer('nextMs'),
-      shows: 'name nextMs',
+      shows: 'name=schedule nextMs',
       text: ({ nextMs }) => new Date(nextMs as number).toISOString(),
       http: 'PUT /v1/queues/:name/schedules/:schedule',
       command: 'queue schedule <name> <schedule> <value>',
@@ -492,11 +474,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       makesRoom: true,
       confirms: 'deleted',
       notFound: 'there is no schedule {schedule}',
-      run: async (fields, send) => ({
-        ...(await send(Queues.unschedule, fields)),
-        name: fields['schedule'] as string,
-      }),
-      shows: 'name deleted',
+      shows: 'name=schedule deleted',
       http: 'DELETE /v1/queues/:name/schedules/:schedule',
       command: 'queue unschedule <name> <schedule>',
       at: AS_JSON,
@@ -505,8 +483,8 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       summary: 'list the schedules',
       help: 'Prints one line for each schedule: next time, rule, name, value.',
       answers: list('schedules', [text('name'), integer('nextMs'), data('rule'), value()]),
-      run: async (fields, send) => {
-        const { schedules } = (await send(Queues.schedules, fields))!;
+      run: async (operation, fields, send) => {
+        const { schedules } = (await send(operation, fields))!;
         return { schedules: (schedules as Result[]).map(shownSchedule) };
       },
       yields: list('schedules', [
@@ -543,40 +521,12 @@ function countOf(array: Uint8Array): number {
   return array[0]! < 0xa0 ? array[0]! & 0x0f : array[0] === 0xdc ? view.getUint16(1) : view.getUint32(1);
 }
 
-/** Adds the name under which the command has always printed a field, unless that is null. */
-async function withAlias(sent: Promise<Result | null>, field: string, alias: string): Promise<Result> {
-  const result = (await sent)!;
-  return { ...result, [alias]: result[field] ?? undefined };
-}
-
-/** Retries or discards one job, or all failed ones, in as many commands as that takes. */
-async function moveAll(operation: Operation, sum: string, fields: Fields, send: Send): Promise<Result> {
-  for (let jobs = 0; ;) {
-    const moved = (await send(operation, fields))![sum] as number;
-    jobs += moved;
-    if (moved < MOVED_AT_ONCE) return { jobs, [sum]: jobs };
-  }
-}
-
-/** A worker sends the reason of a failure with the lines of its stack after it. This returns them as two fields. */
-export function withStackApart<Job extends { readonly reason?: unknown }>(
-  job: Job,
-): Job & { stack?: string } {
-  const at = typeof job.reason === 'string' ? job.reason.indexOf('\n    at ') : -1;
-  if (at === -1) return job;
-  const reason = job.reason as string;
-  return { ...job, reason: reason.slice(0, at), stack: reason.slice(at + 1) };
-}
-
-async function withStacksApart(sent: Promise<Result | null>): Promise<Result> {
-  const page = (await sent)!;
-  return { ...page, jobs: (page['jobs'] as Result[]).map(withStackApart) };
-}
-
 /** Returns the error for those who wait for the result of a job that has failed for good. */
 export function jobFailed(job: { readonly id?: unknown; readonly reason?: unknown }): CordwoodError {
-  const { id: number, reason = '' } = withStackApart(job);
-  return new CordwoodError('JOB_FAILED', `job ${number as number} has failed: ${reason as string}`);
+  return new CordwoodError(
+    'JOB_FAILED',
+    `job ${job.id as number} has failed: ${(job.reason ?? '') as string}`,
+  );
 }
 
 /** Returns the rule of a schedule, as it is sent, in the form in which it was given. */

@@ -115,8 +115,6 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
       summary: 'list the stacks',
       help: 'Prints one line for each stack, sorted by name: size, tab, name.',
       answers: list('stacks', [text('name'), size]),
-      lists: 'stacks',
-      pagedBy: 'name',
       text: '{size}\t{name}',
       http: 'GET /v1/stacks',
       command: 'list [prefix]',

@@ -3,16 +3,9 @@ import type { Fields } from '../../../protocol/machines/operation.ts';
 import { pause } from '../../util/runtime.ts';
 import { MAX_TIMER_MS } from '../../util/check-options.ts';
 import type { CallOptions } from '../options.ts';
-import { call, type PartCalls } from '../part-calls.ts';
+import { call, decoderOf, type PartCalls } from '../part-calls.ts';
 import { isPassing } from '../persist.ts';
-import {
-  type ClaimState,
-  decodeClaim,
-  decodeReleased,
-  type LockRequest,
-  writeAcquire,
-  writeRelease,
-} from './lock-codec.ts';
+import { type ClaimState, decodeClaim, type LockRequest, writeAcquire, writeRelease } from './lock-codec.ts';
 
 /**
  * The share of its lease that a client relies on. Under a leader of version 0.1.0, the cluster's clock may run twice as
@@ -22,6 +15,7 @@ const SAFE_SHARE = 0.45;
 const PAUSE_MS = 50;
 /** Extra time for the node to answer a waiting request. */
 const PATIENCE_MS = 1000;
+const decodeReleased = decoderOf<boolean>(Locks.release);
 
 /** A claim that holds its lock. */
 export interface GrantedClaim extends ClaimState {

@@ -2,7 +2,7 @@ import { Locks } from '../../../protocol/machines/locks.ts';
 import type { LockHolder, LockState } from './lock-codec.ts';
 import { MAX_TIMER_MS } from '../../util/check-options.ts';
 import type { QueryOptions } from '../client-core.ts';
-import { call, type PartCalls } from '../part-calls.ts';
+import { call, type PartCalls, whileWaiting } from '../part-calls.ts';
 import { leavable, untilLeft } from '../leavable.ts';
 import { persist } from '../persist.ts';
 import type { HeldLock } from './held-lock.ts';
@@ -10,7 +10,6 @@ import { type AcquireOptions, acquireLock, heldLock } from './lock.ts';
 
 /** How long a node waits for a new leader before it answers that there is none. */
 const WAIT_MS = 20_000;
-const PATIENCE_MS = 10_000;
 
 /**
  * A handle for one election, made by `client.election(name)`. That sends no request. An election is a lock whose holder
@@ -87,8 +86,7 @@ export class Election<Value = unknown> {
   #ask(token: number | null, signal: AbortSignal): Promise<LockState> {
     const { name } = this;
     if (token === null) return call(this.#calls, Locks.holders, { name }, { signal });
-    const patiently = { signal, level: 'local', timeoutMs: WAIT_MS + PATIENCE_MS } as const;
-    return call(this.#calls, Locks.holders, { name, token, waitMs: WAIT_MS }, patiently);
+    return call(this.#calls, Locks.holders, { name, token, waitMs: WAIT_MS }, whileWaiting(WAIT_MS, signal));
   }
 }
 

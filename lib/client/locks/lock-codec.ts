@@ -118,13 +118,6 @@ export function decodeClaim(
   return { token, endMs: readUint(bytes, endMsAt, end), revision };
 }
 
-/** Decodes the answer to `release`: whether the claim existed. */
-export function decodeReleased(status: number, bytes: Uint8Array, start: number, end: number): boolean {
-  if (status === Status.notFound) return false;
-  if (status === Status.ok) return true;
-  throw machineError(status, bytes, start, end);
-}
-
 /**
  * Number of digits, of five bits each, in a claim's number. When the numbers are used up, the process takes a new
  * random text.

@@ -121,14 +121,6 @@ function writeKey(out: ByteWriter, map: string, key: string): void {
   writeValue(out, key);
 }
 
-/** Decodes the answer to a put or a transaction. */
-export function decodeRevision(status: number, bytes: Uint8Array, start: number, end: number): number {
-  if (status !== Status.ok) throw machineError(status, bytes, start, end);
-  const revision = decodeOrKeep(bytes, start, end);
-  if (typeof revision === 'number') return revision;
-  throw unexpected('a revision');
-}
-
 /** Decodes the answer to a get: the value; undefined if there is no such key. */
 export function decodeEntryValue(status: number, bytes: Uint8Array, start: number, end: number): unknown {
   if (status === Status.notFound) return undefined;
@@ -136,10 +128,6 @@ export function decodeEntryValue(status: number, bytes: Uint8Array, start: numbe
   // Of `[revision, endMs, value]`, only the value is decoded: decoding everything takes three times as long.
   const afterRevision = bytes[start] === ARRAY_OF_3 ? skipValue(bytes, start + 1, end) : -1;
   const valueStart = afterRevision === -1 ? -1 : skipValue(bytes, afterRevision, end);
-  if (valueStart === -1) throw unexpected('an entry of a map');
+  if (valueStart === -1) throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not an entry of a map');
   return decodeOrKeep(bytes, valueStart, end);
-}
-
-function unexpected(what: string): CordwoodError {
-  return new CordwoodError('PROTOCOL_ERROR', `the answer is not ${what}`);
 }

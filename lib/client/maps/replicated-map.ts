@@ -6,10 +6,9 @@ import { assertKnown } from '../../util/check-options.ts';
 import type { Decode } from '../calls/call.ts';
 import { assertLastOptions } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../client-core.ts';
-import { call, callInSteps, limitOfPages, listPages, type PartCalls } from '../part-calls.ts';
+import { call, callInSteps, decoderOf, limitOfPages, listPages, type PartCalls } from '../part-calls.ts';
 import {
   decodeEntryValue,
-  decodeRevision,
   type LockCondition,
   type MapEntry,
   type MapEvent,
@@ -45,6 +44,7 @@ export interface MapListOptions extends QueryOptions {
 }
 
 const NO_OPTIONS: PutOptions = {};
+const decodeRevision = decoderOf<number>(Maps.put);
 
 /**
  * A handle for one map, made by `client.map(name)`. That sends no request. A map exists as soon as it has a key.
@@ -151,19 +151,21 @@ export class ReplicatedMap<Value = unknown> {
   }
 
   /** Resolves to the number of keys, or of those that begin with `prefix`. */
-  async count(prefix = '', options?: QueryOptions): Promise<number> {
-    return (
-      await callInSteps<{ count: number }>(this.#calls, Maps.count, { name: this.name, prefix }, options)
-    ).count;
+  count(prefix = '', options?: QueryOptions): Promise<number> {
+    return callInSteps(this.#calls, Maps.count, { name: this.name, prefix }, options);
   }
 
   /**
    * Deletes all keys, or those that begin with `prefix`, and resolves to their number. This is done in pieces of 500 keys,
    * so others may see a part of it. After an error, call it again. An empty prefix is refused.
    */
-  async clear(prefix?: string, options?: Omit<DeleteOptions, 'ifRevision'>): Promise<number> {
-    const fields = { name: this.name, prefix, ifLock: options?.ifLock };
-    return (await callInSteps<{ deleted: number }>(this.#calls, Maps.clear, fields, options)).deleted;
+  clear(prefix?: string, options?: Omit<DeleteOptions, 'ifRevision'>): Promise<number> {
+    return callInSteps(
+      this.#calls,
+      Maps.clear,
+      { name: this.name, prefix, ifLock: options?.ifLock },
+      options,
+    );
   }
 
   /**

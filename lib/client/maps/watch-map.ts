@@ -3,7 +3,7 @@ import { Maps } from '../../../protocol/machines/maps.ts';
 import { assertKnown } from '../../util/check-options.ts';
 import type { MapEvent, MapPage } from './map-codec.ts';
 import type { ReadLevelName } from '../options.ts';
-import { call, type PartCalls } from '../part-calls.ts';
+import { call, type PartCalls, whileWaiting } from '../part-calls.ts';
 import { leavable, untilLeft } from '../leavable.ts';
 import { persist } from '../persist.ts';
 
@@ -26,8 +26,6 @@ interface Watched<Value> {
 
 /** How long a node waits for a change before it answers that there is none. */
 const WAIT_MS = 20_000;
-/** Extra time for the node to send that answer. */
-const PATIENCE_MS = 10_000;
 
 interface Changes {
   readonly position: number;
@@ -56,7 +54,7 @@ export function watchMap<Value>(
         calls,
         Maps.changes,
         { name: map.name, prefix, position: from, waitMs: WAIT_MS },
-        { level, signal, timeoutMs: WAIT_MS + PATIENCE_MS },
+        { ...whileWaiting(WAIT_MS, signal), level },
       ),
     );
   // The position is asked for at once, so that the watch includes changes made before its first event is awaited.

@@ -1,9 +1,8 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { Merged, type MergedKindName } from '../../../protocol/machines/merged.ts';
+import type { MergedKindName } from '../../../protocol/machines/merged.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
-import type { Fields, Operation } from '../../../protocol/machines/operation.ts';
 import { decodePlain } from '../../machine/shared/answer-value.ts';
 import { NotText } from '../../machine/shared/operation-codec.ts';
 import type { CallMaker } from '../calls/call-maker.ts';
@@ -11,8 +10,8 @@ import type { Decode } from '../calls/call.ts';
 import { writeKey } from '../calls/request-body.ts';
 import type { Routes } from '../calls/routes.ts';
 import type { ClusterAdmin } from '../cluster-admin.ts';
-import type { CallOptions, CommandOptions } from '../options.ts';
-import { call, type Calls, listItems } from '../part-calls.ts';
+import type { CallOptions } from '../options.ts';
+import type { Calls } from '../part-calls.ts';
 
 /** The first byte of an array of two. */
 const PAIR = 0x92;
@@ -24,59 +23,50 @@ export interface MergedCarriers {
   readonly admin: Pick<ClusterAdmin, 'dropMerged'>;
 }
 
-/** Sends the requests of the handles for merged data. */
-export class MergedCalls {
+/** Sends the requests for merged data. They are repeated if their answers are lost, except for additions. */
+export class MergedCalls implements Calls {
   /** Numbers of the members that the last answering node was not connected to. */
   unheard: readonly number[] = [];
+  readonly read: Calls['read'] = (...request) => this.#send('mergedRead', ...request);
+  readonly write: Calls['write'] = (...request) => this.#send('mergedPut', ...request);
+  /** The way for additions, which would count twice. */
+  readonly additions: Calls = {
+    read: this.read,
+    write: (options, decode, writeBody) => {
+      const key = options?.idempotencyKey;
+      if (key === undefined) return this.#send('mergedWrite', options, decode, writeBody);
+      return this.#send('keyedMergedWrite', options, decode, (out) => {
+        writeKey(out, key);
+        writeBody(out);
+      });
+    },
+  };
   readonly #carriers: MergedCarriers;
 
   constructor(carriers: MergedCarriers) {
     this.#carriers = carriers;
   }
 
-  call<T>(operation: Operation, fields: Fields, options: CommandOptions | undefined): Promise<T> {
-    return call(this.of(operation), operation, fields, options);
-  }
-
-  list<Item>(
-    operation: Operation,
-    fields: Fields,
-    options: CallOptions | undefined,
-  ): AsyncGenerator<Item, void, undefined> {
-    return listItems(this.of(operation), operation, fields, options);
-  }
-
   drop(kind: MergedKindName, name: string, options?: CallOptions): Promise<void> {
     return this.#carriers.admin.dropMerged(kind, name, options);
   }
 
-  /** Returns the way for the requests of an operation. Only an addition would count twice, so all others are repeated. */
-  of(operation: Operation): Calls {
+  #send<T>(
+    route: keyof MergedCarriers['routes'],
+    options: CallOptions | undefined,
+    decode: Decode<T>,
+    writeBody: (out: ByteWriter) => void,
+  ): Promise<T> {
     const { maker, routes } = this.#carriers;
-    const send: Calls['write'] = (given, decode, writeBody) => {
-      const { idempotencyKey, ...options } = given ?? {};
-      const isAddition = operation === Merged.add;
-      const isKeyed = isAddition && idempotencyKey !== undefined;
-      const usual =
-        operation.right === 'read' ? routes.mergedRead : isAddition ? routes.mergedWrite : routes.mergedPut;
-      const write = (out: ByteWriter): void => {
-        if (isKeyed) writeKey(out, idempotencyKey);
-        try {
-          writeBody(out);
-        } catch (error) {
-          // Programs know this code from the nodes, which earlier clients left the check to.
-          throw error instanceof NotText ? new CordwoodError('BAD_COMMAND', error.message) : error;
-        }
-      };
-      return maker.make(
-        isKeyed ? routes.keyedMergedWrite : usual,
-        64,
-        write,
-        this.#unwrapping(decode),
-        options,
-      );
+    const write = (out: ByteWriter): void => {
+      try {
+        writeBody(out);
+      } catch (error) {
+        // Programs know this code from the nodes, which earlier clients left the check to.
+        throw error instanceof NotText ? new CordwoodError('BAD_COMMAND', error.message) : error;
+      }
     };
-    return { write: send, read: send };
+    return maker.make(routes[route], 64, write, this.#unwrapping(decode), options);
   }
 
   /** Splits an answer `[result, unheard]`, and leaves its result to `decode`. */

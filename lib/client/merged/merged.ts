@@ -1,5 +1,6 @@
 import { Merged as Table } from '../../../protocol/machines/merged.ts';
 import type { CallOptions, CommandOptions } from '../options.ts';
+import { call, listItems } from '../part-calls.ts';
 import { MergedCalls, type MergedCarriers } from './merged-calls.ts';
 
 /** The name and size of a merged counter, set or map, for lists. */
@@ -52,7 +53,8 @@ export class Merged {
 
   /** Lists the counters whose names begin with `prefix`, sorted by name. */
   async *counters(prefix = '', options?: CallOptions): AsyncGenerator<MergedInfo, void, undefined> {
-    for await (const { name, value } of this.#calls.list<{ name: string; value: number }>(
+    for await (const { name, value } of listItems<{ name: string; value: number }>(
+      this.#calls,
       Table.counters,
       { prefix },
       options,
@@ -62,12 +64,12 @@ export class Merged {
 
   /** Lists the sets that have members. */
   sets(prefix = '', options?: CallOptions): AsyncGenerator<MergedInfo, void, undefined> {
-    return this.#calls.list(Table.sets, { prefix }, options);
+    return listItems(this.#calls, Table.sets, { prefix }, options);
   }
 
   /** Lists the maps that have keys. */
   maps(prefix = '', options?: CallOptions): AsyncGenerator<MergedInfo, void, undefined> {
-    return this.#calls.list(Table.maps, { prefix }, options);
+    return listItems(this.#calls, Table.maps, { prefix }, options);
   }
 }
 
@@ -97,12 +99,12 @@ export class MergedCounter {
    * @throws CordwoodError `LIMIT` if the sum would be beyond ±(2^53 − 1); the counter has not changed
    */
   add(by = 1, options?: CommandOptions): Promise<number> {
-    return this.#calls.call(Table.add, { name: this.name, by }, options);
+    return call(this.#calls.additions, Table.add, { name: this.name, by }, options);
   }
 
   /** Resolves to the value that the asked node knows. */
   get(options?: CallOptions): Promise<number> {
-    return this.#calls.call(Table.get, { name: this.name }, options);
+    return call(this.#calls, Table.get, { name: this.name }, options);
   }
 
   /**
@@ -136,21 +138,21 @@ export class MergedSet {
 
   /** Adds a member. Resolves to false if the asked node had it already. */
   add(member: string, options?: CallOptions): Promise<boolean> {
-    return this.#calls.call(Table.setAdd, { name: this.name, member }, options);
+    return call(this.#calls, Table.setAdd, { name: this.name, member }, options);
   }
 
   /** Removes a member. Resolves to false if the asked node did not have it. */
   remove(member: string, options?: CallOptions): Promise<boolean> {
-    return this.#calls.call(Table.setRemove, { name: this.name, member }, options);
+    return call(this.#calls, Table.setRemove, { name: this.name, member }, options);
   }
 
   has(member: string, options?: CallOptions): Promise<boolean> {
-    return this.#calls.call(Table.setHas, { name: this.name, member }, options);
+    return call(this.#calls, Table.setHas, { name: this.name, member }, options);
   }
 
   /** Lists the members that begin with `prefix`, sorted by their bytes. The client fetches them page by page. */
   values(prefix = '', options?: CallOptions): AsyncGenerator<string, void, undefined> {
-    return this.#calls.list(Table.setValues, { name: this.name, prefix }, options);
+    return listItems(this.#calls, Table.setValues, { name: this.name, prefix }, options);
   }
 
   /**
@@ -185,22 +187,23 @@ export class MergedMap<Value = unknown> {
 
   /** Resolves to the value of a key, or to undefined if the asked node has none. */
   get(key: string, options?: CallOptions): Promise<Value | undefined> {
-    return this.#calls.call(Table.mapGet, { name: this.name, key }, options);
+    return call(this.#calls, Table.mapGet, { name: this.name, key }, options);
   }
 
   /** Sets the value of a key. */
   put(key: string, value: Value, options?: CallOptions): Promise<void> {
-    return this.#calls.call(Table.mapPut, { name: this.name, key, value }, options);
+    return call(this.#calls, Table.mapPut, { name: this.name, key, value }, options);
   }
 
   /** Deletes a key. Resolves to false if the asked node had no such key. */
   delete(key: string, options?: CallOptions): Promise<boolean> {
-    return this.#calls.call(Table.mapDelete, { name: this.name, key }, options);
+    return call(this.#calls, Table.mapDelete, { name: this.name, key }, options);
   }
 
   /** Lists the keys that begin with `prefix`, with their values, sorted by bytes. The client fetches them page by page. */
   async *entries(prefix = '', options?: CallOptions): AsyncGenerator<[string, Value], void, undefined> {
-    const entries = this.#calls.list<{ key: string; value: Value }>(
+    const entries = listItems<{ key: string; value: Value }>(
+      this.#calls,
       Table.mapEntries,
       { name: this.name, prefix },
       options,

@@ -10,7 +10,6 @@ import {
   QueueOp,
   Queues,
   recurrenceOf,
-  withStackApart,
 } from '../../../protocol/machines/queues.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { nextTimeOf, type Recurrence, ruleOf } from '../../machine/queues/recurrence.ts';
@@ -19,16 +18,18 @@ import { assertKnown } from '../../util/check-options.ts';
 import { assertOptions } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../client-core.ts';
 import {
+  askAgain,
   call,
   callInSteps,
+  decoderOf,
   listItems,
   type PartCalls,
-  runSteps,
   unlessNotFound,
+  whileWaiting,
   withoutFields,
 } from '../part-calls.ts';
-import { isPassing, persist } from '../persist.ts';
-import { decodeNumber, Job, type TakenJob } from './job.ts';
+import { persist } from '../persist.ts';
+import { Job, type TakenJob } from './job.ts';
 import type {
   FailedJob,
   GroupInfo,
@@ -45,9 +46,9 @@ import type {
 } from './job-types.ts';
 import { type JobsOptions, takeJobs, work, type WorkOptions } from './work.ts';
 
-/** How long one question for news about a job waits, and how much longer its answer may take. */
+/** How long one question for news about a job waits. */
 const NEWS_MS = 30_000;
-const PATIENCE_MS = 5000;
+const decodeId = decoderOf<number>(Queues.push);
 /** The options that are fields of a push or a take. */
 const OF_PUSH = new Set(Queues.push.sends.flatMap(({ name, isOptional }) => (isOptional ? name : [])));
 const OF_TAKE = new Set(['leaseMs']);
@@ -84,10 +85,10 @@ export class JobQueue<Value = unknown, Result = unknown> {
     if (options !== undefined || typeof this.name !== 'string')
       return this.#push(Queues.push, value, undefined, options);
     // Written by hand, because most jobs take this path.
-    return this.#calls.write(options, decodeNumber, (out) => {
+    return this.#calls.write(options, decodeId, (out) => {
       writeValue(out.u8(0x93).u8(QueueOp.push), this.name);
       writeValue(out, value);
-    }) as Promise<number>;
+    });
   }
 
   /** Adds up to 10,000 jobs, or none. Resolves to their numbers. */
@@ -131,15 +132,8 @@ export class JobQueue<Value = unknown, Result = unknown> {
         if (!isDeepStrictEqual(job.progress, progress)) onProgress?.(job.progress);
         progress = job.progress;
         if (job.state === 'failed') throw jobFailed(job);
-        // Only a node's own state can be waited for. It may be out of date, so the answer is merely a signal to ask again.
         const news = { id, waitMs: NEWS_MS, seen: onProgress && job.version };
-        await this.#call(Queues.job, news, {
-          level: 'local',
-          signal,
-          timeoutMs: NEWS_MS + PATIENCE_MS,
-        }).catch((error: unknown) => {
-          if (!isPassing(error)) unlessNotFound(error);
-        });
+        await this.#call(Queues.job, news, whileWaiting(NEWS_MS, signal)).catch(askAgain);
       }
     } catch (error) {
       if (timeUp?.aborted !== true || !CordwoodError.is(error) || error.code !== 'ABORTED') throw error;
@@ -150,9 +144,8 @@ export class JobQueue<Value = unknown, Result = unknown> {
   }
 
   /** Resolves to what is known about a job. That is undefined if there is none, or it is done and no result is kept. */
-  async job(id: number, options?: QueryOptions): Promise<JobInfo<Value, Result> | undefined> {
-    const job = await this.#call<JobInfo<Value, Result>>(Queues.job, { id }, options).catch(unlessNotFound);
-    return job && withStackApart(job);
+  job(id: number, options?: QueryOptions): Promise<JobInfo<Value, Result> | undefined> {
+    return this.#call<JobInfo<Value, Result>>(Queues.job, { id }, options).catch(unlessNotFound);
   }
 
   /**
@@ -249,17 +242,17 @@ export class JobQueue<Value = unknown, Result = unknown> {
 
   /** Lists the jobs in a state, the oldest first. */
   list(state: JobState, options?: QueryOptions): AsyncGenerator<JobInfo<Value, Result>, void, undefined> {
-    return this.#jobs(Queues.jobs, { state }, options);
+    return listItems(this.#calls, Queues.jobs, { name: this.name, state }, options);
   }
 
   /** Lists the jobs that failed permanently, the oldest first. */
   failed(options?: QueryOptions): AsyncGenerator<FailedJob<Value>, void, undefined> {
-    return this.#jobs(Queues.failed, {}, options);
+    return listItems(this.#calls, Queues.failed, { name: this.name }, options);
   }
 
   /** Retries a failed job, or all of them. Resolves to the number of jobs that are retried. */
   retry(id?: number, options?: CommandOptions): Promise<number> {
-    return this.#move(Queues.retry, 'retried', id, options);
+    return callInSteps(this.#calls, Queues.retry, { name: this.name, id }, options);
   }
 
   /**
@@ -269,7 +262,7 @@ export class JobQueue<Value = unknown, Result = unknown> {
    * @throws CordwoodError `NOT_FOUND`, or `CONFLICT` if a worker has the job
    */
   discard(id?: number, options?: CommandOptions): Promise<number> {
-    return this.#move(Queues.discard, 'discarded', id, options);
+    return callInSteps(this.#calls, Queues.discard, { name: this.name, id }, options);
   }
 
   /**
@@ -337,32 +330,6 @@ export class JobQueue<Value = unknown, Result = unknown> {
       keepResultMs,
     };
     return call(this.#calls, operation, fields, withoutFields(options, OF_PUSH));
-  }
-
-  async *#jobs<Listed extends { readonly reason?: string }>(
-    operation: Operation,
-    fields: Fields,
-    options: QueryOptions | undefined,
-  ): AsyncGenerator<Listed, void, undefined> {
-    for await (const job of listItems<Listed>(
-      this.#calls,
-      operation,
-      { name: this.name, ...fields },
-      options,
-    ))
-      yield withStackApart(job);
-  }
-
-  async #move(
-    operation: Operation,
-    sum: string,
-    id: number | undefined,
-    options: CommandOptions = {},
-  ): Promise<number> {
-    const moved = await runSteps(operation, { name: this.name, id }, options, async (...step) => ({
-      [sum]: await call<number>(this.#calls, ...step),
-    }));
-    return moved![sum] as number;
   }
 
   #call<T>(

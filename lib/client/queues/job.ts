@@ -234,7 +234,7 @@ export class Job<Value = unknown> {
 type JobEnd = 'settled' | 'lost' | 'stopped';
 
 /** Decodes an answer that is a number or nil. */
-export function decodeNumber(status: number, bytes: Uint8Array, start: number, end: number): number | null {
+function decodeNumber(status: number, bytes: Uint8Array, start: number, end: number): number | null {
   if (status !== Status.ok) throw machineError(status, bytes, start, end);
   return decodeOrKeep(bytes, start, end) as number | null;
 }

@@ -1,7 +1,7 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { type Field, isOneField, type Shape } from '../../../protocol/machines/fields.ts';
-import type { Fields, Operation } from '../../../protocol/machines/operation.ts';
+import type { Datum, Fields, Operation } from '../../../protocol/machines/operation.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { arrayLength, headerBytes, writeArrayHeader, writeNil } from '../../bytes/msgpack-in-place.ts';
@@ -121,6 +121,12 @@ export function readAnswer(
   throw unexpected(`its ${shape.name} is not a ${expected}`);
 }
 
+/** Returns what `readAnswer` has read as a record, also if it is only one field, or nothing. */
+export function asRecord({ answers }: Operation, content: unknown): Record<string, Datum | undefined> {
+  const record = answers !== undefined && isOneField(answers) ? { [answers.name]: content } : (content ?? {});
+  return record as Record<string, Datum>;
+}
+
 function readRecord(
   fields: readonly Field[],
   bytes: Uint8Array,
@@ -136,6 +142,8 @@ function readRecord(
     if (field === undefined) return;
     const content = readAnswer(field, bytes, from, to, codec);
     if (field.name === '') Object.assign(record, content);
+    else if (field.split !== undefined && content !== null)
+      Object.assign(record, field.split.by(content as string));
     else if (content !== null || field.isOptional !== true || field.type === 'value')
       record[field.name] = content;
   });

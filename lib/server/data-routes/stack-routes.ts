@@ -4,7 +4,7 @@ import type { Operation, View } from '../../../protocol/machines/operation.ts';
 import { MAX_STACK_NAME_BYTES, Stacks } from '../../../protocol/machines/stacks.ts';
 import type { Client } from '../../client/index.ts';
 import { textValue, utf8Of } from '../../operations/encoded-value.ts';
-import { malformed, requestOf } from '../../operations/operation-request.ts';
+import { malformed, requestOf, viewWith } from '../../operations/operation-request.ts';
 import type { Request } from '../http/http-request.ts';
 import type { Route } from '../http/http-routes.ts';
 import { answer, operationRoutes, type Refinement } from '../http/operation-routes.ts';
@@ -60,10 +60,11 @@ function plainRoute(
   client: Client,
   path: string,
   operation: Operation,
-  view: View = {},
+  own: View = {},
   after?: Refinement['after'],
 ): Route {
   const reader = new RequestFields(operation, ['name', 'value', 'values']);
+  const usual = viewWith(operation, own);
   return {
     method: 'POST',
     path,
@@ -80,6 +81,7 @@ function plainRoute(
       reader.addQuery(request.query, fields, ['format']);
       check(request, fields);
       const asked = requestOf(operation, fields, 'http');
+      const view = asked.operation === operation ? usual : viewWith(asked.operation, own);
       return answer(
         client,
         request,

@@ -62,9 +62,12 @@ function replyFields(operation: Operation): (Field | string)[] {
   if (pagedBy !== undefined)
     all.push(like('next', items.find(({ name }) => name === pagedBy)?.type ?? 'text', { isNullable: true }));
   if (table.name === 'merged') all.push(like('unheard', 'list', { of: like('', 'integer') }));
-  const shows = viewOf(operation, 'http').shows ?? confirms;
   const known = [...(confirms === undefined ? [] : [like(confirms, 'flag')]), ...all, ...operation.takes];
-  return shows?.split(' ').map((name) => known.find((field) => field.name === name) ?? name) ?? all;
+  const memberOf = ([name, from]: readonly [string, string]): Field | string => {
+    const field = known.find((one) => one.name === from);
+    return field === undefined ? name : { ...field, name };
+  };
+  return viewOf(operation, 'http').members?.map(memberOf) ?? all;
 }
 
 function schemaOf(shape: Shape, inRequest = false): Json {
