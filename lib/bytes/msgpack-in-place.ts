@@ -106,7 +106,7 @@ export function writeBool(out: ByteWriter, value: boolean): void {
   out.u8(value ? 0xc3 : 0xc2);
 }
 
-/** Writes a safe integer >= 0 in its shortest form. */
+/** Writes a safe integer >= 0 in its shortest form. Nearly every answer has one, so this omits the checks of `writeNumber`. */
 export function writeUint(out: ByteWriter, value: number): void {
   out.ensure(9);
   const b = out.buffer;
@@ -144,7 +144,7 @@ export function writeStrBytes(out: ByteWriter, source: Uint8Array, start: number
   out.bytes(source, start, end);
 }
 
-/** Writes a str of `text`. */
+/** Writes a message. Unlike the `writeText` for users' values it cannot fail: half a surrogate pair becomes U+FFFD. */
 export function writeText(out: ByteWriter, text: string): void {
   const bytes = Buffer.from(text, 'utf8');
   writeStrBytes(out, bytes, 0, bytes.length);

@@ -1,5 +1,4 @@
 import { isIP, type Socket } from 'node:net';
-import { performance } from 'node:perf_hooks';
 import { formatAddress, type Address } from '../../protocol/address.ts';
 import type { NodeId } from '../core/types.ts';
 
@@ -61,6 +60,10 @@ export function faultText({ address, tried, code }: DialFault): string {
   return `${address}${places}: ${code}${meaning === undefined ? '' : `, ${meaning}`}`;
 }
 
+export function unreachedText(peer: NodeId, fault: DialFault): string {
+  return `node ${peer} cannot be reached at ${faultText(fault)}`;
+}
+
 /**
  * Returns the error code that says most about the peer. A name may stand for several addresses, and the error only
  * describes the first, which is usually an IPv6 address on a machine without IPv6. Addresses without a route say
@@ -110,7 +113,7 @@ export function limitAnswer(
 const SHOWN = 60;
 
 /**
- * Describes what answers where a node was expected; null if that is not text, which other programs send to a peer. The most
+ * Describes what answers where a node was expected; null unless it is text, as other programs send it. The most
  * common mistake in a list of nodes is the port for clients.
  */
 export function foreignAnswer(bytes: Uint8Array): string | null {
@@ -120,44 +123,4 @@ export function foreignAnswer(bytes: Uint8Array): string | null {
   if (line.startsWith('cordwood: '))
     return 'it is the port for clients of a node, and nodes talk to each other on another one';
   return /^[\x20-\x7e]{4,}$/.test(line) ? `another program answers there: ${JSON.stringify(line)}` : null;
-}
-
-interface Unreached {
-  fault: DialFault;
-  readonly sinceMs: number;
-}
-
-/** Peers that cannot be reached, and why. The operator is told about each that stays unreachable for `tellMs`. */
-export class UnreachedPeers {
-  readonly #peers = new Map<NodeId, Unreached>();
-  readonly #tellMs: number;
-
-  constructor(tellMs: number) {
-    this.#tellMs = tellMs;
-  }
-
-  /** Called for each frame. The list is empty most of the time. */
-  has(peer: NodeId): boolean {
-    return this.#peers.size > 0 && this.#peers.has(peer);
-  }
-
-  faultOf(peer: NodeId): DialFault | undefined {
-    return this.#peers.get(peer)?.fault;
-  }
-
-  /** Called when the peer has been reached, or is no longer a peer. */
-  delete(peer: NodeId): void {
-    this.#peers.delete(peer);
-  }
-
-  /** Called when a dial has failed. Returns a message for the operator; null: the peer may just be starting. */
-  add(peer: NodeId, fault: DialFault): string | null {
-    const nowMs = performance.now();
-    const known = this.#peers.get(peer) ?? { fault, sinceMs: nowMs };
-    this.#peers.set(peer, known);
-    known.fault = fault;
-    return nowMs - known.sinceMs < this.#tellMs
-      ? null
-      : `node ${peer} cannot be reached at ${faultText(fault)}`;
-  }
 }

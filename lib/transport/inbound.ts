@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { setImmediate } from 'node:timers';
 import type { TLSSocket } from 'node:tls';
-import { type Lane, PEER_MAGIC, PeerKind, PREAMBLE_BYTES } from '../../protocol/constants.ts';
+import { type Lane, PEER_MAGIC, PeerKind, PREAMBLE_BYTES, spokenVersions } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { negotiateVersion } from '../../protocol/client/client-codec.ts';
 import { FrameSplitter } from '../../protocol/frame-splitter.ts';
@@ -79,7 +79,7 @@ export class InboundConnection {
       this.#clearTimer();
       host.closed(this);
     });
-    if (context.tls === null) readShared(socket, this.#onChunk);
+    if (context.tls === undefined) readShared(socket, this.#onChunk);
     else this.#sniff(socket, context.tls);
   }
 
@@ -171,14 +171,14 @@ export class InboundConnection {
       }
       // The version is agreed on before anything is read whose form may depend on it.
       if (handshake.bytes.length >= PREAMBLE_BYTES) {
-        this.#version = negotiateVersion(handshake.bytes, 0, PEER_MAGIC, this.#context.versions);
+        this.#version = negotiateVersion(handshake.bytes, 0, PEER_MAGIC, spokenVersions);
       }
       if (!handshake.isWhole()) return;
       if (this.#secured !== null && peerFrameKind(handshake.bytes, HELLO_OFFSET) === PeerKind.refused) {
         this.#hearObjection(decodeRefused(handshake.bytes, HELLO_OFFSET, handshake.bytes.length));
         return;
       }
-      if (this.#context.policy !== null && isIntroduce(handshake.bytes)) {
+      if (this.#context.policy !== undefined && isIntroduce(handshake.bytes)) {
         if (stranger !== null) this.#refuse(0, stranger);
         else
           this.#sayLast(
@@ -222,7 +222,7 @@ export class InboundConnection {
    */
   #judgeEncryption(hello: Hello | null): PeerRefusal | null {
     const { tls } = this.#context;
-    if (tls === null) return null;
+    if (tls === undefined) return null;
     const host = hello === null ? null : this.#host.hostOf(hello.from);
     if (this.#secured !== null) return tls.judge(this.#secured, { id: hello?.from ?? null, host });
     return tls.mayBePlain(this.#socket, host) ? null : tls.plainRefusal;

@@ -2,7 +2,14 @@ import type { Address } from '../../protocol/address.ts';
 import { Lane } from '../../protocol/constants.ts';
 import type { PeerWelcome, PeerRefusal } from '../../protocol/peer/peer-handshake.ts';
 import type { DirectAckSocket } from '../log/thread/direct-ack-socket.ts';
-import { type DialFault, dialFault, faultCode, faultText, noAnswer, PASSING_FAULTS } from './dial-fault.ts';
+import {
+  type DialFault,
+  dialFault,
+  faultCode,
+  noAnswer,
+  PASSING_FAULTS,
+  unreachedText,
+} from './dial-fault.ts';
 import { LaneOutput } from './lane-output.ts';
 import type { LinkEncryption } from './tls/link-encryption.ts';
 import { type DialHost, PeerDial } from './peer-dial.ts';
@@ -26,6 +33,18 @@ export interface LaneHost {
 interface Link {
   readonly peer: number;
   readonly encryption: LinkEncryption;
+}
+
+/**
+ * A new connection that will replace the one in use. Once the peer has accepted it, the old one only delivers the frames
+ * that were sent on it, and new frames wait.
+ */
+interface Successor {
+  readonly connection: PeerDial;
+  /** Set once the peer has accepted the new connection. */
+  welcome: PeerWelcome | null;
+  /** Set if it encrypts a plain lane. Null: it replaces an encrypted connection that may be dead. */
+  readonly onEncrypted: ((isEncrypted: boolean) => void) | null;
 }
 
 /** `rejected`: a process answered, but the two do not work together. */
@@ -54,7 +73,7 @@ export class OutgoingLane implements DialHost {
     this.#encryption = link.encryption;
     this.#lane = lane;
     this.#address = address;
-    this.#pace = new RedialPace(context.limits, context.random);
+    this.#pace = new RedialPace(context.limits);
     this.#output = new LaneOutput(context.limits, lane);
     // Bulk traffic is rare, so its connection is made when the first frame is sent.
     if (lane !== Lane.bulk) this.#dial();
@@ -137,15 +156,15 @@ export class OutgoingLane implements DialHost {
   replace(minAgeMs: number): void {
     if (this.#state !== 'up' || this.#pace.connectedMs < minAgeMs) return;
     if (this.#connection?.target.encrypted !== true) this.#dialAnew();
-    else this.#successor ??= new Successor(this.#connect(true, true));
+    else this.#successor ??= { connection: this.#connect(true, true), welcome: null, onEncrypted: null };
   }
 
   /**
    * Replaces a plain connection with an encrypted one without losing frames: the new connection is used only after the
-   * old one has delivered everything. `done` is called with the result.
+   * old one has delivered everything. `onEncrypted` is called with the result.
    */
-  encrypt(done: OnEncrypted): void {
-    this.#successor = new Successor(this.#connect(true, true), done);
+  encrypt(onEncrypted: (isEncrypted: boolean) => void): void {
+    this.#successor = { connection: this.#connect(true, true), welcome: null, onEncrypted };
   }
 
   /** Closes the lane for good. Data that the kernel has not taken yet has `graceMs` to be sent. */
@@ -189,7 +208,7 @@ export class OutgoingLane implements DialHost {
     const encryption = this.#encryption;
     const isSuccessor = connection === this.#successor?.connection;
     // Once the two nodes have refused each other, the old connection must not be used any longer.
-    if (isSuccessor && this.#successor?.isRescue === true) {
+    if (isSuccessor && this.#successor?.onEncrypted === null) {
       this.#dialAnew();
       return;
     }
@@ -214,7 +233,7 @@ export class OutgoingLane implements DialHost {
       this.#successor = null;
       // The old connection has already been ended, so nothing more can be sent on it.
       if (successor.welcome !== null) this.#connection?.socket.destroy();
-      successor.failed();
+      successor.onEncrypted?.(false);
     } else if (successor !== null && successor.welcome !== null) this.#takeOver(successor, error === null);
     else this.#onClose(connection, error);
   }
@@ -258,7 +277,9 @@ export class OutgoingLane implements DialHost {
   #drain(successor: Successor, welcome: PeerWelcome): void {
     successor.welcome = welcome;
     const { socket } = this.#connection!;
-    const drainMs = successor.drainMs(this.#context.limits.dialTimeoutMs);
+    // A connection that may be dead gets as much time as the new one took to open.
+    const drainMs =
+      successor.onEncrypted === null ? successor.connection.ageMs : this.#context.limits.dialTimeoutMs;
     this.#cancelTimer = this.#context.setTimer(drainMs, () => socket.destroy(noAnswer()));
     this.#output.end();
   }
@@ -280,14 +301,14 @@ export class OutgoingLane implements DialHost {
       // The listener may have closed the lane, or have started another dial.
       if (!connection.socket.destroyed) this.#onUp(connection, welcome!);
     }
-    successor.succeeded();
+    successor.onEncrypted?.(true);
   }
 
   #dropSuccessor(): void {
     const successor = this.#successor;
     this.#successor = null;
     successor?.connection.abandon();
-    successor?.failed();
+    successor?.onEncrypted?.(false);
   }
 
   #onClose(connection: PeerDial, error: Error | null): void {
@@ -300,19 +321,21 @@ export class OutgoingLane implements DialHost {
     const wasDialling = this.#state === 'dialling';
     const errorCode = error === null ? undefined : faultCode(error);
     this.#state = 'waiting';
-    const end = { connection, errorCode, wasUp, wasDialling };
-    const refused = learnFromEnd(end, this.#pace, this.#encryption);
+    if (wasUp) this.#pace.lost();
+    const refused = errorCode === 'ECONNREFUSED' && this.#pace.portRefused();
+    if (errorCode === 'ECONNREFUSED') this.#encryption.forgive();
+    else if (wasDialling && connection.isReached) {
+      // If a peer does not answer at all, the reason is not TLS: it may have been stopped for a while.
+      if (errorCode === 'ETIMEDOUT') this.#pace.unanswered();
+      else if (connection.target.encrypted) this.#encryption.failed();
+    }
     const delayMs = this.#pace.next();
     if (delayMs === 0) this.#dial();
     else this.#cancelTimer = this.#context.setTimer(delayMs, () => this.#dial());
     const fault = dialFault(this.#address, error);
     if (wasDialling) this.#host.unreached(this.#peer, fault);
     if (errorCode !== undefined && !PASSING_FAULTS.has(errorCode))
-      this.#host.rejected(
-        this.#peer,
-        'UNREACHABLE',
-        `node ${this.#peer} cannot be reached at ${faultText(fault)}`,
-      );
+      this.#host.rejected(this.#peer, 'UNREACHABLE', unreachedText(this.#peer, fault));
     // Called last, because the listener may close the lane or send on it.
     if (wasUp || hadFrames) this.#host.down(this.#peer, this.#lane);
     if (refused) this.#host.refused(this.#peer);
@@ -335,79 +358,5 @@ export class OutgoingLane implements DialHost {
   #clearTimer(): void {
     this.#cancelTimer?.();
     this.#cancelTimer = null;
-  }
-}
-
-/** What a lane was doing when its connection ended. */
-interface EndOfDial {
-  readonly connection: PeerDial;
-  readonly errorCode: string | undefined;
-  readonly wasUp: boolean;
-  readonly wasDialling: boolean;
-}
-
-/**
- * Remembers what the end of a connection says about the peer: when to dial again, and whether with encryption. Returns
- * whether the connection was lost because nothing listens at the port any more.
- */
-function learnFromEnd(
-  { connection, errorCode, wasUp, wasDialling }: EndOfDial,
-  pace: RedialPace,
-  encryption: LinkEncryption,
-): boolean {
-  if (wasUp) pace.lost();
-  if (errorCode === 'ECONNREFUSED') {
-    const refused = pace.portRefused();
-    encryption.forgive();
-    return refused;
-  }
-  if (wasDialling && connection.isReached) {
-    // If a peer does not answer at all, the reason is not TLS: it may have been stopped for a while.
-    if (errorCode === 'ETIMEDOUT') pace.unanswered();
-    else if (connection.target.encrypted) encryption.failed();
-  }
-  return false;
-}
-
-/** Called with the result of an attempt to switch from a plain connection to an encrypted one. */
-type OnEncrypted = (isEncrypted: boolean) => void;
-
-/**
- * A new connection that will replace the one in use. Once the peer has accepted it, the old one only delivers the frames that
- * were sent on it, and new frames wait.
- */
-class Successor {
-  readonly connection: PeerDial;
-  /** Set once the peer has accepted the new connection. */
-  welcome: PeerWelcome | null = null;
-  readonly #onEncrypted: OnEncrypted | undefined;
-
-  /** Without `onEncrypted`, it replaces an encrypted connection that may be dead. */
-  constructor(connection: PeerDial, onEncrypted?: OnEncrypted) {
-    this.connection = connection;
-    this.#onEncrypted = onEncrypted;
-  }
-
-  /** Whether the old connection may be dead. */
-  get isRescue(): boolean {
-    return this.#onEncrypted === undefined;
-  }
-
-  /**
-   * How long the old connection has to deliver its frames. One that may be dead gets as much time as the new one took to
-   * open.
-   */
-  drainMs(dialTimeoutMs: number): number {
-    return this.isRescue ? this.connection.ageMs : dialTimeoutMs;
-  }
-
-  /** The new connection is in use. */
-  succeeded(): void {
-    this.#onEncrypted?.(true);
-  }
-
-  /** The new connection will not be used. */
-  failed(): void {
-    this.#onEncrypted?.(false);
   }
 }

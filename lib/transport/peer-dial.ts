@@ -3,7 +3,7 @@ import { performance } from 'node:perf_hooks';
 import type { TLSSocket } from 'node:tls';
 
 import { type Address, formatAddress } from '../../protocol/address.ts';
-import { type Lane, PeerKind } from '../../protocol/constants.ts';
+import { type Lane, PeerKind, spokenVersions } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { peerFrameKind } from '../../protocol/peer/peer-frame.ts';
 import {
@@ -48,13 +48,14 @@ export class PeerDial {
   readonly target: DialTarget;
   /** The socket to write to: the encrypted one as soon as there is one. */
   socket: Socket;
+  /** Whether the peer's machine has accepted the connection. The peer itself may be frozen, or busy. */
+  isReached = false;
   readonly #context: TransportContext;
   readonly #answerMs: number;
   #host: DialHost | null;
   #fault: Error | null = null;
   readonly #raw: Socket;
   readonly #sinceMs = performance.now();
-  #isReached = false;
   #state: 'asking' | 'welcomed' | 'refused' = 'asking';
   #cancelLimit: () => void;
 
@@ -78,7 +79,7 @@ export class PeerDial {
       this.socket.destroy(noAnswer()),
     );
     raw.once('connect', () => {
-      this.#isReached = true;
+      this.isReached = true;
       this.#waitAgain();
     });
   }
@@ -86,11 +87,6 @@ export class PeerDial {
   /** Age of the connection. */
   get ageMs(): number {
     return performance.now() - this.#sinceMs;
-  }
-
-  /** Whether the peer's machine has accepted the connection. The peer itself may be frozen, or busy. */
-  get isReached(): boolean {
-    return this.#isReached;
   }
 
   /** Whether nothing at all has been received for so long that the connection may be dead. */
@@ -157,14 +153,14 @@ export class PeerDial {
       return;
     }
     // Tell the peer too, because its operator may have to fix the problem.
-    socket.end(encodeObjection(refusal, this.#context.versions));
+    socket.end(encodeObjection(refusal));
     this.#refuse(refusal, false, LINGER_MS);
   }
 
   #introduce(): void {
     const { peer, lane, succeeds } = this.target;
     const hello = { ...introductionTo(this.#context, peer), lane, ...(succeeds ? { succeeds } : {}) };
-    this.socket.write(encodeHello(hello, this.#context.versions));
+    this.socket.write(encodeHello(hello));
   }
 
   #readReply(reply: HandshakeBuffer, chunk: Uint8Array): void {
@@ -177,7 +173,7 @@ export class PeerDial {
         return;
       }
       const welcome = decodePeerWelcome(reply.bytes, 0, reply.bytes.length);
-      const { lowest, highest } = this.#context.versions;
+      const { lowest, highest } = spokenVersions;
       const objection =
         welcome.version >= lowest && welcome.version <= highest
           ? this.#judge(welcome)

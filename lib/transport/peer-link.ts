@@ -3,11 +3,18 @@ import { Lane } from '../../protocol/constants.ts';
 import { type LaneHost, OutgoingLane } from './lane.ts';
 import { LinkEncryption } from './tls/link-encryption.ts';
 import type { TransportContext } from './transport-options.ts';
+import type { DialFault } from './dial-fault.ts';
 
-/** The outgoing connections to one peer, one for each lane. */
+/** The outgoing connections to one peer, one for each lane, and what they have found out about it. */
 export class PeerLink {
   readonly peer: number;
   readonly encryption: LinkEncryption;
+  /** The address that the process answering at the peer's address reports, for as long as it is connected. */
+  answering: string | undefined;
+  /** Why the last dial failed, and since when dials have failed; null: the peer was reached, or not dialled yet. */
+  unreached: { readonly fault: DialFault; readonly sinceMs: number } | null = null;
+  /** Whether its closed port has been reported: one loss ends several connections but is reported only once. */
+  isPortClosed = false;
   readonly #context: TransportContext;
   readonly #lanes: readonly [control: OutgoingLane, data: OutgoingLane, bulk: OutgoingLane];
   #address: Address;
@@ -48,11 +55,9 @@ export class PeerLink {
     for (const lane of this.#lanes) lane.nudge(hasDialled);
   }
 
-  /** Whether there is an unencrypted connection to the peer that should be encrypted. */
+  /** Whether a lane is up without TLS. */
   get isPlain(): boolean {
-    return (
-      this.#context.tls?.isExempt(this.#address.host) === false && this.#lanes.some((lane) => lane.isPlain)
-    );
+    return this.#lanes.some((lane) => lane.isPlain);
   }
 
   async close(graceMs: number): Promise<void> {

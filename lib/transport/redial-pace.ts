@@ -23,7 +23,7 @@ export class RedialPace {
   #lost = false;
   #answerMs: number;
 
-  constructor(limits: TransportLimits, random: () => number) {
+  constructor(limits: TransportLimits, random: () => number = Math.random) {
     this.#limits = limits;
     this.#random = random;
     this.#backoffMs = limits.minRedialMs;

@@ -12,7 +12,7 @@ import type {
 import type { Member, NodeId } from '../core/types.ts';
 import type { AckChannel } from '../log/log-store.ts';
 import { judgeIdentity, judgeTwin, unknownPeer } from './handshake.ts';
-import { type DialFault, UnreachedPeers } from './dial-fault.ts';
+import { type DialFault, unreachedText } from './dial-fault.ts';
 import { listenPatiently } from './listen-patiently.ts';
 import { InboundConnection, type InboundHost, Strangers } from './inbound.ts';
 import type { LaneHost, OutgoingLane } from './lane.ts';
@@ -55,7 +55,6 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
   readonly host: string;
   readonly port: number;
   readonly sharesReadBuffer: boolean;
-  readonly #options: TcpTransportOptions;
   readonly #context: TransportContext;
   readonly #server: Server;
   readonly #links = new Map<NodeId, PeerLink>();
@@ -65,13 +64,8 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
   readonly #strangers: Strangers<InboundConnection>;
   readonly #incarnations = new Map<NodeId, string>();
   readonly #clientAddresses = new Map<NodeId, string>();
-  /** For each peer, the address that the process answering at its address reports, for as long as it is connected. */
-  readonly #answering = new Map<NodeId, string>();
   readonly #toldCauses = new Set<string>();
   readonly #refusals = new Map<NodeId, { readonly refusal: PeerRefusal; readonly atMs: number }>();
-  /** Peers whose closed port has been reported: one loss ends several connections but is reported only once. */
-  readonly #closedPorts = new Set<NodeId>();
-  readonly #unreached: UnreachedPeers;
   /** Lanes used since the last flush; a lane that alternates with another may be listed twice. */
   #unflushed: OutgoingLane[] = [];
   #closing: Promise<void> | null = null;
@@ -84,10 +78,8 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     this.port = port;
     options.names?.onListening({ host: address, port });
     this.sharesReadBuffer = sharesReadBuffer(server);
-    this.#options = options;
     this.#context = transportContext(options);
     this.#strangers = new Strangers(this.#context.limits.maxStrangers);
-    this.#unreached = new UnreachedPeers(this.#context.limits.tellUnreachedMs);
     this.#server = server;
     server.on('connection', (socket) => this.#accept(socket));
     server.on('error', (error) => this.rejected(0, 'LISTEN_FAILED', error.message));
@@ -114,9 +106,6 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     for (const [id, link] of this.#links) {
       if (wanted.has(id)) continue;
       this.#links.delete(id);
-      this.#answering.delete(id);
-      this.#unreached.delete(id);
-      this.#closedPorts.delete(id);
       const leaving = link.close(CLOSE_GRACE_MS).finally(() => this.#leaving.delete(leaving));
       this.#leaving.add(leaving);
       for (const connection of this.#inbound) if (connection.peer === id) connection.destroy();
@@ -142,7 +131,7 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
   }
 
   ackChannel(peer: NodeId): AckChannel | null {
-    if (!this.#context.directAcks) return null;
+    if (this.#context.directAcks === false) return null;
     return this.#links.get(peer)?.lane(Lane.data).lend() ?? null;
   }
 
@@ -192,7 +181,7 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     // Both sides retry at least this often. An older refusal may have been resolved, and the peer may now be down.
     const forMs = 3 * this.#context.limits.maxRedialMs;
     if (last === undefined || performance.now() - last.atMs >= forMs) return undefined;
-    return this.#options.explain?.(peer, last.refusal) ?? last.refusal;
+    return this.#context.explain?.(peer, last.refusal) ?? last.refusal;
   }
 
   isReached(): boolean {
@@ -201,47 +190,51 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
 
   isPlain(peer: NodeId): boolean {
     const link = this.#links.get(peer);
-    if (this.#context.tls === null || link === undefined) return false;
-    const isExempt = this.#context.tls.isExempt(link.host);
-    return (
-      link.isPlain || (!isExempt && [...this.#inbound].some((one) => one.peer === peer && !one.isEncrypted))
-    );
+    if (link === undefined || this.#context.tls?.isExempt(link.host) !== false) return false;
+    return link.isPlain || [...this.#inbound].some((one) => one.peer === peer && !one.isEncrypted);
   }
 
   faultOf(peer: NodeId): DialFault | undefined {
-    return this.#unreached.faultOf(peer);
+    return this.#links.get(peer)?.unreached?.fault;
   }
 
   // — LaneHost —
 
   up(peer: NodeId, lane: Lane, welcome: PeerWelcome): void {
-    this.#closedPorts.delete(peer);
     this.#learn(welcome);
-    this.#links.get(peer)?.nudge(false);
+    const link = this.#links.get(peer);
+    if (link !== undefined) {
+      link.nudge(false);
+      link.isPortClosed = false;
+      link.unreached = null;
+      if (lane === Lane.control) link.answering = welcome.peerAddress;
+    }
     this.#refusals.delete(peer);
-    this.#unreached.delete(peer);
     // If the peer is lost again, that is reported again.
     for (const cause of this.#toldCauses)
       if (cause.startsWith(`${peer} UNREACHABLE `)) this.#toldCauses.delete(cause);
-    const { peerAddress } = welcome;
-    if (lane === Lane.control && peerAddress !== undefined) this.#answering.set(peer, peerAddress);
-    if (this.#closing === null) this.#options.events.onUp(peer, lane);
+    if (this.#closing === null) this.#context.events.onUp(peer, lane);
   }
 
   down(peer: NodeId, lane: Lane): void {
-    if (lane === Lane.control) this.#answering.delete(peer);
-    if (this.#closing === null) this.#options.events.onDown(peer, lane);
+    const link = this.#links.get(peer);
+    if (link !== undefined && lane === Lane.control) link.answering = undefined;
+    if (this.#closing === null) this.#context.events.onDown(peer, lane);
   }
 
   unreached(peer: NodeId, fault: DialFault): void {
-    const message = this.#unreached.add(peer, fault);
-    if (message !== null) this.rejected(peer, 'UNREACHABLE', message);
+    const link = this.#links.get(peer);
+    if (link === undefined) return;
+    link.unreached = { fault, sinceMs: link.unreached?.sinceMs ?? performance.now() };
+    if (performance.now() - link.unreached.sinceMs >= this.#context.limits.tellUnreachedMs)
+      this.rejected(peer, 'UNREACHABLE', unreachedText(peer, fault));
   }
 
   refused(peer: NodeId): void {
-    if (this.#closing !== null || this.#closedPorts.has(peer)) return;
-    this.#closedPorts.add(peer);
-    this.#options.events.onRefused(peer);
+    const link = this.#links.get(peer);
+    if (link === undefined || link.isPortClosed) return;
+    link.isPortClosed = true;
+    this.#context.events.onRefused(peer);
   }
 
   // — InboundHost —
@@ -254,7 +247,7 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
 
   judge(hello: Hello): PeerRefusal | null {
     const { identity, policy } = this.#context;
-    const answering = this.#answering.get(hello.from);
+    const answering = this.#links.get(hello.from)?.answering;
     const refusal =
       judgeIdentity(hello, identity) ?? judgeTwin(hello, answering) ?? policy?.judge(hello) ?? null;
     if (refusal?.code === 'WRONG_CLUSTER') return policy?.judgeForeigner?.(hello) ?? refusal;
@@ -280,13 +273,14 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     // The bulk lane is not replaced: it is dialled for every snapshot, and answered on another lane.
     if (hello.lane !== Lane.bulk) link?.lane(hello.lane).replace(this.#context.limits.minRenewedAgeMs);
     this.#learn(hello);
-    this.#options.events.onRedialled?.(hello.from, hello.lane);
+    this.#context.events.onRedialled?.(hello.from, hello.lane);
     link?.nudge(true);
   }
 
   frame(peer: NodeId, lane: Lane, bytes: Uint8Array, start: number, end: number): void {
-    if (this.#unreached.has(peer)) this.#links.get(peer)?.nudge(false);
-    this.#options.events.onFrame(peer, lane, bytes, start, end);
+    const link = this.#links.get(peer);
+    if (link?.unreached) link.nudge(false);
+    this.#context.events.onFrame(peer, lane, bytes, start, end);
   }
 
   closed(connection: InboundConnection): void {
@@ -299,11 +293,11 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
   rejected(peer: NodeId, code: string, message: string): void {
     if (this.#links.has(peer) && !NO_REFUSAL.has(code))
       this.#refusals.set(peer, { refusal: { code, message }, atMs: performance.now() });
-    if (this.#isNews(`${peer} ${code} ${message}`)) this.#options.events.onRejected(peer, code, message);
+    if (this.#isNews(`${peer} ${code} ${message}`)) this.#context.events.onRejected(peer, code, message);
   }
 
   turnedAway(peer: NodeId, code: string, message: string): void {
-    const { events } = this.#options;
+    const { events } = this.#context;
     this.#refusals.set(peer, { refusal: { code, message }, atMs: performance.now() });
     if (events.onTurnedAway === undefined) this.rejected(peer, code, message);
     else if (this.#isNews(`turned away by ${peer} ${code} ${message}`))

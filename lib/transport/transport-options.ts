@@ -1,5 +1,5 @@
 import type { ListenWait } from './listen-patiently.ts';
-import { Lane, MAX_PEER_BODY_BYTES, spokenVersions, type VersionRange } from '../../protocol/constants.ts';
+import { Lane, MAX_PEER_BODY_BYTES } from '../../protocol/constants.ts';
 import { PeerFeature, type PeerIntroduction, type PeerRefusal } from '../../protocol/peer/peer-handshake.ts';
 import type { PeerTls } from './tls/peer-tls.ts';
 import type { PeerIdentity, PeerNames, PeerPolicy, TransportEvents } from './transport.ts';
@@ -26,12 +26,8 @@ export interface TcpTransportOptions {
   readonly directAcks?: boolean;
   /** Encrypts connections with peers. Absent: all are plain. */
   readonly tls?: PeerTls | undefined;
-  /** Protocol versions to offer. Default: all that this package speaks. */
-  readonly versions?: VersionRange;
   /** Starts a timer and returns a function that cancels it. Default: `setTimeout`. */
   readonly setTimer?: SetTimer;
-  /** Random numbers that spread redials; default `Math.random`. */
-  readonly random?: () => number;
 }
 
 export type SetTimer = (delayMs: number, callback: () => void) => () => void;
@@ -79,31 +75,14 @@ const defaults: TransportLimits = {
   maxStrangers: 64,
 };
 
-/** Options with every default filled in, shared by the parts of the transport. */
-export interface TransportContext {
-  readonly identity: PeerIdentity;
-  readonly policy: PeerPolicy | null;
-  readonly names: PeerNames | null;
+/** The options with the defaults filled in, shared by the parts of the transport. */
+export interface TransportContext extends TcpTransportOptions {
   readonly limits: TransportLimits;
-  readonly directAcks: boolean;
-  readonly tls: PeerTls | null;
-  readonly versions: VersionRange;
   readonly setTimer: SetTimer;
-  readonly random: () => number;
 }
 
 export function transportContext(options: TcpTransportOptions): TransportContext {
-  return {
-    identity: options.identity,
-    policy: options.policy ?? null,
-    names: options.names ?? null,
-    limits: { ...defaults, ...options.limits },
-    tls: options.tls ?? null,
-    directAcks: options.directAcks ?? true,
-    versions: options.versions ?? spokenVersions,
-    setTimer: options.setTimer ?? systemTimer,
-    random: options.random ?? Math.random,
-  };
+  return { setTimer: systemTimer, ...options, limits: { ...defaults, ...options.limits } };
 }
 
 /** How this node introduces itself to the node `to`. */
@@ -121,9 +100,9 @@ export function introductionTo(
     incarnation: identity.incarnation,
     clientAddress: identity.clientAddress,
     maxFrameBytes: limits.maxFrameBytes,
-    features: [...(identity.features ?? []), ...(context.tls === null ? [] : [PeerFeature.tls])],
+    features: [...(identity.features ?? []), ...(context.tls === undefined ? [] : [PeerFeature.tls])],
     ...(identity.peerAddress === undefined ? {} : { peerAddress: identity.peerAddress }),
-    ...(policy === null ? {} : { configIndex: policy.configIndex, timeMs: policy.timeMs }),
+    ...(policy === undefined ? {} : { configIndex: policy.configIndex, timeMs: policy.timeMs }),
     ...(identity.leaseMs === undefined ? {} : { leaseMs: identity.leaseMs }),
     ...(identity.priority === undefined ? {} : { priority: identity.priority }),
   };

@@ -1,9 +1,9 @@
 import { readFileSync } from 'node:fs';
 import { uptime } from 'node:os';
+// Imported because the global `performance` is a getter, which would run at each use.
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../protocol/errors.ts';
-// Imported because the global `performance` is a getter, which would run at each use.
 
 /**
  * Clock, timers and random numbers of a node, so that the same node runs on the machine's clock and on a simulated one.

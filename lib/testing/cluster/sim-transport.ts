@@ -300,7 +300,7 @@ export class SimTransport implements Transport {
   }
 
   #introduce(to: NodeId): PeerIntroduction {
-    return introductionTo({ ...this.#parts, limits: { maxFrameBytes: 64 << 20 }, tls: null }, to);
+    return introductionTo({ ...this.#parts, limits: { maxFrameBytes: 64 << 20 } }, to);
   }
 }
 

@@ -12,7 +12,7 @@ const MAX_FAILURES = 3;
  * TLS off again. So only `require` protects against an attacker who can modify the traffic between nodes.
  */
 export class LinkEncryption {
-  readonly #tls: PeerTls | null;
+  readonly #tls: PeerTls | undefined;
   readonly #onGivenUp: () => void;
   /** Whether the peer has announced that it accepts encrypted connections. */
   #isOffered = false;
@@ -21,7 +21,7 @@ export class LinkEncryption {
   #failures = 0;
 
   /** @param onGivenUp called when encrypted connections have failed, and plain ones are used from now on */
-  constructor(tls: PeerTls | null, onGivenUp: () => void) {
+  constructor(tls: PeerTls | undefined, onGivenUp: () => void) {
     this.#tls = tls;
     this.#onGivenUp = onGivenUp;
   }
@@ -29,7 +29,7 @@ export class LinkEncryption {
   /** Whether to encrypt the next connection to the peer, which is reached at `host`. */
   isWanted(host: string): boolean {
     const tls = this.#tls;
-    if (tls === null) return false;
+    if (tls === undefined) return false;
     if (this.#isDemanded) return true;
     if (tls.isExempt(host)) return false;
     return tls.isRequired || (this.#isOffered && this.#failures < MAX_FAILURES);
@@ -37,7 +37,7 @@ export class LinkEncryption {
 
   /** Whether an encrypted connection may work, because the peer has announced support. */
   get isOffered(): boolean {
-    return this.#tls !== null && this.#isOffered;
+    return this.#tls !== undefined && this.#isOffered;
   }
 
   /** Called with the features in the peer's introduction. */
@@ -51,7 +51,7 @@ export class LinkEncryption {
    * encrypt it.
    */
   demanded(wasEncrypted: boolean): boolean {
-    if (this.#tls === null || wasEncrypted) return false;
+    if (this.#tls === undefined || wasEncrypted) return false;
     this.#isDemanded = true;
     return true;
   }
