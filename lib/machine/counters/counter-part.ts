@@ -13,6 +13,7 @@ import { writeArrayHeader, writeUint } from '../../bytes/msgpack-in-place.ts';
 import { CommandReader } from '../../bytes/command-reader.ts';
 import type { MachinePart } from '../combined/combine.ts';
 import { RELEASE_2 } from '../features.ts';
+import { DueTimes } from '../shared/due-times.ts';
 import { listNames, readSnapshot, snapshotOf } from '../shared/keyed-part.ts';
 import type { ChangeMeta, SnapshotView, TickMeta } from '../state-machine.ts';
 import { refuseWith } from '../shared/refusals.ts';
@@ -42,8 +43,8 @@ class CounterStore {
   readonly values: KeyedMap = this.store.map(NUMBER_BYTES);
   /** By name: when the counter expires, if it does. */
   readonly ends: KeyedMap = this.store.map(NUMBER_BYTES);
-  /** The same by time and name. Positive f64 in big-endian sort like their values. */
-  readonly times: KeyedMap = this.store.map();
+  /** The same by time and name. */
+  readonly times: DueTimes = new DueTimes(this.store.map(), 'f64');
 }
 
 /**
@@ -66,8 +67,6 @@ export class CounterPart implements MachinePart {
   readonly #by = this.#reader.slot('by');
   readonly #ttl = this.#reader.slot('ttlMs');
   #counters = new CounterStore();
-  /** When the first counter expires; undefined: it must be looked up. */
-  #dueMs: number | null | undefined = null;
   #adds = 0;
 
   counts(): Readonly<Record<string, number>> {
@@ -113,18 +112,13 @@ export class CounterPart implements MachinePart {
   }
 
   dueMs(): number | null {
-    if (this.#dueMs === undefined) {
-      const first = this.#counters.times.cursor();
-      this.#dueMs = first.next() ? first.key.buffer.readDoubleBE(0) : null;
-    }
-    return this.#dueMs;
+    return this.#counters.times.firstMs;
   }
 
   tick({ timeMs }: TickMeta): void {
-    for (let i = 0; i < ENDED_AT_ONCE && (this.dueMs() ?? Infinity) <= timeMs; i++) {
-      const first = this.#counters.times.cursor();
-      first.next();
-      this.#name.end = first.key.buffer.copy(this.#key, 0, 0, first.key.position);
+    const { times } = this.#counters;
+    for (let i = 0; i < ENDED_AT_ONCE && times.isDue(timeMs); i++) {
+      this.#name.end = times.copyFirst(this.#name);
       this.#delete();
     }
   }
@@ -141,7 +135,6 @@ export class CounterPart implements MachinePart {
       format === FORMAT ? counters.store.maps : [counters.values],
     );
     this.#counters = counters;
-    this.#dueMs = undefined;
   }
 
   #add(out: ByteWriter, nowMs: number): number {
@@ -198,9 +191,7 @@ export class CounterPart implements MachinePart {
     const { start, end } = this.#name;
     ends.set(this.#key, start, end, NOTHING, 0, 0);
     ends.entry.page.setFloat64(ends.entry.headAt, endMs, true);
-    this.#key.writeDoubleBE(endMs, 0);
-    times.set(this.#key, 0, end, NOTHING, 0, 0);
-    if (this.#dueMs !== undefined) this.#dueMs = Math.min(this.#dueMs ?? Infinity, endMs);
+    times.add(this.#name, endMs);
     return endMs;
   }
 
@@ -211,9 +202,7 @@ export class CounterPart implements MachinePart {
     const endMs = this.#find(ends);
     if (endMs === null) return;
     ends.delete(this.#key, start, end);
-    this.#key.writeDoubleBE(endMs, 0);
-    times.delete(this.#key, 0, end);
-    this.#dueMs = undefined;
+    times.delete(this.#name, endMs);
   }
 
   /** Returns the number that `map` has for the counter; null if it has none. */

@@ -111,9 +111,8 @@ export class ClaimKey {
     return hasZero;
   }
 
-  /** Copies a key that begins with a time. */
-  set(source: Uint8Array, end: number): void {
-    this.bytes.set(source.subarray(0, end));
+  /** Completes a whole key that was copied from the store. */
+  endAt(end: number): void {
     this.end = end;
     this.nameEnd = this.bytes.indexOf(0, TIME_BYTES);
   }
@@ -129,12 +128,6 @@ export class ClaimKey {
   /** Whether this is the key of a claim, and not just that of a lock. */
   get hasOwner(): boolean {
     return this.end > this.nameEnd + 1;
-  }
-
-  /** Writes a time before the key. Keys with times are sorted by time. */
-  set timeMs(timeMs: number) {
-    this.view.setUint32(0, Math.floor(timeMs / 2 ** 32));
-    this.view.setUint32(4, timeMs >>> 0);
   }
 }
 

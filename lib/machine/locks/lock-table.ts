@@ -3,6 +3,7 @@ import { MAX_LOCK_NAME_BYTES, MAX_LOCK_OWNER_BYTES } from '../../../protocol/mac
 import type { KeyedCursor } from '../../bytes/keyed/keyed-cursor.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
+import { DueTimes } from '../shared/due-times.ts';
 import { Claim, CLAIM_BYTES, ClaimKey, TIME_BYTES } from './claim.ts';
 import { FreshClaims, MAX_FRESH_KEY_BYTES } from './fresh-claims.ts';
 
@@ -31,9 +32,7 @@ export class LockTable {
   /** By name and place: the owners of the claims. */
   readonly #places: KeyedMap = this.store.map();
   /** By time and `ClaimKey`: when claims expire. Keys without an owner: when to check a lock again. */
-  readonly #times: KeyedMap = this.store.map();
-  /** The first of these times; null: there is none; undefined: it must be looked up. */
-  #firstDueMs: number | null | undefined;
+  readonly #times = new DueTimes(this.store.map(), 'u64');
   readonly #fresh = new FreshClaims();
   /** Key of a fresh claim that is being moved to the maps, or of a lock that another client asks for. */
   readonly #freshKey = new ClaimKey();
@@ -161,15 +160,15 @@ export class LockTable {
     claims.set(key.bytes, TIME_BYTES, key.end, source, start, end);
     claim.write(claims.entry.page, claims.entry.headAt);
     this.#enter(key);
-    this.#addTime(key, key.end, claim.endMs);
+    this.#times.add(key, claim.endMs);
   }
 
   /** Stores `claim` with a new time of expiry. */
   setEnd(key: ClaimKey, endMs: number): void {
     const { claim } = this;
     if (endMs !== claim.endMs) {
-      this.#deleteTime(key, claim.endMs);
-      this.#addTime(key, key.end, endMs);
+      this.#times.delete(key, claim.endMs);
+      this.#times.add(key, endMs);
     }
     claim.endMs = endMs;
     this.#save(key);
@@ -193,25 +192,19 @@ export class LockTable {
 
   /** Removes `claim`. Its lock is the selected one afterwards. */
   remove(key: ClaimKey): void {
-    this.#deleteTime(key, this.claim.endMs);
+    this.#times.delete(key, this.claim.endMs);
     this.#leave(key);
     this.claims.delete(key.bytes, TIME_BYTES, key.end);
   }
 
   /** Makes `takeDue` return the lock of `key` at that time. */
-  lookAgain(key: ClaimKey, timeMs: number): void {
-    this.#addTime(key, key.nameEnd + 1, timeMs);
+  lookAgain({ bytes, view, nameEnd }: ClaimKey, timeMs: number): void {
+    this.#times.add({ bytes, view, end: nameEnd + 1 }, timeMs);
   }
 
   /** The time at which the first thing is due, or null. */
   get firstDueMs(): number | null {
-    if (this.#firstDueMs === undefined) {
-      const cursor = this.#times.cursor();
-      this.#firstDueMs = cursor.next()
-        ? cursor.key.view.getUint32(0) * 2 ** 32 + cursor.key.view.getUint32(4)
-        : null;
-    }
-    const first = Math.min(this.#fresh.firstEndMs, this.#firstDueMs ?? Infinity);
+    const first = Math.min(this.#fresh.firstEndMs, this.#times.firstMs ?? Infinity);
     return first === Infinity ? null : first;
   }
 
@@ -223,10 +216,8 @@ export class LockTable {
     const dueMs = this.firstDueMs;
     if (dueMs === null || dueMs > nowMs) return false;
     if (this.#fresh.firstEndMs <= nowMs) this.settleAll();
-    const cursor = this.#times.cursor();
-    cursor.next();
-    key.set(cursor.key.buffer, cursor.key.position);
-    if (!key.hasOwner) this.#deleteTime(key, dueMs);
+    key.endAt(this.#times.copyFirst(key));
+    if (!key.hasOwner) this.#times.delete(key, dueMs);
     return true;
   }
 
@@ -301,18 +292,5 @@ export class LockTable {
     view.setUint32(at + 2, Math.floor(number / 2 ** 32));
     view.setUint32(at + 6, number >>> 0);
     return at + 1 + PLACE_BYTES;
-  }
-
-  #addTime(key: ClaimKey, end: number, timeMs: number): void {
-    key.timeMs = timeMs;
-    this.#times.set(key.bytes, 0, end, NOTHING, 0, 0);
-    if (this.#firstDueMs === null || (this.#firstDueMs !== undefined && timeMs < this.#firstDueMs))
-      this.#firstDueMs = timeMs;
-  }
-
-  #deleteTime(key: ClaimKey, timeMs: number): void {
-    key.timeMs = timeMs;
-    this.#times.delete(key.bytes, 0, key.end);
-    if (timeMs === this.#firstDueMs) this.#firstDueMs = undefined;
   }
 }

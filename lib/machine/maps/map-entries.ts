@@ -11,6 +11,7 @@ import {
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
 import { type CommandReader, limitOf, type Slot } from '../../bytes/command-reader.ts';
+import { DueTimes } from '../shared/due-times.ts';
 
 /** The head of an entry: | revision u64 | time of expiry u64, 0: never |. */
 const HEAD_BYTES = 16;
@@ -48,23 +49,11 @@ export class EntryKey {
     return true;
   }
 
-  /** Copies the key of an entry from a cursor. */
-  set(source: Uint8Array, start: number, end: number): void {
-    this.bytes.set(source.subarray(start, end), TIME_BYTES);
-    this.end = TIME_BYTES + end - start;
+  /** Completes a whole key that was copied from the store. */
+  endAt(end: number): void {
+    this.end = end;
     this.nameEnd = this.bytes.indexOf(0, TIME_BYTES);
   }
-
-  /** Writes a time before the key. Keys with times are sorted by time. */
-  setTime(timeMs: number): void {
-    this.view.setUint32(0, Math.floor(timeMs / 4_294_967_296));
-    this.view.setUint32(4, timeMs >>> 0);
-  }
-}
-
-/** Reads a time that `setTime` wrote. */
-function timeOf(key: Buffer): number {
-  return key.readUInt32BE(0) * 4_294_967_296 + key.readUInt32BE(4);
 }
 
 /** The entries of all maps, with their revisions and times of expiry. */
@@ -73,12 +62,10 @@ export class MapEntries {
   readonly store: KeyedStore = new KeyedStore();
   /** By `EntryKey`: all entries. */
   readonly entries: KeyedMap = this.store.map(HEAD_BYTES);
-  /** By time and key: the entries that expire. The values are empty. */
-  readonly #times: KeyedMap = this.store.map();
+  /** The entries that expire. */
+  readonly times: DueTimes = new DueTimes(this.store.map(), 'u64');
   /** By name: the maps that have entries. */
   readonly names: KeyedMap = this.store.map(COUNT_BYTES);
-  /** When the first entry expires; null: none does; undefined: it must be looked up. */
-  #firstEndMs: number | null | undefined;
 
   /** Returns the revision of an entry, and selects it in `entries.entry`; 0 if there is none. */
   revisionOf({ bytes, end }: EntryKey): number {
@@ -106,54 +93,27 @@ export class MapEntries {
   /** Sets the entry of a key to the value `source[start, end)`. `endMs`: when it expires, or 0. */
   put(key: EntryKey, source: Uint8Array, start: number, end: number, revision: number, endMs: number): void {
     const { entries } = this;
-    if (this.#times.count > 0 && entries.find(key.bytes, TIME_BYTES, key.end)) this.#forgetTime(key);
+    this.#forgetTime(key);
     const isNew = entries.set(key.bytes, TIME_BYTES, key.end, source, start, end);
     const { page, headAt } = entries.entry;
     setU64(page, headAt, revision);
     setU64(page, headAt + 8, endMs);
     if (isNew) this.#count(key, 1);
-    if (endMs === 0) return;
-    key.setTime(endMs);
-    this.#times.set(key.bytes, 0, key.end, NOTHING, 0, 0);
-    if (this.#firstEndMs === null || (this.#firstEndMs !== undefined && endMs < this.#firstEndMs))
-      this.#firstEndMs = endMs;
+    if (endMs > 0) this.times.add(key, endMs);
   }
 
   /** Deletes the entry of a key, which must exist. */
   delete(key: EntryKey): void {
-    const { entries } = this;
-    if (this.#times.count > 0 && entries.find(key.bytes, TIME_BYTES, key.end)) this.#forgetTime(key);
-    entries.delete(key.bytes, TIME_BYTES, key.end);
+    this.#forgetTime(key);
+    this.entries.delete(key.bytes, TIME_BYTES, key.end);
     this.#count(key, -1);
   }
 
-  /** When the first entry expires, or null. */
-  get firstEndMs(): number | null {
-    if (this.#firstEndMs === undefined) {
-      const cursor = this.#times.cursor();
-      this.#firstEndMs = cursor.next() ? timeOf(cursor.key.buffer) : null;
-    }
-    return this.#firstEndMs;
-  }
-
-  /** Deletes up to `most` entries that expire at `nowMs` or before, the earliest first, and calls `ended` for each. */
-  end(nowMs: number, most: number, key: EntryKey, ended: () => void): void {
-    for (let i = 0; i < most && this.firstEndMs !== null && this.firstEndMs <= nowMs; i++) {
-      const cursor = this.#times.cursor();
-      cursor.next();
-      key.set(cursor.key.buffer, TIME_BYTES, cursor.key.position);
-      this.delete(key);
-      ended();
-    }
-  }
-
-  /** Removes the selected entry's time of expiry. */
+  /** Removes an entry's time of expiry, if it has one. */
   #forgetTime(key: EntryKey): void {
-    const endMs = this.entryEndMs;
-    if (endMs === 0) return;
-    key.setTime(endMs);
-    this.#times.delete(key.bytes, 0, key.end);
-    if (endMs === this.#firstEndMs) this.#firstEndMs = undefined;
+    const { times } = this;
+    if (!times.isEmpty && this.entries.find(key.bytes, TIME_BYTES, key.end) && this.entryEndMs > 0)
+      times.delete(key, this.entryEndMs);
   }
 
   /** Updates the number of keys in a map. A map is created with its first key and removed with its last. */

@@ -220,17 +220,19 @@ export class MapPart implements MachinePart {
   }
 
   dueMs(): number | null {
-    const { firstEndMs } = this.#entries;
-    return firstEndMs === null ? null : Math.max(firstEndMs, this.#graceEndMs);
+    const { firstMs } = this.#entries.times;
+    return firstMs === null ? null : Math.max(firstMs, this.#graceEndMs);
   }
 
   tick({ revision, timeMs, newLeader }: TickMeta): void {
     if (newLeader) this.#graceEndMs = timeMs + GRACE_MS;
     if (timeMs < this.#graceEndMs) return;
-    this.#entries.end(timeMs, ENDED_AT_ONCE, this.#key, () => {
+    const { times } = this.#entries;
+    for (let i = 0; i < ENDED_AT_ONCE && times.isDue(timeMs); i++) {
+      this.#key.endAt(times.copyFirst(this.#key));
+      this.#delete(revision);
       this.#ended++;
-      this.#changes.add(revision, this.#key, NOTHING, 0, -1, 0);
-    });
+    }
   }
 
   snapshot(): SnapshotView {
@@ -387,7 +389,7 @@ export class MapPart implements MachinePart {
     while (found.length < ENDED_AT_ONCE && cursor.next())
       found.push(Buffer.from(cursor.key.buffer.subarray(0, cursor.key.position)));
     for (const one of found) {
-      key.set(one, 0, one.length);
+      key.endAt(TIME_BYTES + one.copy(key.bytes, TIME_BYTES));
       this.#carryOut(false, NOTHING, meta);
     }
     writeArrayHeader(out, 2);
@@ -400,9 +402,8 @@ export class MapPart implements MachinePart {
   /** Puts the value that was read under `#key`, or deletes that key, which must exist. */
   #carryOut(isPut: boolean, bytes: Uint8Array, { revision, timeMs }: ChangeMeta): void {
     if (!isPut) {
-      this.#changes.add(revision, this.#key, NOTHING, 0, -1, 0);
+      this.#delete(revision);
       this.#deletions++;
-      this.#entries.delete(this.#key);
       return;
     }
     const { start, end } = this.#value;
@@ -410,6 +411,11 @@ export class MapPart implements MachinePart {
     this.#changes.add(revision, this.#key, bytes, start, end, endMs);
     this.#puts++;
     this.#entries.put(this.#key, bytes, start, end, revision, endMs);
+  }
+
+  #delete(revision: number): void {
+    this.#changes.add(revision, this.#key, NOTHING, 0, -1, 0);
+    this.#entries.delete(this.#key);
   }
 
   /** Returns the size of the key and the value that were read. */

@@ -1,6 +1,7 @@
 import { ByteWriter, getU64, setU64 } from '../../../protocol/byte-writer.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
-import { get48, JOB_AT, type JobKey, KEY_END, set48, UNGROUPED } from './job-key.ts';
+import { get48, set48 } from '../shared/due-times.ts';
+import { JOB_AT, type JobKey, KEY_END, UNGROUPED } from './job-key.ts';
 
 export const EXTRAS_HEAD_BYTES = 39;
 const NO_NOTES = Buffer.alloc(2);

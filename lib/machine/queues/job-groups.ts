@@ -1,20 +1,9 @@
 import { ByteWriter, viewOf } from '../../../protocol/byte-writer.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import type { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
-import {
-  type DueTimes,
-  get48,
-  JOB_AT,
-  JobKey,
-  KEY_END,
-  NameKey,
-  QUEUE_RATE,
-  REVIEW,
-  set48,
-  type Text,
-  UNGROUPED,
-} from './job-key.ts';
-import { type QueueHead, State } from './queue-head.ts';
+import { type DueTimes, get48, set48 } from '../shared/due-times.ts';
+import { JOB_AT, JobKey, KEY_END, NameKey, QUEUE_RATE, REVIEW, type Text, UNGROUPED } from './job-key.ts';
+import { Head, type QueueHead, State } from './queue-head.ts';
 
 /** The numbers in the second head of a queue. Settings that are 0 do not apply. */
 export const Rule = {
@@ -126,8 +115,8 @@ export class JobGroups {
   /** Gives a queue its second head. All jobs that it has are without a group. */
   addQueue(head: QueueHead): void {
     const key = this.#key;
-    head.hasRules = true;
-    key.queue = head.number;
+    head.set(Head.hasRules, 1);
+    key.queue = head.get(Head.number);
     key.id = UNGROUPED;
     this.rules.map.set(key.bytes, JOB_AT, JOB_AT + 4, key.bytes, 0, 0);
     this.group.map.set(key.bytes, JOB_AT, KEY_END, key.bytes, 0, 0);
@@ -242,11 +231,11 @@ export class JobGroups {
       const freeMs = Math.ceil((nowMs + MINUTE_MS) / RATE_STEP_MS) * RATE_STEP_MS;
       if (this.limit(Group.perMinute, Rule.groupPerMinute) > 0) {
         this.group.add(Group.started, 1);
-        this.#times.keepOnceMore(key, freeMs);
+        this.#times.addOnceMore(key, freeMs);
       }
       if (this.rules.get(Rule.perMinute) > 0) {
         this.rules.add(Rule.started, 1);
-        this.#times.keepOnceMore(this.#keyOf(QUEUE_RATE), freeMs);
+        this.#times.addOnceMore(this.#keyOf(QUEUE_RATE), freeMs);
       }
       return true;
     }
@@ -272,7 +261,7 @@ export class JobGroups {
   due(id: number, dueMs: number): void {
     const key = this.#keyOf(id);
     const count = id === REVIEW ? 0 : this.#times.countOf(key, dueMs);
-    this.#times.forget(key, dueMs);
+    this.#times.delete(key, dueMs);
     if (id === REVIEW) this.review(this.rules.get(Rule.reviewFrom));
     else if (id === QUEUE_RATE) this.rules.add(Rule.started, -count);
     else {
@@ -295,7 +284,7 @@ export class JobGroups {
       from = key.id + 1;
     }
     this.rules.set(Rule.reviewFrom, from);
-    this.#times.keep(this.#keyOf(REVIEW), 0);
+    this.#times.add(this.#keyOf(REVIEW), 0);
   }
 
   /** Returns a limit of the open group: its own, or else the queue's for all groups; 0: none. */

@@ -1,6 +1,6 @@
 import { type ByteWriter, viewOf } from '../../../protocol/byte-writer.ts';
 import { MAX_JOB_KEY_BYTES } from '../../../protocol/machines/queues.ts';
-import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
+import { get48, set48 } from '../shared/due-times.ts';
 
 /** Offset at which a key without its time begins. */
 export const JOB_AT = 6;
@@ -8,7 +8,6 @@ export const JOB_AT = 6;
 const ID_AT = 10;
 /** Offset at which a key ends. */
 export const KEY_END = 16;
-const HIGH = 4_294_967_296;
 
 /** Numbers from here on are not those of jobs. This one stands for the rate of the whole queue. */
 export const QUEUE_RATE: number = 2 ** 47;
@@ -27,43 +26,31 @@ export const UNGROUPED: number = QUEUE_RATE + 2;
  */
 export class JobKey {
   readonly bytes: Buffer = Buffer.alloc(KEY_END);
-  readonly #view: DataView = viewOf(this.bytes);
-
-  setTime(timeMs: number): void {
-    set48(this.#view, 0, timeMs);
-  }
+  readonly view: DataView = viewOf(this.bytes);
+  readonly end: number = KEY_END;
 
   get queue(): number {
-    return this.#view.getUint32(JOB_AT);
+    return this.view.getUint32(JOB_AT);
   }
 
   set queue(number: number) {
-    this.#view.setUint32(JOB_AT, number);
+    this.view.setUint32(JOB_AT, number);
   }
 
   get id(): number {
-    return get48(this.#view, ID_AT);
+    return get48(this.view, ID_AT);
   }
 
   set id(id: number) {
-    set48(this.#view, ID_AT, id);
+    set48(this.view, ID_AT, id);
   }
 
   /** Copies queue and job from another key, which has no time before it. */
   take(page: DataView, at: number): void {
-    this.#view.setUint32(JOB_AT, page.getUint32(at));
-    this.#view.setUint16(ID_AT, page.getUint16(at + 4));
-    this.#view.setUint32(ID_AT + 2, page.getUint32(at + 6));
+    this.view.setUint32(JOB_AT, page.getUint32(at));
+    this.view.setUint16(ID_AT, page.getUint16(at + 4));
+    this.view.setUint32(ID_AT + 2, page.getUint32(at + 6));
   }
-}
-
-export function set48(view: DataView, at: number, value: number): void {
-  view.setUint16(at, value < HIGH ? 0 : Math.floor(value / HIGH));
-  view.setUint32(at + 2, value >>> 0);
-}
-
-export function get48(view: DataView, at: number): number {
-  return view.getUint16(at) * HIGH + view.getUint32(at + 2);
 }
 
 const TEXT_AT = 5;
@@ -95,61 +82,5 @@ export class NameKey {
   /** Writes | nameBytes u8 | name |. */
   writeText(out: ByteWriter): void {
     out.u8(this.end - TEXT_AT).bytes(this.bytes, TEXT_AT, this.end);
-  }
-}
-
-const NOTHING = new Uint8Array(0);
-
-/** The times at which something is due for a job, a schedule or a group, by `JobKey` with a time. */
-export class DueTimes {
-  readonly map: KeyedMap;
-  /** The first time; null: there is none; undefined: it must be looked up. */
-  #firstMs: number | null | undefined;
-  readonly #count = Buffer.alloc(4);
-
-  constructor(map: KeyedMap) {
-    this.map = map;
-  }
-
-  keep(key: JobKey, timeMs: number, value: Uint8Array = NOTHING): void {
-    key.setTime(timeMs);
-    this.map.set(key.bytes, 0, KEY_END, value, 0, value.length);
-    if (this.#firstMs === null || (this.#firstMs !== undefined && timeMs < this.#firstMs))
-      this.#firstMs = timeMs;
-  }
-
-  /** Like `keep`, and counts how often this time is kept. */
-  keepOnceMore(key: JobKey, timeMs: number): void {
-    this.#count.writeUInt32LE(this.countOf(key, timeMs) + 1);
-    this.keep(key, timeMs, this.#count);
-  }
-
-  /** Returns how often `keepOnceMore` was called for this time. */
-  countOf(key: JobKey, timeMs: number): number {
-    const { map } = this;
-    key.setTime(timeMs);
-    return map.find(key.bytes, 0, KEY_END) ? map.entry.page.getUint32(map.entry.headAt, true) : 0;
-  }
-
-  forget(key: JobKey, timeMs: number): void {
-    key.setTime(timeMs);
-    this.map.delete(key.bytes, 0, KEY_END);
-    if (timeMs === this.#firstMs) this.#firstMs = undefined;
-  }
-
-  /** The time at which something is due next, or null. */
-  firstMs(): number | null {
-    const { map } = this;
-    if (this.#firstMs === undefined)
-      this.#firstMs = map.seek(NOTHING) ? get48(map.entry.page, map.entry.keyAt) : null;
-    return this.#firstMs;
-  }
-
-  /** Sets `key` to what is due first, which must exist. Returns the time at which it is due. */
-  findFirst(key: JobKey): number {
-    this.map.seek(NOTHING);
-    const { page, keyAt } = this.map.entry;
-    key.take(page, keyAt + JOB_AT);
-    return get48(page, keyAt);
   }
 }

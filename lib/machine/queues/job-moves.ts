@@ -1,7 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { type ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { type JobStore, KEPT_BYTES } from './job-store.ts';
-import { State } from './queue-head.ts';
+import { Head, State } from './queue-head.ts';
 
 /**
  * Minimum time that workers get after a new leader has taken over, because they could not renew their leases before.
@@ -65,11 +65,11 @@ export class JobMoves {
     if (head.ready === 0 || (head.hasRules && !groups.beginTurn(nowMs))) return false;
     const plain = jobs.mapOf(State.waiting);
     const rankedId = head.hasRules ? groups.firstRanked(plain) : 0;
-    key.id = rankedId || head.first;
+    key.id = rankedId || head.get(Head.first);
     if (rankedId === 0) {
       jobs.findFrom(plain);
       jobs.readFound(plain, State.waiting);
-      head.first = key.id + 1;
+      head.set(Head.first, key.id + 1);
     } else jobs.read(State.waiting);
     jobs.take(State.waiting);
     const { timeLimitMs } = jobs;
@@ -78,7 +78,7 @@ export class JobMoves {
       extras.lateToken = 0;
       extras.write();
     }
-    head.takes++;
+    head.add(Head.takes, 1);
     jobs.tries++;
     jobs.token = token;
     jobs.leaseMs = leaseMs;
@@ -113,9 +113,9 @@ export class JobMoves {
     const { extras, head, tries } = this.#jobs;
     this.totals.queue_fail_total++;
     if (!this.#hasAnotherTry(nowMs, reason)) return null;
-    const backoffMs = extras.backoffMs < 0 ? head.backoffMs : extras.backoffMs;
+    const backoffMs = extras.backoffMs < 0 ? head.get(Head.backoffMs) : extras.backoffMs;
     // A job that asks for a pause of a day must not get the queue's longest pause of an hour.
-    const maxMs = Math.max(head.maxBackoffMs, extras.backoffMs);
+    const maxMs = Math.max(head.get(Head.maxBackoffMs), extras.backoffMs);
     const delayMs = Math.min(backoffMs * 2 ** Math.min(tries - 1, 32), maxMs);
     this.putBack(nowMs, delayMs);
     return delayMs;
@@ -145,8 +145,7 @@ export class JobMoves {
     const jobs = this.#jobs;
     jobs.take(State.failed);
     jobs.tries = 0;
-    const { buffer, position } = jobs.body;
-    jobs.put(State.waiting, buffer, 2 + buffer.readUInt16LE(0), position);
+    jobs.put(State.waiting, jobs.body.buffer, jobs.failedValueAt);
   }
 
   discard(state: State): void {
@@ -182,7 +181,7 @@ export class JobMoves {
   #hasAnotherTry(nowMs: number, reason: Uint8Array): boolean {
     const jobs = this.#jobs;
     const { extras } = jobs;
-    const hasAnother = jobs.tries < (extras.maxTries || jobs.head.maxTries);
+    const hasAnother = jobs.tries < (extras.maxTries || jobs.head.get(Head.maxTries));
     // A job that has failed for good has its reason in its body.
     if (jobs.isRelease2 && (hasAnother || extras.isStored || extras.lateToken > 0))
       extras.note({ reason: hasAnother ? reason : NO_REASON });

@@ -2,10 +2,11 @@ import { ByteWriter, getU64, setU64 } from '../../../protocol/byte-writer.ts';
 import { MAX_TRIES } from '../../../protocol/machines/queues.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
-import { DueTimes, get48, JOB_AT, JobKey, KEY_END, NameKey, type Text } from './job-key.ts';
+import { DueTimes, get48 } from '../shared/due-times.ts';
+import { JOB_AT, JobKey, KEY_END, NameKey, type Text } from './job-key.ts';
 import { EXTRAS_HEAD_BYTES, JobExtras } from './job-extras.ts';
 import { JobGroups, Rule } from './job-groups.ts';
-import { QUEUE_HEAD_BYTES, QueueHead, State, STATES } from './queue-head.ts';
+import { Head, QUEUE_HEAD_BYTES, QueueHead, State, STATES } from './queue-head.ts';
 
 /**
  * The head of a job. Each state stores only as much of its beginning as it needs:
@@ -54,7 +55,8 @@ export class JobStore {
   readonly #failed = this.store.map(TIME_BYTES);
   /** By `NameKey`: the numbers of jobs with keys, and of schedules. */
   readonly keys: KeyedMap = this.store.map();
-  readonly times: DueTimes = new DueTimes(this.store.map());
+  /** By `JobKey`: when something is due for a job, a schedule or a group. */
+  readonly times: DueTimes = new DueTimes(this.store.map(), 'u48');
   /** By `JobKey`: | name | rule | value |, as received. The head is the time of the next job. */
   readonly schedules: KeyedMap = this.store.map(8);
   /** Numbers of dropped queues whose jobs have not all been removed yet. */
@@ -91,7 +93,7 @@ export class JobStore {
   /** Opens the queue with a name, to change it. Returns false if there is none. */
   open({ bytes, start, end }: Text): boolean {
     if (!this.queues.touch(bytes, start, end)) return false;
-    this.key.queue = this.head.open(this.queues.entry).number;
+    this.key.queue = this.head.open(this.queues.entry).get(Head.number);
     if (this.head.hasRules) this.groups.openQueue(this.key.queue);
     return true;
   }
@@ -99,7 +101,7 @@ export class JobStore {
   /** Same as `open`, only to read. */
   find({ bytes, start, end }: Text): boolean {
     if (!this.queues.find(bytes, start, end)) return false;
-    this.key.queue = this.head.open(this.queues.entry).number;
+    this.key.queue = this.head.open(this.queues.entry).get(Head.number);
     if (this.head.hasRules) this.groups.findQueue(this.key.queue);
     return true;
   }
@@ -191,7 +193,7 @@ export class JobStore {
     this.copyBody(state);
     this.#mapOfJob(state).delete(key.bytes, JOB_AT, KEY_END);
     if (state === State.taken || state === State.delayed) this.forgetTime(this.timeMs);
-    head.add(state, -1);
+    head.addCount(state, -1);
     if (!head.hasRules) return;
     const { extras, groups } = this;
     groups.open(extras.group);
@@ -211,11 +213,11 @@ export class JobStore {
     map.set(key.bytes, JOB_AT, KEY_END, source, start, end);
     const { page, headAt } = map.entry;
     page.setUint16(headAt, this.isKeyed ? this.tries | KEYED : this.tries, true);
-    head.add(state, 1);
+    head.addCount(state, 1);
     if (head.hasRules) this.#putInGroup(state);
     if (state === State.waiting) {
       const { id } = key;
-      if (id < head.first) head.first = id;
+      if (id < head.get(Head.first)) head.set(Head.first, id);
       return;
     }
     setU64(page, headAt + 2, this.timeMs);
@@ -274,6 +276,11 @@ export class JobStore {
     return this.isKeyed ? 1 + this.body.buffer[0]! : 0;
   }
 
+  /** The same for a failed job, whose reason lies between offset 2 and its value. */
+  get failedValueAt(): number {
+    return 2 + this.body.buffer.readUInt16LE(0);
+  }
+
   /** Frees the key of that job. */
   freeKey(): void {
     if (!this.isKeyed) return;
@@ -297,11 +304,11 @@ export class JobStore {
   }
 
   keepTime(timeMs: number): void {
-    this.times.keep(this.key, timeMs);
+    this.times.add(this.key, timeMs);
   }
 
   forgetTime(timeMs: number): void {
-    this.times.forget(this.key, timeMs);
+    this.times.delete(this.key, timeMs);
   }
 
   #mapOfJob(state: State): KeyedMap {

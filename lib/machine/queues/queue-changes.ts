@@ -17,7 +17,7 @@ import { JOB_AT, QUEUE_RATE, REVIEW, UNGROUPED } from './job-key.ts';
 import { JobMoves } from './job-moves.ts';
 import type { JobStore } from './job-store.ts';
 import type { QueueCommand } from './queue-command.ts';
-import { DEFAULTS, readSettings, RULE_SETTINGS, State, STATES } from './queue-head.ts';
+import { DEFAULTS, Head, readSettings, RULE_SETTINGS, State, STATES } from './queue-head.ts';
 import { MAX_SCHEDULES, readRule, Schedules } from './schedules.ts';
 
 /** Size of a job in addition to its value. */
@@ -99,8 +99,9 @@ export class QueueChanges {
     const { moves } = this;
     if (newLeader) moves.leaderMs = timeMs;
     const jobs = this.#jobs;
-    for (let i = 0; i < ENDED_AT_ONCE && (jobs.times.firstMs() ?? Infinity) <= timeMs; i++) {
-      const dueMs = jobs.times.findFirst(jobs.key);
+    for (let i = 0; i < ENDED_AT_ONCE && jobs.times.isDue(timeMs); i++) {
+      const dueMs = jobs.times.firstMs!;
+      jobs.times.copyFirst(jobs.key);
       if (!jobs.openNumber()) jobs.forgetTime(dueMs);
       else if (jobs.key.id >= QUEUE_RATE) {
         jobs.groups.due(jobs.key.id, dueMs);
@@ -139,9 +140,12 @@ export class QueueChanges {
     }
     if (!jobs.hasRoomFor(value.end - value.start + count * JOB_BYTES)) return refuse(out, Status.limit, FULL);
     if (!isThere) this.#create(command);
-    const { maxJobs } = jobs.head;
-    if (maxJobs > 0 && jobs.head.jobs + count > maxJobs)
-      return refuse(out, Status.limit, `the queue has reached its limit of ${maxJobs} jobs`);
+    if (!jobs.head.hasRoomFor(count))
+      return refuse(
+        out,
+        Status.limit,
+        `the queue has reached its limit of ${jobs.head.get(Head.maxJobs)} jobs`,
+      );
     writeUint(out, moves.lastId + 1);
     moves.beginAdding(nowMs);
     this.#takeOptions(command, count);
@@ -184,7 +188,7 @@ export class QueueChanges {
   #take({ leaseMs }: QueueCommand, out: ByteWriter, { revision, timeMs }: ChangeMeta): boolean {
     const jobs = this.#jobs;
     const { body, extras, head, key } = jobs;
-    if (!this.moves.takeNext(timeMs, revision, leaseMs.number || head.leaseMs)) return false;
+    if (!this.moves.takeNext(timeMs, revision, leaseMs.number || head.get(Head.leaseMs))) return false;
     const { keepResultMs, timeLimitMs } = jobs;
     const isPlain = extras.group === UNGROUPED && timeLimitMs === 0 && keepResultMs === 0;
     writeArrayHeader(out, isPlain ? 5 : 8);
@@ -326,9 +330,8 @@ export class QueueChanges {
     if (typeof settings === 'string') return refuse(out, Status.badCommand, settings);
     if (!isThere) this.#create(command);
     const jobs = this.#jobs;
-    const { perMinute, groupMaxTaken, groupPerMinute, timeLimitMs, keepResultMs, ...first } = settings;
-    Object.assign(jobs.head, first);
-    if ((perMinute ?? groupMaxTaken ?? groupPerMinute ?? timeLimitMs ?? keepResultMs) !== undefined) {
+    jobs.head.change(settings);
+    if (RULE_SETTINGS.some((name) => name in settings)) {
       const groups = jobs.withRules();
       const differs = (name: (typeof RULE_SETTINGS)[number]): boolean =>
         settings[name] !== undefined && settings[name] !== groups.rules.get(Rule[name]);
@@ -369,7 +372,7 @@ export class QueueChanges {
     if (!isThere) this.#create(command);
     jobs.name.set(jobs.key.queue, true, command.schedule);
     const isNew = jobs.idOfName() === 0;
-    if (isNew && jobs.head.schedules >= MAX_SCHEDULES)
+    if (isNew && jobs.head.get(Head.schedules) >= MAX_SCHEDULES)
       return refuse(out, Status.limit, `a queue has at most ${MAX_SCHEDULES} schedules`);
     if (isNew) this.moves.lastId++;
     const nextMs = this.schedules.set(rule, command, bytes, this.moves.lastId, nowMs);
@@ -383,7 +386,7 @@ export class QueueChanges {
     const jobs = this.#jobs;
     const valueAt = this.schedules.dueJob();
     const { body, head } = jobs;
-    if (jobs.idOfName() > 0 || (head.maxJobs > 0 && head.jobs >= head.maxJobs)) return;
+    if (jobs.idOfName() > 0 || !head.hasRoomFor(1)) return;
     if (!jobs.hasRoomFor(body.position + JOB_BYTES)) return;
     this.moves.beginAdding(nowMs);
     this.moves.addKeyed(State.waiting, body.buffer, valueAt, body.position);
@@ -394,8 +397,8 @@ export class QueueChanges {
     const { head, key, names, queues } = this.#jobs;
     key.queue = ++this.lastQueue;
     queues.set(bytes, name.start, name.end, bytes, 0, 0);
-    head.open(queues.entry).number = key.queue;
-    Object.assign(head, DEFAULTS);
+    head.open(queues.entry).set(Head.number, key.queue);
+    head.change(DEFAULTS);
     names.set(key.bytes, JOB_AT, JOB_AT + 4, bytes, name.start, name.end);
   }
 

@@ -6,25 +6,43 @@ import { RELEASE_2 } from '../features.ts';
 
 export const QUEUE_HEAD_BYTES = 56;
 
-/** The settings of a queue. */
-export interface QueueNumbers {
-  leaseMs: number;
-  maxTries: number;
-  backoffMs: number;
-  maxBackoffMs: number;
-  maxJobs: number;
-  maxTaken: number;
+/** Where a number is in the head of a queue. */
+interface HeadField {
+  readonly at: number;
+  readonly bytes: 2 | 4 | 8;
 }
 
-/** The settings of a new queue. They affect results, so they must never change. */
-export const DEFAULTS: QueueNumbers = {
+/** The numbers in the head of a queue, in little-endian. The counters of the states lie between the first two. */
+export const Head = {
+  number: { at: 0, bytes: 4 },
+  leaseMs: { at: 20, bytes: 4 },
+  /** Lower bound for the numbers of waiting jobs. */
+  first: { at: 24, bytes: 8 },
+  maxTries: { at: 32, bytes: 2 },
+  /** Maximum number of jobs that workers have at a time; 0: no limit. */
+  maxTaken: { at: 34, bytes: 2 },
+  backoffMs: { at: 36, bytes: 4 },
+  maxBackoffMs: { at: 40, bytes: 4 },
+  /** Maximum number of jobs in the queue; 0: no limit. */
+  maxJobs: { at: 44, bytes: 4 },
+  schedules: { at: 48, bytes: 2 },
+  /** 1 if the queue has a second head, in `JobGroups`. */
+  hasRules: { at: 50, bytes: 2 },
+  /** How often jobs were taken, modulo 2^32. */
+  takes: { at: 52, bytes: 4 },
+} as const;
+
+/** The settings of a new queue, in the order in which they are sent. They affect results, so they must never change. */
+export const DEFAULTS = {
   leaseMs: 30_000,
   maxTries: 5,
   backoffMs: 1000,
   maxBackoffMs: 3_600_000,
   maxJobs: 0,
   maxTaken: 0,
-};
+} as const;
+/** The settings that are kept in the head. */
+export const HEAD_SETTINGS = Object.keys(DEFAULTS) as readonly (keyof typeof DEFAULTS)[];
 
 /** The states of a job, each with the offset of its counter in the head. */
 export const State = { waiting: 4, delayed: 8, taken: 12, failed: 16 } as const;
@@ -32,16 +50,8 @@ export type State = (typeof State)[keyof typeof State];
 /** In the order of `JOB_STATES`. */
 export const STATES: readonly State[] = Object.values(State);
 
-/**
- * The head of a queue in the store:
- * ```
- * | number u32 | waiting u32 | delayed u32 | taken u32 | failed u32 | leaseMs u32 | first waiting u64 |
- * | maxTries u16 | maxTaken u16 | backoffMs u32 | maxBackoffMs u32 | maxJobs u32 | schedules u16 | hasRules u16 |
- * | takes u32 |
- * ```
- * Refers to the last opened queue. It is valid until a queue is added or removed.
- */
-export class QueueHead implements QueueNumbers {
+/** Refers to the head of the last opened queue. It is valid until a queue is added or removed. */
+export class QueueHead {
   #page: DataView = new DataView(new ArrayBuffer(QUEUE_HEAD_BYTES));
   #at = 0;
 
@@ -52,129 +62,51 @@ export class QueueHead implements QueueNumbers {
     return this;
   }
 
-  get jobs(): number {
-    return (
-      this.count(State.waiting) +
-      this.count(State.delayed) +
-      this.count(State.taken) +
-      this.count(State.failed)
-    );
-  }
-
-  count(state: State): number {
-    return this.#get(state);
-  }
-
-  add(state: State, change: number): void {
-    this.#set(state, this.#get(state) + change);
-  }
-
-  get number(): number {
-    return this.#get(0);
-  }
-
-  set number(value: number) {
-    this.#set(0, value);
-  }
-
-  get leaseMs(): number {
-    return this.#get(20);
-  }
-
-  set leaseMs(value: number) {
-    this.#set(20, value);
-  }
-
-  /** Lower bound for the numbers of waiting jobs. */
-  get first(): number {
-    return getU64(this.#page, this.#at + 24);
-  }
-
-  set first(value: number) {
-    setU64(this.#page, this.#at + 24, value);
-  }
-
-  get maxTries(): number {
-    return this.#page.getUint16(this.#at + 32, true);
-  }
-
-  set maxTries(value: number) {
-    this.#page.setUint16(this.#at + 32, value, true);
-  }
-
-  /** Maximum number of jobs that workers have at a time; 0: no limit. */
-  get maxTaken(): number {
-    return this.#page.getUint16(this.#at + 34, true);
-  }
-
-  set maxTaken(value: number) {
-    this.#page.setUint16(this.#at + 34, value, true);
-  }
-
   /** Number of jobs that `maxTaken` allows workers to take now. */
   get ready(): number {
     const waiting = this.count(State.waiting);
-    const { maxTaken } = this;
+    const maxTaken = this.get(Head.maxTaken);
     return maxTaken === 0 ? waiting : Math.max(0, Math.min(waiting, maxTaken - this.count(State.taken)));
   }
 
-  get backoffMs(): number {
-    return this.#get(36);
-  }
-
-  set backoffMs(value: number) {
-    this.#set(36, value);
-  }
-
-  get maxBackoffMs(): number {
-    return this.#get(40);
-  }
-
-  set maxBackoffMs(value: number) {
-    this.#set(40, value);
-  }
-
-  /** Maximum number of jobs in the queue; 0: no limit. */
-  get maxJobs(): number {
-    return this.#get(44);
-  }
-
-  set maxJobs(value: number) {
-    this.#set(44, value);
-  }
-
-  get schedules(): number {
-    return this.#page.getUint16(this.#at + 48, true);
-  }
-
-  set schedules(value: number) {
-    this.#page.setUint16(this.#at + 48, value, true);
-  }
-
-  /** Whether the queue has a second head, in `JobGroups`. */
   get hasRules(): boolean {
-    return this.#page.getUint8(this.#at + 50) === 1;
+    return this.get(Head.hasRules) === 1;
   }
 
-  set hasRules(value: boolean) {
-    this.#page.setUint8(this.#at + 50, value ? 1 : 0);
+  /** Whether `maxJobs` allows this many more jobs. */
+  hasRoomFor(jobs: number): boolean {
+    const maxJobs = this.get(Head.maxJobs);
+    return maxJobs === 0 || STATES.reduce((sum, state) => sum + this.count(state), jobs) <= maxJobs;
   }
 
-  /** How often jobs were taken, modulo 2^32. */
-  get takes(): number {
-    return this.#get(52);
+  count(state: State): number {
+    return this.#page.getUint32(this.#at + state, true);
   }
 
-  set takes(value: number) {
-    this.#set(52, value);
+  addCount(state: State, change: number): void {
+    this.#page.setUint32(this.#at + state, this.count(state) + change, true);
   }
 
-  #get(at: number): number {
-    return this.#page.getUint32(this.#at + at, true);
+  get({ at, bytes }: HeadField): number {
+    if (bytes === 8) return getU64(this.#page, this.#at + at);
+    return bytes === 4
+      ? this.#page.getUint32(this.#at + at, true)
+      : this.#page.getUint16(this.#at + at, true);
   }
 
-  #set(at: number, value: number): void {
-    this.#page.setUint32(this.#at + at, value, true);
+  set({ at, bytes }: HeadField, value: number): void {
+    if (bytes === 8) setU64(this.#page, this.#at + at, value);
+    else if (bytes === 4) this.#page.setUint32(this.#at + at, value, true);
+    else this.#page.setUint16(this.#at + at, value, true);
+  }
+
+  add(field: HeadField, change: number): void {
+    this.set(field, this.get(field) + change);
+  }
+
+  /** Changes those of the head's settings that are given. */
+  change(settings: Settings): void {
+    for (const name of HEAD_SETTINGS) this.set(Head[name], settings[name] ?? this.get(Head[name]));
   }
 }
 
@@ -186,7 +118,8 @@ export const RULE_SETTINGS = [
   'timeLimitMs',
   'keepResultMs',
 ] as const;
-type Setting = keyof QueueNumbers | (typeof RULE_SETTINGS)[number];
+type Setting = keyof typeof DEFAULTS | (typeof RULE_SETTINGS)[number];
+type Settings = Partial<Record<Setting, number>>;
 
 /**
  * The feature for the setting `maxTaken`. It cannot be merged into the part's own feature: clusters exist in which the
@@ -209,7 +142,7 @@ export function readSettings(
   start: number,
   end: number,
   knowsMaxTaken: boolean,
-): Partial<Record<Setting, number>> | string {
+): Settings | string {
   const known = knowsMaxTaken ? QUEUE_SETTINGS : QUEUE_SETTINGS.slice(0, FIRST_SETTINGS);
   let values: unknown;
   try {
@@ -219,7 +152,7 @@ export function readSettings(
   }
   if (!Array.isArray(values) || values.length > known.length)
     return `The settings are an array: ${known.map(({ name }) => name).join(', ')}.`;
-  const settings: Partial<Record<Setting, number>> = {};
+  const settings: Settings = {};
   for (const [i, value] of (values as unknown[]).entries()) {
     const { name, min: least, max: most } = known[i]!;
     if (value === null) continue;

@@ -1,7 +1,8 @@
-import { type ByteWriter, getU64 } from '../../../protocol/byte-writer.ts';
-import { JOB_STATES, QUEUE_SETTINGS } from '../../../protocol/machines/queues.ts';
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { JOB_STATES } from '../../../protocol/machines/queues.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { prefixRange } from '../../bytes/keyed/keyed-cursor.ts';
+import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import {
   writeArrayHeader,
   writeNil,
@@ -11,12 +12,13 @@ import {
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
 import type { Slot } from '../../bytes/command-reader.ts';
+import { get48 } from '../shared/due-times.ts';
 import { Group, Rule } from './job-groups.ts';
-import { get48, JOB_AT, KEY_END, QUEUE_RATE, type Text, UNGROUPED } from './job-key.ts';
+import { QUEUE_RATE, type Text, UNGROUPED } from './job-key.ts';
 import type { JobStore } from './job-store.ts';
 import type { PushTimes } from './job-moves.ts';
 import type { QueueCommand } from './queue-command.ts';
-import { QueueHead, type QueueNumbers, RULE_SETTINGS, State, STATES } from './queue-head.ts';
+import { Head, HEAD_SETTINGS, QueueHead, RULE_SETTINGS, State, STATES } from './queue-head.ts';
 
 const DEFAULT_PAGE_LENGTH = 100;
 const NOTHING = new Uint8Array(0);
@@ -27,9 +29,7 @@ export function writeInfo({ groups, head }: JobStore, out: ByteWriter): void {
   writeArrayHeader(out, 2);
   writeArrayHeader(out, STATES.length);
   for (const state of STATES) writeUint(out, head.count(state));
-  const first = QUEUE_SETTINGS.slice(0, -RULE_SETTINGS.length).map(
-    ({ name }) => head[name as keyof QueueNumbers],
-  );
+  const first = HEAD_SETTINGS.map((name) => head.get(Head[name]));
   const rules = head.hasRules ? RULE_SETTINGS.map((name) => groups.rules.get(Rule[name])) : [];
   writeArrayHeader(out, first.length + rules.length);
   for (const setting of [...first, ...rules]) writeUint(out, setting);
@@ -55,24 +55,14 @@ export function listQueues(jobs: JobStore, command: QueueCommand, out: ByteWrite
 
 /** Writes `[[id, tries, failedMs, reason, value], …]` for the jobs after `id`. */
 export function listFailed(jobs: JobStore, { after, limit }: QueueCommand, out: ByteWriter): void {
-  const { key } = jobs;
-  const { queue } = key;
-  key.id = Math.min(after.number + 1, QUEUE_RATE);
-  const from = Buffer.from(key.bytes.subarray(JOB_AT, KEY_END));
-  const cursor = jobs.mapOf(State.failed).cursor({ from });
-  const { body } = jobs;
-  const next = (): boolean => cursor.next() && cursor.key.buffer.readUInt32BE(0) === queue;
-  writeQueuePage(out, limit, next, () => {
-    const { entry } = cursor;
+  const { body, key } = jobs;
+  writeQueuePage(out, limit, jobsAfter(jobs, [jobs.mapOf(State.failed)], after), () => {
+    jobs.read(State.failed);
+    jobs.copyBody(State.failed);
     writeArrayHeader(out, 5);
-    writeUint(out, cursor.key.buffer.readUIntBE(4, 6));
-    writeUint(out, entry.page.getUint16(entry.headAt, true));
-    writeUint(out, getU64(entry.page, entry.headAt + 2));
-    body.clear();
-    entry.copyValue(body);
-    const valueAt = 2 + body.buffer.readUInt16LE(0);
-    writeStrBytes(out, body.buffer, 2, valueAt);
-    out.bytes(body.buffer, valueAt, body.position);
+    for (const number of [key.id, jobs.tries, jobs.timeMs]) writeUint(out, number);
+    writeStrBytes(out, body.buffer, 2, jobs.failedValueAt);
+    out.bytes(body.buffer, jobs.failedValueAt, body.position);
   });
 }
 
@@ -121,13 +111,20 @@ export function listJobs(
   { after, limit }: QueueCommand,
   out: ByteWriter,
 ): void {
-  const { key } = jobs;
   const maps =
     stateName === DONE
       ? [jobs.results]
       : [jobs.mapOf(State[stateName]), ...(stateName === 'waiting' ? [jobs.ranked] : [])];
+  writeQueuePage(out, limit, jobsAfter(jobs, maps, after), () =>
+    writeJob(jobs, pushTimes, readJob(jobs)!, out),
+  );
+}
+
+/** Returns a function that sets `jobs.key` to the next job of the open queue in these maps, or returns false. */
+function jobsAfter(jobs: JobStore, maps: readonly KeyedMap[], after: Slot): () => boolean {
+  const { key } = jobs;
   let last = Math.min(after.number, QUEUE_RATE);
-  const next = (): boolean => {
+  return () => {
     const ids = maps.map((map) => {
       key.id = last + 1;
       return jobs.findFrom(map) ? key.id : Infinity;
@@ -136,9 +133,6 @@ export function listJobs(
     if (last < Infinity) key.id = last;
     return last < Infinity;
   };
-  writeQueuePage(out, limit, next, () => {
-    writeJob(jobs, pushTimes, readJob(jobs)!, out);
-  });
 }
 
 /**
@@ -161,7 +155,7 @@ export function writeJob(
     jobs.results.entry.copyValue(body);
   } else {
     jobs.copyBody(state);
-    valueAt = state === State.failed ? 2 + body.buffer.readUInt16LE(0) : jobs.valueAt;
+    valueAt = state === State.failed ? jobs.failedValueAt : jobs.valueAt;
     if (state === State.failed) reason = body.buffer.subarray(2, valueAt);
     else jobKey = body.buffer.subarray(1, Math.max(1, valueAt));
   }

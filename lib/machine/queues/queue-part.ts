@@ -11,7 +11,7 @@ import { CronCalendar, listSchedules } from './schedules.ts';
 import { JobStore } from './job-store.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueCommand } from './queue-command.ts';
-import { featureOfSettings, MAX_TAKEN, State } from './queue-head.ts';
+import { featureOfSettings, Head, MAX_TAKEN, State } from './queue-head.ts';
 import {
   listFailed,
   listGroups,
@@ -166,11 +166,11 @@ export class QueuePart implements MachinePart {
     if (command.command(bytes, start, end) !== QueueOp.take) return null;
     const jobs = this.#jobs;
     if (!jobs.find(command.name)) return NO_STOCK;
-    return { ready: jobs.ready, taken: jobs.head.takes };
+    return { ready: jobs.ready, taken: jobs.head.get(Head.takes) };
   }
 
   dueMs(): number | null {
-    return this.#jobs.dropped.count > 0 ? 0 : this.#jobs.times.firstMs();
+    return this.#jobs.dropped.count > 0 ? 0 : this.#jobs.times.firstMs;
   }
 
   tick(meta: TickMeta): void {

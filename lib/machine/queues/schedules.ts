@@ -15,6 +15,7 @@ import { Cron } from './cron.ts';
 import { JOB_AT, KEY_END } from './job-key.ts';
 import type { JobStore } from './job-store.ts';
 import type { QueueCommand } from './queue-command.ts';
+import { Head } from './queue-head.ts';
 
 /** Maximum number per queue, because a list contains all of them at once. */
 export const MAX_SCHEDULES = 1000;
@@ -112,7 +113,7 @@ export class Schedules {
     key.id = id === 0 ? newId : id;
     if (id === 0) {
       jobs.keepName();
-      head.schedules++;
+      head.add(Head.schedules, 1);
     } else {
       const beforeMs = this.#read();
       if (this.#hasRule(command, bytes)) nextMs = beforeMs;
@@ -136,7 +137,7 @@ export class Schedules {
     this.jobs.forgetTime(this.#read());
     schedules.delete(key.bytes, JOB_AT, KEY_END);
     keys.delete(name.bytes, 0, name.end);
-    head.schedules--;
+    head.add(Head.schedules, -1);
     return true;
   }
 

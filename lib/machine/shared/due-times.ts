@@ -1,0 +1,102 @@
+import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
+import { copyWords } from '../../bytes/short-copy.ts';
+
+const NOTHING = new Uint8Array(0);
+const COUNT = Buffer.alloc(4);
+const HIGH = 2 ** 32;
+
+/** A key in `bytes[0, end)` that begins with room for a time. */
+export interface TimedKey {
+  readonly bytes: Uint8Array;
+  readonly view: DataView;
+  readonly end: number;
+}
+
+/** How a part's snapshots have the times. All are big-endian, so that their bytes sort like their values. */
+type TimeForm = 'u48' | 'u64' | 'f64';
+
+/** The keys for which something is due, such as the end of a lease, in the order of their times. */
+export class DueTimes {
+  readonly #map: KeyedMap;
+  readonly #form: TimeForm;
+  /** Undefined: it must be looked up. A node asks for it in every turn. */
+  #firstMs: number | null | undefined;
+
+  /** @param map may be filled from a snapshot until `firstMs` is first read */
+  constructor(map: KeyedMap, form: TimeForm) {
+    this.#map = map;
+    this.#form = form;
+  }
+
+  get isEmpty(): boolean {
+    return this.#map.count === 0;
+  }
+
+  /** The earliest time; null if there is none. */
+  get firstMs(): number | null {
+    if (this.#firstMs === undefined) this.#firstMs = this.#map.seek(NOTHING) ? this.#timeOfEntry() : null;
+    return this.#firstMs;
+  }
+
+  isDue(nowMs: number): boolean {
+    return (this.firstMs ?? Infinity) <= nowMs;
+  }
+
+  /** Copies the key that is due first, which must exist, and returns where it ends. */
+  copyFirst({ view }: TimedKey): number {
+    const { entry } = this.#map;
+    this.#map.seek(NOTHING);
+    copyWords(entry.page, entry.keyAt, entry.headAt, view, 0);
+    return entry.keyBytes;
+  }
+
+  add(key: TimedKey, timeMs: number, value: Uint8Array = NOTHING): void {
+    this.#map.set(this.#withTime(key, timeMs), 0, key.end, value, 0, value.length);
+    if (this.#firstMs !== undefined && timeMs < (this.#firstMs ?? Infinity)) this.#firstMs = timeMs;
+  }
+
+  /** Like `add`, and counts how often the key was added with this time. */
+  addOnceMore(key: TimedKey, timeMs: number): void {
+    COUNT.writeUInt32LE(this.countOf(key, timeMs) + 1);
+    this.add(key, timeMs, COUNT);
+  }
+
+  countOf(key: TimedKey, timeMs: number): number {
+    const map = this.#map;
+    return map.find(this.#withTime(key, timeMs), 0, key.end)
+      ? map.entry.page.getUint32(map.entry.headAt, true)
+      : 0;
+  }
+
+  delete(key: TimedKey, timeMs: number): void {
+    this.#map.delete(this.#withTime(key, timeMs), 0, key.end);
+    if (timeMs === this.#firstMs) this.#firstMs = undefined;
+  }
+
+  #withTime({ bytes, view }: TimedKey, timeMs: number): Uint8Array {
+    if (this.#form === 'f64') view.setFloat64(0, timeMs);
+    else if (this.#form === 'u48') set48(view, 0, timeMs);
+    else {
+      view.setUint32(0, Math.floor(timeMs / HIGH));
+      view.setUint32(4, timeMs >>> 0);
+    }
+    return bytes;
+  }
+
+  #timeOfEntry(): number {
+    const { page, keyAt } = this.#map.entry;
+    if (this.#form === 'f64') return page.getFloat64(keyAt);
+    return this.#form === 'u48'
+      ? get48(page, keyAt)
+      : page.getUint32(keyAt) * HIGH + page.getUint32(keyAt + 4);
+  }
+}
+
+export function set48(view: DataView, at: number, value: number): void {
+  view.setUint16(at, value < HIGH ? 0 : Math.floor(value / HIGH));
+  view.setUint32(at + 2, value >>> 0);
+}
+
+export function get48(view: DataView, at: number): number {
+  return view.getUint16(at) * HIGH + view.getUint32(at + 2);
+}
