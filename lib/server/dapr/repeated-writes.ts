@@ -28,25 +28,22 @@ export class RepeatedWrites {
     hasCondition: boolean,
     write: () => Promise<void>,
   ): Promise<void> {
-    if (this.#abandoned.size > 0) {
-      const digest = digestOf(request);
-      const earlier = this.#abandoned.get(digest);
-      if (earlier !== undefined) {
-        this.#abandoned.delete(digest);
-        // If the earlier write has failed, this one has not been tried yet.
-        const isDone = await earlier.then(
-          () => true,
-          () => false,
-        );
-        if (isDone) return;
-      }
-    }
     let isOver = false;
-    const written = write().finally(() => (isOver = true));
+    // If the earlier write fails, this one has not been tried yet. This call may be given up while it waits, too.
+    const written = (this.#takeOver(request)?.catch(write) ?? write()).finally(() => (isOver = true));
     call.once('cancelled', () => {
       if (!isOver) this.#remember(digestOf(request), written, hasCondition);
     });
     await written;
+  }
+
+  /** Returns the equal write whose caller has left, if there is one. */
+  #takeOver(request: unknown): Promise<void> | undefined {
+    if (this.#abandoned.size === 0) return undefined;
+    const digest = digestOf(request);
+    const earlier = this.#abandoned.get(digest);
+    this.#abandoned.delete(digest);
+    return earlier;
   }
 
   #remember(digest: string, written: Promise<void>, hasCondition: boolean): void {

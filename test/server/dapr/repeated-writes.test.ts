@@ -75,3 +75,17 @@ t.test('after a failure, the repetition is a new try', async (t) => {
   writes.ends[1]!.resolve();
   await second;
 });
+
+t.test('a write runs once, however many of its repetitions are given up', async (t) => {
+  const writes = new Writes();
+  const tries = [1, 2, 3].map(() => {
+    const call = new EventEmitter();
+    const written = writes.run(call, request('a'), true);
+    call.emit('cancelled');
+    return written;
+  });
+  await settled();
+  t.equal(writes.ends.length, 1);
+  for (const { resolve } of writes.ends) resolve();
+  await Promise.all(tries);
+});
