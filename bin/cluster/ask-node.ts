@@ -44,7 +44,13 @@ export class HttpAsker {
     // Otherwise others on the network could read the token.
     const isPrivate = tls !== null || isLoopback(socket.remoteAddress ?? '');
     const headers = { ...given };
-    if (token !== null && isPrivate) headers.authorization = `Bearer ${await token()}`;
+    try {
+      if (token !== null && isPrivate) headers.authorization = `Bearer ${await token()}`;
+    } catch (error) {
+      // The open connection would keep the command from ending.
+      socket.destroy();
+      throw error;
+    }
     if (body !== undefined) headers['content-type'] = 'application/json';
     const method = body === undefined ? 'GET' : 'POST';
     const request = sendHttp({ method, host, port, path, headers, createConnection: () => socket });

@@ -72,7 +72,8 @@ export class LazyGateway {
   }
 
   async close(): Promise<void> {
-    const gateway = await this.#gateway;
+    // If it could not be loaded, there is nothing to close, and the rest of the server must still close.
+    const gateway = await this.#gateway?.catch(() => null);
     await gateway?.close();
   }
 }

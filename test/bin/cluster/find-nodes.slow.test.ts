@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
+import { type AddressInfo, createServer as createTcpServer, type Socket } from 'node:net';
 import t from 'tap';
 import { findCluster } from '../../../bin/cluster/find-nodes.ts';
 import { createTcpTransport } from '../../../lib/transport/tcp-transport.ts';
@@ -54,4 +54,15 @@ t.test('nodes are found that only the second node knows', async (t) => {
   t.equal(found.length, 4);
   t.ok(asker);
   for (const server of [first, second, third]) server.close();
+});
+
+t.test('a token that cannot be read leaves no connection that keeps the command running', async (t) => {
+  const server = createTcpServer().listen(0, '127.0.0.1');
+  t.teardown(() => server.close());
+  await once(server, 'listening');
+  const closed = once(server, 'connection').then(([socket]) => once((socket as Socket).resume(), 'close'));
+  const addr = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const { found } = await findCluster({ addr, tokenFile: `${t.testdir({})}/missing` }, 5000);
+  t.match(found, [{ refusal: 'BAD_OPTION', problem: /missing does not exist/ }]);
+  await closed;
 });
