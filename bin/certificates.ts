@@ -28,10 +28,10 @@ import {
   readCertificates,
   timeText,
 } from '../lib/transport/certificates/read-certificates.ts';
-import { counted } from '../lib/util/text.ts';
+import { counted, oneLine } from '../lib/util/text.ts';
 import { parseAddress } from '../protocol/address.ts';
 import { oneAddress } from './cluster/addresses.ts';
-import { ExitCode, oneLine, UsageError } from './command-line/exit-codes.ts';
+import { ExitCode, UsageError } from './command-line/exit-codes.ts';
 import { printLine } from './terminal/print.ts';
 
 /** With these names, programs on the node's own machine can also verify the certificate. */

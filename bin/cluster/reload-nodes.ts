@@ -1,7 +1,8 @@
 import type { ReloadOutcome } from '../../lib/server/index.ts';
+import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
-import { ExitCode, oneLine } from '../command-line/exit-codes.ts';
+import { ExitCode } from '../command-line/exit-codes.ts';
 import { withOwnCommand } from '../command-line/own-command.ts';
 import { printLine } from '../terminal/print.ts';
 import { isNamed } from './addresses.ts';

@@ -1,10 +1,11 @@
 import { REVISIONS } from '../../lib/machine/features.ts';
 import type { MembersView, MemberView } from '../../lib/node/status/status.ts';
 import type { Explanation } from '../../lib/node/status/explain.ts';
+import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { PeerFeature } from '../../protocol/peer/peer-handshake.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
-import { ExitCode, oneLine } from '../command-line/exit-codes.ts';
+import { ExitCode } from '../command-line/exit-codes.ts';
 import { withOwnCommand } from '../command-line/own-command.ts';
 import { advice, findCluster, type FoundNode, noAnswer } from './find-nodes.ts';
 import { type NodeReport, nodeTable } from './node-table.ts';

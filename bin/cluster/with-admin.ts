@@ -1,7 +1,7 @@
 import type { ChangeCallOptions, ClusterAdmin } from '../../lib/client/index.ts';
 import type { ChangeResult } from '../../lib/node/members/membership-change.ts';
+import { oneLine } from '../../lib/util/text.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
-import { oneLine } from '../command-line/exit-codes.ts';
 import { printError, printLine } from '../terminal/print.ts';
 import { whileConnected } from './with-client.ts';
 

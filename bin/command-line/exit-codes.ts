@@ -4,8 +4,6 @@ import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError, type ErrorCode, type Outcome } from '../../protocol/errors.ts';
 import { withOwnCommand } from './own-command.ts';
 
-export { oneLine };
-
 /** The meaning of the command's exit status. Scripts rely on these numbers, so they do not change. */
 export const ExitCode = {
   /** The command succeeded. */

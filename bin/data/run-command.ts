@@ -1,3 +1,4 @@
+import { oneLine } from '../../lib/util/text.ts';
 import type { Fields, Operation, Result } from '../../protocol/machines/operation.ts';
 import { type OperationRequest, requestOf } from '../../lib/operations/operation-request.ts';
 import { eachPage, emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
@@ -5,7 +6,7 @@ import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/s
 import { flagOf, valueFields } from '../../lib/operations/words.ts';
 import { withClient } from '../cluster/with-client.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
-import { asUsage, ExitCode, NegativeAnswer, oneLine } from '../command-line/exit-codes.ts';
+import { asUsage, ExitCode, NegativeAnswer } from '../command-line/exit-codes.ts';
 import { readValues } from '../terminal/input.ts';
 import { printLine, printOn, printValues } from '../terminal/print.ts';
 

@@ -1,12 +1,13 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
+import { oneLine } from '../../lib/util/text.ts';
 import { Locks } from '../../protocol/machines/locks.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Client } from '../../lib/client/index.ts';
 import { runCommand } from './run-command.ts';
 import { whileConnected, withClient } from '../cluster/with-client.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
-import { NegativeAnswer, oneLine } from '../command-line/exit-codes.ts';
+import { NegativeAnswer } from '../command-line/exit-codes.ts';
 import { printLine } from '../terminal/print.ts';
 import { whenNpmStops } from '../terminal/stop-signals.ts';
 

@@ -2,9 +2,10 @@ import { valueBytes } from '../../lib/operations/encoded-value.ts';
 import { isUtf8 } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import type { Client, Job } from '../../lib/client/index.ts';
+import { oneLine } from '../../lib/util/text.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
-import { oneLine, UsageError } from '../command-line/exit-codes.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
 import { whenNpmStops } from '../terminal/stop-signals.ts';
 import { whileConnected } from '../cluster/with-client.ts';
 

@@ -10,7 +10,8 @@ import {
   refuseOtherDirectory,
 } from '../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
-import { ExitCode, oneLine, UsageError } from '../command-line/exit-codes.ts';
+import { oneLine } from '../../lib/util/text.ts';
+import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
 import { isoTime, printLine } from '../terminal/print.ts';
 
 export interface InspectOptions {

@@ -7,10 +7,10 @@ import { makeDirectory, NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { writeNewDirectory, checkEmpty } from '../../lib/log/directory/new-directory.ts';
 import type { Beginning } from '../../lib/log/directory/new-directory.ts';
 import type { Member } from '../../lib/core/types.ts';
-import { counted, shellCommand } from '../../lib/util/text.ts';
+import { counted, oneLine, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { clientPorts, peerList } from '../cluster/addresses.ts';
-import { oneLine, UsageError } from '../command-line/exit-codes.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
 import { ownCommand } from '../command-line/own-command.ts';
 import { printLine } from '../terminal/print.ts';
 

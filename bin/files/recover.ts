@@ -10,9 +10,10 @@ import { encodeRecord } from '../../lib/log/segments/log-record.ts';
 import { planRecovery, type RecoveryPlan } from '../../lib/node/members/recovery-plan.ts';
 import { salvageMerged } from '../../lib/node/merged/salvage-merged.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
+import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { encodeConfig } from '../../protocol/peer/config-codec.ts';
-import { ExitCode, oneLine, UsageError } from '../command-line/exit-codes.ts';
+import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
 import { isoTime, printError, printLine } from '../terminal/print.ts';
 import { type NewCluster, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 

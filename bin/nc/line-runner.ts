@@ -1,5 +1,6 @@
 import { nextTick } from 'node:process';
 import type { Writable } from 'node:stream';
+import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Result } from '../../protocol/machines/operation.ts';
 import type { Client } from '../../lib/client/index.ts';
@@ -8,7 +9,7 @@ import { malformed, type OperationRequest } from '../../lib/operations/operation
 import { emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
 import { COMMANDS, firstWordOf, parseLine, SHORT_LINES, usageOf } from '../../lib/operations/words.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
-import { ExitCode, oneLine, describeFailure } from '../command-line/exit-codes.ts';
+import { ExitCode, describeFailure } from '../command-line/exit-codes.ts';
 import { TO_UTF8 } from '../terminal/input.ts';
 import { printError, rescue, type Taken, visibleText } from '../terminal/print.ts';
 

@@ -1,7 +1,7 @@
 import { fstatSync, write, writeSync } from 'node:fs';
 import { styleText } from 'node:util';
 import { type Logger, pino } from 'pino';
-import { oneLine } from '../command-line/exit-codes.ts';
+import { oneLine } from '../../lib/util/text.ts';
 import { withOwnCommand } from '../command-line/own-command.ts';
 import { visibleText } from '../terminal/print.ts';
 import type { StartOptions } from './start-options.ts';

@@ -93,6 +93,7 @@ export interface ServerLimits {
 /** Some of the limits; a limit that is undefined keeps its default. */
 export type GivenLimits = { readonly [Name in keyof ServerLimits]?: ServerLimits[Name] | undefined };
 
+// The type is not derived from these values, because editors show its comments to users of the package.
 /** The limits that apply where `ServerOptions.limits` sets none. */
 export const defaultLimits: ServerLimits = {
   maxConnections: 10_000,

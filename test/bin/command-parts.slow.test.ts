@@ -7,7 +7,6 @@ import { type FoundNode, withoutGuesses } from '../../bin/cluster/find-nodes.ts'
 import {
   ExitCode,
   NegativeAnswer,
-  oneLine,
   systemError,
   UsageError,
   describeFailure,
@@ -19,7 +18,7 @@ import { splitLines } from '../../bin/nc/run-nc.ts';
 import { nodeSettings } from '../../bin/node/node-settings.ts';
 import { type NumberedOptions, proxyNetworks } from '../../bin/node/start-options.ts';
 import { joinLists } from '../../bin/command-line/arguments.ts';
-import { shellCommand } from '../../lib/util/text.ts';
+import { oneLine, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import fc from '../support/fast-check.ts';
 import { root } from '../support/root.ts';

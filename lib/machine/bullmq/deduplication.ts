@@ -20,7 +20,7 @@ export function deduplicate(store: Store, queue: QueueRecord, id: string, given:
   const key = claimKey(queue, how.id);
   const claim = store.lease(key);
   const holder = claim && store.job(queue, claim[0]);
-  // A claim without an end would outlive its job for ever.
+  // A claim without an end would outlive its job forever.
   if (claim === undefined || (holder === undefined && claim[1] === 0)) {
     if (claim !== undefined) store.tables.successors.delete(successorKey(queue, how.id));
     store.setLease(key, id, endOf(store, how));

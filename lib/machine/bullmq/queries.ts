@@ -16,7 +16,7 @@ import { Lease, listPrefix, type Metrics, type Store } from './store.ts';
 
 /* Every export is a query. Ranges include both ends, and negative positions count from the end, as in Redis. */
 
-/** An answer with events ends after about so many characters. */
+/** An answer with events ends after about this many characters. */
 const MAX_EVENT_CHARACTERS = 1 << 20;
 
 export function job(store: Store, queue: QueueRecord, id: string): StoredJob | null {

@@ -15,7 +15,7 @@ function page(limit: number): number {
   return Math.min(whole(limit) || MAX_PAGE, MAX_PAGE);
 }
 
-/** Sets settings, and removes those whose value is null. Returns how many have come or gone. */
+/** Changes settings, and removes those whose value is null. Returns how many were added or removed. */
 export function configure(
   store: Store,
   queue: QueueRecord,
@@ -149,7 +149,7 @@ export function trimEvents(store: Store, queue: QueueRecord, keep: number): numb
   return store.trimEvents(queue, whole(keep));
 }
 
-/** Lists a worker or a reader of events for `forMs`; with 0, no longer. Returns the id of the last event. */
+/** Lists a worker or a reader of events for `forMs`; 0 removes it from the list. Returns the id of the last event. */
 export function announce(
   store: Store,
   queue: QueueRecord,

@@ -6,7 +6,7 @@ import type { Store } from './store.ts';
 
 /* A scheduler always has its next job in the queue. The worker that takes this job asks for the one after it. */
 
-/** How many times of a scheduler with `every` are tried if jobs have their ids. */
+/** How many later slots a scheduler with `every` tries if other jobs already have the ids of the earlier ones. */
 const MAX_SLOTS = 32;
 
 export function schedulerOf(store: Store, queue: QueueRecord, id: string): Scheduler | undefined {

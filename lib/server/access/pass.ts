@@ -60,7 +60,7 @@ export interface PassEvents {
   onRevoked(): void;
 }
 
-/** The part of `Access` that a pass uses. */
+/** The part of `Access` that a pass uses. It is declared here because `Access` imports this file. */
 export interface PassHost {
   readonly identities: Identities;
   readonly failures: FailedLogins;
