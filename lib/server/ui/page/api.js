@@ -58,3 +58,13 @@ function errorOf(text) {
     return { code: 'INTERNAL', message: text.slice(0, 200), outcome: 'unknown' };
   }
 }
+
+/**
+ * Returns why a request failed. Any other error is thrown again.
+ *
+ * @param {unknown} error
+ */
+export function messageOf(error) {
+  if (error instanceof Refused) return error.message;
+  throw error;
+}

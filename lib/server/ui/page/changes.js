@@ -1,6 +1,7 @@
 import { ask, Refused } from './api.js';
-import { closeDialog, closeView, confirmView, openDialog, updateDialog } from './dialog.js';
+import { closeDialog, closeView, openConfirmation, openDialog, openEnd } from './dialog.js';
 import { h } from './element.js';
+import { button, buttons, faultView, field, form } from './widgets.js';
 
 /** @import { Overview } from '../../overview/overview.ts' */
 
@@ -59,9 +60,7 @@ export function openChanges(overview, id) {
     h(
       'div',
       { class: 'offers' },
-      offered.map((change) =>
-        h('button', { type: 'button', onclick: () => void showPlan(change) }, `${change.action} …`),
-      ),
+      offered.map((change) => button(`${change.action} …`, () => showPlan(change))),
     ),
     closeView(),
   ]);
@@ -69,37 +68,30 @@ export function openChanges(overview, id) {
 
 /** @param {number} next the lowest number that no member has */
 function addView(next) {
-  const field = (/** @type {string} */ name, /** @type {string} */ label, /** @type {object} */ props) => [
-    h('label', { for: `add-${name}` }, label),
-    h('input', { id: `add-${name}`, name, required: true, autocomplete: 'off', ...props }),
-  ];
+  const onSubmit = (/** @type {FormData} */ data) => {
+    const id = Number(data.get('id'));
+    const body = { id, address: data.get('address'), learner: data.has('learner') };
+    return showPlan({ path: 'add', body, id, action: `Add node ${id}` });
+  };
+  const number = { type: 'number', min: 1, max: 1_000_000, '.defaultValue': String(next) };
   return [
     h('p', null, 'First start the new node with ', h('code', null, '--join'), ' and an empty directory.'),
-    h(
-      'form',
-      {
-        onsubmit: (/** @type {SubmitEvent} */ event) => {
-          event.preventDefault();
-          const data = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget));
-          const id = Number(data.get('id'));
-          const body = { id, address: data.get('address'), learner: data.has('learner') };
-          void showPlan({ path: 'add', body, id, action: `Add node ${id}` });
-        },
-      },
-      field('id', 'Number', { type: 'number', min: 1, max: 1_000_000, '.defaultValue': String(next) }),
-      field('address', 'Address for other nodes', { placeholder: '10.0.0.4:12379', spellcheck: 'false' }),
+    form(
+      null,
+      onSubmit,
+      field('add-id', 'Number', { name: 'id', required: true, ...number }),
+      field('add-address', 'Address for other nodes', {
+        name: 'address',
+        required: true,
+        placeholder: '10.0.0.4:12379',
+      }),
       h(
         'label',
         { class: 'check' },
         h('input', { type: 'checkbox', name: 'learner' }),
         'All data, but no vote',
       ),
-      h(
-        'div',
-        { class: 'buttons' },
-        h('button', { type: 'button', onclick: closeDialog }, 'Cancel'),
-        h('button', { class: 'main' }, 'Show the plan'),
-      ),
+      buttons(button('Cancel', closeDialog), h('button', { class: 'main' }, 'Show the plan')),
     ),
   ];
 }
@@ -119,7 +111,7 @@ async function showPlan(change) {
     const { configIndex, changed, plan } = await send(change, { dryRun: true });
     // Even if the members change in the meantime, only this plan can be carried out.
     const planned = { ...change, body: { ...change.body, expectedConfigIndex: configIndex } };
-    if (changed === false && plan.steps.length === 0) openEnd(change, 'There is nothing to do.');
+    if (changed === false && plan.steps.length === 0) openEnd(change.action, 'There is nothing to do.');
     else openPlan(planned, plan.steps, plan.warnings);
   } catch (error) {
     openFailure(change, error);
@@ -132,33 +124,19 @@ async function showPlan(change) {
  * @param {readonly string[]} warnings
  */
 function openPlan(change, steps, warnings) {
-  let isBusy = false;
-  const onConfirm = async () => {
-    if (isBusy) return;
-    isBusy = true;
-    updateDialog();
-    try {
-      await send(change, {});
-      openEnd(change, 'Done.');
-    } catch (error) {
-      openFailure(change, error);
-    }
-  };
-  openDialog(change.action, () => [
-    h(
-      'ol',
-      { class: 'plan' },
-      steps.map((step) => h('li', null, step)),
-    ),
+  const { action, id } = change;
+  const items = steps.map((step) => h('li', null, step));
+  const consequences = [
+    h('ol', { class: 'plan' }, items),
     warnings.map((warning) => h('p', { class: 'fault' }, h('strong', null, 'Warning: '), warning)),
-    confirmView({
-      expected: String(change.id),
-      label: `Type ${change.id}, the number of the node, to continue`,
-      action: change.action,
-      isBusy,
-      onConfirm: () => void onConfirm(),
-    }),
-  ]);
+  ];
+  const texts = { expected: String(id), label: `Type ${id}, the number of the node, to continue`, action };
+  openConfirmation(action, consequences, texts, () =>
+    send(change, {}).then(
+      () => openEnd(action, 'Done.'),
+      (error) => openFailure(change, error),
+    ),
+  );
 }
 
 /**
@@ -171,14 +149,6 @@ function send({ path, body }, more) {
 
 /**
  * @param {Change} change
- * @param {string} text
- */
-function openEnd({ action }, text) {
-  openDialog(action, () => [h('p', { role: 'status' }, text), closeView()]);
-}
-
-/**
- * @param {Change} change
  * @param {unknown} error
  */
 function openFailure({ action }, error) {
@@ -187,7 +157,7 @@ function openFailure({ action }, error) {
     ? 'It may have been done anyway: look at the nodes.'
     : 'Nothing was changed.';
   openDialog(action, () => [
-    h('p', { class: 'fault', role: 'alert' }, error.message),
+    faultView(error.message),
     h('p', null, outcome, ' ', h('code', null, error.code)),
     closeView(),
   ]);

@@ -1,6 +1,7 @@
 import { h } from './element.js';
 import { count, counted } from './format.js';
 import { symbolOf } from './verdict.js';
+import { button, cardTable, cell } from './widgets.js';
 
 /** @import { Overview, OverviewClient } from '../../overview/overview.ts' */
 
@@ -11,6 +12,11 @@ const FILTERS = {
   tls: { text: 'TLS', fits: ({ tls }) => tls },
   anonymous: { text: 'Anonymous', fits: ({ via }) => via === 'none' },
 };
+
+const HEADS = [
+  ['Client', 'Address', 'Speaks', 'Encrypted'].map((title) => h('th', { scope: 'col' }, title)),
+  ['Connections', 'Requests/s'].map((title) => h('th', { scope: 'col', class: 'number' }, title)),
+];
 
 /**
  * The connections to this node.
@@ -24,51 +30,27 @@ export function clientsView({ clients, node }, filter, choose) {
   /** @type {Readonly<Record<string, number>>} */
   const totals = { all: plain + tls, plain, tls, anonymous };
   const shown = busiest.filter((client) => FILTERS[filter]?.fits(client));
+  const choices = Object.entries(FILTERS).map(([name, { text }]) => {
+    const content = [text, ' ', h('small', null, count(totals[name] ?? 0))];
+    return button(content, () => choose(name), { 'aria-pressed': String(name === filter) });
+  });
   return [
     h(
       'div',
       { class: 'title' },
       h('h2', { id: 'clients-title' }, 'Clients'),
       h('p', null, `${counted(plain + tls, 'connection')} to node ${node}`),
-      h(
-        'div',
-        { class: 'choice', role: 'group', 'aria-label': 'Which clients' },
-        Object.entries(FILTERS).map(([name, { text }]) =>
-          h(
-            'button',
-            { type: 'button', 'aria-pressed': String(name === filter), onclick: () => choose(name) },
-            text,
-            ' ',
-            h('small', null, count(totals[name] ?? 0)),
-          ),
-        ),
-      ),
+      h('div', { class: 'choice', role: 'group', 'aria-label': 'Which clients' }, choices),
     ),
     shown.length === 0
       ? h('p', { class: 'none' }, 'There is no such client.')
-      : h(
-          'table',
-          { class: 'cards', 'aria-labelledby': 'clients-title' },
-          h(
-            'thead',
-            null,
-            h(
-              'tr',
-              null,
-              ['Client', 'Address', 'Speaks', 'Encrypted'].map((title) => h('th', { scope: 'col' }, title)),
-              ['Connections', 'Requests/s'].map((title) => h('th', { scope: 'col', class: 'number' }, title)),
-            ),
-          ),
-          h('tbody', null, shown.map(rowOf)),
-        ),
+      : cardTable('clients-title', HEADS, shown.map(rowOf)),
     more > 0 && h('p', { class: 'none' }, `${counted(more, 'quieter client')} not listed`),
   ];
 }
 
 /** @param {OverviewClient} client */
 function rowOf({ identity, address, protocol, via, tls, connections, perSecond, heldBack }) {
-  const cell = (/** @type {string} */ title, /** @type {import('./element.js').Content[]} */ ...content) =>
-    h('td', { 'data-title': title }, h('div', null, ...content));
   return h(
     'tr',
     { key: `${identity} ${address} ${protocol} ${via} ${tls}` },

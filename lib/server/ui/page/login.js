@@ -1,5 +1,6 @@
 import { ask, Refused } from './api.js';
 import { h } from './element.js';
+import { button, buttons, field, form } from './widgets.js';
 
 /**
  * @typedef {object} Session
@@ -36,32 +37,21 @@ export function loginView(fault, isBusy, onToken, onCancel) {
     ];
   return [
     h('h1', null, 'Log in'),
-    h(
-      'form',
-      {
-        onsubmit: (/** @type {SubmitEvent} */ event) => {
-          event.preventDefault();
-          const form = /** @type {HTMLFormElement} */ (event.currentTarget);
-          onToken(String(new FormData(form).get('token')));
-        },
-      },
-      h('label', { for: 'token' }, 'Token'),
-      h('input', {
-        id: 'token',
+    form(
+      null,
+      (data) => onToken(String(data.get('token'))),
+      field('token', 'Token', {
         name: 'token',
         type: 'password',
         required: true,
         autocomplete: 'current-password',
-        spellcheck: 'false',
         placeholder: 'cw_…',
         'aria-invalid': fault !== null && 'true',
         'aria-describedby': 'token-fault',
       }),
       h('p', { id: 'token-fault', class: 'fault', role: 'alert' }, fault),
-      h(
-        'div',
-        { class: 'buttons' },
-        onCancel !== null && h('button', { type: 'button', onclick: onCancel }, 'Cancel'),
+      buttons(
+        onCancel !== null && button('Cancel', onCancel),
         h('button', { class: 'main', disabled: isBusy }, isBusy ? 'Checking …' : 'Log in'),
       ),
     ),

@@ -15,6 +15,7 @@ import { queues } from './names/queues.js';
 import { stacks } from './names/stacks.js';
 import { nodesView, pageOf } from './nodes.js';
 import { findingsView, LEVELS, silenceView, verdictView } from './verdict.js';
+import { button } from './widgets.js';
 
 /** @import { Overview } from '../../overview/overview.ts' */
 /** @import { Content } from './element.js' */
@@ -187,17 +188,12 @@ function chooseFilter(name) {
 function whoView() {
   const { login: state, name } = session;
   if (state === 'none' || login.isOpen) return null;
-  if (state === 'done')
-    return [
-      h('bdi', null, name),
-      ' ',
-      h('button', { type: 'button', onclick: () => void leave() }, 'Log out'),
-    ];
+  if (state === 'done') return [h('bdi', null, name), ' ', button('Log out', leave)];
   const open = () => {
     login.isOpen = true;
     update();
   };
-  return h('button', { type: 'button', onclick: open }, 'Log in');
+  return button('Log in', open);
 }
 
 /** @param {Overview} known */

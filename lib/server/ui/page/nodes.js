@@ -1,6 +1,7 @@
 import { h } from './element.js';
 import { bytes, count, counted, day, duration, nodeList } from './format.js';
 import { symbolOf } from './verdict.js';
+import { button, cardTable, cell } from './widgets.js';
 
 /** @import { Overview, OverviewNode } from '../../overview/overview.ts' */
 
@@ -17,48 +18,25 @@ const ROLES = { preCandidate: 'Looks for a leader', candidate: 'Candidate' };
 export function nodesView(overview, change) {
   const { nodes, mayFail, cluster } = overview;
   const hasTls = nodes.some(({ certificateUntil }) => certificateUntil !== null);
-  const titles = [
-    'Node',
-    'Role',
-    'Reached by',
-    'Behind',
-    'Disk',
-    'Version',
-    hasTls && 'Certificate',
-    'Last contact',
+  const head = (/** @type {import('./element.js').Content} */ title) => h('th', { scope: 'col' }, title);
+  const heads = [
+    ['Node', 'Role', 'Reached by'].map(head),
+    ['Behind', 'Disk'].map((title) => h('th', { scope: 'col', class: 'number' }, title)),
+    head('Version'),
+    hasTls && head('Certificate'),
+    head('Last contact'),
+    change !== null && head(unseen('Changes')),
   ];
-  /** @type {Set<unknown>} */
-  const numbers = new Set(['Behind', 'Disk']);
+  const rows = nodes.map((node) => rowOf(node, overview, hasTls, change));
   return [
     h(
       'div',
       { class: 'title' },
       h('h2', { id: 'nodes-title' }, 'Nodes'),
       h('p', null, cluster.changing ? 'The members are being changed.' : sentence(mayFail.text)),
-      change !== null && h('button', { type: 'button', onclick: () => change(null) }, 'Add a node …'),
+      change !== null && button('Add a node …', () => change(null)),
     ),
-    h(
-      'table',
-      { class: 'cards', 'aria-labelledby': 'nodes-title' },
-      h(
-        'thead',
-        null,
-        h(
-          'tr',
-          null,
-          titles.map(
-            (title) =>
-              title !== false && h('th', { scope: 'col', class: numbers.has(title) && 'number' }, title),
-          ),
-          change !== null && h('th', { scope: 'col' }, h('span', { class: 'unseen' }, 'Changes')),
-        ),
-      ),
-      h(
-        'tbody',
-        null,
-        nodes.map((node) => rowOf(node, overview, hasTls, change)),
-      ),
-    ),
+    cardTable('nodes-title', heads, rows),
     needsView(overview),
   ];
 }
@@ -109,8 +87,6 @@ function rowOf(node, overview, hasTls, change) {
   const { id, address, clientAddress } = node;
   const link = pageOf(node);
   const isSelf = id === overview.node;
-  const cell = (/** @type {string} */ title, /** @type {import('./element.js').Content[]} */ ...content) =>
-    h('td', { 'data-title': title }, h('div', null, ...content));
   return h(
     'tr',
     { key: id, class: !node.reachable && 'lost' },
@@ -141,13 +117,7 @@ function rowOf(node, overview, hasTls, change) {
       h(
         'td',
         { class: 'change' },
-        h(
-          'button',
-          { type: 'button', class: 'plain', onclick: () => change(id) },
-          'Change',
-          unseen(` node ${id}`),
-          ' …',
-        ),
+        button(['Change', unseen(` node ${id}`), ' …'], () => change(id), { class: 'plain' }),
       ),
   );
 }

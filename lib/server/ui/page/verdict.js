@@ -1,5 +1,6 @@
 import { h } from './element.js';
 import { duration, moment } from './format.js';
+import { button } from './widgets.js';
 
 /** @import { Overview, OverviewFinding } from '../../overview/overview.ts' */
 
@@ -111,33 +112,19 @@ function findingView({ level, code, node, about, message, since, steps, command 
 
 /** @param {string} command */
 function commandView(command) {
-  return h(
-    'div',
-    { class: 'command' },
-    h('code', null, command),
-    h(
-      'button',
-      {
-        type: 'button',
-        onclick: (/** @type {MouseEvent} */ { currentTarget }) => {
-          const button = /** @type {HTMLButtonElement} */ (currentTarget);
-          copy(/** @type {Element} */ (button.previousElementSibling));
-          button.nextElementSibling?.replaceChildren('Copied');
-        },
-      },
-      'Copy',
-    ),
-    h('span', { role: 'status', class: 'small' }),
-  );
+  const status = h('span', { role: 'status', class: 'small' });
+  return h('div', { class: 'command' }, h('code', null, command), button('Copy', copy), status);
 }
 
 /**
- * Also selects the text, so that people can copy it themselves if the browser does not.
+ * Copies the text before a button. Also selects it, so that people can copy it themselves if the browser does not.
  *
- * @param {Element} element
+ * @param {MouseEvent} event
  */
-function copy(element) {
-  getSelection()?.selectAllChildren(element);
+function copy({ currentTarget }) {
+  const { previousElementSibling: text, nextElementSibling: status } = /** @type {Element} */ (currentTarget);
+  getSelection()?.selectAllChildren(/** @type {Element} */ (text));
   // The newer interface exists only on encrypted pages, but commands are needed most before TLS is set up.
   document.execCommand('copy');
+  status?.replaceChildren('Copied');
 }

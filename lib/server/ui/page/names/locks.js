@@ -1,9 +1,9 @@
 import { ask, Refused } from '../api.js';
-import { closeView, openDialog, updateDialog } from '../dialog.js';
+import { closeView, openDialog } from '../dialog.js';
 import { h } from '../element.js';
 import { count, moment } from '../format.js';
-import { messageOf } from './names.js';
 import { removeButton } from './remove.js';
+import { button } from '../widgets.js';
 
 /** @import { Kind, Named } from './names.js' */
 
@@ -35,18 +35,10 @@ function openLock({ name }, rights, onNews) {
   const path = `v1/locks/${encodeURIComponent(name)}`;
   /** @type {{ waiting: number, holders: readonly Claim[], next: readonly Claim[] } | null} */
   let state = null;
-  /** @type {string | null} */
-  let fault = null;
   const load = async () => {
-    try {
-      const { waiting, holders } = await ask(path);
-      state = { waiting, holders, next: waiting === 0 ? [] : await nextOf(path) };
-      fault = null;
-      onNews({ name, holders: holders.length, waiting });
-    } catch (error) {
-      fault = messageOf(error);
-    }
-    updateDialog();
+    const { waiting, holders } = await ask(path);
+    state = { waiting, holders, next: waiting === 0 ? [] : await nextOf(path) };
+    onNews({ name, holders: holders.length, waiting });
   };
   const takeAway = (/** @type {Claim} */ { owner }) =>
     rights.includes('write') &&
@@ -58,10 +50,9 @@ function openLock({ name }, rights, onNews) {
       action: 'Take it away',
       path: `${path}/${encodeURIComponent(owner)}`,
       done: `${owner} no longer holds the lock.`,
-      onDone: () => void load(),
+      onDone: () => void attempt(load),
     });
-  openDialog(name, () => [
-    fault !== null && h('p', { class: 'fault', role: 'alert' }, fault),
+  const attempt = openDialog(name, () => [
     state !== null && [
       h('h3', { id: 'holders' }, state.holders.length === 0 ? 'Nobody holds it' : 'Holds it'),
       claimsView('holders', state.holders, takeAway),
@@ -70,9 +61,9 @@ function openLock({ name }, rights, onNews) {
         claimsView('waiting', state.next),
       ],
     ],
-    closeView(h('button', { type: 'button', onclick: () => void load() }, 'Look again')),
+    closeView(button('Look again', () => attempt(load))),
   ]);
-  void load();
+  void attempt(load);
 }
 
 /**

@@ -1,8 +1,9 @@
-import { asText, ask } from '../api.js';
-import { closeView, openDialog, updateDialog } from '../dialog.js';
+import { asText, ask, messageOf } from '../api.js';
+import { closeView, openDialog } from '../dialog.js';
 import { h } from '../element.js';
 import { count, counted } from '../format.js';
-import { messageOf, valueOf, valueView } from './names.js';
+import { valueOf, valueView } from './names.js';
+import { button } from '../widgets.js';
 
 /** @import { Kind, Named } from './names.js' */
 
@@ -20,45 +21,27 @@ function openMap({ name, size }) {
   let entries = [];
   /** @type {string | null} */
   let next = '';
-  /** @type {string | null} */
-  let fault = null;
   /** @type {{ key: string, value: string } | null} */
   let chosen = null;
   const more = async () => {
     const query = new URLSearchParams({ after: next ?? '', limit: String(PAGE), values: 'false' });
-    try {
-      const answer = await ask(`${path}?${query}`);
-      entries = [...entries, ...answer.entries];
-      next = answer.next;
-    } catch (error) {
-      fault = messageOf(error);
-    }
-    updateDialog();
+    const answer = await ask(`${path}?${query}`);
+    entries = [...entries, ...answer.entries];
+    next = answer.next;
   };
   const show = async (/** @type {string} */ key) => {
     const answer = ask(`${path}/${encodeURIComponent(key)}`, { read: asText });
     chosen = { key, value: await answer.then(valueOf, messageOf) };
-    updateDialog();
   };
-  openDialog(name, () => [
+  const entryView = (/** @type {{ key: string }} */ { key }) => {
+    const name = button(h('bdi', null, key), () => attempt(() => show(key)), { class: 'plain' });
+    return h('li', { key }, name, chosen?.key === key && valueView(chosen.value));
+  };
+  const attempt = openDialog(name, () => [
     h('p', null, counted(size, 'key')),
-    fault !== null && h('p', { class: 'fault', role: 'alert' }, fault),
-    h(
-      'ul',
-      { class: 'keys' },
-      entries.map(({ key }) =>
-        h(
-          'li',
-          { key },
-          h('button', { type: 'button', class: 'plain', onclick: () => void show(key) }, h('bdi', null, key)),
-          chosen?.key === key && valueView(chosen.value),
-        ),
-      ),
-    ),
-    next !== null &&
-      entries.length > 0 &&
-      h('button', { type: 'button', onclick: () => void more() }, `Next ${PAGE}`),
+    h('ul', { class: 'keys' }, entries.map(entryView)),
+    next !== null && entries.length > 0 && button(`Next ${PAGE}`, () => attempt(more)),
     closeView(),
   ]);
-  void more();
+  void attempt(more);
 }

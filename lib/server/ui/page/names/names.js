@@ -1,6 +1,7 @@
-import { ask, Refused } from '../api.js';
+import { ask, messageOf } from '../api.js';
 import { h } from '../element.js';
 import { count } from '../format.js';
+import { button, faultView, field, form } from '../widgets.js';
 
 /** @typedef {{ readonly name: string }} Named */
 
@@ -52,60 +53,24 @@ export class Names {
       this.#found = this.#found?.flatMap((each) => (each.name === name ? (item ?? []) : each)) ?? null;
       this.#update();
     };
+    const itemView = (/** @type {Item} */ item) => {
+      const onclick = () => open(item, rights, (news) => replace(news, item.name));
+      const name = button(h('bdi', null, item.name), onclick, { class: 'plain' });
+      return h('li', { key: item.name }, name, h('span', null, facts(item)));
+    };
+    const labelled = { 'aria-labelledby': `${path}-title` };
     return [
       h('h2', { id: `${path}-title` }, title),
-      h(
-        'form',
-        {
-          role: 'search',
-          'aria-labelledby': `${path}-title`,
-          class: 'search',
-          onsubmit: (/** @type {SubmitEvent} */ event) => {
-            event.preventDefault();
-            const data = new FormData(/** @type {HTMLFormElement} */ (event.currentTarget));
-            void this.#list(String(data.get('prefix')), '');
-          },
-        },
-        h('label', { for: `${path}-prefix` }, 'Names that begin with'),
-        h('input', {
-          id: `${path}-prefix`,
-          name: 'prefix',
-          autocomplete: 'off',
-          autocapitalize: 'off',
-          spellcheck: 'false',
-        }),
+      form(
+        { role: 'search', class: 'search', ...labelled },
+        (data) => this.#list(String(data.get('prefix')), ''),
+        field(`${path}-prefix`, 'Names that begin with', { name: 'prefix' }),
         h('button', null, 'List'),
       ),
-      this.#fault !== null && h('p', { class: 'fault', role: 'alert' }, this.#fault),
+      faultView(this.#fault),
       found?.length === 0 && h('p', { class: 'none', role: 'status' }, 'There is none.'),
-      found !== null &&
-        found.length > 0 &&
-        h(
-          'ul',
-          { class: 'names', 'aria-labelledby': `${path}-title` },
-          found.map((item) =>
-            h(
-              'li',
-              { key: item.name },
-              h(
-                'button',
-                {
-                  type: 'button',
-                  class: 'plain',
-                  onclick: () => open(item, rights, (news) => replace(news, item.name)),
-                },
-                h('bdi', null, item.name),
-              ),
-              h('span', null, facts(item)),
-            ),
-          ),
-        ),
-      this.#next !== null &&
-        h(
-          'button',
-          { type: 'button', onclick: () => void this.#list(this.#prefix, this.#next ?? '') },
-          `Next ${PAGE}`,
-        ),
+      found !== null && found.length > 0 && h('ul', { class: 'names', ...labelled }, found.map(itemView)),
+      this.#next !== null && button(`Next ${PAGE}`, () => this.#list(this.#prefix, this.#next ?? '')),
     ];
   }
 
@@ -149,10 +114,4 @@ export function valueOf(answer, end = '}') {
 /** @param {string} value */
 export function valueView(value) {
   return h('pre', { tabindex: '0', 'aria-label': 'Value' }, value);
-}
-
-/** @param {unknown} error */
-export function messageOf(error) {
-  if (error instanceof Refused) return error.message;
-  throw error;
 }

@@ -1,9 +1,10 @@
 import { asText, ask } from '../api.js';
-import { closeView, openDialog, updateDialog } from '../dialog.js';
+import { closeView, openDialog } from '../dialog.js';
 import { h } from '../element.js';
 import { count, counted, duration, moment } from '../format.js';
-import { messageOf, valueOf, valueView } from './names.js';
+import { valueOf, valueView } from './names.js';
 import { removeButton } from './remove.js';
+import { button, buttons } from '../widgets.js';
 
 /** @import { Kind, Named } from './names.js' */
 
@@ -70,22 +71,7 @@ function openQueue({ name, failed }, rights, onNews) {
   let chosen = null;
   /** The job that the next click removes. */
   let doomed = 0;
-  /** @type {string | null} */
-  let fault = null;
 
-  /**
-   * Runs an action, and shows its result.
-   *
-   * @param {() => Promise<void>} action
-   */
-  const attempt = async (action) => {
-    fault = null;
-    doomed = 0;
-    await action().catch((error) => {
-      fault = messageOf(error);
-    });
-    updateDialog();
-  };
   const moreJobs = async () => {
     const { jobs, next } = await ask(`${path}/jobs?state=${shown}&limit=${PAGE}&after=${page.next}`);
     page = { jobs: [...page.jobs, ...jobs], next };
@@ -109,17 +95,22 @@ function openQueue({ name, failed }, rights, onNews) {
     await ask(path + part, method === 'POST' ? { method, body } : { method });
     await load();
   };
-  const button = (/** @type {string} */ text, /** @type {() => Promise<void>} */ action, props = {}) =>
-    h('button', { type: 'button', onclick: () => void attempt(action), ...props }, text);
+  const action = (/** @type {string} */ text, /** @type {() => Promise<void>} */ run, props = {}) => {
+    const onclick = () => {
+      doomed = 0;
+      return attempt(run);
+    };
+    return button(text, onclick, props);
+  };
 
   /** A job cannot be brought back, so this takes two clicks. */
   const removal = (/** @type {Job} */ { id, state }) => {
     const verb = state === 'taken' ? 'Cancel' : 'Discard';
     if (doomed !== id)
-      return button(verb, async () => void (doomed = id), { 'aria-label': `${verb} job ${id}` });
+      return action(verb, async () => void (doomed = id), { 'aria-label': `${verb} job ${id}` });
     const remove = () =>
       state === 'taken' ? change('/cancel', 'POST', { id }) : change(`/jobs/${id}`, 'DELETE');
-    return button(`${verb} job ${id} for good`, remove, { class: 'danger' });
+    return action(`${verb} job ${id} for good`, remove, { class: 'danger' });
   };
 
   const jobView = (/** @type {Job} */ job) => {
@@ -137,16 +128,14 @@ function openQueue({ name, failed }, rights, onNews) {
           factsOf(job, Date.now()).map((fact, i) => [i > 0 && ' · ', h('bdi', null, fact)]),
         ),
       ),
-      h(
-        'div',
-        { class: 'buttons' },
+      buttons(
         // The button stays, so that a double click does not hit the next one.
         chosen?.id === id
-          ? button('Hide', async () => void (chosen = null), { 'aria-label': `Hide job ${id}` })
-          : button('Show', () => show(id), { 'aria-label': `Show job ${id}` }),
+          ? action('Hide', async () => void (chosen = null), { 'aria-label': `Hide job ${id}` })
+          : action('Show', () => show(id), { 'aria-label': `Show job ${id}` }),
         mayWrite &&
           job.state === 'failed' &&
-          button('Retry', () => change('/failed/retry', 'POST', { id }), { 'aria-label': `Retry job ${id}` }),
+          action('Retry', () => change('/failed/retry', 'POST', { id }), { 'aria-label': `Retry job ${id}` }),
         mayWrite && removal(job),
       ),
       chosen?.id === id && [
@@ -160,7 +149,7 @@ function openQueue({ name, failed }, rights, onNews) {
     h(
       'li',
       { key: state },
-      button(text, () => load(state), { class: 'plain', 'aria-pressed': String(state === shown) }),
+      action(text, () => load(state), { class: 'plain', 'aria-pressed': String(state === shown) }),
       state === 'waiting' &&
         oldestMs !== undefined &&
         h('small', null, `oldest pushed ${ago(oldestMs, Date.now())}`),
@@ -168,8 +157,7 @@ function openQueue({ name, failed }, rights, onNews) {
     );
 
   const confirmation = { expected: name, label: 'Type the name of the queue to continue' };
-  openDialog(name, () => [
-    fault !== null && h('p', { class: 'fault', role: 'alert' }, fault),
+  const attempt = openDialog(name, () => [
     queue !== null && [
       h('ul', { class: 'names states', 'aria-label': 'Jobs' }, STATES.map(stateView)),
       h('p', { class: 'small' }, settingsText(queue.settings)),
@@ -177,13 +165,11 @@ function openQueue({ name, failed }, rights, onNews) {
     page.jobs.length > 0 && [
       h('h3', { id: 'jobs' }, STATES.find(([state]) => state === shown)?.[2]),
       h('ul', { class: 'names jobs', 'aria-labelledby': 'jobs' }, page.jobs.map(jobView)),
-      h(
-        'div',
-        { class: 'buttons' },
-        page.next !== null && button(`Next ${PAGE}`, moreJobs),
+      buttons(
+        page.next !== null && action(`Next ${PAGE}`, moreJobs),
         mayWrite &&
           shown === 'failed' && [
-            button('Retry all that failed', () => change('/failed/retry', 'POST')),
+            action('Retry all that failed', () => change('/failed/retry', 'POST')),
             removeButton('Discard all that failed …', {
               ...confirmation,
               title: `Discard the failed jobs of ${name}`,
@@ -199,7 +185,7 @@ function openQueue({ name, failed }, rights, onNews) {
     groups.groups.length > 0 && [
       h('h3', { id: 'groups' }, 'Groups'),
       h('ul', { class: 'names', 'aria-labelledby': 'groups' }, groups.groups.map(groupView)),
-      groups.next !== null && button(`Next ${PAGE} groups`, moreGroups),
+      groups.next !== null && action(`Next ${PAGE} groups`, moreGroups),
     ],
     closeView(
       mayWrite &&
@@ -212,7 +198,7 @@ function openQueue({ name, failed }, rights, onNews) {
           done: 'The queue is gone.',
           onDone: () => onNews(null),
         }),
-      button('Look again', load),
+      action('Look again', load),
     ),
   ]);
   void attempt(load);

@@ -1,7 +1,7 @@
-import { ask } from '../api.js';
-import { closeView, confirmView, openDialog, updateDialog } from '../dialog.js';
+import { ask, messageOf } from '../api.js';
+import { openConfirmation, openEnd } from '../dialog.js';
 import { h } from '../element.js';
-import { messageOf } from './names.js';
+import { button } from '../widgets.js';
 
 /**
  * Something that can be removed permanently.
@@ -23,34 +23,13 @@ import { messageOf } from './names.js';
  * @param {string} text
  * @param {Removal} removal
  */
-export function removeButton(text, removal) {
-  return h('button', { type: 'button', onclick: () => openRemoval(removal) }, text);
-}
-
-/** @param {Removal} removal */
-function openRemoval(removal) {
-  const { title, warning, expected, label, action } = removal;
-  let isBusy = false;
-  const onConfirm = () => {
-    if (isBusy) return;
-    isBusy = true;
-    updateDialog();
-    void remove(removal);
-  };
-  openDialog(title, () => [
-    h('p', null, warning),
-    confirmView({ expected: expected.trim(), label, action, isBusy, onConfirm }),
-  ]);
-}
-
-/** @param {Removal} removal */
-async function remove({ title, path, done, onDone }) {
-  let text = done;
-  try {
+export function removeButton(text, { title, warning, expected, label, action, path, done, onDone }) {
+  const remove = async () => {
     await ask(path, { method: 'DELETE' });
     onDone();
-  } catch (error) {
-    text = messageOf(error);
-  }
-  openDialog(title, () => [h('p', { role: 'status' }, text), closeView()]);
+    return done;
+  };
+  const texts = { expected: expected.trim(), label, action };
+  const onConfirm = async () => openEnd(title, await remove().catch(messageOf));
+  return button(text, () => openConfirmation(title, h('p', null, warning), texts, onConfirm));
 }

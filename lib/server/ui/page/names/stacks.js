@@ -1,9 +1,10 @@
-import { asText, ask } from '../api.js';
-import { closeView, openDialog, updateDialog } from '../dialog.js';
+import { asText, ask, messageOf } from '../api.js';
+import { closeView, openDialog } from '../dialog.js';
 import { h } from '../element.js';
 import { count, counted } from '../format.js';
-import { messageOf, valueOf, valueView } from './names.js';
+import { valueOf, valueView } from './names.js';
 import { removeButton } from './remove.js';
+import { button } from '../widgets.js';
 
 /** @import { Kind, Named } from './names.js' */
 
@@ -27,13 +28,10 @@ function openStack({ name, size }, rights, onNews) {
   let value = null;
   const show = async () => {
     value = await topOf(name).catch(messageOf);
-    updateDialog();
   };
-  openDialog(name, () => [
+  const attempt = openDialog(name, () => [
     h('p', null, counted(size, 'value')),
-    value === null
-      ? h('button', { type: 'button', onclick: () => void show() }, 'Show the top value')
-      : valueView(value),
+    value === null ? button('Show the top value', () => attempt(show)) : valueView(value),
     closeView(
       rights.includes('write') &&
         removeButton('Drop this stack …', {
