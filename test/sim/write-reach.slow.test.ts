@@ -1,6 +1,7 @@
 // A leader that reaches too few nodes for a write, when a write needs more copies than a majority.
 import t from 'tap';
 import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
+import { PeerRegistry } from '../../lib/node/peers/peer-registry.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { zoneOf } from '../../lib/testing/story.ts';
 
@@ -80,4 +81,27 @@ t.test('a leader stays, and answers reads, if no other node reaches more nodes',
       .then((found) => (size = found));
     await simulation.until('a read', () => size === 0, 5000);
   }
+});
+
+t.test('a node of higher priority gets the leadership only when it reaches enough nodes', async (t) => {
+  const simulation = await led({});
+  // Simulated nodes have no priorities.
+  const { factsOf } = PeerRegistry.prototype;
+  t.teardown(() => void (PeerRegistry.prototype.factsOf = factsOf));
+  PeerRegistry.prototype.factsOf = function (id) {
+    const facts = factsOf.call(this, id);
+    return facts && { ...facts, priority: id === 5 ? 10 : 0 };
+  };
+  cut(simulation, 5, [2, 3, 4]);
+  // Node 5 may learn only from one lost election that its connections carry nothing.
+  await simulation.run(5000);
+  const { term } = simulation.node(1)!.core;
+  await simulation.run(8000);
+  t.equal(
+    simulation.node(1)!.core.term,
+    term,
+    'it would depose the leader and lose the election, again and again',
+  );
+  simulation.network.heal();
+  await simulation.until('node 5 to lead', () => simulation.leader?.id === 5, 10_000);
 });

@@ -1,3 +1,4 @@
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import type { NodeSummary } from '../../../protocol/peer/peer-summary.ts';
 import { canElect, canWrite } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
@@ -113,7 +114,11 @@ export class HandOver {
     if (!this.#isDue('priority', now) || !this.#hasLasted(this.#leaderSinceMs, MIN_TENURE, now)) return;
     const priorityOf = (id: NodeId): number => registry.factsOf(id)?.priority ?? 0;
     const isBetter = (id: NodeId): boolean =>
-      priorityOf(id) > options.priority && this.#isFit(id, now) && this.#matchOf(id) >= core.commitIndex;
+      priorityOf(id) > options.priority &&
+      this.#isFit(id, now) &&
+      this.#matchOf(id) >= core.commitIndex &&
+      // One that reaches only this leader would depose it and lose the election, again and again. Old versions cannot tell.
+      (!registry.supports(id, PeerFeature.summaries) || this.#canLead(id));
     const target = this.#best(isBetter, priorityOf);
     if (this.#transfer('priority', target, now))
       options.logger.info({ target }, 'this leader hands over leadership to a node of higher priority');
@@ -135,10 +140,9 @@ export class HandOver {
    * other zones, and another node may reach those voters although this one does not.
    */
   #forReach(now: number): void {
-    const { options, summaries } = this.#parts;
+    const { options } = this.#parts;
     // The connections may have been lost only just now, or may still be in the making.
     if (!this.#isDue('reach', now) || !this.#hasLasted(this.#cutOffSinceMs, 1, now)) return;
-    summaries.look();
     const target = this.#best(
       (id) => this.#canLead(id),
       () => 0,
@@ -187,9 +191,10 @@ export class HandOver {
     return this.#hasSpace(id) && this.#hasLasted(this.#wellSinceMs.get(id) ?? Infinity, RECORD, now);
   }
 
-  /** Whether `id` reaches enough voters to be elected and to write. */
+  /** Whether `id` is known to reach enough voters to be elected and to write. The first call only asks the others. */
   #canLead(id: NodeId): boolean {
-    const { core } = this.#parts;
+    const { core, summaries } = this.#parts;
+    summaries.look();
     const reaches = (other: NodeId): boolean => other === id || this.#areConnected(id, other);
     return canElect(core.config, reaches) && canWrite(core.config, reaches);
   }

@@ -249,9 +249,12 @@ export class MergedRequests {
   #unheardBytes(): Uint8Array {
     const { connected, core, id: own } = this.#parts;
     const { members } = core.config;
+    const isUnheard = (id: NodeId): boolean => id !== own && !connected.has(id);
     const old = this.#unheard.ids;
-    if (members.length !== connected.size + 1 + old.length || old.some((id) => connected.has(id))) {
-      const ids = members.map(({ id }) => id).filter((id) => id !== own && !connected.has(id));
+    // Compare each of them: counting is not enough, because nodes that are no members may be connected, too.
+    let count = 0;
+    if (!members.every(({ id }) => !isUnheard(id) || old[count++] === id) || count < old.length) {
+      const ids = members.map(({ id }) => id).filter(isUnheard);
       this.#unheard = { ids, bytes: encodeValue(ids) };
     }
     return this.#unheard.bytes;

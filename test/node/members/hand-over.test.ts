@@ -35,7 +35,7 @@ class LoneNode {
         runtime: { now: () => this.nowMs },
         logger: { warn: () => undefined, info: () => undefined },
       },
-      registry: { factsOf: (id: NodeId) => ({ priority: this.priorities.get(id) }) },
+      registry: { supports: () => false, factsOf: (id: NodeId) => ({ priority: this.priorities.get(id) }) },
       reports: {
         of: (id: NodeId) => (this.reports.has(id) ? { low: false, ...this.reports.get(id) } : undefined),
       },
