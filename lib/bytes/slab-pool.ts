@@ -211,7 +211,7 @@ export class SlabPool {
   /** Takes back a slab to which views may refer. It is not reused before all of these views are closed. */
   lend(slab: Slab): void {
     const lastView = this.#views.lastId;
-    if (this.#isShown(slab, lastView)) this.#lent.push({ slab, lastView });
+    if (this.#isReferenced(slab, lastView)) this.#lent.push({ slab, lastView });
     else this.give(slab);
   }
 
@@ -251,12 +251,12 @@ export class SlabPool {
     for (; count > 0; count--) {
       const loan = this.#due.pop();
       if (loan === undefined) return;
-      if (this.#isShown(loan.slab, loan.lastView)) this.#lent.push(loan);
+      if (this.#isReferenced(loan.slab, loan.lastView)) this.#lent.push(loan);
       else this.give(loan.slab);
     }
   }
 
-  #isShown(slab: Slab, lastView: number): boolean {
+  #isReferenced(slab: Slab, lastView: number): boolean {
     return this.#views.anyOpen(this.#pageOf(slab).takenAt(slab), lastView);
   }
 

@@ -127,7 +127,7 @@ export interface AckChannel {
 
 /** Everything another thread needs to send on a connection (direct-ack-socket.ts). */
 export interface DirectAckTarget {
-  /** Of a `SharedArrayBuffer`. Saying so takes TypeScript 5.7, and this file's types are published. */
+  /** A view of a `SharedArrayBuffer`. The type does not say so, because it is published and that needs TypeScript 5.7. */
   readonly memory: Int32Array;
   readonly fd: number;
 }

@@ -13,13 +13,13 @@ export interface DialFault {
 }
 
 /** Errors that mean there is no route from here to this kind of address, whether or not a peer is there. */
-const NO_WAY: ReadonlySet<string | undefined> = new Set(['ENETUNREACH', 'EADDRNOTAVAIL', 'EAFNOSUPPORT']);
+const NO_ROUTE: ReadonlySet<string | undefined> = new Set(['ENETUNREACH', 'EADDRNOTAVAIL', 'EAFNOSUPPORT']);
 
 /**
  * Errors of a peer that is not running yet or no longer running. All other errors (an unknown host name, no route) are
  * reported to the operator.
  */
-export const PASSING_FAULTS: ReadonlySet<string> = new Set([
+export const TRANSIENT_FAULTS: ReadonlySet<string> = new Set([
   'ECONNREFUSED',
   'ECONNRESET',
   'EPIPE',
@@ -73,7 +73,7 @@ export function faultCode(error: NodeJS.ErrnoException): string | undefined {
   const first = error.code;
   if (!(error instanceof AggregateError)) return first;
   const codes = (error.errors as NodeJS.ErrnoException[]).map(({ code }) => code);
-  const told = codes.filter((code) => !NO_WAY.has(code));
+  const told = codes.filter((code) => !NO_ROUTE.has(code));
   return told.find((code) => code !== 'ECONNREFUSED') ?? told[0] ?? first;
 }
 

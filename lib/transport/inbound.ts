@@ -33,10 +33,10 @@ import { introductionTo, maxFrameBytesOf, type TransportContext } from './transp
 /** Callbacks from an accepted connection to the transport. */
 export interface InboundHost {
   /**
-   * Calls `goOn` as soon as the sender of `hello` can be judged. Before this node knows its peers, it would take each of
+   * Calls `proceed` as soon as the sender of `hello` can be judged. Before this node knows its peers, it would take each of
    * them for a stranger.
    */
-  whenJudgeable(hello: Hello, goOn: () => void): void;
+  whenJudgeable(hello: Hello, proceed: () => void): void;
   /** Returns why the sender of this hello is refused; null if it is welcome. */
   judge(hello: Hello): PeerRefusal | null;
   /** Returns the host at which peers reach a member; null if it is unknown. */
@@ -181,7 +181,7 @@ export class InboundConnection {
       if (this.#context.policy !== undefined && isIntroduce(handshake.bytes)) {
         if (stranger !== null) this.#refuse(0, stranger);
         else
-          this.#sayLast(
+          this.#endWith(
             encodeIntroduction(this.#context.policy.introduction(decodeIntroduce(handshake.bytes))),
           );
         return;
@@ -190,7 +190,7 @@ export class InboundConnection {
     } catch (error) {
       if (!CordwoodError.is(error)) throw error;
       this.#host.rejected(0, error.code, `a connection from ${this.from}: ${error.message}`);
-      this.#sayLast(encodeRefused({ code: error.code, message: error.message }));
+      this.#endWith(encodeRefused({ code: error.code, message: error.message }));
       return;
     }
     // With TLS, the other side has just taken part in the handshake.
@@ -212,7 +212,7 @@ export class InboundConnection {
     if (refusal === null) this.#welcome(hello);
     // A node that can encrypt does so as soon as it has this answer, so the operator need not be told.
     else if (refusal.code === 'TLS_REQUIRED' && hello.features.includes(PeerFeature.tls))
-      this.#sayLast(encodeRefused(refusal));
+      this.#endWith(encodeRefused(refusal));
     else this.#refuse(hello.from, refusal);
   }
 
@@ -244,7 +244,7 @@ export class InboundConnection {
 
   #refuse(peer: number, refusal: PeerRefusal): void {
     this.#host.rejected(peer, refusal.code, refusal.message);
-    this.#sayLast(encodeRefused(refusal));
+    this.#endWith(encodeRefused(refusal));
   }
 
   #welcome(hello: Hello): void {
@@ -279,10 +279,10 @@ export class InboundConnection {
 
   #turnAway(firstBytes: Uint8Array): void {
     this.#host.rejected(0, 'PROTOCOL_ERROR', `a connection from ${this.from} ${strangerText(firstBytes)}`);
-    this.#sayLast(answerForStranger(firstBytes, this.#context.identity.clientAddress));
+    this.#endWith(answerForStranger(firstBytes, this.#context.identity.clientAddress));
   }
 
-  #sayLast(bytes: Uint8Array): void {
+  #endWith(bytes: Uint8Array): void {
     this.#handshake = null;
     this.#clearTimer();
     this.#cancelTimer = this.#context.setTimer(LINGER_MS, () => this.#socket.destroy());
@@ -302,10 +302,10 @@ export class InboundConnection {
  * was stopped for a while, there are many connections that its peers gave up long ago. Their end is read one round of
  * the event loop after their first bytes.
  */
-function unlessGivenUp(socket: Socket, goOn: () => void): void {
+function unlessGivenUp(socket: Socket, proceed: () => void): void {
   setImmediate(() =>
     setImmediate(() => {
-      if (!socket.destroyed) goOn();
+      if (!socket.destroyed) proceed();
     }),
   );
 }
@@ -332,10 +332,10 @@ export class Strangers<Connection extends Stranger> {
 
   /** Adds a connection. Returns one that must be closed to make room; null: there is enough room. */
   add(connection: Connection): Connection | null {
-    const leaver = this.#networks.size < this.#max ? null : this.#leaver();
-    if (leaver !== null) this.#networks.delete(leaver);
+    const evicted = this.#networks.size < this.#max ? null : this.#toEvict();
+    if (evicted !== null) this.#networks.delete(evicted);
     this.#networks.set(connection, networkOf(connection.from));
-    return leaver;
+    return evicted;
   }
 
   /**
@@ -344,7 +344,7 @@ export class Strangers<Connection extends Stranger> {
    * connections may arrive from other networks. If the newcomer were refused instead, a few silent connections, renewed
    * at each deadline, could keep every peer out.
    */
-  #leaver(): Connection | null {
+  #toEvict(): Connection | null {
     const counts = new Map<string, number>();
     for (const network of this.#networks.values()) counts.set(network, (counts.get(network) ?? 0) + 1);
     const most = Math.max(...counts.values());

@@ -7,7 +7,7 @@ import {
   dialFault,
   faultCode,
   noAnswer,
-  PASSING_FAULTS,
+  TRANSIENT_FAULTS,
   unreachedText,
 } from './dial-fault.ts';
 import { LaneOutput } from './lane-output.ts';
@@ -195,7 +195,7 @@ export class OutgoingLane implements DialHost {
   welcomed(connection: PeerDial, welcome: PeerWelcome): void {
     const encryption = this.#encryption;
     encryption.heard(welcome.features);
-    if (connection.target.encrypted) encryption.forgive();
+    if (connection.target.encrypted) encryption.resetFailures();
     if (connection === this.#successor?.connection) this.#drain(this.#successor, welcome);
     else if (!connection.target.encrypted && encryption.isWanted(this.#address.host)) {
       // This connection was needed only to learn that the peer accepts encrypted ones.
@@ -323,7 +323,7 @@ export class OutgoingLane implements DialHost {
     this.#state = 'waiting';
     if (wasUp) this.#pace.lost();
     const refused = errorCode === 'ECONNREFUSED' && this.#pace.portRefused();
-    if (errorCode === 'ECONNREFUSED') this.#encryption.forgive();
+    if (errorCode === 'ECONNREFUSED') this.#encryption.resetFailures();
     else if (wasDialling && connection.isReached) {
       // If a peer does not answer at all, the reason is not TLS: it may have been stopped for a while.
       if (errorCode === 'ETIMEDOUT') this.#pace.unanswered();
@@ -334,7 +334,7 @@ export class OutgoingLane implements DialHost {
     else this.#cancelTimer = this.#context.setTimer(delayMs, () => this.#dial());
     const fault = dialFault(this.#address, error);
     if (wasDialling) this.#host.unreached(this.#peer, fault);
-    if (errorCode !== undefined && !PASSING_FAULTS.has(errorCode))
+    if (errorCode !== undefined && !TRANSIENT_FAULTS.has(errorCode))
       this.#host.rejected(this.#peer, 'UNREACHABLE', unreachedText(this.#peer, fault));
     // Called last, because the listener may close the lane or send on it.
     if (wasUp || hadFrames) this.#host.down(this.#peer, this.#lane);

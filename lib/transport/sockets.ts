@@ -5,7 +5,7 @@ import { connect as connectSecurely, type SecureContext, type TLSSocket } from '
 import type { Address } from '../../protocol/address.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { canReadShared, intoReadBuffer } from './read-buffer.ts';
-import { spareChain } from './tls/tls-socket.ts';
+import { skipChainConversion } from './tls/tls-socket.ts';
 import { isEncrypted } from './tls/tls-acceptor.ts';
 
 /**
@@ -82,7 +82,7 @@ export function dialSecurely(
     checkServerIdentity: () => undefined,
     ...(onBytes === undefined ? {} : { onread: intoReadBuffer(onBytes) }),
   });
-  spareChain(socket);
+  skipChainConversion(socket);
   socket.setNoDelay(true);
   socket.setKeepAlive(true, PORTS[kind].dialled.keepAliveMs);
   return socket;

@@ -64,7 +64,7 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
   readonly #strangers: Strangers<InboundConnection>;
   readonly #incarnations = new Map<NodeId, string>();
   readonly #clientAddresses = new Map<NodeId, string>();
-  readonly #toldCauses = new Set<string>();
+  readonly #reportedCauses = new Set<string>();
   readonly #refusals = new Map<NodeId, { readonly refusal: PeerRefusal; readonly atMs: number }>();
   /** Lanes used since the last flush; a lane that alternates with another may be listed twice. */
   #unflushed: OutgoingLane[] = [];
@@ -123,7 +123,7 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     }
     const waiting = this.#waiting ?? [];
     this.#waiting = null;
-    for (const goOn of waiting) goOn();
+    for (const proceed of waiting) proceed();
   }
 
   renew(peer: NodeId, lane: Lane): void {
@@ -169,9 +169,9 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     }
     const connection = new InboundConnection(this.#context, this, socket);
     this.#inbound.add(connection);
-    const leaver = this.#strangers.add(connection);
-    if (leaver === null) return;
-    leaver.destroy();
+    const evicted = this.#strangers.add(connection);
+    if (evicted === null) return;
+    evicted.destroy();
     const { maxStrangers } = this.#context.limits;
     this.rejected(0, 'BUSY', `more than ${maxStrangers} connections have not introduced themselves`);
   }
@@ -211,8 +211,8 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
     }
     this.#refusals.delete(peer);
     // If the peer is lost again, that is reported again.
-    for (const cause of this.#toldCauses)
-      if (cause.startsWith(`${peer} UNREACHABLE `)) this.#toldCauses.delete(cause);
+    for (const cause of this.#reportedCauses)
+      if (cause.startsWith(`${peer} UNREACHABLE `)) this.#reportedCauses.delete(cause);
     if (this.#closing === null) this.#context.events.onUp(peer, lane);
   }
 
@@ -239,10 +239,10 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
 
   // — InboundHost —
 
-  whenJudgeable(hello: Hello, goOn: () => void): void {
+  whenJudgeable(hello: Hello, proceed: () => void): void {
     // A node that has no number yet never learns of peers.
-    if (this.#waiting === null || judgeIdentity(hello, this.#context.identity) !== null) goOn();
-    else this.#waiting.push(goOn);
+    if (this.#waiting === null || judgeIdentity(hello, this.#context.identity) !== null) proceed();
+    else this.#waiting.push(proceed);
   }
 
   judge(hello: Hello): PeerRefusal | null {
@@ -293,21 +293,22 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
   rejected(peer: NodeId, code: string, message: string): void {
     if (this.#links.has(peer) && !NO_REFUSAL.has(code))
       this.#refusals.set(peer, { refusal: { code, message }, atMs: performance.now() });
-    if (this.#isNews(`${peer} ${code} ${message}`)) this.#context.events.onRejected(peer, code, message);
+    if (this.#isUnreported(`${peer} ${code} ${message}`))
+      this.#context.events.onRejected(peer, code, message);
   }
 
   turnedAway(peer: NodeId, code: string, message: string): void {
     const { events } = this.#context;
     this.#refusals.set(peer, { refusal: { code, message }, atMs: performance.now() });
     if (events.onTurnedAway === undefined) this.rejected(peer, code, message);
-    else if (this.#isNews(`turned away by ${peer} ${code} ${message}`))
+    else if (this.#isUnreported(`turned away by ${peer} ${code} ${message}`))
       events.onTurnedAway(peer, code, message);
   }
 
-  #isNews(cause: string): boolean {
-    if (this.#closing !== null || this.#toldCauses.has(cause)) return false;
-    if (this.#toldCauses.size >= MAX_CAUSES) this.#toldCauses.clear();
-    this.#toldCauses.add(cause);
+  #isUnreported(cause: string): boolean {
+    if (this.#closing !== null || this.#reportedCauses.has(cause)) return false;
+    if (this.#reportedCauses.size >= MAX_CAUSES) this.#reportedCauses.clear();
+    this.#reportedCauses.add(cause);
     return true;
   }
 

@@ -93,7 +93,7 @@ export interface PeerIdentity {
   readonly incarnation: string;
   /** `host:port` at which clients reach this node. */
   readonly clientAddress: string;
-  /** `host:port` at which peers reach it; below, the other fields of `PeerIntroduction` that it announces. */
+  /** This field and the next two are announced as in `PeerIntroduction`. */
   readonly peerAddress?: string;
   readonly leaseMs?: number;
   readonly priority?: number;

@@ -46,7 +46,7 @@ export interface DirectoryLock {
    */
   confirm(): Promise<void>;
   /** Whether other processes can see the lock. They cannot if its file was removed or the directory was moved. */
-  isShown(): Promise<boolean>;
+  isVisible(): Promise<boolean>;
   /** Announces the lock again. Fails with `DIRECTORY_LOCKED` if another process has taken the directory meanwhile. */
   renew(): Promise<void>;
   release(): Promise<void>;
@@ -80,7 +80,7 @@ export async function lockDirectory(path: string, traceless = false): Promise<Di
     return {
       remark: REMARKS[claim?.kind ?? 'none'],
       confirm: claim === null ? unchangedSince(path) : () => Promise.resolve(),
-      isShown: async () => claim !== null && (await isThere(`${path}/${claim.name}`)),
+      isVisible: async () => claim !== null && (await isThere(`${path}/${claim.name}`)),
       renew: async () => {
         const renewed = await claimAlone(path);
         await claim?.withdraw();

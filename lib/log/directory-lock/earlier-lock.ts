@@ -2,7 +2,7 @@ import fs from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
 import { LOG_DIRECTORY } from '../engine/open-log-files.ts';
 import { VOTE_FILE } from '../recovery/vote-file.ts';
-import { hasNumber, startOf } from './process-mark.ts';
+import { processExists, startOf } from './process-mark.ts';
 import { listenAlone, type LiveSocket } from './live-socket.ts';
 import { attempt, systemError } from '../disk/disk-error.ts';
 
@@ -26,7 +26,7 @@ export async function isUsedByEarlierVersion(
 
 /** Whether the process may have written the note: not if it started after that. */
 function isWriter(pid: number, writtenMs: number): boolean {
-  if (pid === process.pid || !hasNumber(pid)) return false;
+  if (pid === process.pid || !processExists(pid)) return false;
   const started = Date.parse(startOf(pid) ?? '');
   return Number.isNaN(started) || started <= writtenMs;
 }

@@ -31,7 +31,7 @@ export interface DirectoryClaim {
 }
 
 const NAME = /^LOCK\.(\d+)\.[0-9a-f]{20}$/;
-/** Suffix of a claim that does not show life yet: other processes ignore it. */
+/** Suffix of a claim that does not yet prove that its process is alive: other processes ignore it. */
 const HIDDEN = '.new';
 
 /** Returns the id of the process that made a claim; undefined: the file is not a claim. */
@@ -68,7 +68,7 @@ async function makeClaim(
   const name = `LOCK.${process.pid}.${rank}${randomBytes(6).toString('hex')}`;
   const file = `${directory}/${name}`;
   const hidden = `${file}${HIDDEN}`;
-  const { kind, end } = await showLife(directory, `${name}${HIDDEN}`, kinds);
+  const { kind, end } = await proveAlive(directory, `${name}${HIDDEN}`, kinds);
   const withdraw = async (): Promise<void> => {
     remove(file);
     await end();
@@ -85,7 +85,7 @@ async function makeClaim(
   return { name, kind, withdraw };
 }
 
-interface Life {
+interface Proof {
   readonly kind: ClaimKind;
   readonly end: () => Promise<void>;
 }
@@ -95,18 +95,18 @@ function kindsFor(directory: string): readonly ClaimKind[] {
   return isShared(directory) ? ['flock', 'socket', 'process'] : ['socket', 'flock', 'process'];
 }
 
-async function showLife(directory: string, name: string, kinds: readonly ClaimKind[]): Promise<Life> {
+async function proveAlive(directory: string, name: string, kinds: readonly ClaimKind[]): Promise<Proof> {
   for (const kind of kinds) {
     if (kind === 'process') break;
-    const life = kind === 'socket' ? await listen(directory, name) : lockFile(directory, name);
-    if (life !== null) return life;
+    const proof = kind === 'socket' ? await listen(directory, name) : lockFile(directory, name);
+    if (proof !== null) return proof;
   }
   fs.closeSync(writeClaim(`${directory}/${name}`, false));
   return { kind: 'process', end: () => Promise.resolve() };
 }
 
 /** Returns null if this directory cannot hold sockets. */
-async function listen(directory: string, name: string): Promise<Life | null> {
+async function listen(directory: string, name: string): Promise<Proof | null> {
   const file = `${directory}/${name}`;
   const short = shortPathTo(directory);
   const address = addressOf(short.path, name);
@@ -143,7 +143,7 @@ interface ClaimText extends ProcessMark {
 }
 
 /** Returns null if there are no such locks here, or if they do not keep other processes out. */
-function lockFile(directory: string, name: string): Life | null {
+function lockFile(directory: string, name: string): Proof | null {
   const file = `${directory}/${name}`;
   const fd = writeClaim(file, true);
   if (lockOpenFile(fd, 'exclusive') === 'locked' && isFileAlive(file) === true)

@@ -31,11 +31,11 @@ export function isAlive(mark: ProcessMark): boolean | null {
   if (mark.host === own.host && mark.boot !== own.boot) return false;
   if (mark.boot !== own.boot || mark.namespace !== own.namespace) return null;
   if (mark.boot === null && mark.host !== own.host) return null;
-  return hasNumber(mark.pid) && startOf(mark.pid) === mark.started;
+  return processExists(mark.pid) && startOf(mark.pid) === mark.started;
 }
 
 /** Whether any process has this id. */
-export function hasNumber(pid: number): boolean {
+export function processExists(pid: number): boolean {
   try {
     process.kill(pid, 0);
     return true;

@@ -153,7 +153,7 @@ export class DataDirectory {
   /** Null if the directory is not lost, or if the disk cannot tell. */
   async #whyLost(): Promise<CordwoodError | null> {
     try {
-      if (await this.#lock.isShown()) return null;
+      if (await this.#lock.isVisible()) return null;
       if ((await incarnationAt(this.path)) !== this.#identity.incarnation) {
         const message = `${this.path} was moved, removed or replaced while its node ran; start the node where its data is`;
         return new CordwoodError('LOG_FAILED', message);

@@ -38,7 +38,7 @@ import {
   segmentsIn,
 } from '../segments/segment-reader.ts';
 import { type Identity, IDENTITY_FILE, readIdentity } from './identity.ts';
-import { PeerFile } from './peer-file.ts';
+import { PEER_FILE, PeerFile } from './peer-file.ts';
 
 /** Everything that can be found out about a data directory without changing it. Offsets and sizes in bytes. */
 export interface DirectoryReport {
@@ -98,18 +98,15 @@ export function inspectDirectory(
   const merged = hasMergedStore(disk, path)
     ? inspectFiles(disk, `${path}/${MERGED_DIRECTORY}`, owner, problems)
     : null;
-  const met = readOrReport(problems, `${path}/peers`, () => new PeerFile(disk, path));
-  const peers = met?.known ?? [];
-  if (typeof met?.damage === 'string') {
-    problems.push({ file: `${path}/peers`, offset: 0, reason: met.damage });
-  }
+  const met = readOrReport(problems, `${path}/${PEER_FILE}`, () => new PeerFile(disk, path));
+  if (met?.damage) problems.push({ file: `${path}/${PEER_FILE}`, offset: 0, reason: met.damage });
 
   return {
     path,
     identity,
     ...files,
     merged: merged === null ? null : { log: merged.log, snapshots: merged.snapshots },
-    peers,
+    peers: met?.known ?? [],
     problems,
   };
 }
@@ -219,8 +216,9 @@ export interface SegmentReport {
   readonly prevIndex: Index;
   readonly prevTerm: Term;
   readonly firstBlock: number;
-  /** Number of whole blocks; below, the number of records of each kind in them, including dead ones. */
+  /** Number of whole blocks. */
   readonly blocks: number;
+  /** Number of records of each kind in those blocks, including records that were replaced. */
   readonly batches: number;
   readonly noops: number;
   readonly configs: number;

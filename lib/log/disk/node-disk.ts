@@ -14,7 +14,7 @@ export class NodeDisk implements Disk {
   patient = false;
   /** Called once, for the first directory whose names the file system cannot make durable. */
   onUnsynced: (directory: string, answer: Error) => void = () => {};
-  #saidUnsynced = false;
+  #reportedUnsynced = false;
   readonly #files = new Map<number, OpenFile>();
   #stage: DirectStage | null = null;
   /** For each directory, whether its files are opened for direct writes. */
@@ -138,8 +138,8 @@ export class NodeDisk implements Disk {
     // Windows cannot open a directory as a file; NTFS journals names by itself.
     if (process.platform === 'win32') return;
     const answer = withFile(this, this.#open(path, 'r'), (fd) => syncNames(fd, path));
-    if (answer === null || this.#saidUnsynced) return;
-    this.#saidUnsynced = true;
+    if (answer === null || this.#reportedUnsynced) return;
+    this.#reportedUnsynced = true;
     this.onUnsynced(path, answer);
   }
 

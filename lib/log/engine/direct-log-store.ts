@@ -46,7 +46,7 @@ export class DirectLogStore implements LogStore {
   readonly #scrubber: Scrubber;
   #announces = true;
   /** The last ticket that is durable but not reported yet; 0: none. */
-  #unheard = 0;
+  #unreported = 0;
   #acked = 0;
   #scheduled = false;
   #closed = false;
@@ -74,7 +74,7 @@ export class DirectLogStore implements LogStore {
       {
         durable: (ticket, acked, owed) => {
           this.#deliver(() => {
-            this.#unheard = ticket;
+            this.#unreported = ticket;
             this.#acked = acked;
             if (this.#announces || owed) this.poll();
           });
@@ -97,14 +97,14 @@ export class DirectLogStore implements LogStore {
   }
 
   poll(): void {
-    const ticket = this.#unheard;
-    this.#unheard = 0;
+    const ticket = this.#unreported;
+    this.#unreported = 0;
     if (ticket !== 0) this.#options.events.onDurable(ticket, 0, this.#acked);
   }
 
   announce(wanted: boolean): void {
     this.#announces = wanted;
-    if (!wanted || this.#unheard === 0) return;
+    if (!wanted || this.#unreported === 0) return;
     this.#deliver(() => this.poll());
   }
 

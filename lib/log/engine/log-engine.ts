@@ -4,7 +4,7 @@ import type { HardState, Index, Term } from '../../core/types.ts';
 import { diskError } from '../disk/disk-error.ts';
 import { type Disk, type DiskSpace, readAt, untilRoom, withFile, writeFully } from '../disk/disk.ts';
 import { readEntries } from '../segments/log-reader.ts';
-import { missingLog, type RecoveredLog, recoverLog } from '../recovery/log-recovery.ts';
+import { findLog, type RecoveredLog } from '../recovery/log-recovery.ts';
 import type { LogSizes } from '../log-options.ts';
 import { LogImage } from '../segments/log-image.ts';
 import { NodeState, type VoteFile } from '../recovery/vote-file.ts';
@@ -52,7 +52,7 @@ export class LogEngine {
   }
 
   /**
-   * Recovers and opens the log; creates it if there is none and `create` is set. For a damaged log, `mend` is called:
+   * Recovers and opens the log; creates it if there is none and `create` is set. For a damaged log, `repair` is called:
    * it returns the log without the segments that are not needed, or null if the rest is damaged too.
    */
   static recover(
@@ -60,14 +60,14 @@ export class LogEngine {
     directory: string,
     options: EngineOptions,
     create: boolean,
-    mend: (damaged: RecoveredLog) => RecoveredLog | null = () => null,
+    repair: (damaged: RecoveredLog) => RecoveredLog | null = () => null,
   ): { engine: LogEngine; recovered: RecoveredLog } {
-    if (create && (!disk.exists(directory) || recoverLog(disk, directory, options.owner) === null)) {
+    if (create && (!disk.exists(directory) || segmentsIn(disk, directory).length === 0)) {
       LogEngine.format(disk, directory, options);
     }
     disk.mkdir(directory);
-    const found = recoverLog(disk, directory, options.owner) ?? missingLog(directory);
-    const recovered = found.damage === null ? found : (mend(found) ?? found);
+    const found = findLog(disk, directory, options.owner);
+    const recovered = found.damage === null ? found : (repair(found) ?? found);
     if (recovered.damage === null) rewriteLastBlock(disk, directory, recovered);
     return { engine: new LogEngine(disk, directory, options, recovered), recovered };
   }
@@ -262,20 +262,11 @@ export class LogEngine {
   }
 
   #add(write: LogWrite): void {
-    if (
-      this.#damage !== null &&
-      write.hardState !== null &&
-      write.records.length === 0 &&
-      this.#state.votes !== null
-    ) {
-      // Terms can still change while the log is damaged. Until the log is reset, only the vote file contains them.
+    if (this.#damage === null) this.#tail.add(write);
+    // Terms can still change while the log is damaged. Until the log is reset, only the vote file contains them.
+    else if (write.hardState !== null && write.records.length === 0 && this.#state.votes !== null)
       this.#state.setHardState(write.hardState);
-      return;
-    }
-    if (this.#damage !== null) {
-      throw new CordwoodError('LOG_DAMAGED', `${this.#damage.file}: ${this.#damage.reason}`);
-    }
-    this.#tail.add(write);
+    else throw new CordwoodError('LOG_DAMAGED', `${this.#damage.file}: ${this.#damage.reason}`);
   }
 
   /** Number of the last block; null if the log is damaged, because its end then proves nothing. */

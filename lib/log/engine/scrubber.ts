@@ -27,7 +27,7 @@ export class Scrubber {
   /** Where the piece that is being read begins in its file. */
   #offset = 0;
   /** Damage that has been reported already. */
-  readonly #told = new Set<string>();
+  readonly #reported = new Set<string>();
   #rounds = 0;
 
   constructor(disk: Disk, engine: LogEngine, snapshotDirectory: string, found: (damage: LogDamage) => void) {
@@ -61,7 +61,7 @@ export class Scrubber {
       for (const segment of segments) yield* this.#check(segment.path, this.#readSegment(segment));
       for (const path of snapshots) yield* this.#check(path, this.#readSnapshot(path));
       try {
-        this.#engine.checkVotes(this.#disk, (reason, file) => this.#tell({ file, offset: 0, reason }));
+        this.#engine.checkVotes(this.#disk, (reason, file) => this.#report({ file, offset: 0, reason }));
       } catch {
         // The next regular access reports what is wrong with the disk.
       }
@@ -81,7 +81,7 @@ export class Scrubber {
       if (CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED') reason = error.message;
       else if (diskErrorCode(error) === 'EIO') reason = UNREADABLE;
     }
-    if (reason !== null) this.#tell({ file, offset: this.#offset, reason });
+    if (reason !== null) this.#report({ file, offset: this.#offset, reason });
   }
 
   *#readSegment(segment: Segment): Generator<void, string | null> {
@@ -122,12 +122,12 @@ export class Scrubber {
     }
   }
 
-  #tell(found: LogDamage): void {
+  #report(found: LogDamage): void {
     const damage = this.#engine.leave(found);
     // Damage is reported again once its segment can be removed: at first there may have been no room for that.
     const key = `${damage.file} ${damage.offset} ${damage.coveredBy === undefined}`;
-    if (this.#told.has(key)) return;
-    this.#told.add(key);
+    if (this.#reported.has(key)) return;
+    this.#reported.add(key);
     this.#found(damage);
   }
 }

@@ -56,31 +56,14 @@ export function recoverLog(
   const files = segmentsIn(disk, directory);
   if (files.length === 0) return null;
   const chain = readSegmentChain(disk, files, owner, from);
-  const replay = new LogReplay(disk, directory);
-  replay.run(chain);
-  return replay.result(chain, files.at(-1)!.sequence + 1);
+  return new LogReplay(disk, directory).run(chain, files.at(-1)!.sequence + 1);
 }
 
-/** Like `recoverLog`, for a stopped node's log, of which nothing at all may be left. */
+/** Like `recoverLog`, for a log that must exist: if nothing of it is left, that is damage. */
 export function findLog(disk: Disk, directory: string, owner: number): RecoveredLog {
-  return (disk.exists(directory) ? recoverLog(disk, directory, owner) : null) ?? missingLog(directory);
-}
-
-/** Describes a log of which no segment is left. */
-export function missingLog(directory: string): RecoveredLog {
-  return {
-    image: new LogImage(),
-    hardState: { term: 0, vote: 0 },
-    configs: [],
-    lastTimeMs: 0,
-    nextBlock: 1,
-    nextSegment: 1,
-    clean: false,
-    lastBlockOffset: 0,
-    damage: { file: directory, offset: 0, reason: 'no log segment was found' },
-    covered: null,
-    obsolete: [],
-  };
+  const found = disk.exists(directory) ? recoverLog(disk, directory, owner) : null;
+  const damage = { file: directory, offset: 0, reason: 'no log segment was found' };
+  return found ?? new LogReplay(disk, directory).run({ segments: [], damage, stray: [], obsolete: [] }, 1);
 }
 
 class LogReplay {
@@ -102,7 +85,7 @@ class LogReplay {
     this.#directory = directory;
   }
 
-  run({ segments, damage, stray }: SegmentChain): void {
+  run({ segments, damage, stray, obsolete }: SegmentChain, nextSegment: number): RecoveredLog {
     const afterDamage = [...stray];
     for (let i = 0; i < segments.length; i++) {
       const { path, header } = segments[i]!;
@@ -120,9 +103,6 @@ class LogReplay {
     if (this.#damage === null && this.#image.lastIndex < this.#image.prevIndex) {
       this.#damaged(segments[0]!.path, 0, `the log ends at ${this.#image.lastIndex}, before it begins`);
     }
-  }
-
-  result({ obsolete }: SegmentChain, nextSegment: number): RecoveredLog {
     return {
       image: this.#image,
       hardState: this.#hardState,
@@ -204,13 +184,8 @@ class LogReplay {
       this.#damaged(path, reader.position, 'the segment after it is missing');
     } else {
       const later = reader.findLater(this.#nextBlock);
-      if (later >= 0) {
-        this.#damaged(
-          path,
-          reader.position,
-          `block ${this.#nextBlock} is damaged, a later one at ${later} is whole`,
-        );
-      }
+      const reason = `block ${this.#nextBlock} is damaged, a later one at ${later} is whole`;
+      if (later >= 0) this.#damaged(path, reader.position, reason);
     }
   }
 

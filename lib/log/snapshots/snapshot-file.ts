@@ -42,14 +42,14 @@ export class SnapshotFileReader {
   #chunkNumber = -1;
 
   /**
-   * `wholly`: the whole file will be read once, so it is read from the disk itself if possible, and not from the
+   * `bypassCache`: the whole file will be read once, so it is read from the disk itself if possible, and not from the
    * kernel's cache. `part`: the snapshot is only this part of the file.
    */
-  constructor(disk: Disk, path: string, wholly = false, part: FilePart | null = null) {
+  constructor(disk: Disk, path: string, bypassCache = false, part: FilePart | null = null) {
     this.#disk = disk;
     this.#start = part?.start ?? 0;
     this.path = path;
-    this.#fd = wholly ? disk.openDirect(path, 'read') : disk.open(path, 'read');
+    this.#fd = bypassCache ? disk.openDirect(path, 'read') : disk.open(path, 'read');
     try {
       this.fileBytes = part === null ? disk.size(this.#fd) : part.end - part.start;
       const first = this.#bytes(0, SNAPSHOT_HEADER_BYTES);

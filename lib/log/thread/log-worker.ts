@@ -82,7 +82,7 @@ class LogThread {
   /** When there last was something to do. */
   #workedMs = 0;
   /** The free space that the node was last told of. */
-  #toldBytes = Infinity;
+  #reportedBytes = Infinity;
   #blocksBefore = 0;
   #bytesBefore = 0;
   readonly #never = new Int32Array(new SharedArrayBuffer(4));
@@ -146,8 +146,8 @@ class LogThread {
     const space = this.#scheduler.checkSpace();
     if (space === null) return 0;
     // Each message wakes a node that may have nothing else to do.
-    if (Math.abs(space.freeBytes - this.#toldBytes) >= SPACE_STEP_BYTES) {
-      this.#toldBytes = space.freeBytes;
+    if (Math.abs(space.freeBytes - this.#reportedBytes) >= SPACE_STEP_BYTES) {
+      this.#reportedBytes = space.freeBytes;
       this.#send({ kind: 'space', space });
     }
     const { lowSpaceBytes, spaceIntervalMs } = this.#sizes;

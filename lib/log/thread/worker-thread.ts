@@ -11,16 +11,11 @@ import { snapshotProgram } from './snapshot-program.ts';
 /** The worker files beside this one, without extension. Their default exports receive a task with a port. */
 type WorkerName = 'log-worker' | 'snapshot-worker';
 
-/** Threads that were started before their task was known. */
-const ahead = new Map<WorkerName, TaskThread>();
-
 /**
- * Starts a thread that will soon be needed, so that it loads its code while this thread does something else. The next
- * `WorkerThread` of that name uses it. If it is not used, it does not keep the process alive.
+ * Threads that were started before their task was known. The next `WorkerThread` of that name uses one; until then it
+ * does not keep the process alive.
  */
-function startAhead(name: WorkerName): void {
-  if (!ahead.has(name)) ahead.set(name, newThread(name));
-}
+const ahead = new Map<WorkerName, TaskThread>();
 
 /**
  * Whether a snapshot thread can start at any later time: its program is in memory, and if the working directory is
@@ -108,8 +103,11 @@ function fileOf(name: WorkerName): string {
 function newThread(name: WorkerName): TaskThread {
   checkWorkingDirectory();
   try {
-    if (name === 'snapshot-worker' && snapshotProgram !== null) return new TextThread(name, snapshotProgram);
-    return newPool(name, fileOf(name));
+    const program = name === 'snapshot-worker' ? snapshotProgram : null;
+    const thread = program === null ? newPool(name, fileOf(name)) : newTextThread(name, program);
+    // The task reports the failure, if there ever is a task.
+    thread.died.catch(() => {});
+    return thread;
   } catch (error) {
     const reason = (error as Error).message;
     if (!/\b(?:EAGAIN|ENOMEM)\b/.test(reason)) throw error;
@@ -142,8 +140,6 @@ function newPool(name: WorkerName, filename: string): TaskThread {
     // A thread that exits may leave no error. If there is one, it arrives right after this event.
     threads.on('workerDestroy', () => setImmediate(reject, new Error('it exited')));
   });
-  // The task reports the failure, if there ever is a task.
-  died.catch(() => {});
   return {
     run: (task, port) => threads.run({ ...task, port }, { transferList: [port] }) as Promise<void>,
     died,
@@ -165,34 +161,25 @@ interface TaskThread {
  * A thread whose program is given as text, so it needs no file. The program takes its task as the first message and
  * answers when the task has ended.
  */
-class TextThread implements TaskThread {
-  readonly #worker: Worker;
-  readonly died: Promise<never>;
-
-  constructor(name: string, program: string) {
-    const worker = new Worker(program, { eval: true, execArgv: [], name: `cordwood-${name}` });
-    this.#worker = worker;
-    this.died = new Promise<never>((_, reject) => {
-      worker.on('error', reject);
-      worker.on('exit', () => reject(new Error('it exited')));
+function newTextThread(name: WorkerName, program: string): TaskThread {
+  const worker = new Worker(program, { eval: true, execArgv: [], name: `cordwood-${name}` });
+  const died = new Promise<never>((_, reject) => {
+    worker.on('error', reject);
+    worker.on('exit', () => reject(new Error('it exited')));
+  });
+  // Without a task, the thread does not keep the process alive.
+  worker.unref();
+  const run = (task: object, port: MessagePort): Promise<void> =>
+    new Promise((resolve) => {
+      worker.ref();
+      worker.once('message', () => resolve());
+      worker.postMessage({ ...task, port }, [port]);
     });
-    // The task reports the failure, if there ever is a task.
-    this.died.catch(() => {});
-    // Without a task, the thread does not keep the process alive.
-    worker.unref();
-  }
+  return { run, died, destroy: () => worker.terminate() };
+}
 
-  run(task: object, port: MessagePort): Promise<void> {
-    this.#worker.ref();
-    return new Promise((resolve) => {
-      this.#worker.once('message', () => resolve());
-      this.#worker.postMessage({ ...task, port }, [port]);
-    });
-  }
-
-  destroy(): Promise<unknown> {
-    return this.#worker.terminate();
-  }
+function startAhead(name: WorkerName): void {
+  if (!ahead.has(name)) ahead.set(name, newThread(name));
 }
 
 /**

@@ -111,7 +111,7 @@ class Search<S, I, O> {
   #first = 0;
   /** Number of operations that must still be placed. */
   #open = 0;
-  /** Number of optional operations that have been placed, and below that, the maximum. */
+  /** Number of optional operations that have been placed, and how many may be. */
   #extra = 0;
   #mostExtra = 0;
   /** Set if more optional operations might have helped. */

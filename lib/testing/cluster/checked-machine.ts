@@ -9,13 +9,21 @@ import {
   type TickMeta,
 } from '../../machine/state-machine.ts';
 
+/** The optional members of a machine that are not observed. */
+const PASSED_ON = [
+  'features',
+  'calendar',
+  'featureOf',
+  'makesRoom',
+  'activate',
+  'dueMs',
+  'waitMs',
+  'stock',
+] as const;
 const NO_CHANGE: ChangeMeta = { index: 0, timeMs: 0, revision: 0 };
 
-/** The results at each index, recorded by the first process that applied it. */
-export interface AppliedLog {
-  /** For each entry, one digest per command, which includes its answer. */
-  readonly commands: Map<number, number[]>;
-}
+/** For each entry, a digest of each command and its answer, recorded by the first process that applied it. */
+export type AppliedLog = Map<number, number[]>;
 
 export interface AppliedEvents {
   /** Called before the first command of an entry runs. */
@@ -32,16 +40,8 @@ export class CheckedMachine implements StateMachine {
   readonly name: string;
   readonly version: number;
   readonly oldestVersion: number;
-  readonly features?: readonly string[];
-  readonly calendar: StateMachine['calendar'];
-  // If the tested machine lacks one of these methods, this one must lack it, too.
-  readonly featureOf?: NonNullable<StateMachine['featureOf']>;
-  readonly makesRoom?: NonNullable<StateMachine['makesRoom']>;
-  readonly activate?: NonNullable<StateMachine['activate']>;
-  readonly dueMs?: NonNullable<StateMachine['dueMs']>;
+  // If the tested machine lacks this method, this one must lack it, too.
   readonly tick?: NonNullable<StateMachine['tick']>;
-  readonly waitMs?: NonNullable<StateMachine['waitMs']>;
-  readonly stock?: NonNullable<StateMachine['stock']>;
   readonly #inner: StateMachine;
   readonly #applied: AppliedLog;
   readonly #events: AppliedEvents;
@@ -52,17 +52,14 @@ export class CheckedMachine implements StateMachine {
     this.name = inner.name;
     this.version = inner.version;
     this.oldestVersion = inner.oldestVersion ?? inner.version;
-    this.calendar = inner.calendar;
     this.#inner = inner;
     this.#applied = applied;
     this.#events = events;
-    if (inner.features !== undefined) this.features = inner.features;
-    if (inner.featureOf !== undefined) this.featureOf = (...command) => inner.featureOf!(...command);
-    if (inner.makesRoom !== undefined) this.makesRoom = (...command) => inner.makesRoom!(...command);
-    if (inner.activate !== undefined) this.activate = (feature) => inner.activate!(feature);
-    if (inner.dueMs !== undefined) this.dueMs = () => inner.dueMs!();
-    if (inner.waitMs !== undefined) this.waitMs = (...query) => inner.waitMs!(...query);
-    if (inner.stock !== undefined) this.stock = (...command) => inner.stock!(...command);
+    for (const name of PASSED_ON) {
+      const member = inner[name];
+      if (member !== undefined)
+        Reflect.set(this, name, typeof member === 'function' ? member.bind(inner) : member);
+    }
     if (inner.tick !== undefined) this.tick = (meta) => this.#tick(meta);
   }
 
@@ -91,8 +88,8 @@ export class CheckedMachine implements StateMachine {
   }
 
   #compare(index: number, digest: number): void {
-    let known = this.#applied.commands.get(index);
-    if (!known) this.#applied.commands.set(index, (known = []));
+    let known = this.#applied.get(index);
+    if (!known) this.#applied.set(index, (known = []));
     const place = this.#position++;
     if (place === known.length) known.push(digest);
     else if (known[place] !== digest) {

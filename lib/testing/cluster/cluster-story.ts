@@ -100,7 +100,7 @@ export class ClusterStory<I, O> {
     const { seed } = options;
     this.#options = options;
     const dice = new Random(seed ^ 0x2545f491);
-    const applied: AppliedLog = { commands: new Map() };
+    const applied: AppliedLog = new Map();
     const nodes = options.nodes ?? pick(dice, [1, 3, 3, 3, 5]);
     this.#leases = options.options?.leaseReads ?? pick(dice, [false, false, true]);
     this.simulation = new Simulation({

@@ -6,6 +6,7 @@ import { recoverLog } from '../../log/recovery/log-recovery.ts';
 import { MemoryDisk } from '../../log/disk/memory-disk.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
 import { below } from '../story.ts';
+import { attempt, systemError } from '../../log/disk/disk-error.ts';
 
 /** How a disk call can fail: with an error, after a few bytes only, or by a power failure halfway through. */
 export type DiskFault = 'EIO' | 'ENOSPC' | 'short' | 'power';
@@ -63,7 +64,7 @@ export class SimStorage {
       get: (_, call: keyof Disk) => {
         if (this.#lent === lent || call === 'exists' || call === 'space') return disk[call].bind(disk);
         if (call === 'close') return () => undefined;
-        throw failure('EIO', 'the process has ended');
+        throw systemError('EIO', 'EIO: the process has ended');
       },
     });
     return (this.#lent = lent);
@@ -104,11 +105,7 @@ export class SimStorage {
 
   /** Whether this machine would still recognise the data directory of node `id`, even after a crash. */
   hasMet(id: NodeId): boolean {
-    try {
-      return new PeerFile(this.#afterCrash(), DATA_PATH).incarnationOf(id) !== undefined;
-    } catch {
-      return false;
-    }
+    return typeof attempt(() => new PeerFile(this.#afterCrash(), DATA_PATH).incarnationOf(id)) === 'string';
   }
 
   /**
@@ -141,14 +138,9 @@ export class SimStorage {
 
   #choosePlace(): { path: string; offset: number; endOffset: number } | null {
     const view = this.#afterCrash();
-    let tail: { path: string; offset: number };
-    try {
-      const log = recoverLog(view, `${DATA_PATH}/${LOG_DIRECTORY}`, 0);
-      if (log === null || log.damage !== null) return null;
-      tail = { path: log.image.current.path, offset: log.lastBlockOffset };
-    } catch {
-      return null;
-    }
+    const log = attempt(() => recoverLog(view, `${DATA_PATH}/${LOG_DIRECTORY}`, 0));
+    if (log === null || log.damage !== null) return null;
+    const tail = { path: log.image.current.path, offset: log.lastBlockOffset };
     const files = view.files().filter((path) => this.disk.exists(path));
     const path = files[below(this.#random, files.length)];
     if (path === undefined) return null;
@@ -192,12 +184,8 @@ export class SimStorage {
     if (this.#fault === 'short') return 1 + below(this.#random, 64);
     if (this.#fault === 'power') {
       this.#onPowerLoss();
-      throw failure('EIO', 'the power is gone');
+      throw systemError('EIO', 'EIO: the power is gone');
     }
-    throw failure(this.#fault, 'the simulated disk');
+    throw systemError(this.#fault, `${this.#fault}: the simulated disk`);
   }
-}
-
-function failure(code: string, text: string): Error {
-  return Object.assign(new Error(`${code}: ${text}`), { code });
 }

@@ -204,11 +204,11 @@ export class SimTransport implements Transport {
     runtime.timer(inMs, () => {
       const state = this.#peers.get(peer)?.[lane];
       if (this.#closed || !state || state.pipe) return;
-      network.events.after(network.delayMs(), () => this.#knock(peer, lane, state));
+      network.events.after(network.delayMs(), () => this.#connect(peer, lane, state));
     });
   }
 
-  #knock(peer: NodeId, lane: Lane, state: LaneState): void {
+  #connect(peer: NodeId, lane: Lane, state: LaneState): void {
     const { runtime, network, listener, events } = this.#parts;
     const again = (): void => {
       state.backoffMs = Math.min(state.backoffMs * 2, 300);

@@ -185,7 +185,8 @@ export class Simulation {
     let sameMoment = 0;
     while (this.events.nextMs <= until) {
       sameMoment = this.events.nextMs > this.nowMs ? 0 : sameMoment + 1;
-      if (sameMoment > MAX_EVENTS_AT_ONCE) throw new Error('something runs in circles: time does not go on');
+      if (sameMoment > MAX_EVENTS_AT_ONCE)
+        throw new Error('an endless loop of events: virtual time does not advance');
       this.events.step();
       await settled();
       // Let timers of the process that runs the simulation fire, too.

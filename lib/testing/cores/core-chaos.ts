@@ -24,8 +24,9 @@ export interface CoreChaosResult {
   readonly virtualMs: number;
   readonly committed: number;
   readonly terms: number;
-  /** How many nodes lost a part of their log; below, how often a lease was held. */
+  /** How many nodes lost a part of their log. */
   readonly damages: number;
+  /** How often a lease was held. */
   readonly leasesHeld: number;
   /** Number of acks that logs sent by themselves. */
   readonly logAcks: number;

@@ -43,7 +43,7 @@ export class LinkEncryption {
   /** Called with the features in the peer's introduction. */
   heard(features: readonly string[]): void {
     this.#isOffered = features.includes(PeerFeature.tls);
-    if (!this.#isOffered) this.forgive();
+    if (!this.#isOffered) this.resetFailures();
   }
 
   /**
@@ -60,7 +60,7 @@ export class LinkEncryption {
    * Called when an encrypted connection is up, or when the peer's process has ended and the next one may have other
    * settings.
    */
-  forgive(): void {
+  resetFailures(): void {
     this.#failures = 0;
   }
 

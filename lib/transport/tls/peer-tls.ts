@@ -6,7 +6,7 @@ import type { PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
 import { certificateNames, type CertificateNames } from '../certificates/certificate-names.ts';
 import type { CertificateStore } from '../certificates/certificate-store.ts';
 import { timeText } from '../certificates/read-certificates.ts';
-import { spareChain } from './tls-socket.ts';
+import { skipChainConversion } from './tls-socket.ts';
 import { type HandshakeListener, TlsAcceptor } from './tls-acceptor.ts';
 
 export interface PeerTlsOptions {
@@ -80,7 +80,7 @@ export class PeerTls {
       rejectUnauthorized: false,
       checkServerIdentity: () => undefined,
     });
-    spareChain(socket);
+    skipChainConversion(socket);
     // Added before all other listeners, so that they can call `judge`.
     socket.once('secureConnect', () => this.#shown.set(socket, socket.getPeerX509Certificate()));
     return socket;

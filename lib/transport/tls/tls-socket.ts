@@ -36,7 +36,7 @@ export function readEarly(socket: Socket, head: Buffer): () => void {
  * does this for `checkServerIdentity`, which this package does not use, and it takes a fifth of the CPU time of a
  * handshake. That matters when thousands of clients reconnect at once. `getPeerX509Certificate` still works.
  */
-export function spareChain(socket: TLSSocket): void {
+export function skipChainConversion(socket: TLSSocket): void {
   socket.getPeerCertificate = (): DetailedPeerCertificate => ({}) as DetailedPeerCertificate;
 }
 
