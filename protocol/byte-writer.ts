@@ -190,7 +190,7 @@ export function readU32(b: Uint8Array, at: number): number {
 
 /** Reads a u64 below 2^53. A larger one is returned above `Number.MAX_SAFE_INTEGER`, for the caller to refuse. */
 export function readU64(b: Uint8Array, at: number): number {
-  return readU32(b, at) + readU32(b, at + 4) * 4294967296;
+  return joined(readU32(b, at), readU32(b, at + 4));
 }
 
 export function writeU32(b: Uint8Array, at: number, value: number): void {
@@ -207,7 +207,12 @@ export function writeU64(b: Uint8Array, at: number, value: number): void {
 
 /** Same as `readU64`, on a `DataView`. */
 export function getU64(view: DataView, at: number): number {
-  return view.getUint32(at, true) + view.getUint32(at + 4, true) * 4294967296;
+  return joined(view.getUint32(at, true), view.getUint32(at + 4, true));
+}
+
+/** Even 0 times 2^32 is a float to V8, and so would be all that is computed from it, and every field that stores it. */
+function joined(low: number, high: number): number {
+  return high === 0 ? low : low + high * 4294967296;
 }
 
 /** Same as `writeU64`, on a `DataView`. */

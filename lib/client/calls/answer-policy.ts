@@ -2,7 +2,7 @@ import { Status } from '../../../protocol/constants.ts';
 import type { ErrorCode } from '../../../protocol/errors.ts';
 
 /** The effect of an answer on its call. */
-export const Verdict = {
+export const Effect = {
   /** The machine has answered: the call is done. */
   result: 0,
   /** This copy did not run and never will. The same node or another one may accept the next copy. */
@@ -18,19 +18,19 @@ export const Verdict = {
   /** The command ran or was given up, and its answer has been deleted. */
   alreadyAcked: 6,
 } as const;
-export type Verdict = (typeof Verdict)[keyof typeof Verdict];
+export type Effect = (typeof Effect)[keyof typeof Effect];
 
 /** A machine's own statuses are below this. */
 const MACHINE_STATUSES = 64;
 
 /** A status that this version does not know may mean anything, so it counts as `unknown`. */
-export function verdictOf(status: number): Verdict {
-  if (status < MACHINE_STATUSES) return Verdict.result;
+export function effectOf(status: number): Effect {
+  if (status < MACHINE_STATUSES) return Effect.result;
   switch (status) {
     case Status.noLeader:
     case Status.busy:
     case Status.shuttingDown:
-      return Verdict.refused;
+      return Effect.refused;
     case Status.tooLarge:
     case Status.malformed:
     case Status.diskFull:
@@ -38,15 +38,15 @@ export function verdictOf(status: number): Verdict {
     case Status.unsupported:
     case Status.keyReused:
     case Status.refused:
-      return Verdict.rejected;
+      return Effect.rejected;
     case Status.sessionFull:
-      return Verdict.never;
+      return Effect.never;
     case Status.sessionExpired:
-      return Verdict.sessionExpired;
+      return Effect.sessionExpired;
     case Status.alreadyAcked:
-      return Verdict.alreadyAcked;
+      return Effect.alreadyAcked;
     default:
-      return Verdict.unknown;
+      return Effect.unknown;
   }
 }
 

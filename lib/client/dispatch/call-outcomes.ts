@@ -10,7 +10,7 @@ import {
 import type { Runtime } from '../../util/runtime.ts';
 import type { ClusterLink } from '../link/cluster-link.ts';
 import { type AnswerListener, UNSENT } from '../link/node-connection.ts';
-import { mayTellMore, Verdict, verdictOf } from '../calls/answer-policy.ts';
+import { mayTellMore, Effect, effectOf } from '../calls/answer-policy.ts';
 import { type Call, Retry } from '../calls/call.ts';
 import type { CallRegistry } from '../calls/call-registry.ts';
 import type { Sender } from './sender.ts';
@@ -93,7 +93,7 @@ export class CallOutcomes {
   /** Handles an answer that is not a result of the machine. */
   readonly refused: AnswerListener = (connection, call, status, bytes, start, end) => {
     const { link } = this.#carriers;
-    const verdict = verdictOf(status);
+    const effect = effectOf(status);
     const body = decodeErrorBody(bytes, start - FRAME_HEADER_BYTES, end);
     const isUnsent = connection.keptToken && body.code === 'UNAUTHENTICATED';
     const text = body.message === '' ? textOfBareStatus(status) : body.message;
@@ -103,10 +103,10 @@ export class CallOutcomes {
       status === Status.refused ||
       status === Status.unauthorized ||
       (status === Status.diskFull && body.code === 'MEMORY_FULL') ||
-      (verdict === Verdict.unknown && (call.kind === Kind.admin || body.code === 'TOO_LARGE'));
+      (effect === Effect.unknown && (call.kind === Kind.admin || body.code === 'TOO_LARGE'));
     const code = (isTold ? knownCode(body.code) : errorCodeOfStatus(status)) ?? 'OUTCOME_UNKNOWN';
-    switch (verdict) {
-      case Verdict.refused:
+    switch (effect) {
+      case Effect.refused:
         call.refusal = code;
         if (code === 'NO_LEADER') link.whyNoLeader = `node ${connection.welcome?.nodeId} says: ${told}`;
         if (call.retry !== Retry.byCaller) this.#tryAgain(call, status);
@@ -116,7 +116,7 @@ export class CallOutcomes {
           this.end(call, call.failure(code, told));
         }
         return;
-      case Verdict.unknown:
+      case Effect.unknown:
         if (call.isWrite) call.uncertain = true;
         call.refusal = null;
         // A leader can send larger answers than a follower can forward, and the client may have switched to a leader
@@ -128,7 +128,7 @@ export class CallOutcomes {
           this.#tryAgain(call, status);
         else this.end(call, call.failure(code, told));
         return;
-      case Verdict.sessionExpired:
+      case Effect.sessionExpired:
         if (call.session === null) {
           this.end(call, call.failure(code, told));
           return;
@@ -137,11 +137,11 @@ export class CallOutcomes {
         this.leaveSession(call);
         if (!call.settled) this.#tryAgain(call, status);
         return;
-      case Verdict.alreadyAcked:
+      case Effect.alreadyAcked:
         call.uncertain = true;
         this.end(call, call.failure(code, told));
         return;
-      case Verdict.never:
+      case Effect.never:
         // The next command tells the cluster which answers have arrived, and that makes room. This command's number
         // cannot be used again.
         call.session?.release(call.seq);
@@ -152,8 +152,8 @@ export class CallOutcomes {
         call.refusal = code;
         this.#tryAgain(call, status);
         return;
-      case Verdict.rejected:
-      case Verdict.result:
+      case Effect.rejected:
+      case Effect.result:
         this.end(call, call.failure(code, told));
     }
   };

@@ -2,7 +2,7 @@ import type { LeaderHint } from '../../../protocol/client/client-codec.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { Verdict, verdictOf } from '../calls/answer-policy.ts';
+import { Effect, effectOf } from '../calls/answer-policy.ts';
 import { CallMaker } from '../calls/call-maker.ts';
 import { type CallHost, CallRegistry } from '../calls/call-registry.ts';
 import { type Call, Retry } from '../calls/call.ts';
@@ -206,7 +206,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   readonly onAnswer: AnswerListener = (connection, call, status, bytes, start, end, place) => {
     const { queue, burst } = call;
     this.answeredMs = connection.quietSince;
-    if (verdictOf(status) !== Verdict.result) {
+    if (effectOf(status) !== Effect.result) {
       const refused = this.#offWire(call, place);
       this.#outcomes.refused(connection, refused, status, bytes, start, end, place);
     } else if (burst === null) {

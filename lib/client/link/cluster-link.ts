@@ -2,7 +2,7 @@ import type { LeaderHint, Welcome } from '../../../protocol/client/client-codec.
 import { Kind, Status } from '../../../protocol/constants.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
-import { Verdict, verdictOf } from '../calls/answer-policy.ts';
+import { Effect, effectOf } from '../calls/answer-policy.ts';
 import type { Call } from '../calls/call.ts';
 import type { ClientSettings } from '../options.ts';
 import { AddressBook } from './address-book.ts';
@@ -155,7 +155,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
   }
 
   readonly onAnswer: AnswerListener = (connection, call, status, bytes, start, end, place) => {
-    if (verdictOf(status) === Verdict.result) {
+    if (effectOf(status) === Effect.result) {
       // The client itself asks nodes of 0.1.0 for their status when it connects, so an answer to that must not decide.
       // Otherwise a client could stay with a node that its cluster has left behind until every call had failed.
       if (call.kind !== Kind.status) this.isBound = true;

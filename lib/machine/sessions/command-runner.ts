@@ -44,6 +44,34 @@ export class CommandRunner {
 
   /** Carries out the write frame `bytes[at, end)`. Writes the answer's body to `out` and returns its status. */
   run(bytes: Uint8Array, view: DataView, at: number, end: number, out: ByteWriter, meta: ApplyMeta): number {
+    const session = this.#session;
+    if (session === undefined || bytes[at + 4] !== Kind.command || !session.isNextAt(view, at))
+      return this.#runAny(bytes, view, at, end, out, meta);
+    // Nearly every frame is the next command of the session before it. This is `#runAny` without the cases that cannot
+    // arise then, and short enough for V8 to inline what it calls.
+    const { sessions } = this;
+    const seq = session.next;
+    const charged = session.chargedBytes;
+    session.acknowledge(seq - view.getUint32(at + 12, true));
+    const body = out.position;
+    let status: number;
+    if (sessions.isFull(session, seq, this.#limits)) status = refuseForGood(session, seq, out);
+    else {
+      status = this.#changes.apply(bytes, at + WRITE_HEADER_BYTES, end, out, meta);
+      session.record(seq, status, out.buffer, body, out.position);
+    }
+    sessions.chargedBytes += session.chargedBytes - charged;
+    return status;
+  }
+
+  #runAny(
+    bytes: Uint8Array,
+    view: DataView,
+    at: number,
+    end: number,
+    out: ByteWriter,
+    meta: ApplyMeta,
+  ): number {
     const kind = bytes[at + 4]!;
     const sessionId = getU64(view, at + 16);
     if (sessionId !== 0 && isNumbered(kind)) {

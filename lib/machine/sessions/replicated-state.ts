@@ -142,7 +142,7 @@ export class ReplicatedState {
     let runEnd = start;
     let reader: ByteWriter | null = null;
     let at = start;
-    let hash = this.#answersHash;
+    let hash = this.#answersHash | 0;
     let lookedUpTo = start;
     let out: ByteWriter = this.#unread;
     let header = 0;
@@ -157,7 +157,7 @@ export class ReplicatedState {
         }
         while (at >= runEnd) {
           const run = nextRun < runs.length ? runs[nextRun++]! : undefined;
-          runEnd = run === undefined ? Infinity : start + run.end;
+          runEnd = run === undefined ? end : start + run.end;
           reader = run === undefined ? null : run.out;
         }
         if (reader === null) {
@@ -187,7 +187,7 @@ export class ReplicatedState {
       }
       throw error;
     }
-    this.#answersHash = hash;
+    this.#answersHash = hash >>> 0;
     this.#frames += frames;
   }
 
@@ -345,11 +345,11 @@ export class Lookahead {
 
   /**
    * Announces the frames that begin at `bytes[at, end)`; `view` covers the same bytes. Returns where the announced
-   * frames end, or `Infinity` if the machine has no use for more.
+   * frames end, or `end` if the machine has no use for more.
    */
   look(bytes: Uint8Array, view: DataView, at: number, end: number): number {
     const machine = this.#machine;
-    if (machine.lookAhead === undefined) return Infinity;
+    if (machine.lookAhead === undefined) return end;
     const starts = this.#starts;
     let count = 0;
     while (count < GROUP && end - at >= WRITE_HEADER_BYTES) {
@@ -357,10 +357,10 @@ export class Lookahead {
       at += 4 + view.getUint32(at, true);
     }
     try {
-      return count > 0 && machine.lookAhead(bytes, starts, count) ? at : Infinity;
+      return count > 0 && machine.lookAhead(bytes, starts, count) ? at : end;
     } catch {
       // `lookAhead` is only an optimisation: the commands are applied in any case.
-      return Infinity;
+      return end;
     }
   }
 }

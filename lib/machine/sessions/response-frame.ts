@@ -56,17 +56,17 @@ export function writeTooLarge(out: ByteWriter, answerBytes: number, maxBytes: nu
 const MAX_FOLDED_BYTES = 24;
 
 /**
- * Adds an answer to a running hash (FNV-1a over its status, its length and its first bytes). The text of a refusal is
+ * Adds an answer to a running hash of 32 bits, with a sign (FNV-1a over its status, its length and its first bytes). The text of a refusal is
  * excluded, because it may differ between versions of a program or of Node. Before that, a single different letter
  * stopped a cluster that was upgraded node by node.
  */
 export function fold(hash: number, status: number, b: Uint8Array, start: number, end: number): number {
   let h = Math.imul(hash ^ status, 0x01000193);
-  if (status === Status.badCommand || status === Status.limit || status === Status.malformed) return h >>> 0;
+  if (status === Status.badCommand || status === Status.limit || status === Status.malformed) return h;
   h = Math.imul(h ^ (end - start), 0x01000193);
   const until = end - start > MAX_FOLDED_BYTES ? start + MAX_FOLDED_BYTES : end;
   for (let i = start; i < until; i++) h = Math.imul(h ^ b[i]!, 0x01000193);
-  return h >>> 0;
+  return h;
 }
 
 /**

@@ -92,6 +92,9 @@ export class Session implements Tracked {
   next = 1;
   /** Total size of the recorded bodies. */
   bodyBytes = 0;
+  /** The halves of `id`, which V8 compares without allocating a number. */
+  readonly #idLow: number = 0;
+  readonly #idHigh: number = 0;
   #slots: Uint32Array = NO_SLOTS;
   #mask = -1;
   #bytes: Uint8Array = NO_BYTES;
@@ -101,9 +104,22 @@ export class Session implements Tracked {
 
   constructor(id: number, ttlMs: number, nonce: string, mark: number) {
     this.id = id;
+    this.#idLow = id | 0;
+    this.#idHigh = (id / 2 ** 32) | 0;
     this.ttlMs = ttlMs;
     this.nonce = nonce;
     this.mark = mark;
+  }
+
+  /** Whether the write frame at `at` has the next number of this session, and the session has refused none. */
+  isNextAt(view: DataView, at: number): boolean {
+    return (
+      view.getInt32(at + 16, true) === this.#idLow &&
+      view.getInt32(at + 20, true) === this.#idHigh &&
+      view.getUint32(at + 24, true) === this.next &&
+      view.getInt32(at + 28, true) === 0 &&
+      this.#refused === null
+    );
   }
 
   /** Size of the session that counts against the limit for all sessions. */

@@ -72,6 +72,8 @@ export class NameBytes {
     for (; i >= 0; i -= 4) {
       if (names.getInt32(place + i, true) !== source.getInt32(start + i, true)) return false;
     }
+    // The first word may overlap the second.
+    if (length >= 4) return i === -4 || names.getInt32(place, true) === source.getInt32(start, true);
     for (i += 3; i >= 0; i--) if (names.getUint8(place + i) !== source.getUint8(start + i)) return false;
     return true;
   }

@@ -104,9 +104,9 @@ t.test('lookAhead gets the commands in groups, and nothing else', async (t) => {
 
 t.test('after lookAhead returns false, it does not get the rest of the batch', async (t) => {
   const batch = Buffer.concat(Array.from({ length: 100 }, () => frame({ body: [StackOp.pop, 'a'] })));
-  t.equal(listening(false).lookahead.look(batch, viewOf(batch), 0, batch.length), Infinity);
+  t.equal(listening(false).lookahead.look(batch, viewOf(batch), 0, batch.length), batch.length);
   const none = new Lookahead(unwarned(new StackMachine()));
-  t.equal(none.look(batch, viewOf(batch), 0, batch.length), Infinity);
+  t.equal(none.look(batch, viewOf(batch), 0, batch.length), batch.length);
   t.equal(new StackMachine().lookAhead(batch, new Int32Array([32]), 1), false, 'few stacks');
 });
 

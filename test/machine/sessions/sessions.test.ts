@@ -326,3 +326,36 @@ t.test('a session does not keep the memory for its largest answer', async (t) =>
   const more = (await kept()) - before;
   t.ok(more < SESSIONS * value.length, `${more >> 20} MiB for answers that all have arrived`);
 });
+
+t.test('commands in one entry fare as they do in an entry each, also at the limits', async () => {
+  const step = fc.record({
+    ofOther: fc.nat(7).map((n) => n === 0),
+    ahead: fc.constantFrom(0, 0, 0, 0, 0, -1, -3, 2),
+    kept: fc.nat(12),
+    bytes: fc.nat(3000),
+    pops: fc.boolean(),
+  });
+  const limits = fc.record({
+    maxSessionBytes: fc.constantFrom(1, 5000, 1 << 20),
+    maxAnswerBytes: fc.constantFrom(1, 9000, 1 << 20),
+  });
+  fc.assert(
+    fc.property(fc.array(step, { minLength: 30, maxLength: 80 }), limits, (steps, limits) => {
+      const states = [fresh(limits), fresh(limits)];
+      const [ids] = states.map((state) => [open(state, undefined, 2 ** 40), open(state)]);
+      const next = [1, 1];
+      const writes = steps.map(({ ofOther, ahead, kept, bytes, pops }): Write => {
+        const seq = Math.max(1, next[+ofOther]! + ahead);
+        next[+ofOther] = Math.max(next[+ofOther]!, seq + 1);
+        const window = Math.min(kept, seq - 1);
+        const session = ids![+ofOther]!;
+        return { ...(pops ? pop(session, seq) : push(session, seq, 'x'.repeat(bytes))), window };
+      });
+      assert.deepEqual(
+        applyAll(states[0]!, writes),
+        writes.map((write) => applyOne(states[1]!, write)),
+      );
+    }),
+    { numRuns: 150 },
+  );
+});

@@ -1,0 +1,26 @@
+import assert from 'node:assert/strict';
+import t from 'tap';
+import { copyWords } from '../../lib/bytes/short-copy.ts';
+import { viewOf } from '../../protocol/byte-writer.ts';
+
+t.test('copyWords keeps the bits of words that are special as floats', async () => {
+  const words = [
+    '010000000000f07f', // a signalling NaN
+    'fffff7fffffff7ff', // the NaN that V8 uses for holes in arrays
+    'ffffffffffffffff',
+    '0000000000000080', // −0
+    '0100000000000000', // the smallest denormal number
+    '000000000000f0ff', // −Infinity
+  ];
+  // Often enough for V8 to optimize the function.
+  for (let round = 0; round < 20; round++)
+    for (const word of words)
+      for (let place = 0; place < 40; place++)
+        for (const end of [7, 16, 35, 48, 400]) {
+          const from = Buffer.alloc(400, 0x41);
+          from.write(word, place, 'hex');
+          const to = Buffer.alloc(410);
+          copyWords(viewOf(from), 0, end, viewOf(to), 3);
+          assert.ok(to.equals(Buffer.concat([Buffer.alloc(3), from.subarray(0, end)], 410)));
+        }
+});
