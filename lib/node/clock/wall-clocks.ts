@@ -11,7 +11,7 @@ import type { ClusterClock } from './cluster-clock.ts';
 
 /** Clocks that differ by less count as equal. */
 export const SAME_CLOCK_MS = 2_000;
-/** An answer that took longer may have waited in a socket while a process stood still, and says little about now. */
+/** An answer that took longer may have waited in a socket while a process was stalled, and says little about now. */
 const SLOWEST_ANSWER_MS = 1_000;
 /** Clocks drift slowly, and a node whose clock is set says so at once. */
 const COMPARE_EVERY_MS = 60_000;

@@ -91,7 +91,8 @@ export class AnswerCheck {
       return other?.checkIndex !== report.checkIndex || other.answersHash === report.answersHash;
     };
     const against = [...this.#differing.keys()].filter((id) => isVoter(core.config, id) && agrees(id)).length;
-    const outvoted = 2 * against > voters.length || (voters.length === 2 && core.role !== 'leader');
+    // Of two voters, the leader decides. A difference from any other node must not stop one: it may be the healthy one.
+    const outvoted = 2 * against > voters.length || (voters.length === 2 && this.#differing.has(core.leader));
     if (!outvoted) return;
     const text =
       `the answers of this node differ from those of ${against} others at entry ${report.checkIndex}: its memory fails, or ` +

@@ -5,6 +5,7 @@ import type { Config, NodeId } from '../../core/types.ts';
 import { CLUSTER_FEATURES, isSinceRelease2, RELEASE_2, REVISIONS, TIMERS } from '../../machine/features.ts';
 import { checkOptions, flag, signal, timeMs } from '../../util/check-options.ts';
 import { type Finding, info } from '../../util/finding.ts';
+import { namedNodes } from '../../util/text.ts';
 import type { CommonParts } from '../common-parts.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 import { mustLead, untilCommitted } from './config-change.ts';
@@ -129,7 +130,7 @@ export class Activation {
     this.#beginCluster();
     const wanted = this.#inactive(features);
     if (wanted.length === 0) return null;
-    const refusal = this.#objectionTo(wanted);
+    const refusal = this.objectionTo(wanted);
     if (refusal !== null) return refusal;
     const index = core.proposeFeatures(wanted);
     if (typeof index !== 'number') {
@@ -141,12 +142,6 @@ export class Activation {
     }
     loop.wake();
     return null;
-  }
-
-  /** Returns why `features` cannot be activated now; null if they can, or are active. */
-  objectionTo(features: readonly string[]): ActivationRefusal | null {
-    const wanted = this.#inactive(features);
-    return wanted.length === 0 ? null : this.#objectionTo(wanted);
   }
 
   /**
@@ -210,8 +205,10 @@ export class Activation {
     return null;
   }
 
-  /** Returns which members prevent `features` from being activated, and why; null if none does. */
-  #objectionTo(features: readonly string[]): ActivationRefusal | null {
+  /** Returns which members prevent `wanted` from being activated, and why; null if none does, or if they are active. */
+  objectionTo(wanted: readonly string[]): ActivationRefusal | null {
+    const features = this.#inactive(wanted);
+    if (features.length === 0) return null;
     const { id: own, core, connected, loop, options, registry } = this.#parts;
     if (core.term !== this.#ledTerm) {
       this.#ledTerm = core.term;
@@ -226,7 +223,7 @@ export class Activation {
     const name = features.at(-1)!;
     if (away.length > 0) {
       const message =
-        `"${name}" is not active yet, and cannot be activated while ${nodes(away)} cannot be reached, because a node ` +
+        `"${name}" is not active yet, and cannot be activated while ${namedNodes(away)} cannot be reached, because a node ` +
         'may return with an older version. Try again when all nodes run; "cordwood activate" then prevents this for good';
       // Members need a moment to connect to a node that has just begun to lead.
       const isNew = loop.now - this.#ledSinceMs < 3 * options.electionTimeoutMs;
@@ -234,7 +231,7 @@ export class Activation {
     }
     const older = others.filter((id) => !features.every((feature) => registry.supports(id, feature)));
     if (older.length === 0) return null;
-    const message = `"${name}" is not active yet, because ${nodes(older)} cannot do it: upgrade all nodes first`;
+    const message = `"${name}" is not active yet, because ${namedNodes(older)} cannot do it: upgrade all nodes first`;
     return { status: Status.unsupported, message };
   }
 
@@ -245,10 +242,6 @@ export class Activation {
     this.#served.clear();
     this.#missing = this.#inactive(this.#useful).filter((feature) => !CLUSTER_FEATURES.includes(feature));
   }
-}
-
-function nodes(ids: readonly NodeId[]): string {
-  return `node${ids.length === 1 ? '' : 's'} ${ids.join(', ')}`;
 }
 
 /** Whether the features of `config` are in a configuration that is committed. */

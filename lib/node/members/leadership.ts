@@ -40,7 +40,12 @@ export class Leadership {
     await hibernation.confirmLiveness(signal);
     const limits = { deadlineMs: loop.now + timeoutMs, signal };
     if (target === 0 && !this.#canChoose())
-      await waitUntil(loop, () => this.#canChoose(), limits, `no voter answers; node ${options.id} leads on`);
+      await waitUntil(
+        loop,
+        () => this.#canChoose(),
+        limits,
+        `no voter answers; node ${options.id} is still the leader`,
+      );
     if (core.role !== 'leader') throw new CordwoodError('NOT_LEADER', 'this node does not lead');
     if (target === options.id) return target;
     if (target !== 0 && !isVoter(core.config, target))
@@ -58,7 +63,7 @@ export class Leadership {
         throw unreachable(0);
       }
       if (core.transferring && liveness.isLive(to)) return false;
-      const message = `node ${to} did not take over; node ${options.id} leads on`;
+      const message = `node ${to} did not take over; node ${options.id} is still the leader`;
       if (!core.hasHandedOver) throw new CordwoodError('TIMEOUT', message);
       // The request has been sent, and a node that gets it late still takes over.
       throw new CordwoodError('TIMEOUT', `${message}, and a node that was asked may yet take over`, {
@@ -94,9 +99,7 @@ export class Leadership {
     for (let tries = 0; tries < MAKE_WAY_TRIES && leads(core, term) && !loop.stopped; tries++) {
       await this.resign();
       const deadlineMs = loop.now + options.electionTimeoutMs;
-      await waitUntil(loop, () => !leads(core, term), { deadlineMs }, 'this node leads on').catch(
-        () => undefined,
-      );
+      await waitUntil(loop, () => !leads(core, term), { deadlineMs }, '').catch(() => undefined);
     }
   }
 

@@ -56,15 +56,6 @@ export interface ChangeResult {
   readonly plan: { readonly steps: readonly string[]; readonly warnings: readonly string[] };
 }
 
-/** A configuration from which a step of a change is to start. */
-interface Known extends Pick<Config, 'members'> {
-  readonly index: Index;
-}
-
-function knownOf({ config, configIndex }: ChangeParts['core']): Known {
-  return { members: config.members, index: configIndex };
-}
-
 export interface ChangeParts extends Pick<
   CommonParts,
   | 'id'
@@ -83,6 +74,7 @@ export interface ChangeParts extends Pick<
   /** Makes sure that no merged data is lost with a member that is removed. */
   readonly merged: { collect(member: NodeId, waiting: WaitLimits): Promise<void> };
   readonly space: Pick<SpaceGuard, 'low'>;
+  readonly transfers: { ackedBytesOf(peer: NodeId): number };
 }
 
 const DEFAULT_TIMEOUT_MS = 60_000;
@@ -93,7 +85,9 @@ const MAX_ROUNDS = 10;
 export class MembershipChange {
   readonly #parts: ChangeParts;
   readonly #options: ChangeOptions;
-  readonly #waiting: WaitLimits;
+  /** The configuration from which the next step is to start. */
+  #base: { readonly members: readonly Member[]; readonly index: Index } = { members: [], index: 0 };
+  readonly #waiting: { deadlineMs: number; readonly signal: AbortSignal | undefined };
 
   constructor(parts: ChangeParts, options: ChangeOptions) {
     this.#parts = parts;
@@ -104,18 +98,18 @@ export class MembershipChange {
 
   /** `targetOf` returns the new members, given those in force. It is called when no other change is in progress. */
   async run(targetOf: (config: Config) => MembershipTarget): Promise<ChangeResult> {
-    const { activation, core, hibernation, id: own, reports, space } = this.#parts;
+    const { activation, core, hibernation, id: own, liveness, reports, space } = this.#parts;
     const { dryRun, expectedConfigIndex, force } = this.#options;
     await this.#begin(targetOf);
     if (core.termCommitted) await this.#settle();
     this.#checkStart(expectedConfigIndex);
     const plan = planMembership(core.config, targetOf(core.config));
     if (!plan.changes) return this.#result(plan, true, false);
-    const plannedFor = knownOf(core);
+    this.#base = { members: core.config.members, index: core.configIndex };
     const members = await probeMembers(this.#parts, plan, this.#options);
     await hibernation.confirmLiveness(this.#options.signal);
     if (force !== true) {
-      checkVoters(plan, core.config, (id) => this.#willVote(plan, id));
+      checkVoters(plan, core.config, (id) => plan.newcomers.includes(id) || liveness.canVote(id));
       checkRoom(plan, core.config, (id) => !(id === own ? space : reports.of(id))?.low);
     }
     const objection = plan.needsQuorums ? activation.objectionTo([QUORUMS]) : null;
@@ -126,8 +120,8 @@ export class MembershipChange {
       for (const { id } of core.config.members)
         if (!kept.has(id)) await this.#parts.merged.collect(id, this.#waiting);
     }
-    if (plan.needsQuorums) await this.#activateQuorums(plannedFor);
-    await this.#carryOut(plan, members, plannedFor);
+    if (plan.needsQuorums) await this.#activateQuorums();
+    await this.#carryOut(plan, members);
     return this.#result(plan, true, true);
   }
 
@@ -136,7 +130,7 @@ export class MembershipChange {
     const { core } = this.#parts;
     const isReady = (): boolean => core.termCommitted || this.#letsTermBegin(targetOf);
     try {
-      await this.#until('the leader’s term to begin', () => this.#leadsFor(isReady()));
+      await this.#until('the leader’s term to begin', isReady);
     } catch (error) {
       const [why] = aboutMissingVoters(this.#parts);
       if (why === undefined || !CordwoodError.is(error) || error.code !== 'TIMEOUT') throw error;
@@ -153,7 +147,7 @@ export class MembershipChange {
     const { core, liveness } = this.#parts;
     const { config } = core;
     const isUp = (id: NodeId): boolean => liveness.canVote(id);
-    if (core.role !== 'leader' || config.outgoing.length > 0 || canWrite(config, isUp)) return false;
+    if (config.outgoing.length > 0 || canWrite(config, isUp)) return false;
     return isWayOut(planMembership(config, targetOf(config)), config, isUp);
   }
 
@@ -166,7 +160,7 @@ export class MembershipChange {
     const { deadlineMs, signal } = this.#waiting;
     const limits = { deadlineMs: Math.min(deadlineMs, loop.now + electionTimeoutMs), signal };
     try {
-      await this.#until('the change under way', () => this.#leadsFor(!isChanging(core)), limits);
+      await this.#until('the change under way', () => !isChanging(core), limits);
     } catch (error) {
       throw CordwoodError.is(error) && error.code === 'TIMEOUT' ? changePending() : error;
     }
@@ -184,47 +178,47 @@ export class MembershipChange {
   }
 
   /**
-   * Returns the index of the configuration in force, if it has the members of `known`. The leader writes configurations
+   * Returns the index of the configuration in force, if it has the members of `#base`. The leader writes configurations
    * of its own at any time, to activate a feature or to decide about merged data. These keep the very list of members.
    *
    * @throws CordwoodError `CONFIG_MISMATCH`: this node has lost leadership and got it back, and another leader has made a
    * change, which the plan would undo
    */
-  async #indexOf(known: Known): Promise<Index> {
+  async #baseIndex(): Promise<Index> {
     const { core } = this.#parts;
-    if (core.configIndex === known.index) return known.index;
-    if (core.config.members === known.members) await this.#settle();
-    if (core.config.members === known.members) return core.configIndex;
+    const { index, members } = this.#base;
+    if (core.configIndex === index) return index;
+    if (core.config.members === members) await this.#settle();
+    if (core.config.members === members) return core.configIndex;
     mustLead(core);
     throw new CordwoodError('CONFIG_MISMATCH', 'another change came first');
   }
 
   /** Makes sure that every member understands the quorum settings of the next configuration. */
-  async #activateQuorums(plannedFor: Known): Promise<void> {
+  async #activateQuorums(): Promise<void> {
     const { activation, core } = this.#parts;
     if (core.config.features?.includes(QUORUMS) === true) return;
-    this.#checkStart(await this.#indexOf(plannedFor));
+    this.#checkStart(await this.#baseIndex());
     const refusal = activation.activate([QUORUMS]);
     if (refusal !== null) throw new CordwoodError('UNSUPPORTED', refusal.message);
     const { configIndex: index, term } = core;
-    const isCommitted = (): boolean => this.#leadsFor(core.term !== term || core.commitIndex >= index);
+    const isCommitted = (): boolean => core.term !== term || core.commitIndex >= index;
     await this.#until('all members to be told of the new setting', isCommitted);
     if (core.term !== term)
       throw new CordwoodError('NOT_LEADER', 'leadership was lost; no voter was changed');
   }
 
-  async #carryOut(plan: MembershipPlan, members: readonly Member[], plannedFor: Known): Promise<void> {
+  async #carryOut(plan: MembershipPlan, members: readonly Member[]): Promise<void> {
     const { core, loop } = this.#parts;
-    let known = plannedFor;
     if (plan.newcomers.length > 0) {
       const old = core.config;
       const learners = [...old.learners, ...plan.newcomers];
       const joined = { voters: old.voters, learners, members };
-      await changeConfig(core, loop, joined, await this.#indexOf(known), this.#waiting);
-      known = knownOf(core);
+      await changeConfig(core, loop, joined, await this.#baseIndex(), this.#waiting);
+      this.#base = { members: core.config.members, index: core.configIndex };
     }
     try {
-      await this.#changeVoters(plan, members, known);
+      await this.#changeVoters(plan, members);
     } catch (error) {
       if (plan.newcomers.length === 0 || !CordwoodError.is(error)) throw error;
       // The newcomers have joined, whatever happened to the rest. The caller must not treat this as an error after
@@ -233,7 +227,7 @@ export class MembershipChange {
     }
   }
 
-  async #changeVoters(plan: MembershipPlan, members: readonly Member[], known: Known): Promise<void> {
+  async #changeVoters(plan: MembershipPlan, members: readonly Member[]): Promise<void> {
     const { core, hibernation, liveness, loop } = this.#parts;
     for (const id of plan.promoted) await this.#catchUp(id);
     await hibernation.confirmLiveness(this.#options.signal);
@@ -241,7 +235,7 @@ export class MembershipChange {
     // Check again, because time has passed since the plan was made.
     if (this.#options.force !== true) checkVoters(plan, core.config, (id) => liveness.canVote(id));
     if (isInForce(core, plan)) return;
-    await changeConfig(core, loop, { ...plan, members }, await this.#indexOf(known), this.#waiting);
+    await changeConfig(core, loop, { ...plan, members }, await this.#baseIndex(), this.#waiting);
   }
 
   /**
@@ -249,43 +243,33 @@ export class MembershipChange {
    * 4.2.1). Otherwise commits would wait for it once it has a vote.
    */
   async #catchUp(id: NodeId): Promise<void> {
-    const { core, loop, electionTimeoutMs } = this.#parts;
-    const { signal, timeoutMs } = this.#options;
-    let limitMs = this.#waiting.deadlineMs;
+    const { core, loop, electionTimeoutMs, transfers } = this.#parts;
+    let best = { match: -1, bytes: 0 };
+    const has = (index: Index): boolean => {
+      const [match, bytes] = [core.progressOf(id)?.match ?? 0, transfers.ackedBytesOf(id)];
+      // The steps after this one need the extension, too. A snapshot that starts over is no progress.
+      if ((match > best.match || bytes > best.bytes) && this.#options.timeoutMs === undefined)
+        this.#waiting.deadlineMs = loop.now + DEFAULT_TIMEOUT_MS;
+      best = { match, bytes: Math.max(bytes, best.bytes) };
+      return match >= index;
+    };
     for (let round = 0; round < MAX_ROUNDS; round++) {
       const startMs = loop.now;
-      const target = core.lastIndex;
-      let match = -1;
-      const arrived = (): boolean => {
-        mustLead(core);
-        const now = core.progressOf(id)?.match ?? 0;
-        if (now > match && timeoutMs === undefined) limitMs = loop.now + DEFAULT_TIMEOUT_MS;
-        match = now;
-        return now >= target;
-      };
-      const waiting = {
-        get deadlineMs() {
-          return limitMs;
-        },
-        signal,
-      };
-      await this.#until(`node ${id} to catch up (no voter was changed)`, arrived, waiting);
+      const { lastIndex } = core;
+      await this.#until(`node ${id} to catch up (no voter was changed)`, () => has(lastIndex));
       if (loop.now - startMs < electionTimeoutMs) return;
     }
     throw new CordwoodError('TIMEOUT', `node ${id} does not keep up with the writes; no voter was changed`);
   }
 
-  #willVote(plan: MembershipPlan, id: NodeId): boolean {
-    return plan.newcomers.includes(id) || this.#parts.liveness.canVote(id);
-  }
-
-  #leadsFor(condition: boolean): boolean {
-    mustLead(this.#parts.core);
-    return condition;
-  }
-
-  async #until(what: string, done: () => boolean, waiting: WaitLimits = this.#waiting): Promise<void> {
-    await waitUntil(this.#parts.loop, done, waiting, `timed out waiting for ${what}`);
+  /** Waits until `done` returns true, as long as this node leads. */
+  #until(what: string, done: () => boolean, waiting: WaitLimits = this.#waiting): Promise<void> {
+    const { core, loop } = this.#parts;
+    const leadsAndIsDone = (): boolean => {
+      mustLead(core);
+      return done();
+    };
+    return waitUntil(loop, leadsAndIsDone, waiting, `timed out waiting for ${what}`);
   }
 
   #result(plan: MembershipPlan, done: boolean, changed: boolean): ChangeResult {
@@ -377,17 +361,12 @@ async function probeMembers(
     }),
   );
   return plan.members.map((member) => {
-    const incarnation = incarnations.get(member.id) ?? member.incarnation ?? incarnationOf(parts, member.id);
+    // Newcomers have never met a member that has been there since the cluster began. If it loses its directory, they must
+    // be able to distinguish the new one from the one that voted.
+    const met = member.id === parts.id ? parts.incarnation : parts.registry.incarnationOf(member.id);
+    const incarnation = incarnations.get(member.id) ?? member.incarnation ?? met;
     return incarnation === undefined ? member : { ...member, incarnation };
   });
-}
-
-/**
- * Returns the directory of a member that has been there since the cluster began. Newcomers have never met this member.
- * If it loses its directory, they must be able to distinguish the new one from the one that voted.
- */
-function incarnationOf({ id: own, registry, incarnation }: ChangeParts, id: NodeId): string | undefined {
-  return id === own ? incarnation : registry.incarnationOf(id);
 }
 
 async function probeOne(

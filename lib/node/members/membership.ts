@@ -11,14 +11,7 @@ import {
   type ChangeResult,
   MembershipChange,
 } from './membership-change.ts';
-import { checkTarget, type MembershipTarget, textOf } from './membership-plan.ts';
-
-/** A change that a caller requests, before its effect on the members in force is known. */
-interface Wish {
-  /** A text that is the same for equal requests. */
-  readonly text: string;
-  targetOf(config: Config): MembershipTarget;
-}
+import { badTarget, checkTarget, type MembershipTarget, textOf } from './membership-plan.ts';
 
 const RULES: Rules<ChangeOptions> = {
   dryRun: flag,
@@ -48,7 +41,7 @@ export class Membership {
    */
   async reconfigure(target: MembershipTarget, options: ChangeOptions = {}): Promise<ChangeResult> {
     checkTarget(target);
-    return this.#begin({ text: textOf(target), targetOf: () => target }, options);
+    return this.#begin(textOf(target), () => target, options);
   }
 
   /**
@@ -63,21 +56,26 @@ export class Membership {
     mustLead(this.#parts.core);
     if (replacement.by === undefined) await newcomers.complete();
     const targetOf = (config: Config): MembershipTarget => replacementTarget(config, replacement, newcomers);
-    return this.#begin({ text: JSON.stringify(replacement), targetOf }, options);
+    return this.#begin(JSON.stringify(replacement), targetOf, options);
   }
 
-  async #begin(wish: Wish, options: ChangeOptions): Promise<ChangeResult> {
+  /** @param wish a text that is the same for equal requests */
+  async #begin(
+    wish: string,
+    targetOf: (config: Config) => MembershipTarget,
+    options: ChangeOptions,
+  ): Promise<ChangeResult> {
     checkOptions(options, RULES);
     mustLead(this.#parts.core);
     const { dryRun, expectedConfigIndex, force } = options;
     const joins = dryRun !== true && expectedConfigIndex === undefined && options.signal === undefined;
-    const text = `${wish.text} ${String(force === true)}`;
+    const text = `${wish} ${String(force === true)}`;
     if (this.#running !== null) {
       // The caller may have lost its connection to the node that passed its request on, and repeats the request.
       if (joins && this.#running.target === text) return this.#join(this.#running.end, options.timeoutMs);
       throw changePending();
     }
-    const end = new MembershipChange(this.#parts, options).run((config) => wish.targetOf(config));
+    const end = new MembershipChange(this.#parts, options).run(targetOf);
     // A dry run is in nobody's way. If it were, a client that repeats it would be refused because of its own first try.
     if (dryRun === true) return end;
     this.#running = { target: text, end };
@@ -148,7 +146,7 @@ export function replacementTarget(
   const { voters, learners, retired = [] } = config;
   const isHere = (one: NodeId): boolean => voters.includes(one) || learners.includes(one);
   if (!isHere(id)) {
-    if (!retired.includes(id)) throw bad(`node ${id} is not a member`);
+    if (!retired.includes(id)) throw badTarget(`node ${id} is not a member`);
     if (by === undefined || isHere(by)) return { voters, learners };
     const message = `node ${id} is not a member any more: add node ${by} with cordwood member add`;
     throw new CordwoodError('ID_RETIRED', message);
@@ -156,7 +154,7 @@ export function replacementTarget(
   const hasPlace = (one: NodeId): boolean =>
     voters.includes(one) || (learners.includes(one) && learners.includes(id));
   if (by !== undefined && hasPlace(by))
-    throw bad(`node ${by} has a place already: to remove node ${id}, use cordwood member remove`);
+    throw badTarget(`node ${by} has a place already: to remove node ${id}, use cordwood member remove`);
   const next = by === undefined ? theOnly(candidates, address) : named(config, by, address, candidates);
   const replaced = (ids: readonly NodeId[]): NodeId[] =>
     ids.filter((one) => one !== next.id).map((one) => (one === id ? next.id : one));
@@ -173,11 +171,11 @@ function named({ learners }: Config, id: NodeId, address: string | undefined, { 
   const peerAddress = address ?? waiting.find((node) => node.id === id)?.peerAddress;
   if (peerAddress !== undefined) return { id, peerAddress };
   if (learners.includes(id)) return { id };
-  throw bad(`node ${id} does not wait to be added: ${START_ONE}, or give its address`);
+  throw badTarget(`node ${id} does not wait to be added: ${START_ONE}, or give its address`);
 }
 
 function theOnly({ waiting, recent }: Candidates, address: string | undefined): Next {
-  if (address !== undefined) throw bad('an address needs the number of the new node');
+  if (address !== undefined) throw badTarget('an address needs the number of the new node');
   const all: Next[] = [
     ...waiting.map(({ id, peerAddress }) => ({ id, peerAddress })),
     ...recent.map((id) => ({ id })),
@@ -186,9 +184,5 @@ function theOnly({ waiting, recent }: Candidates, address: string | undefined): 
   if (first === undefined)
     throw new CordwoodError('UNREACHABLE', `no node waits to be added: ${START_ONE}, or name a learner`);
   if (all.length === 1) return first;
-  throw bad(`nodes ${all.map(({ id }) => id).join(', ')} could take the place: say which`);
-}
-
-function bad(message: string): CordwoodError {
-  return new CordwoodError('BAD_OPTION', message);
+  throw badTarget(`nodes ${all.map(({ id }) => id).join(', ')} could take the place: say which`);
 }

@@ -36,7 +36,7 @@ export interface ReplicaPlace {
   readonly hasSuccessor: boolean;
   /** Whether all replicas share one volume, and the one at this address has its data there. */
   sharesVolume(peerAddress: string): boolean;
-  /** Leaves word of the voters for replicas that start later. Called often, and cheap if nothing has changed. */
+  /** Records the voters for replicas that start later. Called often, and cheap if nothing has changed. */
   noteVoters(config: Config, configIndex: Index): void;
   /** Gives up the place. Idempotent. */
   release(): Promise<void>;

@@ -348,12 +348,16 @@ export class PeerRegistry {
   /** Keeps the connection to a removed member for a moment. Nothing depends on whether this works. */
   #letGo(member: Member): void {
     this.#leaving.set(member.id, member);
-    this.#options.runtime.timer(this.#options.graceMs, () => {
-      if (this.#leaving.get(member.id) !== member) return;
-      this.#leaving.delete(member.id);
-      if (member.id === this.#options.id) this.#noticeRemoval();
-      this.#update();
-    });
+    this.#options.runtime.timer(
+      this.#options.graceMs,
+      () => {
+        if (this.#leaving.get(member.id) !== member) return;
+        this.#leaving.delete(member.id);
+        if (member.id === this.#options.id) this.#noticeRemoval();
+        this.#update();
+      },
+      true,
+    );
   }
 
   #update(): void {

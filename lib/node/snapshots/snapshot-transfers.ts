@@ -76,6 +76,11 @@ export class SnapshotTransfers {
     return Math.min(...Array.from(this.#transfers.values(), ({ pinned }) => pinned));
   }
 
+  /** Returns how much of a snapshot `peer` has received; 0 if none is being sent to it. */
+  ackedBytesOf(peer: NodeId): number {
+    return this.#transfers.get(peer)?.acked ?? 0;
+  }
+
   /** Called when the follower `peer` needs entries that are compacted away. */
   send(peer: NodeId): void {
     // The current transfer will end by itself, and its snapshot is good enough, because the log is kept from there on.

@@ -247,7 +247,7 @@ function* aboutDiskAndProcess({ health, snapshots, space }: DescribedNode): Gene
   if (trouble !== null) yield trouble;
   const { stalls } = health;
   if (stalls > 0) {
-    const message = `the process stood still ${counted(stalls, 'time')} lately`;
+    const message = `the process has stalled ${counted(stalls, 'time')} recently`;
     yield warning('node', 'PROCESS_STALLS', message, { data: { stalls } });
   }
 }

@@ -19,3 +19,24 @@ t.test('answers that differ are a finding until they agree again', async (t) => 
   check.compare(2, { checkIndex: 5, answersHash: 7 } as PeerReport);
   t.same(check.findings(), []);
 });
+
+t.test('of two voters, the follower stops only if it differs from its leader', async (t) => {
+  const members = [1, 2, 3].map((id) => ({ id, peerAddress: `node${id}:1` }));
+  const config = { ...bootstrapOf(members), voters: [1, 2], learners: [3] };
+  const stops = (leader: number, differing: number): boolean => {
+    let hasStopped = false;
+    const check = new AnswerCheck({
+      core: { config, role: 'follower', leader },
+      state: { timeMs: 1000, answersHash: 7 },
+      reports: { all: () => [], of: () => undefined },
+      logger: silent,
+      failed: () => (hasStopped = true),
+    } as unknown as AnswerCheckParts);
+    check.applied(5);
+    check.compare(differing, { checkIndex: 5, answersHash: 8 } as PeerReport);
+    return hasStopped;
+  };
+  t.ok(stops(1, 1));
+  t.notOk(stops(1, 3), 'a faulty learner must not cost the cluster its majority');
+  t.notOk(stops(0, 1), 'without a leader, both would stop');
+});
