@@ -117,7 +117,7 @@ export class HandOver {
       priorityOf(id) > options.priority &&
       this.#isFit(id, now) &&
       this.#matchOf(id) >= core.commitIndex &&
-      // One that reaches only this leader would depose it and lose the election, again and again. Old versions cannot tell.
+      // There is no hurry, so wait until it has said whom it reaches.
       (!registry.supports(id, PeerFeature.summaries) || this.#canLead(id));
     const target = this.#best(isBetter, priorityOf);
     if (this.#transfer('priority', target, now))
@@ -166,8 +166,23 @@ export class HandOver {
   /** Returns the voter of the highest rank among the others that can vote and that `fits`; 0 if there is none. */
   #best(fits: (id: NodeId) => boolean, rankOf: (id: NodeId) => number): NodeId {
     const { core, liveness, options } = this.#parts;
-    const others = core.config.voters.filter((id) => id !== options.id && liveness.canVote(id) && fits(id));
+    const others = core.config.voters.filter(
+      (id) => id !== options.id && liveness.canVote(id) && fits(id) && this.#mayWin(id),
+    );
     return others.sort((a, b) => rankOf(b) - rankOf(a))[0] ?? 0;
+  }
+
+  /**
+   * Whether `id` may be elected, as far as it has said. A node that reaches only this leader would depose it and lose the
+   * election, at each attempt. The first call only asks, and nodes of old versions never say.
+   */
+  #mayWin(id: NodeId): boolean {
+    const { core, summaries } = this.#parts;
+    summaries.look();
+    const connected = summaries.of(id)?.summary.connected;
+    return (
+      connected === undefined || canElect(core.config, (other) => other === id || connected.includes(other))
+    );
   }
 
   /** Returns whether a transfer has begun. */

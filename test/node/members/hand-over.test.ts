@@ -9,8 +9,10 @@ class LoneNode {
   role: Role = 'leader';
   readonly handedTo: NodeId[] = [];
   readonly live = new Set<NodeId>([2, 3]);
-  readonly reports = new Map<NodeId, { unwell: boolean; low?: boolean }>();
+  readonly reports = new Map<NodeId, { unwell: boolean; low?: boolean; freeBytes?: number }>();
   readonly priorities = new Map<NodeId, number>();
+  readonly reaches = new Map<NodeId, NodeId[]>();
+  readonly space = { low: false };
   readonly handOver: HandOver;
   readonly health: Health;
 
@@ -41,7 +43,12 @@ class LoneNode {
       },
       liveness: { canVote: (id: NodeId) => id === 1 || this.live.has(id) },
       hibernation: { knowsIfLive: () => true },
-      space: { low: false },
+      space: this.space,
+      summaries: {
+        look: () => undefined,
+        of: (id: NodeId) =>
+          this.reaches.has(id) ? { summary: { connected: this.reaches.get(id) } } : undefined,
+      },
     };
     this.health = new Health(parts as unknown as HealthParts);
     this.handOver = new HandOver({ ...parts, health: this.health } as unknown as HandOverParts);
@@ -110,4 +117,15 @@ t.test('a node with a nearly full disk does not get the leadership that it would
   node.reports.set(2, { unwell: false, low: false });
   node.pass(1, false);
   t.strictSame(node.handedTo, [2]);
+});
+
+t.test('a leader without space chooses the node with most of it that can be elected', async (t) => {
+  const node = new LoneNode();
+  node.reports.set(2, { unwell: false, freeBytes: 1e9 }).set(3, { unwell: false, freeBytes: 2e9 });
+  node.space.low = true;
+  node.pass(1, false);
+  t.strictSame(node.handedTo, [3]);
+  node.reaches.set(3, []);
+  node.pass(2, false);
+  t.strictSame(node.handedTo, [3, 2]);
 });
