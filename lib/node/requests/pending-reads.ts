@@ -340,7 +340,8 @@ function newGroup(token: number, sinceMs: number, tally: Tally, firstBytes: numb
   return {
     token,
     tally,
-    frames: new ByteWriter(firstBytes),
+    // From Node's pool: memory of its own for each turn would cost as much as a few queries.
+    frames: new ByteWriter(firstBytes, (bytes) => Buffer.allocUnsafe(bytes)),
     bytes: 0,
     ends: [],
     recipients: [],

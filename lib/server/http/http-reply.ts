@@ -37,7 +37,24 @@ export function jsonReply(status: number, json: object, headers?: Readonly<Recor
  * A reply with a value of a stack. As text, a string is sent unchanged and other values as JSON, followed by a newline.
  * A bin value has no text form, so only its bytes are sent.
  */
-export async function valueReply(form: Form, value: Uint8Array): Promise<Reply> {
+export function valueReply(form: Form, value: Uint8Array): Reply | Promise<Reply> {
+  const text = form === 'text' ? shortAscii(value) : null;
+  return text === null ? anyValueReply(form, value) : { status: 200, type: TEXT, body: `${text}\n` };
+}
+
+/** Returns the text of a small value if it is ASCII. Node sends a string in one piece with the headers. */
+function shortAscii(value: Uint8Array): string | null {
+  const tag = value[0]!;
+  if (value.length > SMALL_BYTES || (tag !== 0xd9 && (tag & 0xe0) !== 0xa0)) return null;
+  let text = '';
+  for (let i = tag === 0xd9 ? 2 : 1; i < value.length; i++) {
+    if (value[i]! >= 0x80) return null;
+    text += String.fromCharCode(value[i]!);
+  }
+  return text;
+}
+
+async function anyValueReply(form: Form, value: Uint8Array): Promise<Reply> {
   if (form === 'json')
     return { status: 200, type: JSON_TYPE, body: await writeJson(value, '{"value":', '}\n') };
   // A view on a small array would cost more than this copy into Node's pool.

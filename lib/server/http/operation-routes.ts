@@ -195,10 +195,14 @@ function formOf(request: Request, { view }: OperationRequest, usual: Form): Form
   throw malformed('format must be json or text');
 }
 
-async function replyOf(asked: OperationRequest, result: Result, form: Form): Promise<Reply> {
+function replyOf(asked: OperationRequest, result: Result, form: Form): Reply | Promise<Reply> {
   const { lists } = asked.operation;
   if (form === 'json' || (form === 'bytes' && lists !== undefined))
-    return { status: 200, type: JSON_TYPE, body: await jsonBytes(shownOf(asked, result), '', '\n') };
+    return jsonBytes(shownOf(asked, result), '', '\n').then((body) => ({
+      status: 200,
+      type: JSON_TYPE,
+      body,
+    }));
   if ('value' in result) {
     const [value] = bareValues(asked, result) ?? [];
     if (value !== undefined) return valueReply(form, value);

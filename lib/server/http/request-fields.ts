@@ -60,6 +60,7 @@ export class RequestFields {
 
   /** Adds the parameters of the address, except for those in `besides`. */
   addQuery(query: URLSearchParams, given: GivenFields, besides: readonly string[]): void {
+    if (query.size === 0) return;
     for (const [name, text] of query) {
       const field = this.#fields.get(name);
       if (field !== undefined)
