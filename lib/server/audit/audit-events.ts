@@ -41,11 +41,16 @@ export function commandOf(bytes: Uint8Array, at: number, end: number): NamedComm
   const name = skipValue(bytes, at + 1, end);
   const rest = name === -1 ? -1 : skipValue(bytes, name, end);
   if (rest === -1) return null;
-  const action = NAMES.get(decodeValue(bytes, at + 1, name));
-  if (action === undefined) return null;
-  if (action === 'map.transact') return { action, target: '' };
-  const target = decodeValue(bytes, name, rest);
-  return typeof target === 'string' ? { action, target } : null;
+  try {
+    const action = NAMES.get(decodeValue(bytes, at + 1, name));
+    if (action === undefined) return null;
+    if (action === 'map.transact') return { action, target: '' };
+    const target = decodeValue(bytes, name, rest);
+    return typeof target === 'string' ? { action, target } : null;
+  } catch {
+    // The machine refuses this command. An error here would end the connection, with all its other commands.
+    return null;
+  }
 }
 
 /** The answer to an admin request. */

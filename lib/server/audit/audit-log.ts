@@ -104,7 +104,7 @@ export class AuditLog {
   #add({ actor, action, target, ...rest }: AuditEvent): void {
     const who = actor ?? { name: 'node', address: '', via: 'none', tls: false };
     const head = { time: new Date().toISOString(), node: this.#options.node, id: ++this.#lastId };
-    const text = `${oneLine(JSON.stringify({ ...head, ...who, action, target: shortened(target), ...rest }))}\n`;
+    const text = `${oneLine(JSON.stringify({ ...head, ...who, action, target: loggable(target), ...rest }))}\n`;
     this.#waiting.push(text);
     this.#waitingBytes += Buffer.byteLength(text);
     this.#writer ??= this.#writeAll();
@@ -154,12 +154,18 @@ export class AuditLog {
   }
 }
 
-/** Clients choose parts of a target, such as the address of a node, so its length must be limited. */
-function shortened(target: unknown): unknown {
-  const text = JSON.stringify(target) as string | undefined;
-  return text === undefined || text.length <= MAX_TARGET_CHARS
-    ? target
-    : `${text.slice(0, MAX_TARGET_CHARS)}…`;
+/**
+ * Returns a target in a form that fits into a line. Clients choose parts of it, such as the fields of an admin request,
+ * so it may be long, or contain what JSON cannot hold. The request must be recorded anyway.
+ */
+function loggable(target: unknown): unknown {
+  if (target === undefined) return undefined;
+  try {
+    const text = JSON.stringify(target, (_, value: unknown) => (typeof value === 'bigint' ? String(value) : value));
+    return text.length <= MAX_TARGET_CHARS ? JSON.parse(text) : `${text.slice(0, MAX_TARGET_CHARS)}…`;
+  } catch {
+    return '(nested too deeply, or too large)';
+  }
 }
 
 const EVERY_MS = 1_000;

@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { Client } from '../../../lib/client/index.ts';
+import { commandOf } from '../../../lib/server/audit/audit-events.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeAdminRequest, encodeLogin } from '../../../protocol/client/client-codec.ts';
@@ -86,6 +87,24 @@ t.test('changes of members are recorded over both protocols, with plan and outco
     lines().some(({ action }) => action === 'admin.members'),
     'reading is not recorded',
   );
+});
+
+t.test('a request is answered and recorded even if JSON cannot hold its fields', async (t) => {
+  const client = new BinaryClient(port);
+  t.teardown(() => client.destroy());
+  client.socket.write(frames(ops, { op: 'remove', id: 2n ** 60n }));
+  t.match(await client.frame(3), { requestId: 2 });
+  t.match(await line({ action: 'admin.remove' }), { outcome: 'refused', target: { id: String(2n ** 60n) } });
+
+  const headers = { ...bearer(ops), 'content-type': 'application/json' };
+  const body = `${'['.repeat(20_000)}${']'.repeat(20_000)}`;
+  t.equal((await ask(port, '/v1/admin/promote', { headers, body })).status, 400);
+  t.match(await line({ action: 'admin.promote' }), { outcome: 'refused', target: /too deeply/ });
+});
+
+t.test('a command that cannot be decoded has no name, and is left to the machine', async (t) => {
+  // [2, { []: 1 }]
+  t.equal(commandOf(Uint8Array.of(0x92, 2, 0x81, 0x90, 1), 0, 5), null);
 });
 
 t.test('backups, failed logins, missing rights and commands are recorded', async (t) => {
