@@ -84,7 +84,7 @@ export class HttpAsker {
 
 /** Larger than any answer to a question about a node. */
 const MAX_ANSWER_BYTES = 1 << 20;
-const NO_NODE = 'is not a Cordwood node: use the client port of a node';
+export const NO_NODE = 'is not a Cordwood node: use the client port of a node';
 
 /** A node's answer; null if there was no usable answer, and `problem` contains the reason. */
 export interface NodeAnswer<T> {

@@ -2,7 +2,7 @@ import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { CordwoodError, type ErrorCode } from '../../protocol/errors.ts';
 import type { ConnectionOptions } from '../command-line/cluster-options.ts';
 import { isNamed } from './addresses.ts';
-import { askNode, HttpAsker } from './ask-node.ts';
+import { askNode, HttpAsker, NO_NODE } from './ask-node.ts';
 import { connectOptions } from './connect-options.ts';
 
 /** The given nodes are asked, then those that they name, and then those that these name. */
@@ -102,5 +102,11 @@ function unaskedAddresses(found: readonly FoundNode[], asked: ReadonlySet<string
 
 async function askStatus(asker: HttpAsker, address: string, timeoutMs: number): Promise<FoundNode> {
   const { answer, ...why } = await askNode<NodeStatus>(asker, address, '/v1/status', timeoutMs);
-  return { address, id: null, status: answer, ...why };
+  // Some other servers answer every path with JSON.
+  const isForeign = why.problem === '' && typeof answer?.id !== 'number';
+  return {
+    address,
+    id: null,
+    ...(isForeign ? { status: null, problem: NO_NODE } : { status: answer, ...why }),
+  };
 }

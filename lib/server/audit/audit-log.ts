@@ -161,7 +161,9 @@ export class AuditLog {
 function loggable(target: unknown): unknown {
   if (target === undefined) return undefined;
   try {
-    const text = JSON.stringify(target, (_, value: unknown) => (typeof value === 'bigint' ? String(value) : value));
+    const text = JSON.stringify(target, (_, value: unknown) =>
+      typeof value === 'bigint' ? String(value) : value,
+    );
     return text.length <= MAX_TARGET_CHARS ? JSON.parse(text) : `${text.slice(0, MAX_TARGET_CHARS)}…`;
   } catch {
     return '(nested too deeply, or too large)';

@@ -66,3 +66,11 @@ t.test('a token that cannot be read leaves no connection that keeps the command 
   t.match(found, [{ refusal: 'BAD_OPTION', problem: /missing does not exist/ }]);
   await closed;
 });
+
+t.test('a server that answers with other JSON is not taken for a node', async (t) => {
+  const server = createServer((_request, response) => response.end('{"status":"ok"}')).listen(0, '127.0.0.1');
+  t.teardown(() => server.close());
+  await once(server, 'listening');
+  const { found } = await findCluster({ addr: `127.0.0.1:${(server.address() as AddressInfo).port}` }, 5000);
+  t.match(found, [{ status: null, problem: /not a Cordwood node/ }]);
+});
