@@ -1,5 +1,6 @@
 import { Random } from '../core/random.ts';
 import { SafetyViolation } from './checks/core-checker.ts';
+import type { EventQueue } from './event-queue.ts';
 
 /** Options of a simulated run, for cores and for whole nodes alike. */
 export interface StoryOptions {
@@ -77,15 +78,6 @@ export class StoryFailure extends SafetyViolation {
   }
 }
 
-/** Turns the error that ended a run into one that says how to repeat the run. */
-export function failureOf(error: unknown, seed: number, nowMs: number, plan: FaultPlan): StoryFailure {
-  const message = error instanceof Error ? error.message : String(error);
-  return new StoryFailure(`seed ${seed} at ${nowMs.toFixed(2)} ms: ${message}`, {
-    cause: error,
-    faults: plan.count,
-  });
-}
-
 export function traceLine(nowMs: number, line: string): string {
   return `${nowMs.toFixed(2).padStart(10)}  ${line}`;
 }
@@ -97,26 +89,41 @@ export function traceLine(nowMs: number, line: string): string {
 export class FaultPlan {
   /** Number of faults so far, including those left out. */
   count = 0;
+  /** Set when the phase of faults has ended. */
+  isOver = false;
+  readonly #events: EventQueue;
   readonly #seed: number;
   readonly #pace: Random;
   readonly #chosen: ReadonlySet<number> | undefined;
 
-  constructor(seed: number, chosen: ReadonlySet<number> | undefined) {
+  constructor(events: EventQueue, seed: number, chosen: ReadonlySet<number> | undefined) {
+    this.#events = events;
     this.#seed = seed;
     this.#pace = new Random(seed ^ 0x3c6ef372);
     this.#chosen = chosen;
   }
 
-  /** Returns the time until the next fault. */
-  pauseMs(least: number, most: number): number {
-    return this.#pace.between(least, hasLulls(this.#seed) ? 4 * most : most);
+  /** Calls `inject` with the random numbers of each fault that is not left out, after pauses between these limits. */
+  start(leastMs: number, mostMs: number, inject: (dice: Random) => void): void {
+    this.later(this.#pace.between(leastMs, hasLulls(this.#seed) ? 4 * mostMs : mostMs), () => {
+      const number = ++this.count;
+      if (this.#chosen?.has(number) ?? true) inject(diceFor(this.#seed, number));
+      this.start(leastMs, mostMs, inject);
+    });
   }
 
-  /** Returns the random numbers for the next fault; null if it is left out. */
-  next(): Random | null {
-    const number = ++this.count;
-    if (this.#chosen?.has(number) === false) return null;
-    return diceFor(this.#seed, number);
+  /** Runs `action` after a while, unless the phase of faults has ended by then. */
+  later(delayMs: number, action: () => void): void {
+    this.#events.after(delayMs, () => {
+      if (!this.isOver) action();
+    });
+  }
+
+  /** Turns the error that ended a run into one that says how to repeat the run. */
+  failure(cause: unknown): StoryFailure {
+    const where = `seed ${this.#seed} at ${this.#events.nowMs.toFixed(2)} ms`;
+    const message = cause instanceof Error ? cause.message : String(cause);
+    return new StoryFailure(`${where}: ${message}`, { cause, faults: this.count });
   }
 }
 

@@ -32,7 +32,7 @@ export interface ReadRange {
 /** Called from within `step` with the result of a request. */
 export type OnResult<Result> = (result: Result | Error) => void;
 
-type Operation =
+type QueuedWork =
   | { readonly kind: 'write'; readonly write: LogWrite; readonly bytes: number }
   | { readonly kind: 'read'; readonly range: ReadRange; readonly answer: OnResult<LogSlice> }
   | { readonly kind: 'compact'; readonly through: Index }
@@ -47,7 +47,7 @@ export class LogScheduler {
   readonly #engine: LogEngine;
   readonly #events: LogSchedulerEvents;
   readonly #maxGroupBytes: number;
-  readonly #queue: Operation[] = [];
+  readonly #queue: QueuedWork[] = [];
   /** Ticket that becomes durable with the next sync; -1: none. */
   #unsynced = -1;
   /** The ack of that write, which also covers the writes before it. */

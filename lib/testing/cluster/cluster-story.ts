@@ -13,16 +13,7 @@ import { Nemesis, type FaultName } from './nemesis.ts';
 import { clientAddressOf } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import { type SimClientOptions, Simulation } from './simulation.ts';
-import {
-  diceFor,
-  FaultPlan,
-  hasLulls,
-  hasQuorums,
-  lullMs,
-  pick,
-  failureOf,
-  type StoryOptions,
-} from '../story.ts';
+import { diceFor, FaultPlan, hasLulls, hasQuorums, lullMs, pick, type StoryOptions } from '../story.ts';
 
 /** A simulated client, with everything it needs for its next step. */
 export interface Actor<I, O> {
@@ -92,7 +83,6 @@ export class ClusterStory<I, O> {
   readonly #pauseMs: number;
   readonly #timeoutMs: number;
   readonly #clients: Client[] = [];
-  #calm = false;
   /** Number of clients in the middle of a step. */
   #active = 0;
 
@@ -127,15 +117,14 @@ export class ClusterStory<I, O> {
     const clients = options.clients ?? pick(dice, [1, 3, 6]);
     this.#pauseMs = pick(dice, [10, 40, 100]);
     this.#timeoutMs = pick(dice, [500, 3000]);
-    this.plan = new FaultPlan(seed, options.faults);
-    this.nemesis = new Nemesis(this.simulation, {
+    this.plan = new FaultPlan(this.simulation.events, seed, options.faults);
+    this.nemesis = new Nemesis(this.simulation, this.plan, {
       seed,
-      plan: this.plan,
       faults: options.kinds,
       conditions: { ...conditions },
       clients: Array.from({ length: clients }, (_, i) => 1001 + i),
     });
-    for (let i = 0; i < clients; i++) this.#plan(this.#actor(`${i}`, { timeoutMs: this.#timeoutMs }));
+    for (let i = 0; i < clients; i++) this.#stepLater(this.#actor(`${i}`, { timeoutMs: this.#timeoutMs }));
   }
 
   /** Runs the story, and then `judge`. A failure reports the time and the seed, and traces the state of each node. */
@@ -146,7 +135,6 @@ export class ClusterStory<I, O> {
       if (hasQuorums(seed) || copies !== undefined) await this.#chooseQuorum();
       this.nemesis.start();
       await simulation.run(this.#chaosMs);
-      this.#calm = true;
       this.nemesis.heal();
       await this.#settle();
       this.#checkHistory();
@@ -155,7 +143,7 @@ export class ClusterStory<I, O> {
     } catch (error) {
       for (const node of simulation.nodes) simulation.trace(`${node.id}: ${describe(node)}`);
       simulation.trace(`failed: ${error instanceof Error ? error.message : String(error)}`);
-      throw failureOf(error, seed, simulation.nowMs, this.plan);
+      throw this.plan.failure(error);
     }
   }
 
@@ -174,17 +162,16 @@ export class ClusterStory<I, O> {
     };
   }
 
-  #plan(actor: Actor<I, O>): void {
+  #stepLater(actor: Actor<I, O>): void {
     const { simulation } = this;
     const pauseMs = actor.dice.between(0, this.#pauseMs);
-    simulation.events.after(pauseMs + lullMs(this.#options.seed, simulation.nowMs), () => {
-      if (this.#calm) return;
+    this.plan.later(pauseMs + lullMs(this.#options.seed, simulation.nowMs), () => {
       // Some clients die in the middle of a step, and others take their place.
       const dies = actor.dice.next() < 0.01;
       if (dies) simulation.events.after(actor.dice.between(0, 20), () => void actor.client.close());
       void this.#carryOut(() => this.#options.step(actor)).then(() => {
         if (dies) this.#replace(actor);
-        else this.#plan(actor);
+        else this.#stepLater(actor);
       });
     });
   }
@@ -192,7 +179,8 @@ export class ClusterStory<I, O> {
   /** A new client must not meet a node of another cluster first, because it would stay with that cluster. */
   #replace(actor: Actor<I, O>): void {
     if (this.simulation.strangers.size > 0) this.simulation.events.after(50, () => this.#replace(actor));
-    else if (!this.#calm) this.#plan(this.#actor(`${actor.name}’`, { timeoutMs: this.#timeoutMs }));
+    else if (!this.plan.isOver)
+      this.#stepLater(this.#actor(`${actor.name}’`, { timeoutMs: this.#timeoutMs }));
   }
 
   async #carryOut(step: () => Promise<unknown>, mayFail = true): Promise<void> {

@@ -80,7 +80,6 @@ const catalogue: readonly Fault[] = [
 
 export interface NemesisOptions {
   readonly seed: number;
-  readonly plan: FaultPlan;
   /** Which faults to inject; default all. */
   readonly faults?: readonly FaultName[] | undefined;
   /** The conditions that return after each disturbance. */
@@ -97,10 +96,11 @@ export class Nemesis {
   readonly counts: Map<string, number> = new Map();
   readonly #options: NemesisOptions;
   readonly #faults: readonly Fault[];
-  #calm = false;
+  readonly #plan: FaultPlan;
   #restarts = 0;
 
-  constructor(simulation: Simulation, options: NemesisOptions) {
+  constructor(simulation: Simulation, plan: FaultPlan, options: NemesisOptions) {
+    this.#plan = plan;
     this.simulation = simulation;
     this.#options = options;
     const quorums = hasQuorums(options.seed);
@@ -108,32 +108,25 @@ export class Nemesis {
     const faults = quorums ? catalogue.filter(({ name }) => name !== 'wiped directory') : catalogue;
     this.#faults = faults.filter(({ name }) => options.faults?.includes(name) ?? true);
     const damages = this.#faults.some(({ name }) => damaging.has(name));
-    this.operator = new Operator(simulation, damages ? 3 : 1, quorums);
+    this.operator = new Operator(simulation, plan, damages ? 3 : 1, quorums);
     simulation.onDown = (node) => this.#restartLater(node);
   }
 
   start(): void {
-    const { simulation } = this;
     if (this.#faults.length === 0) return;
     if (hasImpatience(this.#options.seed)) this.operator.repeats = 4;
-    simulation.events.after(this.#options.plan.pauseMs(20, 300), () => {
-      if (this.#calm) return;
-      const dice = this.#options.plan.next();
-      if (dice !== null) {
-        const fault = pickWeighted(dice, this.#faults);
-        this.counts.set(fault.name, (this.counts.get(fault.name) ?? 0) + 1);
-        simulation.trace(`fault ${this.#options.plan.count}: ${fault.name}`);
-        fault.run(this, dice);
-      }
-      this.start();
+    this.#plan.start(20, 300, (dice) => {
+      const fault = pickWeighted(dice, this.#faults);
+      this.counts.set(fault.name, (this.counts.get(fault.name) ?? 0) + 1);
+      this.simulation.trace(`fault ${this.#plan.count}: ${fault.name}`);
+      fault.run(this, dice);
     });
   }
 
   /** Ends every fault that can be ended. */
   heal(): void {
     const { simulation } = this;
-    this.#calm = true;
-    this.operator.repeats = 0;
+    this.#plan.isOver = true;
     simulation.trace('the faults end');
     Object.assign(simulation.conditions, normalConditions);
     simulation.network.heal();
@@ -167,7 +160,7 @@ export class Nemesis {
   pause(dice: Random, suspend: boolean): void {
     const node = this.#any(dice);
     node.pause(suspend);
-    this.#later(dice.between(10, 1000), () => node.resume());
+    this.#plan.later(dice.between(10, 1000), () => node.resume());
   }
 
   /** Restarts a node sooner or later, unless another node has taken its address. */
@@ -205,7 +198,7 @@ export class Nemesis {
     const { conditions } = this.simulation;
     conditions.lossRate = pick(dice, [0.05, 0.3]);
     conditions.maxDelayMs = dice.between(20, 200);
-    this.#later(dice.between(100, 1000), () => {
+    this.#plan.later(dice.between(100, 1000), () => {
       const { lossRate, maxDelayMs } = this.#options.conditions;
       Object.assign(conditions, { lossRate, maxDelayMs });
     });
@@ -217,7 +210,7 @@ export class Nemesis {
     const { slowDisks, nodes } = this.simulation;
     const slow = dice.next() < 0.7 ? [this.#any(dice)] : nodes;
     for (const node of slow) slowDisks.set(node.id, dice.between(50, 600));
-    this.#later(dice.between(50, 800), () => {
+    this.#plan.later(dice.between(50, 800), () => {
       for (const node of slow) slowDisks.delete(node.id);
     });
   }
@@ -235,7 +228,7 @@ export class Nemesis {
     const freeBytes = Math.floor(dice.between(0, 24 << 10));
     this.simulation.trace(`the disk of ${node.id} has room for ${freeBytes} bytes`);
     node.storage.fill(freeBytes);
-    this.#later(dice.between(100, 1500), () => node.storage.empty());
+    this.#plan.later(dice.between(100, 1500), () => node.storage.empty());
   }
 
   damage(dice: Random, rot: Rot): void {
@@ -244,7 +237,7 @@ export class Nemesis {
     const what = node.storage.damage(rot);
     if (what !== '') this.simulation.trace(`damage at ${node.id}: ${what}`);
     // The node may not notice until it starts again.
-    if (dice.next() < 0.7) this.#later(dice.between(0, 500), () => node.crash(dice.next() < 0.5));
+    if (dice.next() < 0.7) this.#plan.later(dice.between(0, 500), () => node.crash(dice.next() < 0.5));
   }
 
   setClock(dice: Random): void {
@@ -294,7 +287,7 @@ export class Nemesis {
     const node = this.#any(dice);
     if (node.up || simulation.strangers.has(node.id)) return;
     simulation.admitStranger(node.id);
-    this.#later(dice.between(100, 1000), () => {
+    this.#plan.later(dice.between(100, 1000), () => {
       simulation.strangers.get(node.id)?.crash(false);
       simulation.strangers.delete(node.id);
       node.start();
@@ -312,12 +305,6 @@ export class Nemesis {
     const { config, configIndex, commitIndex } = leader.core;
     if (config.voters.length < 3 || config.outgoing.length > 0 || configIndex > commitIndex) return false;
     return config.members.some(({ id }) => id === node.id);
-  }
-
-  #later(delayMs: number, action: () => void): void {
-    this.simulation.events.after(delayMs, () => {
-      if (!this.#calm) action();
-    });
   }
 
   #any(dice: Random): SimNode {

@@ -5,7 +5,7 @@ import type { MembershipTarget } from '../../node/members/membership-plan.ts';
 import { memberOf } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
-import { drawQuorum, pick, zoneOf } from '../story.ts';
+import { drawQuorum, type FaultPlan, pick, zoneOf } from '../story.ts';
 
 /** The most machines in one story. */
 const MAX_NODES = 8;
@@ -13,18 +13,20 @@ const MAX_NODES = 8;
 /** Simulates an operator, who changes members, replaces lost ones, moves leadership and frees disk space. */
 export class Operator {
   readonly #simulation: Simulation;
+  readonly #plan: FaultPlan;
   /** No change may leave fewer voters than this. */
   readonly #leastVoters: number;
   /** Whether to change the quorum settings, too. */
   readonly #quorums: boolean;
-  /** How often a change is repeated without waiting for its answer. Not before or after the faults. */
+  /** How often a change is repeated without waiting for its answer. Not before the first fault. */
   repeats = 0;
   /** Number of changes that were carried out. */
   changes = 0;
   /** Number of changes of the quorum settings. */
   quorums = 0;
 
-  constructor(simulation: Simulation, leastVoters: number, quorums: boolean) {
+  constructor(simulation: Simulation, plan: FaultPlan, leastVoters: number, quorums: boolean) {
+    this.#plan = plan;
     this.#simulation = simulation;
     this.#leastVoters = leastVoters;
     this.#quorums = quorums;
@@ -48,14 +50,9 @@ export class Operator {
 
   /** Repeats a change at whichever node leads, sometimes with other copies. Often the first leader dies meanwhile. */
   #insist(first: SimNode, target: MembershipTarget, dice: Random): void {
-    const later = (mostMs: number, action: () => void): void => {
-      this.#simulation.events.after(dice.between(0, mostMs), () => {
-        if (this.repeats > 0) action();
-      });
-    };
-    if (dice.next() < 0.5) later(100, () => first.crash(true));
+    if (dice.next() < 0.5) this.#plan.later(dice.between(0, 100), () => first.crash(true));
     for (let i = 0; i < this.repeats; i++)
-      later(800, () => {
+      this.#plan.later(dice.between(0, 800), () => {
         const { leader, nodes } = this.#simulation;
         const quorum = dice.next() < 0.5 ? drawQuorum(dice, target.voters.length) : {};
         // A damaged disk must not become more important.

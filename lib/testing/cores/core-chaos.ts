@@ -9,7 +9,6 @@ import type { CoreNode } from './core-node.ts';
 import {
   below,
   drawQuorum,
-  failureOf,
   FaultPlan,
   hasImpatience,
   hasLulls,
@@ -47,7 +46,7 @@ export function coreChaos(seed: number, options: StoryOptions = {}): CoreChaosRe
   } catch (error) {
     const { cluster } = story;
     for (const node of cluster.nodes) cluster.trace(`${node.id}: ${node.up ? describeNode(node) : 'down'}`);
-    throw failureOf(error, seed, cluster.nowMs, story.plan);
+    throw story.plan.failure(error);
   }
 }
 
@@ -62,11 +61,9 @@ class Story {
   readonly #loadMs: number;
   readonly #snapshots: boolean;
   readonly #readRate: number;
-  #calm = false;
 
   constructor(seed: number, options: StoryOptions) {
     this.#seed = seed;
-    this.plan = new FaultPlan(seed, options.faults);
     const dice = (this.#dice = new Random(seed ^ 0x5bd1e995));
     const voters = pick(dice, [1, 2, 3, 3, 3, 3, 4, 5, 5]);
     const core: Omit<CoreOptions, 'id' | 'seed'> = {
@@ -104,7 +101,8 @@ class Story {
       maxDelayMs: pick(dice, [2, 5, 20, 60]),
       maxDiskMs,
     });
-    this.#nemesis = new CoreNemesis(this.cluster, { seed, plan: this.plan, changes, maxDiskMs });
+    this.plan = new FaultPlan(this.cluster.events, seed, options.faults);
+    this.#nemesis = new CoreNemesis(this.cluster, this.plan, { seed, changes, maxDiskMs });
   }
 
   run(): CoreChaosResult {
@@ -112,7 +110,6 @@ class Story {
     this.#loadLater();
     this.#nemesis.start();
     cluster.events.runUntil(this.#chaosMs);
-    this.#calm = true;
     this.#nemesis.heal();
     this.#settle();
     const terms = Math.max(...cluster.nodes.map((n) => n.core.term));
@@ -125,10 +122,8 @@ class Story {
   // --- load ---------------------------------------------------------------------------------------------------------
 
   #loadLater(): void {
-    const { events, nowMs } = this.cluster;
-    const pauseMs = this.#dice.between(0, 2 * this.#loadMs) + lullMs(this.#seed, nowMs);
-    events.after(pauseMs, () => {
-      if (this.#calm) return;
+    const pauseMs = this.#dice.between(0, 2 * this.#loadMs) + lullMs(this.#seed, this.cluster.nowMs);
+    this.plan.later(pauseMs, () => {
       this.#load();
       this.#loadLater();
     });

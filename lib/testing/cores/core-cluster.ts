@@ -23,7 +23,12 @@ export interface CoreClusterOptions {
   readonly trace?: ((line: string) => void) | undefined;
 }
 
-/** Cores on simulated disks, networks and clocks, in one thread. One seed always gives the same run. */
+/**
+ * Cores on simulated disks, networks and clocks, in one thread. One seed always gives the same run.
+ *
+ * A `Simulation` with an empty machine cannot replace this. Here single messages are lost, doubled and reordered, which
+ * connections do not allow, and runs are far cheaper: docs/internals/testing.md compares the bugs that each finds.
+ */
 export class CoreCluster implements CoreWorld {
   readonly events: EventQueue = new EventQueue();
   readonly random: Random;

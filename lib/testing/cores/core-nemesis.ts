@@ -11,7 +11,6 @@ const REPEATS = 3;
 
 export interface CoreNemesisOptions {
   readonly seed: number;
-  readonly plan: FaultPlan;
   /** Whether to change the cluster's members too. */
   readonly changes: boolean;
   /** The normal value, to which a slow disk returns. */
@@ -26,27 +25,22 @@ export class CoreNemesis {
   quorums = 0;
   readonly #cluster: CoreCluster;
   readonly #options: CoreNemesisOptions;
-  #calm = false;
+  readonly #plan: FaultPlan;
 
-  constructor(cluster: CoreCluster, options: CoreNemesisOptions) {
+  constructor(cluster: CoreCluster, plan: FaultPlan, options: CoreNemesisOptions) {
+    this.#plan = plan;
     this.#cluster = cluster;
     this.#options = options;
   }
 
   start(): void {
-    const { plan } = this.#options;
-    this.#cluster.events.after(plan.pauseMs(10, 400), () => {
-      if (this.#calm) return;
-      const dice = plan.next();
-      if (dice !== null) this.#disturb(dice);
-      this.start();
-    });
+    this.#plan.start(10, 400, (dice) => this.#disturb(dice));
   }
 
   /** Ends every fault. */
   heal(): void {
     const cluster = this.#cluster;
-    this.#calm = true;
+    this.#plan.isOver = true;
     cluster.trace('the faults end');
     Object.assign(cluster.conditions, normalConditions);
     cluster.healLinks();
@@ -59,51 +53,50 @@ export class CoreNemesis {
       for (const b of cluster.nodes) if (a.id < b.id) cluster.disconnect(a.id, b.id);
   }
 
-  #disturb(fate: Random): void {
+  #disturb(dice: Random): void {
     const cluster = this.#cluster;
-    const node = pick(fate, cluster.nodes);
-    const other = pick(fate, cluster.nodes);
-    const dice = fate.next() * 100;
-    if (dice < 18) this.#crash(node, fate);
-    else if (dice < 26) this.#pause(node, fate);
-    else if (dice < 42) this.#partition(fate);
-    else if (dice < 58) cluster.healLinks();
-    else if (dice < 64) cluster.disconnect(node.id, other.id);
-    else if (dice < 70) this.#slowDisk(fate);
-    else if (dice < 78) this.#onLeader((leader) => this.#handOver(leader, node.id, fate));
-    else if (dice < 96 && this.#options.changes) this.#onLeader((leader) => this.#changeConfig(leader, fate));
-    else if (dice < 97) this.#onLeader((leader) => leader.core.stepDown());
-    else if (dice < 98.5) this.#rot(node, fate);
+    const node = pick(dice, cluster.nodes);
+    const other = pick(dice, cluster.nodes);
+    const roll = dice.next() * 100;
+    if (roll < 18) this.#crash(node, dice);
+    else if (roll < 26) this.#pause(node, dice);
+    else if (roll < 42) this.#partition(dice);
+    else if (roll < 58) cluster.healLinks();
+    else if (roll < 64) cluster.disconnect(node.id, other.id);
+    else if (roll < 70) this.#slowDisk(dice);
+    else if (roll < 78) this.#onLeader((leader) => this.#handOver(leader, node.id, dice));
+    else if (roll < 96 && this.#options.changes) this.#onLeader((leader) => this.#changeConfig(leader, dice));
+    else if (roll < 97) this.#onLeader((leader) => leader.core.stepDown());
+    else if (roll < 98.5) this.#rot(node, dice);
     else if (node.running) node.act(() => node.core.leaderConnectionRefused(node.core.leader));
   }
 
   /** Transfers leadership. Sometimes the old leader receives nothing afterwards and may still believe that it leads. */
-  #handOver(leader: CoreNode, target: NodeId, fate: Random): void {
+  #handOver(leader: CoreNode, target: NodeId, dice: Random): void {
     const cluster = this.#cluster;
-    leader.core.transfer(pick(fate, [0, target]));
-    if (fate.next() < 0.5) return;
-    cluster.events.after(fate.between(0, 20), () => {
-      if (this.#calm) return;
+    leader.core.transfer(pick(dice, [0, target]));
+    if (dice.next() < 0.5) return;
+    this.#plan.later(dice.between(0, 20), () => {
       for (const node of cluster.nodes) if (node !== leader) cluster.cut(node.id, leader.id);
       cluster.trace(`${leader.id} hears nobody`);
     });
   }
 
-  #crash(node: CoreNode, fate: Random): void {
+  #crash(node: CoreNode, dice: Random): void {
     const cluster = this.#cluster;
     cluster.crash(node);
     // Sometimes a second node crashes with it, or all of them.
-    const rest = fate.next();
-    if (rest < 0.2) cluster.crash(pick(fate, cluster.nodes));
+    const rest = dice.next();
+    if (rest < 0.2) cluster.crash(pick(dice, cluster.nodes));
     if (rest < 0.05) for (const n of cluster.nodes) cluster.crash(n);
     for (const n of cluster.nodes) {
       if (!n.up)
-        cluster.events.after(fate.between(0, fate.next() < 0.5 ? 20 : 1500), () => cluster.restart(n));
+        cluster.events.after(dice.between(0, dice.next() < 0.5 ? 20 : 1500), () => cluster.restart(n));
     }
   }
 
   /** Damages a disk, one at a time, if the cluster does not need it. */
-  #rot(node: CoreNode, fate: Random): void {
+  #rot(node: CoreNode, dice: Random): void {
     const cluster = this.#cluster;
     const leader = cluster.nodes.find((n) => n.running && n.core.role === 'leader');
     const { config, configIndex, commitIndex } = leader?.core ?? {};
@@ -115,92 +108,89 @@ export class CoreNemesis {
     // (core story 319378480).
     if (cluster.nodes.some((n) => isMember(config, n.id) && n.core.configIndex !== configIndex)) return;
     cluster.crash(node);
-    node.disk.rot(fate);
+    node.disk.rot(dice);
     this.damages++;
     cluster.trace(
       `the log of ${node.id} is damaged (${node.disk.damage}), it ends at ${node.disk.log.lastIndex}`,
     );
-    cluster.events.after(fate.between(0, 500), () => cluster.restart(node));
+    cluster.events.after(dice.between(0, 500), () => cluster.restart(node));
   }
 
-  #pause(node: CoreNode, fate: Random): void {
+  #pause(node: CoreNode, dice: Random): void {
     if (!node.running) return;
     this.#cluster.trace(`${node.id} stands still`);
-    node.pause(fate.next() < 0.3);
-    this.#cluster.events.after(fate.between(10, 1000), () => {
+    node.pause(dice.next() < 0.3);
+    this.#cluster.events.after(dice.between(10, 1000), () => {
       if (node.up && node.paused) node.resume();
     });
   }
 
-  #partition(fate: Random): void {
+  #partition(dice: Random): void {
     const cluster = this.#cluster;
-    const kind = pick(fate, partitionKinds);
+    const kind = pick(dice, partitionKinds);
     const ids = cluster.nodes.map((n) => n.id);
-    for (const [from, to] of partition(kind, ids, fate)) {
+    for (const [from, to] of partition(kind, ids, dice)) {
       cluster.cut(from, to);
-      if (fate.next() < 0.5) cluster.disconnect(from, to);
+      if (dice.next() < 0.5) cluster.disconnect(from, to);
     }
     cluster.trace(`partition, ${kind}`);
   }
 
-  #slowDisk(fate: Random): void {
-    const { conditions, events } = this.#cluster;
-    conditions.maxDiskMs = fate.between(50, 600);
-    events.after(fate.between(50, 500), () => {
-      if (!this.#calm) conditions.maxDiskMs = this.#options.maxDiskMs;
-    });
+  #slowDisk(dice: Random): void {
+    const { conditions } = this.#cluster;
+    conditions.maxDiskMs = dice.between(50, 600);
+    this.#plan.later(dice.between(50, 500), () => (conditions.maxDiskMs = this.#options.maxDiskMs));
   }
 
-  #changeConfig(leader: CoreNode, fate: Random): void {
+  #changeConfig(leader: CoreNode, dice: Random): void {
     // A node that must not vote until its log is complete must not be needed for a majority.
     if (this.#cluster.nodes.some((n) => n.tainted)) return;
     const { seed } = this.#options;
     const ids = this.#cluster.nodes.map((n) => n.id);
     // In stories about quorums, often only the quorum settings are changed.
-    const keeps = hasQuorums(seed) && !hasImpatience(seed) && fate.next() < 0.6;
+    const keeps = hasQuorums(seed) && !hasImpatience(seed) && dice.next() < 0.6;
     const shareOf = (id: NodeId): number => (hasImpatience(seed) && id === leader.id ? 0.2 : 0.6);
-    const voters = keeps ? [...leader.core.config.voters] : ids.filter((id) => fate.next() < shareOf(id));
-    const learners = ids.filter((id) => !voters.includes(id) && fate.next() < 0.5);
-    this.#propose(leader, { voters, learners }, fate, hasImpatience(seed) ? REPEATS : 0);
+    const voters = keeps ? [...leader.core.config.voters] : ids.filter((id) => dice.next() < shareOf(id));
+    const learners = ids.filter((id) => !voters.includes(id) && dice.next() < 0.5);
+    this.#propose(leader, { voters, learners }, dice, hasImpatience(seed) ? REPEATS : 0);
   }
 
   #propose(
     leader: CoreNode,
     target: Pick<Config, 'voters' | 'learners'>,
-    fate: Random,
+    dice: Random,
     repeats: number,
   ): void {
     const cluster = this.#cluster;
     const { seed } = this.#options;
     const { voters, learners } = target;
     const members = cluster.nodes.map(({ id }) => memberOf(id, seed));
-    const quorum = hasQuorums(seed) ? drawQuorum(fate, voters.length) : {};
+    const quorum = hasQuorums(seed) ? drawQuorum(dice, voters.length) : {};
     const result = leader.core.proposeConfig({ ...target, members, ...quorum }, leader.core.configIndex);
     if (hasQuorums(seed) && typeof result === 'number') this.quorums++;
     cluster.trace(
       `${leader.id} config voters ${voters.join(' ')} learners ${learners.join(' ')} ${JSON.stringify(quorum)}: ${result}`,
     );
     if (repeats === 0) return;
-    if (typeof result === 'number' && fate.next() < 0.9) this.#interrupt(leader, fate);
+    if (typeof result === 'number' && dice.next() < 0.9) this.#interrupt(leader, dice);
     const { term } = leader.core;
     const repeatAt = (next: CoreNode): void => {
       if (!cluster.nodes.some((n) => n.tainted))
-        next.act(() => this.#propose(next, target, fate, repeats - 1));
+        next.act(() => this.#propose(next, target, dice, repeats - 1));
     };
     this.#when(() => this.#leaderAfter(term), repeatAt);
   }
 
   /** Cuts a leader off as soon as it has appended the next configuration, or this one, and lets it crash then. */
-  #interrupt(leader: CoreNode, fate: Random): void {
+  #interrupt(leader: CoreNode, dice: Random): void {
     const cluster = this.#cluster;
     const index = leader.core.configIndex + (leader.core.termCommitted ? 1 : 0);
     this.#when(
       () => (leader.running && leader.core.configIndex >= index ? leader : undefined),
       () => {
         for (const { id } of cluster.nodes) if (id !== leader.id) cluster.cut(leader.id, id);
-        cluster.events.after(fate.between(0, 2 * this.#options.maxDiskMs + 5), () => {
-          if (this.#calm) return;
-          this.#crash(leader, fate);
+        this.#plan.later(dice.between(0, 2 * this.#options.maxDiskMs + 5), () => {
+          this.#crash(leader, dice);
           cluster.healLinks();
         });
       },
@@ -213,8 +203,8 @@ export class CoreNemesis {
 
   /** Calls `action` with the node that `find` returns, as soon as it returns one. Gives up after two seconds. */
   #when(find: () => CoreNode | undefined, action: (node: CoreNode) => void, leftMs = 2000): void {
-    this.#cluster.events.after(1, () => {
-      if (this.#calm || leftMs === 0) return;
+    this.#plan.later(1, () => {
+      if (leftMs === 0) return;
       const node = find();
       if (node === undefined) this.#when(find, action, leftMs - 1);
       else action(node);
