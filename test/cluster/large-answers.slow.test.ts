@@ -5,9 +5,11 @@ import { TestCluster } from '../support/cluster/test-cluster.ts';
 
 const MIB = 1 << 20;
 const big = 'x'.repeat(MIB);
+/** A machine with far too much to do must not decide whether there is an election. */
+const args = ['--election-timeout-ms', '5000'];
 
 t.test('pops at a follower whose answers are more than a frame between nodes holds', async (t) => {
-  const cluster = await TestCluster.start(t);
+  const cluster = await TestCluster.start(t, { args });
   const leader = await cluster.settled();
   const follower = cluster.nodes.find((node) => node !== leader)!;
   // Without a session, whose limits would keep the answers few.
@@ -26,8 +28,7 @@ t.test('pops at a follower whose answers are more than a frame between nodes hol
 });
 
 t.test('reads whose answers together are hundreds of megabytes', async (t) => {
-  // A machine with far too much to do must not decide whether there is an election.
-  const cluster = await TestCluster.start(t, { args: ['--election-timeout-ms', '5000'] });
+  const cluster = await TestCluster.start(t, { args });
   const leader = await cluster.settled();
   const client = await cluster.client({ timeoutMs: 60_000 });
   await client.push('big', big);

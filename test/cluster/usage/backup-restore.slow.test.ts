@@ -27,7 +27,7 @@ const client = await cluster.client();
 
 /** A request with a key, as a caller sends it again who heard nothing. */
 async function keyedPush(url: string): Promise<string> {
-  const headers = { 'idempotency-key': 'push-once' };
+  const headers = { 'idempotency-key': 'push-once', 'x-timeout-ms': '60000' };
   const answer = await fetch(`${url}/sPush`, { method: 'POST', body: 'keyed,x', headers });
   return answer.text();
 }

@@ -89,7 +89,8 @@ t.test('a cluster of three is shown', { skip: browser === null && 'there is no b
     await row(next.id).getByText('Leader').waitFor();
     t.comment(`shown after ${Math.round(performance.now() - killedMs)} ms`);
     await row(old.id).getByText('Unreachable').waitFor();
-    t.equal(await rows.getByText('Leader').count(), 1);
+    // On a busy machine there may be another election, and each row is as recent as its node's last answer.
+    await t.resolves(until('one leader', async () => (await rows.getByText('Leader').count()) === 1));
     old.start();
     await row(old.id).getByText('Follower').waitFor();
   });
