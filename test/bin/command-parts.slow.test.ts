@@ -20,7 +20,7 @@ import { type NumberedOptions, proxyNetworks } from '../../bin/node/start-option
 import { joinLists } from '../../bin/command-line/arguments.ts';
 import { oneLine, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import fc from '../support/fast-check.ts';
+import fc, { anyCharacter } from '../support/fast-check.ts';
 import { root } from '../support/root.ts';
 
 t.test('each end of a command has its message and exit status', async (t) => {
@@ -108,7 +108,7 @@ t.test('system errors get a code of this package', async (t) => {
 
 t.test('text from outside never breaks a line or affects the terminal', async (t) => {
   fc.assert(
-    fc.property(fc.string({ unit: 'binary' }), (text) => !/[\p{Cc}\u2028\u2029\u202e]/u.test(oneLine(text))),
+    fc.property(fc.string({ unit: anyCharacter }), (text) => !/[\p{Cc}\u2028\u2029\u202e]/u.test(oneLine(text))),
   );
   t.equal(oneLine('a\n\u001b[31mb\u202e'), 'a\\n\\u001b[31mb\\u202e');
 });

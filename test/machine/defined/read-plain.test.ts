@@ -3,7 +3,7 @@ import { decode } from '@msgpack/msgpack';
 import t from 'tap';
 import { readPlain } from '../../../lib/machine/defined/read-input.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import fc from '../../support/fast-check.ts';
+import fc, { anyCharacter } from '../../support/fast-check.ts';
 
 const texts = fc.string({ maxLength: 300, size: 'max' });
 const numbers = fc.oneof(fc.maxSafeNat(), fc.nat(70_000), fc.integer({ min: -32, max: 0 }), fc.constant(0.5));
@@ -27,7 +27,7 @@ t.test('plain values come back as they were', async (t) => {
 });
 
 t.test('whatever else is decoded is what the general decoders give', async (t) => {
-  const others = fc.jsonValue({ stringUnit: 'binary', maxDepth: 2 });
+  const others = fc.jsonValue({ stringUnit: anyCharacter, maxDepth: 2 });
   const bytes = fc
     .tuple(fc.oneof(others, texts), fc.nat(), fc.nat(255), fc.nat(3))
     .map(([value, at, byte, how]) => {

@@ -2,7 +2,7 @@ import t from 'tap';
 import type { Test } from 'tap';
 import { startServer } from '../../../lib/server/index.ts';
 import { Status } from '../../../protocol/constants.ts';
-import fc from '../../support/fast-check.ts';
+import fc, { anyCharacter } from '../../support/fast-check.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, errorOf } from '../support/http.ts';
 import type { HttpAsk } from '../support/http.ts';
@@ -117,7 +117,7 @@ t.test('any text is returned unchanged', async (t) => {
 t.test('any bytes are returned unchanged, and any name works', async (t) => {
   const { post } = await open(t);
   const name = fc
-    .string({ minLength: 1, maxLength: 40, unit: 'binary' })
+    .string({ minLength: 1, maxLength: 40, unit: anyCharacter })
     .filter((s) => !s.includes(',') && Buffer.from(s).toString() === s);
   await fc.assert(
     fc.asyncProperty(name, fc.uint8Array({ maxLength: 300 }), async (name, value) => {

@@ -1,6 +1,6 @@
 import t from 'tap';
 import { startServer } from '../../../lib/server/index.ts';
-import fc from '../../support/fast-check.ts';
+import fc, { anyCharacter } from '../../support/fast-check.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, errorOf } from '../support/http.ts';
 
@@ -98,7 +98,7 @@ t.test('bodies can be values themselves', async (t) => {
 
 t.test('a path can contain any name', async (t) => {
   const name = fc
-    .string({ minLength: 1, maxLength: 30, unit: 'binary' })
+    .string({ minLength: 1, maxLength: 30, unit: anyCharacter })
     .filter((s) => Buffer.from(s).toString() === s);
   await fc.assert(
     fc.asyncProperty(

@@ -53,9 +53,10 @@ t.test('an invalid or unknown compression is refused', async (t) => {
 });
 
 t.test('decompression stops at the size limit', async (t) => {
-  for (const compress of [gzipSync, brotliCompressSync]) {
-    const coding = compress === gzipSync ? 'gzip' : 'br';
-    const bomb = compress(Buffer.alloc(50_000_000));
+  const zeros = Buffer.alloc(50_000_000);
+  // The default quality takes seconds.
+  const br = brotliCompressSync(zeros, { params: { [zlib.constants.BROTLI_PARAM_QUALITY]: 2 } });
+  for (const [coding, bomb] of Object.entries({ gzip: gzipSync(zeros), br })) {
     const answer = await ask(port, '/sPush', { body: bomb, headers: { 'content-encoding': coding } });
     t.equal(answer.status, 413, coding);
   }

@@ -3,13 +3,13 @@ import t from 'tap';
 import { encodeJsonText } from '../../../protocol/msgpack/json-reader.ts';
 import { jsonOf } from '../../../lib/operations/encoded-value.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import fc from '../../support/fast-check.ts';
+import fc, { anyCharacter } from '../../support/fast-check.ts';
 
 const encode = (text: string): Uint8Array => encodeJsonText(Buffer.from(text));
 
 /** Keys that meet each other, and those that are numbers of array elements, which come first. */
 const key = fc.oneof(
-  fc.string({ unit: 'binary', maxLength: 40 }),
+  fc.string({ unit: anyCharacter, maxLength: 40 }),
   fc.constantFrom('', 'a', 'b', '__proto__', '0', '1', '7', '10', '01', '-1', '4294967294', '4294967295'),
 );
 const number = fc.oneof(
@@ -22,7 +22,7 @@ const { value: anything } = fc.letrec<{ value: string }>((tie) => ({
   value: fc.oneof(
     { depthSize: 'small' },
     number.map((value) => (Object.is(value, -0) ? '-0' : JSON.stringify(value))),
-    fc.string({ unit: 'binary', maxLength: 300 }).map((text) => JSON.stringify(text)),
+    fc.string({ unit: anyCharacter, maxLength: 300 }).map((text) => JSON.stringify(text)),
     fc.constantFrom('null', 'true', 'false', '1.0', '1e3', '1.50E+2', '-0.0', '"\\u0041\\/\\ud83e\\udeb5"'),
     fc.array(tie('value'), { maxLength: 40 }).map((items) => `[ ${items.join(' ,\n')}\t]`),
     fc
