@@ -2,7 +2,8 @@
 //
 // Nodes may run from dist/ meanwhile, and load some of it only when it is needed. So a build replaces the directory only
 // when it is complete, and `npx cordwood`, for which npm also prepares the checkout, uses the last build.
-import { spawnSync } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import {
   appendFileSync,
   chmodSync,
@@ -37,11 +38,10 @@ function say(text) {
   }
 }
 
-/** Returns whether the compiler succeeded. */
-function compile(directory, flags) {
+/** Resolves to whether the compiler succeeded. */
+async function compile(directory, flags) {
   const args = [compiler, '-p', at('tsconfig.build.json'), '--outDir', at(directory), ...flags.split(' ')];
-  const { error, status } = spawnSync(process.execPath, args, { cwd: at('.'), stdio: 'inherit' });
-  if (error) throw error;
+  const [status] = await once(spawn(process.execPath, args, { cwd: at('.'), stdio: 'inherit' }), 'exit');
   return status === 0;
 }
 
@@ -65,14 +65,16 @@ function pruneDeclarations(directory) {
 /** Returns whether the build succeeded. Declarations keep their comments, for editors; the code does not need them. */
 async function build(directory) {
   say('building (1/2): compiling');
-  if (canCheck) {
-    if (!compile(directory, '--emitDeclarationOnly')) return false;
-    pruneDeclarations(directory);
-  }
   const code = '--noCheck --removeComments --declaration false --isolatedDeclarations false';
-  if (!compile(directory, canCheck ? code : `${code} --types null`)) return false;
+  if (!(await compile(directory, canCheck ? code : `${code} --types null`))) return false;
   say('building (2/2): bundling the command');
-  await bundle(directory);
+  // The bundler keeps only one core busy, so the types are checked meanwhile.
+  const checking = canCheck ? compile(directory, '--emitDeclarationOnly') : true;
+  const [checked, bundled] = await Promise.allSettled([checking, bundle(directory)]);
+  // Where both fail, the compiler has said why.
+  if (checked.value === false) return false;
+  for (const { status, reason } of [checked, bundled]) if (status === 'rejected') throw reason;
+  if (canCheck) pruneDeclarations(directory);
   // npm does so only when it first links the command.
   chmodSync(at(`${directory}/bin/cordwood.js`), 0o755);
   return true;
