@@ -8,6 +8,7 @@ import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { build } from 'esbuild';
+import { asAscii } from './bundle.mjs';
 import { openBundle } from './open-bundle.mjs';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
@@ -64,15 +65,16 @@ async function writeScript(script, modules, packages) {
     plugins: [places],
   });
   if (warnings.length > 0) throw new Error(`${script} would not do what its modules do`);
+  writeFileSync(script, asAscii(`(function (module, exports, require) {${readFileSync(script, 'utf8')}\n})`));
 }
 
 /** Writes a module that exports `names` of a module in the script. */
-function writeStandIn(script, module, names, first = '') {
+function writeStandIn(script, module, names, { first = '', last = '' } = {}) {
   const file = at('bundled', module);
   const opener = urlOf(path.join(root, 'tools/open-bundle.mjs'));
   const code = `${first}import { openBundle } from ${opener};
 const all = openBundle(${JSON.stringify(script)}).modules[${JSON.stringify(module)}]();
-${names.map((name, i) => `const _${i} = all.${name}; export { _${i} as ${name} };`).join('\n')}\n`;
+${names.map((name, i) => `let _${i} = all.${name}; export { _${i} as ${name} };`).join('\n')}\n${last}`;
   mkdirSync(path.dirname(file), { recursive: true });
   writeFileSync(file, code);
 }
@@ -91,12 +93,11 @@ openBundle(project).saveCode();
 // tap leaves what is in such a folder out of its stack traces.
 const tap = at('bundled/node_modules/@tapjs/all.cjs');
 await writeScript(tap, [['tap.js', fileURLToPath(import.meta.resolve('tap'))]], 'bundle');
-writeStandIn(
-  tap,
-  'tap.js',
-  ['default'],
-  `import ${urlOf(path.join(root, 'tools/without-async-hooks.mjs'))};\n`,
-);
+writeStandIn(tap, 'tap.js', ['default'], {
+  first: `import ${urlOf(path.join(root, 'tools/without-async-hooks.mjs'))};\n`,
+  // For together.mjs.
+  last: 'export function setRoot(t) { _0 = t; }\n',
+});
 // Loading tap begins a test, so another process does that.
 const warmUp = `import t from ${urlOf(at('bundled/tap.js'))};
 import { openBundle } from ${urlOf(path.join(root, 'tools/open-bundle.mjs'))};

@@ -24,13 +24,9 @@ const hasMaps = (at) => existsSync(at('bin/main.js.map'));
  * Writes characters beyond ASCII as escapes. Node keeps the text of each file in memory, and one `…` in it, if only in a
  * comment, makes each of its characters take two bytes: 3.6 MB for a node, not 1.8.
  */
-const ascii = {
-  name: 'ascii',
-  renderChunk: (code) => ({
-    code: code.replace(/[^\0-\x7f]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`),
-    map: null,
-  }),
-};
+export const asAscii = (code) =>
+  code.replace(/[^\0-\x7f]/g, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, '0')}`);
+const ascii = { name: 'ascii', renderChunk: (code) => ({ code: asAscii(code), map: null }) };
 
 /** Circles of imports are the lint's business; everything else that the bundler remarks would be a fault of the package. */
 function refuse(level, log) {

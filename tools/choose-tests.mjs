@@ -1,10 +1,15 @@
-// Which test files run: the quick ones, all, the rest, or those that are named. A test that takes more than a few
-// seconds says so by its name, `x.slow.test.ts`, and is not among the quick ones.
-import { existsSync, readdirSync } from 'node:fs';
+// Which test files run, in which order, and which of them share a process. A test that takes more than a few seconds
+// says so by its name, `x.slow.test.ts`, and is not among the quick ones.
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 
 /** Whole clusters, programs and browsers take longest, so they start first: at the end, no core waits for one of them. */
-const FIRST = ['docs', 'cluster', 'node/replicas', 'server/ui/browser', 'sim', 'node/guards', 'bin'];
+const FIRST = ['docs', 'cluster', 'server/ui/browser', 'sim', 'bullmq', 'bench', 'node/replicas', 'bin'];
+/** With more, one core would be left with the last of them at the end. */
+const MAX_TOGETHER = 16;
+/** A test that measures the process or changes it, such as its memory or its handlers, needs one of its own. */
+const USES_PROCESS =
+  /\bprocess\.(?!execPath|pid|platform|nextTick)|globalThis|node:(v8|test|module|diagnostics_channel)/;
 
 /** Returns the names of all compiled tests, for example `core/log-view`. */
 function allTests(root) {
@@ -23,13 +28,39 @@ function allTests(root) {
 const isIn = (file, name) => file === name || file === `${name}.slow` || file.startsWith(`${name}/`);
 const isQuick = (file) => !file.endsWith('.slow');
 
-/** @throws an error that says what is wrong with the arguments */
+/**
+ * Returns the files of each process: the quick tests, all, the rest, or those that are named.
+ *
+ * @throws an error that says what is wrong with the arguments
+ */
 export function chooseTests(root, [mode, ...names]) {
   const files = allTests(root);
   if (files.length === 0) throw new Error('the tests are not compiled yet: use npm test, which does that');
   const chosen = chosenOf(files, mode, names);
   const place = (file) => FIRST.findIndex((first) => isIn(file, first)) >>> 0;
-  return chosen.sort((a, b) => place(a) - place(b));
+  const isNamed = ![undefined, '--all', '--rest'].includes(mode);
+  const groups = isNamed ? chosen.map((file) => [file]) : grouped(root, chosen);
+  return groups.sort((a, b) => place(a[0]) - place(b[0]) || b.length - a.length);
+}
+
+/** Puts quick tests of the same top folder together. */
+function grouped(root, files) {
+  const groups = [];
+  const open = new Map();
+  for (const file of files) {
+    const code = readFileSync(path.join(root, `build/test/${file}.test.js`), 'utf8');
+    if (!isQuick(file) || !code.includes('/bundled/tap.js') || USES_PROCESS.test(code)) {
+      groups.push([file]);
+      continue;
+    }
+    const [folder] = file.split('/');
+    if (open.get(folder)?.length < MAX_TOGETHER) open.get(folder).push(file);
+    else {
+      open.set(folder, [file]);
+      groups.push(open.get(folder));
+    }
+  }
+  return groups;
 }
 
 function chosenOf(files, mode, names) {

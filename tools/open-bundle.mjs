@@ -10,7 +10,8 @@ const opened = new Map();
 export function openBundle(file) {
   if (!opened.has(file)) {
     const cache = `${file}.v8`;
-    const script = new Script(`(function (module, exports, require) {${readFileSync(file, 'utf8')}\n})`, {
+    // The script is ASCII, and decoding it as UTF-8 would take a tenth of a test's start.
+    const script = new Script(readFileSync(file).toString('latin1'), {
       filename: file,
       // V8 ignores what another version or other flags have made.
       cachedData: existsSync(cache) ? readFileSync(cache) : undefined,

@@ -3,7 +3,8 @@
 // `node tools/test.mjs core/quorum sim/lab`.
 //
 // Each file is a program that prints TAP, and is started as such: tap's own runner needs a second more for each file.
-// TAP_TIMEOUT is the number of seconds that a file may take. If TAP_FILE is set, the TAP of all files is written there.
+// Quick ones share processes, unless they are named: see together.mjs.
+// TAP_TIMEOUT is the number of seconds that a process may take. If TAP_FILE is set, the TAP of all files is written there.
 import { spawn } from 'node:child_process';
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { availableParallelism, cpus } from 'node:os';
@@ -12,7 +13,7 @@ import { chooseTests } from './choose-tests.mjs';
 import { countTap } from './count-tap.mjs';
 
 /**
- * One file runs for each core, and further ones while a core is idle: some tests only compute, and others wait for
+ * One process runs for each core, and further ones while a core is idle: some tests only compute, and others wait for
  * elections and leases most of the time, so no fixed number suits them all.
  */
 const MIN_JOBS = Math.max(2, availableParallelism());
@@ -34,11 +35,16 @@ delete env.NODE_EXTRA_CA_CERTS;
 
 const running = new Set();
 
-/** Resolves to what the file printed, and how it ended. */
-function runFile(file) {
+function argumentsFor(files) {
+  if (files.length > 1) return ['tools/together.mjs', ...files];
+  const preload = files[0].startsWith('sim/') ? ['--import', './tools/without-async-hooks.mjs'] : [];
+  return [...preload, `build/test/${files[0]}.test.js`];
+}
+
+/** Runs files in one process. Resolves to what it printed, and how it ended. */
+function run(files) {
   return new Promise((resolve) => {
-    const preload = file.startsWith('sim/') ? ['--import', './tools/without-async-hooks.mjs'] : [];
-    const child = spawn(process.execPath, [...preload, `build/test/${file}.test.js`], {
+    const child = spawn(process.execPath, argumentsFor(files), {
       cwd: root,
       env,
       stdio: ['ignore', 'pipe', 'pipe'],
@@ -72,9 +78,10 @@ function runFile(file) {
 
 const total = { passed: 0, failed: 0, files: [] };
 
-async function report(file) {
+async function report(files) {
+  const name = files.length === 1 ? files[0] : `${files[0]} to ${files.at(-1)} (${files.length} files)`;
   const sinceMs = performance.now();
-  const { tap, errors, ending } = await runFile(file);
+  const { tap, errors, ending } = await run(files);
   const seconds = ((performance.now() - sinceMs) / 1_000).toFixed(1);
   const { passed, ...counted } = countTap(tap);
   let { failed } = counted;
@@ -97,19 +104,28 @@ async function report(file) {
   const verdict = failed === 0 ? 'ok' : 'not ok';
   if (tapFile) {
     const inner = whole.replace(/^(?=.)/gm, '    ');
-    appendFileSync(tapFile, `# Subtest: ${file}\n${inner}\n${verdict} - ${file}\n`);
+    appendFileSync(tapFile, `# Subtest: ${name}\n${inner}\n${verdict} - ${name}\n`);
   }
-  console.log(`${verdict.padEnd(6)} ${seconds.padStart(6)} s  ${file}`);
+  console.log(`${verdict.padEnd(6)} ${seconds.padStart(6)} s  ${name}`);
   if (failed > 0) {
-    total.files.push(file);
-    console.log(whole);
+    const blamed = files.filter((file) => tap.match(new RegExp(`^not ok \\d+ - ${file}( |$)`, 'm')));
+    total.files.push(...(blamed.length > 0 ? blamed : files));
+    // Without the files that passed.
+    console.log(files.length === 1 ? whole : whole.replace(/^# Subtest: .*\n(?: .*\n|\n)*(?=ok )/gm, ''));
+    if (files.length > 1) console.log(`to repeat: node ${argumentsFor(files).join(' ')}`);
   }
   // Warnings of a test that passed are worth a look as well.
   if (errors !== '') console.log(errors.trimEnd());
 }
 
-function runAll(files) {
-  const idleMs = () => cpus().reduce((sum, { times }) => sum + times.idle, 0);
+/** Time in which cores did no work. `times.idle` leaves out the time in which they waited for the disk. */
+const idleMs = () =>
+  cpus().reduce(
+    (sum, { times }) => sum + performance.now() - times.user - times.nice - times.sys - times.irq,
+    0,
+  );
+
+function runAll(groups) {
   return new Promise((resolve) => {
     let jobs = 0;
     let lastIdleMs = idleMs();
@@ -119,8 +135,8 @@ function runAll(files) {
       if (lastIdleMs - before > LOOK_MS / 3) fillUpTo(Math.min(jobs + 1, MAX_JOBS));
     }, LOOK_MS);
     function fillUpTo(wanted) {
-      for (; jobs < wanted && files.length > 0; jobs++)
-        void report(files.shift()).then(() => {
+      for (; jobs < wanted && groups.length > 0; jobs++)
+        void report(groups.shift()).then(() => {
           jobs--;
           fillUpTo(MIN_JOBS);
         });

@@ -108,7 +108,10 @@ t.test('system errors get a code of this package', async (t) => {
 
 t.test('text from outside never breaks a line or affects the terminal', async (t) => {
   fc.assert(
-    fc.property(fc.string({ unit: anyCharacter }), (text) => !/[\p{Cc}\u2028\u2029\u202e]/u.test(oneLine(text))),
+    fc.property(
+      fc.string({ unit: anyCharacter }),
+      (text) => !/[\p{Cc}\u2028\u2029\u202e]/u.test(oneLine(text)),
+    ),
   );
   t.equal(oneLine('a\n\u001b[31mb\u202e'), 'a\\n\\u001b[31mb\\u202e');
 });
