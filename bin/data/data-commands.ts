@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { Maps } from '../../protocol/machines/maps.ts';
 import { Queues } from '../../protocol/machines/queues.ts';
-import { TABLES } from '../../protocol/machines/tables.ts';
+import { OPERATIONS } from '../../protocol/machines/tables.ts';
 
 /** A module that adds a subcommand. Modules that only the subcommand needs are imported when it runs. */
 export interface CommandModule {
@@ -18,28 +18,21 @@ const BY_HAND = new Map<unknown, Load>([
 
 /** The commands for all kinds of data, by their first word. */
 export const DATA_COMMANDS: Readonly<Record<string, Load>> = Object.fromEntries(
-  TABLES.flatMap((table): [string, Load][] => {
-    const load = (): Promise<typeof import('./operation-commands.ts')> => import('./operation-commands.ts');
-    if (table.group === undefined)
-      return Object.values(table.operations).flatMap(({ command }) => {
-        const [word] = command?.split(' ') ?? [];
-        if (word === undefined) return [];
-        return [
-          [
-            word,
-            () => load().then(({ registerWord }) => ({ register: (program) => registerWord(program, word) })),
-          ],
-        ];
-      });
-    const loadGroup: Load = async () => {
-      const [{ registerGroup }, more] = await Promise.all([load(), BY_HAND.get(table)?.()]);
+  OPERATIONS.flatMap(({ command, table }): [string, Load][] => {
+    if (command === undefined) return [];
+    const word = command.split(' ')[0]!;
+    const load: Load = async () => {
+      const [{ registerWord }, more] = await Promise.all([
+        import('./operation-commands.ts'),
+        BY_HAND.get(table)?.(),
+      ]);
       return {
         register: (program) => {
-          const group = registerGroup(program, table);
+          const group = registerWord(program, word, table);
           more?.register(group);
         },
       };
     };
-    return [[table.group.word, loadGroup]];
+    return [[word, load]];
   }),
 );

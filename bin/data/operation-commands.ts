@@ -1,8 +1,8 @@
 import { Argument, type Command, Option } from 'commander';
-import { type Field, fieldsOf } from '../../protocol/machines/fields.ts';
-import type { Table } from '../../protocol/machines/operation.ts';
-import { parseField } from '../../lib/operations/operation-request.ts';
-import { COMMANDS, findCommand, type Syntax, wordOf } from '../../lib/operations/words.ts';
+import type { Field } from '../../protocol/machines/fields.ts';
+import type { Operation, Table } from '../../protocol/machines/operation.ts';
+import { parseField, viewOf } from '../../lib/operations/operation-request.ts';
+import { COMMANDS, type Syntax, wordOf } from '../../lib/operations/words.ts';
 import { clusterOptions, idempotencyKey } from '../command-line/cluster-options.ts';
 import { asUsage } from '../command-line/exit-codes.ts';
 import { warnIfShort } from '../command-line/numbers.ts';
@@ -10,32 +10,23 @@ import type { OperationOptions } from './run-command.ts';
 
 /* The commands of the tables of operations. */
 
-/** Adds the command of a table with its subcommands, and returns it. */
-export function registerGroup(program: Command, table: Table): Command {
-  const { word, summary, help } = table.group!;
-  const group = program.command(word).summary(summary).description(help);
-  for (const syntax of COMMANDS) if (syntax.operation.table === table) registerOperation(group, syntax);
-  return group;
-}
-
-/** Adds a command that has only one word. */
-export function registerWord(program: Command, word: string): void {
-  registerOperation(program, findCommand([word])!);
+/** Adds the command that begins with `word`, with its subcommands if it has any. Returns it. */
+export function registerWord(program: Command, word: string, { group }: Table): Command {
+  const parent =
+    group === undefined ? program : program.command(word).summary(group.summary).description(group.help);
+  for (const syntax of COMMANDS) if (syntax.words[0] === word) registerOperation(parent, syntax);
+  return parent;
 }
 
 function registerOperation(parent: Command, syntax: Syntax): void {
   const { operation, words, args, options } = syntax;
-  const { summary, help, right, takes, answers, at } = operation;
-  const command = parent
-    .command(words.at(-1)!)
-    .summary(summary)
-    .description(help ?? sentenceOf(summary));
-  for (const { field, isRequired, isRest } of args) {
+  const { summary, right, takes, answered, at } = operation;
+  const command = parent.command(words.at(-1)!).summary(summary).description(descriptionOf(operation));
+  for (const { field, what, isRequired, isRest } of args) {
     const word = `${wordOf(field)}${isRest ? '...' : ''}`;
     const argument = new Argument(isRequired ? `<${word}>` : `[${word}]`, helpOf(field));
     if (field.choices !== undefined) argument.choices(field.choices);
-    else if (!['text', 'value'].includes(field.type))
-      argument.argParser(parserOf(field, `the ${wordOf(field)}`));
+    else if (!['text', 'value'].includes(field.type)) argument.argParser(parserOf(field, what));
     command.addArgument(argument);
   }
   const named = [...options].map(([flag, field]) => {
@@ -46,10 +37,7 @@ function registerOperation(parent: Command, syntax: Syntax): void {
   });
   if (takes.some(({ type }) => type === 'value'))
     command.option('--json-value', 'parse values as JSON: numbers, lists, objects, …');
-  if (
-    fieldsOf(answers).some(({ type }) => type === 'value') &&
-    [undefined, '{value}'].includes(operation.text as string)
-  )
+  if (viewOf(operation, 'command').only === 'value' && answered.some(({ type }) => type === 'value'))
     command.option('--raw', 'print no newline after the value');
   if (right === 'write')
     command.option(
@@ -69,9 +57,26 @@ function registerOperation(parent: Command, syntax: Syntax): void {
   });
 }
 
-/** `print the value` becomes `Prints the value.` */
-function sentenceOf(summary: string): string {
-  return `${summary.replace(/^(\w)(\w*)/, (_, first: string, rest: string) => `${first.toUpperCase()}${rest}s`)}.`;
+function descriptionOf(operation: Operation): string {
+  const { summary, lists, text, notFound, empty, takes } = operation;
+  // `print the value` becomes `Prints the value.`
+  const {
+    help = summary.replace(
+      /^(.)(\w*)(.*)/,
+      (_, first: string, verb, rest) => `${first.toUpperCase()}${verb}s${rest}.`,
+    ),
+  } = operation;
+  const sentences = [help];
+  if (lists !== undefined && typeof text === 'string' && text.includes('\t'))
+    sentences.push(`Each line has, with tabs between: ${text.match(/\w+/g)!.join(', ')}.`);
+  const inCapitals = (_: string, name: string): string =>
+    wordOf(takes.find((field) => field.name === name)!).toUpperCase();
+  const reasons = [empty ?? [], notFound ?? []]
+    .flat()
+    .join(', or ')
+    .replace(/\{(\w+)\}/g, inCapitals);
+  if (reasons !== '' && !/exit status/i.test(help)) sentences.push(`Exit status 1 if ${reasons}.`);
+  return sentences.join(' ');
 }
 
 function helpOf({ type, help, fallback }: Field): string {

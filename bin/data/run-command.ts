@@ -3,7 +3,7 @@ import type { Fields, Operation, Result } from '../../protocol/machines/operatio
 import { type OperationRequest, requestOf } from '../../lib/operations/operation-request.ts';
 import { eachPage, emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
-import { flagOf, valueFields } from '../../lib/operations/words.ts';
+import { addValues, flagOf } from '../../lib/operations/words.ts';
 import { withClient } from '../cluster/with-client.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
 import { asUsage, ExitCode, NegativeAnswer } from '../command-line/exit-codes.ts';
@@ -25,10 +25,7 @@ export async function runCommand(
 ): Promise<void> {
   const { value, ...fields } = given;
   if (value !== undefined)
-    Object.assign(
-      fields,
-      valueFields(await readValues([value].flat() as string[], options.jsonValue === true)),
-    );
+    addValues(fields, await readValues([value].flat() as string[], options.jsonValue === true));
   const request = asUsage(() => requestOf(operation, fields, 'command', flagOf));
   const { lists } = request.operation;
   await withClient(options, async (client, { timeoutMs }) => {

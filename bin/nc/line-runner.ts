@@ -4,7 +4,7 @@ import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { Result } from '../../protocol/machines/operation.ts';
 import type { Client } from '../../lib/client/index.ts';
-import { jsonOf, scalarOf, utf8Of } from '../../lib/operations/encoded-value.ts';
+import { isBinary, jsonOf, scalarOf, utf8Of } from '../../lib/operations/encoded-value.ts';
 import { malformed, type OperationRequest } from '../../lib/operations/operation-request.ts';
 import { emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
 import { COMMANDS, firstWordOf, parseLine, SHORT_LINES, usageOf } from '../../lib/operations/words.ts';
@@ -184,7 +184,7 @@ export class LineRunner {
     try {
       return this.#parse(line.at(-1) === 0x0d ? line.subarray(0, -1) : line, number);
     } catch (error) {
-      return { run: () => Promise.reject(error as Error) };
+      return { run: async () => this.#failure(error) };
     }
   }
 
@@ -199,7 +199,7 @@ export class LineRunner {
     const request = parseLine(line);
     if (request !== undefined) {
       const value = request.fields['value'] as Uint8Array | undefined;
-      if (value !== undefined && !this.#hasWarned && scalarOf(value).type === 'bin') {
+      if (value !== undefined && !this.#hasWarned && isBinary(value)) {
         this.#hasWarned = true;
         printError(
           `warning: line ${number} is not UTF-8: its value is stored as bytes. If it is text, ${TO_UTF8}`,

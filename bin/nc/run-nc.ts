@@ -105,8 +105,12 @@ async function* typedLines(
   onInterrupt: () => void,
 ): AsyncGenerator<Buffer[], void, undefined> {
   const editor = createInterface({ input, output, prompt: 'cordwood> ', terminal: true });
-  runner.onAnswered = () => editor.prompt();
-  editor.once('close', () => (runner.onAnswered = null));
+  let isOpen = true;
+  const prompt = (): void => {
+    if (isOpen) editor.prompt();
+  };
+  runner.onAnswered = prompt;
+  editor.once('close', () => (isOpen = false));
   editor.once('SIGINT', () => {
     onInterrupt();
     editor.close();
@@ -114,7 +118,7 @@ async function* typedLines(
   editor.prompt();
   try {
     for await (const line of editor) {
-      if (line.trim() === '') runner.onAnswered?.();
+      if (line.trim() === '') prompt();
       yield [Buffer.from(line)];
     }
   } finally {

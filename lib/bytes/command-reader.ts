@@ -9,8 +9,8 @@ import {
   headerBytes,
   isOneByte,
   msgpackEnd,
+  opOf,
   readInteger,
-  readUint,
   strLength,
   writeText,
 } from './msgpack-in-place.ts';
@@ -151,41 +151,28 @@ export class CommandReader {
 
   /** See `StateMachine.makesRoom`. */
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    return this.#planAt(bytes, start, end)?.makesRoom === true;
+    return this.#plans[opOf(bytes, start, end)]?.makesRoom === true;
   }
 
   /** See `StateMachine.featureOf`. */
   featureOf(bytes: Uint8Array, start: number, end: number): string | null {
-    const plan = this.#planAt(bytes, start, end);
+    const plan = this.#plans[opOf(bytes, start, end)];
     if (plan === undefined || plan.oldElements > plan.steps.length) return null;
     return arrayLength(bytes, start, end) > plan.oldElements ? RELEASE_2 : null;
   }
 
-  #planAt(bytes: Uint8Array, start: number, end: number): Plan | undefined {
-    const first = bytes[start]!;
-    const op = bytes[start + 1]!;
-    // The short form that every client writes.
-    if (first > 0x90 && first < 0xa0 && op < 0x80 && start + 1 < end) return this.#plans[op];
-    if (arrayLength(bytes, start, end) < 1) return undefined;
-    return this.#plans[readUint(bytes, start + headerBytes(first), end)];
-  }
-
   #read(bytes: Uint8Array, start: number, end: number, isWrite: boolean): number {
-    const first = bytes[start]!;
-    let op = bytes[start + 1]!;
-    let given = (first & 0x0f) - 1;
-    let at = start + 2;
-    if (!(first > 0x90 && first < 0xa0 && op < 0x80 && at <= end)) {
-      given = arrayLength(bytes, start, end) - 1;
-      op = given < 0 ? -1 : readUint(bytes, start + headerBytes(first), end);
-      if (op < 0) return this.fail('A command is an array [op, …].');
-      at = msgpackEnd(bytes, start + headerBytes(first), end, 0);
-    }
+    const op = opOf(bytes, start, end);
+    if (op < 0) return this.fail('A command is an array [op, …].');
     const plan = this.#plans[op];
     if (plan === undefined) return this.fail('Unknown operation.');
     if (plan.isWrite !== isWrite)
       return this.fail(isWrite ? 'A query, not a command.' : 'A command, not a query.');
-    at = this.#readFields(plan.steps, given, bytes, at, end);
+    const first = bytes[start]!;
+    const isShort = first < 0xa0 && bytes[start + 1] === op;
+    const given = (isShort ? first & 0x0f : arrayLength(bytes, start, end)) - 1;
+    const fieldsAt = isShort ? start + 2 : msgpackEnd(bytes, start + headerBytes(first), end, 0);
+    const at = this.#readFields(plan.steps, given, bytes, fieldsAt, end);
     if (at === end) return op;
     return at < 0 ? at : this.fail('Unexpected bytes after the command.');
   }

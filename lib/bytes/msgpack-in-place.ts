@@ -81,6 +81,15 @@ export function readUint(bytes: Uint8Array, at: number, end: number): number {
   return value <= Number.MAX_SAFE_INTEGER ? value : INVALID;
 }
 
+/** Returns the operation of a command or query `[op, …]`; negative if it is something else. */
+export function opOf(bytes: Uint8Array, start: number, end: number): number {
+  const first = bytes[start]!;
+  const op = bytes[start + 1]!;
+  // The short form that every client writes.
+  if (first > 0x90 && first < 0xa0 && op < 0x80 && start + 1 < end) return op;
+  return arrayLength(bytes, start, end) < 1 ? INVALID : readUint(bytes, start + headerBytes(first), end);
+}
+
 function word(bytes: Uint8Array, at: number): number {
   return ((bytes[at]! << 24) | (bytes[at + 1]! << 16) | (bytes[at + 2]! << 8) | bytes[at + 3]!) >>> 0;
 }

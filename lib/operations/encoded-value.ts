@@ -1,14 +1,16 @@
 import { isUtf8 } from 'node:buffer';
-import { asBuffer, ByteWriter, copyBytes, viewOf } from '../../protocol/byte-writer.ts';
+import { asBuffer, ByteWriter, copyBytes } from '../../protocol/byte-writer.ts';
 import { msgpackToJson } from '../../protocol/msgpack/json-writer.ts';
-import { writeArrayHeader } from '../../protocol/msgpack/msgpack-write.ts';
-import { skipValue } from '../../protocol/msgpack/msgpack-scan.ts';
+import { writeArrayHeader, writeTextHeader } from '../../protocol/msgpack/msgpack-write.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { eachElement } from '../machine/shared/operation-codec.ts';
 
 /*
  * Reads msgpack values directly from their bytes, without decoding them as a whole. The bytes must have passed
  * `skipValue`: they are one whole value, nested no deeper than that function allows.
  */
+
+const header = new ByteWriter(8);
 
 /** The outermost type of a value: text, bytes, or anything else. */
 export interface Scalar {
@@ -17,12 +19,16 @@ export interface Scalar {
   readonly bytes: Uint8Array;
 }
 
+export function isBinary(value: Uint8Array): boolean {
+  return value[0]! >= 0xc4 && value[0]! <= 0xc6;
+}
+
 /** Decodes the value in `bytes` as far as plain text needs it. */
 export function scalarOf(bytes: Uint8Array): Scalar {
   const type = bytes[0]!;
   if (type >= 0xa0 && type < 0xc0) return { type: 'str', bytes: bytes.subarray(1) };
   if (type >= 0xd9 && type <= 0xdb) return { type: 'str', bytes: bytes.subarray(1 + (1 << (type - 0xd9))) };
-  if (type >= 0xc4 && type <= 0xc6) return { type: 'bin', bytes: bytes.subarray(1 + (1 << (type - 0xc4))) };
+  if (isBinary(bytes)) return { type: 'bin', bytes: bytes.subarray(1 + (1 << (type - 0xc4))) };
   return { type: 'other', bytes };
 }
 
@@ -37,15 +43,8 @@ export function jsonOf(bytes: Uint8Array): string {
 
 /** Returns the values in a msgpack array, as views on its bytes. */
 export function arrayItems(bytes: Uint8Array): Uint8Array[] {
-  const type = bytes[0]!;
-  let at = type === 0xdc ? 3 : type === 0xdd ? 5 : 1;
   const items: Uint8Array[] = [];
-  while (at < bytes.length) {
-    const end = skipValue(bytes, at, bytes.length);
-    if (end === -1) break;
-    items.push(bytes.subarray(at, end));
-    at = end;
-  }
+  eachElement(bytes, 0, bytes.length, (from, to) => items.push(bytes.subarray(from, to)));
   return items;
 }
 
@@ -55,19 +54,15 @@ export function valueBytes(value: Uint8Array): Uint8Array {
   return type === 'other' ? Buffer.from(jsonOf(value)) : bytes;
 }
 
-/** From this size on, msgpack writes the length of a text in 4 bytes. */
-const LONG_TEXT_BYTES = 65_536;
-const LONG_TEXT_HEADER = 5;
-
 /** Encodes a value that was sent as raw bytes: as text if it is valid text, otherwise as bin. */
 export function textValue(bytes: Uint8Array): Uint8Array {
   if (!isUtf8(bytes)) return encodeValue(bytes);
-  if (bytes.length < LONG_TEXT_BYTES) return encodeValue(utf8Of(bytes));
-  // The same encoding without an intermediate string of that length, which the garbage collector would have to free.
-  const value = new Uint8Array(LONG_TEXT_HEADER + bytes.length);
-  value[0] = 0xdb;
-  viewOf(value).setUint32(1, bytes.length);
-  copyBytes(bytes, 0, bytes.length, value, LONG_TEXT_HEADER);
+  // Without an intermediate string, which the garbage collector would have to free.
+  header.clear();
+  writeTextHeader(header, bytes.length);
+  const value = new Uint8Array(header.position + bytes.length);
+  copyBytes(header.buffer, 0, header.position, value, 0);
+  value.set(bytes, header.position);
   return value;
 }
 

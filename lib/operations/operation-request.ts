@@ -1,7 +1,7 @@
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { type Field, fieldsOf } from '../../protocol/machines/fields.ts';
-import type { DoorView, Fields, Operation } from '../../protocol/machines/operation.ts';
+import type { Field } from '../../protocol/machines/fields.ts';
+import type { DoorView, Fields, Operation, Result } from '../../protocol/machines/operation.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { encodeJsonText } from '../../protocol/msgpack/json-reader.ts';
 import { textValue } from './encoded-value.ts';
@@ -11,12 +11,17 @@ import { textValue } from './encoded-value.ts';
 /** The ways to ask. `command` is also that of RESP, and of the lines of `cordwood nc` that are not short forms. */
 export type Door = 'http' | 'command' | 'line';
 
+/** A function, or texts and the names of fields in turn. */
+export type Template = readonly string[] | ((result: Result) => string);
+
 /** How a door shows the results of an operation, with the defaults filled in. */
 export interface ResultView extends DoorView {
   /** The members of the JSON object, each with the field that it shows; undefined: the whole result. */
   readonly members: readonly (readonly [name: string, field: string])[] | undefined;
-  /** The text of a result that is not a list. */
-  readonly template: NonNullable<DoorView['text']>;
+  /** Its text, or that of each item of a list; undefined: all fields of the item. */
+  readonly template: Template | undefined;
+  /** The field that is the whole text, if there is one. */
+  readonly only: string | undefined;
 }
 
 export interface OperationRequest {
@@ -85,15 +90,16 @@ export function viewOf(operation: Operation, door: Door): ResultView {
 
 /** Returns the view of the table, changed by a door's own. */
 export function viewWith(operation: Operation, own: DoorView): ResultView {
-  const { answers, confirms } = operation;
+  const { answered, confirms, lists } = operation;
   const { shows = operation.shows ?? confirms, text = operation.text } = own;
   const members = shows?.split(' ').map((member) => member.split('='));
-  const columns = fieldsOf(answers).map(({ name }) => `{${name}}`);
+  const columns = answered.map(({ name }) => `{${name}}`);
+  const template = text ?? confirms ?? (lists === undefined ? columns.join('\t') : undefined);
   return {
     ...own,
-    ...(text === undefined ? {} : { text }),
     members: members?.map(([name, field = name]) => [name!, field!]),
-    template: text ?? confirms ?? columns.join('\t'),
+    only: typeof template === 'string' && lists === undefined ? /^\{(\w+)\}$/.exec(template)?.[1] : undefined,
+    template: typeof template === 'string' ? template.split(/\{(\w+)\}/) : template,
   };
 }
 

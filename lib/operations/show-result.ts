@@ -1,7 +1,7 @@
-import type { Datum, DoorView, Fields, Result } from '../../protocol/machines/operation.ts';
+import type { Datum, Fields, Result } from '../../protocol/machines/operation.ts';
 import { oneLine } from '../util/text.ts';
 import { arrayItems, jsonOf, utf8Of, valueBytes } from './encoded-value.ts';
-import type { OperationRequest } from './operation-request.ts';
+import type { OperationRequest, Template } from './operation-request.ts';
 import { itemsOf } from './run-operation.ts';
 
 /* The result of an operation as JSON and as text, the same at all doors. */
@@ -66,12 +66,12 @@ export function jsonText(datum: Datum): string {
 }
 
 /** Returns the stored values of a result whose text is nothing but these, so that they are passed on unchanged. */
-export function bareValues(request: OperationRequest, result: Result): Uint8Array[] | null {
-  if (request.operation.lists !== undefined) return null;
-  const { value, values } = result;
-  const text = request.view.template;
-  if (text === '{value}' && value instanceof Uint8Array) return [value];
-  return text === '{values}' ? arrayItems(values as Uint8Array) : null;
+export function bareValues(
+  { view: { only } }: OperationRequest,
+  { value, values }: Result,
+): Uint8Array[] | null {
+  if (only === 'value' && value instanceof Uint8Array) return [value];
+  return only === 'values' ? arrayItems(values as Uint8Array) : null;
 }
 
 /**
@@ -82,31 +82,31 @@ export function textLines(request: OperationRequest, result: Result, cell: Cell 
   const { operation, fields, view } = request;
   const bare = bareValues(request, result);
   if (bare !== null) return bare.map(cell);
-  if (operation.lists === undefined) return [filled(view.template, result, cell, fields)];
+  if (operation.lists === undefined) return [filled(view.template!, result, cell, fields)];
   return itemsOf(operation, result).map((item) => {
     if (typeof item !== 'object') return cell(item);
     const row = item as Result;
-    return view.text === undefined ? Object.values(row).map(cell).join('\t') : filled(view.text, row, cell);
+    return view.template === undefined
+      ? Object.values(row).map(cell).join('\t')
+      : filled(view.template, row, cell);
   });
 }
 
-/** A field that the result lacks is taken from the request. One that both lack takes its tab with it. */
-function filled(
-  template: NonNullable<DoorView['text']>,
-  result: Result,
-  cell: Cell,
-  fields: Fields = {},
-): string {
-  if (typeof template !== 'string') return template(result);
-  return template.replace(/(\t?)\{(\w+)\}/g, (_, tab: string, name: string) => {
+/** A field that the result lacks is taken from the request. One that both lack takes the tab before it along. */
+function filled(template: Template, result: Result, cell: Cell, fields: Fields = {}): string {
+  if (typeof template === 'function') return template(result);
+  let line = template[0]!;
+  for (let i = 1; i < template.length; i += 2) {
+    const name = template[i]!;
     const datum = name in result ? result[name] : (fields[name] as Datum | undefined);
-    return datum === undefined ? '' : tab + cell(datum);
-  });
+    line = (datum === undefined ? line.replace(/\t$/, '') : line + cell(datum)) + template[i + 1]!;
+  }
+  return line;
 }
 
 /** Returns a part of a result as text on one line. */
 export function cellOf(datum: Datum | undefined): string {
-  return oneLine(plainText(datum));
+  return typeof datum === 'number' ? String(datum) : oneLine(plainText(datum));
 }
 
 export function plainText(datum: Datum | undefined): string {

@@ -20,6 +20,8 @@ export type Word = string | Uint8Array;
 
 export interface Argument {
   readonly field: Field;
+  /** What messages call it. */
+  readonly what: string;
   readonly isRequired: boolean;
   /** It takes all further words: several values, or in a short form the rest of the line. */
   readonly isRest: boolean;
@@ -31,6 +33,8 @@ export interface Syntax {
   /** The words that name the operation. */
   readonly words: readonly string[];
   readonly args: readonly Argument[];
+  /** How many of them are required. */
+  readonly required: number;
   /** By their flags: `--ttl`. */
   readonly options: ReadonlyMap<string, Field>;
 }
@@ -41,20 +45,16 @@ function syntaxOf(operation: Operation, door: 'command' | 'line'): Syntax[] {
     const [, bracket, name, dots] = /^([<[])(\w+)(\.\.\.)?[>\]]$/.exec(part) ?? [];
     if (name === undefined) return [];
     const field = operation.takes.find((one) => one.name === name)!;
-    return [
-      {
-        field,
-        isRequired: bracket === '<',
-        isRest: dots !== undefined || (door === 'line' && name === 'value'),
-      },
-    ];
+    const isRest = dots !== undefined || (door === 'line' && name === 'value');
+    return [{ field, what: `the ${wordOf(field)}`, isRequired: bracket === '<', isRest }];
   });
   const others = operation.takes.filter(
     (field) => field.type !== 'values' && !args.some((arg) => arg.field === field),
   );
   const options = new Map(others.map((field) => [`--${wordOf(field)}`, field]));
   const words = parts.slice(0, parts.length - args.length);
-  return parts.length === 0 ? [] : [{ operation, door, words, args, options }];
+  const required = args.filter(({ isRequired }) => isRequired).length;
+  return parts.length === 0 ? [] : [{ operation, door, words, args, required, options }];
 }
 
 /** All operations that have words. */
@@ -81,6 +81,10 @@ export function usageOf({ words, args }: Syntax): string {
   return [...words, ...shown].join(' ');
 }
 
+export function usageWithOptions(syntax: Syntax): string {
+  return [usageOf(syntax), ...[...syntax.options.keys()].map((flag) => `[${flag}]`)].join(' ');
+}
+
 /** Returns the command that `words` begin with, in upper or lower case. */
 export function findCommand(words: readonly Word[]): Syntax | undefined {
   const first = lowerCase(words[0]);
@@ -99,8 +103,7 @@ function lowerCase(word: Word = ''): string {
  * @throws CordwoodError `MALFORMED`
  */
 export function parseWords(syntax: Syntax, words: readonly Word[]): OperationRequest {
-  const { operation, args } = syntax;
-  const required = args.filter(({ isRequired }) => isRequired).length;
+  const { operation, args, required } = syntax;
   const fields: Record<string, unknown> = {};
   const given: Word[] = [];
   const extras: Extras = {};
@@ -137,9 +140,7 @@ export function parseWords(syntax: Syntax, words: readonly Word[]): OperationReq
     else throw unknownOption(syntax, flag);
   }
   if (given.length < required || (given.length > args.length && args.at(-1)?.isRest !== true))
-    throw malformed(
-      `usage: ${usageOf(syntax)}${[...syntax.options.keys()].map((flag) => ` [${flag}]`).join('')}`,
-    );
+    throw malformed(`usage: ${usageWithOptions(syntax)}`);
   return requestOfWords(syntax, given, fields, extras);
 }
 
@@ -161,10 +162,10 @@ function requestOfWords(
     return isJson === true ? parseJson(bytes, 'the value') : textValue(bytes);
   };
   if (value !== undefined) fields['value'] = encode(value);
-  for (const [i, { field, isRest }] of args.slice(0, given.length).entries()) {
+  for (let i = 0; i < args.length && i < given.length; i++) {
+    const { field, what, isRest } = args[i]!;
     const words = given.slice(i, isRest ? undefined : i + 1);
-    const what = `the ${wordOf(field)}`;
-    if (field.type === 'value') Object.assign(fields, valueFields(words.map(encode)));
+    if (field.type === 'value') addValues(fields, words.map(encode));
     else
       fields[field.name] = parseField(
         field,
@@ -174,12 +175,13 @@ function requestOfWords(
       );
   }
   const request = requestOf(operation, fields, door, flagOf);
-  return idempotencyKey === undefined ? request : { ...request, idempotencyKey };
+  return idempotencyKey === undefined ? request : { idempotencyKey, ...request };
 }
 
-/** Returns the field for the encoded values of an argument: `value` for one, `values` for several. */
-export function valueFields(values: readonly Uint8Array[]): Record<string, Uint8Array> {
-  return values.length === 1 ? { value: values[0]! } : { values: arrayOf(values) };
+/** Adds the field for the encoded values of an argument: `value` for one, `values` for several. */
+export function addValues(fields: Record<string, unknown>, values: readonly Uint8Array[]): void {
+  if (values.length === 1) fields['value'] = values[0];
+  else fields['values'] = arrayOf(values);
 }
 
 export function flagOf(field: Field): string {
@@ -223,8 +225,7 @@ export function parseLine(line: Buffer): OperationRequest | undefined {
     throw malformed('a space at the end may be part of the prefix: write the prefix in quotes');
   if (restAt === -1) return parseWords(short, [first, ...splitWords(rest, Infinity)]);
   const given = splitWords(rest, restAt);
-  if (given.length < short.args.filter(({ isRequired }) => isRequired).length)
-    throw malformed(`usage: ${usageOf(short)}`);
+  if (given.length < short.required) throw malformed(`usage: ${usageOf(short)}`);
   return requestOfWords(short, given, {}, {});
 }
 

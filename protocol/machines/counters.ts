@@ -69,7 +69,7 @@ export const Counters: Operations<keyof typeof CounterOp> = operations(
     }),
     delete: write([name], {
       summary: 'delete a counter',
-      help: 'Deletes a counter, so that it begins at 0 again. Exit status 1 if it was never used.',
+      help: 'Deletes a counter, so that it begins at 0 again.',
       makesRoom: true,
       answers: value,
       confirms: 'deleted',
@@ -79,7 +79,6 @@ export const Counters: Operations<keyof typeof CounterOp> = operations(
     }),
     counters: read(pageFields('name', MAX_COUNTER_NAME_BYTES), {
       summary: 'list the counters',
-      help: 'Prints one line for each counter: value, tab, name.',
       answers: list('counters', [text('name'), value]),
       text: '{value}\t{name}',
       http: 'GET /v1/counters',

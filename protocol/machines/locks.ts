@@ -99,7 +99,7 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
     }),
     renew: write([name, owner, ttlMs], {
       summary: 'keep a lock for longer',
-      help: 'Renews a claim, and prints its token. Exit status 1 if it has ended.',
+      help: 'Renews a claim, and prints its token.',
       makesRoom: true,
       takes: [name, owner, optional(ttlMs, DEFAULT_LEASE_MS)],
       answers: claim,
@@ -111,7 +111,7 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
     }),
     release: write([name, owner], {
       summary: 'release a lock',
-      help: 'Ends a claim, whether it holds the lock or waits for it. Exit status 1 if there is none.',
+      help: 'Ends a claim, whether it holds the lock or waits for it.',
       makesRoom: true,
       confirms: 'released',
       notFound,
@@ -134,7 +134,6 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
     }),
     holders: read([name, token, waitMs, afterToken], {
       summary: 'print who holds a lock',
-      help: 'Prints one line for each holder: token, tab, owner.',
       takes: [name, token, afterToken],
       answers: [
         integer('revision'),
@@ -167,7 +166,6 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
     ),
     locks: read(pageFields('name', MAX_LOCK_NAME_BYTES), {
       summary: 'list the locks',
-      help: 'Prints one line for each lock: holders, tab, clients that wait, tab, name.',
       answers: list('locks', [text('name'), integer('holders'), integer('waiting')]),
       text: '{holders}\t{waiting}\t{name}',
       http: 'GET /v1/locks',

@@ -101,7 +101,6 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     }),
     get: read([name, key], {
       summary: 'print the value of a key',
-      help: 'Prints the value of a key. Exit status 1 if there is none.',
       answers: [revision, endMs, value()],
       notFound,
       shows: 'key revision endMs value',
@@ -113,7 +112,6 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     }),
     delete: write([name, key, ifRevision, ifLock], {
       summary: 'delete a key',
-      help: 'Deletes a key. Exit status 1 if there is none.',
       makesRoom: true,
       answers: revision,
       confirms: 'deleted',
@@ -124,7 +122,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     }),
     list: read([name, prefix, after, limit, withValues], {
       summary: 'list keys, or all maps',
-      help: 'Prints one line for each key: revision, tab, key. Without a map: the maps and their sizes.',
+      help: 'Lists the keys of a map, and with --values their values. Without a map, it lists all maps.',
       variants: { maps: (fields) => !('name' in fields) },
       answers: [revision, flag('more'), list('entries', entry)],
       text: '{revision}\t{key}\t{value}',
@@ -137,8 +135,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       },
     }),
     maps: read(pageFields('name', MAX_MAP_NAME_BYTES), {
-      summary: 'list the maps',
-      help: 'Prints one line for each map: number of keys, tab, name.',
+      summary: 'list the maps and their sizes',
       answers: list('maps', [text('name'), integer('size')]),
       text: '{size}\t{name}',
       http: 'GET /v1/maps',

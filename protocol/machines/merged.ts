@@ -83,7 +83,6 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
     }),
     setRemove: write([set, member], {
       summary: 'remove a member from a set',
-      help: 'Removes a member from a set. Exit status 1 if the node does not have it.',
       makesRoom: true,
       answers: flag('deleted'),
       notFound: noMember,
@@ -94,7 +93,6 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
     }),
     setHas: read([set, member], {
       summary: 'tell whether a set has a member',
-      help: 'Tells whether a set has a member, also by the exit status.',
       answers: flag('member'),
       notFound: noMember,
       text: 'yes',
@@ -104,7 +102,6 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
     }),
     setValues: read([set, ...pageFields('member', MAX_MERGED_KEY_BYTES)], {
       summary: 'print the members of a set',
-      help: 'Prints the members of a set, one on each line.',
       answers: [flag('more'), list('members', text('member'))],
       http: 'GET /v1/merged/sets/:name',
       command: 'merged members <name> [prefix]',
@@ -118,7 +115,6 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
     }),
     mapGet: read([map, key], {
       summary: 'print the value of a key of a map',
-      help: 'Prints the value of a key. Exit status 1 if the node has none.',
       answers: value(),
       notFound: noKey,
       shows: 'value',
@@ -127,7 +123,6 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
     }),
     mapDelete: write([map, key], {
       summary: 'delete a key of a map',
-      help: 'Deletes a key of a map. Exit status 1 if the node does not have it.',
       makesRoom: true,
       answers: flag('deleted'),
       notFound: noKey,
@@ -137,8 +132,8 @@ export const Merged: Operations<keyof typeof MergedOp | 'drop' | OfKind> = opera
     }),
     mapEntries: read([map, ...pageFields('key', MAX_MERGED_KEY_BYTES)], {
       summary: 'print the keys and values of a map',
-      help: 'Prints one line for each key of a map: key, tab, value.',
       answers: [flag('more'), list('entries', [text('key'), value()])],
+      text: '{key}\t{value}',
       http: 'GET /v1/merged/maps/:name',
       command: 'merged entries <name> [prefix]',
     }),

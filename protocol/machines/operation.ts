@@ -51,7 +51,10 @@ export interface DoorView extends View {
 export interface Declaration extends View {
   /** A few words, for the list of commands. */
   readonly summary: string;
-  /** Whole sentences, for `--help` and OpenAPI. */
+  /**
+   * Whole sentences, for `--help`. Default: the summary. The columns of a list and the reasons for exit status 1 are
+   * added, unless it names that status itself.
+   */
   readonly help?: string;
   /** Its number on the wire. Default: the one that the table's `numbers` have for its name. */
   readonly op?: number;
@@ -112,6 +115,8 @@ export interface Operation extends Declared {
   readonly table: Table;
   readonly name: string;
   readonly takes: readonly Field[];
+  /** The fields of `answers`. */
+  readonly answered: readonly Field[];
   /** Its name in the audit log: `counter.add`. */
   readonly audit: string;
 }
@@ -153,22 +158,27 @@ export function operations<Name extends string>(
   const table: Table = { ...head, operations: made };
   for (const [name, one] of Object.entries<Declared>(declared)) {
     const op = head.numbers[name];
+    const answered = fieldsOf(one.answers);
     const audit = head.name === '' ? name : `${head.name}.${name}`;
     made[name as Name] = {
       ...(op === undefined ? {} : { op }),
-      ...pagingOf(one),
+      ...pagingOf(one.sends, answered),
       takes: one.sends,
       ...one,
       table,
       name,
+      answered,
       audit,
     };
   }
   return made;
 }
 
-function pagingOf({ sends, answers }: Declared): Pick<Declaration, 'lists' | 'pagedBy'> {
-  const list = fieldsOf(answers).find(({ type }) => type === 'list');
+function pagingOf(
+  sends: readonly Field[],
+  answered: readonly Field[],
+): Pick<Declaration, 'lists' | 'pagedBy'> {
+  const list = answered.find(({ type }) => type === 'list');
   if (list === undefined || !sends.some(({ name }) => name === 'after')) return {};
   return { lists: list.name, pagedBy: fieldsOf(list.of)[0]!.name };
 }
@@ -184,7 +194,7 @@ export function afterOf({ pagedBy }: Operation, item: Datum): Datum {
  */
 export function inPieces(isLast: (piece: Result, done: number) => boolean): NonNullable<Declaration['run']> {
   return async (operation, fields, send) => {
-    const { name } = fieldsOf(operation.answers)[0]!;
+    const { name } = operation.answered[0]!;
     for (let sum = 0, after: unknown; ;) {
       const piece = (await send(operation, { after, ...fields }))!;
       sum += piece[name] as number;

@@ -217,7 +217,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     }),
     take: write([name, takenFor], {
       summary: 'take the next job',
-      help: 'Takes the next job, and prints its number, token, tries and value. Exit status 1 if there is none.',
+      help: 'Takes the next job, and prints its number, token, tries and value.',
       makesRoom: true,
       takes: [name, waitMs, takenFor],
       answers: [
@@ -331,7 +331,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     }),
     jobs: read([name, optional(state, 'waiting'), ...jobPage], {
       summary: 'list the jobs in a state',
-      help: 'Prints one line for each job, the oldest first: number, tries, value.',
+      help: 'Lists the jobs in a state, the oldest first.',
       answers: [flag('more'), list('jobs', job)],
       notFound,
       text: '{id}\t{tries}\t{value}',
@@ -340,7 +340,6 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     }),
     queues: read([after, pageLimit, prefix], {
       summary: 'list the queues',
-      help: 'Prints one line for each queue: waiting, delayed, taken and failed jobs, and its name.',
       answers: [flag('more'), list('queues', [text('name'), ...counts])],
       text: '{waiting}\t{delayed}\t{taken}\t{failed}\t{name}',
       http: 'GET /v1/queues',
@@ -396,7 +395,6 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     ),
     groups: read([name, after, pageLimit, prefix], {
       summary: 'list the groups',
-      help: 'Prints one line for each group: waiting and taken jobs, and its name.',
       answers: [
         flag('more'),
         list('groups', [
@@ -411,7 +409,6 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     }),
     failed: read([name, ...jobPage], {
       summary: 'list the jobs that failed for good',
-      help: 'Prints one line for each job that failed for good: number, tries, reason, value.',
       answers: [flag('more'), list('jobs', [id, integer('tries'), integer('failedMs'), reason, value()])],
       text: '{id}\t{tries}\t{reason}\t{value}',
       http: 'GET /v1/queues/:name/failed',
@@ -481,7 +478,6 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     }),
     schedules: read([name], {
       summary: 'list the schedules',
-      help: 'Prints one line for each schedule: next time, rule, name, value.',
       answers: list('schedules', [text('name'), integer('nextMs'), data('rule'), value()]),
       run: async (operation, fields, send) => {
         const { schedules } = (await send(operation, fields))!;

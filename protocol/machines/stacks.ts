@@ -73,7 +73,7 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
     pushMany: write([name, values()], { summary: 'push several values', answers: size }),
     pop: write([name], {
       summary: 'remove and print the top value',
-      help: 'Removes the top value and prints it. Exit status 1 if the stack is empty or does not exist.',
+      help: 'Removes the top value and prints it.',
       makesRoom: true,
       takes: [name, optional({ ...count, min: 1, max: 1_000_000 }), optional(waitMs)],
       variants: { popMany: (fields) => 'count' in fields },
@@ -95,7 +95,7 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
     }),
     top: read([name], {
       summary: 'print the top value',
-      help: 'Prints the top value without removing it. Exit status 1 if the stack is empty or does not exist.',
+      help: 'Prints the top value without removing it.',
       answers: value(),
       notFound,
       empty,
@@ -104,7 +104,6 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
     }),
     size: read([name], {
       summary: 'print the number of values on a stack',
-      help: 'Prints the number of values on a stack. Exit status 1 if the stack does not exist.',
       answers: size,
       notFound,
       http: 'GET /v1/stacks/:name',
@@ -113,7 +112,7 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
     }),
     list: read(pageFields('name', MAX_STACK_NAME_BYTES), {
       summary: 'list the stacks',
-      help: 'Prints one line for each stack, sorted by name: size, tab, name.',
+      help: 'Lists the stacks, sorted by name.',
       answers: list('stacks', [text('name'), size]),
       text: '{size}\t{name}',
       http: 'GET /v1/stacks',
@@ -140,7 +139,7 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
     }),
     drop: write([name], {
       summary: 'delete a stack',
-      help: 'Deletes a stack and all its values. Exit status 1 if the stack does not exist.',
+      help: 'Deletes a stack and all its values.',
       makesRoom: true,
       answers: size,
       confirms: 'dropped',

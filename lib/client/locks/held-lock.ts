@@ -74,7 +74,7 @@ export class HeldLock implements AsyncDisposable {
     this.#stopTimer();
     const endMs = safeUntilMs(this.#claim);
     const nextMs = this.#isRenewing ? endMs : Math.min(endMs, Math.max(renewAtMs(this.#claim), earliestMs));
-    this.#timer = SharedTimers.of(this.#calls.runtime).at(nextMs);
+    this.#timer = SharedTimer.at(this.#calls.runtime, nextMs);
     this.#place = this.#timer.add(HeldLock.#onTime, this);
   }
 
@@ -132,38 +132,17 @@ export class HeldLock implements AsyncDisposable {
 const EARLY_MS = 5;
 const MAX_ITEMS = 64;
 
-const ofRuntime = new WeakMap<Runtime, SharedTimers>();
+const newestOf = new WeakMap<Runtime, SharedTimer>();
 
 /**
  * One timer for many items that are due at about the same time. Nearly all of them are cancelled before, and a separate
  * timer or closure for each would take longer than everything else that a client does for a lock.
  *
  * @example
- * const timer = SharedTimers.of(runtime).at(dueMs);
+ * const timer = SharedTimer.at(runtime, dueMs);
  * const place = timer.add(renew, lock);
  * timer.cancel(place);
  */
-export class SharedTimers {
-  readonly #runtime: Runtime;
-  #last: SharedTimer | null = null;
-
-  constructor(runtime: Runtime) {
-    this.#runtime = runtime;
-  }
-
-  static of(runtime: Runtime): SharedTimers {
-    let timers = ofRuntime.get(runtime);
-    if (timers === undefined) ofRuntime.set(runtime, (timers = new SharedTimers(runtime)));
-    return timers;
-  }
-
-  /** Returns a timer that ends at `dueMs` on the runtime's clock, or up to `EARLY_MS` before. Add one item to it. */
-  at(dueMs: number): SharedTimer {
-    if (this.#last?.takes(dueMs) !== true) this.#last = new SharedTimer(this.#runtime, dueMs);
-    return this.#last;
-  }
-}
-
 export class SharedTimer {
   readonly #dueMs: number;
   readonly #items: unknown[] = [];
@@ -174,7 +153,15 @@ export class SharedTimer {
   #left = 0;
   #hasEnded = false;
 
-  constructor(runtime: Runtime, dueMs: number) {
+  /** Returns a timer that ends at `dueMs` on the runtime's clock, or up to `EARLY_MS` before. Add one item to it. */
+  static at(runtime: Runtime, dueMs: number): SharedTimer {
+    let timer = newestOf.get(runtime);
+    if (timer === undefined || !timer.#takes(dueMs))
+      newestOf.set(runtime, (timer = new SharedTimer(runtime, dueMs)));
+    return timer;
+  }
+
+  private constructor(runtime: Runtime, dueMs: number) {
     this.#dueMs = dueMs;
     const onTime = (): void => {
       this.#hasEnded = true;
@@ -184,7 +171,7 @@ export class SharedTimer {
     this.#cancel = runtime.timer(Math.max(0, dueMs - runtime.now()), onTime, true);
   }
 
-  takes(dueMs: number): boolean {
+  #takes(dueMs: number): boolean {
     const earlyMs = dueMs - this.#dueMs;
     return !this.#hasEnded && earlyMs >= 0 && earlyMs <= EARLY_MS && this.#items.length < MAX_ITEMS;
   }

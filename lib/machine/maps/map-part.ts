@@ -12,6 +12,7 @@ import {
   arrayLength,
   headerBytes,
   msgpackEnd,
+  opOf,
   readUint,
   strLength,
   writeArrayHeader,
@@ -446,10 +447,7 @@ export class MapPart implements MachinePart {
 
 /** Whether a put, a deletion or a transaction has the field `ifLock`, even if it is nil. */
 function namesLock(bytes: Uint8Array, start: number, end: number): boolean {
-  const elements = arrayLength(bytes, start, end);
-  if (elements < 4) return false;
-  const op = readUint(bytes, start + headerBytes(bytes[start]!), end);
-  return elements >= (ELEMENTS_WITH_LOCK.get(op) ?? Infinity);
+  return arrayLength(bytes, start, end) >= (ELEMENTS_WITH_LOCK.get(opOf(bytes, start, end)) ?? Infinity);
 }
 
 function overLimit(out: ByteWriter): number {

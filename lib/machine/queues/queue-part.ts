@@ -1,7 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { JOB_STATES, QUEUE_OPS, QueueOp } from '../../../protocol/machines/queues.ts';
-import { arrayLength, headerBytes, readUint, writeText } from '../../bytes/msgpack-in-place.ts';
+import { arrayLength, opOf, writeText } from '../../bytes/msgpack-in-place.ts';
 import type { MachinePart } from '../combined/combine.ts';
 import { RELEASE_2 } from '../features.ts';
 import { refuseWith } from '../shared/refusals.ts';
@@ -57,7 +57,7 @@ export class QueuePart implements MachinePart {
 
   featureOf(bytes: Uint8Array, start: number, end: number): string | null {
     const command = this.#command;
-    const op = readUint(bytes, start + headerBytes(bytes[start]!), end);
+    const op = opOf(bytes, start, end);
     // These two need a feature for what is inside one of their fields.
     if ((op !== QueueOp.set && op !== QueueOp.schedule) || command.command(bytes, start, end) < 0)
       return command.featureOf(bytes, start, end);

@@ -4,7 +4,13 @@ import { type Field, isOneField, type Shape } from '../../../protocol/machines/f
 import type { Datum, Fields, Operation } from '../../../protocol/machines/operation.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { arrayLength, headerBytes, writeArrayHeader, writeNil } from '../../bytes/msgpack-in-place.ts';
+import {
+  arrayLength,
+  headerBytes,
+  writeArrayHeader,
+  writeNil,
+  writeWideArrayHeader,
+} from '../../bytes/msgpack-in-place.ts';
 import { decodeOrKeep } from './answer-value.ts';
 
 /* Writes the request of any operation, and reads its answer, as its table says. */
@@ -31,13 +37,7 @@ export const AS_BYTES: ValueCodec = {
   writeAll(out, values) {
     // Always the longest header: a request that is repeated with its key is recognised by its bytes, whoever wrote them.
     const array = values as Uint8Array;
-    const count = arrayLength(array, 0, array.length);
-    out
-      .u8(0xdd)
-      .u8(count >>> 24)
-      .u8(count >>> 16)
-      .u8(count >>> 8)
-      .u8(count);
+    writeWideArrayHeader(out, arrayLength(array, 0, array.length));
     out.bytes(array.subarray(headerBytes(array[0]!)));
   },
   // V8 keeps a small array on its heap, and must first move it out to make a view on it.
@@ -152,7 +152,8 @@ function readRecord(
   return record;
 }
 
-function eachElement(
+/** Calls `visit` with the range of each element of the array that fills `bytes[start, end)`. */
+export function eachElement(
   bytes: Uint8Array,
   start: number,
   end: number,

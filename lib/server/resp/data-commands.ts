@@ -1,7 +1,6 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { type Right, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { fieldsOf } from '../../../protocol/machines/fields.ts';
 import { Merged } from '../../../protocol/machines/merged.ts';
 import type { Datum, Operation, Result } from '../../../protocol/machines/operation.ts';
 import { writeArrayHeader } from '../../../protocol/msgpack/msgpack-write.ts';
@@ -14,7 +13,7 @@ import { arrayItems, scalarOf } from '../../operations/encoded-value.ts';
 import { malformed, type OperationRequest, parseJson, parseKey } from '../../operations/operation-request.ts';
 import { type RunOptions, eachPage, itemsOf, runOperation } from '../../operations/run-operation.ts';
 import { shownOf } from '../../operations/show-result.ts';
-import { COMMANDS, findCommand, parseWords, type Syntax, usageOf } from '../../operations/words.ts';
+import { COMMANDS, findCommand, parseWords, usageOf, usageWithOptions } from '../../operations/words.ts';
 import { runWhileConnected, type Waiter } from '../../operations/while-connected.ts';
 import { Line, NO_LIST, OK, type RespReply, writeReply } from './reply.ts';
 
@@ -60,15 +59,13 @@ function isWord(word: Buffer | undefined, text: string): boolean {
 
 function operationCommand(request: OperationRequest): Command {
   const { operation, fields } = request;
-  const { right, pagedBy, answers, table } = operation;
+  const { right, pagedBy, answered, table } = operation;
   const waits = right === 'write' && 'waitMs' in fields;
   const isOneStep = !waits && pagedBy === undefined && isOneRequest(operation);
   return {
     right,
     way: !isOneStep ? 'alone' : table === Merged.add.table ? 'merged' : right,
-    mayBeLarge: fieldsOf(answers).some(
-      ({ type }) => type !== 'integer' && type !== 'flag' && type !== 'time',
-    ),
+    mayBeLarge: answered.some(({ type }) => type !== 'integer' && type !== 'flag' && type !== 'time'),
     waits,
     run: async (client, call) => {
       try {
@@ -81,7 +78,7 @@ function operationCommand(request: OperationRequest): Command {
         if (!CordwoodError.is(error) || error.code !== 'NOT_FOUND') throw error;
         // As with Redis, a missing value is nil, and deleting what is not there deletes 0.
         if (operation.confirms !== undefined) return false;
-        if (fieldsOf(answers).some(({ type }) => type === 'value' || type === 'values')) return null;
+        if (answered.some(({ type }) => type === 'value' || type === 'values')) return null;
         throw error;
       }
     },
@@ -99,14 +96,12 @@ function isOneRequest({ run, op, sends, takes }: Operation): boolean {
 
 /** What the `cordwood` command would print: one value, a list, or a record. */
 function replyOf(request: OperationRequest, result: Result): RespReply {
-  const { operation, view } = request;
-  if (operation.lists !== undefined) return itemsOf(operation, result);
-  if (operation.confirms !== undefined) return result[operation.confirms]!;
-  const fields = fieldsOf(operation.answers);
+  const { answered, confirms, lists } = request.operation;
+  if (lists !== undefined) return itemsOf(request.operation, result);
+  if (confirms !== undefined) return result[confirms]!;
   // The command prints no more than that it is done.
-  if (fields.length === 0 && typeof view.text === 'string' && !view.text.includes('{')) return OK;
-  const printed = typeof view.text === 'string' ? /^\{(\w+)\}$/.exec(view.text)?.[1] : undefined;
-  const only = printed ?? (fields.length === 1 ? fields[0]!.name : undefined);
+  if (answered.length === 0) return OK;
+  const only = answered.length === 1 ? answered[0]!.name : request.view.only;
   if (only === undefined) return shownOf(request, result);
   return only === 'values' ? arrayItems(result[only] as Uint8Array) : (result[only] ?? null);
 }
@@ -260,7 +255,5 @@ function unknownCommand(name: string, second: Buffer | undefined, calls: readonl
 /** Returns a line for each command. */
 export function usages(calls: readonly NamedCall[]): string[] {
   const own = calls.map(({ part, name }) => `${part === undefined ? '' : `${part.name} `}${name} [JSON]`);
-  const withOptions = (syntax: Syntax): string =>
-    [usageOf(syntax), ...[...syntax.options.keys()].map((flag) => `[${flag}]`)].join(' ');
-  return [...COMMANDS.map(withOptions), ...own];
+  return [...COMMANDS.map(usageWithOptions), ...own];
 }

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { SharedTimers } from '../../../lib/client/locks/held-lock.ts';
+import { SharedTimer } from '../../../lib/client/locks/held-lock.ts';
 import { type Runtime, systemRuntime } from '../../../lib/util/runtime.ts';
 
 /** Timers that run when the test says so. */
@@ -23,12 +23,10 @@ class Clock {
 
 t.test('what is due at about the same time shares a timer', async (t) => {
   const clock = new Clock();
-  const timers = SharedTimers.of(clock.runtime);
-  t.equal(SharedTimers.of(clock.runtime), timers);
   const ran: number[] = [];
   const run = (dueMs: number): void => void ran.push(dueMs);
   const at = (dueMs: number): (() => void) => {
-    const timer = timers.at(dueMs);
+    const timer = SharedTimer.at(clock.runtime, dueMs);
     const place = timer.add(run, dueMs);
     return () => timer.cancel(place);
   };
@@ -51,9 +49,8 @@ t.test('what is due at about the same time shares a timer', async (t) => {
 
 t.test('an empty timer does not keep the process alive', async (t) => {
   const clock = new Clock();
-  const timers = SharedTimers.of(clock.runtime);
   const added = Array.from({ length: 1000 }, () => {
-    const timer = timers.at(2000);
+    const timer = SharedTimer.at(clock.runtime, 2000);
     return { timer, place: timer.add(() => t.fail('was cancelled'), null) };
   });
   t.ok(clock.timers.size > 1 && clock.timers.size < 100);
@@ -63,7 +60,7 @@ t.test('an empty timer does not keep the process alive', async (t) => {
   }
   t.equal(clock.timers.size, 0);
   let ran = false;
-  timers.at(2000).add(() => (ran = true), null);
+  SharedTimer.at(clock.runtime, 2000).add(() => (ran = true), null);
   clock.pass(1000);
   t.equal(ran, true);
 });
@@ -72,7 +69,7 @@ t.test('a process need not stay until a lock would be renewed', async (t) => {
   const waitingFor = (): number =>
     process.getActiveResourcesInfo().filter((kind) => kind === 'Timeout').length;
   const before = waitingFor();
-  const timer = new SharedTimers(systemRuntime).at(systemRuntime.now() + 60_000);
+  const timer = SharedTimer.at(systemRuntime, systemRuntime.now() + 60_000);
   const place = timer.add(() => undefined, null);
   t.equal(waitingFor(), before);
   timer.cancel(place);
