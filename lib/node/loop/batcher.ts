@@ -120,8 +120,9 @@ export class Batcher {
    * moves to the next one.
    */
   #makeRoom(batch: Batch, length: number): Batch {
-    const needed = recordBytes(batch.bodyBytes + length);
-    if (batch.offset + needed <= batch.slab.bytes.length) return batch;
+    // If the body fits, so does its padding: slabs end at multiples of eight, as records do.
+    if (batch.offset + RECORD_HEADER_BYTES + batch.bodyBytes + length <= batch.slab.bytes.length)
+      return batch;
     // Reserve as much as the batch may ever need, so that it moves only once.
     const slab = this.#arena.reserve(recordBytes(Math.max(this.#size.bytes, batch.bodyBytes + length)));
     slab.live++;
