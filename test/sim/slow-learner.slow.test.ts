@@ -3,6 +3,7 @@ import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
 import type { MembershipTarget } from '../../lib/node/members/membership-plan.ts';
 import { SnapshotTransfers } from '../../lib/node/snapshots/snapshot-transfers.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import type { CordwoodError } from '../../protocol/errors.ts';
 
 /** Longer than a change may take without progress. */
 const SLOW_MS = 65_000;
@@ -18,7 +19,7 @@ async function promote(progress: 'entries' | 'snapshot' | 'none'): Promise<strin
     leader.run(() => {
       leader.raft!.reconfigure(target).then(
         () => (outcome = 'done'),
-        (error: { code: string }) => (outcome = error.code),
+        (error: unknown) => (outcome = (error as CordwoodError).code),
       );
     });
     await simulation.until('the change', () => outcome !== '', 2 * SLOW_MS);
