@@ -26,7 +26,8 @@ npm run bench -- [options]
                          many (pushes handed over together, up to 1,000 at a time),
                          put (into a map of 100,000 keys), get (linearizable),
                          watch (puts; counts the changes that reach a watcher),
-                         lock (acquired and released), merged (add to a merged counter)
+                         lock (acquired and released), job (pushed, taken, acknowledged),
+                         merged (add to a merged counter)
   --conc=1,64,1000,10000 calls under way at any time
   --conns=1              connections they are spread over
   --values=64            bytes of a value

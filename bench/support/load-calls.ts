@@ -1,4 +1,4 @@
-import type { Client, ReplicatedMap } from '../../lib/client/index.ts';
+import type { Client, JobQueue, ReplicatedMap } from '../../lib/client/index.ts';
 import { type LoadJob, stackNames } from './load-job.ts';
 import { keyOf, PREFILL_WORKER } from './verify-puts.ts';
 
@@ -10,6 +10,7 @@ export class LoadCalls {
   readonly #worker: number;
   readonly #stacks: readonly string[];
   readonly #maps: ReadonlyMap<Client, ReplicatedMap>;
+  readonly #queues: ReadonlyMap<Client, JobQueue>;
   /** Keys for reads, and names of locks. They are created once, like the names of stacks. */
   readonly #keys: readonly string[];
   readonly #locks: readonly string[];
@@ -21,6 +22,7 @@ export class LoadCalls {
     this.#worker = worker;
     this.#stacks = stackNames(job.stack, job.stacks);
     this.#maps = new Map(clients.map((client) => [client, client.map(job.stack)]));
+    this.#queues = new Map(clients.map((client) => [client, client.queue(job.stack)]));
     const read = job.operation === 'get' ? job.outstanding : 0;
     this.#keys = Array.from({ length: read }, (_, number) => keyOf(PREFILL_WORKER, number));
     const callers = job.operation === 'lock' ? job.outstanding : 0;
@@ -58,6 +60,8 @@ export class LoadCalls {
         return this.#maps.get(client)!.get(this.#keys[turn % outstanding]!);
       case 'lock':
         return lockAndUnlock(client, this.#locks[caller % outstanding]!);
+      case 'job':
+        return pushAndWork(this.#queues.get(client)!, value);
       case 'merged':
         return client.merged.counter(stack).add();
       case 'top':
@@ -77,4 +81,11 @@ export class LoadCalls {
 async function lockAndUnlock(client: Client, name: string): Promise<void> {
   const held = await client.lock(name).acquire();
   await held.release();
+}
+
+async function pushAndWork(queue: JobQueue, value: Uint8Array): Promise<void> {
+  await queue.push(value);
+  const job = await queue.take({ leaseMs: 3_600_000 });
+  if (job === undefined) throw new Error('a job is missing: each caller pushes one before it takes one');
+  await job.ack();
 }

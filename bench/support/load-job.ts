@@ -6,6 +6,7 @@
  * - `put`, `get`: on a map
  * - `watch`: puts; the changes that arrive at a watcher are counted
  * - `lock`: acquires a lock and releases it
+ * - `job`: pushes a job, takes one and acknowledges it
  * - `merged`: adds to a merged counter, which needs no other node
  */
 export const OPERATIONS = [
@@ -18,6 +19,7 @@ export const OPERATIONS = [
   'get',
   'watch',
   'lock',
+  'job',
   'merged',
 ] as const;
 export type Operation = (typeof OPERATIONS)[number];

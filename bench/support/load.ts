@@ -243,7 +243,7 @@ class Load {
   #ended(gives: boolean, number: number, value: unknown): void {
     if (gives) this.#pushed.add(number);
     else if (this.#calls.takes) this.#take(value);
-    else if (this.#job.operation !== 'lock') this.#check(value);
+    else if (this.#job.operation !== 'lock' && this.#job.operation !== 'job') this.#check(value);
   }
 
   #failed(gives: boolean, error: unknown): void {

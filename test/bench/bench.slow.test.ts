@@ -115,7 +115,7 @@ t.test('npm run bench works', async (t) => {
 
 t.test('npm run bench works with other operations', async (t) => {
   const load = [
-    '--ops=many,put,get,watch,lock,merged',
+    '--ops=many,put,get,watch,lock,job,merged',
     '--conc=8',
     '--secs=0.2',
     '--warm=0.1',
@@ -131,12 +131,12 @@ t.test('npm run bench works with other operations', async (t) => {
     .map((line) => JSON.parse(line) as Point);
   t.same(
     points.map(({ op }) => op),
-    ['many', 'put', 'get', 'watch', 'lock', 'merged'],
+    ['many', 'put', 'get', 'watch', 'lock', 'job', 'merged'],
   );
   for (const { op, verified, faults, failed, p50_ms, ops_per_s } of points) {
     t.same([failed, faults], [0, []], op);
     t.ok(ops_per_s > 0 && p50_ms > 0, op);
-    // Of a lock, nothing is left that could be looked at.
-    t.equal(verified > 0, op !== 'lock', op);
+    // Of a lock or a job, nothing is left that could be looked at.
+    t.equal(verified > 0, op !== 'lock' && op !== 'job', op);
   }
 });
