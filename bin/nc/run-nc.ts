@@ -39,12 +39,8 @@ export async function runNc(target: string | undefined, options: NcOptions): Pro
 }
 
 async function connectTapped(settings: ClientOptions): Promise<Client> {
-  const [{ TappedChannel }, { TcpChannel }] = await Promise.all([
-    import('./tapped-channel.ts'),
-    import('../../lib/client/link/tcp-channel.ts'),
-  ]);
-  const write = (text: string): void => void process.stderr.write(text);
-  return Client.connect(settings, (address, tls) => new TappedChannel(new TcpChannel(address, tls), write));
+  const { TappedChannel } = await import('./tapped-channel.ts');
+  return Client.connect(settings, (address, tls) => new TappedChannel(address, tls));
 }
 
 /**

@@ -49,8 +49,8 @@ import { type JobsOptions, takeJobs, work, type WorkOptions } from './work.ts';
 /** How long one question for news about a job waits. */
 const NEWS_MS = 30_000;
 const decodeId = decoderOf<number>(Queues.push);
-/** The options that are fields of a push or a take. */
-const OF_PUSH = new Set(Queues.push.sends.flatMap(({ name, isOptional }) => (isOptional ? name : [])));
+/** The options that are fields of a push or a take, and that other calls do not know. */
+const OF_PUSH = new Set(Queues.push.sends.flatMap(({ name, since }) => (since === undefined ? [] : name)));
 const OF_TAKE = new Set(['leaseMs']);
 const NO_OPTIONS: PushOptions = {};
 
@@ -185,8 +185,8 @@ export class JobQueue<Value = unknown, Result = unknown> {
 
   /**
    * Takes jobs one after the other, for you to settle. It renews their leases until they are acknowledged, given back or
-   * failed: do one of these with each,
-   * because only `concurrency` jobs are at hand at a time. The loop ends when `signal` aborts.
+   * failed: do one of these with each, because only `concurrency` jobs are at hand at a time.
+   * The loop ends when `signal` aborts.
    *
    * @example
    * for await (const job of mails.jobs({ signal })) {
@@ -210,14 +210,7 @@ export class JobQueue<Value = unknown, Result = unknown> {
   /** Resolves to the number of jobs in each state and the settings. That is undefined if there is no such queue. */
   async status(options?: QueryOptions): Promise<QueueStatus | undefined> {
     const status = await this.#call<Omit<QueueStatus, 'name'> | undefined>(Queues.info, {}, options);
-    // Nodes of the first version do not answer with `maxTaken`.
-    return (
-      status && {
-        name: this.name,
-        ...status,
-        settings: { ...status.settings, maxTaken: status.settings.maxTaken ?? 0 },
-      }
-    );
+    return status && { name: this.name, ...status };
   }
 
   /** Changes the settings of the queue. Settings that are left out stay unchanged. */

@@ -11,6 +11,8 @@ import type { PartCalls } from '../part-calls.ts';
 
 /** The signal aborts this long before the lease ends, as a share of the lease. */
 const SAFETY = 0.1;
+/** Number of renewals during a lease. With several, one of them may fail. */
+const RENEWALS = 3;
 
 /** The answer to a take. */
 export type TakenJob = readonly [
@@ -59,7 +61,8 @@ export class Job<Value = unknown> {
   #wasAsked = false;
   #controller: AbortController | null = null;
   #timer: NodeJS.Timeout | undefined;
-  #onOver: (() => void) | null = null;
+  #renewal: NodeJS.Timeout | undefined;
+  #onOver: (() => void) | undefined;
 
   /** @internal Use `JobQueue.take`. `sentMs`: when the job was asked for. */
   constructor(calls: PartCalls, queue: string, taken: TakenJob, sentMs: number) {
@@ -156,13 +159,12 @@ export class Job<Value = unknown> {
     return this.#wasAsked;
   }
 
-  /** @internal Resolves when the job is over, also if its lease ends. Cheaper than `signal`. */
-  over(): Promise<void> {
-    this.#watch();
-    return new Promise((resolve) => {
-      if (this.#state !== null) resolve();
-      else this.#onOver = resolve;
-    });
+  /** @internal Renews the lease until the job is over, also if its lease ends anyway. Then it calls `onOver`. */
+  keep(onOver?: () => void): void {
+    this.#onOver = onOver;
+    this.#renewLater();
+    // Most jobs are over before their first renewal, and need no timer for their end.
+    if (this.#leftMs() <= this.#leaseMs / RENEWALS) this.#watch();
   }
 
   /** @internal Ends the job for this worker, and aborts its signal. */
@@ -196,10 +198,24 @@ export class Job<Value = unknown> {
     }
   }
 
+  #renewLater(): void {
+    if (this.#state !== null) return;
+    const again = (): void => this.#renewLater();
+    this.#renewal = setTimeout(() => {
+      // If this fails, the signal of the job aborts in time.
+      this.extend().then(again, again);
+      this.#watch();
+    }, this.#leaseMs / RENEWALS).unref();
+  }
+
+  #leftMs(): number {
+    return Math.min(this.#endMs, this.#limitMs) - performance.now();
+  }
+
   /** Waits for the end of the lease, which may be extended in the meantime. */
   #watch(): void {
     if (this.#timer !== undefined || this.#state !== null) return;
-    const leftMs = Math.min(this.#endMs, this.#limitMs) - performance.now();
+    const leftMs = this.#leftMs();
     if (leftMs > 0)
       this.#timer = setTimeout(
         () => {
@@ -223,7 +239,10 @@ export class Job<Value = unknown> {
   #end(state: JobEnd): void {
     this.#state = state;
     clearTimeout(this.#timer);
+    clearTimeout(this.#renewal);
     this.#onOver?.();
+    // A job that was lost may still be acknowledged.
+    this.#onOver = undefined;
   }
 }
 

@@ -1,4 +1,3 @@
-import { clearTimeout, setTimeout } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { assertOptions } from '../calls/check-call.ts';
@@ -29,8 +28,6 @@ interface Source<Value> {
   }): Promise<Job<Value> | undefined>;
 }
 
-/** Number of renewals during a lease. With several, one of them may fail. */
-const RENEWALS = 3;
 const WAIT_MS = 60_000;
 const PAUSE_MS = 200;
 
@@ -70,7 +67,7 @@ async function* jobsUntilLeft<Value>(
       return;
     }
     atHand++;
-    void keep(job).then(() => {
+    job.keep(() => {
       atHand--;
       wake();
     });
@@ -95,7 +92,7 @@ export async function work<Value>(
     for (;;) {
       const job = await nextJob(queue, others, stop);
       if (job === null) return;
-      void keep(job);
+      job.keep();
       try {
         const result = await handler(job);
         // A handler that watches the signal may have returned before its work was done. Any other has finished it, even
@@ -157,24 +154,9 @@ async function nextJob<Value>(
   return null;
 }
 
-/** Renews the lease of a job until the job is over. */
-async function keep(job: Job): Promise<void> {
-  const renew = (): void => {
-    if (job.end !== null) return;
-    timer = setTimeout(() => {
-      // If this fails, the signal of the job aborts in time.
-      job.extend().then(renew, renew);
-    }, job.leaseMs / RENEWALS).unref();
-  };
-  let timer: NodeJS.Timeout;
-  renew();
-  await job.over();
-  clearTimeout(timer!);
-}
-
 /**
- * Settles a job that its handler has not settled itself. It tries again as long as this worker has the job. `settled` is the error for a
- * job that is already settled. After a try with an unknown outcome, this error shows that the try was carried out.
+ * Settles a job that its handler has not settled itself. It tries again as long as this worker has the job. `settled` is
+ * the error for a job that is already settled. After a try with an unknown outcome, it shows that the try was carried out.
  */
 async function settle(
   job: Job,

@@ -10,8 +10,8 @@ import { FreshClaims, MAX_FRESH_KEY_BYTES } from './fresh-claims.ts';
 /** The head of a lock: | number of holders u32 | number of waiting claims u32 | its newest token u64 |. */
 const LOCK_BYTES = 16;
 /** The two lists of a lock's claims: those that hold it, sorted by token, and those that wait, sorted by number. */
-const Place = { holds: 0, waits: 1 } as const;
-type Place = (typeof Place)[keyof typeof Place];
+const List = { holds: 0, waits: 1 } as const;
+type List = (typeof List)[keyof typeof List];
 /** | place u8 | token or number u64, big-endian |, after the name of the lock and a zero byte. */
 const PLACE_BYTES = 9;
 const NOTHING = new Uint8Array(0);
@@ -120,17 +120,17 @@ export class LockTable {
 
   /** Visits the claims that hold a lock, from the oldest to the newest, after a token. */
   holdersOf(key: ClaimKey, after: number): KeyedCursor {
-    return this.#cursor(key, Place.holds, after);
+    return this.#cursor(key, List.holds, after);
   }
 
   /** Visits the claims that wait for a lock, in the order in which they will get it, after a `Claim.number`. */
   waitersOf(key: ClaimKey, after: number): KeyedCursor {
-    return this.#cursor(key, Place.waits, after);
+    return this.#cursor(key, List.waits, after);
   }
 
   /** Returns the token of the newest holder of the lock in `key`; 0: there is none. */
   newestToken(key: ClaimKey): number {
-    const cursor = this.#cursor(key, Place.holds, 0, true);
+    const cursor = this.#cursor(key, List.holds, 0, true);
     return cursor.next()
       ? cursor.key.view.getUint32(cursor.key.position - 8) * 2 ** 32 +
           cursor.key.view.getUint32(cursor.key.position - 4)
@@ -143,7 +143,7 @@ export class LockTable {
     key.setName(name, start, end);
     const place = this.#fresh.find(key);
     if (place >= 0) return this.#fresh.tokenAt(place) === token;
-    return this.#places.find(this.#place, 0, this.#placeOf(name, start, end, Place.holds, token));
+    return this.#places.find(this.#place, 0, this.#placeOf(name, start, end, List.holds, token));
   }
 
   /** Adds `claim`, without a value, to the selected lock. */
@@ -267,7 +267,7 @@ export class LockTable {
     setU64(page, headAt + 8, this.lastToken);
   }
 
-  #cursor({ bytes, nameEnd }: ClaimKey, place: Place, after: number, reverse = false): KeyedCursor {
+  #cursor({ bytes, nameEnd }: ClaimKey, place: List, after: number, reverse = false): KeyedCursor {
     const bound = (list: number, number: number): Buffer => {
       const end = this.#placeOf(bytes, TIME_BYTES, nameEnd, list, number);
       return Buffer.from(this.#place.subarray(0, end));
@@ -280,8 +280,8 @@ export class LockTable {
     const { number, token, vanished } = this.claim;
     if (vanished) return 0;
     return token === 0
-      ? this.#placeOf(bytes, TIME_BYTES, nameEnd, Place.waits, number)
-      : this.#placeOf(bytes, TIME_BYTES, nameEnd, Place.holds, token);
+      ? this.#placeOf(bytes, TIME_BYTES, nameEnd, List.waits, number)
+      : this.#placeOf(bytes, TIME_BYTES, nameEnd, List.holds, token);
   }
 
   #placeOf(name: Uint8Array, start: number, end: number, place: number, number: number): number {

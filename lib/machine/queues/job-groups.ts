@@ -249,12 +249,12 @@ export class JobGroups {
     if (!ranks.seek(this.#rankKey(0, 0), 0, RANKED_END)) return 0;
     const { page, keyAt } = ranks.entry;
     if (page.getUint32(keyAt) !== key.queue || get48(page, keyAt + 4) !== key.id) return 0;
-    const isBehindPlain =
+    const isAfterPlain =
       key.id === UNGROUPED &&
       page.getUint16(keyAt + RANK_AT) > TOP_RANK &&
       plain.seek(key.bytes, JOB_AT, JOB_AT + 4) &&
       plain.entry.page.getUint32(plain.entry.keyAt) === key.queue;
-    return isBehindPlain ? 0 : get48(page, keyAt + RANKED_ID_AT);
+    return isAfterPlain ? 0 : get48(page, keyAt + RANKED_ID_AT);
   }
 
   /** Handles a time of the open queue that is due for `id`, which is not the number of a job. */
