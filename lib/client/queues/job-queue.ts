@@ -82,12 +82,18 @@ export class JobQueue<Value = unknown, Result = unknown> {
    * @throws CordwoodError `LIMIT` if the queue is full
    */
   push(value: Value, options?: PushOptions): Promise<number> {
-    if (options !== undefined || typeof this.name !== 'string')
+    if (hasRules(options ?? NO_OPTIONS) || typeof this.name !== 'string')
       return this.#push(Queues.push, value, undefined, options);
+    const { delayMs, key } = options ?? NO_OPTIONS;
     // Written by hand, because most jobs take this path.
     return this.#calls.write(options, decodeId, (out) => {
-      writeValue(out.u8(0x93).u8(QueueOp.push), this.name);
+      writeValue(
+        out.u8(key !== undefined ? 0x95 : delayMs !== undefined ? 0x94 : 0x93).u8(QueueOp.push),
+        this.name,
+      );
       writeValue(out, value);
+      if (key !== undefined || delayMs !== undefined) writeValue(out, delayMs);
+      if (key !== undefined) writeValue(out, key);
     });
   }
 
@@ -332,4 +338,16 @@ export class JobQueue<Value = unknown, Result = unknown> {
   ): Promise<T> {
     return call(this.#calls, operation, { name: this.name, ...fields }, options);
   }
+}
+
+/** Whether a push says more about its job than a delay and a key. */
+function hasRules({ group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs }: JobOptions): boolean {
+  return (
+    group !== undefined ||
+    priority !== undefined ||
+    maxTries !== undefined ||
+    backoffMs !== undefined ||
+    timeLimitMs !== undefined ||
+    keepResultMs !== undefined
+  );
 }
