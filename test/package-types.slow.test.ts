@@ -5,8 +5,9 @@ import t from 'tap';
 import ts from 'typescript';
 import { root } from './support/root.ts';
 import { emitPublishedTypes } from './published-types.ts';
+import { testDir } from './support/test-dir.ts';
 
-const published = t.testdir();
+const published = testDir(t);
 emitPublishedTypes(published);
 
 const manifest = JSON.parse(readFileSync(path.join(published, 'package.json'), 'utf8')) as {

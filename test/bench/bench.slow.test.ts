@@ -13,6 +13,7 @@ import { Client } from '../../lib/client/index.ts';
 import fc from '../support/fast-check.ts';
 import { run } from '../support/run-program.ts';
 import { FakeNode } from '../server/support/fake-node.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const THROUGHPUT = path.resolve(import.meta.dirname, '../../bench/throughput.js');
 
@@ -82,7 +83,7 @@ t.test('lost, duplicated and invented values are found', async (t) => {
 });
 
 t.test('npm run bench works', async (t) => {
-  const directory = t.testdir();
+  const directory = testDir(t);
   const chart = path.join(directory, 'chart.svg');
   const load = [
     '--ops=push,top',
@@ -122,7 +123,7 @@ t.test('npm run bench works with other operations', async (t) => {
     '--heat=0',
     '--log-ahead=0',
   ];
-  const args = [THROUGHPUT, ...load, `--data=${t.testdir()}`, '--json'];
+  const args = [THROUGHPUT, ...load, `--data=${testDir(t)}`, '--json'];
   const { code, stdout, stderr } = await run(process.execPath, args);
   t.equal(code, 0, stderr);
   const points = stdout

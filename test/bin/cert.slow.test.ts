@@ -7,13 +7,14 @@ import { createAuthority } from '../../lib/transport/certificates/issue-certific
 import { savedText } from '../support/saved-text.ts';
 import { CommandHost } from './support/run-command.ts';
 import type { CommandResult } from './support/run-command.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const host = new CommandHost();
 t.teardown(() => host.close());
 const cert = (...args: string[]): Promise<CommandResult> => host.run(['cert', ...args], {});
 
 t.test('certificates for a cluster and its clients need no openssl', async (t) => {
-  const dir = path.join(t.testdir(), 'certs');
+  const dir = path.join(testDir(t), 'certs');
   const made = await cert('new', dir, '--nodes', '10.0.0.1:12379,db2.example+10.0.0.2', '--name', 'shop');
   t.equal(made.code, 0, made.stderr);
   t.match(made.stdout, /node2: node 2, reached as db2\.example, 10\.0\.0\.2, localhost[^]*\nNext: copy /);
@@ -42,7 +43,7 @@ t.test('certificates for a cluster and its clients need no openssl', async (t) =
 });
 
 t.test('certificates may last for ten years, also when they are renewed', async (t) => {
-  const dir = path.join(t.testdir(), 'certs');
+  const dir = path.join(testDir(t), 'certs');
   for (const args of [
     ['new', dir, '--nodes', '10.0.0.1', '--days', '3650'],
     ['renew', dir, '--days', '3650'],
@@ -57,7 +58,7 @@ t.test('certificates may last for ten years, also when they are renewed', async 
 });
 
 t.test('a directory is used again if making its certificates failed', async (t) => {
-  const dir = path.join(t.testdir(), 'certs');
+  const dir = path.join(testDir(t), 'certs');
   mkdirSync(dir);
   writeFileSync(path.join(dir, 'node2'), 'in the way');
   t.not((await cert('new', dir, '--nodes', '10.0.0.1,10.0.0.2')).code, 0);
@@ -67,7 +68,7 @@ t.test('a directory is used again if making its certificates failed', async (t) 
 });
 
 t.test('an authority that ends soon says for how many days it can issue', async (t) => {
-  const dir = path.join(t.testdir(), 'certs');
+  const dir = path.join(testDir(t), 'certs');
   await cert('new', dir, '--nodes', '10.0.0.1');
   const { certificate, key } = createAuthority('Cordwood cluster old', 100);
   writeFileSync(path.join(dir, 'ca', 'ca.crt'), savedText['UTF-16']!(certificate));
@@ -79,7 +80,7 @@ t.test('an authority that ends soon says for how many days it can issue', async 
 });
 
 t.test('impossible requests are refused before anything is written', async (t) => {
-  const dir = path.join(t.testdir(), 'certs');
+  const dir = path.join(testDir(t), 'certs');
   for (const [args, why] of [
     [['new', dir, '--nodes', '10.0.0.1,a b'], /neither a host name|not host:port|one address/],
     [['new', dir, '--nodes', '10.0.0.1', '--name', 'a/b'], /--name/],
@@ -97,7 +98,7 @@ t.test('impossible requests are refused before anything is written', async (t) =
 });
 
 t.test('the authority is replaced in steps, in which all certificates stay trusted', async (t) => {
-  const dir = path.join(t.testdir(), 'certs');
+  const dir = path.join(testDir(t), 'certs');
   const authorities = (place: string): number =>
     readFileSync(path.join(dir, place, 'ca.crt'), 'utf8').split('-----BEGIN').length - 1;
   t.equal((await cert('new', dir, '--nodes', '10.0.0.1,10.0.0.2')).code, 0);
@@ -121,7 +122,7 @@ t.test('the authority is replaced in steps, in which all certificates stay trust
 });
 
 t.test('show finds problems for which a node would refuse a certificate', async (t) => {
-  const dir = path.join(t.testdir(), 'certs');
+  const dir = path.join(testDir(t), 'certs');
   await cert('new', dir, '--nodes', 'a.example,b.example');
   const key = path.join(dir, 'node1', 'tls.key');
   writeFileSync(key, readFileSync(path.join(dir, 'node2', 'tls.key')));

@@ -14,6 +14,7 @@ import { freePorts } from '../support/free-ports.ts';
 import { FakeNode } from '../server/support/fake-node.ts';
 import { CommandHost, run } from './support/run-command.ts';
 import type { CommandResult } from './support/run-command.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const node = new FakeNode();
 const server = await startServer({ node, listen: { port: 0 } });
@@ -160,7 +161,7 @@ t.test('values that a stack cannot store are wrong input', async (t) => {
 });
 
 t.test('errors for unusable paths have a code', async (t) => {
-  const dir = t.testdir({ file: 'no backup' });
+  const dir = testDir(t, { file: 'no backup' });
   const file = path.join(dir, 'file');
   const cluster = ['--cluster', '127.0.0.1:1'];
   const absent = path.join(dir, 'absent');
@@ -178,7 +179,7 @@ t.test('errors for unusable paths have a code', async (t) => {
 });
 
 t.test('a backup replaces regular files only', async (t) => {
-  const dir = t.testdir({
+  const dir = testDir(t, {
     file: 'old',
     sub: {},
     link: t.fixture('symlink', 'file'),
@@ -199,14 +200,14 @@ t.test('a backup replaces regular files only', async (t) => {
 });
 
 t.test('inspect reports a damaged backup as an answer, like a damaged directory', async (t) => {
-  const file = path.join(t.testdir({ file: 'no backup' }), 'file');
+  const file = path.join(testDir(t, { file: 'no backup' }), 'file');
   await check(t, ['inspect', file], 1, '', /^cordwood: SNAPSHOT_DAMAGED /);
   const result = await cordwood('inspect', file, '--json');
   t.match({ code: result.code, ...(JSON.parse(result.stdout) as object) }, { code: 1, file, whole: false });
 });
 
 t.test('if a directory is started with another list, the error names the right command', async (t) => {
-  const dataDir = path.join(t.testdir(), 'data');
+  const dataDir = path.join(testDir(t), 'data');
   const [one, two, port] = (await freePorts(3)) as [number, number, number];
   const used = await RaftNode.start({
     id: 1,
@@ -233,7 +234,7 @@ t.test('if a directory is started with another list, the error names the right c
 t.test(
   'after a failed start, the directory accepts a corrected list, because it is still empty',
   async (t) => {
-    const dataDir = path.join(t.testdir(), 'data');
+    const dataDir = path.join(testDir(t), 'data');
     const other = createServer().listen(0, '127.0.0.1');
     await once(other, 'listening');
     t.teardown(() => other.close());

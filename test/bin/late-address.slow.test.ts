@@ -4,6 +4,7 @@ import { freePorts } from '../support/free-ports.ts';
 import { start } from '../support/run-program.ts';
 import { until } from '../support/until.ts';
 import { PROGRAM } from './support/run-command.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const [peerPort, port] = (await freePorts(2)) as [number, number];
 
@@ -27,7 +28,7 @@ for (const [what, args, said] of [
       '--port',
       String(port),
       '--data',
-      t.testdir(),
+      testDir(t),
     ]);
     t.teardown(() => node.child.kill('SIGKILL'));
     await until(node.stderr, () => said.test(node.stderr()));
@@ -38,7 +39,7 @@ for (const [what, args, said] of [
 
 t.test('--http-idle-ms is what HTTP clients are told', async (t) => {
   const args = `--id 1 --cluster 127.0.0.1:${peerPort} --port ${port} --http-idle-ms 620000`.split(' ');
-  const node = start(process.execPath, [PROGRAM, ...args, '--data', t.testdir()]);
+  const node = start(process.execPath, [PROGRAM, ...args, '--data', testDir(t)]);
   t.teardown(() => node.child.kill('SIGKILL'));
   await until(node.stderr, () => node.stderr().includes('node is up'));
   const answer = await fetch(`http://127.0.0.1:${port}/healthz`);

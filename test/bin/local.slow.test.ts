@@ -15,6 +15,7 @@ import { readControlFile, writeControlFile } from '../../bin/node/supervisor.ts'
 import { freePortRange } from '../support/free-ports.ts';
 import { start } from '../support/run-program.ts';
 import { PROGRAM } from './support/run-command.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const program = [process.execPath, fileURLToPath(new URL('./support/fake-program.js', import.meta.url))];
 
@@ -28,7 +29,7 @@ interface Bench {
 }
 
 function bench(t: Test, nodes = 3): Bench {
-  const dataDir = t.testdir();
+  const dataDir = testDir(t);
   const said: string[] = [];
   let wake = (): void => {};
   const cluster = new LocalCluster({
@@ -170,7 +171,7 @@ t.test('a node that is restarted while the cluster is being stopped stays down',
 
 t.test('Ctrl-C during the start ends the command', async (t) => {
   const basePort = String((await freePortRange(12)) + 1);
-  const args = ['local', 'up', '--nodes', '2', '--base-port', basePort, '--data', t.testdir()];
+  const args = ['local', 'up', '--nodes', '2', '--base-port', basePort, '--data', testDir(t)];
   const { child, finished, stdout } = start(process.execPath, [PROGRAM, ...args]);
   child.stdout!.on('data', () => {
     if (/^starting 2 nodes/m.test(stdout()) && !child.killed) child.kill('SIGINT');
@@ -256,7 +257,7 @@ t.test('a log that cannot be opened ends the start, and leaves no node behind', 
 });
 
 t.test('commands arrive over a socket in the data directory', async (t) => {
-  const dataDir = t.testdir();
+  const dataDir = testDir(t);
   const socketPath = controlSocketPath(dataDir);
   t.equal(await sendControl(socketPath, { command: 'status' }), null, 'nobody is there');
   const seen: unknown[] = [];
@@ -275,7 +276,7 @@ t.test('commands arrive over a socket in the data directory', async (t) => {
 });
 
 t.test('a command does not wait for a suspended supervisor', async (t) => {
-  const socketPath = controlSocketPath(t.testdir());
+  const socketPath = controlSocketPath(testDir(t));
   // As the kernel does in its place: the connection is taken, and nobody reads.
   const frozen = createServer({ pauseOnConnect: true }, (socket) => t.teardown(() => socket.destroy()));
   t.teardown(() => frozen.close());
@@ -286,7 +287,7 @@ t.test('a command does not wait for a suspended supervisor', async (t) => {
 });
 
 t.test('a supervisor that is busy with a command shows that it is alive', async (t) => {
-  const socketPath = controlSocketPath(t.testdir());
+  const socketPath = controlSocketPath(testDir(t));
   let finish = (): void => {};
   const done = new Promise<void>((resolve) => (finish = resolve));
   const server = await serveControl(socketPath, async () => {
@@ -306,7 +307,7 @@ t.test('a supervisor that is busy with a command shows that it is alive', async 
 });
 
 t.test('files of a killed supervisor are replaced', async (t) => {
-  const dataDir = t.testdir();
+  const dataDir = testDir(t);
   const socketPath = controlSocketPath(dataDir);
   writeFileSync(socketPath, '');
   const server = await serveControl(socketPath, async () => ({ ok: true, message: 'new' }));
@@ -315,14 +316,14 @@ t.test('files of a killed supervisor are replaced', async (t) => {
 });
 
 t.test('if the name of a directory is long, its socket is elsewhere', async (t) => {
-  const dataDir = path.join(t.testdir({ ['x'.repeat(120)]: {} }), 'x'.repeat(120));
+  const dataDir = path.join(testDir(t, { ['x'.repeat(120)]: {} }), 'x'.repeat(120));
   const socketPath = controlSocketPath(dataDir);
   t.ok(Buffer.byteLength(socketPath) < 104);
   t.equal(controlSocketPath(dataDir), socketPath);
 });
 
 t.test('on Windows, the socket is a named pipe for one data directory', async (t) => {
-  const dataDir = t.testdir({ 1: {}, 2: {} });
+  const dataDir = testDir(t, { 1: {}, 2: {} });
   const pipe = controlSocketPath(path.join(dataDir, '1'), 'win32');
   t.match(pipe, /^\\\\\?\\pipe\\cordwood-[0-9a-f]{16}$/);
   t.equal(controlSocketPath(path.join(dataDir, '1'), 'win32'), pipe);
@@ -330,7 +331,7 @@ t.test('on Windows, the socket is a named pipe for one data directory', async (t
 });
 
 t.test('the directory remembers its cluster', async (t) => {
-  const dataDir = t.testdir();
+  const dataDir = testDir(t);
   t.equal(readControlFile(dataDir), null);
   const content = { version: 1, nodes: 3, basePort: null, pid: 1 } as const;
   writeControlFile(dataDir, content);

@@ -10,6 +10,7 @@ import { start } from '../support/run-program.ts';
 import { until } from '../support/until.ts';
 import { startOneNode } from '../node/support/one-node.ts';
 import { PROGRAM } from './support/run-command.ts';
+import { testDir } from '../support/test-dir.ts';
 
 t.test('commands that npx runs end with it', { skip: !existsSync('/proc/self/cmdline') }, async (t) => {
   const node = await startOneNode(t);
@@ -21,7 +22,7 @@ t.test('commands that npx runs end with it', { skip: !existsSync('/proc/self/cmd
   });
   await client.map('m').put('k', 'begun');
   await client.queue('q').push('begun');
-  const data = path.join(t.testdir(), 'data');
+  const data = path.join(testDir(t), 'data');
   const port = (await freePortRange(2)) + 1;
   for (const [args, begun] of [
     [`local up --nodes 1 --base-port ${port} --data ${data}`, /Ctrl-C stops/],

@@ -6,11 +6,12 @@ import { AuthFile } from '../server/access/support/auth-file.ts';
 import { FakeNode } from '../server/support/fake-node.ts';
 import { nodeCertificate, writeCertificates } from '../transport/certificates/support/certificate-files.ts';
 import { CommandHost } from './support/run-command.ts';
+import { testDir } from '../support/test-dir.ts';
 
 t.test('cordwood reload prints the result for each kind of file', async (t) => {
   const host = new CommandHost();
   t.teardown(() => host.close());
-  const dir = t.testdir();
+  const dir = testDir(t);
   const certs = writeCertificates(path.join(dir, 'certs'), nodeCertificate());
   const auth = new AuthFile(t);
   const token = auth.add('ops', ['admin']);

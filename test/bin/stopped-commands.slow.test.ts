@@ -12,6 +12,7 @@ import { startServer } from '../../lib/server/index.ts';
 import { until } from '../support/until.ts';
 import { HoldingNode } from '../server/support/holding-node.ts';
 import { PROGRAM } from './support/run-command.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const holding = await HoldingNode.start(t);
 const server = await startServer({ node: holding.node, listen: { port: 0 } });
@@ -137,7 +138,7 @@ const isLinux = process.platform === 'linux';
 t.test('what lies unread in a pipe goes to stderr', { skip: !isLinux && 'Linux only' }, async (t) => {
   for (const next of ['pop pipe\n', 'size pipe\n']) {
     await local.pushMany('pipe', ['four', 'three', 'two', 'one']);
-    const pipe = path.join(t.testdir(), 'pipe');
+    const pipe = path.join(testDir(t), 'pipe');
     execFileSync('mkfifo', [pipe]);
     const reader = openSync(pipe, constants.O_RDONLY | constants.O_NONBLOCK);
     const writer = openSync(pipe, 'w');
@@ -169,7 +170,7 @@ t.test('what lies unread in a pipe goes to stderr', { skip: !isLinux && 'Linux o
 
 t.test('values that go into a file first are all there, however few of them are read', async (t) => {
   await local.pushMany('batch', [1, 2, 3]);
-  const cwd = t.testdir();
+  const cwd = testDir(t);
   const pop = `'${process.execPath}' '${PROGRAM}' pop batch --count 3 --addr ${server.address}`;
   const shell = spawn('sh', ['-c', `${pop} > batch; head -1 batch`], { cwd });
   t.equal(await text(shell.stdout), '3\n');

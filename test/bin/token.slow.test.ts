@@ -4,6 +4,7 @@ import t from 'tap';
 import { main } from '../../bin/main.ts';
 import { type Identities, readIdentities } from '../../lib/server/access/identities.ts';
 import { cordwood } from '../support/run-program.ts';
+import { testDir } from '../support/test-dir.ts';
 
 /** What the command prints, and its status. */
 async function run(...args: string[]): Promise<{ code: number; out: string; err: string }> {
@@ -38,7 +39,7 @@ t.test('impossible requests are refused in one line', async (t) => {
 });
 
 t.test('commands change the --auth file, and keep its other content', async (t) => {
-  const auth = path.join(t.testdir({}), 'auth.json');
+  const auth = path.join(testDir(t), 'auth.json');
   const identities = (): Identities => readIdentities(readFileSync(auth, 'utf8'));
   const first = (await run('token', 'new', 'ci', '--rights', 'read,write', '--auth', auth)).out.trim();
   t.equal(statSync(auth).mode & 0o777, 0o600);
@@ -82,7 +83,7 @@ t.test('a node with an unusable --auth file does not start', async (t) => {
 });
 
 t.test('a token that is refused leaves no empty --auth file behind', async (t) => {
-  const auth = path.join(t.testdir({}), 'auth.json');
+  const auth = path.join(testDir(t), 'auth.json');
   t.match(await run('token', 'new', 'anonymous', '--auth', auth), { code: 2, out: '' });
   t.match(await run('token', 'new', 'ci', '--auth', auth), { code: 0 });
 });

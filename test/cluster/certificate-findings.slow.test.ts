@@ -13,6 +13,7 @@ import {
   nodeCertificate,
   writeCertificates,
 } from '../transport/certificates/support/certificate-files.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const ignore = (): void => undefined;
 
@@ -25,7 +26,7 @@ function memoryLog(): { logger: Logger; warnings: string[] } {
 const ofCertificates = ({ code }: Finding): boolean => code.startsWith('CERT_');
 
 t.test('both ports announce the end of their certificate until there is a new one', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const certs = writeCertificates(
     path.join(dir, 'certs'),
     nodeCertificate(1, { days: 365 }, authority, new Date(Date.now() - 345 * 86_400_000)),
@@ -70,7 +71,7 @@ t.test('both ports announce the end of their certificate until there is a new on
 });
 
 t.test('a certificate as public authorities issue them is refused at the start', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const [port] = await freePorts(1);
   const start = (certs: string): Promise<RaftNode> =>
     RaftNode.start({

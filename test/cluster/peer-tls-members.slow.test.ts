@@ -8,13 +8,14 @@ import { freePorts } from '../support/free-ports.ts';
 import { cordwood } from '../support/run-program.ts';
 import { TestNode } from '../support/cluster/test-node.ts';
 import { until } from '../support/until.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const hasIpv6 = Object.values(networkInterfaces()).some((list) =>
   list?.some(({ address }) => address === '::1'),
 );
 
 t.test('names, IPv6, a fourth node, a new address, a backup and a recovery', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const certs = nodeCertificates(dir, 4);
   const ports = await freePorts(13);
   const peerPorts = ports.splice(0, 4);

@@ -9,6 +9,7 @@ import { PROGRAM, type Finished, type Running, run, start } from '../support/run
 import { until } from '../support/until.ts';
 import { NetworkHosts } from '../support/network-hosts.ts';
 import type { Told } from './support/stranger-process.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const IDS = [1, 2, 3];
 const STRANGER = 4;
@@ -32,7 +33,7 @@ try {
   process.exit();
 }
 
-const dir = t.testdir();
+const dir = testDir(t);
 const certs = nodeCertificates(dir, IDS.length);
 const { token, digest } = newToken('ops');
 const tokenFile = path.join(dir, 'ops.token');

@@ -6,6 +6,7 @@ import { freePorts } from '../support/free-ports.ts';
 import { root } from '../support/root.ts';
 import { PROGRAM, start } from '../support/run-program.ts';
 import { until } from '../support/until.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const UNITS = path.join(root, 'deploy/systemd');
 const absent = spawnSync('systemd-analyze', ['--version']).error !== undefined;
@@ -89,7 +90,7 @@ t.test(
       '--port',
       `${port}`,
       '--data',
-      t.testdir(),
+      testDir(t),
     ];
     const calls = allowedCalls('cordwood@.service').join();
     const node = start('python3', [FILTERED, 'kill', calls, process.execPath, PROGRAM, 'start', ...options]);

@@ -9,6 +9,7 @@ import { serveOneNode } from '../server/support/serve-one-node.ts';
 import { openServer } from '../server/support/open-server.ts';
 import { fences } from './support/fences.ts';
 import { root } from '../support/root.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const [client, others] = fences('protocol/PROTOCOL.md').filter(({ language }) => language === 'python');
 /** What comments say that a line prints: `# pop: (0, 1)`. */
@@ -88,7 +89,7 @@ t.test('the client in Python speaks TLS and logs in', { skip }, async (t) => {
   t.teardown(() => cluster.close());
   cluster.auth = 'required';
   cluster.tokens.add('cw_good');
-  const directory = t.testdir();
+  const directory = testDir(t);
   const fileWith = (name: string, text: string): string => {
     writeFileSync(path.join(directory, name), text);
     return JSON.stringify(path.join(directory, name));

@@ -2,10 +2,11 @@ import t from 'tap';
 import { RaftNode } from '../../lib/index.ts';
 import { combine, LockPart, QueuePart } from '../../lib/primitives/index.ts';
 import { startServer } from '../../lib/server/index.ts';
+import { testDir } from '../support/test-dir.ts';
 
 t.test('a machine of your own has the routes of its parts, and no others', async (t) => {
   const machine = combine({ name: 'scheduler', parts: [new QueuePart(), new LockPart()] });
-  const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: t.testdir(), machine });
+  const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t), machine });
   const server = await startServer({ node, listen: { port: 0 } });
   t.teardown(async () => {
     await server.close();

@@ -45,6 +45,8 @@ async function promote(progress: 'entries' | 'snapshot' | 'none'): Promise<strin
 }
 
 t.test('a change of the members takes as long as a new voter makes progress', async (t) => {
+  const { ackedBytesOf } = SnapshotTransfers.prototype;
+  t.teardown(() => void (SnapshotTransfers.prototype.ackedBytesOf = ackedBytesOf));
   t.equal(await promote('entries'), 'done');
   t.equal(await promote('snapshot'), 'done');
   t.equal(await promote('none'), 'TIMEOUT');

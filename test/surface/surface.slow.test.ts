@@ -8,6 +8,7 @@ import { root } from '../support/root.ts';
 import { MemoryCluster } from '../node/support/memory-cluster.ts';
 import { missingApi } from './missing-api.ts';
 import { readSurface, type Surface } from './surface.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const FILE = path.join(root, 'test/surface/surface.json');
 
@@ -15,7 +16,7 @@ t.test('everything that was ever published is still there', async (t) => {
   const cluster = await MemoryCluster.start(t, 1);
   const server = await startServer({ node: await cluster.leader(), listen: { port: 0 } });
   t.teardown(() => server.close());
-  const now = await readSurface(`http://${server.address}`, t.testdir());
+  const now = await readSurface(`http://${server.address}`, testDir(t));
   const before = JSON.parse(readFileSync(FILE, 'utf8')) as Surface;
   t.same(missing(before, now), []);
   if (process.env['UPDATE_SURFACE'] === '1') writeFileSync(FILE, `${JSON.stringify(now, null, 1)}\n`);

@@ -4,9 +4,10 @@ import t from 'tap';
 import { type ByteWriter, StackMachine, type StateMachine } from '../../lib/index.ts';
 import { startTestNode } from '../../lib/testing/index.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { testDir } from '../support/test-dir.ts';
 
 t.test('a test node leaves nothing behind, also if it cannot start', async (t) => {
-  const directory = (process.env['TMPDIR'] = t.testdir());
+  const directory = (process.env['TMPDIR'] = testDir(t));
   t.teardown(() => delete process.env['TMPDIR']);
   const { client, close } = await startTestNode();
   t.equal(await client.counter('visits').add(), 1);

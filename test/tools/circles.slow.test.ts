@@ -3,8 +3,9 @@ import { pathToFileURL } from 'node:url';
 import t from 'tap';
 import { root } from '../support/root.ts';
 import { lint, writeFiles } from './support/lint.ts';
+import { testDir } from '../support/test-dir.ts';
 
-const projects = t.testdir();
+const projects = testDir(t);
 let count = 0;
 
 /** What a rule says of the files of a project. */
@@ -67,7 +68,7 @@ t.test('the rules of the core may name each other, and a circle that leaves the 
 
 t.test('a file is judged as it stands in the editor', async (t) => {
   const saved = { 'lib/a.ts': "import { b } from './b.ts';", 'lib/b.ts': '' };
-  const cwd = t.testdir();
+  const cwd = testDir(t);
   writeFiles(cwd, saved);
   const { circles } = await import(pathToFileURL(path.join(root, 'tools/lint/circles.js')).href);
   let count = 0;

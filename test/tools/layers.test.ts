@@ -1,5 +1,6 @@
 import t from 'tap';
 import { lint } from './support/lint.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const allowed: [file: string, code: string][] = [
   ['lib/core/election.ts', "import { a } from './quorum.ts';"],
@@ -59,11 +60,11 @@ async function complaints(directory: string, cases: [file: string, code: string]
 }
 
 t.test('imports that go down are fine', async (t) => {
-  const counts = await complaints(t.testdir(), allowed);
+  const counts = await complaints(testDir(t), allowed);
   allowed.forEach(([file, code], i) => t.equal(counts[i], 0, `${file}: ${code}`));
 });
 
 t.test('imports that go up are errors', async (t) => {
-  const counts = await complaints(t.testdir(), forbidden);
+  const counts = await complaints(testDir(t), forbidden);
   forbidden.forEach(([file, code], i) => t.equal(counts[i], 1, `${file}: ${code}`));
 });

@@ -4,6 +4,7 @@ import path from 'node:path';
 import t from 'tap';
 import { root } from '../support/root.ts';
 import { lint } from './support/lint.ts';
+import { testDir } from '../support/test-dir.ts';
 
 /** Each line of a file, with the rule that it breaks. */
 const FILES: Record<string, [code: string, rule?: string][]> = {
@@ -54,7 +55,7 @@ t.test('each rule holds where it should', async (t) => {
       strict: true,
     },
   };
-  const found = await lint(t.testdir(), {
+  const found = await lint(testDir(t), {
     ...Object.fromEntries(files),
     'byte-slice.d.ts': readFileSync(path.join(root, 'tools/lint/byte-slice.d.ts'), 'utf8'),
     'tsconfig.json': JSON.stringify(project),

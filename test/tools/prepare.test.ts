@@ -4,6 +4,7 @@ import path from 'node:path';
 import t from 'tap';
 import type { Test } from 'tap';
 import { root } from '../support/root.ts';
+import { testDir } from '../support/test-dir.ts';
 
 /** A checkout with a dist/ from which a node may run, and a compiler that writes one file, or fails. */
 function checkout(t: Test, built = true): string {
@@ -14,7 +15,7 @@ function checkout(t: Test, built = true): string {
     fs.writeFileSync(out + '/bin/cordwood.js', fs.readdirSync('dist').join());
     process.exit(Number(process.env.COMPILER_STATUS));
   `;
-  const directory = t.testdir({
+  const directory = testDir(t, {
     tools: {},
     'package.json': '{"exports":{}}',
     'tsconfig.build.json': '{}',

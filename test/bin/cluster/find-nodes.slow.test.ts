@@ -5,6 +5,7 @@ import t from 'tap';
 import { findCluster } from '../../../bin/cluster/find-nodes.ts';
 import { createTcpTransport } from '../../../lib/transport/tcp-transport.ts';
 import { Listener } from '../../transport/support/transport-pair.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 /** A server that says it is node `id`, and knows the client addresses in `peers`. */
 async function serveStatus(
@@ -62,7 +63,7 @@ t.test('a token that cannot be read leaves no connection that keeps the command 
   await once(server, 'listening');
   const closed = once(server, 'connection').then(([socket]) => once((socket as Socket).resume(), 'close'));
   const addr = `127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const { found } = await findCluster({ addr, tokenFile: `${t.testdir({})}/missing` }, 5000);
+  const { found } = await findCluster({ addr, tokenFile: `${testDir(t)}/missing` }, 5000);
   t.match(found, [{ refusal: 'BAD_OPTION', problem: /missing does not exist/ }]);
   await closed;
 });

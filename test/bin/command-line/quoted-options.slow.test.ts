@@ -6,6 +6,7 @@ import t from 'tap';
 import { register } from '../../../bin/commands/start.ts';
 import { readEnvironment, unusedVariables } from '../../../bin/command-line/environment.ts';
 import { acceptQuotes, pathOf, readPaths } from '../../../bin/command-line/arguments.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const PLAIN = { CORDWOOD_ID: '3', CORDWOOD_CLUSTER: 'a:1', CORDWOOD_PORT: '5' };
 
@@ -55,7 +56,7 @@ t.test('a path is converted as in a shell', async (t) => {
 });
 
 t.test('an existing directory with such a name is used', async (t) => {
-  const odd = path.join(t.testdir(), '"$DATA"');
+  const odd = path.join(testDir(t), '"$DATA"');
   mkdirSync(odd);
   t.ok(existsSync(odd));
   t.equal(pathOf(odd, '--data'), odd);

@@ -4,12 +4,13 @@ import t from 'tap';
 import { startServer } from '../../../lib/server/index.ts';
 import { cordwood } from '../../support/run-program.ts';
 import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 t.test('--keep names backups by time and removes the oldest', async (t) => {
   const cluster = await MemoryCluster.start(t, 1);
   const server = await startServer({ node: await cluster.leader(), listen: { port: 0 } });
   t.teardown(() => server.close());
-  const dir = t.testdir();
+  const dir = testDir(t);
   const old = ['2020-01-01', '2020-01-02', '2020-01-03'].map((day) => `cordwood-${day}T00-00-00-000Z.backup`);
   const others = ['by-hand.backup', 'cordwood-2020.backup', 'notes'];
   for (const name of [...old, ...others]) writeFileSync(path.join(dir, name), 'old');

@@ -4,10 +4,11 @@ import { builtInMachine } from '../../../lib/machine/built-in.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
 import { freePorts } from '../../support/free-ports.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 t.test('a worker that cannot wait for a job is told why there is no leader', async (t) => {
   const cluster = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
-  const dataDir = path.join(t.testdir(), 'data');
+  const dataDir = path.join(testDir(t), 'data');
   const node = await RaftNode.start({ id: 1, cluster, dataDir, machine: builtInMachine() });
   t.teardown(() => node.close());
   const client = Client.local(node, { timeoutMs: 100 });

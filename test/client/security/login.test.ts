@@ -6,6 +6,7 @@ import { TcpChannel } from '../../../lib/client/link/tcp-channel.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { FakeCluster } from '../support/fake-cluster.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 async function clusterWith(
   t: Test,
@@ -57,7 +58,7 @@ t.test('a client that is refused gets an error with the next step', async (t) =>
 });
 
 t.test('a replaced token takes effect without a restart', async (t) => {
-  const tokenFile = path.join(t.testdir(), 'token');
+  const tokenFile = path.join(testDir(t), 'token');
   writeFileSync(tokenFile, 'cw_good\n');
   const cluster = await clusterWith(t, 'required');
   await using client = await Client.connect({ addresses: cluster.addresses, tokenFile, timeoutMs: 60_000 });

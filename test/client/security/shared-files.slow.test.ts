@@ -4,6 +4,7 @@ import t, { type Test } from 'tap';
 import { SharedFiles } from '../../../lib/client/security/shared-files.ts';
 import { readFile } from '../../../lib/transport/certificates/polled-files.ts';
 import { until } from '../../support/until.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 function filesOf(): { files: SharedFiles; readings: string[]; textOf: (path: string) => Promise<string> } {
   const readings: string[] = [];
@@ -26,7 +27,7 @@ async function untilSettled(t: Test, { readings, textOf }: ReturnType<typeof fil
 
 t.test('clients that ask at the same time share a reading', async (t) => {
   const { textOf, readings } = filesOf();
-  const file = path.join(t.testdir({ token: 'one' }), 'token');
+  const file = path.join(testDir(t, { token: 'one' }), 'token');
   t.same(new Set(await Promise.all(Array.from({ length: 1000 }, () => textOf(file)))), new Set(['one']));
   t.equal(readings.length, 1);
 });
@@ -34,7 +35,7 @@ t.test('clients that ask at the same time share a reading', async (t) => {
 t.test('a file is read again only if it has changed', async (t) => {
   const shared = filesOf();
   const { textOf, readings } = shared;
-  const dir = t.testdir({ token: 'one', next: 'two' });
+  const dir = testDir(t, { token: 'one', next: 'two' });
   const file = path.join(dir, 'token');
   await untilSettled(t, shared, file);
   const before = readings.length;
@@ -57,7 +58,7 @@ t.test('a file is read again only if it has changed', async (t) => {
 });
 
 t.test('a change during a reading reaches whoever asks after it', async (t) => {
-  const file = path.join(t.testdir({ token: 'old' }), 'token');
+  const file = path.join(testDir(t, { token: 'old' }), 'token');
   let release = (): void => {};
   let calls = 0;
   const files = new SharedFiles(async (path) => {
@@ -75,7 +76,7 @@ t.test('a change during a reading reaches whoever asks after it', async (t) => {
 
 t.test('only the latest used files are remembered', async (t) => {
   const { files } = filesOf();
-  const dir = t.testdir();
+  const dir = testDir(t);
   for (let i = 0; i < 300; i++) {
     const file = path.join(dir, String(i));
     writeFileSync(file, 'token');

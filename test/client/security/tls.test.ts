@@ -10,6 +10,7 @@ import { nodeUri, userUri } from '../../../lib/transport/certificates/certificat
 import { Kind } from '../../../protocol/constants.ts';
 import { savedText } from '../../support/saved-text.ts';
 import { FakeCluster } from '../support/fake-cluster.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const authority = createAuthority('the cluster', 100);
 const ca = authority.certificate;
@@ -56,7 +57,7 @@ t.test('a client uses an encrypted cluster like any other', async (t) => {
 
 t.test('the file of the authorities is read in whichever encoding it was saved', async (t) => {
   const cluster = await clusterWith(t, server());
-  const file = path.join(t.testdir(), 'ca.crt');
+  const file = path.join(testDir(t), 'ca.crt');
   for (const [way, save] of Object.entries(savedText)) {
     writeFileSync(file, save(`the cluster\n${createAuthority('another', 100).certificate}${ca}`));
     for (const given of [file, save(ca)]) {
@@ -125,7 +126,7 @@ t.test('if TLS meets a plain connection, the error says so', async (t) => {
 });
 
 t.test('a client certificate is sent, and its files are read again for each connection', async (t) => {
-  const directory = t.testdir();
+  const directory = testDir(t);
   const certs = path.join(directory, 'ann');
   mkdirSync(certs);
   const write = (user: string): void => {

@@ -17,6 +17,7 @@ import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { cordwood } from '../../support/run-program.ts';
 import { TestNode } from '../../support/cluster/test-node.ts';
 import { until } from '../../support/until.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const COUNT = 2_000;
 
@@ -64,7 +65,7 @@ t.test('a backup under load', async (t) => {
 
 t.test('two backups to one file: the one that is turned away leaves the other alone', async (t) => {
   const bytes = readFileSync(file);
-  const target = path.join(t.testdir(), 'stacks');
+  const target = path.join(testDir(t), 'stacks');
   let goOn = (): void => {};
   let begun = (): void => {};
   const begins = new Promise<void>((resolve) => (begun = resolve));
@@ -100,7 +101,7 @@ t.test(
     });
     await new Promise<void>((resolve) => refusing.listen(0, '127.0.0.1', resolve));
     const addr = `127.0.0.1:${(refusing.address() as AddressInfo).port},127.0.0.1:1`;
-    const target = path.join(t.testdir(), 'stacks');
+    const target = path.join(testDir(t), 'stacks');
     t.match(await cordwood(['backup', target, '--addr', addr]), { code: 3, stderr: /NO_LEADER .*confirms/ });
     refusing.close();
   },

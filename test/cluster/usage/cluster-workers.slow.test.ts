@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import type { Test } from 'tap';
 import { freePorts } from '../../support/free-ports.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 cluster.setupPrimary({ exec: fileURLToPath(new URL('./support/cluster-worker.js', import.meta.url)) });
 
@@ -29,7 +30,7 @@ async function startWorker(t: Test, place: Place): Promise<string> {
 
 t.test('workers of node:cluster get nothing that another worker uses', async (t) => {
   const [port, peerPort, ...others] = await freePorts(8);
-  const directory = t.testdir();
+  const directory = testDir(t);
   let workers = 0;
   const elsewhere = (): Place => ({
     PEER_PORT: others.pop()!,

@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import t from 'tap';
 import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM } from '../../support/run-program.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 t.test('a disk that fails right after the start', { skip: process.platform === 'win32' }, async (t) => {
   const [client, peer] = await freePorts(2);
@@ -15,7 +16,7 @@ t.test('a disk that fails right after the start', { skip: process.platform === '
     '--port',
     String(client),
     '--data',
-    t.testdir(),
+    testDir(t),
   ];
   // Less than a segment of the log may take: the first write goes wrong.
   const limited = ['-c', 'ulimit -f 1000 && exec "$@"', 'sh', process.execPath, PROGRAM, ...args];

@@ -8,10 +8,11 @@ import { Client } from '../../../lib/client/client.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 t.test('idle clients leave files to the node', { skip: !fs.existsSync('/proc/self/limits') }, async (t) => {
   const [port, peer] = await freePorts(2);
-  const args = ['--id', '1', '--cluster', `127.0.0.1:${peer}`, '--port', `${port}`, '--data', t.testdir()];
+  const args = ['--id', '1', '--cluster', `127.0.0.1:${peer}`, '--port', `${port}`, '--data', testDir(t)];
   const command = 'ulimit -n 320 && exec "$0" "$@"';
   const child = spawn('sh', ['-c', command, process.execPath, PROGRAM, ...args], {
     stdio: ['ignore', 'ignore', 'pipe'],

@@ -9,6 +9,7 @@ import { freePorts } from '../../support/free-ports.ts';
 import { cordwood } from '../../support/run-program.ts';
 import { TestNode } from '../../support/cluster/test-node.ts';
 import { until } from '../../support/until.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const old = await TestCluster.start(t, { nodes: 1 });
 const backup = path.join(old.dir, 'a.backup');
@@ -19,7 +20,7 @@ t.equal((await cordwood(['backup', backup, '--addr', old.addresses.join()])).cod
 async function restore(t: Test, count: number, restored: number): Promise<TestNode[]> {
   const ports = await freePorts(2 * count);
   const peers = ports.slice(count).map((port) => `127.0.0.1:${port}`);
-  const dir = path.join(t.testdir(), 'new');
+  const dir = path.join(testDir(t), 'new');
   const begun = peers.slice(0, restored).join();
   const made = await cordwood(['restore', backup, '--cluster', begun, '--data', dir]);
   t.equal(made.code, 0, made.stderr);

@@ -10,6 +10,7 @@ import { http } from '../../support/cluster/http-stacks.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 interface Started {
   readonly child: ChildProcess;
@@ -41,7 +42,7 @@ async function startChild(t: Test, run: (args: string[]) => ChildProcess, data: 
 const forked = (args: string[]): ChildProcess => fork(PROGRAM, args, { silent: true, detached: true });
 
 t.test('a parent with a channel is not a supervisor', async (t) => {
-  const { child, serves, stop } = await startChild(t, forked, path.join(t.testdir(), '1'));
+  const { child, serves, stop } = await startChild(t, forked, path.join(testDir(t), '1'));
   child.on('message', (message) => t.fail(`the node said ${JSON.stringify(message)}`));
   for (const message of ['shutdown', { type: 'stop', transfer: false }, { type: 'status', seq: 1 }])
     child.send(message);
@@ -56,12 +57,12 @@ t.test('a worker of node:cluster ends as any other process does', async (t) => {
     cluster.setupPrimary({ exec: PROGRAM, args, silent: true });
     return cluster.fork().process;
   };
-  const { stop } = await startChild(t, asWorker, path.join(t.testdir(), '1'));
+  const { stop } = await startChild(t, asWorker, path.join(testDir(t), '1'));
   t.same(await stop(), [0, null]);
 });
 
 t.test('a supervisor that was started before an upgrade is still one', async (t) => {
-  const directory = t.testdir();
+  const directory = testDir(t);
   writeFileSync(
     path.join(directory, 'cluster.json'),
     JSON.stringify({ version: 1, nodes: 1, pid: process.pid }),
@@ -77,7 +78,7 @@ t.test('a supervisor that was started before an upgrade is still one', async (t)
 });
 
 t.test('SIGHUP does not stop a node that has no terminal', async (t) => {
-  const { child, serves, log, stop } = await startChild(t, forked, path.join(t.testdir(), '1'));
+  const { child, serves, log, stop } = await startChild(t, forked, path.join(testDir(t), '1'));
   child.kill('SIGHUP');
   await until('it to be noted', () => log().includes('SIGHUP'));
   t.ok(await serves());

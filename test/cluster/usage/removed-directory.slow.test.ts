@@ -7,9 +7,10 @@ import { http } from '../../support/cluster/http-stacks.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM, start } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 t.test('a node takes snapshots when the directories it was started from are gone', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const [packaged, release] = [path.join(dir, 'package'), path.join(dir, 'release')];
   mkdirSync(release);
   cpSync(path.dirname(PROGRAM), path.join(packaged, 'bin'), { recursive: true });
@@ -43,7 +44,7 @@ t.test('a node takes snapshots when the directories it was started from are gone
 });
 
 t.test('a start in a directory that is gone', { skip: process.platform === 'win32' }, async (t) => {
-  const dir = path.join(t.testdir(), 'gone');
+  const dir = path.join(testDir(t), 'gone');
   mkdirSync(dir);
   const inIt = 'cd "$1" && rmdir "$1" && shift && exec "$@"';
   const line =

@@ -14,6 +14,7 @@ import {
 import { Notes, NoteOp } from '../../machine/combined/notes.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { cordwood } from '../../support/run-program.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const counter = (): StateMachine =>
   defineMachine({
@@ -25,7 +26,7 @@ const counter = (): StateMachine =>
   });
 
 t.test('the state comes back, and nobody is told to run it with the command', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const backup = path.join(dir, 'counter.backup');
   const first = await RaftNode.start({
     id: 1,
@@ -57,7 +58,7 @@ t.test('the state comes back, and nobody is told to run it with the command', as
 });
 
 t.test('features stay active in a cluster made from a backup, and revisions go on', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const backup = path.join(dir, 'notes.backup');
   const notes = (): StateMachine => combine({ name: 'diary', parts: [new Notes()] });
   const first = await RaftNode.start({

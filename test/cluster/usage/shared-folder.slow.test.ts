@@ -6,6 +6,7 @@ import { freePorts } from '../../support/free-ports.ts';
 import { http } from '../../support/cluster/http-stacks.ts';
 import { TestNode } from '../../support/cluster/test-node.ts';
 import { until } from '../../support/until.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 t.test('a node on a shared folder', { skip: noFuse }, async (t) => {
   const mount = await mountFuse(t);
@@ -21,7 +22,7 @@ t.test('a node on a shared folder', { skip: noFuse }, async (t) => {
     clientPort,
     peerPort,
     cluster,
-    dir: t.testdir(),
+    dir: testDir(t),
     args: ['--data', data],
   });
   const isReady = async (): Promise<boolean> =>

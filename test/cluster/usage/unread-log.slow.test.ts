@@ -11,6 +11,7 @@ import { http } from '../../support/cluster/http-stacks.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { PROGRAM } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 for (const format of ['human', 'json']) {
   t.test(`a log nobody reads, ${format}`, async (t) => {
@@ -23,7 +24,7 @@ for (const format of ['human', 'json']) {
       '--port',
       String(client),
       '--data',
-      t.testdir(),
+      testDir(t),
     ];
     const more = ['--log-level', 'debug', '--log-format', format];
     const child = spawn(process.execPath, [PROGRAM, ...args, ...more], {
@@ -74,14 +75,14 @@ const FULL = '/dev/full';
 const skip = !existsSync(FULL);
 
 t.test('a log that cannot be written does not keep a node that is asked to end', { skip }, async (t) => {
-  const { child, port, exited } = await logTo(t, t.testdir(), FULL);
+  const { child, port, exited } = await logTo(t, testDir(t), FULL);
   await serving(port);
   child.kill('SIGTERM');
   t.strictSame(await exited, [0, null]);
 });
 
 t.test('a log that cannot be written does not keep a node that is told twice', { skip }, async (t) => {
-  const { child, port, exited } = await logTo(t, t.testdir(), FULL);
+  const { child, port, exited } = await logTo(t, testDir(t), FULL);
   await serving(port);
   // It waits a while for the rest of this request.
   const half = connect(port, '127.0.0.1');
@@ -101,7 +102,7 @@ t.test('a log that cannot be written does not keep a node that is told twice', {
 });
 
 t.test('a log that cannot be written does not keep a node that has a fault', { skip }, async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const { port, child, exited } = await logTo(t, path.join(dir, 'a'), FULL);
   await serving(port);
   const taken = await logTo(t, path.join(dir, 'b'), FULL, '--port', String(port));
@@ -111,7 +112,7 @@ t.test('a log that cannot be written does not keep a node that has a fault', { s
 });
 
 t.test('a log in a file has every line, to the last', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const [log, failed] = [path.join(dir, 'log'), path.join(dir, 'failed')];
   const { child, port, exited } = await logTo(t, path.join(dir, 'a'), log);
   await serving(port);

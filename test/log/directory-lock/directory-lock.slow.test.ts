@@ -12,6 +12,7 @@ import { claimAlone } from '../../../lib/log/directory-lock/lock-claim.ts';
 import { listenAlone } from '../../../lib/log/directory-lock/live-socket.ts';
 import { until } from '../../support/until.ts';
 import type { Ending } from '../../support/ending.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const HOLDER = fileURLToPath(new URL('../support/hold-lock.js', import.meta.url));
 const onLinux = process.platform === 'linux';
@@ -39,7 +40,7 @@ async function hold(t: Ending, args: readonly string[], within: readonly string[
 }
 
 t.test('one process holds a directory until it ends, in whatever way', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const first = await hold(t, [dir]);
   t.equal(first.said, 'held');
   await t.rejects(lockDirectory(dir), {
@@ -62,7 +63,7 @@ t.test(
   'processes in separate networks and containers see each other’s locks',
   { skip: needsNamespaces },
   async (t) => {
-    const dir = t.testdir();
+    const dir = testDir(t);
     const first = await hold(t, [dir], ['unshare', '-n', '-p', '-f', '--mount-proc', '--kill-child']);
     t.equal(first.said, 'held');
     await t.rejects(lockDirectory(dir), { code: 'DIRECTORY_LOCKED' });
@@ -77,7 +78,7 @@ t.test(
 );
 
 t.test('if many processes find the lock of a dead one, only one gets the directory', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const { kill } = await hold(t, [dir]);
   await kill();
   const stale = fs.readdirSync(dir).find((name) => name.startsWith('LOCK.'))!;
@@ -98,7 +99,7 @@ t.test('if many processes find the lock of a dead one, only one gets the directo
 t.test('without sockets, a locked file or the process id serves as the lock', async (t) => {
   const hasFlock = spawnSync('flock', ['--version']).status === 0;
   for (const kind of hasFlock ? ['flock', 'process'] : ['process']) {
-    const dir = t.testdir();
+    const dir = testDir(t);
     const first = await hold(t, [dir, kind]);
     t.equal(first.said, 'held');
     t.ok(fs.statSync(`${dir}/${fs.readdirSync(dir)[0]!}`).isFile());
@@ -116,7 +117,7 @@ t.test('without sockets, a locked file or the process id serves as the lock', as
 t.test('a process that cannot be checked keeps the directory until its file is removed', async (t) => {
   const elsewhere = { pid: 7, started: '1', host: 'elsewhere', boot: 'b', namespace: 'n', locked: false };
   const name = `LOCK.7.${'0'.repeat(20)}`;
-  const dir = t.testdir({ [name]: JSON.stringify(elsewhere) });
+  const dir = testDir(t, { [name]: JSON.stringify(elsewhere) });
   fs.chmodSync(`${dir}/${name}`, 0o744);
   const message = new RegExp(`process 7; if that has ended, remove .*${name}$`);
   await t.rejects(lockDirectory(dir), { code: 'DIRECTORY_LOCKED', message });
@@ -125,7 +126,7 @@ t.test('a process that cannot be checked keeps the directory until its file is r
 });
 
 t.test('a node of version 0.1.0 is kept out, and keeps others out', { skip: !onLinux }, async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const { dev, ino } = fs.statSync(dir, { bigint: true });
   const short = `\0cordwood-data:${dev.toString()}:${ino.toString()}`;
   // With Node 20 and with later versions; Node 20 makes the long one of both.
@@ -145,7 +146,7 @@ t.test(
   'a node of version 0.1.0 in another container is recognised by its writes',
   { skip: !onLinux },
   async (t) => {
-    const dir = t.testdir({ LOCK: '999999999\n', log: { '1.log': '' } });
+    const dir = testDir(t, { LOCK: '999999999\n', log: { '1.log': '' } });
     const writing = setInterval(() => {
       fs.appendFileSync(`${dir}/log/1.log`, 'x');
     }, 20);
@@ -177,7 +178,7 @@ t.test('elsewhere, a process id left by version 0.1.0 counts only if that proces
   const { platform } = process;
   Object.defineProperty(process, 'platform', { value: 'darwin' });
   t.teardown(() => Object.defineProperty(process, 'platform', { value: platform }));
-  const dir = t.testdir({ LOCK: `${process.ppid}\n` });
+  const dir = testDir(t, { LOCK: `${process.ppid}\n` });
   await t.rejects(lockDirectory(dir), {
     code: 'DIRECTORY_LOCKED',
     message: new RegExp(`process ${process.ppid}`),
@@ -188,7 +189,7 @@ t.test('elsewhere, a process id left by version 0.1.0 counts only if that proces
 });
 
 t.test('the lock belongs to the directory, and not to its path', async (t) => {
-  const base = t.testdir({ ['long'.repeat(40)]: { data: {} } });
+  const base = testDir(t, { ['long'.repeat(40)]: { data: {} } });
   const dir = path.join(base, 'long'.repeat(40), 'data');
   const lock = await lockDirectory(dir);
   fs.symlinkSync(dir, `${base}/link`);
@@ -213,7 +214,7 @@ t.test(
   'a directory without write access can be inspected while no process uses it',
   { skip: needsNamespaces },
   async (t) => {
-    const dir = t.testdir({ data: {}, seen: {} });
+    const dir = testDir(t, { data: {}, seen: {} });
     const [data, seen] = [`${dir}/data`, `${dir}/seen`];
     const otherNetwork = ['unshare', '-n'];
     t.equal(spawnSync('mount', ['--bind', data, seen]).status, 0);
@@ -236,7 +237,7 @@ t.test(
 );
 
 t.test('a lock note that cannot be removed, as on a read-only disk, does not prevent closing', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const lock = await lockDirectory(dir);
   fs.rmSync(`${dir}/LOCK`);
   fs.mkdirSync(`${dir}/LOCK`);
@@ -246,7 +247,7 @@ t.test('a lock note that cannot be removed, as on a read-only disk, does not pre
 });
 
 t.test('workers of node:cluster count as separate processes', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   cluster.setupPrimary({ exec: HOLDER, args: [dir], silent: true });
   const said = await Promise.all(
     [1, 2, 3].map(async () => {
@@ -260,7 +261,7 @@ t.test('workers of node:cluster count as separate processes', async (t) => {
 });
 
 t.test('a node notices that its directory is gone, and restores a removed lock', async (t) => {
-  const dir = t.testdir({});
+  const dir = testDir(t);
   const open = (name: string): Promise<DataDirectory> =>
     DataDirectory.open({ path: `${dir}/${name}`, clusterId: 'wood', nodeId: 1, members: [] });
   const lost: string[] = [];

@@ -5,12 +5,13 @@ import t from 'tap';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { openLogStore } from '../../../lib/log/thread/thread-log-store.ts';
 import { decodeIdentity, encodeIdentity } from '../../../lib/log/directory/identity.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const members = [{ id: 1, peerAddress: 'localhost:12379' }];
 const options = (path: string) => ({ path, clusterId: 'wood', nodeId: 1, members });
 
 t.test('a directory is created once and recognised afterwards', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const first = await DataDirectory.open(options(path));
   t.equal(first.isNew, true);
   t.match(first.identity.incarnation, /^[0-9a-f-]{36}$/);
@@ -29,14 +30,14 @@ t.test('a directory is created once and recognised afterwards', async (t) => {
 });
 
 t.test('the wrong node is refused, and the lock is released', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   await (await DataDirectory.open(options(path))).close();
   await t.rejects(DataDirectory.open({ ...options(path), nodeId: 2 }), { code: 'WRONG_NODE' });
   await (await DataDirectory.open(options(path))).close();
 });
 
 t.test('a log can only be used with the machine for which it was written', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   await (await DataDirectory.open({ ...options(path), machine: 'jobs' })).close();
   await t.rejects(DataDirectory.open({ ...options(path), machine: 'keys' }), {
     code: 'INCOMPATIBLE_VERSION',
@@ -50,7 +51,7 @@ t.test('a log can only be used with the machine for which it was written', async
 });
 
 t.test('a second process is refused at once, and admitted after the first one was killed', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const child = fork(new URL('../support/hold-directory.js', import.meta.url), [path], {
     stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
   });
@@ -71,7 +72,7 @@ t.test(
   'a node starts although the disk has no room for the lock file',
   { skip: process.platform !== 'linux' },
   async (t) => {
-    const path = t.testdir();
+    const path = testDir(t);
     await (await DataDirectory.open(options(path))).close();
     fs.symlinkSync('/dev/full', `${path}/LOCK`);
     const directory = await DataDirectory.open(options(path));
@@ -81,7 +82,7 @@ t.test(
 );
 
 t.test('if LOCK cannot be written for another reason, the directory is released again', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   fs.mkdirSync(`${path}/LOCK`);
   await t.rejects(DataDirectory.open(options(path)), { code: 'BAD_OPTION' });
   fs.rmdirSync(`${path}/LOCK`);
@@ -91,7 +92,7 @@ t.test('if LOCK cannot be written for another reason, the directory is released 
 t.test(
   'an interrupted creation starts over, but a log without its identity does not count as new',
   async (t) => {
-    const path = t.testdir();
+    const path = testDir(t);
     const first = await DataDirectory.open(options(path));
     await first.close();
     // Everything but the last step.
@@ -116,7 +117,7 @@ t.test(
 );
 
 t.test('an identity that is missing, truncated or another node’s is refused', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const directory = await DataDirectory.open(options(path));
   directory.peers.remember(2, 'two');
   await directory.close();
@@ -135,7 +136,7 @@ t.test('an identity that is missing, truncated or another node’s is refused', 
 });
 
 t.test('with the identity of an earlier directory, the node cannot start', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const directory = await DataDirectory.open(options(path));
   await directory.close();
   const earlier = encodeIdentity({ ...directory.identity, incarnation: 'an earlier life' });
@@ -152,7 +153,7 @@ t.test('with the identity of an earlier directory, the node cannot start', async
 });
 
 t.test('a path that cannot be a data directory fails with BAD_OPTION', async (t) => {
-  const path = t.testdir({ file: 'in the way' });
+  const path = testDir(t, { file: 'in the way' });
   for (const wrong of [`${path}/file`, `${path}/file/below`, `${path}/${'long'.repeat(100)}`]) {
     await t.rejects(DataDirectory.open(options(wrong)), { code: 'BAD_OPTION', message: wrong });
   }
@@ -172,7 +173,7 @@ t.test('an identity with any changed byte is refused', async (t) => {
 });
 
 t.test('an unused directory can be assigned to another cluster', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const other = { ...options(path), clusterId: 'iron', members: [{ id: 1, peerAddress: 'a:1' }] };
   const first = await DataDirectory.open(options(path));
   await first.close();
@@ -186,7 +187,7 @@ t.test('an unused directory can be assigned to another cluster', async (t) => {
 });
 
 t.test('no empty node begins one level above or below the data of a node', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   await (await DataDirectory.open(options(`${path}/all/1`))).close();
   await t.rejects(DataDirectory.open(options(`${path}/all`)), {
     code: 'BAD_OPTION',

@@ -13,6 +13,7 @@ import { until } from '../../support/until.ts';
 import { Caller } from '../../node/support/caller.ts';
 import { openFixture, repeat, STACKS, startFixture } from '../support/data-story.ts';
 import { root } from '../../support/root.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const FIXTURE = path.join(root, 'test', 'fixtures', 'data-v1');
 const SESSION = Number(readFileSync(path.join(FIXTURE, 'session'), 'utf8'));
@@ -45,7 +46,7 @@ async function check(t: Test, dir: string): Promise<void> {
 
 for (const variant of ['clean', 'killed']) {
   t.test(`a directory of version 1 can be opened: ${variant}`, async (t) => {
-    const dir = path.join(t.testdir(), 'data');
+    const dir = path.join(testDir(t), 'data');
     cpSync(path.join(FIXTURE, variant), dir, { recursive: true });
     const report = inspectDirectory(new NodeDisk(), dir);
     t.same(report.problems, []);
@@ -59,7 +60,7 @@ for (const variant of ['clean', 'killed']) {
 t.test(
   'a log whose sessions are numbered from 1 is refused, and not read without its sessions',
   async (t) => {
-    const dir = path.join(t.testdir(), 'data');
+    const dir = path.join(testDir(t), 'data');
     cpSync(path.join(FIXTURE, 'young'), dir, { recursive: true });
     const [port] = await freePorts(1);
     const node = await openFixture(dir, `127.0.0.1:${port}`);
@@ -71,7 +72,7 @@ t.test(
 );
 
 t.test('a backup of version 1 can be restored', async (t) => {
-  const dir = path.join(t.testdir(), 'data');
+  const dir = path.join(testDir(t), 'data');
   const file = path.join(FIXTURE, 'stacks.backup');
   const made = await cordwood(['restore', file, '--data', dir, '--id', '1', '--cluster', '127.0.0.1:12379']);
   t.equal(made.code, 0, made.stderr);

@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 t.test('version 0.1.0 refuses a directory that uses features, with an explanation', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const options = { path: `${path}/1`, clusterId: 'wood', nodeId: 1, members: [] };
   const formatOf = (): unknown =>
     (JSON.parse(readFileSync(`${options.path}/identity`, 'utf8').split('\n')[0]!) as { format: unknown })

@@ -9,6 +9,7 @@ import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { config, tinySizes } from '../support/log-model.ts';
 import { randomFrom } from '../../support/random.ts';
 import { makeDirectory } from '../support/made-directory.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const disk = new NodeDisk();
 
@@ -20,7 +21,7 @@ function filesOf(directory: string): Map<string, Buffer> {
 }
 
 t.test('an inspection reports the content of a whole directory and changes nothing', async (t) => {
-  const dir = path.join(t.testdir(), '1');
+  const dir = path.join(testDir(t), '1');
   makeDirectory(dir);
   new PeerFile(disk, dir).remember(2, 'two');
   const before = filesOf(dir);
@@ -56,7 +57,7 @@ t.test('an inspection reports the content of a whole directory and changes nothi
 });
 
 t.test('a single flipped bit in any file is found and reported with the file’s name', async (t) => {
-  const dir = path.join(t.testdir(), '1');
+  const dir = path.join(testDir(t), '1');
   makeDirectory(dir);
   new PeerFile(disk, dir).remember(2, 'two');
   const whole = filesOf(dir);
@@ -85,7 +86,7 @@ t.test('a single flipped bit in any file is found and reported with the file’s
 });
 
 t.test('a missing file and a missing end of the log are reported', async (t) => {
-  const dir = path.join(t.testdir(), '1');
+  const dir = path.join(testDir(t), '1');
   makeDirectory(dir);
   const whole = filesOf(dir);
   for (const [file, bytes] of whole) {
@@ -101,7 +102,7 @@ t.test('a missing file and a missing end of the log are reported', async (t) => 
 });
 
 t.test('an inspection and a start come to the same result', async (t) => {
-  const dir = path.join(t.testdir(), '1');
+  const dir = path.join(testDir(t), '1');
   makeDirectory(dir);
   const whole = filesOf(dir);
   const { identity } = inspectDirectory(disk, dir);
@@ -128,7 +129,7 @@ t.test('an inspection and a start come to the same result', async (t) => {
 });
 
 t.test('an inspection locks the directory and leaves no trace of the lock', async (t) => {
-  const dir = path.join(t.testdir(), '1');
+  const dir = path.join(testDir(t), '1');
   makeDirectory(dir);
   fs.writeFileSync(path.join(dir, 'LOCK'), '1\n');
   const lock = await lockDirectory(dir, true);
@@ -138,5 +139,5 @@ t.test('an inspection locks the directory and leaves no trace of the lock', asyn
 });
 
 t.test('a directory with other content is refused', async (t) => {
-  t.throws(() => inspectDirectory(disk, t.testdir({ a: 'b' })), { code: 'BAD_OPTION' });
+  t.throws(() => inspectDirectory(disk, testDir(t, { a: 'b' })), { code: 'BAD_OPTION' });
 });

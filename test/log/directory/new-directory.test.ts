@@ -8,6 +8,7 @@ import { writeNewDirectory } from '../../../lib/log/directory/new-directory.ts';
 import type { Beginning } from '../../../lib/log/directory/new-directory.ts';
 import { config, entry } from '../support/log-model.ts';
 import { makeDirectory } from '../support/made-directory.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const CHANGES = [
   'open',
@@ -49,7 +50,7 @@ const beginning: Beginning = {
 };
 
 t.test('whichever step fails, the target is either empty or complete', async (t) => {
-  const base = t.testdir();
+  const base = testDir(t);
   const target = path.join(base, 'node');
   const seen = { nothing: 0, whole: 0 };
   for (let failAt = 1; ; failAt++) {
@@ -75,7 +76,7 @@ t.test('whichever step fails, the target is either empty or complete', async (t)
 });
 
 t.test('an interrupted creation can be repeated, and existing content is not touched', async (t) => {
-  const base = t.testdir({
+  const base = testDir(t, {
     'a.unfinished': { identity: 'half' },
     b: { LOCK: '1' },
     c: { mine: 'kept' },
@@ -98,7 +99,7 @@ t.test('an interrupted creation can be repeated, and existing content is not tou
 });
 
 t.test('after a crash, a directory is complete, or not used until it is completed', async (t) => {
-  const base = t.testdir({ node: { 'lost+found': {} } });
+  const base = testDir(t, { node: { 'lost+found': {} } });
   const target = path.join(base, 'node');
   const images: string[] = [];
   const disk = new NodeDisk();
@@ -130,7 +131,7 @@ t.test('after a crash, a directory is complete, or not used until it is complete
 });
 
 t.test('two directories created from the same state are two different nodes', async (t) => {
-  const base = t.testdir();
+  const base = testDir(t);
   const [one, two] = [1, 2].map((nodeId) =>
     writeNewDirectory(new NodeDisk(), path.join(base, String(nodeId)), { ...whose, nodeId }, beginning),
   );

@@ -4,6 +4,7 @@ import t from 'tap';
 import { readFully, writeFully } from '../../../lib/log/disk/disk.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import fc from '../../support/fast-check.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const bytes = fc.integer({ min: 1, max: 20_000 });
 const pieces = fc.array(fc.array(bytes, { minLength: 1, maxLength: 4 }), { minLength: 1, maxLength: 12 });
@@ -12,7 +13,7 @@ let filler = 0;
 const made = (length: number): Uint8Array => new Uint8Array(length).fill((filler = (filler % 250) + 1));
 
 t.test('consecutive writes are complete, and followed by less than a page of zeros', async (t) => {
-  const file = path.join(t.testdir(), 'log');
+  const file = path.join(testDir(t), 'log');
   fc.assert(
     fc.property(pieces, fc.boolean(), fc.boolean(), (writes, reopens, syncs) => {
       fs.rmSync(file, { force: true });
@@ -42,7 +43,7 @@ t.test('consecutive writes are complete, and followed by less than a page of zer
 
 t.test('a write that makes the file longer is synced, even if the write itself is durable', async (t) => {
   const disk = new NodeDisk();
-  const fd = disk.openDirect(path.join(t.testdir(), 'log'), 'create', true);
+  const fd = disk.openDirect(path.join(testDir(t), 'log'), 'create', true);
   const syncs = t.capture(fs, 'fdatasyncSync', fs.fdatasyncSync);
   const countOf = (position: number, length: number): number => {
     disk.write(fd, [made(length)], position);
@@ -57,7 +58,7 @@ t.test('a write that makes the file longer is synced, even if the write itself i
 });
 
 t.test('two files written alternately do not mix their content', async (t) => {
-  const directory = t.testdir();
+  const directory = testDir(t);
   const disk = new NodeDisk();
   const files = ['a', 'b'].map((name) => path.join(directory, name));
   const fds = files.map((file) => disk.openDirect(file, 'create'));
@@ -72,7 +73,7 @@ t.test('two files written alternately do not mix their content', async (t) => {
 });
 
 t.test('files that are written and read in any order do not mix their content', async (t) => {
-  const directory = t.testdir();
+  const directory = testDir(t);
   const step = fc.record({
     which: fc.nat(2),
     what: fc.constantFrom('write', 'write', 'write', 'read', 'cut'),
@@ -116,7 +117,7 @@ t.test('files that are written and read in any order do not mix their content', 
 });
 
 t.test('a write that is longer than the buffer is carried out in pieces', async (t) => {
-  const file = path.join(t.testdir(), 'log');
+  const file = path.join(testDir(t), 'log');
   const disk = new NodeDisk();
   const fd = disk.openDirect(file, 'create');
   const content = Buffer.alloc(3_000_001);
@@ -127,7 +128,7 @@ t.test('a write that is longer than the buffer is carried out in pieces', async 
 });
 
 t.test('a read returns the written bytes, wherever it begins and ends', async (t) => {
-  const file = path.join(t.testdir(), 'log');
+  const file = path.join(testDir(t), 'log');
   const content = Buffer.alloc(2_500_123);
   for (let i = 0; i < content.length; i++) content[i] = (i * 31) >>> 3;
   fs.writeFileSync(file, content);
@@ -153,7 +154,7 @@ t.test('a read returns the written bytes, wherever it begins and ends', async (t
 });
 
 t.test('writing can continue after the file was truncated', async (t) => {
-  const file = path.join(t.testdir(), 'log');
+  const file = path.join(testDir(t), 'log');
   const disk = new NodeDisk();
   const fd = disk.openDirect(file, 'create');
   disk.write(fd, [Buffer.alloc(5000, 1)], 0);
@@ -167,7 +168,7 @@ t.test('writing can continue after the file was truncated', async (t) => {
 });
 
 t.test('a new write from the middle of a page keeps the bytes before it', async (t) => {
-  const file = path.join(t.testdir(), 'log');
+  const file = path.join(testDir(t), 'log');
   fs.writeFileSync(file, Buffer.alloc(10_000, 7));
   const disk = new NodeDisk();
   const fd = disk.openDirect(file, 'write');
@@ -198,7 +199,7 @@ t.test('direct writes are optional', { skip: process.platform !== 'linux' }, asy
       if (typeof flags === 'number') throw refusal;
       return openSync(file, flags, mode);
     }) as typeof fs.openSync;
-    writes(new NodeDisk(), path.join(t.testdir(), 'log'));
+    writes(new NodeDisk(), path.join(testDir(t), 'log'));
   });
 
   t.test('the file system can refuse direct writes at the first write', async (t) => {
@@ -210,7 +211,7 @@ t.test('direct writes are optional', { skip: process.platform !== 'linux' }, asy
       return writeSync(...args);
     }) as typeof fs.writeSync;
     const disk = new NodeDisk();
-    const directory = t.testdir();
+    const directory = testDir(t);
     const open = fs.readdirSync('/proc/self/fd').length;
     writes(disk, path.join(directory, 'a'));
     writes(disk, path.join(directory, 'b'));
@@ -221,7 +222,7 @@ t.test('direct writes are optional', { skip: process.platform !== 'linux' }, asy
     const { writeSync } = fs;
     t.teardown(() => (fs.writeSync = writeSync));
     const disk = new NodeDisk();
-    const fd = disk.openDirect(path.join(t.testdir(), 'log'), 'create');
+    const fd = disk.openDirect(path.join(testDir(t), 'log'), 'create');
     disk.write(fd, [Buffer.from('one')], 0);
     fs.writeSync = () => {
       throw refusal;

@@ -6,6 +6,7 @@ import { writeFully } from '../../../lib/log/disk/disk.ts';
 import { honoursOpenFlags, spaceOf } from '../../../lib/log/disk/file-system.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { mountFuse, noFuse } from '../../support/fuse/mount-fuse.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const FUSE = 0x65735546;
 const OVERLAY = 0x794c7630;
@@ -63,7 +64,7 @@ t.test('NodeDisk keeps its guarantees on a file system that ignores O_DSYNC', { 
 });
 
 t.test('if the disk of a directory fails, the error names the directory', async (t) => {
-  const directory = t.testdir();
+  const directory = testDir(t);
   const { fsyncSync } = fs;
   t.teardown(() => (fs.fsyncSync = fsyncSync));
   fs.fsyncSync = () => {
@@ -86,7 +87,7 @@ function pretend(t: Test, says: (directory: string) => Partial<fs.StatsFs> | Err
 }
 
 t.test('an overlay is judged by its upper layer', { skip: process.platform !== 'linux' }, async (t) => {
-  const directory = t.testdir();
+  const directory = testDir(t);
   const { readFileSync } = fs;
   t.teardown(() => (fs.readFileSync = readFileSync));
   const mounts = [
@@ -107,7 +108,7 @@ t.test('an overlay is judged by its upper layer', { skip: process.platform !== '
 });
 
 t.test('blocks are counted with their actual size', { skip: process.platform !== 'linux' }, async (t) => {
-  const directory = t.testdir();
+  const directory = testDir(t);
   const { blksize } = fs.statSync(directory);
   const numbers = { bsize: 1 << 20, blocks: 1000, bavail: 500 };
   let said: Partial<fs.StatsFs> & { frsize?: number } = { ...numbers, type: FUSE };

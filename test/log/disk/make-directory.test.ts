@@ -1,11 +1,12 @@
 import fs, { existsSync, statSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
+import { testDir } from '../../support/test-dir.ts';
 
 import { makeDirectory } from '../../../lib/log/disk/node-disk.ts';
 
 t.test('a directory and its parents are created for this user only, and the call can be repeated', (t) => {
-  const directory = path.join(t.testdir(), 'a', 'b', 'c');
+  const directory = path.join(testDir(t), 'a', 'b', 'c');
   makeDirectory(directory);
   makeDirectory(directory);
   t.equal(statSync(directory).isDirectory(), true);
@@ -14,7 +15,7 @@ t.test('a directory and its parents are created for this user only, and the call
 });
 
 t.test('a name is durable before anything is below it', { skip: process.platform === 'win32' }, (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const synced: string[] = [];
   const names = new Map<number, string>();
   const { openSync, fsyncSync } = fs;
@@ -36,7 +37,7 @@ t.test('a name is durable before anything is below it', { skip: process.platform
 });
 
 t.test('a file at the path or above it is an error', (t) => {
-  const file = path.join(t.testdir(), 'file');
+  const file = path.join(testDir(t), 'file');
   writeFileSync(file, '');
   t.throws(() => makeDirectory(file), { code: 'EEXIST' });
   t.throws(() => makeDirectory(path.join(file, 'below')), { code: 'ENOTDIR' });

@@ -2,6 +2,7 @@ import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import t from 'tap';
+import { testDir } from '../../support/test-dir.ts';
 
 t.test(
   'a log that needs a file descriptor while all are in use waits for one',
@@ -14,7 +15,7 @@ t.test(
       command,
       process.execPath,
       program,
-      t.testdir(),
+      testDir(t),
     ]);
     const { held, before, durable, failures } = JSON.parse(stdout) as Record<string, unknown>;
     t.ok((held as number) > 10);

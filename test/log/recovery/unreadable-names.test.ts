@@ -5,11 +5,12 @@ import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { VoteFile } from '../../../lib/log/recovery/vote-file.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 // Where an inode has rotted, the disk fails before it is known whether there is a file.
 
 t.test('a file that cannot be looked up does not count as missing', (t) => {
-  const directory = t.testdir();
+  const directory = testDir(t);
   const disk = new NodeDisk();
   const at = (name: string): string => join(directory, name);
   writeFileSync(at('file'), '');

@@ -5,9 +5,10 @@ import t from 'tap';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
 import { root } from '../../support/root.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const disk = new NodeDisk();
-const directory = t.testdir();
+const directory = testDir(t);
 
 function problemOf(name: string, content: Uint8Array | string): string {
   const file = path.join(directory, name);

@@ -9,6 +9,7 @@ import t from 'tap';
 import { snapshotProgram } from '../../../lib/log/thread/snapshot-program.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { root } from '../../support/root.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const built = path.join(root, 'build/lib');
 
@@ -22,7 +23,7 @@ for (const attempt of [1, 2])
   );
 `;
 
-const dir = t.testdir({ 'program.js': PROGRAM });
+const dir = testDir(t, { 'program.js': PROGRAM });
 const bundle = await rollup({
   input: path.join(dir, 'program.js'),
   external: (id) => !id.startsWith('.') && !path.isAbsolute(id),

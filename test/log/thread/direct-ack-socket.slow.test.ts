@@ -8,6 +8,7 @@ import t from 'tap';
 import { DirectAckSocket } from '../../../lib/log/thread/direct-ack-socket.ts';
 import { socketPair } from '../../support/socket-pair.ts';
 import { tlsPair } from '../../support/tls-pair.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 /** `length | 0 | number | filler`. */
 function ownFrame(number: number, length: number): Buffer {
@@ -102,7 +103,7 @@ t.test('nothing is written to a closed connection, whose descriptor may be reuse
   // Its owner hears of the end later than it is closed, and may mean to lend it once more.
   lent.lend();
   await once(dialled, 'close');
-  const file = path.join(t.testdir(), 'next');
+  const file = path.join(testDir(t), 'next');
   const opened: number[] = [];
   while (opened.at(-1) !== lent.fd && opened.length < 100) opened.push(fs.openSync(file, 'w'));
   t.equal(opened.at(-1), lent.fd, 'another file has the number');

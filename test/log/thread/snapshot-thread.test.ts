@@ -6,11 +6,12 @@ import { snapshotProgram } from '../../../lib/log/thread/snapshot-program.ts';
 import { SnapshotThread } from '../../../lib/log/thread/snapshot-thread.ts';
 import { useInstead } from '../../../lib/log/working-directory.ts';
 import { config } from '../support/log-model.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const metaOf = (index: number) => ({ index, term: 1, config, configIndex: 1 });
 
 t.test('if a snapshot thread dies, its calls fail, and the next call starts another', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const sent = t.captureFn(MessagePort.prototype.postMessage);
   t.intercept(MessagePort.prototype, 'postMessage', { value: sent });
   const thread = new SnapshotThread(path, 7, t.fail);
@@ -60,7 +61,7 @@ t.test(
     t.intercept(MessagePort.prototype, 'postMessage', { value: sent });
     const stops = t.captureFn(Worker.prototype.terminate);
     t.intercept(Worker.prototype, 'terminate', { value: stops });
-    const thread = new SnapshotThread(t.testdir(), 7, t.fail);
+    const thread = new SnapshotThread(testDir(t), 7, t.fail);
     thread.warmUp();
     thread.recovered(null);
     const port = sent.calls.find(({ args }) => args[0]?.kind === 'latest')?.receiver as MessagePort;
@@ -78,7 +79,7 @@ t.test(
   // Only the bundler puts the program into memory: `npm run test:one` leaves it out.
   { skip: snapshotProgram === null },
   async (t) => {
-    const path = t.testdir();
+    const path = testDir(t);
     const thread = new SnapshotThread(path, 7, t.fail, 1);
     thread.recovered(null);
     thread.keepAvailable();

@@ -10,6 +10,7 @@ import { DirectAckSocket } from '../../../lib/log/thread/direct-ack-socket.ts';
 import { decodeMessage } from '../../../protocol/peer/peer-codec.ts';
 import { socketPair } from '../../support/socket-pair.ts';
 import { config, entry, tinySizes, writeOf } from '../support/log-model.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 interface Opened {
   readonly directory: DataDirectory;
@@ -81,7 +82,7 @@ function shared(write: LogWrite, buffer: SharedArrayBuffer, offset: number): Log
 }
 
 t.test('the store appends, reads and recovers, with and without shared memory', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const first = await openAt(path);
   t.equal(first.directory.isNew, true);
   t.same(first.log.recovery.hardState, { term: 0, vote: 0 });
@@ -118,7 +119,7 @@ t.test('the store appends, reads and recovers, with and without shared memory', 
 t.test('the thread sends acks to the leader itself, and wakes its node only if it cannot', async (t) => {
   const { dialled, accepted } = await socketPair(t);
   const lent = DirectAckSocket.of(dialled)!;
-  const { log, durable, newest, acked, close } = await openAt(t.testdir());
+  const { log, durable, newest, acked, close } = await openAt(testDir(t));
   log.append(writeOf(1, [entry(1, 1, 1)], { term: 1, vote: 1 }));
   await durable(1);
   log.announce(false);
@@ -144,7 +145,7 @@ t.test('the thread sends acks to the leader itself, and wakes its node only if i
 });
 
 t.test('one append may use more shared buffers than the thread remembers', async (t) => {
-  const { log, failures, durable, close } = await openAt(t.testdir());
+  const { log, failures, durable, close } = await openAt(testDir(t));
   const entries = Array.from({ length: 100 }, (_, i) => entry(i + 1, 1, i, 20));
   const plain = writeOf(1, entries, { term: 1, vote: 1 });
   const records = plain.records.map((bytes) => {
@@ -161,7 +162,7 @@ t.test('one append may use more shared buffers than the thread remembers', async
 });
 
 t.test('snapshots are written while the log continues, and the log is compacted after them', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const { log, durable, close } = await openAt(path);
   for (let i = 1; i <= 60; i++)
     log.append(writeOf(i, [entry(i, 1, i, 80)], i === 1 ? { term: 1, vote: 1 } : null));
@@ -211,7 +212,7 @@ t.test('snapshots are written while the log continues, and the log is compacted 
 
 t.test('no buffer is detached, because V8 would recompile all code to a slower form', async (t) => {
   const given = t.capture(MessagePort.prototype, 'postMessage', MessagePort.prototype.postMessage);
-  const { log, durable, close } = await openAt(t.testdir());
+  const { log, durable, close } = await openAt(testDir(t));
   const meta = { index: 1, term: 1, config, configIndex: 0 };
   log.append(writeOf(1, [entry(1, 1, 1, 80)], { term: 1, vote: 1 }));
   await durable(1);
@@ -229,7 +230,7 @@ t.test('no buffer is detached, because V8 would recompile all code to a slower f
 });
 
 t.test('an invalid append is reported as a failure, once', async (t) => {
-  const { log, durable, failures, close } = await openAt(t.testdir());
+  const { log, durable, failures, close } = await openAt(testDir(t));
   log.append(writeOf(1, [entry(1, 1, 1)], { term: 1, vote: 1 }));
   await durable(1);
   log.append(writeOf(2, [entry(9, 1, 1)]));
@@ -244,7 +245,7 @@ t.test('an invalid append is reported as a failure, once', async (t) => {
 });
 
 t.test('close() waits for everything that was appended', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const { log, close } = await openAt(path);
   const tickets = 50;
   for (let i = 1; i <= tickets; i++)
@@ -256,7 +257,7 @@ t.test('close() waits for everything that was appended', async (t) => {
 });
 
 t.test('after announce(false), durable writes are reported by poll() or on request', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const { log, durable, newest, forMs, close } = await openAt(path);
   const term1 = { term: 1, vote: 1 };
   log.announce(false);
@@ -286,7 +287,7 @@ t.test('after announce(false), durable writes are reported by poll() or on reque
 });
 
 t.test('a damaged log opens and reports the damage, and so does a missing log', async (t) => {
-  const path = t.testdir();
+  const path = testDir(t);
   const { log, durable, close } = await openAt(path);
   for (let i = 1; i <= 40; i++)
     log.append(writeOf(i, [entry(i, 1, i, 80)], i === 1 ? { term: 1, vote: 1 } : null));
@@ -313,7 +314,7 @@ t.test('a damaged log opens and reports the damage, and so does a missing log', 
 });
 
 t.test('only their owner can access the files', async (t) => {
-  const path = `${t.testdir()}/deep/data`;
+  const path = `${testDir(t)}/deep/data`;
   const { log, close } = await openAt(path);
   const writer = await log.snapshots.create({ index: 1, term: 1, config, configIndex: 0 });
   await writer.abort();

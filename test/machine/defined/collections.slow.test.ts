@@ -10,6 +10,7 @@ import {
 import { simulate } from '../../../lib/testing/index.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { ask, chunked, collect, run } from '../support/run-machine.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 interface Transfer {
   readonly from: string;
@@ -165,7 +166,7 @@ t.test('a client knows the input and result types of the machine', async (t) => 
   const node = await RaftNode.start({
     id: 1,
     cluster: ['127.0.0.1:0'],
-    dataDir: t.testdir(),
+    dataDir: testDir(t),
     machine: bank(),
   });
   const client = Client.local(node);

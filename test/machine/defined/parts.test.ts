@@ -2,6 +2,7 @@ import t from 'tap';
 import { Client, collection, combine, defineMachine, definePart, RaftNode } from '../../../lib/index.ts';
 import type { EntryRange } from '../../../lib/index.ts';
 import { simulate } from '../../../lib/testing/index.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 interface Reading {
   readonly place: string;
@@ -46,7 +47,7 @@ t.test('several defined machines share a cluster, and queries wait for something
   const node = await RaftNode.start({
     id: 1,
     cluster: ['127.0.0.1:0'],
-    dataDir: t.testdir(),
+    dataDir: testDir(t),
     machine: both(),
   });
   const client = Client.local(node);
@@ -84,7 +85,7 @@ t.test('the first entry of a range is the one that a visit begins with', async (
       },
     });
   const machine = words();
-  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: t.testdir(), machine });
+  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t), machine });
   await using client = Client.local(node);
   t.same(await client.for(words).ask('first', {}), [null, null]);
   await client.for(words).send('fill');

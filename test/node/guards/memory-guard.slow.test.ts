@@ -8,6 +8,7 @@ import { RaftNode } from '../../../lib/node/node.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
 import { MemoryCluster } from '../support/memory-cluster.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const MIB = 1 << 20;
 const FULL = { code: 'MEMORY_FULL', outcome: 'not_applied' };
@@ -111,7 +112,7 @@ for (const [kind, { machineOf, add, clear }] of Object.entries(KINDS))
     real.collect();
     const atStart = real.held();
     const limitBytes = atStart.heap + atStart.buffers + 200 * MIB;
-    const dataDir = t.testdir();
+    const dataDir = testDir(t);
     const [port] = await freePorts(1);
     await using node = await RaftNode.start({
       id: 1,

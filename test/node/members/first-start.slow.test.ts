@@ -5,9 +5,10 @@ import { combine } from '../../../lib/machine/combined/combine.ts';
 import { QueuePart } from '../../../lib/machine/queues/queue-part.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
 import { freePorts } from '../../support/free-ports.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 t.test('in a new cluster, every part works before the last node is started', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const cluster = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
   const start = async (id: number): Promise<RaftNode> => {
     const machine = combine({ name: 'jobs', parts: [new QueuePart()] });

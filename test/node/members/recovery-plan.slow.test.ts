@@ -9,6 +9,7 @@ import { planRecovery } from '../../../lib/node/members/recovery-plan.ts';
 import { makeDirectory } from '../../log/support/made-directory.ts';
 import type { Made } from '../../log/support/made-directory.ts';
 import fc from '../../support/fast-check.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const disk = new NodeDisk();
 
@@ -18,7 +19,7 @@ function surviving(dir: string, name: string, made: Made): SalvagedLog {
 }
 
 t.test('a later term beats a longer log', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const long = surviving(dir, 'a', { nodeId: 1, entries: 30, term: 3 });
   const late = surviving(dir, 'b', { nodeId: 2, entries: 5, term: 4 });
   const plan = planRecovery([long, late]);
@@ -33,7 +34,7 @@ t.test('a later term beats a longer log', async (t) => {
 });
 
 t.test('one of three directories may lack acknowledged data, but two of four do not', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const one = surviving(dir, 'a', { nodeId: 1 });
   t.match(planRecovery([one]), { mayLose: true, quorumLeft: false, lost: [2, 3] });
   const two = surviving(dir, 'b', { nodeId: 2 });
@@ -43,7 +44,7 @@ t.test('one of three directories may lack acknowledged data, but two of four do 
 });
 
 t.test('during a change, a majority of only one set of voters may lack acknowledged data', async (t) => {
-  const one = surviving(t.testdir(), 'a', { nodeId: 1 });
+  const one = surviving(testDir(t), 'a', { nodeId: 1 });
   const changing: Config = { ...one.config!, voters: [3, 4, 5], outgoing: [1, 2, 3] };
   const survivors = (ids: number[]): SalvagedLog[] =>
     ids.map((nodeId) =>
@@ -58,7 +59,7 @@ t.test('during a change, a majority of only one set of voters may lack acknowled
 });
 
 t.test('a damaged directory provides its undamaged data, but does not count for a majority', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   makeDirectory(path.join(dir, 'a'), { nodeId: 1 });
   const log = path.join(dir, 'a', 'log');
   const [segment] = fs.readdirSync(log).filter((name) => name.endsWith('.log'));
@@ -81,7 +82,7 @@ t.test('a damaged directory provides its undamaged data, but does not count for 
 });
 
 t.test('directories of different clusters are refused', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const one = surviving(dir, 'a', { nodeId: 1 });
   const twin = surviving(dir, 'b', { nodeId: 1 });
   t.throws(() => planRecovery([one, twin]), { code: 'BAD_OPTION', message: /node 1/ });
@@ -91,7 +92,7 @@ t.test('directories of different clusters are refused', async (t) => {
 });
 
 t.test('a directory that replaced a lost one does not count for a majority', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const one = surviving(dir, 'a', { nodeId: 1 });
   makeDirectory(path.join(dir, 'b'), { nodeId: 2 });
   t.match(planRecovery([one, new SalvagedLog(disk, path.join(dir, 'b'))]), {
@@ -113,7 +114,7 @@ t.test('a directory that replaced a lost one does not count for a majority', asy
 });
 
 t.test('a node that came back empty is ranked last even if nobody knows its lost directory', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const empty = surviving(dir, 'a', { nodeId: 1, entries: 1, term: 9 });
   // Added when node 1 had been lost already: all it knows of that directory is its name, by the configuration.
   const newcomer = surviving(dir, 'b', { nodeId: 2 });
@@ -127,7 +128,7 @@ t.test('a node that came back empty is ranked last even if nobody knows its lost
 });
 
 t.test('data never counts as complete if the missing nodes could have committed more', async (t) => {
-  const base = surviving(t.testdir(), 'a', { nodeId: 1 });
+  const base = surviving(testDir(t), 'a', { nodeId: 1 });
   const sets = fc.uniqueArray(fc.integer({ min: 1, max: 7 }), { minLength: 1, maxLength: 7 });
   const joint = fc.oneof(fc.constant<number[]>([]), sets);
   fc.assert(

@@ -4,10 +4,11 @@ import { RaftNode } from '../../../lib/node/node.ts';
 import type { Logger } from '../../../lib/util/logger.ts';
 import { until } from '../../support/until.ts';
 import { freePorts } from '../../support/free-ports.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 t.test('a node that has moved but is started as before logs a warning', async (t) => {
   const [before, after] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string];
-  const dataDir = t.testdir();
+  const dataDir = testDir(t);
   const warnings: string[] = [];
   const start = async (peerListen?: string): Promise<RaftNode> => {
     const note = (_: object, message: string): number => warnings.push(message);

@@ -5,6 +5,7 @@ import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
 import type { Logger } from '../../../lib/util/logger.ts';
 import { freePorts } from '../../support/free-ports.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 /** What a node says while it starts. */
 async function linesOf(dataDir: string): Promise<string[]> {
@@ -25,7 +26,7 @@ async function linesOf(dataDir: string): Promise<string[]> {
 
 t.test('a node reports that its runtime cannot read all connections into one buffer', async (t) => {
   const slower = (line: string): boolean => line.startsWith('connections are read in a slower way');
-  t.notOk((await linesOf(t.testdir())).some(slower), 'this version of Node is known inside');
+  t.notOk((await linesOf(testDir(t))).some(slower), 'this version of Node is known inside');
 
   // As on a runtime whose connections have no such method.
   const server = createServer().listen(0, '127.0.0.1');
@@ -36,5 +37,5 @@ t.test('a node reports that its runtime cannot read all connections into one buf
   const original = Object.getOwnPropertyDescriptor(owner, 'useUserBuffer')!;
   Object.defineProperty(owner, 'useUserBuffer', { ...original, value: undefined });
   t.teardown(() => Object.defineProperty(owner, 'useUserBuffer', original));
-  t.equal((await linesOf(t.testdir())).filter(slower).length, 1);
+  t.equal((await linesOf(testDir(t))).filter(slower).length, 1);
 });

@@ -4,9 +4,10 @@ import { builtInMachine } from '../../../lib/machine/built-in.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { RaftNode } from '../../../lib/node/node.ts';
 import { freePorts } from '../../support/free-ports.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 t.test('a node does not go on alone beside a new cluster of the nodes that its list adds', async (t) => {
-  const dataDir = path.join(t.testdir(), 'data');
+  const dataDir = path.join(testDir(t), 'data');
   const cluster = (await freePorts(3)).map((port) => `127.0.0.1:${port}`);
   const start = (list: string[]): Promise<RaftNode> =>
     RaftNode.start({ id: 1, cluster: list, dataDir, machine: builtInMachine() });

@@ -4,6 +4,7 @@ import { RaftNode } from '../../../lib/node/node.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { memoryEnvironment } from '../support/memory-environment.ts';
 import { freePorts } from '../../support/free-ports.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const counter = (name = 'counter'): ReturnType<typeof defineMachine> =>
   defineMachine({
@@ -34,7 +35,7 @@ t.test('a machine can be used for one start of one node', async (t) => {
 });
 
 t.test('a machine does not run the log of another machine', async (t) => {
-  const options = { id: 1, cluster: ['127.0.0.1:0'], dataDir: t.testdir() };
+  const options = { id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t) };
   await (await RaftNode.start({ ...options, machine: counter() })).close();
   const machine = counter('another');
   const refused = { code: 'INCOMPATIBLE_VERSION', message: /machine "counter", not of "another"/ };

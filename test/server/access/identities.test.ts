@@ -6,6 +6,7 @@ import { allowedKinds, allowsKind, allowsWrites, mayDo } from '../../../lib/serv
 import { digestOf, newToken, readIdentities } from '../../../lib/server/access/identities.ts';
 import { Kind } from '../../../protocol/constants.ts';
 import { savedText } from '../../support/saved-text.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const ci = newToken('ci');
 const ciNext = newToken('ci');
@@ -30,7 +31,7 @@ t.test('a token or a certificate identifies a name and its rights', async (t) =>
 
 t.test('a file is the same in whichever encoding it was saved', async (t) => {
   const text = file({ users: { ci: { tokens: [ci.digest], rights: ['read'] } } });
-  const auth = path.join(t.testdir(), 'auth.json');
+  const auth = path.join(testDir(t), 'auth.json');
   for (const [way, save] of Object.entries(savedText)) {
     writeFileSync(auth, save(text));
     const access = await Access.open(auth);

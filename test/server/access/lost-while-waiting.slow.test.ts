@@ -17,6 +17,7 @@ import { FakeNode } from '../support/fake-node.ts';
 import { ask, errorOf, type HttpAnswer } from '../support/http.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
 import { AuthFile } from './support/auth-file.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const file = new AuthFile(t);
 file.write();
@@ -38,7 +39,7 @@ async function narrow(name: string, rights: readonly Right[]): Promise<void> {
 }
 
 t.test('a watch of a map ends when its caller loses the right', async (t) => {
-  const tokenFile = path.join(t.testdir(), 'token');
+  const tokenFile = path.join(testDir(t), 'token');
   writeFileSync(tokenFile, await enter('watcher', ['read', 'write']));
   const client = await Client.connect({ addresses: [server.address], tokenFile });
   t.teardown(() => client.close());

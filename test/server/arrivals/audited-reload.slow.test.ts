@@ -11,6 +11,7 @@ import {
 import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
 import { FakeNode } from '../support/fake-node.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 interface Line {
   readonly action: string;
@@ -24,7 +25,7 @@ function reloadsIn(audit: string): Line[] {
 }
 
 t.test('the audit log has a line for each reload of certificates', async (t) => {
-  const dir = t.testdir({ certs: {} });
+  const dir = testDir(t, { certs: {} });
   const [certs, audit] = [path.join(dir, 'certs'), path.join(dir, 'audit.log')];
   writeCertificates(certs, nodeCertificate());
   const server = await startServer({ node: new FakeNode(), listen: { port: 0 }, tls: { certs }, audit });
@@ -40,7 +41,7 @@ t.test('the audit log has a line for each reload of certificates', async (t) => 
 });
 
 t.test('the audit log also has reloads of the certificates for other nodes', async (t) => {
-  const dir = t.testdir({ certs: {} });
+  const dir = testDir(t, { certs: {} });
   const [certs, audit] = [path.join(dir, 'certs'), path.join(dir, 'audit.log')];
   writeCertificates(certs, nodeCertificate());
   const [port] = await freePorts(1);

@@ -17,6 +17,7 @@ import {
 import { BinaryClient, pushFrame, topFrame } from '../support/binary.ts';
 import { ask, raw } from '../support/http.ts';
 import { encrypted, openTlsServer, sayEncrypted } from '../support/tls-server.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const GET = (target: string): string =>
   `GET ${target} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n`;
@@ -201,7 +202,7 @@ t.test('abandoned handshakes end at the deadline, and others succeed in the mean
 });
 
 t.test('new clients get a new certificate, and old ones stay connected', async (t) => {
-  const certs = writeCertificates(path.join(t.testdir(), 'node'), nodeCertificate());
+  const certs = writeCertificates(path.join(testDir(t), 'node'), nodeCertificate());
   const { port, server } = await openTlsServer(t, { certs });
   const before = await encrypted(port);
   const client = new BinaryClient(before);
@@ -218,7 +219,7 @@ t.test('new clients get a new certificate, and old ones stay connected', async (
 });
 
 t.test('a node with a public certificate for clients still knows its cluster', async (t) => {
-  const dir = t.testdir({ auth: '{"users":{"ci":{"rights":["read"]}},"anonymous":{"rights":[]}}' });
+  const dir = testDir(t, { auth: '{"users":{"ci":{"rights":["read"]}},"anonymous":{"rights":[]}}' });
   const certs = writeCertificates(path.join(dir, 'certs'), nodeCertificate());
   const { certificate: cert, key } = nodeCertificate(1, { uris: [], usages: ['server'] });
   const { port, server } = await openTlsServer(t, { certs, cert, key }, { auth: path.join(dir, 'auth') });
@@ -236,7 +237,7 @@ t.test('a node with a public certificate for clients still knows its cluster', a
 
 t.test('a client can prove its identity with a certificate', async (t) => {
   const auth = path.join(
-    t.testdir({ auth: '{"users":{"ci":{"rights":["read"]}},"anonymous":{"rights":[]}}' }),
+    testDir(t, { auth: '{"users":{"ci":{"rights":["read"]}},"anonymous":{"rights":[]}}' }),
     'auth',
   );
   const { port } = await openTlsServer(t, {}, { auth });

@@ -10,6 +10,7 @@ import { AuthFile } from '../access/support/auth-file.ts';
 import { serveOneNode } from '../support/serve-one-node.ts';
 import { encrypted, openTlsServer } from '../support/tls-server.ts';
 import { encode, RespClient, typed } from './support/resp-client.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const { node, port } = await serveOneNode(t);
 const local = Client.local(node);
@@ -180,7 +181,7 @@ t.test('tokens, rights and the audit log', async (t) => {
   const file = new AuthFile(t);
   const [reader, writer] = [file.add('reader', ['read']), file.add('writer', ['read', 'write'])];
   file.write();
-  const audit = path.join(t.testdir(), 'audit');
+  const audit = path.join(testDir(t), 'audit');
   const server = await startServer({
     node,
     listen: { port: 0 },

@@ -2,6 +2,7 @@ import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import type { Test } from 'tap';
+import { testDir } from '../../support/test-dir.ts';
 
 /** A known bug, as a change of one line or a few in the compiled code. */
 export interface Bug {
@@ -40,7 +41,7 @@ export function findBugs(t: Test, story: Story, bugs: readonly Bug[]): void {
     t.test(bug.name, async (t) => {
       t.setTimeout(480_000);
       // Below the package, so that its dependencies are found.
-      const tell = await loadWith(bug, story, files, t.testdir());
+      const tell = await loadWith(bug, story, files, testDir(t));
       const { from = 1, within, foundBy } = bug;
       const seeds = Array.from({ length: within }, (_, i) => from + i);
       for (const seed of foundBy !== undefined && seeds.includes(foundBy) ? [foundBy, ...seeds] : seeds) {

@@ -12,6 +12,7 @@ import {
 import { createAuthority } from '../../../lib/transport/certificates/issue-certificate.ts';
 import { savedText } from '../../support/saved-text.ts';
 import { authority, nodeCertificate, writeCertificates } from './support/certificate-files.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const DAY_MS = 86_400_000;
 const first = nodeCertificate();
@@ -27,7 +28,7 @@ async function open(
 }
 
 t.test('a directory written by Kubernetes or `cordwood cert` can be used', async (t) => {
-  const certs = writeCertificates(t.testdir(), first);
+  const certs = writeCertificates(testDir(t), first);
   const store = await open(t, { certs });
   const { names, warnings } = store.current;
   t.match(names, { cluster: 'test', nodeId: 1, user: null, hosts: ['localhost', '127.0.0.1'] });
@@ -46,7 +47,7 @@ t.test('files are the same however they were saved or copied', async (t) => {
     'with \\n for each line end': (text: string) => Buffer.from(text.replaceAll('\n', '\\n')),
     'in one line': (text: string) => Buffer.from(text.replaceAll('\n', ' ')),
   };
-  const certs = t.testdir();
+  const certs = testDir(t);
   for (const [way, save] of Object.entries({ ...savedText, ...copied })) {
     writeFileSync(path.join(certs, 'ca.crt'), save(authority.certificate));
     writeFileSync(path.join(certs, 'tls.crt'), save(first.certificate));
@@ -63,7 +64,7 @@ t.test('the file that cannot be used is named', async (t) => {
   const { privateKey } = generateKeyPairSync('rsa', { modulusLength: 1024 });
   const passphrase = 'secret';
   const secret = { format: 'pem', cipher: 'aes-128-cbc', passphrase } as const;
-  const certs = writeCertificates(t.testdir(), first);
+  const certs = writeCertificates(testDir(t), first);
   const cases: [file: string, content: string | Buffer, message: RegExp][] = [
     ['tls.key', privateKey.export({ type: 'pkcs1', ...secret }), /tls\.key is protected by a passphrase/],
     ['tls.key', privateKey.export({ type: 'pkcs8', ...secret }), /tls\.key is protected by a passphrase/],
@@ -88,7 +89,7 @@ t.test('contents can be given in place of files', async (t) => {
 });
 
 t.test('an invalid pair never replaces a valid one', async (t) => {
-  const certs = writeCertificates(t.testdir(), first);
+  const certs = writeCertificates(testDir(t), first);
   const store = await open(t, { certs });
   const file = (name: string): string => path.join(certs, name);
   const other = nodeCertificate(1);
@@ -146,7 +147,7 @@ t.test('an invalid pair never replaces a valid one', async (t) => {
 
 t.test('an authority can be replaced step by step, because several are accepted', async (t) => {
   const next = createAuthority('next authority', 3650);
-  const certs = writeCertificates(t.testdir(), first);
+  const certs = writeCertificates(testDir(t), first);
   const store = await open(t, { certs });
   writeCertificates(certs, first, authority.certificate + next.certificate);
   t.ok((await store.reload()).changed);
@@ -161,7 +162,7 @@ t.test('an authority can be replaced step by step, because several are accepted'
 
 t.test('a node starts with an expired certificate, and loads a new one later', async (t) => {
   const expired = nodeCertificate(1, { days: 1 }, authority, new Date(Date.now() - 2 * DAY_MS));
-  const certs = writeCertificates(t.testdir(), expired);
+  const certs = writeCertificates(testDir(t), expired);
   const store = await open(t, { certs });
   t.match(store.fault, /tls\.crt expired on /);
   writeCertificates(certs, first);
@@ -170,7 +171,7 @@ t.test('a node starts with an expired certificate, and loads a new one later', a
 });
 
 t.test('the client port may use a certificate of a public authority', async (t) => {
-  const dir = t.testdir();
+  const dir = testDir(t);
   const elsewhere = createAuthority('public authority', 3650);
   const shown = nodeCertificate(1, { usages: ['server'], uris: [] }, elsewhere);
   const certs = writeCertificates(path.join(dir, 'node'), first);
@@ -194,7 +195,7 @@ t.test('the client port may use a certificate of a public authority', async (t) 
 });
 
 t.test('a warning is given for a key that everybody can read', async (t) => {
-  const certs = writeCertificates(t.testdir(), first);
+  const certs = writeCertificates(testDir(t), first);
   chmodSync(path.join(certs, 'tls.key'), 0o644);
   const store = await open(t, { certs });
   t.match(store.current.warnings, [/every user of this machine can read .*tls\.key: chmod 600/]);

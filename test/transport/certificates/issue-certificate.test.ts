@@ -7,6 +7,7 @@ import tls from 'node:tls';
 import type { AddressInfo } from 'node:net';
 import t from 'tap';
 import { createAuthority, issueCertificate } from '../../../lib/transport/certificates/issue-certificate.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const authority = createAuthority('Cordwood test', 3650);
 const node = issueCertificate(authority, {
@@ -64,7 +65,7 @@ t.test(
   'OpenSSL accepts the certificates',
   { skip: missing === undefined ? false : 'openssl is not installed' },
   async (t) => {
-    const dir = t.testdir();
+    const dir = testDir(t);
     const files = { ca: path.join(dir, 'ca.pem'), leaf: path.join(dir, 'leaf.pem') };
     writeFileSync(files.ca, authority.certificate);
     writeFileSync(files.leaf, node.certificate);

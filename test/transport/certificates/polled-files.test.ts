@@ -3,6 +3,7 @@ import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
 import { PolledFiles } from '../../../lib/transport/certificates/polled-files.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 const QUICK = { everyMs: 60_000, settleMs: 5 };
 
@@ -13,7 +14,7 @@ function parseNumber({ file }: { readonly file?: { readonly bytes: Buffer } }): 
 }
 
 t.test('a changed file is loaded, and an invalid one is not', async (t) => {
-  const file = path.join(t.testdir({ file: '1' }), 'file');
+  const file = path.join(testDir(t, { file: '1' }), 'file');
   const told: unknown[] = [];
   const polled = await PolledFiles.open({
     files: { file },
@@ -43,7 +44,7 @@ t.test('a changed file is loaded, and an invalid one is not', async (t) => {
 });
 
 t.test('files behind a replaced symbolic link are reloaded automatically', async (t) => {
-  const dir = t.testdir({ first: { file: '1' }, second: { file: '2' } });
+  const dir = testDir(t, { first: { file: '1' }, second: { file: '2' } });
   symlinkSync('first', path.join(dir, 'data'));
   const file = path.join(dir, 'data', 'file');
   const polled = await PolledFiles.open({ files: { file }, parse: parseNumber, everyMs: 5, settleMs: 5 });
@@ -55,7 +56,7 @@ t.test('files behind a replaced symbolic link are reloaded automatically', async
 });
 
 t.test('a file that is still being written is not loaded', async (t) => {
-  const file = path.join(t.testdir({ file: '1' }), 'file');
+  const file = path.join(testDir(t, { file: '1' }), 'file');
   let parsed = 0;
   const polled = await PolledFiles.open({
     files: { file },
@@ -81,7 +82,7 @@ t.test('a file that is still being written is not loaded', async (t) => {
 });
 
 t.test('anything but a file of reasonable size is refused at once', async (t) => {
-  const dir = t.testdir({ large: 'x'.repeat(100) });
+  const dir = testDir(t, { large: 'x'.repeat(100) });
   mkdirSync(path.join(dir, 'directory'));
   const open = (file: string): Promise<unknown> =>
     PolledFiles.open({ files: { file }, parse: parseNumber, maxBytes: 10, ...QUICK });
