@@ -3,8 +3,9 @@ import type { LogWrite } from '../../../lib/log/log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { SnapshotFiles } from '../../../lib/log/snapshots/snapshot-files.ts';
 import fc from '../../support/fast-check.ts';
-import { LogModel, config, entry, open, show, writeOf } from '../support/log-model.ts';
+import { config, entry, LogModel, open, show, tinySizes, writeOf } from '../support/log-model.ts';
 import { randomFrom } from '../../support/random.ts';
+import { openLogFiles } from '../../../lib/log/engine/open-log-files.ts';
 
 /** Thrown in place of a disk call: the machine stops there. */
 class Crash extends Error {}
@@ -119,4 +120,19 @@ t.test('after any crash, the log is an earlier one with everything acknowledged'
     { numRuns: 400 },
   );
   t.pass();
+});
+
+t.test('a log that would be created if it were missing is read only once', async (t) => {
+  const disk = new MemoryDisk();
+  const { engine } = open(disk);
+  engine.write([writeOf(1, [entry(1, 1, 1)], { term: 1, vote: 1 })]);
+  engine.close();
+  const readsWith = (create: boolean): number => {
+    const copy = disk.clone();
+    let reads = 0;
+    copy.onCall = ({ operation }) => void (reads += operation === 'read' ? 1 : 0);
+    t.equal(openLogFiles(copy, '/d', { sizes: tinySizes, owner: 7 }, create).recovery.lastIndex, 1);
+    return reads;
+  };
+  t.equal(readsWith(true), readsWith(false));
 });
