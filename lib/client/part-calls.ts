@@ -73,9 +73,9 @@ export async function callInSteps<T>(
   calls: Calls,
   operation: Operation,
   fields: Fields,
-  options: CommandOptions | QueryOptions = {},
+  options: CommandOptions | QueryOptions | undefined,
 ): Promise<T> {
-  const result = await runSteps(operation, fields, options, async (step, given, how) =>
+  const result = await runSteps(operation, fields, options ?? {}, async (step, given, how) =>
     asRecord(step, await call(calls, step, given, how)),
   );
   return Object.values(result!)[0] as T;
