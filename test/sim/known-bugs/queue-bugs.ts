@@ -30,7 +30,7 @@ export const queueBugs: readonly Bug[] = [
     name: 'jobs with a low priority overtake those without one',
     seenIn: 'a plausible mistake',
     file: 'machine/queues/job-groups',
-    change: [['isBehindPlain ? 0 :', 'false ? 0 :']],
+    change: [['isAfterPlain ? 0 :', 'false ? 0 :']],
     within: 30,
     foundBy: 2,
   },
