@@ -73,7 +73,7 @@ t.test('a former leader does not send entries that it was still reading from dis
   const pipeline = { abandon: () => undefined, reroute: () => undefined };
   const others = {
     admission: { passOnHeld: () => undefined },
-    snapshots: { stopSending: () => undefined },
+    transfers: { stop: () => undefined },
     forwarder: { lost: () => undefined },
   };
   const parts = { core, peerSender, pipeline, ...others } as unknown as RoleWatcherParts;
