@@ -174,7 +174,10 @@ export class MergedService {
 
   /** Drops a name on all nodes. See `MergedDecisions.drop`. */
   async drop(what: Uint8Array): Promise<void> {
-    // Without any merged data, there is nothing to drop.
+    // Even if this node has no merged data, another one may have the name, and would bring it back.
+    this.#openSoon();
+    await this.#opening;
+    if (this.#isClosed) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
     await this.#open?.decisions.drop(what);
   }
 
@@ -185,6 +188,8 @@ export class MergedService {
    * @throws CordwoodError `UNREACHABLE`, `TIMEOUT`, `ABORTED`: the member continues as before
    */
   async collect(member: NodeId, waiting: WaitLimits): Promise<void> {
+    // The first change may just have arrived. Until the journal is open, only the member that made it has it.
+    await this.#opening;
     if (this.#open === null) return;
     await (member === this.#parts.id
       ? this.#leave(this.#open.sync, waiting)

@@ -88,6 +88,21 @@ t.test('a dropped name is gone on all nodes, and can be used again', async (t) =
   await untilAll(cluster, 'likes', 1);
 });
 
+t.test('a name is dropped even if the leader has never had merged data', async (t) => {
+  const cluster = await NodeCluster.start(t, 3);
+  await cluster.meet();
+  await Promise.all([cluster.stop(1), cluster.stop(2)]);
+  const alone = new MergedCaller(cluster.node(3));
+  await alone.add('likes', 5);
+  await alone.add('kept', 1);
+  await cluster.stop(3);
+  await Promise.all([cluster.startNode(1), cluster.startNode(2)]);
+  t.same(await drop(cluster, 'likes'), { status: Status.ok, value: {} });
+  await cluster.startNode(3);
+  await untilAll(cluster, 'kept', 1);
+  await untilAll(cluster, 'likes', 0);
+});
+
 t.test('a decision about merged data does not make a change of the members fail', async (t) => {
   const cluster = await NodeCluster.start(t, 3, {}, 1);
   await cluster.meet();
