@@ -43,13 +43,16 @@ export function chooseTests(root, [mode, ...names]) {
   return groups.sort((a, b) => place(a[0]) - place(b[0]) || b.length - a.length);
 }
 
-/** Puts quick tests of the same top folder together. */
+/** The simulator's stories wait for nothing, and much of their time passes until V8 has optimised the simulator. */
+const mayShare = (file) => isQuick(file) || path.posix.dirname(file) === 'sim';
+
+/** Puts tests of the same top folder together. */
 function grouped(root, files) {
   const groups = [];
   const open = new Map();
   for (const file of files) {
     const code = readFileSync(path.join(root, `build/test/${file}.test.js`), 'utf8');
-    if (!isQuick(file) || !code.includes('/bundled/tap.js') || USES_PROCESS.test(code)) {
+    if (!mayShare(file) || !code.includes('/bundled/tap.js') || USES_PROCESS.test(code)) {
       groups.push([file]);
       continue;
     }
