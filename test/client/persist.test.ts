@@ -40,9 +40,9 @@ function jobWith(answers: readonly (CordwoodError | null)[]): Settled {
     return Promise.resolve();
   };
   const state = { end: null as string | null, leaseMs: 30_000, signal: new AbortController().signal };
-  const over = (): Promise<void> => Promise.resolve();
+  const keep = (): void => {};
   const lose = (): void => void (state.end ??= 'lost');
-  const job = Object.assign(state, { ack: send('ack'), fail: send('fail'), over, lose });
+  const job = Object.assign(state, { ack: send('ack'), fail: send('fail'), keep, lose });
   return { job: job as unknown as Job, sent };
 }
 

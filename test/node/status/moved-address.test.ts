@@ -19,8 +19,11 @@ t.test('a node that no other reaches says so, and not that an election is under 
   await cluster.leader();
   await cluster.stop(3);
   const node = await cluster.startNode(3, { peerListen: cluster.address(4) });
-  await cluster.until('it knows', () => node.explain().findings.some(({ code }) => code === 'NOT_REACHED'));
+  const knows = (): boolean => node.explain().findings.some(({ code }) => code === 'NOT_REACHED');
+  await cluster.until('it knows', knows);
   await cluster.elapse(2);
+  // A node that hears nothing dials again, and reaches nobody for that moment.
+  await cluster.until('it has its connections', knows);
   const both = `look for it at ${cluster.address(3)}, and it listens at ${cluster.address(4)}`;
   t.match(node.explain().summary, both);
   t.match(node.status().whyNoLeader, both);
