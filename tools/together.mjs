@@ -5,6 +5,8 @@
 
 // tap would put the arguments into the names of test directories.
 const files = process.argv.splice(2);
+// tap's own 30 seconds are meant for one file.
+process.env.TAP_TIMEOUT ??= '480';
 const { default: root, setRoot } = await import('../build/bundled/tap.js');
 
 for (const file of files)
