@@ -1,4 +1,5 @@
 import t from 'tap';
+import { ManyResults } from '../../lib/client/calls/burst.ts';
 import { Client, CordwoodError, Status } from '../../lib/client/index.ts';
 import { Kind } from '../../protocol/constants.ts';
 import { StackOp } from '../../protocol/machines/stacks.ts';
@@ -150,4 +151,14 @@ t.test('an aborted signal ends all waiting commands, and finished ones keep thei
   node.onFrame = (frame, link) => link.answer(frame);
   t.equal(await client.push('s', 9), 3);
   t.equal(node.seen(Kind.command).at(-1)!.window, 0, 'the session waits for no answer any more');
+});
+
+t.test('the error is reported even if more commands fail than a function takes arguments', async (t) => {
+  const closed = new CordwoodError('CLOSED', 'closed');
+  const all = new Promise((resolve) => {
+    const results = new ManyResults(200_000, () => null, resolve);
+    for (let index = 199_999; index > 0; index--) results.failed(index, closed);
+    results.succeeded(0, 1);
+  });
+  t.equal((await errorOf(all)).message, '199999 of 200000 commands failed, the first at index 1: closed');
 });

@@ -162,7 +162,8 @@ export class ManyResults implements Results {
   #error(): CordwoodError {
     const errors = this.#errors;
     const count = this.#values.length;
-    const first = Math.min(...errors.keys());
+    // Not `Math.min(...keys)`: a call takes only about 120,000 arguments.
+    const first = this.#values.findIndex((_, index) => errors.has(index));
     const cause = errors.get(first);
     const known = CordwoodError.is(cause);
     const isUntouched =

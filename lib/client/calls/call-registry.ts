@@ -140,7 +140,13 @@ export class CallRegistry {
   /** Like `finish`, with an error. */
   fail(call: Call, error: CordwoodError): void {
     const { resolve, burst } = call;
-    burst?.fail(call.session, call.seq, error);
+    if (burst !== null) {
+      burst.fail(call.session, call.seq, error);
+      // Command by command, because a `drain` waits only for those that had joined the burst before it.
+      if (this.#drains.size > 0) for (const place of burst.places()) this.#drains.ended(call.order + place, 1);
+      this.outstanding -= call.queue.weight * call.count;
+      call.count = 0;
+    }
     this.release(call);
     if (burst === null) resolve(rejectWithCallerStack(error));
   }

@@ -114,7 +114,7 @@ export async function takeWhenReady<T>(
   if (!Number.isSafeInteger(waitMs) || waitMs < 0 || waitMs > MAX_WAIT_MS)
     throw badArgument(new RangeError(`waitMs must be a whole number from 0 to ${MAX_WAIT_MS}`));
   const sinceMs = runtime.now();
-  const place: Place = { command, sinceMs, untilMs: sinceMs + waitMs };
+  const place: PlaceInLine = { command, sinceMs, untilMs: sinceMs + waitMs };
   const send: SendStep = (key, body, read) => {
     // With a signal that has fired meanwhile, the command is not sent.
     const signal = options.signal?.aborted === true ? options.signal : undefined;
@@ -144,7 +144,8 @@ export async function takeWhenReady<T>(
 /** The longest time that a client can wait. */
 const MAX_WAIT_MS = 86_400_000;
 
-interface Place {
+/** What a client waits to take, and since when: it keeps its place at the leader through all its tries. */
+interface PlaceInLine {
   readonly command: Uint8Array;
   readonly sinceMs: number;
   readonly untilMs: number;
@@ -153,7 +154,7 @@ interface Place {
 /** Resolves to true when the leader calls this client, or to false when the time is over. */
 async function waitForCall(
   calls: TakeCalls,
-  { command, sinceMs, untilMs }: Place,
+  { command, sinceMs, untilMs }: PlaceInLine,
   key: string,
   { signal, timeoutMs = calls.timeoutMs }: CallOptions,
 ): Promise<boolean> {
@@ -162,7 +163,8 @@ async function waitForCall(
   for (;;) {
     const nowMs = runtime.now();
     const waitMs = Math.max(0, Math.ceil(untilMs - nowMs));
-    const waitedMs = Math.floor(nowMs - sinceMs);
+    // After the longest wait, a last try at another leader is later than a node accepts.
+    const waitedMs = Math.min(Math.floor(nowMs - sinceMs), MAX_WAIT_MS);
     try {
       const request = { op: 'waitToTake', command, waitMs, waitedMs, ticket, key };
       const answer = await calls.ask(request, { signal, timeoutMs: waitMs + timeoutMs });

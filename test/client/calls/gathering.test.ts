@@ -63,3 +63,18 @@ t.test('a call with its own options does not join a burst', async (t) => {
   node.dropAll();
   t.strictSame(await Promise.all([first, second, last]), [1, 2, 3]);
 });
+
+t.test('drain ends if its calls fail in one burst with calls that were made after it', async (t) => {
+  const cluster = await FakeCluster.start();
+  t.teardown(() => cluster.close());
+  const client = await Client.connect({ addresses: cluster.addresses });
+  const calls = [client.push('s', 1), client.push('s', 2)];
+  let isDrained = false;
+  void client.drain().then(() => (isDrained = true));
+  const ends = Promise.allSettled([...calls, client.push('s', 3)]);
+  await client.close();
+  await ends;
+  await client.drain();
+  t.ok(isDrained);
+  t.equal(client.outstanding, 0);
+});
