@@ -94,13 +94,7 @@ const OPS: Readonly<Record<string, AdminOp>> = {
       activation.activateAll({ dryRun: request.flag('dryRun'), timeoutMs: timeoutOf(request) }),
   },
   set: change(['voters', 'learners', 'members', 'copies', 'zones'], (request, config) => ({
-    // Without `voters`, the members stay the same, and only their settings change.
-    ...(request.has('voters')
-      ? {
-          voters: idsOf(request.get('voters'), 'voters'),
-          learners: idsOf(request.get('learners') ?? [], 'learners'),
-        }
-      : { voters: config.voters, learners: config.learners }),
+    ...rolesOf(request, config),
     members: membersOf(request.get('members') ?? [], config),
     ...(request.has('copies') ? { copies: request.get('copies') as number } : {}),
     ...(request.has('zones') ? { zones: request.get('zones') as number } : {}),
@@ -210,6 +204,15 @@ function droppedName(request: DecodedMap): Uint8Array {
   if (bytes === 0 || bytes > MAX_MERGED_NAME_BYTES)
     throw bad(`name must have 1 to ${MAX_MERGED_NAME_BYTES} bytes`);
   return encodeDrop(MergedKind[kind as keyof typeof MergedKind], name);
+}
+
+/** Without `voters`, the members stay the same, and only their settings change. */
+function rolesOf(request: DecodedMap, config: Config): Pick<Config, 'voters' | 'learners'> {
+  const learners = idsOf(request.get('learners') ?? [], 'learners');
+  if (request.has('voters')) return { voters: idsOf(request.get('voters'), 'voters'), learners };
+  const isSame = learners.length === config.learners.length && config.learners.every((id) => learners.includes(id));
+  if (request.has('learners') && !isSame) throw bad('to change the learners, name the voters, too');
+  return { voters: config.voters, learners: config.learners };
 }
 
 function idsOf(value: unknown, what: string): NodeId[] {

@@ -36,7 +36,9 @@ export class Admin {
   take(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const { core, loop, replies, hibernation } = this.#parts;
     const frame = copyOf(bytes, start, end);
+    const recipient = recipientOf(sink);
     const respond = (response: Uint8Array): void => {
+      if (recipient.sink === null) return;
       sink.out.bytes(response);
       replies.touch(sink);
       // Answers may come when no turn is due, or after the last one.
@@ -48,10 +50,9 @@ export class Admin {
     // An admin request needs the current state, not that from before the leader paused its heartbeats. Clients that
     // wait for something to take do not end that pause.
     if (core.role !== 'leader' || known?.isRoutine !== true) hibernation.end();
-    if (core.role === 'leader' || core.leader === 0 || known?.isLocal === true) {
-      const recipient = recipientOf(sink);
+    if (core.role === 'leader' || core.leader === 0 || known?.isLocal === true)
       void this.#answer(frame, () => recipient.sink === null).then(respond);
-    } else this.relay.pass(core.leader, frame, sink, op === 'waitToTake' ? stopWaiting(frame) : null);
+    else this.relay.pass(core.leader, frame, sink, op === 'waitToTake' ? stopWaiting(frame) : null);
   }
 
   /** Takes a request that the node `peer` has passed on. It is not passed on again. */
@@ -190,17 +191,13 @@ class AdminRelay {
 
   /** Called when the connection to `peer` is lost. It may have carried out the requests that were sent to it. */
   lost(peer: NodeId): void {
-    for (const [token, { leader, sink, requestId }] of this.#passed) {
-      if (leader !== peer) continue;
-      this.#forget(token, sink);
-      this.#refuse(
-        sink,
-        requestId,
-        Status.unknown,
-        'OUTCOME_UNKNOWN',
-        'the leader was lost before it answered',
-      );
-    }
+    for (const [token, { leader }] of this.#passed)
+      if (leader === peer) this.#giveUp(token, 'the leader was lost before it answered');
+  }
+
+  /** Called when this node stops. */
+  close(): void {
+    for (const token of this.#passed.keys()) this.#giveUp(token, 'the node stopped before the leader answered');
   }
 
   detach(sink: Sink): void {
@@ -219,6 +216,12 @@ class AdminRelay {
     if (!this.#transport.send(leader, Lane.data, [out.take()])) return false;
     this.#transport.flush();
     return true;
+  }
+
+  #giveUp(token: number, why: string): void {
+    const { sink, requestId } = this.#passed.get(token)!;
+    this.#forget(token, sink);
+    this.#refuse(sink, requestId, Status.unknown, 'OUTCOME_UNKNOWN', why);
   }
 
   #forget(token: number, sink: Sink): void {

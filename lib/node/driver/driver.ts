@@ -325,6 +325,7 @@ export class Driver extends Foundation implements CommonParts, LogNews {
       this.waiting.refuseAll(Status.shuttingDown, STOPPING);
       this.takers.refuseAll(new CordwoodError('SHUTTING_DOWN', STOPPING));
       if (this.core.leader !== 0) this.forwarder.lost(this.core.leader);
+      this.admin.relay.close();
       this.replies.flush();
       this.transport.flush();
     } finally {

@@ -210,6 +210,7 @@ export class WaitingQueries {
     }
     this.#queries = [];
     this.#bytes = 0;
+    this.#nextMs = Infinity;
   }
 
   /** Answers a query if it is due. Returns when to check it again; 0 if it is done. */

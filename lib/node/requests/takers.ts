@@ -53,6 +53,9 @@ export class Takers {
       const message = 'clients cannot wait for what this command takes';
       return Promise.reject(new CordwoodError('UNSUPPORTED', message));
     }
+    // A client asks again if it loses its connection, which this node may not have noticed. The earlier request would be
+    // called first, in vain, and would take the ticket with it.
+    this.leave(request.ticket);
     if (this.#bytes > MAX_BYTES)
       return Promise.reject(new CordwoodError('BUSY', 'too many clients wait for something to take'));
     return new Promise((resolve, reject) => {

@@ -1,0 +1,60 @@
+import { setImmediate } from 'node:timers/promises';
+import t from 'tap';
+import { Client } from '../../../lib/client/index.ts';
+import { encodeAdminRequest } from '../../../protocol/client/client-codec.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { StackOp } from '../../../protocol/machines/stacks.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { until } from '../../support/until.ts';
+import { type Answer, Caller } from '../support/caller.ts';
+import { MemoryCluster } from '../support/memory-cluster.ts';
+import { startOneNode } from '../support/one-node.ts';
+
+function ask(caller: Caller, request: object): Promise<Answer> {
+  return caller.send((out, id) => encodeAdminRequest(out, id, request));
+}
+
+function waitToPop(caller: Caller, ticket: string): Promise<Answer> {
+  const command = encodeValue([StackOp.pop, 'jobs']);
+  return ask(caller, { op: 'waitToTake', command, waitMs: 600_000, ticket });
+}
+
+t.test('a client that has gone gets no answer: the front door no longer counts its request', async (t) => {
+  const node = await startOneNode(t);
+  const gone = new Caller(node);
+  void waitToPop(gone, 'a');
+  node.detach(gone);
+  const other = new Caller(node);
+  await other.command(StackOp.push, 'jobs', 1);
+  await until('the wait to end', () => node.metrics().takers === 0);
+  await other.command(StackOp.push, 'jobs', 2);
+  t.equal(gone.waiting, 1);
+});
+
+t.test('a wait that is repeated on another connection takes the place of the first', async (t) => {
+  const node = await startOneNode(t);
+  const [first, second] = [new Caller(node), new Caller(node)];
+  const waits = [waitToPop(first, 'a'), waitToPop(second, 'a')];
+  await ask(second, { op: 'stopWaiting', ticket: 'a' });
+  await second.command(StackOp.push, 'jobs', 1);
+  t.match(await Promise.all(waits), [{ value: { ready: false } }, { value: { ready: false } }]);
+  t.equal(node.metrics().takers, 0);
+});
+
+t.test('a follower that stops answers the requests that it has passed on', async (t) => {
+  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 600_000 });
+  const leader = await cluster.leader();
+  const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+  await follower.ready();
+  const wait = waitToPop(new Caller(follower), 'a');
+  await until('it to wait', () => leader.metrics().takers === 1);
+  await cluster.stop(follower.id);
+  t.match(await Promise.race([wait, setImmediate(null)]), { status: Status.unknown });
+});
+
+t.test('other learners without the voters are refused, and not ignored', async (t) => {
+  await using client = Client.local(await startOneNode(t));
+  const target = { learners: [2], members: [{ id: 1, zone: 'a' }] };
+  await t.rejects(client.admin.set(target), { code: 'BAD_OPTION', message: /learners.*voters/ });
+  t.match(await client.admin.set({ ...target, learners: [] }, { dryRun: true }), { done: false });
+});
