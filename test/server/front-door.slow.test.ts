@@ -143,7 +143,7 @@ t.test('the size of headers is limited', async (t) => {
   const { port } = await open(t, { maxHeaderBytes: 2_048 });
   t.match(
     await raw(port, `GET / HTTP/1.1\r\nHost: localhost\r\nX: ${'x'.repeat(4_000)}\r\n\r\n`),
-    /^HTTP\/1\.1 431 /,
+    /^HTTP\/1\.1 431 [^]*larger than 2 KiB/,
   );
   t.match(
     await raw(port, 'GET / HTTP/1.1\r\nHost: localhost\r\nbroken\r\n\r\n'),

@@ -1,13 +1,11 @@
-import type { IncomingMessage, Server } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
-import type { Duplex } from 'node:stream';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { setImmediate } from 'node:timers/promises';
 import { Client } from '../../client/index.ts';
 import { refuseRequest } from '../access/http-access.ts';
 import type { Pass } from '../access/pass.ts';
-import type { ReservedPlaces } from '../connections/reserved-places.ts';
-import { errorReply, failureReply, rawReply, type Reply } from '../http/http-reply.ts';
+import { errorReply, failureReply, rawReply, type SendLast } from '../http/http-reply.ts';
 import { toOriginForm } from '../http/http-request.ts';
 import type { Route } from '../http/http-routes.ts';
 import { OverviewFeed, overviewRoutes } from '../overview/overview-feed.ts';
@@ -64,7 +62,8 @@ export function createHttpGateway(options: HttpGatewayOptions): HttpGateway {
   const connections = new HttpConnections(options);
   const refuseHead = headRefusal(options);
   const maxBodyBytes = Math.max(1, node.maxFrameBytes - FRAME_OVERHEAD_BYTES);
-  const replies = new ReplySender(connections, (socket, reply) => pipelines.of(socket).fail(rawReply(reply)));
+  const sendLast: SendLast = (socket, reply) => pipelines.of(socket).fail(rawReply(reply));
+  const replies = new ReplySender(connections, sendLast);
   const { answer } = new RequestAnswerer(options, { connections, refuseHead, replies, maxBodyBytes });
 
   const feed = node.telemetry === undefined ? null : new OverviewFeed(node, node.telemetry, options.clients);
@@ -72,10 +71,21 @@ export function createHttpGateway(options: HttpGatewayOptions): HttpGateway {
   totals.expect(routes);
   const pipelines = new Pipelines(createRouter(routes, answer), limits);
   const server = createHttpServer(limits, maxBodyBytes, pipelines);
-  const refuseWatcher = (incoming: IncomingMessage): Reply | null => refuseHead(incoming, LIVE_PATH);
-  const machineFeeds = dataFeeds(node, client);
-  const live = new LiveStream({ node, refuse: refuseWatcher, overview: feed, machineFeeds, totals });
-  serveUpgrades(server, { connections, pipelines, places, live });
+  const live = new LiveStream({ node, sendLast, overview: feed, machineFeeds: dataFeeds(node, client), totals });
+
+  const upgrade = async (incoming: IncomingMessage, head: Buffer): Promise<void> => {
+    const { socket, headers } = incoming;
+    const { pass } = connections.of(socket);
+    let refused = pass && (await refuseRequest(pass, headers, 'read', `GET ${LIVE_PATH}`).catch(failureReply));
+    refused ??= places.has(socket) ? noPlace() : refuseHead(incoming, LIVE_PATH);
+    if (refused === null) live.upgrade(incoming, socket, head, pass);
+    else sendLast(socket, refused);
+  };
+  // A connection becomes a WebSocket once its earlier requests have been answered.
+  server.on('upgrade', (incoming: IncomingMessage, socket, head: Buffer) => {
+    toOriginForm(incoming);
+    pipelines.of(socket).handOver(() => void upgrade(incoming, head));
+  });
   return {
     open: (socket, pass = null) => {
       connections.add(socket, pass);
@@ -95,33 +105,6 @@ export function createHttpGateway(options: HttpGatewayOptions): HttpGateway {
       await client.close();
     },
   };
-}
-
-interface UpgradeParts {
-  readonly connections: HttpConnections;
-  readonly pipelines: Pipelines;
-  readonly places: ReservedPlaces;
-  readonly live: LiveStream;
-}
-
-/** Hands connections that become WebSockets over to the live stream, once their earlier requests have been answered. */
-function serveUpgrades(server: Server, { connections, pipelines, places, live }: UpgradeParts): void {
-  server.on('upgrade', (incoming: IncomingMessage, socket: Duplex, head: Buffer) => {
-    toOriginForm(incoming);
-    const { pass } = connections.of(incoming.socket);
-    const upgrade = (refused: Reply | null): void => {
-      if (refused !== null) socket.end(rawReply(refused));
-      else if (places.has(incoming.socket)) socket.end(rawReply(noPlace()));
-      else live.upgrade(incoming, socket, head, pass);
-    };
-    pipelines.of(incoming.socket).handOver(() => {
-      if (pass === null) upgrade(null);
-      else
-        refuseRequest(pass, incoming.headers, 'read', `GET ${LIVE_PATH}`).then(upgrade, (error: unknown) =>
-          upgrade(failureReply(error)),
-        );
-    });
-  });
 }
 
 type RoutesOptions = Pick<HttpGatewayOptions, 'node' | 'page' | 'door' | 'reload' | 'onFault'>;

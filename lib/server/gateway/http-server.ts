@@ -36,7 +36,7 @@ export function createHttpServer(limits: ServerLimits, maxBodyBytes: number, pip
   server.on('clientError', (error: NodeJS.ErrnoException, socket) => {
     if (error.code === 'ECONNRESET' || !socket.writable) socket.destroy();
     else if (error.code === 'ERR_HTTP_REQUEST_TIMEOUT') pipelines.of(socket).late(rawReply(TIMEOUT));
-    else pipelines.of(socket).fail(rawReply(replyTo(error)));
+    else pipelines.of(socket).fail(rawReply(replyTo(error, limits)));
   });
   const serve = pipelines.add.bind(pipelines);
   server.on('request', serve);
@@ -69,8 +69,11 @@ class ClientRequest extends ArrivingRequest {
 }
 
 /** The reply to a request that Node could not parse, with the reason. */
-function replyTo(error: NodeJS.ErrnoException): Reply {
-  if (error.code === 'HPE_HEADER_OVERFLOW') return HEADER_OVERFLOW;
+function replyTo(error: NodeJS.ErrnoException, { maxHeaderBytes }: ServerLimits): Reply {
+  if (error.code === 'HPE_HEADER_OVERFLOW') {
+    const limit = maxHeaderBytes % 1024 === 0 ? `${maxHeaderBytes / 1024} KiB` : `${maxHeaderBytes} bytes`;
+    return errorReply(431, 'TOO_LARGE', `the headers are larger than ${limit}`);
+  }
   const { rawPacket, bytesParsed = 0 } = error as { rawPacket?: Buffer; bytesParsed?: number };
   const text = rawPacket?.toString('latin1') ?? '';
   const line = text.slice(text.lastIndexOf('\n', bytesParsed - 1) + 1);
@@ -85,7 +88,6 @@ function replyTo(error: NodeJS.ErrnoException): Reply {
 const REQUEST_LINE = /^[\w!#$%&'*+.^`|~-]+ \S+ HTTP\/\d\.\d\r?\n/;
 const ALLOW = { allow: METHODS.join(', ') };
 const TIMEOUT = errorReply(408, 'TIMEOUT', 'the request took too long to arrive');
-const HEADER_OVERFLOW = errorReply(431, 'TOO_LARGE', 'the headers are larger than 16 KiB');
 const MALFORMED = errorReply(
   400,
   'MALFORMED',
@@ -189,6 +191,8 @@ class Pipeline {
 
   /** Called when another protocol follows the requests. Calls `successor` when all answers have been sent. */
   handOver(successor: () => void): void {
+    // The connection is about to end, because this request came too late.
+    if (this.#finalReply !== null) return;
     if (this.#isIdle) successor();
     else this.#successor = successor;
   }

@@ -5,8 +5,8 @@ import { clearInterval, setInterval } from 'node:timers';
 import type { WebSocket, WebSocketServer } from 'ws';
 import type { Pass } from '../access/pass.ts';
 import type { Requests } from '../../node/api/requests.ts';
-import { errorReply, failureReply, rawReply, type Reply } from '../http/http-reply.ts';
-import { type LiveFeed, type Messages, sendMessages } from '../http/live-feed.ts';
+import { errorReply, failureReply, type Reply, type SendLast } from '../http/http-reply.ts';
+import { type LiveFeed, sendMessages } from '../http/live-feed.ts';
 import { requestTarget } from '../http/http-request.ts';
 import type { HttpTotals } from '../metrics/door-counts.ts';
 import type { OverviewFeed } from '../overview/overview-feed.ts';
@@ -42,18 +42,12 @@ export function isLiveStream(incoming: IncomingMessage): boolean {
   return isWebSocket && requestTarget(incoming).split('?', 1)[0] === LIVE_PATH;
 }
 
-/** The data that a watcher requests in the query of its URL. */
-interface Wanted {
-  readonly show: string;
-  readonly interval: string;
-  /** The messages of a machine; null if the query is not for a machine. */
-  readonly messages: Messages | null;
-}
+/** Begins to send what a watcher has asked for. The returned function stops that. */
+type Begin = (watcher: WebSocket) => () => void;
 
 export interface LiveStreamParts {
   readonly node: Requests;
-  /** Returns the reply to a request that is refused because of its origin; null if it is accepted. */
-  readonly refuse: (incoming: IncomingMessage) => Reply | null;
+  readonly sendLast: SendLast;
   /** Creates the overview; null if this node has none. */
   readonly overview: OverviewFeed | null;
   /** The other data that watchers can follow. */
@@ -85,31 +79,13 @@ export class LiveStream {
    */
   upgrade(incoming: IncomingMessage, socket: Duplex, head: Buffer, pass: Pass | null = null): void {
     socket.on('error', () => socket.destroy());
-    const [, query = ''] = requestTarget(incoming).split('?', 2);
-    const asked = new URLSearchParams(query);
-    let messages: Messages | null = null;
-    let fault: Reply | null = null;
-    try {
-      for (const feed of this.#parts.machineFeeds) messages ??= feed(asked);
-    } catch (error) {
-      fault = failureReply(error);
-    }
-    const wanted = {
-      show: asked.get('show') ?? 'status',
-      interval: asked.get('interval') ?? String(DEFAULT_INTERVAL_MS),
-      messages,
-    };
-    const refusal = this.#refusal(incoming, wanted) ?? fault;
-    if (refusal !== null) {
-      socket.end(rawReply(refusal));
-      return;
-    }
-    this.#open().then(
-      (server) => {
-        server.handleUpgrade(incoming, socket, head, (watcher) => this.#watch(watcher, wanted, pass));
-      },
-      () => socket.end(rawReply(errorReply(500, 'INTERNAL', 'this node cannot open the stream', 'unknown'))),
-    );
+    const begin = this.#choose(incoming);
+    if (typeof begin !== 'function') this.#parts.sendLast(socket, begin);
+    else
+      this.#open().then(
+        (server) => server.handleUpgrade(incoming, socket, head, (watcher) => this.#watch(watcher, begin, pass)),
+        () => this.#parts.sendLast(socket, errorReply(500, 'INTERNAL', 'this node cannot open the stream', 'unknown')),
+      );
   }
 
   /** Closes the connections of all watchers. */
@@ -119,19 +95,33 @@ export class LiveStream {
     for (const watcher of this.#watchers) watcher.close(1001, 'the node is stopping');
   }
 
-  #refusal(incoming: IncomingMessage, { show, interval }: Wanted): Reply | null {
-    const refused = this.#parts.refuse(incoming);
-    if (refused !== null) return refused;
+  /** Returns what the query of a request asks for, or the reply that refuses it. */
+  #choose(incoming: IncomingMessage): Begin | Reply {
+    const { machineFeeds, overview } = this.#parts;
     if (this.#closed) return errorReply(503, 'SHUTTING_DOWN', 'the node is stopping');
     if (this.#watchers.size >= MAX_WATCHERS)
       return errorReply(503, 'BUSY', 'too many clients are watching already');
-    if (show === 'overview' && this.#parts.overview === null)
+    const query = new URLSearchParams(/\?.*/.exec(requestTarget(incoming))?.[0]);
+    const show = query.get('show') ?? 'status';
+    const intervalMs = Number(query.get('interval') ?? DEFAULT_INTERVAL_MS);
+    if (show === 'overview' && overview === null)
       return errorReply(400, 'UNSUPPORTED', 'this node has no overview');
     if (show !== 'status' && show !== 'overview')
       return errorReply(400, 'MALFORMED', 'show must be status or overview');
-    if (Number(interval) >= MIN_INTERVAL_MS && Number(interval) <= MAX_INTERVAL_MS) return null;
-    const range = `${MIN_INTERVAL_MS} to ${MAX_INTERVAL_MS}`;
-    return errorReply(400, 'MALFORMED', `interval must be milliseconds from ${range}`);
+    if (!(intervalMs >= MIN_INTERVAL_MS && intervalMs <= MAX_INTERVAL_MS)) {
+      const range = `${MIN_INTERVAL_MS} to ${MAX_INTERVAL_MS}`;
+      return errorReply(400, 'MALFORMED', `interval must be milliseconds from ${range}`);
+    }
+    try {
+      for (const feed of machineFeeds) {
+        const messages = feed(query);
+        if (messages !== null) return (watcher) => sendMessages(watcher, messages);
+      }
+    } catch (error) {
+      return failureReply(error);
+    }
+    if (show === 'overview') return (watcher) => overview!.watch(senderTo(watcher));
+    return (watcher) => this.#status.watch(senderTo(watcher), intervalMs);
   }
 
   #open(): Promise<WebSocketServer> {
@@ -142,14 +132,14 @@ export class LiveStream {
         perMessageDeflate: false,
       });
       server.on('wsClientError', (error, socket) => {
-        socket.end(rawReply(errorReply(400, 'MALFORMED', error.message, 'not_applied', VERSIONS)));
+        this.#parts.sendLast(socket, errorReply(400, 'MALFORMED', error.message, 'not_applied', VERSIONS));
       });
       return server;
     });
     return this.#server;
   }
 
-  #watch(watcher: WebSocket, wanted: Wanted, pass: Pass | null): void {
+  #watch(watcher: WebSocket, begin: Begin, pass: Pass | null): void {
     if (this.#closed) {
       watcher.close(1001, 'the node is stopping');
       return;
@@ -166,10 +156,7 @@ export class LiveStream {
       if (unanswered++ === MAX_UNANSWERED) watcher.terminate();
       else watcher.ping();
     }, PING_MS);
-    const send = (message: string | Buffer): void => {
-      if (watcher.bufferedAmount <= MAX_UNSENT_BYTES) watcher.send(message, { binary: false });
-    };
-    const stop = this.#begin(watcher, wanted, send);
+    const stop = begin(watcher);
     const stopWatch = pass?.whileAllowed('read', () => {
       stop();
       watcher.close(NOT_ALLOWED, 'no longer allowed');
@@ -185,18 +172,13 @@ export class LiveStream {
       this.#parts.totals.watchers--;
     });
   }
+}
 
-  /** Starts to send the requested data. The returned function stops that. */
-  #begin(
-    watcher: WebSocket,
-    { show, interval, messages }: Wanted,
-    send: (message: string | Buffer) => void,
-  ): () => void {
-    if (messages !== null) return sendMessages(watcher, messages);
-    return show === 'overview'
-      ? this.#parts.overview!.watch(send)
-      : this.#status.watch(send, Number(interval));
-  }
+/** Each status replaces the one before, so a watcher that is behind may miss some. */
+function senderTo(watcher: WebSocket): (message: string | Buffer) => void {
+  return (message) => {
+    if (watcher.bufferedAmount <= MAX_UNSENT_BYTES) watcher.send(message, { binary: false });
+  };
 }
 
 /** The status is encoded once for all watchers whose messages are due within this time. */

@@ -1,5 +1,4 @@
 import type { IncomingMessage } from 'node:http';
-import type { Duplex } from 'node:stream';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { refuseFast, refuseRequest, refuseWithout } from '../access/http-access.ts';
 import { type Pass, REVOKED } from '../access/pass.ts';
@@ -11,6 +10,7 @@ import {
   RefusedRequest,
   type Reply,
   type ReplyStream,
+  type SendLast,
   sendReply,
 } from '../http/http-reply.ts';
 import { isPlain, plainBody } from '../http/http-content.ts';
@@ -185,12 +185,11 @@ function methodOf({ method = '' }: IncomingMessage): string {
 /** Sends replies, and ends those that do not end by themselves. */
 export class ReplySender {
   readonly #connections: HttpConnections;
-  readonly #sendLast: (socket: Duplex, reply: Reply) => void;
+  readonly #sendLast: SendLast;
   readonly #endless = new Set<ReplyStream>();
   readonly #closing = new AbortController();
 
-  /** @param sendLast sends the last reply of a connection, and closes the connection once the client has read it */
-  constructor(connections: HttpConnections, sendLast: (socket: Duplex, reply: Reply) => void) {
+  constructor(connections: HttpConnections, sendLast: SendLast) {
     this.#connections = connections;
     this.#sendLast = sendLast;
   }
@@ -209,7 +208,8 @@ export class ReplySender {
       return;
     }
     const { stream } = reply;
-    if (stream?.endless === true) {
+    // If the client has already gone, no 'close' follows that would remove the stream again.
+    if (stream?.endless === true && !outgoing.destroyed) {
       this.#endless.add(stream);
       outgoing.once('close', () => {
         this.#endless.delete(stream);

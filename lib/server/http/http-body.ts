@@ -75,7 +75,8 @@ function streamBody(incoming: IncomingMessage, limits: BodyLimits, room: BodyRoo
     };
     const listen = (): void => {
       clearTimeout(silence);
-      if (room.held > 0) silence = setTimeout(silent, silenceMs);
+      // The body may have ended while its last piece waited for room.
+      if (room.held > 0 && !isWhole) silence = setTimeout(silent, silenceMs);
     };
     incoming.on('data', (chunk: Buffer) => {
       bytes += chunk.length;
@@ -184,7 +185,7 @@ export class BodyBudget {
         reject(error);
         this.giveBack(room);
       };
-      const gone = (): void => fail(new CordwoodError('CONNECTION_LOST', 'the client went away'));
+      const gone = (): void => fail(clientGone());
       const busy = (): void => fail(new CordwoodError('BUSY', 'too many large requests are under way'));
       const proceed = (): void => {
         leave();
@@ -248,8 +249,7 @@ export class BodyRoom {
     const more = this.#arrived - before;
     if (more <= 0) return null;
     // A body may still be decompressed after its client has gone, and nothing would give that room back.
-    if (this.outgoing.destroyed)
-      return Promise.reject(new CordwoodError('CONNECTION_LOST', 'the client went away'));
+    if (this.outgoing.destroyed) return Promise.reject(clientGone());
     if (before === FREE_BYTES) this.outgoing.once('close', () => this.giveBack());
     return this.#budget.take(this, more) ? null : this.#budget.wait(this, more);
   }

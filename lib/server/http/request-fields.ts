@@ -88,7 +88,7 @@ export class RequestFields {
     }
     if (body.length === 0) return;
     // Some clients cannot send a request without a body. Only one with fields says something here.
-    if ((this.#known.length === 0 || incoming.method === 'DELETE') && !isObject(body)) return;
+    if ((this.#known.length === 0 || incoming.method === 'DELETE') && !MARKED_OBJECT.test(headOf(body))) return;
     // `curl -T` sends no content type, and neither do the plain HTTP clients of Python and Go with their JSON.
     const mayBeValue = wholeBody === 'any' && type === '';
     const json = await (mayBeValue
@@ -102,14 +102,18 @@ export class RequestFields {
 
   /** Returns the fields of a body such as `{"value":1}`; null if it is anything else. */
   async #envelopeIn(body: Uint8Array): Promise<JsonFields | null> {
-    if (!isObject(body)) return null;
+    if (!OBJECT.test(headOf(body))) return null;
     const json = await JsonFields.read(body, this.#known).catch(() => null);
     return json !== null && (json.has('value') || json.has('values')) ? json : null;
   }
 }
 
-function isObject(body: Uint8Array): boolean {
-  return /^\s*\{/.test(Buffer.from(body.subarray(0, 64)).toString('latin1'));
+/** How a JSON object begins; and the same with the byte order mark that editors and PowerShell put before it. */
+const OBJECT = /^\s*\{/;
+const MARKED_OBJECT = /^((\xef\xbb\xbf)?\s*|\xff\xfe(\s\0)*)\{/;
+
+function headOf(body: Uint8Array): string {
+  return Buffer.from(body.subarray(0, 64)).toString('latin1');
 }
 
 /** Go and Python write large numbers as `1e+06`, and whole ones as `60000.0`. */

@@ -10,6 +10,9 @@ import { LiveStream } from '../../../lib/server/gateway/live-stream.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';
 import { FakeNode } from '../support/fake-node.ts';
+import { openServer } from '../support/open-server.ts';
+import { serveOneNode } from '../support/serve-one-node.ts';
+import { ask } from '../support/http.ts';
 
 const node = new FakeNode();
 const server = await startServer({ node, listen: { port: 0 }, limits: { closeGraceMs: 500 } });
@@ -147,6 +150,33 @@ t.test('other upgrades get an ordinary answer', async (t) => {
   }
 });
 
+t.test('a refused upgrade does not keep its place, even if the client never closes', async (t) => {
+  const { server, port } = await openServer(t, { closeGraceMs: 20 });
+  // This node refuses the first, and the library of WebSockets the second, which has no key.
+  for (const query of ['?interval=1', '']) {
+    const socket = connect({ port, host: '127.0.0.1', allowHalfOpen: true });
+    t.teardown(() => socket.destroy());
+    socket.write(
+      `GET /v1/live${query} HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n`,
+    );
+    t.match(String(await once(socket, 'data')), /^HTTP\/1\.1 400 /);
+    await until('its end', () => server.connections.http === 0);
+  }
+});
+
+t.test('a question mark in a parameter does not end the query', async (t) => {
+  const { port } = await serveOneNode(t);
+  const socket = new WebSocket(`ws://127.0.0.1:${port}/v1/live?map=pages&prefix=/find?q`);
+  t.teardown(() => socket.terminate());
+  const messages: string[] = [];
+  socket.on('message', (data: Buffer) => messages.push(data.toString()));
+  await until('the watch to begin', () => messages.length > 0);
+  for (const key of ['/finder', '/find?q=1'])
+    await ask(port, `/v1/maps/pages/${encodeURIComponent(key)}`, { method: 'PUT', body: '{"value":1}' });
+  await until('the change', () => messages.join().includes('/find?q=1'));
+  t.notMatch(messages.join(), '/finder');
+});
+
 t.test('an upgrade may follow other requests on its connection, and may contain a full URL', async (t) => {
   const [host, port] = server.address.split(':') as [string, string];
   const rest =
@@ -187,7 +217,7 @@ t.test('a node that stops closes its streams properly', async (t) => {
 t.test('a caller that loses the right to read during the request gets no data', async (t) => {
   const live = new LiveStream({
     node,
-    refuse: () => null,
+    sendLast: (socket) => socket.destroy(),
     overview: null,
     machineFeeds: [],
     totals: { watchers: 0 },

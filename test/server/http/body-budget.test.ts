@@ -1,7 +1,9 @@
 import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
+import { Readable } from 'node:stream';
+import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
-import { BodyBudget } from '../../../lib/server/http/http-body.ts';
+import { type ArrivingRequest, BodyBudget, readBody } from '../../../lib/server/http/http-body.ts';
 import fc from '../../support/fast-check.ts';
 
 const KIB = 1 << 10;
@@ -91,4 +93,22 @@ t.test('a body that grows after its client has gone takes no room', async (t) =>
   outgoing.end();
   await t.rejects(Promise.resolve(room.take(100 * KIB)), { code: 'CONNECTION_LOST' });
   t.equal(budget.held, 0);
+});
+
+t.test('a body whose last piece had to wait for room leaves no timer', async (t) => {
+  const timers = (): number => process.getActiveResourcesInfo().filter((kind) => kind === 'Timeout').length;
+  const before = timers();
+  const budget = new BodyBudget(200 * KIB, 200 * KIB);
+  const [first, second] = [reply(), reply()];
+  await budget.open(first, FOR_EVER_MS).take(100 * KIB);
+  const incoming = Object.assign(new Readable({ read() {} }), { headers: { 'content-length': 100 * KIB } });
+  incoming.push(Buffer.alloc(100 * KIB));
+  incoming.push(null);
+  const limits = { maxBytes: 200 * KIB, silenceMs: FOR_EVER_MS };
+  const body = await readBody(incoming as unknown as ArrivingRequest, limits, budget.open(second, FOR_EVER_MS));
+  t.equal(body.length, 100 * KIB);
+  first.end();
+  await setImmediate();
+  second.end();
+  t.strictSame([budget.held, timers() <= before], [0, true]);
 });

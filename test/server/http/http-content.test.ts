@@ -2,6 +2,7 @@ import { brotliCompressSync, deflateRawSync, deflateSync, gzipSync } from 'node:
 import * as zlib from 'node:zlib';
 import t from 'tap';
 import { ask, errorOf } from '../support/http.ts';
+import { serveOneNode } from '../support/serve-one-node.ts';
 import { openServer } from '../support/open-server.ts';
 
 const { port } = await openServer(t);
@@ -105,4 +106,14 @@ t.test('a form with one field is stored as its value, and data of curl -d as tex
   const curl = { 'content-type': 'application/x-www-form-urlencoded' };
   t.equal((await ask(port, '/sPush', { body: '50%25,a+b=c&d', headers: curl })).text, '1\n');
   t.equal((await ask(port, '/sTop', { body: '50%25', headers: curl })).text, 'a+b=c&d\n');
+});
+
+t.test('the condition of a DELETE counts if its JSON begins with a byte order mark', async (t) => {
+  const { port } = await serveOneNode(t);
+  const headers = { 'content-type': 'application/json' };
+  for (const encoding of ['utf8', 'utf16le'] as const) {
+    await ask(port, '/v1/maps/m/k', { method: 'PUT', body: '{"value":1}', headers });
+    const body = Buffer.from('\uFEFF {"ifRevision":999}', encoding);
+    t.equal((await ask(port, '/v1/maps/m/k', { method: 'DELETE', body, headers })).status, 412, encoding);
+  }
 });
