@@ -66,6 +66,11 @@ export const ErrorCodes = [
 ] as const;
 export type ErrorCode = (typeof ErrorCodes)[number];
 
+/** Returns a code that came from another process or thread, if this version knows it. */
+export function knownCode(code: unknown): ErrorCode | undefined {
+  return ErrorCodes.find((known) => known === code);
+}
+
 const brand = Symbol.for('cordwood.error');
 
 export interface CordwoodErrorOptions extends ErrorOptions {

@@ -9,7 +9,7 @@ import { clientSettings, type ClientSettings } from '../../lib/client/options.ts
 import { tlsError } from '../../lib/client/security/client-tls.ts';
 import { dial } from '../../lib/transport/sockets.ts';
 import { type Address, isLoopback, parseAddress } from '../../protocol/address.ts';
-import { CordwoodError, type ErrorCode, ErrorCodes } from '../../protocol/errors.ts';
+import { CordwoodError, type ErrorCode, knownCode } from '../../protocol/errors.ts';
 import { withOwnOptions } from '../command-line/exit-codes.ts';
 import type { ConnectOptions } from './connect-options.ts';
 
@@ -156,7 +156,7 @@ export function errorIn(text: string): { readonly code: ErrorCode; readonly mess
   try {
     const { code, message } = (JSON.parse(text) as { error: { code?: string; message?: string } }).error;
     if (message === undefined) return null;
-    return { code: ErrorCodes.find((known) => known === code) ?? 'PROTOCOL_ERROR', message };
+    return { code: knownCode(code) ?? 'PROTOCOL_ERROR', message };
   } catch {
     return null;
   }

@@ -26,8 +26,6 @@ import {
 } from './options.ts';
 import { noParts, type PartCalls } from './part-calls.ts';
 
-export type { CommandOptions, QueryOptions, ReadLevelName, TakeOptions } from './options.ts';
-
 const connectChannel = eventChannel('cordwood:client:connect');
 const disconnectChannel = eventChannel('cordwood:client:disconnect');
 

@@ -11,7 +11,6 @@ import type { QueueInfo } from './queues/job-types.ts';
 import { Cache, type CacheOptions } from './apps/cache.ts';
 import { type RateLimit, RateLimiter } from './apps/rate-limiter.ts';
 import { Topic } from './apps/topic.ts';
-import type { QueryOptions } from './client-core.ts';
 import { Counter, type CounterInfo } from './counters/counter.ts';
 import { Election } from './locks/election.ts';
 import { Lock } from './locks/lock.ts';
@@ -20,7 +19,7 @@ import { type CronJob, type CronOptions, type CronWork, startCron } from './queu
 import { JobQueue } from './queues/job-queue.ts';
 import { MachineClient } from './machine-client.ts';
 import { closeWithNode, LocalChannel, machineNameOf } from './link/local-channel.ts';
-import type { ClientOptions } from './options.ts';
+import type { ClientOptions, QueryOptions } from './options.ts';
 import { listItems, type PartCalls } from './part-calls.ts';
 import { StackClient } from './stacks/stack-client.ts';
 import { TcpChannel } from './link/tcp-channel.ts';

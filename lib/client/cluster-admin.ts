@@ -128,8 +128,9 @@ export class ClusterAdmin {
 
   /** Transfers leadership to `target`, or to the most up-to-date voter. Resolves to the id of the new leader. */
   async transferLeadership(target?: number, options?: CallOptions): Promise<number> {
-    const request = target === undefined ? { op: 'transfer' } : { op: 'transfer', target };
-    const answer = await this.#send(request, target === undefined ? 'adminOnce' : 'adminChange', options);
+    // Without a target, a second try would move leadership on once more.
+    const route = target === undefined ? 'adminOnce' : 'adminChange';
+    const answer = await this.#send({ op: 'transfer', target }, route, options);
     return (answer as { leader: number }).leader;
   }
 
@@ -148,9 +149,9 @@ export class ClusterAdmin {
     const whole = {
       ...request,
       // Passed on unchanged, because the node refuses values that are not boolean.
-      ...(dryRun === undefined ? {} : { dryRun }),
-      ...(force === undefined ? {} : { force }),
-      ...(expectedConfigIndex === undefined ? {} : { expectedConfigIndex }),
+      dryRun,
+      force,
+      expectedConfigIndex,
       // The node gives up a little earlier than the client, so that its answer can say how far the change got.
       timeoutMs: Math.min(MAX_NODE_TIMEOUT_MS, Math.max(1, Math.floor(timeoutMs * 0.9))),
     };

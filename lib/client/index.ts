@@ -11,15 +11,7 @@ export type { LeaderHint } from '../../protocol/client/client-codec.ts';
 export type * from '../node/index.ts';
 export { type Channel, type ChannelEvents, type OpenChannel } from './link/channel.ts';
 export { Client } from './client.ts';
-export type { ClientEvents, ConnectedNode } from './client-core.ts';
-export type {
-  Answer,
-  ClientCore,
-  CommandOptions,
-  QueryOptions,
-  ReadLevelName,
-  TakeOptions,
-} from './client-core.ts';
+export type { Answer, ClientCore, ClientEvents, ConnectedNode } from './client-core.ts';
 export {
   type ChangeCallOptions,
   ClusterAdmin,
@@ -41,7 +33,14 @@ export type {
   TypedCalls,
   TypedMachine,
 } from '../machine/defined/machine-types.ts';
-export type { CallOptions, ClientOptions } from './options.ts';
+export type {
+  CallOptions,
+  ClientOptions,
+  CommandOptions,
+  QueryOptions,
+  ReadLevelName,
+  TakeOptions,
+} from './options.ts';
 export type { ClientTls, ClientTlsOptions } from './security/client-tls.ts';
 export type { TokenOption } from './security/token-source.ts';
 export type {
@@ -54,9 +53,8 @@ export type {
   Stock,
   TickMeta,
 } from '../machine/state-machine.ts';
-export type { StackInfo } from './stacks/stack-client.ts';
 export { Stack, type StackCalls } from './stacks/stack.ts';
-export type { ListOptions, StackClient } from './stacks/stack-client.ts';
+export type { ListOptions, StackClient, StackInfo } from './stacks/stack-client.ts';
 export type {
   LockCondition,
   MapChange,
@@ -74,13 +72,9 @@ export {
   ReplicatedMap,
 } from './maps/replicated-map.ts';
 export type { KeepOptions, KeptEntry } from './maps/kept-entry.ts';
-export { Merged, type MergedInfo } from './merged/merged.ts';
-export { MergedCounter } from './merged/merged.ts';
-export { MergedMap } from './merged/merged.ts';
-export { MergedSet } from './merged/merged.ts';
+export { Merged, MergedCounter, type MergedInfo, MergedMap, MergedSet } from './merged/merged.ts';
 export type { WatchOptions } from './maps/watch-map.ts';
-export type { AddOptions, CounterInfo, ExpiringCount } from './counters/counter.ts';
-export { Counter } from './counters/counter.ts';
+export { type AddOptions, Counter, type CounterInfo, type ExpiringCount } from './counters/counter.ts';
 export type { LockHolder, LockInfo, LockState, LockWaiter } from './locks/lock-codec.ts';
 export { Election } from './locks/election.ts';
 export { HeldLock } from './locks/held-lock.ts';

@@ -1,6 +1,6 @@
 import type { CommandsOf, InputOf, NamesOf, OutputOf, QueriesOf } from '../machine/defined/machine-types.ts';
-import type { ClientCore, CommandOptions, QueryOptions } from './client-core.ts';
-import type { CallOptions } from './options.ts';
+import type { ClientCore } from './client-core.ts';
+import type { CallOptions, CommandOptions, QueryOptions } from './options.ts';
 
 /**
  * The calls of a client to a machine with named commands and queries, with the types of their inputs and results. Made

@@ -46,7 +46,7 @@ export type { Recurrence } from '../machine/queues/recurrence.ts';
 export { JobQueue } from '../client/queues/job-queue.ts';
 export type { Job } from '../client/queues/job.ts';
 export type { JobsOptions, WorkOptions } from '../client/queues/work.ts';
-export type { CommandOptions, QueryOptions, ReadLevelName } from '../client/client-core.ts';
+export type { CommandOptions, QueryOptions, ReadLevelName } from '../client/options.ts';
 export type { CallOptions } from '../client/options.ts';
 export { combine } from '../machine/combined/combine.ts';
 export type { CombineOptions } from '../machine/combined/combine.ts';

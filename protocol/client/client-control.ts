@@ -11,7 +11,7 @@ import {
   type VersionRange,
 } from '../constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../errors.ts';
-import { decodeFields, decodeValue, writeValue } from '../msgpack/msgpack.ts';
+import { decodeFields, type DecodedMap, decodeValue, writeValue } from '../msgpack/msgpack.ts';
 
 /*
  * Frames about the connection itself: preamble, welcome, login, change of leader, error.
@@ -203,8 +203,6 @@ function rangeText(lowest: number, highest: number): string {
   return lowest === highest ? `version ${lowest}` : `versions ${lowest} to ${highest}`;
 }
 
-function leaderOf(
-  fields: { integer(name: string): number; string(name: string): string } | null,
-): LeaderHint | null {
+function leaderOf(fields: DecodedMap | null): LeaderHint | null {
   return fields === null ? null : { id: fields.integer('id'), address: fields.string('address') };
 }

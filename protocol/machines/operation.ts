@@ -111,6 +111,10 @@ export interface Declared extends Declaration {
   readonly sends: readonly Field[];
 }
 
+/**
+ * An operation as its table has completed it. The `Operation` of `cordwood/testing` is something else, one call in a
+ * history; both are the usual term in their field.
+ */
 export interface Operation extends Declared {
   readonly table: Table;
   readonly name: string;

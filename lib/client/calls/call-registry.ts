@@ -143,7 +143,8 @@ export class CallRegistry {
     if (burst !== null) {
       burst.fail(call.session, call.seq, error);
       // Command by command, because a `drain` waits only for those that had joined the burst before it.
-      if (this.#drains.size > 0) for (const place of burst.places()) this.#drains.ended(call.order + place, 1);
+      if (this.#drains.size > 0)
+        for (const place of burst.places()) this.#drains.ended(call.order + place, 1);
       this.outstanding -= call.queue.weight * call.count;
       call.count = 0;
     }

@@ -1,5 +1,5 @@
 import { Counters } from '../../../protocol/machines/counters.ts';
-import type { CommandOptions, QueryOptions } from '../client-core.ts';
+import type { CommandOptions, QueryOptions } from '../options.ts';
 import { call, type PartCalls } from '../part-calls.ts';
 
 export interface CounterInfo {

@@ -3,8 +3,8 @@ import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts
 import {
   type CordwoodError,
   type ErrorCode,
-  ErrorCodes,
   errorCodeOfStatus,
+  knownCode,
   textOfBareStatus,
 } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
@@ -168,11 +168,6 @@ export class CallOutcomes {
     const { link, runtime } = this.#carriers;
     queue.refused(status, refusal, runtime.now(), runtime.random() / 4294967296, link.leader !== null);
   }
-}
-
-/** Returns the error code of an answer, if this version knows it. */
-function knownCode(code: string): ErrorCode | undefined {
-  return ErrorCodes.find((known) => known === code);
 }
 
 /** A node that does not know a leader says so at once. One that is silent for longer has accepted the call. */

@@ -1,5 +1,5 @@
 import { decodeErrorBody } from '../../../protocol/client/client-codec.ts';
-import { CordwoodError, type ErrorCode, ErrorCodes } from '../../../protocol/errors.ts';
+import { CordwoodError, type ErrorCode, knownCode } from '../../../protocol/errors.ts';
 
 /** Connection errors that would come again at every further try. */
 export const lasting: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
@@ -15,9 +15,8 @@ export const lasting: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 /** Returns the error that an error frame describes. */
 export function toldError(address: string, bytes: Uint8Array, at: number, end: number): CordwoodError {
   const { code, message } = decodeErrorBody(bytes, at, end);
-  const known = (ErrorCodes as readonly string[]).includes(code);
   return new CordwoodError(
-    known ? (code as ErrorCode) : 'PROTOCOL_ERROR',
+    knownCode(code) ?? 'PROTOCOL_ERROR',
     `${address} closed the connection: ${message}`,
   );
 }

@@ -1,5 +1,10 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { encodeErrorResponse, encodeLeader, encodeWelcome } from '../../../protocol/client/client-codec.ts';
+import {
+  encodeErrorResponse,
+  encodeLeader,
+  encodeWelcome,
+  type Welcome,
+} from '../../../protocol/client/client-codec.ts';
 import { RequestReader } from '../../../protocol/client/request-reader.ts';
 import { Limits, PROTOCOL_VERSION } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
@@ -52,19 +57,9 @@ export class LocalChannel implements Channel {
   }
 
   open(events: ChannelEvents): void {
-    const { clusterId, id, leader, maxFrameBytes } = this.#requests;
     const { out } = this.#sink;
     this.#events = events;
-    encodeWelcome(out, {
-      version: PROTOCOL_VERSION,
-      clusterId,
-      nodeId: id,
-      leader,
-      maxFrameBytes,
-      maxWindow: Limits.maxSessionWindow,
-      machine: machineNameOf(this.#requests),
-      ...(this.#requests.keepsNothing === true ? { keepsNothing: true } : {}),
-    });
+    encodeWelcome(out, welcomeOf(this.#requests, PROTOCOL_VERSION));
     this.#stopListening = this.#requests.onLeader((leaderNow) => {
       encodeLeader(out, leaderNow);
       this.#deliverSoon();
@@ -188,6 +183,20 @@ export function closeWithNode(node: Requests, client: Closable): () => void {
 function whyClosed({ failure }: Requests): CordwoodError {
   if (failure === undefined || failure === null) return new CordwoodError('CLOSED', 'the node was closed');
   return new CordwoodError('CLOSED', `the node has stopped: ${failure.message}`, { cause: failure });
+}
+
+/** Returns what a node tells each new client about itself. */
+export function welcomeOf(node: Requests, version: number): Welcome {
+  return {
+    version,
+    clusterId: node.clusterId,
+    nodeId: node.id,
+    maxFrameBytes: node.maxFrameBytes,
+    maxWindow: Limits.maxSessionWindow,
+    leader: node.leader,
+    machine: machineNameOf(node),
+    keepsNothing: node.keepsNothing === true ? true : undefined,
+  };
 }
 
 const names = new WeakMap<Requests, string | undefined>();

@@ -1,7 +1,7 @@
 import { Locks } from '../../../protocol/machines/locks.ts';
 import type { LockHolder, LockState } from './lock-codec.ts';
 import { MAX_TIMER_MS } from '../../util/check-options.ts';
-import type { QueryOptions } from '../client-core.ts';
+import type { QueryOptions } from '../options.ts';
 import { call, type PartCalls, whileWaiting } from '../part-calls.ts';
 import { leavable, untilLeft } from '../leavable.ts';
 import { persist } from '../persist.ts';

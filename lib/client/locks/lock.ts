@@ -7,7 +7,7 @@ import {
 } from '../../../protocol/machines/locks.ts';
 import { checkOptions, MAX_TIMER_MS, type Rules, signal, wholeNumber } from '../../util/check-options.ts';
 import { rejectWithCallerStack } from '../calls/call-errors.ts';
-import type { QueryOptions } from '../client-core.ts';
+import type { QueryOptions } from '../options.ts';
 import { call, listItems, listPages, type PartCalls } from '../part-calls.ts';
 import { ClaimOwner, type LockState, type LockWaiter } from './lock-codec.ts';
 import { claimLock, type ResultOf } from './claim-lock.ts';

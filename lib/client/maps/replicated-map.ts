@@ -5,7 +5,7 @@ import { AS_OBJECTS, writeRequest } from '../../machine/shared/operation-codec.t
 import { assertKnown } from '../../util/check-options.ts';
 import type { Decode } from '../calls/call.ts';
 import { assertLastOptions } from '../calls/check-call.ts';
-import type { CommandOptions, QueryOptions } from '../client-core.ts';
+import type { CommandOptions, QueryOptions } from '../options.ts';
 import { call, callInSteps, decoderOf, limitOfPages, listPages, type PartCalls } from '../part-calls.ts';
 import {
   decodeEntryValue,

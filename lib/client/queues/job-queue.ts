@@ -16,7 +16,7 @@ import { nextTimeOf, type Recurrence, ruleOf } from '../../machine/queues/recurr
 import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts';
 import { assertKnown } from '../../util/check-options.ts';
 import { assertOptions } from '../calls/check-call.ts';
-import type { CommandOptions, QueryOptions } from '../client-core.ts';
+import type { CommandOptions, QueryOptions } from '../options.ts';
 import {
   askAgain,
   call,

@@ -1,6 +1,5 @@
 import type { Recurrence } from '../../machine/queues/recurrence.ts';
-import type { CommandOptions } from '../client-core.ts';
-import type { CallOptions } from '../options.ts';
+import type { CallOptions, CommandOptions } from '../options.ts';
 
 /* What programs give to a queue and get from it. */
 

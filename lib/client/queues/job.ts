@@ -6,7 +6,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { MAX_REASON_BYTES, QueueOp } from '../../../protocol/machines/queues.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts';
-import type { CommandOptions } from '../client-core.ts';
+import type { CommandOptions } from '../options.ts';
 import type { PartCalls } from '../part-calls.ts';
 
 /** The signal aborts this long before the lease ends, as a share of the lease. */

@@ -9,8 +9,8 @@ import { AS_OBJECTS, writeRequest } from '../../machine/shared/operation-codec.t
 import { decodePlain, machineError } from '../../machine/shared/answer-value.ts';
 import type { Decode } from '../calls/call.ts';
 import { notBytes } from '../calls/request-body.ts';
-import type { CallOptions } from '../options.ts';
-import { ClientCore, type CommandOptions, type QueryOptions, type TakeOptions } from '../client-core.ts';
+import type { CallOptions, CommandOptions, QueryOptions, TakeOptions } from '../options.ts';
+import { ClientCore } from '../client-core.ts';
 import { call, type Calls, limitOfPages, listItems } from '../part-calls.ts';
 import { Stack } from './stack.ts';
 
@@ -19,6 +19,12 @@ export interface ListOptions extends QueryOptions {
   readonly prefix?: string | undefined;
   /** Number of stacks to fetch per request. Default 1000. */
   readonly pageSize?: number | undefined;
+}
+
+/** A stack and the number of values on it. */
+export interface StackInfo {
+  readonly name: string;
+  readonly size: number;
 }
 
 /** The methods of a client for the stack machine. */
@@ -227,17 +233,11 @@ export class StackClient extends ClientCore {
   }
 }
 
+/* The requests for stacks that are written and read by hand, for speed. All others derive from `Stacks`. */
+
 function writePush(out: ByteWriter, [name, value]: readonly [name: string, value: unknown]): void {
   writeStackOp(out, StackOp.push, name, 3);
   writeValue(out, value);
-}
-
-/* The requests for stacks that are written and read by hand, for speed. All others derive from `Stacks`. */
-
-/** A stack and the number of values on it. */
-export interface StackInfo {
-  readonly name: string;
-  readonly size: number;
 }
 
 /** Writes `[op, name]`, or the beginning of `[op, name, x]` if `elements` is 3. */

@@ -1,4 +1,4 @@
-import type { CommandOptions, QueryOptions, TakeOptions } from '../client-core.ts';
+import type { CommandOptions, QueryOptions, TakeOptions } from '../options.ts';
 
 /** The methods of `Client` that a `Stack` uses. */
 export interface StackCalls {

@@ -1,5 +1,5 @@
 import type { MessagePort } from 'node:worker_threads';
-import { CordwoodError, type ErrorCode, ErrorCodes } from '../../../protocol/errors.ts';
+import { CordwoodError, type ErrorCode, knownCode } from '../../../protocol/errors.ts';
 import { diskError, diskErrorCode } from '../disk/disk-error.ts';
 import type { LogSizes } from '../log-options.ts';
 import { sendDirectAck } from './direct-ack-socket.ts';
@@ -140,7 +140,7 @@ export function toPlainError(error: unknown): PlainError {
 
 export function fromPlainError(plain: PlainError): Error {
   if (plain.code === 'RangeError') return new RangeError(plain.message);
-  const code: ErrorCode = ErrorCodes.find((known) => known === plain.code) ?? 'LOG_FAILED';
+  const code: ErrorCode = knownCode(plain.code) ?? 'LOG_FAILED';
   const cause =
     plain.diskCode === undefined
       ? undefined

@@ -1,6 +1,6 @@
 import { ChunkReader } from '../../bytes/chunk-reader.ts';
-import { readBlocks, readRecord } from '../shared/snapshot-stream.ts';
-import { decodeHead, MAX_HEAD_BYTES } from './state-snapshot.ts';
+import { readBlocks } from '../shared/snapshot-stream.ts';
+import { readHead } from './state-snapshot.ts';
 
 /** Describes the state in a snapshot. */
 export interface StateDescription {
@@ -21,8 +21,7 @@ export interface StateDescription {
 export async function describeState(chunks: AsyncIterable<Uint8Array>): Promise<StateDescription> {
   const reader = new ChunkReader(readBlocks(chunks));
   try {
-    const { start, end } = await readRecord(reader, MAX_HEAD_BYTES);
-    const { machine, version, appliedIndex, timeMs, sessions, keyed } = decodeHead(reader.buffer, start, end);
+    const { machine, version, appliedIndex, timeMs, sessions, keyed } = await readHead(reader);
     while (!(await reader.atEnd())) reader.at = reader.end;
     return { machine, version, appliedIndex, timeMs, sessions, keys: keyed };
   } finally {

@@ -265,15 +265,15 @@ export class ReplicatedState {
    * it fails later, this state is unusable until a restore succeeds. No other method may be called meanwhile.
    */
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    const restored = await readState(chunks, this.machine, () => {
+    const { head, sessions, keyed } = await readState(chunks, this.machine, () => {
       this.#failure.record('a restore was begun and did not end well');
     });
-    this.#runner.sessions = restored.sessions;
-    this.#runner.keyed = restored.keyed;
-    this.#runner.timeMs = restored.timeMs;
-    this.#appliedIndex = restored.appliedIndex;
-    this.#answersHash = restored.answersHash;
-    this.#changes.restore(restored.revision, restored.features);
+    this.#runner.sessions = sessions;
+    this.#runner.keyed = keyed;
+    this.#runner.timeMs = head.timeMs;
+    this.#appliedIndex = head.appliedIndex;
+    this.#answersHash = head.answersHash;
+    this.#changes.restore(head.revision, head.features);
     this.#failure.clear();
   }
 

@@ -56,9 +56,9 @@ export function writeTooLarge(out: ByteWriter, answerBytes: number, maxBytes: nu
 const MAX_FOLDED_BYTES = 24;
 
 /**
- * Adds an answer to a running hash of 32 bits, with a sign (FNV-1a over its status, its length and its first bytes). The text of a refusal is
- * excluded, because it may differ between versions of a program or of Node. Before that, a single different letter
- * stopped a cluster that was upgraded node by node.
+ * Adds an answer to a running, signed hash of 32 bits (FNV-1a over its status, its length and its first bytes). The text
+ * of a refusal is left out, because it may differ between versions of a program or of Node: a single different letter
+ * would stop a cluster that is upgraded node by node.
  */
 export function fold(hash: number, status: number, b: Uint8Array, start: number, end: number): number {
   let h = Math.imul(hash ^ status, 0x01000193);

@@ -1,8 +1,7 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
-import type { KeyedAnswer } from './keyed-answers.ts';
-import { KeyedAnswers } from './keyed-answers.ts';
+import { type KeyedAnswer, KeyedAnswers } from './keyed-answers.ts';
 import type { LiveView } from '../shared/live-views.ts';
 import { FieldReader, readKeyedAnswer, readSession, writeKeyedAnswer } from './session-codec.ts';
 import { SessionTable } from './session-table.ts';
@@ -24,12 +23,12 @@ import type { SnapshotView, StateMachine } from '../state-machine.ts';
 const MAGIC = 0x54535743;
 const FORMAT = 1;
 const FORMAT_WITH_FEATURES = 2;
-export const MAX_HEAD_BYTES = 8192;
+const MAX_HEAD_BYTES = 8192;
 /** Far above what the limits allow for one session; a longer record is damage. */
 const MAX_RECORD_BYTES = 1 << 30;
 const PIECE_BYTES = 64 * 1024;
 
-export interface SnapshotHead {
+export interface StateHead {
   readonly machine: string;
   readonly version: number;
   readonly appliedIndex: number;
@@ -39,13 +38,22 @@ export interface SnapshotHead {
   readonly features: readonly string[];
 }
 
+/** The head also says how many records follow, and how the tables continue their numbers. */
+interface StoredHead extends StateHead {
+  readonly sessions: number;
+  readonly nextSession: number;
+  readonly useOrder: number;
+  readonly keyed: number;
+  readonly nextKeyed: number;
+}
+
 export class StateSnapshot implements SnapshotView {
   readonly #head: Uint8Array;
   readonly #sessions: LiveView<Session, Uint8Array>;
   readonly #keyed: LiveView<KeyedAnswer, KeyedAnswer>;
   readonly #machine: SnapshotView;
 
-  constructor(head: SnapshotHead, sessions: SessionTable, keyed: KeyedAnswers, machine: SnapshotView) {
+  constructor(head: StateHead, sessions: SessionTable, keyed: KeyedAnswers, machine: SnapshotView) {
     const name = Buffer.from(head.machine, 'utf8');
     const out = new ByteWriter(MAX_HEAD_BYTES);
     const { features } = head;
@@ -105,16 +113,6 @@ function flush(out: ByteWriter): Uint8Array {
   return piece;
 }
 
-export interface RestoredState {
-  readonly appliedIndex: number;
-  readonly timeMs: number;
-  readonly answersHash: number;
-  readonly revision: number;
-  readonly features: readonly string[];
-  readonly sessions: SessionTable;
-  readonly keyed: KeyedAnswers;
-}
-
 /**
  * Reads a snapshot and restores `machine` from its part. `onMachine` is called before the machine receives anything:
  * after that, any failure leaves the machine in an unknown state.
@@ -123,17 +121,17 @@ export async function readState(
   chunks: AsyncIterable<Uint8Array>,
   machine: StateMachine,
   onMachine: () => void,
-): Promise<RestoredState> {
+): Promise<{ head: StateHead; sessions: SessionTable; keyed: KeyedAnswers }> {
   const reader = new ChunkReader(readBlocks(chunks));
   try {
-    const head = await readHead(reader, machine);
-    const sessions = await readSessions(reader, head.sessions, head.nextSession, head.useOrder);
-    const keyed = await readKeyed(reader, head.keyed, head.nextKeyed);
+    const head = await readHead(reader);
+    mustFit(head, machine);
+    const sessions = await readSessions(reader, head);
+    const keyed = await readKeyed(reader, head);
     onMachine();
     await restoreMachine(machine, rest(reader), head.version);
     if (!(await reader.atEnd())) throw damaged('the machine left bytes unread');
-    const { appliedIndex, timeMs, answersHash, revision, features } = head;
-    return { appliedIndex, timeMs, answersHash, revision, features, sessions, keyed };
+    return { head, sessions, keyed };
   } catch (error) {
     if (CordwoodError.is(error)) throw error;
     const reason = error instanceof Error ? error.message : String(error);
@@ -163,40 +161,25 @@ async function restoreMachine(
   }
 }
 
-export interface Head {
-  readonly machine: string;
-  readonly version: number;
-  readonly appliedIndex: number;
-  readonly timeMs: number;
-  readonly sessions: number;
-  readonly nextSession: number;
-  readonly useOrder: number;
-  readonly keyed: number;
-  readonly nextKeyed: number;
-  readonly answersHash: number;
-  readonly revision: number;
-  readonly features: readonly string[];
+function mustFit(head: StateHead, { name, version, oldestVersion = version }: StateMachine): void {
+  if (head.machine === name && head.version <= version && head.version >= oldestVersion) return;
+  const known = oldestVersion === version ? `version ${version}` : `versions ${oldestVersion} to ${version}`;
+  throw new CordwoodError(
+    'INCOMPATIBLE_VERSION',
+    `The snapshot is of machine "${head.machine}" version ${head.version}, this node knows "${name}" ${known}. ` +
+      'Start the node with the code that wrote it, or with later code.',
+  );
 }
 
-async function readHead(reader: ChunkReader, machine: StateMachine): Promise<Head> {
-  const { start, end } = await readRecord(reader, MAX_HEAD_BYTES);
-  const head = decodeHead(reader.buffer, start, end);
-  const { name, version, oldestVersion = version } = machine;
-  if (head.machine !== name || head.version > version || head.version < oldestVersion) {
-    const known =
-      oldestVersion === version ? `version ${version}` : `versions ${oldestVersion} to ${version}`;
-    throw new CordwoodError(
-      'INCOMPATIBLE_VERSION',
-      `The snapshot is of machine "${head.machine}" version ${head.version}, this node knows "${name}" ${known}. ` +
-        'Start the node with the code that wrote it, or with later code.',
-    );
-  }
-  return head;
+/** Reads the next record. Its fields are valid until the reader continues. */
+async function readFields(reader: ChunkReader, maxBytes: number): Promise<FieldReader> {
+  const { start, end } = await readRecord(reader, maxBytes);
+  return new FieldReader(reader.buffer, start, end);
 }
 
-/** Decodes the head in `bytes[start, end)`. Throws `SNAPSHOT_DAMAGED`. */
-export function decodeHead(bytes: Uint8Array, start: number, end: number): Head {
-  const fields = new FieldReader(bytes, start, end);
+/** @throws CordwoodError `SNAPSHOT_DAMAGED` */
+export async function readHead(reader: ChunkReader): Promise<StoredHead> {
+  const fields = await readFields(reader, MAX_HEAD_BYTES);
   if (fields.u32() !== MAGIC) throw damaged('it does not start like one');
   const format = fields.u32();
   if (format !== FORMAT && format !== FORMAT_WITH_FEATURES) throw damaged(`format ${format} is unknown`);
@@ -220,17 +203,12 @@ export function decodeHead(bytes: Uint8Array, start: number, end: number): Head 
   return { ...numbers, machine, revision, features };
 }
 
-async function readSessions(
-  reader: ChunkReader,
-  count: number,
-  nextId: number,
-  useOrder: number,
-): Promise<SessionTable> {
+async function readSessions(reader: ChunkReader, head: StoredHead): Promise<SessionTable> {
+  const { sessions: count, nextSession: nextId, useOrder } = head;
   const sessions: Session[] = [];
   const ids = new Set<number>();
   for (let i = 0; i < count; i++) {
-    const { start, end } = await readRecord(reader, MAX_RECORD_BYTES);
-    const session = readSession(new FieldReader(reader.buffer, start, end), 0);
+    const session = readSession(await readFields(reader, MAX_RECORD_BYTES), 0);
     if (session.id >= nextId || ids.has(session.id) || session.useOrder > useOrder) {
       throw damaged('the number of a session is wrong');
     }
@@ -242,12 +220,12 @@ async function readSessions(
   return table;
 }
 
-async function readKeyed(reader: ChunkReader, count: number, nextId: number): Promise<KeyedAnswers> {
+async function readKeyed(reader: ChunkReader, head: StoredHead): Promise<KeyedAnswers> {
+  const { keyed: count, nextKeyed: nextId } = head;
   const answers: KeyedAnswer[] = [];
   const keys = new Set<string>();
   for (let i = 0; i < count; i++) {
-    const { start, end } = await readRecord(reader, MAX_RECORD_BYTES);
-    const answer = readKeyedAnswer(new FieldReader(reader.buffer, start, end), 0);
+    const answer = readKeyedAnswer(await readFields(reader, MAX_RECORD_BYTES), 0);
     if (answer.id >= nextId || keys.has(answer.key)) throw damaged('an idempotency key is there twice');
     keys.add(answer.key);
     answers.push(answer);

@@ -210,7 +210,8 @@ function droppedName(request: DecodedMap): Uint8Array {
 function rolesOf(request: DecodedMap, config: Config): Pick<Config, 'voters' | 'learners'> {
   const learners = idsOf(request.get('learners') ?? [], 'learners');
   if (request.has('voters')) return { voters: idsOf(request.get('voters'), 'voters'), learners };
-  const isSame = learners.length === config.learners.length && config.learners.every((id) => learners.includes(id));
+  const isSame =
+    learners.length === config.learners.length && config.learners.every((id) => learners.includes(id));
   if (request.has('learners') && !isSame) throw bad('to change the learners, name the voters, too');
   return { voters: config.voters, learners: config.learners };
 }

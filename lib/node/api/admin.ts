@@ -197,7 +197,8 @@ class AdminRelay {
 
   /** Called when this node stops. */
   close(): void {
-    for (const token of this.#passed.keys()) this.#giveUp(token, 'the node stopped before the leader answered');
+    for (const token of this.#passed.keys())
+      this.#giveUp(token, 'the node stopped before the leader answered');
   }
 
   detach(sink: Sink): void {

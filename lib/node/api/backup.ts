@@ -7,7 +7,7 @@ import type { SnapshotOrigin } from '../../log/snapshots/snapshot-format.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
-import { pause, throwIfAborted, yieldToIo } from '../../util/runtime.ts';
+import { pause, type Runtime, throwIfAborted, yieldToIo } from '../../util/runtime.ts';
 import type { CommonParts } from '../common-parts.ts';
 import { snapshotMeta } from '../merged/merged-files.ts';
 import type { MergedService } from '../merged/merged-service.ts';
@@ -66,65 +66,9 @@ export class Backups {
       throw new CordwoodError('BUSY', 'this node is already making a backup: try again later');
     this.#running = true;
     try {
-      await this.#point(options);
-      const { core, state, options: settings, loop, clusterId } = this.#parts;
-      // Do this in the same turn in which the state was found to be up to date, so that the view shows exactly `index`.
-      const index = state.appliedIndex;
-      const base = core.configAt(index);
-      const meta = { index, term: core.termAt(index), config: base.config, configIndex: base.index };
-      const { name: machine, version: machineVersion } = state.machine;
-      const origin: SnapshotOrigin = {
-        clusterId,
-        nodeId: settings.id,
-        createdMs: settings.runtime.wallNow(),
-        machine,
-        machineVersion,
-      };
-      const view = viewOf(state);
-      const merged = this.#parts.merged.save();
-      let open = true;
-      const close = (): void => {
-        if (!open) return;
-        open = false;
-        view.release();
-        merged?.release();
-        this.#running = false;
-        options.signal?.removeEventListener('abort', close);
-      };
-      // A caller that gave up may never ask for the next piece.
-      options.signal?.addEventListener('abort', close);
-      const check = (): void => {
-        throwIfAborted(options.signal);
-        if (!open) throw new CordwoodError('CLOSED', 'the backup is closed');
-        if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
-      };
-      const bytes = this.#whole(meta, origin, view, merged, check);
-      let begun = false;
-      const iterator: AsyncIterator<Uint8Array, void, undefined> = {
-        next: async () => {
-          try {
-            const piece = await bytes.next();
-            if (piece.done === true) close();
-            return piece;
-          } catch (error) {
-            close();
-            throw error;
-          }
-        },
-        // A generator that has not begun ends without reaching its `finally`.
-        return: async () => {
-          const end = await bytes.return();
-          close();
-          return end;
-        },
-      };
-      const iterate = (): AsyncIterator<Uint8Array, void, undefined> => {
-        // A second reader would find nothing left, and write an empty file.
-        if (begun) throw new CordwoodError('CLOSED', 'a backup can be read only once');
-        begun = true;
-        return iterator;
-      };
-      return { index, origin, close, [Symbol.asyncIterator]: iterate };
+      await this.#catchUp(options);
+      // In the same turn in which the state was found to be up to date, so that the views show exactly that state.
+      return this.#freeze(options.signal);
     } catch (error) {
       this.#running = false;
       throw error;
@@ -132,7 +76,7 @@ export class Backups {
   }
 
   /** Waits until this node has everything that was acknowledged before the call. */
-  async #point({ timeoutMs = 5_000, signal: stop }: BackupOptions): Promise<void> {
+  async #catchUp({ timeoutMs = 5_000, signal: stop }: BackupOptions): Promise<void> {
     const { core, loop, requests } = this.#parts;
     const { runtime } = loop;
     const deadlineMs = loop.now + timeoutMs;
@@ -153,46 +97,95 @@ export class Backups {
     }
   }
 
-  async *#bytes(
-    meta: SnapshotMeta,
-    origin: SnapshotOrigin,
-    view: Pick<SnapshotView, 'chunks'>,
-    check: () => void,
-  ): AsyncGenerator<Uint8Array, void, undefined> {
-    const { runtime } = this.#parts.loop;
-    check();
-    const encoder = new SnapshotEncoder(meta, NO_OWNER, origin);
-    yield encoder.header;
-    check();
-    for (const content of view.chunks()) {
-      for (const chunk of encoder.add(content)) {
-        yield copyOf(chunk);
-        check();
+  #freeze(signal: AbortSignal | undefined): Backup {
+    const { core, state, options, loop, clusterId } = this.#parts;
+    throwIfAborted(signal);
+    const index = state.appliedIndex;
+    const base = core.configAt(index);
+    const meta = { index, term: core.termAt(index), config: base.config, configIndex: base.index };
+    const { name: machine, version: machineVersion } = state.machine;
+    const origin = {
+      clusterId,
+      nodeId: options.id,
+      createdMs: loop.runtime.wallNow(),
+      machine,
+      machineVersion,
+    };
+    const view = viewOf(state);
+    const merged = this.#parts.merged.save();
+    let isOpen = true;
+    let hasBegun = false;
+
+    const close = (): void => {
+      if (!isOpen) return;
+      isOpen = false;
+      view.release();
+      merged?.release();
+      this.#running = false;
+      signal?.removeEventListener('abort', close);
+    };
+    // A caller that gave up may never ask for the next piece.
+    signal?.addEventListener('abort', close);
+
+    /** The views must not be read once they are released, which can happen whenever the reader has its turn. */
+    const check = (): void => {
+      throwIfAborted(signal);
+      if (!isOpen) throw new CordwoodError('CLOSED', 'the backup is closed');
+      if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
+    };
+    const file = (about: SnapshotMeta, content: SnapshotView): Pieces =>
+      snapshotFile(new SnapshotEncoder(about, NO_OWNER, origin), content, loop.runtime, check);
+
+    /** The state, followed by the merged data. */
+    async function* pieces(): Pieces {
+      try {
+        let mergedAt = 0;
+        for await (const piece of file(meta, view)) {
+          mergedAt += piece.length;
+          yield piece;
+        }
+        if (merged === null) return;
+        yield* file(snapshotMeta(1), merged);
+        yield encodeMergedEnd(mergedAt);
+      } finally {
+        close();
       }
-      // The view is immutable, so the node can continue meanwhile.
-      await yieldToIo(runtime);
+    }
+
+    const iterate = (): AsyncIterator<Uint8Array, void, undefined> => {
+      // A second reader would find nothing left, and write an empty file.
+      if (hasBegun) throw new CordwoodError('CLOSED', 'a backup can be read only once');
+      hasBegun = true;
+      const all = pieces();
+      // A generator that has not begun ends without reaching its `finally`.
+      return { next: () => all.next(), return: () => all.return().finally(close) };
+    };
+    return { index, origin, close, [Symbol.asyncIterator]: iterate };
+  }
+}
+
+type Pieces = AsyncGenerator<Uint8Array, void, undefined>;
+
+/** Yields the bytes of a snapshot file. `check` is called before `view` is read any further. */
+async function* snapshotFile(
+  encoder: SnapshotEncoder,
+  view: SnapshotView,
+  runtime: Runtime,
+  check: () => void,
+): Pieces {
+  check();
+  yield encoder.header;
+  check();
+  for (const content of view.chunks()) {
+    for (const chunk of encoder.add(content)) {
+      yield copyOf(chunk);
       check();
     }
-    for (const rest of encoder.finish().bytes) yield copyOf(rest);
+    // The view is immutable, so the node can continue meanwhile.
+    await yieldToIo(runtime);
+    check();
   }
-
-  /** The state, followed by the merged data. */
-  async *#whole(
-    meta: SnapshotMeta,
-    origin: SnapshotOrigin,
-    view: SnapshotView,
-    merged: SnapshotView | null,
-    check: () => void,
-  ): AsyncGenerator<Uint8Array, void, undefined> {
-    let start = 0;
-    for await (const piece of this.#bytes(meta, origin, view, check)) {
-      start += piece.length;
-      yield piece;
-    }
-    if (merged === null) return;
-    yield* this.#bytes(snapshotMeta(1), origin, merged, check);
-    yield encodeMergedEnd(start);
-  }
+  for (const rest of encoder.finish().bytes) yield copyOf(rest);
 }
 
 /** Returns a view of the state. This fails if the machine holds something that it cannot save. */

@@ -82,7 +82,7 @@ export class AppendOutbox {
         if (generation === this.#generation && slice.first === message.prevIndex + 1) {
           this.#write({ ...message, last: slice.last }, [slice.bytes]);
           this.#transport.flush();
-          if (slice.last < message.last) this.#queue[0] = behind(message, slice);
+          if (slice.last < message.last) this.#queue[0] = restAfter(message, slice);
           else this.#queue.shift();
         }
         this.#pump();
@@ -113,7 +113,7 @@ export class AppendOutbox {
 }
 
 /** Returns what remains of `message` after `slice`. */
-function behind(message: Append, { bytes, last }: LogSlice): Append {
+function restAfter(message: Append, { bytes, last }: LogSlice): Append {
   let prevTerm = 0;
   for (let at = 0; at < bytes.length; at += recordBytes(recordBodyBytes(bytes, at)))
     prevTerm = recordTerm(bytes, at);

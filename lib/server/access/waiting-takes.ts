@@ -30,7 +30,8 @@ export class WaitingTakes implements Sink {
 
   flush(): void {
     const { buffer, position } = this.out;
-    for (let at = 0; at < position; at += readU32(buffer, at) + 4) this.#ids.delete(frameRequestId(buffer, at));
+    for (let at = 0; at < position; at += readU32(buffer, at) + 4)
+      this.#ids.delete(frameRequestId(buffer, at));
     this.#connection.out.bytes(buffer, 0, position);
     this.out.clear();
     this.#connection.flush();

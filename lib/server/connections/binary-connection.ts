@@ -8,9 +8,9 @@ import {
   negotiateVersion,
   type Welcome,
 } from '../../../protocol/client/client-codec.ts';
-import { Kind, Limits, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
+import { Kind, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { machineNameOf } from '../../client/link/local-channel.ts';
+import { welcomeOf } from '../../client/link/local-channel.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { Connection } from './connection.ts';
 import { Hold } from './flow.ts';
@@ -66,19 +66,9 @@ export class BinaryConnection extends Connection {
 
   #welcome(version: number): Welcome {
     const { pass } = this;
-    const { node } = this.door;
-    const needsLogin = pass?.needsLogin === true;
-    return {
-      version,
-      clusterId: node.clusterId,
-      nodeId: node.id,
-      maxFrameBytes: node.maxFrameBytes,
-      maxWindow: Limits.maxSessionWindow,
-      // The address of another node is only for clients that may use the cluster.
-      leader: needsLogin ? null : node.leader,
-      machine: machineNameOf(node),
-      ...(node.keepsNothing === true ? { keepsNothing: true } : {}),
-      ...(pass === null || pass.isOpen ? {} : { auth: needsLogin ? 'required' : 'optional' }),
-    };
+    const welcome = welcomeOf(this.door.node, version);
+    // The address of another node is only for clients that may use the cluster.
+    if (pass?.needsLogin === true) return { ...welcome, leader: null, auth: 'required' };
+    return pass === null || pass.isOpen ? welcome : { ...welcome, auth: 'optional' };
   }
 }

@@ -100,12 +100,12 @@ export class ClientSockets {
   }
 
   /**
-   * The limit is below the process's limit on open files: if clients used up all of them, the log could not open its
+   * The limit stays below the process's limit on open files: if clients used up all of them, the log could not open its
    * next file.
    */
   #maxConnections(): number {
     const openFiles = maxOpenFiles();
-    const all = connectionsWithin(openFiles);
+    const all = openFiles - Math.min(KEPT_FOR_NODE, Math.floor(openFiles / 2));
     const room = all - Math.min(2 * RESERVED, Math.floor(all / 2));
     const { maxConnections } = this.#limits;
     if (room >= maxConnections) return maxConnections;
@@ -119,14 +119,6 @@ export class ClientSockets {
     });
     return room;
   }
-}
-
-/**
- * The number of client connections for a process that may have `openFiles` files and sockets open. If clients used all
- * of them, the node could not open the next file of its log.
- */
-function connectionsWithin(openFiles: number): number {
-  return openFiles - Math.min(KEPT_FOR_NODE, Math.floor(openFiles / 2));
 }
 
 /** How many files and sockets this process may have open; Infinity if the system has no file that says so. */

@@ -1,6 +1,6 @@
-import type { ChangeCallOptions, ClusterAdmin, MemberPlace } from '../../client/index.ts';
+import type { CallOptions, ChangeCallOptions, ClusterAdmin, MemberPlace } from '../../client/index.ts';
 import type { ReloadOutcome } from '../server-options.ts';
-import { integerOf, JsonFields, textOf } from '../http/http-json.ts';
+import { integerOf, JsonFields, listOf, textOf } from '../http/http-json.ts';
 import { BYTES, contentTypeOf, JSON_TYPE } from '../http/content-types.ts';
 import { errorReply, jsonReply } from '../http/http-reply.ts';
 import { hasTimeout, type Request } from '../http/http-request.ts';
@@ -33,20 +33,25 @@ export function adminRoutes(admin: ClusterAdmin): Route[] {
   const post = (
     path: string,
     known: readonly string[],
-    run: (fields: JsonFields, request: Request) => Promise<object>,
+    run: (fields: JsonFields, call: CallOptions) => Promise<object>,
   ): Route => ({
     method: 'POST',
     path: `/v1/admin/${path}`,
     right: 'admin',
-    handle: async (request) => jsonReply(200, await run(await fieldsOf(request, known), request)),
+    handle: async (request) => jsonReply(200, await run(await fieldsOf(request, known), callOf(request))),
   });
   const change = (
     path: string,
     known: readonly string[],
     run: (fields: JsonFields, options: ChangeCallOptions) => Promise<object>,
   ): Route =>
-    post(path, [...known, 'dryRun', 'force', 'expectedConfigIndex'], (fields, request) =>
-      run(fields, optionsOf(request, fields)),
+    post(path, [...known, 'dryRun', 'force', 'expectedConfigIndex'], (fields, call) =>
+      run(fields, {
+        ...call,
+        dryRun: fields.flag('dryRun'),
+        force: fields.flag('force'),
+        expectedConfigIndex: fields.optional('expectedConfigIndex', integerOf),
+      }),
     );
   return [
     {
@@ -62,46 +67,35 @@ export function adminRoutes(admin: ClusterAdmin): Route[] {
       handle: async ({ call }) => jsonReply(200, await admin.explain(call)),
     },
     change('add', ['id', 'address', 'learner', 'zone'], (fields, options) => {
-      const learner = fields.flag('learner');
-      const zone = fields.has('zone') ? { zone: fields.text('zone') } : {};
-      return admin.add(
-        { id: fields.integer('id'), address: fields.text('address'), learner, ...zone },
-        options,
-      );
+      const [id, address, learner] = [fields.integer('id'), fields.text('address'), fields.flag('learner')];
+      return admin.add({ id, address, learner, zone: fields.optional('zone', textOf) }, options);
     }),
     change('promote', ['id'], (fields, options) => admin.promote(fields.integer('id'), options)),
     change('remove', ['id'], (fields, options) => admin.remove(fields.integer('id'), options)),
     change('replace', ['id', 'by', 'address'], (fields, options) => {
       const replacement = {
-        ...(fields.has('by') ? { by: fields.integer('by') } : {}),
-        ...(fields.has('address') ? { address: fields.text('address') } : {}),
+        by: fields.optional('by', integerOf),
+        address: fields.optional('address', textOf),
       };
       return admin.replace(fields.integer('id'), replacement, options);
     }),
     change('set', ['voters', 'learners', 'members', 'copies', 'zones'], (fields, options) => {
+      const isAboutQuorums = ['copies', 'zones', 'members'].some((name) => fields.has(name));
       const target = {
-        ...(fields.has('voters') || !['copies', 'zones', 'members'].some((name) => fields.has(name))
-          ? { voters: fields.integers('voters') }
-          : {}),
-        ...(fields.has('learners') ? { learners: fields.integers('learners') } : {}),
-        ...(fields.has('members') ? { members: membersOf(fields) } : {}),
-        ...(fields.has('copies') ? { copies: copiesOf(fields) } : {}),
-        ...(fields.has('zones') ? { zones: fields.integer('zones') } : {}),
+        voters: isAboutQuorums ? fields.optional('voters', idsOf) : idsOf(fields.get('voters'), '"voters"'),
+        learners: fields.optional('learners', idsOf),
+        members: fields.optional('members', membersOf),
+        copies: fields.optional('copies', copiesOf),
+        zones: fields.optional('zones', integerOf),
       };
       return admin.set(target, options);
     }),
-    post('activate', ['dryRun'], (fields, request) =>
-      admin.activateFeatures({
-        dryRun: fields.flag('dryRun'),
-        timeoutMs: timeoutOf(request),
-        signal: request.call.signal,
-      }),
+    post('activate', ['dryRun'], (fields, call) =>
+      admin.activateFeatures({ ...call, dryRun: fields.flag('dryRun') }),
     ),
-    post('transfer', ['target'], async (fields, request) => {
-      const target = fields.has('target') ? fields.integer('target') : undefined;
-      const options = { timeoutMs: timeoutOf(request), signal: request.call.signal };
-      return { leader: await admin.transferLeadership(target, options) };
-    }),
+    post('transfer', ['target'], async (fields, call) => ({
+      leader: await admin.transferLeadership(fields.optional('target', integerOf), call),
+    })),
   ];
 }
 
@@ -147,39 +141,29 @@ function parameterOf(name: string, text: string): unknown {
   }
 }
 
-function optionsOf(request: Request, fields: JsonFields): ChangeCallOptions {
-  return {
-    timeoutMs: timeoutOf(request),
-    signal: request.call.signal,
-    dryRun: fields.flag('dryRun'),
-    force: fields.flag('force'),
-    ...(fields.has('expectedConfigIndex')
-      ? { expectedConfigIndex: fields.integer('expectedConfigIndex') }
-      : {}),
-  };
+function callOf({ incoming, call }: Request): CallOptions {
+  return { timeoutMs: hasTimeout(incoming) ? call.timeoutMs : CHANGE_TIMEOUT_MS, signal: call.signal };
 }
 
-function timeoutOf({ incoming, call }: Request): number {
-  return hasTimeout(incoming) ? call.timeoutMs : CHANGE_TIMEOUT_MS;
+function idsOf(value: unknown, what: string): number[] {
+  return listOf(value, what, integerOf);
 }
 
-function membersOf(fields: JsonFields): MemberPlace[] {
-  return fields.list('members').map((member, i) => {
+function membersOf(value: unknown, list: string): MemberPlace[] {
+  return listOf(value, list, (member, what) => {
     const { id, peerAddress, zone } = (member ?? {}) as Record<string, unknown>;
-    const what = `"members"[${i}]`;
+    // A request that only sets a member's zone need not repeat its address.
+    const keepsAddress = peerAddress === undefined && zone !== undefined;
     return {
       id: integerOf(id, `${what}.id`),
-      // A request that only sets a member's zone need not repeat its address.
-      ...(peerAddress === undefined && zone !== undefined
-        ? {}
-        : { peerAddress: textOf(peerAddress, `${what}.peerAddress`) }),
-      ...(zone === undefined ? {} : { zone: textOf(zone, `${what}.zone`) }),
+      peerAddress: keepsAddress ? undefined : textOf(peerAddress, `${what}.peerAddress`),
+      zone: zone === undefined ? undefined : textOf(zone, `${what}.zone`),
     };
   });
 }
 
-function copiesOf(fields: JsonFields): number | 'majority' {
-  return fields.get('copies') === 'majority' ? 'majority' : fields.integer('copies');
+function copiesOf(value: unknown, what: string): number | 'majority' {
+  return value === 'majority' ? value : integerOf(value, what);
 }
 
 /**

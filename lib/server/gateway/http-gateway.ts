@@ -15,7 +15,8 @@ import { dataFeeds, dataRoutes } from '../data-routes/data-routes.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
 import { headRefusal } from './http-defence.ts';
 import { HttpConnections } from './http-connections.ts';
-import { createHttpServer, Pipelines } from './http-server.ts';
+import { Pipelines } from './http-pipelines.ts';
+import { createHttpServer } from './http-server.ts';
 import { createRouter } from './http-router.ts';
 import { LIVE_PATH, LiveStream, loadWebSockets } from './live-stream.ts';
 import { loadPrometheus, metricsRoute, nodeRoutes } from './node-routes.ts';
@@ -71,12 +72,19 @@ export function createHttpGateway(options: HttpGatewayOptions): HttpGateway {
   totals.expect(routes);
   const pipelines = new Pipelines(createRouter(routes, answer), limits);
   const server = createHttpServer(limits, maxBodyBytes, pipelines);
-  const live = new LiveStream({ node, sendLast, overview: feed, machineFeeds: dataFeeds(node, client), totals });
+  const live = new LiveStream({
+    node,
+    sendLast,
+    overview: feed,
+    machineFeeds: dataFeeds(node, client),
+    totals,
+  });
 
   const upgrade = async (incoming: IncomingMessage, head: Buffer): Promise<void> => {
     const { socket, headers } = incoming;
     const { pass } = connections.of(socket);
-    let refused = pass && (await refuseRequest(pass, headers, 'read', `GET ${LIVE_PATH}`).catch(failureReply));
+    let refused =
+      pass && (await refuseRequest(pass, headers, 'read', `GET ${LIVE_PATH}`).catch(failureReply));
     refused ??= places.has(socket) ? noPlace() : refuseHead(incoming, LIVE_PATH);
     if (refused === null) live.upgrade(incoming, socket, head, pass);
     else sendLast(socket, refused);

@@ -1,18 +1,12 @@
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import type { IncomingMessage } from 'node:http';
 import { TrieRouter } from 'hono/router/trie-router';
 import { errorReply, type Reply } from '../http/http-reply.ts';
-import type { ArrivingRequest } from '../http/http-body.ts';
 import { toOriginForm } from '../http/http-request.ts';
 import { METHODS, type Route, shownPath } from '../http/http-routes.ts';
-import type { CarryOut } from './http-server.ts';
-
-export interface Bindings {
-  readonly incoming: ArrivingRequest;
-  readonly outgoing: ServerResponse;
-}
+import type { CarryOut, Exchange } from './http-pipelines.ts';
 
 /** Answers a request by its route, or with the given reply if it has no route. Never rejects. */
-export type AnswerRequest = (bindings: Bindings, route: Route | Reply) => Promise<void>;
+export type AnswerRequest = (exchange: Exchange, route: Route | Reply) => Promise<void>;
 
 /** Stands for every method that a path has no route for. */
 const ALL = 'ALL';

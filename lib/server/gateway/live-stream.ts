@@ -83,8 +83,13 @@ export class LiveStream {
     if (typeof begin !== 'function') this.#parts.sendLast(socket, begin);
     else
       this.#open().then(
-        (server) => server.handleUpgrade(incoming, socket, head, (watcher) => this.#watch(watcher, begin, pass)),
-        () => this.#parts.sendLast(socket, errorReply(500, 'INTERNAL', 'this node cannot open the stream', 'unknown')),
+        (server) =>
+          server.handleUpgrade(incoming, socket, head, (watcher) => this.#watch(watcher, begin, pass)),
+        () =>
+          this.#parts.sendLast(
+            socket,
+            errorReply(500, 'INTERNAL', 'this node cannot open the stream', 'unknown'),
+          ),
       );
   }
 

@@ -2,7 +2,7 @@ import { createRequire } from 'node:module';
 import { setImmediate } from 'node:timers/promises';
 import type { Requests } from '../../node/api/requests.ts';
 import { TEXT } from '../http/content-types.ts';
-import { errorReply, jsonReply, lineReply, type Reply } from '../http/http-reply.ts';
+import { errorReply, jsonReply, lineReply, type Reply, RETRY } from '../http/http-reply.ts';
 import { type Route, shownPath } from '../http/http-routes.ts';
 import { toPage, wantsPage } from '../ui/page-routes.ts';
 import { loadOnce } from '../load-once.ts';
@@ -53,7 +53,6 @@ export function nodeRoutes(node: Requests, data: readonly Route[] = [], hasDashb
   ];
 }
 
-const RETRY = { 'retry-after': '1' };
 const NOT_READY = errorReply(503, 'NOT_READY', 'this node is not ready', 'not_applied', RETRY);
 const BEHIND = errorReply(503, 'NOT_READY', 'this node has not caught up yet', 'not_applied', RETRY);
 

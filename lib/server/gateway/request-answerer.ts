@@ -23,7 +23,8 @@ import { NOT_RECORDED } from '../audit/audit-log.ts';
 import type { HttpGatewayOptions } from './gateway-options.ts';
 import type { RefuseHead } from './http-defence.ts';
 import type { HttpConnection, HttpConnections } from './http-connections.ts';
-import type { AnswerRequest, Bindings } from './http-router.ts';
+import type { Exchange } from './http-pipelines.ts';
+import type { AnswerRequest } from './http-router.ts';
 
 /** Limits the values that wait to be converted to JSON: they are not replies yet, but use as much memory. */
 const MAX_WAITING_JSON_BYTES = 256 << 20;
@@ -76,7 +77,7 @@ export class RequestAnswerer {
   };
 
   /** All steps of a request, in order. An error that is thrown here becomes the reply, and the body is not read. */
-  async #replyTo(exchange: Bindings, route: Route | Reply): Promise<Reply> {
+  async #replyTo(exchange: Exchange, route: Route | Reply): Promise<Reply> {
     const { incoming, outgoing } = exchange;
     const { limits, places } = this.#options;
     const connection = this.#parts.connections.of(incoming.socket);
@@ -128,7 +129,7 @@ export class RequestAnswerer {
   }
 
   /** Counts a request against its caller's rate limit. Throws if there are too many. */
-  #charge(exchange: Bindings, route: Route, { pass, client }: HttpConnection, address: string): void {
+  #charge(exchange: Exchange, route: Route, { pass, client }: HttpConnection, address: string): void {
     if (!this.#isAboutData(route)) return;
     const refused = refuseFast(this.#options.rates, pass?.caller ?? null, address, exchange);
     if (refused === null) return;
@@ -153,7 +154,7 @@ export class RequestAnswerer {
 }
 
 /** Closes the connection if its caller loses the right to a reply that lasts. */
-function endWithRight({ incoming, outgoing }: Bindings, { lasts, right }: Route, pass: Pass): void {
+function endWithRight({ incoming, outgoing }: Exchange, { lasts, right }: Route, pass: Pass): void {
   if (lasts !== true || right === null) return;
   const stopWatching = pass.whileAllowed(right, () => incoming.socket.destroy());
   outgoing.once('close', stopWatching);
@@ -199,7 +200,7 @@ export class ReplySender {
     return this.#closing.signal;
   }
 
-  send({ incoming, outgoing }: Bindings, reply: Reply): void {
+  send({ incoming, outgoing }: Exchange, reply: Reply): void {
     if (this.closing.aborted) outgoing.shouldKeepAlive = false;
     if (!outgoing.shouldKeepAlive && isStillComing(incoming)) {
       // Node would close the connection at once, and the reset caused by unread data would overtake the reply.

@@ -104,24 +104,25 @@ export class JsonFields {
     return textOf(this.get(name), quoted(name));
   }
 
-  integers(name: string): number[] {
-    return this.list(name).map((value, i) => integerOf(value, `${quoted(name)}[${i}]`));
-  }
-
-  list(name: string): unknown[] {
-    const value = this.get(name);
-    if (Array.isArray(value)) return value;
-    throw malformed(`${quoted(name)} must be a list`);
+  /** Returns what `check` makes of a field's value; undefined if the field is absent. */
+  optional<Value>(name: string, check: Check<Value>): Value | undefined {
+    return this.has(name) ? check(this.get(name), quoted(name)) : undefined;
   }
 }
 
-/** Checks for a whole number. `what` names the value in the error, as the body calls it. */
+/** Returns a value with its type, or throws `MALFORMED`. `what` names the value in the error, as the body calls it. */
+type Check<Value> = (value: unknown, what: string) => Value;
+
+export function listOf<Item>(value: unknown, what: string, checkItem: Check<Item>): Item[] {
+  if (Array.isArray(value)) return value.map((item, i) => checkItem(item, `${what}[${i}]`));
+  throw malformed(`${what} must be a list`);
+}
+
 export function integerOf(value: unknown, what: string): number {
   if (typeof value === 'number' && Number.isSafeInteger(value) && value >= 0) return value;
   throw malformed(`${what} must be a whole number from 0`);
 }
 
-/** Same as `integerOf`, for a string. */
 export function textOf(value: unknown, what: string): string {
   if (typeof value === 'string') return value;
   throw malformed(`${what} must be a string`);

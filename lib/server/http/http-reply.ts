@@ -131,7 +131,8 @@ export function failureReply(error: unknown): Reply {
   return errorReply(status, code, message, outcome, status === 503 || status === 429 ? RETRY : undefined);
 }
 
-const RETRY = { 'retry-after': '1' };
+/** The header of a refusal that may end soon. */
+export const RETRY: Readonly<Record<string, string>> = { 'retry-after': '1' };
 
 /** Replies are data: caches must not keep them, and browsers must not guess their type or run anything in them. */
 const FIXED_HEADERS = {

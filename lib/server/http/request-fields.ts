@@ -88,7 +88,8 @@ export class RequestFields {
     }
     if (body.length === 0) return;
     // Some clients cannot send a request without a body. Only one with fields says something here.
-    if ((this.#known.length === 0 || incoming.method === 'DELETE') && !MARKED_OBJECT.test(headOf(body))) return;
+    if ((this.#known.length === 0 || incoming.method === 'DELETE') && !MARKED_OBJECT.test(headOf(body)))
+      return;
     // `curl -T` sends no content type, and neither do the plain HTTP clients of Python and Go with their JSON.
     const mayBeValue = wholeBody === 'any' && type === '';
     const json = await (mayBeValue

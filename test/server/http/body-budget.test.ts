@@ -105,7 +105,11 @@ t.test('a body whose last piece had to wait for room leaves no timer', async (t)
   incoming.push(Buffer.alloc(100 * KIB));
   incoming.push(null);
   const limits = { maxBytes: 200 * KIB, silenceMs: FOR_EVER_MS };
-  const body = await readBody(incoming as unknown as ArrivingRequest, limits, budget.open(second, FOR_EVER_MS));
+  const body = await readBody(
+    incoming as unknown as ArrivingRequest,
+    limits,
+    budget.open(second, FOR_EVER_MS),
+  );
   t.equal(body.length, 100 * KIB);
   first.end();
   await setImmediate();
