@@ -30,9 +30,12 @@ export class WaitingTakes implements Sink {
 
   flush(): void {
     const { buffer, position } = this.out;
-    for (let at = 0; at < position; at += readU32(buffer, at) + 4)
-      this.#ids.delete(frameRequestId(buffer, at));
-    this.#connection.out.bytes(buffer, 0, position);
+    for (let at = 0; at < position;) {
+      const end = at + readU32(buffer, at) + 4;
+      // A refused request must not get a second answer, even from a node that still answers a detached sink.
+      if (this.#ids.delete(frameRequestId(buffer, at))) this.#connection.out.bytes(buffer, at, end);
+      at = end;
+    }
     this.out.clear();
     this.#connection.flush();
   }
