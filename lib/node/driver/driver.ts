@@ -28,7 +28,7 @@ import { PeerSender } from '../loop/append-outbox.ts';
 import { Applier } from '../loop/applier.ts';
 import { BatchSize } from '../loop/batcher.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
-import { everyStep } from '../loop/every-step.ts';
+import { everyStep } from '../../util/every-step.ts';
 import { GiveWay } from '../loop/give-way.ts';
 import { LoopLoad, Pipeline, type Proposals } from '../loop/pipeline.ts';
 import { RecordBuffer } from '../loop/record-buffer.ts';

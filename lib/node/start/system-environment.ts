@@ -6,7 +6,7 @@ import { openLogStore, openMergedStore } from '../../log/thread/thread-log-store
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
 import { warning } from '../../util/finding.ts';
 import { processMemory } from '../guards/memory-guard.ts';
-import { everyStep } from '../loop/every-step.ts';
+import { everyStep } from '../../util/every-step.ts';
 import type { NodeOptions } from '../options/node-options.ts';
 import { bootstrapOf, nobody, type ResolvedOptions } from '../options/options.ts';
 import { checkList, clusterIdOf, isListBinding } from '../peers/cluster-list.ts';
