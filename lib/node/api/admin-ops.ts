@@ -210,9 +210,9 @@ function droppedName(request: DecodedMap): Uint8Array {
 function rolesOf(request: DecodedMap, config: Config): Pick<Config, 'voters' | 'learners'> {
   const learners = idsOf(request.get('learners') ?? [], 'learners');
   if (request.has('voters')) return { voters: idsOf(request.get('voters'), 'voters'), learners };
-  const isSame =
-    learners.length === config.learners.length && config.learners.every((id) => learners.includes(id));
-  if (request.has('learners') && !isSame) throw bad('to change the learners, name the voters, too');
+  // Some languages send an empty list for a field that was not set, so only a learner that would be missing counts.
+  if (learners.some((id) => !config.learners.includes(id)))
+    throw bad('to add learners, name the voters, too');
   return { voters: config.voters, learners: config.learners };
 }
 

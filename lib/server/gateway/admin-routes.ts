@@ -126,8 +126,13 @@ async function fieldsOf(request: Request, known: readonly string[]): Promise<Jso
     else all.set(name, parameterOf(name, text));
   }
   // The audit log must show that it was a dry run, and which member it was about.
-  request.body = Buffer.from(JSON.stringify(Object.fromEntries(all)));
+  request.body = Buffer.from(JSON.stringify(Object.fromEntries(all), withoutBigint));
   return JsonFields.read(request.body, known);
+}
+
+/** `JSON.stringify` throws for a `bigint`. No field takes so large a number, so it need not stay exact. */
+function withoutBigint(_name: string, value: unknown): unknown {
+  return typeof value === 'bigint' ? Number(value) : value;
 }
 
 /** Returns a parameter as the body would have it. `?dryRun` is true, and `?voters=1,2,3` a list. */

@@ -52,7 +52,7 @@ t.test('a follower that stops answers the requests that it has passed on', async
   t.match(await Promise.race([wait, setImmediate(null)]), { status: Status.unknown });
 });
 
-t.test('other learners without the voters are refused, and not ignored', async (t) => {
+t.test('new learners without the voters are refused, and not ignored', async (t) => {
   await using client = Client.local(await startOneNode(t));
   const target = { learners: [2], members: [{ id: 1, zone: 'a' }] };
   await t.rejects(client.admin.set(target), { code: 'BAD_OPTION', message: /learners.*voters/ });

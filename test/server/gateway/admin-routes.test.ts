@@ -128,3 +128,8 @@ t.test('a parameter in the address is a field, or is refused', async (t) => {
   await t.rejects(ask('POST /v1/admin/transfer?dryRun=true', '{}'), { code: 'MALFORMED' });
   t.equal(asked.length, 2);
 });
+
+t.test('a number that is too large is a mistake of the caller, also beside parameters', async (t) => {
+  const body = '{"id":18446744073709551615}';
+  await t.rejects(ask('POST /v1/admin/remove?dryRun', body), { code: 'MALFORMED', message: /"id"/ });
+});
