@@ -17,8 +17,8 @@ export class Census {
   #settling: { decision: number; seen: Map<KnownReplica, number> } | null = null;
 
   /** Takes the leader's merged data. */
-  constructor({ state }: MergedData) {
-    this.#state = state;
+  constructor(data: MergedData) {
+    this.#state = data.state;
   }
 
   /** Stores the latest question of a member or of this node itself. */

@@ -27,7 +27,7 @@ export interface AuditSettings {
 }
 
 export interface AccessOptions {
-  /** The node that reports events and compares the identities with its peers. Absent if a file is only checked. */
+  /** @internal The node that reports events and compares the identities with its peers. Absent if a file is only checked. */
   readonly node?: Pick<Requests, 'id' | 'telemetry' | 'tellIdentities'>;
   readonly logger?: Logger | undefined;
   readonly audit?: string | AuditSettings | undefined;
