@@ -141,22 +141,25 @@ interface WaitingQuery {
 export class WaitingQueries {
   readonly #state: ReplicatedState;
   readonly #replies: Replies;
-  readonly #core: Pick<RaftCore, 'leader'>;
+  readonly #core: Pick<RaftCore, 'leader' | 'installing'>;
   #queries: WaitingQuery[] = [];
   #bytes = 0;
   #nextMs = Infinity;
   #revision = -1;
   #appliedIndex = -1;
 
-  constructor(core: Pick<RaftCore, 'leader'>, state: ReplicatedState, replies: Replies) {
+  constructor(core: Pick<RaftCore, 'leader' | 'installing'>, state: ReplicatedState, replies: Replies) {
     this.#core = core;
     this.#state = state;
     this.#replies = replies;
   }
 
-  /** When a waiting query needs the next turn. */
+  /**
+   * When a waiting query needs the next turn. None is answered while a snapshot is installed, so one that is overdue
+   * would cause turn after turn, and each would look like a stall. A turn follows the installation anyway.
+   */
   get nextMs(): number {
-    return this.#nextMs;
+    return this.#core.installing ? Infinity : this.#nextMs;
   }
 
   /** Accepts a query if its answer should wait. Returns whether it was accepted. */

@@ -1,6 +1,8 @@
 import t from 'tap';
 import { ClockGuard } from '../../../lib/node/clock/clock-guard.ts';
-import { ReadLevels, type ReadLevelsParts } from '../../../lib/node/requests/read-levels.ts';
+import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
+import type { Replies } from '../../../lib/node/loop/replies.ts';
+import { ReadLevels, type ReadLevelsParts, WaitingQueries } from '../../../lib/node/requests/read-levels.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeBoundedQuery, encodeQuery } from '../../../protocol/client/client-codec.ts';
@@ -165,4 +167,18 @@ t.test('clocks that drift apart are noticed, however small the steps', async (t)
     sound = guard.check((now += 10));
   }
   t.notOk(sound, 'many small ones');
+});
+
+t.test('a waiting query asks for no turn while a snapshot is installed', async (t) => {
+  const core = { leader: 1, installing: false };
+  const state = { waitMs: () => 100, revision: 1 } as unknown as ReplicatedState;
+  const waiting = new WaitingQueries(core, state, {} as unknown as Replies);
+  const frame = new ByteWriter(64);
+  encodeQuery(frame, 1, ReadLevel.local, encodeValue([StackOp.size, 's']));
+  const sink = { out: new ByteWriter(64), flush: () => undefined };
+  t.ok(waiting.take(frame.buffer, 0, frame.position, sink, { now: 1000 }));
+  core.installing = true;
+  t.equal(waiting.nextMs, Infinity);
+  core.installing = false;
+  t.equal(waiting.nextMs, 1100);
 });
