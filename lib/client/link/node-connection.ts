@@ -354,14 +354,15 @@ export class NodeConnection {
    * Returns the welcome with what the node tells only clients that have logged in; null if the frame is not the answer
    * to the login.
    *
-   * @throws CordwoodError `UNAUTHENTICATED` if the node refuses
+   * @throws CordwoodError `UNAUTHENTICATED` if the node refuses the token, `BUSY` if a later login may succeed
    */
   #readLogin(welcome: Welcome, bytes: Uint8Array, at: number, end: number): Welcome | null {
     if (frameKind(bytes, at) !== Kind.response) return null;
     if (frameFlags(bytes, at) === Status.ok)
       return { ...welcome, leader: decodeLoggedIn(bytes, at, end).leader };
     const { message } = decodeErrorBody(bytes, at, end);
-    throw new CordwoodError('UNAUTHENTICATED', `${this.address} refuses the login: ${message}`);
+    const code = frameFlags(bytes, at) === Status.busy ? 'BUSY' : 'UNAUTHENTICATED';
+    throw new CordwoodError(code, `${this.address} refuses the login: ${message}`);
   }
 }
 

@@ -57,6 +57,19 @@ t.test('a client that is refused gets an error with the next step', async (t) =>
   await t.rejects(Client.connect(failing), { code: 'BAD_OPTION' });
 });
 
+t.test('a login that finds the node busy is tried again', async (t) => {
+  const cluster = await clusterWith(t, 'required');
+  const node = cluster.node(1);
+  node.onFrame = (frame, link) => {
+    const busy = encodeValue({ code: 'BUSY', message: 'tester has 1 connections to this node' });
+    if (node.seen(Kind.login).length > 2) link.answer(frame);
+    else link.respond(frame.requestId, Status.busy, busy);
+  };
+  await using client = await Client.connect({ addresses: cluster.addresses, token: 'cw_good' });
+  t.equal(await client.push('s', 1), 1);
+  t.equal(node.seen(Kind.login).length, 3);
+});
+
 t.test('a replaced token takes effect without a restart', async (t) => {
   const tokenFile = path.join(testDir(t), 'token');
   writeFileSync(tokenFile, 'cw_good\n');
