@@ -26,7 +26,7 @@ export function createHttpServer(limits: ServerLimits, maxBodyBytes: number, pip
   server.maxHeadersCount = 0;
   // If nothing moves on a connection for longer than any command may take, either it is dead or the client does not
   // read its reply.
-  server.timeout = limits.maxCommandTimeoutMs + 5_000;
+  server.timeout = Math.max(limits.maxCommandTimeoutMs, limits.commandTimeoutMs) + 5_000;
   // A client that has finished sending (`nc -N`) still waits for its answers.
   (server as { httpAllowHalfOpen?: boolean }).httpAllowHalfOpen = true;
   // Node checks request timeouts only on servers that listen, but this one's sockets come from elsewhere.

@@ -30,14 +30,13 @@ export class Request {
   readonly query: URLSearchParams;
   /** Timeout and idempotency key from the headers. */
   readonly call: RequestCallOptions;
-  /** The longest time for which a command may wait until there is something to take. */
-  readonly maxWaitMs: number;
   /** Aborts when the node stops: a request that only waits is then answered with the reason. */
   readonly closing: AbortSignal;
   /** Aborts when the caller loses the right to the request; null if rights are not checked. */
   loss: AbortSignal | null = null;
   /** Whether the caller may see the state of the cluster. Pages that are open to everybody show less otherwise. */
   mayRead = true;
+  readonly #limits: ServerLimits;
   readonly #path: string;
   #segments: readonly string[] | undefined;
 
@@ -49,9 +48,17 @@ export class Request {
     this.#path = mark === -1 ? url : url.slice(0, mark);
     this.query = mark === -1 ? NO_QUERY : new URLSearchParams(url.slice(mark + 1));
     this.call = callOptions(incoming, limits);
-    const { timeoutMs } = this.call;
-    this.maxWaitMs = hasTimeout(incoming) ? timeoutMs : limits.maxCommandTimeoutMs - timeoutMs;
+    this.#limits = limits;
     this.closing = closing;
+  }
+
+  /** The longest time for which a command may wait until there is something to take. */
+  get maxWaitMs(): number {
+    const { timeoutMs } = this.call;
+    if (hasTimeout(this.incoming)) return timeoutMs;
+    const longestMs = this.#limits.maxCommandTimeoutMs;
+    // If only the longest timeout was lowered, the default one may leave no time for the wait.
+    return longestMs > timeoutMs ? longestMs - timeoutMs : longestMs;
   }
 
   /** Path segments after the leading slash, still percent-encoded. */

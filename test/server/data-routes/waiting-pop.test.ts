@@ -25,6 +25,17 @@ async function waiting(count: number): Promise<void> {
 const pop = (body: string, headers = {}) =>
   ask(server.port, '/v1/stacks/jobs/pop', { method: 'POST', body, headers });
 
+t.test('a pop waits although the longest timeout is below the default one', async (t) => {
+  const strict = await startServer({
+    node: leader,
+    listen: { port: 0 },
+    limits: { maxCommandTimeoutMs: 20 },
+  });
+  t.teardown(() => strict.close());
+  const answer = await ask(strict.port, '/v1/stacks/none/pop', { method: 'POST', body: '{"waitMs":30000}' });
+  t.match(answer, { status: 204, text: '' });
+});
+
 t.test('a pop waits over HTTP at a follower', async (t) => {
   const answer = pop('{"waitMs":30000}');
   await waiting(1);
