@@ -31,7 +31,8 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
   readonly #map: Home<Value>;
   readonly #ttlMs: number;
   readonly #over = new AbortController();
-  #value: Value;
+  /** The last value that may have been put, and those of the updates in flight. Renewals put the last of them. */
+  readonly #values: { readonly value: Value }[];
   #revision = 0;
   /** Ends when the last put has. */
   #putting: Promise<unknown> = Promise.resolve();
@@ -41,7 +42,7 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
   private constructor(map: Home<Value>, key: string, value: Value, ttlMs: number) {
     this.#map = map;
     this.key = key;
-    this.#value = value;
+    this.#values = [{ value }];
     this.#ttlMs = ttlMs;
   }
 
@@ -74,8 +75,19 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
   async update(value: Value, options: CallOptions = {}): Promise<void> {
     if (this.#released !== null)
       throw new CordwoodError('CLOSED', `the entry ${JSON.stringify(this.key)} was released: keep it again`);
-    this.#value = value;
-    await this.#put(options);
+    const values = this.#values;
+    const own = { value };
+    values.push(own);
+    try {
+      await this.#put(options);
+    } catch (error) {
+      // Renewals would put the refused value after all, or be refused themselves until the entry has ended.
+      const isRefused = !CordwoodError.is(error) || error.outcome === 'not_applied';
+      if (isRefused && values.includes(own)) values.splice(values.indexOf(own), 1);
+      throw error;
+    } finally {
+      values.splice(0, values.indexOf(own));
+    }
   }
 
   /** Deletes the entry. Resolves to false if it is gone, or if somebody else has put it since. */
@@ -92,7 +104,7 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
 
   async #put(options: CallOptions): Promise<void> {
     clearTimeout(this.#timer);
-    const putting = this.#map.put(this.key, this.#value, { ...options, ttlMs: this.#ttlMs });
+    const putting = this.#map.put(this.key, this.#values.at(-1)!.value, { ...options, ttlMs: this.#ttlMs });
     this.#putting = putting;
     try {
       this.#revision = Math.max(this.#revision, await putting);

@@ -23,6 +23,20 @@ t.test('an entry lasts as long as it is kept', async (t) => {
   await t.rejects(self.update('x'), { code: 'CLOSED', outcome: 'not_applied' });
 });
 
+t.test('the value of a refused update is not put by a renewal', async (t) => {
+  await using self = await services.keep('web-5', 'first', { ttlMs: 300 });
+  await Promise.all([
+    t.rejects(self.update('aborted', { signal: AbortSignal.abort() }), { code: 'ABORTED' }),
+    t.rejects(self.update(Symbol('unwritable') as never)),
+  ]);
+  const { revision } = (await services.pages('web-5').next()).value!;
+  const renewed = await until('a renewal', async () => {
+    const entry = await services.entry('web-5');
+    return entry !== undefined && entry.revision > revision ? entry : undefined;
+  });
+  t.equal(renewed.value, 'first');
+});
+
 t.test('whoever has taken over the key keeps it', async (t) => {
   const old = await services.keep('web-2', 'old');
   const next = await services.keep('web-2', 'next');
