@@ -5,7 +5,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
 import { Burst, ManyResults, MAX_BURST, OwnResults } from './burst.ts';
 import { unwritable } from './call-errors.ts';
-import type { CallQueue, Chunk, FrameStore } from './call-queue.ts';
+import type { Chunk, FrameStore } from './call-queue.ts';
 import type { CallRegistry } from './call-registry.ts';
 import { Call, type Decode, type CallRoute } from './call.ts';
 import { faultOfCall } from './check-call.ts';
@@ -85,7 +85,7 @@ export class CallMaker {
       this.#making = false;
     }
     const bytes = runs.reduce((sum, { start, end }) => sum + end - start, 0);
-    const refusal = this.#refusal(route.queue, options, this.#largest(runs), bytes);
+    const refusal = this.#refusal(route, options, this.#largest(runs), bytes);
     if (refusal !== null) {
       discardFrames(frames, runs);
       return Promise.reject(refusal);
@@ -130,7 +130,7 @@ export class CallMaker {
     const chunk = this.#chunk!;
     const start = this.#start;
     const bytes = chunk.writer.position - start;
-    const refusal = this.#refusal(route.queue, options, bytes, bytes);
+    const refusal = this.#refusal(route, options, bytes, bytes);
     if (refusal !== null) {
       this.#cancel(route);
       return Promise.reject(refusal);
@@ -159,7 +159,7 @@ export class CallMaker {
    * `allBytes` that of all frames.
    */
   #refusal(
-    queue: CallQueue<Call>,
+    route: CallRoute,
     options: CallOptions | undefined,
     bytes: number,
     allBytes: number,
@@ -169,7 +169,7 @@ export class CallMaker {
       const { message, cause } = refusing;
       return new CordwoodError('CLOSED', message, cause === undefined ? {} : { cause });
     }
-    const fault = faultOfCall(options, options?.timeoutMs ?? this.#settings.timeoutMs);
+    const fault = faultOfCall(options, options?.timeoutMs ?? this.#settings.timeoutMs, route.kind);
     if (fault !== null) return fault;
     if (bytes > this.maxFrameBytes) {
       return new CordwoodError(
@@ -177,7 +177,7 @@ export class CallMaker {
         `the request has ${bytes} bytes; the cluster accepts at most ${this.maxFrameBytes}`,
       );
     }
-    if (held + allBytes > this.#settings.maxQueuedBytes && !queue.urgent) {
+    if (held + allBytes > this.#settings.maxQueuedBytes && !route.queue.urgent) {
       return new CordwoodError(
         'BUSY',
         `the client already holds ${held} bytes of requests: await earlier calls or client.ready() first`,

@@ -1,3 +1,4 @@
+import { Kind } from '../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { shown, unknownOption } from '../../util/check-options.ts';
 import type { CallOptions } from '../options.ts';
@@ -9,8 +10,6 @@ import type { CallOptions } from '../options.ts';
 const CALL_OPTIONS: ReadonlySet<string> = new Set([
   'after',
   'delayMs',
-  'ifLock',
-  'ifRevision',
   'key',
   'ttlMs',
   'signal',
@@ -20,6 +19,20 @@ const CALL_OPTIONS: ReadonlySet<string> = new Set([
   'maxStalenessMs',
   'prefix',
   'pageSize',
+]);
+
+/**
+ * The changes that obey a condition take it out of their options. Any other change would be made whatever the condition
+ * says, for example by a former holder of the lock.
+ */
+export const CONDITIONS: ReadonlySet<string> = new Set(['ifLock', 'ifRevision']);
+
+/** Programs may give their reads the same options as their changes, and that does no harm. */
+const CHANGES: ReadonlySet<Kind> = new Set([
+  Kind.command,
+  Kind.keyedCommand,
+  Kind.mergedWrite,
+  Kind.keyedMergedWrite,
 ]);
 
 /** These never reach a call. They are known here so that a misspelt one is recognised. */
@@ -37,12 +50,18 @@ const TAKEN_OUT_BEFORE = [
 ];
 
 /** Why a call with these options must not be made; null if it may be. `timeoutMs` is the call's or the client's. */
-export function faultOfCall(options: CallOptions | undefined, timeoutMs: number): Error | null {
+export function faultOfCall(options: CallOptions | undefined, timeoutMs: number, kind: Kind): Error | null {
   if (!mayBeOptions(options)) return notOptions(options);
-  for (const name in options)
+  for (const name in options) {
     // An option that is undefined counts as left out, even if this kind of call does not have it.
-    if (!CALL_OPTIONS.has(name) && options[name as keyof CallOptions] !== undefined)
-      return badArgument(new TypeError(unknownOption(name, [...CALL_OPTIONS, ...TAKEN_OUT_BEFORE])));
+    if (CALL_OPTIONS.has(name) || options[name as keyof CallOptions] === undefined) continue;
+    if (!CONDITIONS.has(name))
+      return badArgument(
+        new TypeError(unknownOption(name, [...CALL_OPTIONS, ...CONDITIONS, ...TAKEN_OUT_BEFORE])),
+      );
+    if (CHANGES.has(kind))
+      return badArgument(new TypeError(`this call cannot obey ${name}: use it with put or delete of a map`));
+  }
   if (typeof timeoutMs !== 'number')
     return badArgument(new TypeError(`timeoutMs must be a number, not ${typeof timeoutMs}`));
   if (!(timeoutMs >= 0))

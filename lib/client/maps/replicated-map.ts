@@ -4,9 +4,17 @@ import { badArgument } from '../../../protocol/errors.ts';
 import { AS_OBJECTS, writeRequest } from '../../machine/shared/operation-codec.ts';
 import { assertKnown } from '../../util/check-options.ts';
 import type { Decode } from '../calls/call.ts';
-import { assertLastOptions } from '../calls/check-call.ts';
+import { assertLastOptions, CONDITIONS } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../options.ts';
-import { call, callInSteps, decoderOf, limitOfPages, listPages, type PartCalls } from '../part-calls.ts';
+import {
+  call,
+  callInSteps,
+  decoderOf,
+  limitOfPages,
+  listPages,
+  type PartCalls,
+  withoutFields,
+} from '../part-calls.ts';
 import {
   decodeEntryValue,
   type LockCondition,
@@ -44,6 +52,7 @@ export interface MapListOptions extends QueryOptions {
 }
 
 const NO_OPTIONS: PutOptions = {};
+const IF_LOCK = new Set(['ifLock']);
 const decodeRevision = decoderOf<number>(Maps.put);
 
 /**
@@ -85,7 +94,7 @@ export class ReplicatedMap<Value = unknown> {
    * @throws CordwoodError `CONFLICT` if the entry does not have the revision `ifRevision`
    */
   put(key: string, value: Value, options?: PutOptions): Promise<number> {
-    return this.#calls.write(options, decodeRevision, (out) => {
+    return this.#calls.write(withoutFields(options, CONDITIONS), decodeRevision, (out) => {
       assertLastOptions(options);
       const { ifRevision, ttlMs, ifLock } = options ?? NO_OPTIONS;
       if (ifRevision === undefined && ttlMs === undefined && ifLock === undefined) {
@@ -115,7 +124,7 @@ export class ReplicatedMap<Value = unknown> {
    */
   delete(key: string, options?: DeleteOptions): Promise<boolean> {
     const fields = { name: this.name, key, ifRevision: options?.ifRevision, ifLock: options?.ifLock };
-    return call(this.#calls, Maps.delete, fields, options);
+    return call(this.#calls, Maps.delete, fields, withoutFields(options, CONDITIONS));
   }
 
   /**
@@ -130,9 +139,13 @@ export class ReplicatedMap<Value = unknown> {
    * });
    */
   transact(transaction: MapTransaction, options?: CommandOptions): Promise<number> {
-    return this.#calls.write(options, decodeRevision, (out) => {
+    // All other changes take the lock among their options, so programs give it there.
+    const ifLock = (options as DeleteOptions | undefined)?.ifLock;
+    return this.#calls.write(withoutFields(options, IF_LOCK), decodeRevision, (out) => {
       checkTransaction(transaction);
-      writeTransaction(out, this.name, transaction);
+      if (ifLock !== undefined && (transaction.ifLock ?? ifLock) !== ifLock)
+        throw new TypeError('a transaction can have only one ifLock');
+      writeTransaction(out, this.name, ifLock === undefined ? transaction : { ...transaction, ifLock });
     });
   }
 
@@ -164,7 +177,7 @@ export class ReplicatedMap<Value = unknown> {
       this.#calls,
       Maps.clear,
       { name: this.name, prefix, ifLock: options?.ifLock },
-      options,
+      withoutFields(options, IF_LOCK),
     );
   }
 

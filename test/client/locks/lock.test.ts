@@ -170,6 +170,25 @@ t.test('changes of a map can be limited to the holder of a lock', async (t) => {
   await t.rejects(map.put('a', 1, { ifLock: {} as never }), TypeError);
 });
 
+t.test('no change ignores a condition', async (t) => {
+  const map = client.map('fenced');
+  const held = await client.lock('fence').acquire();
+  const fenced = { ifLock: held, timeoutMs: 60_000 };
+  await map.transact({ changes: [{ key: 'a', value: 1 }] }, fenced);
+  await map.transact({ changes: [{ key: 'b', value: 1 }], ifLock: held }, fenced);
+  t.equal(await map.clear('b', fenced), 1);
+  await held.release();
+  await t.rejects(map.transact({ changes: [{ key: 'a', value: 2 }] }, fenced), { code: 'CONFLICT' });
+  await t.rejects(client.topic('fenced').publish(1, fenced), { code: 'CONFLICT' });
+  const refused = { code: 'BAD_OPTION', message: /ifLock|ifRevision/ };
+  await t.rejects(map.transact({ changes: [], ifLock: { name: 'other', token: 1 } }, fenced), refused);
+  await t.rejects(client.push('fenced', 1, fenced), refused);
+  await t.rejects(client.queue('fenced').push(1, fenced), refused);
+  await t.rejects(client.counter('fenced').add(1, fenced), refused);
+  await t.rejects(map.clear('a', { ifRevision: 1 } as never), refused);
+  t.equal(await map.get('a', fenced), 1, 'a read may have the same options');
+});
+
 t.test('a node that cannot page the claims that wait is asked for the first ones', async (t) => {
   const read: PartCalls['read'] = async (_, decode, writeBody) => {
     const request = new ByteWriter(64);
