@@ -101,9 +101,11 @@ export class JobQueue<Value = unknown, Result = unknown> {
   async pushMany(values: readonly Value[], options?: CommandOptions & JobOptions): Promise<number[]> {
     if ((options as PushOptions | undefined)?.key !== undefined)
       throw badArgument(new TypeError('only a single job can have a key: use push'));
-    if (values.length === 0) return [];
+    // The caller may reuse its array before the answer comes.
+    const { length } = values;
+    if (length === 0) return [];
     const first = await this.#push(Queues.pushMany, undefined, values, options);
-    return values.map((_, i) => first + i);
+    return Array.from({ length }, (_, i) => first + i);
   }
 
   /**

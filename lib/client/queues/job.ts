@@ -54,6 +54,8 @@ export class Job<Value = unknown> {
   readonly #calls: PartCalls;
   readonly #queue: string;
   #leaseMs: number;
+  /** The length that the program has asked for last. The cluster remembers only that of the take. */
+  #chosenMs: number | undefined;
   /** When this worker must stop unless it renews the lease, and when in any case, by this process's own clock. */
   #endMs: number;
   readonly #limitMs: number;
@@ -115,10 +117,23 @@ export class Job<Value = unknown> {
   /** Keeps the job for `leaseMs` from now on, but not past its time limit. Default: as long as before. */
   async extend(leaseMs?: number, options?: CommandOptions): Promise<void> {
     const sentMs = performance.now();
-    const extendedMs = (await this.#send(options, QueueOp.extend, leaseMs))!;
-    const reachesLimit = this.#limitMs < Infinity && extendedMs < (leaseMs ?? this.#leaseMs);
-    if (!reachesLimit) this.#leaseMs = extendedMs;
+    const askedMs = leaseMs ?? this.#chosenMs;
+    const wantedMs = askedMs ?? this.#leaseMs;
+    const extendedMs = (await this.#send(options, QueueOp.extend, askedMs))!;
+    const reachesLimit = this.#limitMs < Infinity && extendedMs < wantedMs;
+    if (!reachesLimit) {
+      this.#leaseMs = extendedMs;
+      this.#chosenMs = askedMs;
+    }
+    const earlierEndMs = this.#endMs;
     this.#endMs = reachesLimit ? Infinity : sentMs + extendedMs * (1 - SAFETY);
+    if (this.#endMs >= earlierEndMs) return;
+    // The timers of the longer lease would fire when another worker has the job already.
+    if (this.#renewal !== undefined) this.#renewLater();
+    if (this.#timer === undefined) return;
+    clearTimeout(this.#timer);
+    this.#timer = undefined;
+    this.#watch();
   }
 
   /** Reports how far the job has got: any value of up to 4 KiB. Rejects with `NOT_FOUND` if it was cancelled. */
@@ -201,6 +216,7 @@ export class Job<Value = unknown> {
   #renewLater(): void {
     if (this.#state !== null) return;
     const again = (): void => this.#renewLater();
+    clearTimeout(this.#renewal);
     this.#renewal = setTimeout(() => {
       // If this fails, the signal of the job aborts in time.
       this.extend().then(again, again);

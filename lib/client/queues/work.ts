@@ -101,17 +101,12 @@ export async function work<Value>(
         if (job.end !== 'settled')
           await settle(job, 'NOT_FOUND', () => (job.keepsResult ? job.finish(result) : job.ack()));
       } catch (error) {
-        onError(error, job);
-        const fail = (): Promise<unknown> => job.fail(error ?? String(error));
-        if (job.end === null)
-          await settle(job, 'CONFLICT', fail).catch((cause: unknown) => {
-            onError(cause, job);
-          });
-        // This frees the job's place before its lease ends. The cluster may have done that already.
-        else if (job.end === 'stopped') await fail().catch(() => undefined);
-        // The cluster took neither answer, for example because this worker has lost its right. If its lease were renewed
-        // anyway, nobody would ever get the job again.
-        job.lose();
+        try {
+          onError(error, job);
+        } finally {
+          // An `onError` that throws ends this worker, which must not keep the job.
+          await giveUp(job, error, onError);
+        }
       }
     }
   };
@@ -124,6 +119,26 @@ export async function work<Value>(
   );
   const ends = await Promise.allSettled(workers);
   for (const end of ends) if (end.status === 'rejected') throw end.reason;
+}
+
+/** Fails a job whose handler has thrown, and stops renewing it. */
+async function giveUp<Value>(
+  job: Job<Value>,
+  error: unknown,
+  onError: (error: unknown, job: Job<Value>) => void,
+): Promise<void> {
+  const fail = (): Promise<unknown> => job.fail(error ?? String(error));
+  try {
+    if (job.end === null) await settle(job, 'CONFLICT', fail);
+    // This frees the job's place before its lease ends. The cluster may have done that already.
+    else if (job.end === 'stopped') await fail().catch(() => undefined);
+  } catch (cause) {
+    onError(cause, job);
+  } finally {
+    // The cluster took neither answer, for example because this worker has lost its right. If its lease were renewed
+    // anyway, nobody would ever get the job again.
+    job.lose();
+  }
 }
 
 function warn(error: unknown, { id, tries }: Job): void {

@@ -219,3 +219,54 @@ t.test('recurring jobs are added on schedule', async (t) => {
   });
   await t.rejects(queue.schedule('bad', {} as never, 'z'), TypeError);
 });
+
+t.test('a lease keeps the length that it was extended to', async (t) => {
+  const queue = client.queue('longer');
+  const batch = [1, 2];
+  const pushed = queue.pushMany(batch, { timeLimitMs: 86_400_000 });
+  batch.length = 0;
+  t.equal((await pushed).length, 2, 'the numbers are those of the jobs that were sent');
+  const job = (await queue.take())!;
+  await job.extend(600_000);
+  const { untilMs } = (await queue.job(job.id))!;
+  await job.extend();
+  t.equal(job.leaseMs, 600_000);
+  t.ok((await queue.job(job.id))!.untilMs! > untilMs! - 60_000);
+  await job.ack();
+});
+
+t.test('a lease that was shortened ends, and is renewed, by its new length', async (t) => {
+  const queue = client.queue('shorter');
+  await queue.set({ leaseMs: 3_600_000 });
+  await queue.pushMany([1, 2]);
+  const stop = new AbortController();
+  const unrenewed = (await queue.take())!;
+  const { signal } = unrenewed;
+  const handler = async (job: Job): Promise<void> => {
+    await job.extend(300);
+    let isRenewed = false;
+    job.extend = async () => void (isRenewed = true);
+    stop.abort();
+    await unrenewed.extend(100);
+    await until('a renewal', () => isRenewed);
+  };
+  const errors: unknown[] = [];
+  await queue.work(handler, { signal: stop.signal, onError: (error) => errors.push(error) });
+  t.same(errors, []);
+  await until('the signal of the other job', () => signal.aborted);
+  t.match(signal.reason, { code: 'CONFLICT' });
+  await queue.drop();
+});
+
+t.test('a worker whose onError throws does not keep its job', async (t) => {
+  const queue = client.queue('rethrown');
+  const id = await queue.push(1, { maxTries: 1 });
+  const onError = (error: unknown): never => {
+    throw error;
+  };
+  await t.rejects(
+    queue.work(() => Promise.reject(new Error('broken')), { onError }),
+    /broken/,
+  );
+  t.match(await queue.job(id), { state: 'failed', reason: 'broken' });
+});
