@@ -19,6 +19,7 @@ import type { ChangeOptions } from '../members/membership-change.ts';
 import type { MembershipTarget } from '../members/membership-plan.ts';
 import type { Membership } from '../members/membership.ts';
 import type { MergedService } from '../merged/merged-service.ts';
+import type { QueryTarget } from '../requests/catch-up.ts';
 import type { Takers } from '../requests/takers.ts';
 import type { NodeView } from '../status/node-view.ts';
 
@@ -37,6 +38,8 @@ export interface AdminParts extends Pick<
   readonly leadership: Leadership;
   readonly merged: Pick<MergedService, 'drop'>;
   readonly activation: Activation;
+  /** Answers this node's own queries. */
+  readonly requests: QueryTarget;
   readonly takers: Takers;
   readonly view: NodeView;
 }

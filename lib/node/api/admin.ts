@@ -3,6 +3,7 @@ import {
   encodeAdminRequest,
   encodeErrorResponse,
   encodeResponse,
+  frameFlags,
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, Lane, Status } from '../../../protocol/constants.ts';
@@ -13,8 +14,12 @@ import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { recipientOf, type Replies, type Sink } from '../loop/replies.ts';
+import { readBarrier } from '../requests/catch-up.ts';
 import { RequestIds } from '../requests/forwarder.ts';
 import { adminOpOf, adminOps, type AdminParts } from './admin-ops.ts';
+
+/** The longest time for which the answer to a drop is held back. */
+const CATCH_UP_MS = 2_000;
 
 /**
  * Handles requests about the cluster itself: members, changes of membership, leadership transfers and explanations. The
@@ -52,7 +57,30 @@ export class Admin {
     if (core.role !== 'leader' || known?.isRoutine !== true) hibernation.end();
     if (core.role === 'leader' || core.leader === 0 || known?.isLocal === true)
       void this.#answer(frame, () => recipient.sink === null).then(respond);
+    else if (op === 'mergedDrop') this.relay.pass(core.leader, frame, this.#afterCatchingUp(respond));
     else this.relay.pass(core.leader, frame, sink, op === 'waitToTake' ? stopWaiting(frame) : null);
+  }
+
+  /**
+   * Returns a sink that holds the leader's answer back until this node knows what the leader has committed. Otherwise a
+   * client that drops a name and then changes it here would lose that change, when this node hears of the drop.
+   */
+  #afterCatchingUp(respond: (response: Uint8Array) => void): Sink {
+    const { loop, requests } = this.#parts;
+    const out = new ByteWriter(128);
+    const flush = (): void => {
+      if (out.position === 0) return;
+      const response = out.take();
+      // The leader's answer is true even if the wait fails.
+      const send = (): void => respond(response);
+      const isDone = frameFlags(response, 0) === Status.ok && !loop.stopped;
+      const limits = { deadlineMs: loop.now + CATCH_UP_MS };
+      // A query must not be made while answers are being flushed.
+      void Promise.resolve()
+        .then(() => (isDone ? readBarrier(requests, loop.runtime, limits) : undefined))
+        .then(send, send);
+    };
+    return { out, flush };
   }
 
   /** Takes a request that the node `peer` has passed on. It is not passed on again. */

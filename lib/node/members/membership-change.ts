@@ -72,7 +72,10 @@ export interface ChangeParts extends Pick<
 > {
   readonly activation: Pick<Activation, 'activate' | 'objectionTo'>;
   /** Makes sure that no merged data is lost with a member that is removed. */
-  readonly merged: { collect(member: NodeId, waiting: WaitLimits): Promise<void> };
+  readonly merged: {
+    mustReach(leaving: readonly NodeId[]): void;
+    collect(leaving: readonly NodeId[], waiting: WaitLimits): Promise<void>;
+  };
   readonly space: Pick<SpaceGuard, 'low'>;
   readonly transfers: { ackedBytesOf(peer: NodeId): number };
 }
@@ -115,11 +118,7 @@ export class MembershipChange {
     const objection = plan.needsQuorums ? activation.objectionTo([QUORUMS]) : null;
     if (objection !== null) throw new CordwoodError('UNSUPPORTED', objection.message);
     if (dryRun === true) return this.#result(plan, false, true);
-    if (force !== true) {
-      const kept = new Set([...plan.voters, ...plan.learners]);
-      for (const { id } of core.config.members)
-        if (!kept.has(id)) await this.#parts.merged.collect(id, this.#waiting);
-    }
+    if (force !== true) this.#parts.merged.mustReach(removedBy(plan, core.config));
     if (plan.needsQuorums) await this.#activateQuorums();
     await this.#carryOut(plan, members);
     return this.#result(plan, true, true);
@@ -228,8 +227,10 @@ export class MembershipChange {
   }
 
   async #changeVoters(plan: MembershipPlan, members: readonly Member[]): Promise<void> {
-    const { core, hibernation, liveness, loop } = this.#parts;
+    const { core, hibernation, liveness, loop, merged } = this.#parts;
     for (const id of plan.promoted) await this.#catchUp(id);
+    // Not earlier: the new nodes may be the only ones that stay, and members refuse changes only for a short time.
+    if (this.#options.force !== true) await merged.collect(removedBy(plan, core.config), this.#waiting);
     await hibernation.confirmLiveness(this.#options.signal);
     mustLead(core);
     // Check again, because time has passed since the plan was made.
@@ -309,6 +310,10 @@ export function checkVoters(plan: MembershipPlan, config: Config, canVote: (id: 
     `of the ${count} voters ${needed} must be alive and whole, and ${namedNodes(dead)} cannot be reached, or ` +
       `${dead.length === 1 ? 'is' : 'are'} in quarantine: the cluster could no longer decide anything`,
   );
+}
+
+function removedBy({ voters, learners }: MembershipPlan, { members }: Config): NodeId[] {
+  return members.map(({ id }) => id).filter((id) => !voters.includes(id) && !learners.includes(id));
 }
 
 /** Whether a plan keeps the members and lowers the quorum settings so far that the remaining voters suffice. */

@@ -56,8 +56,9 @@ export class MergedDecisions {
   turn(): void {
     const { core } = this.#parts;
     const { data, journal } = this.#stored;
-    const { config } = core;
-    if (config === this.#followed || core.configIndex > core.commitIndex) return;
+    // A committed drop must not wait for a later configuration: it would remove the changes that are made meanwhile.
+    const { config } = core.configIndex > core.commitIndex ? core.configAt(core.commitIndex) : core;
+    if (config === this.#followed) return;
     this.#followed = config;
     for (const { number, what } of config.decisions ?? []) {
       if (number <= data.lastDecision) continue;
@@ -84,8 +85,9 @@ export class MergedDecisions {
     };
     await waitUntil(loop, propose, limits, 'the members keep changing');
     const { configIndex, term } = core;
+    // If a snapshot of a later term has replaced the entry, nothing tells whether it was committed.
     const isCommitted = (): boolean =>
-      core.commitIndex >= configIndex && (core.prevIndex >= configIndex || core.termAt(configIndex) === term);
+      core.commitIndex >= configIndex && core.termAt(Math.max(configIndex, core.prevIndex)) === term;
     await untilCommitted(core, loop, configIndex, term, limits, isCommitted);
   }
 

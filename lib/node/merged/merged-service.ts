@@ -7,6 +7,7 @@ import {
   encodeMergedClose,
   encodeMergedProbe,
 } from '../../../protocol/peer/peer-merged.ts';
+import { isMember } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
 import type { MergedView } from '../../merge/merge-state.ts';
@@ -182,18 +183,36 @@ export class MergedService {
   }
 
   /**
-   * Resolves when `member` accepts no more changes, and a node that stays has all its data. A member that is removed may
-   * be the only one that has the latest changes.
+   * Refuses the removal of members whose changes `collect` could not get.
    *
-   * @throws CordwoodError `UNREACHABLE`, `TIMEOUT`, `ABORTED`: the member continues as before
+   * @throws CordwoodError `UNREACHABLE`
    */
-  async collect(member: NodeId, waiting: WaitLimits): Promise<void> {
+  mustReach(leaving: readonly NodeId[]): void {
+    if (this.#open === null) return;
+    const reached = [this.#parts.id, ...mergingPeers(this.#parts)];
+    const member = leaving.find((id) => !reached.includes(id));
+    if (member === undefined) return;
+    const message =
+      `node ${member} cannot be reached, and may have changes of merged data that no other node has: start it first, ` +
+      'or use --force to give them up';
+    throw new CordwoodError('UNREACHABLE', message);
+  }
+
+  /**
+   * Resolves when the `leaving` members accept no more changes, and a node that stays has all their data. A member that
+   * is removed may be the only one that has the latest changes.
+   *
+   * @throws CordwoodError `UNREACHABLE`, `TIMEOUT`, `ABORTED`
+   */
+  async collect(leaving: readonly NodeId[], waiting: WaitLimits): Promise<void> {
+    const { id: own } = this.#parts;
     // The first change may just have arrived. Until the journal is open, only the member that made it has it.
     await this.#opening;
     if (this.#open === null) return;
-    await (member === this.#parts.id
-      ? this.#leave(this.#open.sync, waiting)
-      : this.#fetchFrom(member, waiting));
+    const { sync } = this.#open;
+    for (const member of leaving) if (member !== own) await this.#fetchFrom(member, waiting);
+    // This node comes last, because it passes on what it has fetched from the others.
+    if (leaving.includes(own)) await this.#leave(sync, leaving, waiting);
   }
 
   /** Waits until everything is on the disk, and closes the files. */
@@ -210,10 +229,13 @@ export class MergedService {
     await open.store.close();
   }
 
-  async #leave(sync: MergedSync, waiting: WaitLimits): Promise<void> {
-    const { loop } = this.#parts;
-    const hasHeir = (): boolean => mergingPeers(this.#parts).some((peer) => sync.isEqual(peer));
+  async #leave(sync: MergedSync, leaving: readonly NodeId[], waiting: WaitLimits): Promise<void> {
+    const { core, loop } = this.#parts;
+    const staying = (): NodeId[] =>
+      mergingPeers(this.#parts).filter((peer) => isMember(core.config, peer) && !leaving.includes(peer));
+    const hasHeir = (): boolean => staying().some((peer) => sync.isEqual(peer));
     this.requests.leavingUntilMs = Infinity;
+    for (const peer of staying()) sync.ask(peer);
     try {
       await waitUntil(
         loop,
@@ -229,12 +251,7 @@ export class MergedService {
 
   async #fetchFrom(member: NodeId, waiting: WaitLimits): Promise<void> {
     const { loop, transport } = this.#parts;
-    if (!mergingPeers(this.#parts).includes(member)) {
-      const message =
-        `node ${member} cannot be reached, and may have changes of merged data that no other node has: start it first, ` +
-        'or use --force to give them up';
-      throw new CordwoodError('UNREACHABLE', message);
-    }
+    this.mustReach([member]);
     let askedMs = -Infinity;
     const closeFor = (forMs: number): void => {
       askedMs = loop.now;
@@ -310,6 +327,8 @@ export class MergedService {
     const decisions: MergedDecisions = new MergedDecisions(parts, stored, sync);
     const compaction: JournalCompaction = new JournalCompaction(stored, parts);
     this.#open = open = { ...stored, sync, decisions, compaction, damage };
+    // Changes that have waited must come after the drops that this node knows of, or those would remove them.
+    decisions.turn();
     this.requests.open(open);
     for (const peer of mergingPeers(parts)) sync.reached(peer);
   }

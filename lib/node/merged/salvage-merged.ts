@@ -36,7 +36,7 @@ export async function salvageMerged(
     if (journal === null) continue;
     const state = await readJournalOf(journal);
     if (whole === null) whole = state;
-    else merge(whole.data, state.data);
+    else absorb(whole.data, state.data);
   }
   if (whole === null) return null;
   const view = saveMerged(whole);
@@ -52,8 +52,14 @@ async function readJournalOf(journal: SalvagedJournal): Promise<MergedState> {
   return state;
 }
 
-/** Adds everything that `from` has to `to`. */
-function merge(to: MergedData, from: MergedData): void {
+/** Adds everything that `from` has to `to`. `from` may change, too. */
+export function absorb(to: MergedData, from: MergedData): void {
+  // Data answers no question that names a later decision, so a node that has missed a drop would contribute nothing.
+  if (from.lastDecision < to.lastDecision) fetchMissing(from, to);
+  fetchMissing(to, from);
+}
+
+function fetchMissing(to: MergedData, from: MergedData): void {
   for (let question: Uint8Array | null = to.question(); question !== null;) {
     const missing = from.answer(question, PIECE_BYTES);
     question = missing === null ? null : to.receive(missing, 0, missing.length).next;

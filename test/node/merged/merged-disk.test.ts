@@ -1,11 +1,12 @@
 import t from 'tap';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
-import { MergedData, replicaId } from '../../../lib/merge/index.ts';
-import { loadMerged } from '../../../lib/node/merged/merged-files.ts';
+import { encodeDrop, MergedData, replicaId } from '../../../lib/merge/index.ts';
+import { loadMerged, saveMerged } from '../../../lib/node/merged/merged-files.ts';
 import { RememberedKeys } from '../../../lib/node/merged/remembered-keys.ts';
+import { absorb } from '../../../lib/node/merged/salvage-merged.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { MergedOp } from '../../../protocol/machines/merged.ts';
+import { MergedKind, MergedOp } from '../../../protocol/machines/merged.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
 import { MergedCaller, untilAll } from './support/merged-caller.ts';
@@ -91,6 +92,25 @@ t.test('a single node does not start with damaged data, but the rest can be read
   const disk = cluster.disks.get(1)!;
   damage(disk);
   await t.rejects(cluster.startNode(1), { code: 'LOG_DAMAGED', message: /cordwood recover/ });
+});
+
+t.test('a recovery keeps the changes of a node that has missed a drop', async (t) => {
+  const withCounters = (id: number): MergedData => {
+    const data = new MergedData({ replica: replicaId(id, new Uint8Array(12)) });
+    for (const name of ['kept', 'dropped']) {
+      const command = encodeValue([MergedOp.add, name, id]);
+      data.apply(command, 0, command.length, 0, new ByteWriter(64), new ByteWriter(64));
+    }
+    return data;
+  };
+  for (const knowing of [0, 1]) {
+    const both = [withCounters(1), withCounters(2)] as const;
+    both[knowing]!.decide(1, encodeDrop(MergedKind.counter, 'dropped'));
+    absorb(...both);
+    const view = saveMerged({ data: both[0], keys: new RememberedKeys() });
+    const content = Array.from(view.chunks(), (chunk) => Uint8Array.from(chunk));
+    t.same([await countIn(content, 'kept'), await countIn(content, 'dropped')], [3, 0]);
+  }
 });
 
 t.test('a backup contains the merged data', async (t) => {

@@ -3,6 +3,7 @@ import { encodeAdminRequest } from '../../../protocol/client/client-codec.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { MergedOp } from '../../../protocol/machines/merged.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
+import type { RaftNode } from '../../../lib/node/node.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { until } from '../../support/until.ts';
 import { type Answer, Caller } from '../support/caller.ts';
@@ -65,11 +66,11 @@ t.test('the data about earlier runs of nodes is removed', async (t) => {
   await untilAll(cluster, 'likes', 2);
 });
 
-/** Asks a node to drop a counter, until no other change is under way. */
-async function drop(cluster: NodeCluster, counter: string): Promise<Answer> {
+/** Asks a node, by default the leader, to drop a counter, until no other change is under way. */
+async function drop(cluster: NodeCluster, counter: string, node?: RaftNode): Promise<Answer> {
   let answer: Answer | null = null;
   for (;;) {
-    answer = await new Caller(await cluster.leader()).send((out, id) => {
+    answer = await new Caller(node ?? (await cluster.leader())).send((out, id) => {
       encodeAdminRequest(out, id, { op: 'mergedDrop', kind: 'counter', name: counter });
     });
     if (answer.status !== Status.busy && answer.status !== Status.noLeader) return answer;
@@ -101,6 +102,30 @@ t.test('a name is dropped even if the leader has never had merged data', async (
   await cluster.startNode(3);
   await untilAll(cluster, 'kept', 1);
   await untilAll(cluster, 'likes', 0);
+});
+
+t.test('a change right after a drop is kept, if both are made at the same follower', async (t) => {
+  const cluster = await NodeCluster.start(t, 3);
+  await cluster.meet();
+  const leader = await cluster.leader();
+  const follower = cluster.nodes.find((node) => node !== leader)!;
+  const caller = new MergedCaller(follower);
+  // In the first round, no journal is open yet.
+  for (const by of [1, 2, 3]) {
+    t.equal((await drop(cluster, 'likes', follower)).status, Status.ok);
+    t.equal(await caller.add('likes', by), by);
+    await untilAll(cluster, 'likes', by);
+  }
+});
+
+t.test('the only node passes its merged data on to the node that replaces it', async (t) => {
+  const cluster = await NodeCluster.start(t, 1, {}, 1);
+  const leader = await cluster.leader();
+  await new MergedCaller(leader).add('likes', 5);
+  const heir = await cluster.startNode(2, { join: true });
+  await leader.reconfigure({ voters: [2], members: [{ id: 2, peerAddress: cluster.address(2) }] });
+  await cluster.stop(1);
+  t.equal(await new MergedCaller(heir).count('likes'), 5);
 });
 
 t.test('a decision about merged data does not make a change of the members fail', async (t) => {
