@@ -266,8 +266,9 @@ export function setByFlags<Group extends keyof Settings>(
 ): Partial<Settings[Group]> {
   const settings = Object.entries(FLAGS).flatMap(([usage, flag]) => {
     const [ofGroup, name] = flag.sets?.split('.') ?? [];
+    if (ofGroup !== group) return [];
     const value = options[new Option(usage).attributeName()];
-    if (ofGroup !== group || value === undefined) return [];
+    if (value === undefined) return [];
     return [[name, 'unit' in flag ? (value as number) * flag.unit : value]];
   });
   return Object.fromEntries(settings) as Partial<Settings[Group]>;

@@ -14,7 +14,7 @@ import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import { type Recipient, recipientOf, Replies, type Sink } from '../loop/replies.ts';
 import { HeldAnswers } from './held-answers.ts';
-import { emptyMerged, type StoredMerged } from './merged-files.ts';
+import { emptyMerged, type MergedState, type StoredMerged } from './merged-files.ts';
 import type { MergedSync } from './merged-sync.ts';
 import { writeAnswer } from './remembered-keys.ts';
 
@@ -70,6 +70,8 @@ export class MergedRequests {
   readonly #parts: MergedRequestsParts;
   readonly #openSoon: (() => void) | null;
   #open: OpenData | null = null;
+  /** Answers reads until the data is open. It is kept, because making one takes over 100 KB. */
+  #empty: MergedState | null = null;
   #isClosed = false;
   readonly #waiting: { readonly frame: Uint8Array; readonly recipient: Recipient }[] = [];
   #waitingBytes = 0;
@@ -116,6 +118,7 @@ export class MergedRequests {
 
   open(data: OpenData): void {
     this.#open = data;
+    this.#empty = null;
     this.#takeWaiting();
   }
 
@@ -149,7 +152,7 @@ export class MergedRequests {
   #read(open: OpenData | null, bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     // Changes that are only in memory here came from other nodes, and are on their disks.
     const answers = open?.journal.isOwnBehind === true ? open.journal.batch.answers : this.#answersSoon();
-    const { data } = open ?? emptyMerged();
+    const { data } = open ?? (this.#empty ??= emptyMerged());
     this.#body.clear();
     const status = data.query(bytes, start + FRAME_HEADER_BYTES, end, this.#body);
     this.#respond(answers.out, status, frameRequestId(bytes, start));
