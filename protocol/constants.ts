@@ -195,6 +195,9 @@ export const Limits = {
 /** Maximum length of a token in a `login`, in characters. */
 export const MAX_TOKEN_LENGTH = 256;
 
+/** The longest time that an admin request can take, in milliseconds. A wait for a value or a job is such a request. */
+export const MAX_ADMIN_WAIT_MS = 86_400_000;
+
 /** The longest silence a leader may announce, in milliseconds: followers must eventually notice one that is gone. */
 export const MAX_REST_MS = 60_000;
 

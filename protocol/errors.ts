@@ -71,6 +71,11 @@ export function knownCode(code: unknown): ErrorCode | undefined {
   return ErrorCodes.find((known) => known === code);
 }
 
+/** Returns the message of what was thrown, which need not be an `Error`. */
+export function messageOf(thrown: unknown): string {
+  return thrown instanceof Error ? thrown.message : String(thrown);
+}
+
 const brand = Symbol.for('cordwood.error');
 
 export interface CordwoodErrorOptions extends ErrorOptions {

@@ -1,7 +1,7 @@
 import { PATH_FAULTS } from '../../lib/log/disk/disk-error.ts';
 import { removedDirectory } from '../../lib/log/working-directory.ts';
 import { oneLine } from '../../lib/util/text.ts';
-import { CordwoodError, type ErrorCode, type Outcome } from '../../protocol/errors.ts';
+import { CordwoodError, type ErrorCode, messageOf, type Outcome } from '../../protocol/errors.ts';
 import { withOwnCommand } from './own-command.ts';
 
 /** The meaning of the command's exit status. Scripts rely on these numbers, so they do not change. */
@@ -65,7 +65,7 @@ export function describeFailure(error: unknown): { line: string; exitCode: ExitC
   }
   const known = CordwoodError.is(error) ? error : systemError(error);
   if (known === null) {
-    const message = error instanceof Error ? error.message : String(error);
+    const message = messageOf(error);
     return { line: `cordwood: ${oneLine(message)}`, exitCode: ExitCode.failed };
   }
   const { code, message, outcome } = known;

@@ -1,7 +1,7 @@
 import { nextTick } from 'node:process';
 import type { Writable } from 'node:stream';
 import { oneLine } from '../../lib/util/text.ts';
-import { CordwoodError } from '../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../protocol/errors.ts';
 import type { Result } from '../../protocol/machines/operation.ts';
 import type { Client } from '../../lib/client/index.ts';
 import { isBinary, jsonOf, scalarOf, utf8Of } from '../../lib/operations/encoded-value.ts';
@@ -228,7 +228,7 @@ export class LineRunner {
       this.exitCode = Math.max(this.exitCode, exitCode);
     const code = CordwoodError.is(error) ? error.code : 'INTERNAL';
     const outcome = CordwoodError.is(error) ? error.outcome : 'unknown';
-    const message = oneLine(error instanceof Error ? error.message : String(error));
+    const message = oneLine(messageOf(error));
     if (this.#options.json === true) return { text: JSON.stringify({ error: { code, message, outcome } }) };
     return { text: `ERR ${code} ${message}${outcome === 'unknown' ? ' (outcome unknown)' : ''}` };
   }

@@ -1,3 +1,4 @@
+import { MAX_ADMIN_WAIT_MS } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { MergedKindName } from '../../protocol/machines/merged.ts';
 import type { Explanation } from '../node/status/explain.ts';
@@ -52,9 +53,6 @@ type Send = (request: object, route: AdminRoute, options: CallOptions | undefine
 
 /** How long a change may take before the client gives up, unless the call says otherwise. */
 const CHANGE_TIMEOUT_MS = 60_000;
-
-/** The longest timeout that a node accepts. It also stands for "forever". */
-const MAX_NODE_TIMEOUT_MS = 86_400_000;
 
 /**
  * Manages the members and the leader of a cluster. It is safe to repeat a change: steps that are already done are skipped,
@@ -153,7 +151,7 @@ export class ClusterAdmin {
       force,
       expectedConfigIndex,
       // The node gives up a little earlier than the client, so that its answer can say how far the change got.
-      timeoutMs: Math.min(MAX_NODE_TIMEOUT_MS, Math.max(1, Math.floor(timeoutMs * 0.9))),
+      timeoutMs: Math.min(MAX_ADMIN_WAIT_MS, Math.max(1, Math.floor(timeoutMs * 0.9))),
     };
     // A change with `expectedConfigIndex` is sent once, because a second try would conflict with the first.
     const route = expectedConfigIndex === undefined ? 'adminChange' : 'adminOnce';

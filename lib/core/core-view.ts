@@ -6,7 +6,7 @@ import type { Progress } from './progress.ts';
 import { isHealed } from './quarantine.ts';
 import { isSettled } from './replication.ts';
 import type { CoreState } from './state.ts';
-import type { Config, Index, NodeId, Role, Term } from './types.ts';
+import type { Config, Index, NodeId, Role, SnapshotMeta, Term } from './types.ts';
 
 /** The part of the core's state that the driver may read. */
 export class CoreView {
@@ -91,9 +91,12 @@ export class CoreView {
   sizeAt(index: Index): number {
     return this.state.log.sizeAt(index);
   }
-  /** Returns the configuration that a snapshot at `index` must carry, as the base of the configuration stack. */
+  /** Returns the configuration that was in force at `index`. */
   configAt(index: Index): ConfigAt {
     return this.state.configs.at(index);
+  }
+  snapshotMetaAt(index: Index): SnapshotMeta {
+    return this.state.snapshotMetaAt(index);
   }
 
   /**

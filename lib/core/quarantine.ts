@@ -21,7 +21,7 @@
  */
 import type { CoreState, PendingPersist } from './state.ts';
 import { loseTarget } from './elections/transfer.ts';
-import type { Index, LostLog, NodeId, Refetch, SnapshotMeta, Term } from './types.ts';
+import type { Index, LostLog, NodeId, Refetch, Term } from './types.ts';
 
 export interface Quarantine {
   /** Random number that distinguishes this loss from an earlier one. */
@@ -88,13 +88,7 @@ export function handleRefetch(s: CoreState, from: NodeId, m: Refetch): void {
   if (!q.mustRestart) return;
   q.mustRestart = false;
   // A snapshot that was installed meanwhile has restarted the log already.
-  if (s.log.prevIndex === q.base) s.resetTo = restartPoint(s);
-}
-
-function restartPoint(s: CoreState): SnapshotMeta {
-  const { prevIndex } = s.log;
-  const base = s.configs.at(prevIndex);
-  return { index: prevIndex, term: s.log.termAt(prevIndex), config: base.config, configIndex: base.index };
+  if (s.log.prevIndex === q.base) s.resetTo = s.snapshotMetaAt(q.base);
 }
 
 /** Whether everything that was lost is durable again on this node. */

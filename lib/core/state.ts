@@ -248,6 +248,12 @@ export class CoreState {
     return isVoter(this.config, this.id);
   }
 
+  /** Returns what a snapshot at `index` must carry. Its configuration becomes the base of the configuration stack. */
+  snapshotMetaAt(index: Index): SnapshotMeta {
+    const base = this.configs.at(index);
+    return { index, term: this.log.termAt(index), config: base.config, configIndex: base.index };
+  }
+
   send(to: NodeId, message: Message): void {
     this.outbox.push({ to, message });
   }

@@ -1,3 +1,4 @@
+import { messageOf } from '../../protocol/errors.ts';
 import { Random } from '../core/random.ts';
 import { SafetyViolation } from './checks/core-checker.ts';
 import type { EventQueue } from './event-queue.ts';
@@ -122,7 +123,7 @@ export class FaultPlan {
   /** Turns the error that ended a run into one that says how to repeat the run. */
   failure(cause: unknown): StoryFailure {
     const where = `seed ${this.#seed} at ${this.#events.nowMs.toFixed(2)} ms`;
-    const message = cause instanceof Error ? cause.message : String(cause);
+    const message = messageOf(cause);
     return new StoryFailure(`${where}: ${message}`, { cause, faults: this.count });
   }
 }

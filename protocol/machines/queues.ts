@@ -1,3 +1,4 @@
+import { MAX_ADMIN_WAIT_MS } from '../constants.ts';
 import { CordwoodError } from '../errors.ts';
 import {
   data,
@@ -90,7 +91,9 @@ const most = (field: string, max: number, help: string): Field =>
   optional(integer(field, { max, help: `${help}; 0: no limit` }));
 const maxTries = optional(integer('maxTries', { min: 1, max: MAX_TRIES, help: 'how often a job is tried' }));
 const backoffMs = span('backoffMs', 0, 'pause after the first failure; it doubles');
-const waitMs = optional(time('waitMs', { max: 86_400_000, unit: 's', help: 'how long to wait for a job' }));
+const waitMs = optional(
+  time('waitMs', { max: MAX_ADMIN_WAIT_MS, unit: 's', help: 'how long to wait for a job' }),
+);
 const patience = { ...waitMs, help: 'how long to wait until the job is done or has failed for good' };
 const limit = optional(integer('limit', { min: 1, max: MAX_JOBS_AT_ONCE }));
 const [prefix, after, pageLimit] = pageFields('name', MAX_QUEUE_NAME_BYTES);

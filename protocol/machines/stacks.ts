@@ -1,3 +1,4 @@
+import { MAX_ADMIN_WAIT_MS } from '../constants.ts';
 import { integer, list, optional, pageFields, text, time, value, values } from './fields.ts';
 import { type Operations, operations, read, type Result, write } from './operation.ts';
 
@@ -24,7 +25,7 @@ const count = integer('count', {
   help: 'remove up to so many values, top first; stops at about 1 MiB, so more may be left',
 });
 const waitMs = time('waitMs', {
-  max: 86_400_000,
+  max: MAX_ADMIN_WAIT_MS,
   unit: 's',
   help: 'how long to wait for a value; whoever has waited longest gets the next one',
 });

@@ -1,4 +1,4 @@
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { rejectWithCallerStack } from './call-errors.ts';
 import type { ClientSession } from './client-session.ts';
 
@@ -169,7 +169,7 @@ export class ManyResults implements Results {
     const isUntouched =
       errors.size === count &&
       [...errors.values()].every((error) => CordwoodError.is(error) && error.outcome === 'not_applied');
-    const message = cause instanceof Error ? cause.message : String(cause);
+    const message = messageOf(cause);
     return new CordwoodError(
       known ? cause.code : 'PROTOCOL_ERROR',
       `${errors.size} of ${count} commands failed, the first at index ${first}: ${message}`,

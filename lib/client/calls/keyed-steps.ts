@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto';
-import { Limits, Status } from '../../../protocol/constants.ts';
+import { Limits, MAX_ADMIN_WAIT_MS, Status } from '../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { pause, type Runtime } from '../../util/runtime.ts';
 import type { CallOptions, CommandOptions, TakeOptions } from '../options.ts';
@@ -111,8 +111,8 @@ export async function takeWhenReady<T>(
   { waitMs = 0, idempotencyKey, ...options }: TakeOptions,
 ): Promise<T> {
   const { runtime, end } = calls;
-  if (!Number.isSafeInteger(waitMs) || waitMs < 0 || waitMs > MAX_WAIT_MS)
-    throw badArgument(new RangeError(`waitMs must be a whole number from 0 to ${MAX_WAIT_MS}`));
+  if (!Number.isSafeInteger(waitMs) || waitMs < 0 || waitMs > MAX_ADMIN_WAIT_MS)
+    throw badArgument(new RangeError(`waitMs must be a whole number from 0 to ${MAX_ADMIN_WAIT_MS}`));
   const sinceMs = runtime.now();
   const place: PlaceInLine = { command, sinceMs, untilMs: sinceMs + waitMs };
   const send: SendStep = (key, body, read) => {
@@ -141,9 +141,6 @@ export async function takeWhenReady<T>(
   }
 }
 
-/** The longest time that a client can wait. */
-const MAX_WAIT_MS = 86_400_000;
-
 /** What a client waits to take, and since when: it keeps its place at the leader through all its tries. */
 interface PlaceInLine {
   readonly command: Uint8Array;
@@ -164,7 +161,7 @@ async function waitForCall(
     const nowMs = runtime.now();
     const waitMs = Math.max(0, Math.ceil(untilMs - nowMs));
     // After the longest wait, a last try at another leader is later than a node accepts.
-    const waitedMs = Math.min(Math.floor(nowMs - sinceMs), MAX_WAIT_MS);
+    const waitedMs = Math.min(Math.floor(nowMs - sinceMs), MAX_ADMIN_WAIT_MS);
     try {
       const request = { op: 'waitToTake', command, waitMs, waitedMs, ticket, key };
       const answer = await calls.ask(request, { signal, timeoutMs: waitMs + timeoutMs });

@@ -1,4 +1,4 @@
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import {
   recordBodyBytes,
   recordIndex,
@@ -178,7 +178,7 @@ function readOrReport<T>(problems: LogDamage[], file: string, read: () => T): T 
   try {
     return read();
   } catch (error) {
-    problems.push({ file, offset: 0, reason: error instanceof Error ? error.message : String(error) });
+    problems.push({ file, offset: 0, reason: messageOf(error) });
     return null;
   }
 }

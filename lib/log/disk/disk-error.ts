@@ -1,4 +1,4 @@
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 
 /** System error codes that mean the given path is to blame, and not the disk. */
 export const PATH_FAULTS: readonly string[] = [
@@ -27,7 +27,7 @@ export function withPath(error: unknown, path: string): unknown {
 export function diskError(error: unknown): CordwoodError {
   if (CordwoodError.is(error)) return error;
   const code = diskErrorCode(error);
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   const full = code === 'ENOSPC' || code === 'EDQUOT';
   return new CordwoodError(full ? 'DISK_FULL' : 'LOG_FAILED', `the disk failed: ${message}`, {
     cause: error,

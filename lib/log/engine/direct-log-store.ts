@@ -1,3 +1,4 @@
+import { copyOf } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
@@ -187,7 +188,7 @@ export class DirectLogStore implements LogStore {
   #snapshot(call: SnapshotCall): Promise<unknown> {
     if (this.#closed) return Promise.reject(logClosed());
     // The caller may change the chunk after this returns, but the file gets it later.
-    const kept: SnapshotCall = call[0] === 'write' ? ['write', call[1], Uint8Array.from(call[2])] : call;
+    const kept: SnapshotCall = call[0] === 'write' ? ['write', call[1], copyOf(call[2])] : call;
     const bytes = call[0] === 'write' ? call[2].length : call[0] === 'read' ? call[3] : 0;
     return new Promise((resolve, reject) => {
       this.#options.schedule('snapshot', bytes, () => {

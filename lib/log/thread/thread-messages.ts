@@ -1,6 +1,6 @@
 import type { MessagePort } from 'node:worker_threads';
-import { CordwoodError, type ErrorCode, knownCode } from '../../../protocol/errors.ts';
-import { diskError, diskErrorCode } from '../disk/disk-error.ts';
+import { CordwoodError, type ErrorCode, knownCode, messageOf } from '../../../protocol/errors.ts';
+import { diskError, diskErrorCode, systemError } from '../disk/disk-error.ts';
 import type { LogSizes } from '../log-options.ts';
 import { sendDirectAck } from './direct-ack-socket.ts';
 import type {
@@ -129,7 +129,7 @@ export interface PlainError {
 }
 
 export function toPlainError(error: unknown): PlainError {
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   if (CordwoodError.is(error)) return { code: error.code, message, diskCode: diskErrorCode(error.cause) };
   return {
     code: error instanceof RangeError ? 'RangeError' : diskError(error).code,
@@ -141,10 +141,7 @@ export function toPlainError(error: unknown): PlainError {
 export function fromPlainError(plain: PlainError): Error {
   if (plain.code === 'RangeError') return new RangeError(plain.message);
   const code: ErrorCode = knownCode(plain.code) ?? 'LOG_FAILED';
-  const cause =
-    plain.diskCode === undefined
-      ? undefined
-      : Object.assign(new Error(plain.message), { code: plain.diskCode });
+  const cause = plain.diskCode === undefined ? undefined : systemError(plain.diskCode, plain.message);
   return new CordwoodError(code, plain.message, { cause });
 }
 

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { MessageChannel, type MessagePort, Worker } from 'node:worker_threads';
 import path from 'node:path';
 import { Piscina } from 'piscina';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { checkWorkingDirectory, hasSubstitute } from '../working-directory.ts';
 import { snapshotProgram } from './snapshot-program.ts';
 
@@ -76,7 +76,7 @@ function deathOf(name: WorkerName, error: unknown): CordwoodError {
   const isFileMissing =
     error instanceof Error && 'code' in error && /^(ERR_)?MODULE_NOT_FOUND$/.test(String(error.code));
   if (isFileMissing) return cannotStart(name, error.message, error);
-  const message = error instanceof Error ? error.message : String(error);
+  const message = messageOf(error);
   return new CordwoodError('LOG_FAILED', `the thread '${name}' has ended: ${message}`, { cause: error });
 }
 
@@ -132,7 +132,7 @@ function newPool(name: WorkerName, filename: string): TaskThread {
     });
   } catch (error) {
     // Piscina has a file of its own for threads, which it cannot find from within a bundle.
-    throw cannotStart(name, error instanceof Error ? error.message : String(error), error);
+    throw cannotStart(name, messageOf(error), error);
   }
   // Piscina would leave a task waiting forever if its thread ended before.
   const died = new Promise<never>((_, reject) => {

@@ -2,7 +2,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
-import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
+import { badArgument, CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { encodeAnswer, encodeResult } from './machine-answers.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
@@ -151,7 +151,7 @@ export class WholeStateMachine<State, Command, Query, Result, Answer> implements
       // Use the loaded copy: `{ ...DEFAULTS }` shares its nested objects with every other machine of this process.
       this.#state = loaded;
     } catch (cause) {
-      const reason = cause instanceof Error ? cause.message : String(cause);
+      const reason = messageOf(cause);
       throw badArgument(
         new TypeError(`The state of machine "${this.name}" cannot be saved and loaded: ${reason}.`, {
           cause,

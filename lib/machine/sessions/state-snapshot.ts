@@ -1,5 +1,5 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { type KeyedAnswer, KeyedAnswers } from './keyed-answers.ts';
 import type { LiveView } from '../shared/live-views.ts';
@@ -134,7 +134,7 @@ export async function readState(
     return { head, sessions, keyed };
   } catch (error) {
     if (CordwoodError.is(error)) throw error;
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = messageOf(error);
     throw new CordwoodError('SNAPSHOT_DAMAGED', `The snapshot cannot be restored: ${reason}`, {
       cause: error,
     });

@@ -3,6 +3,7 @@ import {
   FRAME_HEADER_BYTES,
   Limits,
   MAX_ADDRESS_LENGTH,
+  MAX_ADMIN_WAIT_MS,
   MAX_MEMBERS,
   type Right,
 } from '../../../protocol/constants.ts';
@@ -26,7 +27,6 @@ import type { NodeView } from '../status/node-view.ts';
 /** The longest command for which a client can wait at the leader. */
 const MAX_COMMAND_BYTES = 4096;
 const MAX_TICKET_LENGTH = 64;
-const MAX_WAIT_MS = 86_400_000;
 
 /** The parts that carry out admin requests. */
 export interface AdminParts extends Pick<
@@ -170,7 +170,7 @@ function changeOptionsOf(request: DecodedMap): ChangeOptions {
 }
 
 function timeoutOf(request: DecodedMap): number | undefined {
-  return optional(request, 'timeoutMs', MAX_WAIT_MS);
+  return optional(request, 'timeoutMs', MAX_ADMIN_WAIT_MS);
 }
 
 function optional(request: DecodedMap, name: string, max?: number): number | undefined {
@@ -188,8 +188,8 @@ function waitToTake(
     throw bad(`command must be bytes, at most ${MAX_COMMAND_BYTES}`);
   const wait = {
     command: copyOf(command, 0, command.length),
-    waitMs: request.integer('waitMs', MAX_WAIT_MS),
-    waitedMs: optional(request, 'waitedMs', MAX_WAIT_MS) ?? 0,
+    waitMs: request.integer('waitMs', MAX_ADMIN_WAIT_MS),
+    waitedMs: optional(request, 'waitedMs', MAX_ADMIN_WAIT_MS) ?? 0,
     ticket,
     key: request.has('key') ? request.string('key', Limits.maxIdempotencyKeyBytes) : '',
     isGone,

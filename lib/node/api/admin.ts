@@ -7,8 +7,9 @@ import {
   frameRequestId,
 } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, Lane, Status } from '../../../protocol/constants.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { decodeFields, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import { encodeAdmin, encodeAdminReply } from '../../../protocol/peer/peer-transfer.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
@@ -157,7 +158,7 @@ function statusOfError(error: CordwoodError): Status {
 }
 
 function internal(cause: unknown): CordwoodError {
-  const message = cause instanceof Error ? cause.message : String(cause);
+  const message = messageOf(cause);
   return new CordwoodError('OUTCOME_UNKNOWN', `admin: ${message}`, { cause });
 }
 
@@ -211,9 +212,7 @@ class AdminRelay {
 
   /** Answers the request that came from `peer` under `token`. */
   answer(peer: NodeId, token: number, frame: Uint8Array): void {
-    const out = new ByteWriter(frame.length + 64);
-    encodeAdminReply(out, token, frame);
-    this.#transport.send(peer, Lane.data, [out.take()]);
+    this.#transport.send(peer, Lane.data, peerFrame(encodeAdminReply, token, frame));
     this.#transport.flush();
   }
 
@@ -240,9 +239,7 @@ class AdminRelay {
   }
 
   #send(leader: NodeId, token: number, frame: Uint8Array): boolean {
-    const out = new ByteWriter(frame.length + 64);
-    encodeAdmin(out, token, frame);
-    if (!this.#transport.send(leader, Lane.data, [out.take()])) return false;
+    if (!this.#transport.send(leader, Lane.data, peerFrame(encodeAdmin, token, frame))) return false;
     this.#transport.flush();
     return true;
   }

@@ -101,8 +101,7 @@ export class Backups {
     const { core, state, options, loop, clusterId } = this.#parts;
     throwIfAborted(signal);
     const index = state.appliedIndex;
-    const base = core.configAt(index);
-    const meta = { index, term: core.termAt(index), config: base.config, configIndex: base.index };
+    const meta = core.snapshotMetaAt(index);
     const { name: machine, version: machineVersion } = state.machine;
     const origin = {
       clusterId,

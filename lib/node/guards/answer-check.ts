@@ -3,6 +3,7 @@ import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
 import { type Finding, warning } from '../../util/finding.ts';
+import { setNewest } from '../../util/recently-used.ts';
 import type { CommonParts } from '../common-parts.ts';
 
 /**
@@ -51,9 +52,8 @@ export class AnswerCheck {
     const second = Math.floor(state.timeMs / 1000);
     if (second === this.#second && index % CHECK_EVERY !== 0) return;
     this.#second = second;
-    this.#sums.set(index, state.answersHash);
+    setNewest(this.#sums, index, state.answersHash, MAX_CHECKS);
     this.#lastIndex = index;
-    if (this.#sums.size > MAX_CHECKS) this.#sums.delete(this.#sums.keys().next().value!);
     for (const [id, report] of reports.all()) if (report.checkIndex === index) this.compare(id, report);
   }
 

@@ -1,4 +1,4 @@
-import { ByteWriter, copyOf, readU16 } from '../../../protocol/byte-writer.ts';
+import { asBuffer, ByteWriter, copyOf, readU16 } from '../../../protocol/byte-writer.ts';
 import { encodeErrorResponse, frameKind, frameRequestId } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, Kind, Limits, Status } from '../../../protocol/constants.ts';
 import { crcOf } from '../../../protocol/crc.ts';
@@ -221,7 +221,7 @@ export class MergedRequests {
     end: number,
   ): number | WriteRefusal {
     if (start <= keyAt || start - keyAt > Limits.maxIdempotencyKeyBytes || start > end) return BAD_KEY;
-    const key = Buffer.from(copyOf(bytes, keyAt, start)).toString('latin1');
+    const key = asBuffer(bytes).toString('latin1', keyAt, start);
     const command = crcOf(bytes, start, end);
     const known = open.keys.get(key);
     const body = this.#body;

@@ -1,4 +1,4 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
 import { Lane, PeerKind } from '../../../protocol/constants.ts';
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
@@ -139,7 +139,7 @@ export class MergedSync {
     const content = decodeMerged(bytes, start, end);
     if (kind === PeerKind.mergedQuestion) {
       // The leader keeps the question longer than the frame exists, so it is copied.
-      this.#answer(from, Uint8Array.from(bytes.subarray(content, end)));
+      this.#answer(from, copyOf(bytes, content, end));
       return;
     }
     const { changed, next } = this.#stored.data.receive(bytes, content, end);

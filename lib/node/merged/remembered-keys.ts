@@ -1,4 +1,11 @@
-import { type ByteWriter, copyOf, readU16, readU32, readU64 } from '../../../protocol/byte-writer.ts';
+import {
+  asBuffer,
+  type ByteWriter,
+  copyOf,
+  readU16,
+  readU32,
+  readU64,
+} from '../../../protocol/byte-writer.ts';
 
 /** How long the answer to a request with an idempotency key is remembered. */
 const MAX_AGE_MS = 900_000;
@@ -55,7 +62,7 @@ export class RememberedKeys {
       const keyAt = at + FIXED_BYTES;
       const bodyAt = keyAt + readU16(bytes, at + 13);
       const end = bodyAt + readU32(bytes, at + 15);
-      this.add(Buffer.from(copyOf(bytes, keyAt, bodyAt)).toString('latin1'), {
+      this.add(asBuffer(bytes).toString('latin1', keyAt, bodyAt), {
         timeMs: readU64(bytes, at),
         command: readU32(bytes, at + 8),
         status: bytes[at + 12]!,

@@ -195,8 +195,7 @@ export class Snapshots {
   #take(): void {
     const { core, applier, options } = this.#parts;
     const index = applier.applied;
-    const base = core.configAt(index);
-    const meta = { index, term: core.termAt(index), config: base.config, configIndex: base.index };
+    const meta = core.snapshotMetaAt(index);
     this.#last = { index, appliedBytes: applier.appliedBytes };
     this.#spread = this.#drawSpread();
     const startedMs = options.runtime.now();

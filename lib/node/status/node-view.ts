@@ -1,3 +1,4 @@
+import { messageOf } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Finding } from '../../util/finding.ts';
@@ -153,6 +154,6 @@ function countsOf(machine: StateMachine): Pick<NodeMetrics, 'machine' | 'machine
   try {
     return { machine: machine.counts?.() ?? {} };
   } catch (error) {
-    return { machine: {}, machineError: error instanceof Error ? error.message : String(error) };
+    return { machine: {}, machineError: messageOf(error) };
   }
 }

@@ -2,6 +2,7 @@ import { type FileHandle, open, rename, stat } from 'node:fs/promises';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises';
+import { messageOf } from '../../../protocol/errors.ts';
 import { oneLine } from '../../util/text.ts';
 
 export interface AuditOptions {
@@ -140,7 +141,7 @@ export class AuditLog {
       this.#waitingBytes -= bytes.length;
       this.#setFault(null);
     } catch (error) {
-      this.#setFault(`${this.#options.path}: ${error instanceof Error ? error.message : String(error)}`);
+      this.#setFault(`${this.#options.path}: ${messageOf(error)}`);
     }
     this.#writingSinceMs = Infinity;
     // A change of members may be answered and recorded after `close`, and has opened the file again.

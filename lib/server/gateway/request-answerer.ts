@@ -1,5 +1,5 @@
 import type { IncomingMessage } from 'node:http';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { refuseFast, refuseRequest, refuseWithout } from '../access/http-access.ts';
 import { type Pass, REVOKED } from '../access/pass.ts';
 import { FULL } from '../connections/reserved-places.ts';
@@ -65,7 +65,7 @@ export class RequestAnswerer {
       reply = await this.#replyTo(exchange, route);
     } catch (error) {
       reply = failureReply(error);
-      if (reply.status === 500) onFault('INTERNAL', error instanceof Error ? error.message : String(error));
+      if (reply.status === 500) onFault('INTERNAL', messageOf(error));
       // The rest of the body is not read, so no other request can follow on this connection.
       if (!incoming.complete) outgoing.shouldKeepAlive = false;
     }

@@ -1,3 +1,4 @@
+import { asBuffer } from '../../../protocol/byte-writer.ts';
 import { type Field, MAX_INTEGER } from '../../../protocol/machines/fields.ts';
 import type { Operation } from '../../../protocol/machines/operation.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
@@ -114,7 +115,7 @@ const OBJECT = /^\s*\{/;
 const MARKED_OBJECT = /^((\xef\xbb\xbf)?\s*|\xff\xfe(\s\0)*)\{/;
 
 function headOf(body: Uint8Array): string {
-  return Buffer.from(body.subarray(0, 64)).toString('latin1');
+  return asBuffer(body).toString('latin1', 0, 64);
 }
 
 /** Go and Python write large numbers as `1e+06`, and whole ones as `60000.0`. */

@@ -3,6 +3,7 @@ import { lookup } from 'node:dns/promises';
 import { performance } from 'node:perf_hooks';
 import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import { parseAddress } from '../../../protocol/address.ts';
+import { messageOf } from '../../../protocol/errors.ts';
 import type { Requests } from '../../node/api/requests.ts';
 import { info } from '../../util/finding.ts';
 import { isolated } from '../../util/listeners.ts';
@@ -146,7 +147,7 @@ export class Statsd {
 
   #onFault(error: unknown): void {
     this.#failed = true;
-    const fault = error instanceof Error ? error.message : String(error);
+    const fault = messageOf(error);
     if (this.#fault === null) this.#log('warn', { fault }, 'metrics do not reach StatsD');
     this.#fault = fault;
   }

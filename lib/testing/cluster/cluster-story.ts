@@ -1,4 +1,4 @@
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import type { Client } from '../../client/client.ts';
 import { Random } from '../../core/random.ts';
 import type { NodeId } from '../../core/types.ts';
@@ -142,7 +142,7 @@ export class ClusterStory<I, O> {
       return this.#result();
     } catch (error) {
       for (const node of simulation.nodes) simulation.trace(`${node.id}: ${describe(node)}`);
-      simulation.trace(`failed: ${error instanceof Error ? error.message : String(error)}`);
+      simulation.trace(`failed: ${messageOf(error)}`);
       throw this.plan.failure(error);
     }
   }

@@ -186,8 +186,7 @@ export class CoreNode {
   takeSnapshot(trailing: number): void {
     const { core, disk, log, applied: index } = this;
     if (core.installing || index > core.durableIndex || index <= (disk.snapshot?.index ?? 0)) return;
-    const at = core.configAt(index);
-    const meta = { index, term: core.termAt(index), config: at.config, configIndex: at.index };
+    const meta = core.snapshotMetaAt(index);
     this.#cluster.checker.snapshotTaken(this, meta);
     this.#afterDiskWork(() => {
       disk.storeSnapshot(meta);

@@ -2,7 +2,7 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { setTimeout as delay } from 'node:timers/promises';
 import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { textOf } from '../../bytes/marked-text.ts';
 
 export interface PolledFilesOptions<Name extends string, Value> {
@@ -112,7 +112,7 @@ export class PolledFiles<Name extends string, Value> {
       changed = await this.#readChange();
       if (changed) this.#options.onChange?.(this.#value);
     } catch (error) {
-      fault = error instanceof Error ? error.message : String(error);
+      fault = messageOf(error);
     }
     if (fault !== this.#fault && !this.#closed) {
       this.#fault = fault;

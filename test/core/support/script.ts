@@ -350,8 +350,7 @@ class Script {
   }
 
   #snapshot(a: Actor, index: number): void {
-    const at = a.core.configAt(index);
-    a.disk.storeSnapshot({ index, term: a.core.termAt(index), config: at.config, configIndex: at.index });
+    a.disk.storeSnapshot(a.core.snapshotMetaAt(index));
     this.#turn(a, () => a.core.compact(index));
     a.log.compactTo(index);
     if (a.disk.log.termAt(index) >= 0) a.disk.log.compactTo(index);

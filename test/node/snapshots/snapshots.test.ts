@@ -47,8 +47,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
     durableIndex: 130,
     hardStateDurable: true,
     installing: null,
-    configAt: () => ({ config, index: 0 }),
-    termAt: () => 3,
+    snapshotMetaAt: (index: number) => ({ index, term: 3, config, configIndex: 0 }),
     sizeAt: () => 64,
     compact: (through: number) => compacted.push(through),
   };
