@@ -130,8 +130,12 @@ t.test('a new cluster has everything active, so a first use needs no more than a
     t.match(node.members(), { features: ALL, changing: false });
     t.notOk(codesOf(node).includes('FEATURES_INACTIVE'));
   }
-  await cluster.stop(3);
-  t.same(await command(cluster, NoteOp.put, 'a', 'text', 1e9), { status: Status.ok, value: 1 });
+  await cluster.stop((await cluster.leader()).id);
+  const put = await command(cluster, NoteOp.put, 'a', 'text', 1e9);
+  // The first tick of each new leader has taken a revision before the note.
+  const [ticks] = (await ask(await cluster.leader(), NoteOp.ticks)) as [number];
+  t.ok(ticks > 0);
+  t.same(put, { status: Status.ok, value: ticks + 1 });
 });
 
 t.test('an upgraded cluster activates nothing until it is told to, and reminds of that', async (t) => {
