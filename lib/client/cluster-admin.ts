@@ -1,5 +1,4 @@
 import { MAX_ADMIN_WAIT_MS } from '../../protocol/constants.ts';
-import { CordwoodError } from '../../protocol/errors.ts';
 import type { MergedKindName } from '../../protocol/machines/merged.ts';
 import type { Explanation } from '../node/status/explain.ts';
 import type { ActivationResult } from '../node/members/activation.ts';
@@ -75,12 +74,12 @@ export class ClusterAdmin {
 
   /** Resolves to the members as the connected node knows them. */
   members(options?: CallOptions): Promise<MembersView> {
-    return this.#ask('members', options) as Promise<MembersView>;
+    return this.#send({ op: 'members' }, 'adminQuestion', options) as Promise<MembersView>;
   }
 
   /** Explains why there is no leader, why writes wait and which peers lag, as the connected node sees it. */
   explain(options?: CallOptions): Promise<Explanation> {
-    return this.#ask('explain', options) as Promise<Explanation>;
+    return this.#send({ op: 'explain' }, 'adminQuestion', options) as Promise<Explanation>;
   }
 
   /** Adds a node that was started with `--join`. Resolves once it has caught up and votes (unless it is a learner). */
@@ -156,15 +155,5 @@ export class ClusterAdmin {
     // A change with `expectedConfigIndex` is sent once, because a second try would conflict with the first.
     const route = expectedConfigIndex === undefined ? 'adminChange' : 'adminOnce';
     return this.#send(whole, route, { ...call, timeoutMs }) as Promise<Result>;
-  }
-
-  /** Asks a question. Questions change nothing, even if they are repeated. */
-  async #ask(op: string, options: CallOptions | undefined): Promise<unknown> {
-    try {
-      return await this.#send({ op }, 'adminQuestion', options);
-    } catch (error) {
-      if (!CordwoodError.is(error) || error.outcome === 'not_applied') throw error;
-      throw new CordwoodError(error.code, error.message, { outcome: 'not_applied', cause: error });
-    }
   }
 }

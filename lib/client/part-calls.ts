@@ -12,6 +12,7 @@ import { machineError } from '../machine/shared/answer-value.ts';
 import { AS_OBJECTS, asRecord, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
 import type { Runtime } from '../util/runtime.ts';
 import type { Decode } from './calls/call.ts';
+import { cannotObey } from './calls/check-call.ts';
 import { keyOfStep } from './calls/keyed-steps.ts';
 import type { CommandOptions, QueryOptions, TakeOptions } from './options.ts';
 import { isPassing } from './persist.ts';
@@ -36,6 +37,9 @@ export interface PartCalls {
 }
 
 export type Calls = Pick<PartCalls, 'write' | 'read'>;
+
+/** For `withoutFields`. */
+export const TTL: ReadonlySet<string> = new Set(['ttlMs']);
 
 /**
  * Returns the error for a request to a machine that has only commands of its own: it would take the request for one of
@@ -63,9 +67,9 @@ export function call<T>(
   const writeBody = (out: ByteWriter): void => {
     writeRequest(out, operation, fields, AS_OBJECTS);
   };
-  return operation.right === 'write'
-    ? calls.write(options, decode, writeBody)
-    : calls.read(options, decode, writeBody);
+  if (operation.right === 'read') return calls.read(options, decode, writeBody);
+  // Programs delete with the options with which they put, and what is deleted outlives no time.
+  return calls.write(operation.makesRoom === true ? withoutFields(options, TTL) : options, decode, writeBody);
 }
 
 /** Like `call`, for an operation that takes several commands or queries (`run`). Resolves to the first field of its result. */
@@ -75,6 +79,7 @@ export async function callInSteps<T>(
   fields: Fields,
   options: CommandOptions | QueryOptions | undefined,
 ): Promise<T> {
+  assertSameRange(fields, options);
   const result = await runSteps(operation, fields, options ?? {}, async (step, given, how) =>
     asRecord(step, await call(calls, step, given, how)),
   );
@@ -137,6 +142,7 @@ export async function* listPages<Page>(
   fields: Fields,
   options: QueryOptions | undefined,
 ): AsyncGenerator<Page, void, undefined> {
+  assertSameRange(fields, options);
   for (let { after } = fields; ;) {
     const page = await call<Result | undefined>(calls, operation, { ...fields, after }, options).catch(
       unlessNotFound,
@@ -161,6 +167,18 @@ export async function* listItems<Item>(
 ): AsyncGenerator<Item, void, undefined> {
   for await (const page of listPages<Result>(calls, operation, fields, options))
     yield* itemsIn(operation, page) as Item[];
+}
+
+/**
+ * Refuses a `prefix` or an `after` among the options of a call that does not take it from there. For example,
+ * `map.clear(undefined, { prefix })` would delete all keys.
+ */
+function assertSameRange(fields: Fields, options: object | undefined): void {
+  const { prefix, after } = Object(options) as Fields;
+  if (prefix !== undefined && prefix !== (fields['prefix'] ?? ''))
+    throw cannotObey('prefix', 'if it takes a prefix, that is its first argument');
+  if (after !== undefined && after !== fields['after'])
+    throw cannotObey('after', 'use it with list or pages of a map');
 }
 
 function itemsIn({ lists }: Operation, page: Result): Datum[] {

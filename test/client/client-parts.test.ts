@@ -14,6 +14,7 @@ const route: CallRoute = {
   kind: Kind.command,
   flags: 0,
   retry: Retry.always,
+  isWrite: true,
   numbered: false,
 };
 const nothing = (): void => {};

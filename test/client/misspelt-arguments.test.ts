@@ -94,6 +94,52 @@ t.test('the error names the option that was probably meant, also if it is one of
   await t.rejects(keyed, { message: 'an idempotency key must be a string, not number' });
 });
 
+t.test('a call refuses an option of another call without which it would do something else', async (t) => {
+  const [map, jobs] = [client.map('others'), client.queue('others')];
+  await map.put('b', 1);
+  await using kept = await client.map('kept').keep('a', 1);
+  const ofChanges = { ttlMs: 60_000, delayMs: 60_000, key: 'k' };
+  const calls: [call: (options: never) => Promise<unknown>, refused: object][] = [
+    [(options) => client.push('others', 1, options), ofChanges],
+    [(options) => client.pushMany('others', [1], options), ofChanges],
+    [(options) => client.pushMany([['others', 1]], options), ofChanges],
+    [(options) => client.merged.map('others').put('a', 1, options), ofChanges],
+    [(options) => client.admin.remove(7, options), ofChanges],
+    [(options) => map.transact({ changes: [{ key: 'a', value: 1 }] }, options), ofChanges],
+    [(options) => map.put('a', 1, options), { delayMs: 60_000, key: 'k' }],
+    [(options) => map.delete('b', options), { delayMs: 60_000 }],
+    [(options) => map.clear(undefined, options), { prefix: 'a', key: 'a' }],
+    [(options) => kept.update(2, options), { ttlMs: 60_000 }],
+    [(options) => jobs.push(1, options), { ttlMs: 60_000 }],
+    [(options) => jobs.discard(undefined, options), { key: 'k' }],
+    [(options) => map.count('', options), { prefix: 'a', after: 'b' }],
+    [(options) => map.list('', options).next(), { prefix: 'a' }],
+    [(options) => client.queues(options).next(), { prefix: 'a', after: 'b' }],
+    [(options) => client.list(options).next(), { after: 'b' }],
+  ];
+  for (const [call, refused] of calls)
+    for (const [name, value] of Object.entries(refused))
+      await t.rejects(
+        call(any({ [name]: value })),
+        { code: 'BAD_OPTION', outcome: 'not_applied', message: `this call cannot obey ${name}: ` },
+        `${name} of ${String(call)}`,
+      );
+  t.same([await client.exists('others'), await map.count(), await jobs.status()], [false, 1, undefined]);
+});
+
+t.test('calls may share their options where that does no harm', async (t) => {
+  const map = client.map('shared');
+  const options = { ttlMs: 60_000, timeoutMs: 60_000, level: 'linearizable', prefix: 'a' } as const;
+  await map.put('a', 1, options);
+  t.match(await map.entry('a', options), { value: 1, endMs: Number });
+  t.equal(await map.count('a', options), 1);
+  t.equal(await map.delete('a', options), true);
+  t.equal(await map.clear('a', options), 0);
+  t.equal(await client.counter('shared').add(1, options), 1);
+  t.equal(await client.counter('shared').delete(options), true);
+  t.ok(await client.admin.members(options));
+});
+
 t.test('entries and events of a map may be passed on in a transaction', async (t) => {
   const stock = client.map<number>('stock');
   const changes = stock.watch();

@@ -30,6 +30,8 @@ export interface CallRoute {
   /** Flags of the frames; commands have none. */
   readonly flags: number;
   readonly retry: Retry;
+  /** Whether the call changes anything. A read that failed always has the outcome `not_applied`. */
+  readonly isWrite: boolean;
   /** The call gets a number in the client's session, so that it runs only once however often it is sent. */
   readonly numbered: boolean;
 }
@@ -127,11 +129,8 @@ export class Call implements Queued<Call>, Watched<Call> {
     return this.route.numbered;
   }
 
-  /** Whether the call changes anything. A read that failed always has the outcome `not_applied`. */
   get isWrite(): boolean {
-    if (this.kind === Kind.admin) return this.retry !== Retry.byCaller;
-    if (this.kind === Kind.mergedWrite || this.kind === Kind.keyedMergedWrite) return true;
-    return this.kind >= 0x10 && this.kind <= 0x1f;
+    return this.route.isWrite;
   }
 
   /** Whether the call takes effect in the order in which calls were made. */

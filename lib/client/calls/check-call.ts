@@ -1,38 +1,33 @@
-import { Kind } from '../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { shown, unknownOption } from '../../util/check-options.ts';
 import type { CallOptions } from '../options.ts';
 
 /**
- * The options of all kinds of calls. A misspelt option would have no effect: without its key, for example, a command
- * would run twice.
+ * The options that every call accepts, because programs give several calls the same ones. Any other name is refused: a
+ * misspelt option would have no effect, and without its key, for example, a command would run twice.
  */
 const CALL_OPTIONS: ReadonlySet<string> = new Set([
-  'after',
-  'delayMs',
-  'key',
-  'ttlMs',
   'signal',
   'timeoutMs',
   'idempotencyKey',
   'level',
   'maxStalenessMs',
   'prefix',
+  'after',
   'pageSize',
 ]);
 
 /**
- * The changes that obey a condition take it out of their options. Any other change would be made whatever the condition
- * says, for example by a former holder of the lock.
+ * The options that say what a change does, each with the calls that obey it. Those take it out of their options. Any
+ * other change refuses it, because it would do something else than the caller has said: write for a former holder of
+ * the lock, or keep forever what was to expire. Reads accept these options, which does no harm.
  */
-export const CONDITIONS: ReadonlySet<string> = new Set(['ifLock', 'ifRevision']);
-
-/** Programs may give their reads the same options as their changes, and that does no harm. */
-const CHANGES: ReadonlySet<Kind> = new Set([
-  Kind.command,
-  Kind.keyedCommand,
-  Kind.mergedWrite,
-  Kind.keyedMergedWrite,
+const OF_SOME_CHANGES: ReadonlyMap<string, string> = new Map([
+  ['ifLock', 'put or delete of a map'],
+  ['ifRevision', 'put or delete of a map'],
+  ['ttlMs', 'put of a map or add of a counter'],
+  ['delayMs', 'push of a queue'],
+  ['key', 'push of a queue'],
 ]);
 
 /** These never reach a call. They are known here so that a misspelt one is recognised. */
@@ -50,17 +45,21 @@ const TAKEN_OUT_BEFORE = [
 ];
 
 /** Why a call with these options must not be made; null if it may be. `timeoutMs` is the call's or the client's. */
-export function faultOfCall(options: CallOptions | undefined, timeoutMs: number, kind: Kind): Error | null {
+export function faultOfCall(
+  options: CallOptions | undefined,
+  timeoutMs: number,
+  isWrite: boolean,
+): Error | null {
   if (!mayBeOptions(options)) return notOptions(options);
   for (const name in options) {
     // An option that is undefined counts as left out, even if this kind of call does not have it.
     if (CALL_OPTIONS.has(name) || options[name as keyof CallOptions] === undefined) continue;
-    if (!CONDITIONS.has(name))
-      return badArgument(
-        new TypeError(unknownOption(name, [...CALL_OPTIONS, ...CONDITIONS, ...TAKEN_OUT_BEFORE])),
-      );
-    if (CHANGES.has(kind))
-      return badArgument(new TypeError(`this call cannot obey ${name}: use it with put or delete of a map`));
+    const obeyedBy = OF_SOME_CHANGES.get(name);
+    if (obeyedBy === undefined) {
+      const known = [...CALL_OPTIONS, ...OF_SOME_CHANGES.keys(), ...TAKEN_OUT_BEFORE];
+      return badArgument(new TypeError(unknownOption(name, known)));
+    }
+    if (isWrite) return cannotObey(name, `use it with ${obeyedBy}`);
   }
   if (typeof timeoutMs !== 'number')
     return badArgument(new TypeError(`timeoutMs must be a number, not ${typeof timeoutMs}`));
@@ -74,6 +73,11 @@ export function faultOfCall(options: CallOptions | undefined, timeoutMs: number,
   return signal.aborted
     ? new CordwoodError('ABORTED', 'the call was aborted before it began', { cause: signal.reason })
     : null;
+}
+
+/** Returns the error for an option of another call, without which this call would do something else. */
+export function cannotObey(name: string, advice: string): TypeError {
+  return badArgument(new TypeError(`this call cannot obey ${name}: ${advice}`));
 }
 
 /**

@@ -1,3 +1,4 @@
+import { isWriteKind } from '../../../protocol/client/client-codec.ts';
 import { Kind, ReadLevel } from '../../../protocol/constants.ts';
 import { CallQueue } from './call-queue.ts';
 import { type Call, Retry, type CallRoute } from './call.ts';
@@ -41,15 +42,15 @@ export class Routes {
   readonly status: CallRoute = route(this.#localReads, Kind.status);
   readonly adminQuestion: CallRoute = route(this.#localReads, Kind.admin);
   /** Admin changes that may be repeated whatever happened to the first try, and those that may not. */
-  readonly adminChange: CallRoute = route(this.#changes, Kind.admin);
-  readonly adminOnce: CallRoute = route(this.#changes, Kind.admin, { retry: Retry.never });
+  readonly adminChange: CallRoute = route(this.#changes, Kind.admin, { isWrite: true });
+  readonly adminOnce: CallRoute = route(this.#changes, Kind.admin, { isWrite: true, retry: Retry.never });
   /** Questions that wait at the leader until there is an answer. */
   readonly adminWait: CallRoute = route(this.#changes, Kind.admin, { retry: Retry.byCaller });
   /** Changes of merged data that must not be applied twice, and those that may be. */
-  readonly mergedWrite: CallRoute = route(this.#merged, Kind.mergedWrite, { retry: Retry.never });
-  readonly mergedPut: CallRoute = route(this.#merged, Kind.mergedWrite);
+  readonly mergedWrite: CallRoute = route(this.#merged, Kind.mergedWrite, { isWrite: true, retry: Retry.never });
+  readonly mergedPut: CallRoute = route(this.#merged, Kind.mergedWrite, { isWrite: true });
   /** A node remembers only its own keys, and another node may answer the next try. */
-  readonly keyedMergedWrite: CallRoute = route(this.#merged, Kind.keyedMergedWrite, { retry: Retry.never });
+  readonly keyedMergedWrite: CallRoute = route(this.#merged, Kind.keyedMergedWrite, { isWrite: true, retry: Retry.never });
   readonly mergedRead: CallRoute = route(this.#merged, Kind.mergedRead);
   readonly queries: Readonly<Record<ReadLevel, CallRoute>> = {
     [ReadLevel.linearizable]: route(this.#reads, Kind.query, { flags: ReadLevel.linearizable }),
@@ -69,7 +70,7 @@ export class Routes {
 function route(
   queue: CallQueue<Call>,
   kind: Kind,
-  { flags = 0, retry = Retry.always, numbered = false }: Partial<CallRoute> = {},
+  { flags = 0, retry = Retry.always, isWrite = isWriteKind(kind), numbered = false }: Partial<CallRoute> = {},
 ): CallRoute {
-  return { queue, kind, flags, retry, numbered };
+  return { queue, kind, flags, retry, isWrite, numbered };
 }

@@ -1,6 +1,6 @@
 import { Counters } from '../../../protocol/machines/counters.ts';
 import type { CommandOptions, QueryOptions } from '../options.ts';
-import { call, type PartCalls } from '../part-calls.ts';
+import { call, type PartCalls, TTL, withoutFields } from '../part-calls.ts';
 
 export interface CounterInfo {
   readonly name: string;
@@ -44,7 +44,7 @@ export class Counter {
   add(by = 1, options?: AddOptions): Promise<number> {
     if (options?.ttlMs === undefined)
       return call(this.#calls, Counters.add, { name: this.name, by }, options);
-    return this.addExpiring(by, options.ttlMs, options).then(({ value }) => value);
+    return this.addExpiring(by, options.ttlMs, withoutFields(options, TTL)).then(({ value }) => value);
   }
 
   /**

@@ -1,7 +1,7 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { badOption, MAX_TIMER_MS, wholeNumber } from '../../util/check-options.ts';
-import { assertLastOptions } from '../calls/check-call.ts';
+import { assertLastOptions, cannotObey } from '../calls/check-call.ts';
 import type { CallOptions } from '../options.ts';
 import { isPassing } from '../persist.ts';
 
@@ -75,6 +75,8 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
   async update(value: Value, options: CallOptions = {}): Promise<void> {
     if (this.#released !== null)
       throw new CordwoodError('CLOSED', `the entry ${JSON.stringify(this.key)} was released: keep it again`);
+    if (((options as KeepOptions | null)?.ttlMs ?? this.#ttlMs) !== this.#ttlMs)
+      throw cannotObey('ttlMs', 'release the entry, and keep it again');
     const values = this.#values;
     const own = { value };
     values.push(own);

@@ -4,7 +4,7 @@ import { badArgument } from '../../../protocol/errors.ts';
 import { AS_OBJECTS, writeRequest } from '../../machine/shared/operation-codec.ts';
 import { assertKnown } from '../../util/check-options.ts';
 import type { Decode } from '../calls/call.ts';
-import { assertLastOptions, CONDITIONS } from '../calls/check-call.ts';
+import { assertLastOptions } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../options.ts';
 import {
   call,
@@ -53,6 +53,8 @@ export interface MapListOptions extends QueryOptions {
 
 const NO_OPTIONS: PutOptions = {};
 const IF_LOCK = new Set(['ifLock']);
+const CONDITIONS = new Set([...IF_LOCK, 'ifRevision']);
+const OF_PUT = new Set([...CONDITIONS, 'ttlMs']);
 const decodeRevision = decoderOf<number>(Maps.put);
 
 /**
@@ -94,7 +96,7 @@ export class ReplicatedMap<Value = unknown> {
    * @throws CordwoodError `CONFLICT` if the entry does not have the revision `ifRevision`
    */
   put(key: string, value: Value, options?: PutOptions): Promise<number> {
-    return this.#calls.write(withoutFields(options, CONDITIONS), decodeRevision, (out) => {
+    return this.#calls.write(withoutFields(options, OF_PUT), decodeRevision, (out) => {
       assertLastOptions(options);
       const { ifRevision, ttlMs, ifLock } = options ?? NO_OPTIONS;
       if (ifRevision === undefined && ttlMs === undefined && ifLock === undefined) {

@@ -49,8 +49,8 @@ import { type JobsOptions, takeJobs, work, type WorkOptions } from './work.ts';
 /** How long one question for news about a job waits. */
 const NEWS_MS = 30_000;
 const decodeId = decoderOf<number>(Queues.push);
-/** The options that are fields of a push or a take, and that other calls do not know. */
-const OF_PUSH = new Set(Queues.push.sends.flatMap(({ name, since }) => (since === undefined ? [] : name)));
+/** The options that are fields of a push or a take. */
+const OF_PUSH = new Set(Queues.push.sends.flatMap(({ name, isOptional }) => (isOptional ? name : [])));
 const OF_TAKE = new Set(['leaseMs']);
 const NO_OPTIONS: PushOptions = {};
 
@@ -86,7 +86,7 @@ export class JobQueue<Value = unknown, Result = unknown> {
       return this.#push(Queues.push, value, undefined, options);
     const { delayMs, key } = options ?? NO_OPTIONS;
     // Written by hand, because most jobs take this path.
-    return this.#calls.write(options, decodeId, (out) => {
+    return this.#calls.write(withoutFields(options, OF_PUSH), decodeId, (out) => {
       writeValue(
         out.u8(key !== undefined ? 0x95 : delayMs !== undefined ? 0x94 : 0x93).u8(QueueOp.push),
         this.name,

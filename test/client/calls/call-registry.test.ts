@@ -45,6 +45,7 @@ class Setup {
       kind: Kind.command,
       flags: 0,
       retry: Retry.always,
+      isWrite: true,
       numbered: false,
     };
     const write = (out: { bytes(body: Uint8Array): void }): void => {
