@@ -8,8 +8,10 @@ import type { ClientSession } from './client-session.ts';
 /**
  * Turns an answer into the caller's result. It runs while `bytes` are valid, so it copies what it keeps. If it throws,
  * the call rejects. It must be a function of a module and not a closure, so that a call costs no more than its promise.
+ *
+ * A call with `waitMs` sends its command after the wait. It also passes `ageMs`, the time since then.
  */
-export type Decode<T> = (status: number, bytes: Uint8Array, start: number, end: number) => T;
+export type Decode<T> = (status: number, bytes: Uint8Array, start: number, end: number, ageMs?: number) => T;
 
 /** What happens to a call whose answer is lost. */
 export const Retry = {

@@ -124,6 +124,7 @@ export async function takeWhenReady<T>(
     const key = keyOfStep(idempotencyKey, step);
     const mayWait = step === 0 || runtime.now() < place.untilMs;
     const isReady = mayWait && (await waitForCall(calls, place, key ?? '', options));
+    const sentMs = runtime.now();
     const taken = await takeStep(
       send,
       key,
@@ -131,7 +132,7 @@ export async function takeWhenReady<T>(
       (status, bytes, start, stop) =>
         status === Status.empty || status === Status.notFound
           ? null
-          : { value: decode(status, bytes, start, stop) },
+          : { value: decode(status, bytes, start, stop, runtime.now() - sentMs) },
     );
     if (taken === ENDED) return decode(Status.empty, NIL, 0, 1);
     if (taken !== null) return taken.value;

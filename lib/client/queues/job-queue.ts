@@ -173,11 +173,11 @@ export class JobQueue<Value = unknown, Result = unknown> {
     assertOptions(options);
     const leaseMs = options?.leaseMs;
     let sentMs = performance.now();
-    const job = await this.#calls.write(
+    const taken = await this.#calls.write(
       withoutFields(options, OF_TAKE),
-      (status, bytes, start, end) => {
-        // The command was sent only when there was a job.
-        if (options?.waitMs !== undefined) sentMs = performance.now();
+      (status, bytes, start, end, ageMs) => {
+        // The lease begins neither before the wait nor with the answer, but when the command runs.
+        if (ageMs !== undefined) sentMs = performance.now() - ageMs;
         if (status === Status.empty) return undefined;
         if (status !== Status.ok) throw machineError(status, bytes, start, end);
         return decodeOrKeep(bytes, start, end) as TakenJob;
@@ -188,7 +188,12 @@ export class JobQueue<Value = unknown, Result = unknown> {
         if (leaseMs !== undefined) writeValue(out, leaseMs);
       },
     );
-    return job === undefined ? undefined : new Job<Value>(this.#calls, this.name, job, sentMs);
+    if (taken === undefined) return undefined;
+    const job = new Job<Value>(this.#calls, this.name, taken, sentMs);
+    // A late answer, as after a failover, does not show how much of the lease is left. If this fails, the signal of the
+    // job aborts in time.
+    if (options?.waitMs !== undefined && job.isRenewalDue) await job.extend().catch(() => undefined);
+    return job;
   }
 
   /**

@@ -174,6 +174,11 @@ export class Job<Value = unknown> {
     return this.#wasAsked;
   }
 
+  /** @internal */
+  get isRenewalDue(): boolean {
+    return this.#endMs - performance.now() < this.#leaseMs * (1 - SAFETY - 1 / RENEWALS);
+  }
+
   /** @internal Renews the lease until the job is over, also if its lease ends anyway. Then it calls `onOver`. */
   keep(onOver?: () => void): void {
     this.#onOver = onOver;

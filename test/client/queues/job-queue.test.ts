@@ -1,5 +1,7 @@
 import t from 'tap';
 import { Client, type Job } from '../../../lib/client/index.ts';
+import { LocalChannel } from '../../../lib/client/link/local-channel.ts';
+import type { ChannelEvents } from '../../../lib/client/link/channel.ts';
 import { until } from '../../support/until.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 
@@ -269,4 +271,38 @@ t.test('a worker whose onError throws does not keep its job', async (t) => {
     /broken/,
   );
   t.match(await queue.job(id), { state: 'failed', reason: 'broken' });
+});
+
+t.test('a take that has waited does not count its lease from a late answer', async (t) => {
+  let held: Buffer[] | null = null;
+  let deliver = (): void => undefined;
+  /** Holds back the answer with the job, and all that follow it. */
+  class SlowChannel extends LocalChannel {
+    override open(events: ChannelEvents): void {
+      deliver = () => {
+        const chunks = held!;
+        held = null;
+        for (const chunk of chunks) events.onData(chunk);
+      };
+      const onData = (chunk: Uint8Array): void => {
+        if (Buffer.from(chunk).includes('slow job')) held = [];
+        if (held === null) events.onData(chunk);
+        else held.push(Buffer.from(chunk));
+      };
+      super.open({ ...events, onData });
+    }
+  }
+  const options = { addresses: ['local:1'], stallMs: 60_000, timeoutMs: 60_000, preferLeader: false };
+  await using slow = await Client.connect(options, () => new SlowChannel(node));
+  const queue = client.queue('slow');
+  await queue.set({ backoffMs: 0 });
+  await queue.push('slow job');
+  const taking = slow.queue('slow').take({ waitMs: 60_000, leaseMs: 100 });
+  await until('the first take', () => held !== null);
+  const second = (await queue.take({ waitMs: 60_000 }))!;
+  deliver();
+  const first = (await taking)!;
+  t.ok(first.isOver, 'it has asked whether it still has the job');
+  t.match(first.signal.reason, { code: 'CONFLICT' });
+  await second.ack();
 });
