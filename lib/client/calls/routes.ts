@@ -47,10 +47,16 @@ export class Routes {
   /** Questions that wait at the leader until there is an answer. */
   readonly adminWait: CallRoute = route(this.#changes, Kind.admin, { retry: Retry.byCaller });
   /** Changes of merged data that must not be applied twice, and those that may be. */
-  readonly mergedWrite: CallRoute = route(this.#merged, Kind.mergedWrite, { isWrite: true, retry: Retry.never });
+  readonly mergedWrite: CallRoute = route(this.#merged, Kind.mergedWrite, {
+    isWrite: true,
+    retry: Retry.never,
+  });
   readonly mergedPut: CallRoute = route(this.#merged, Kind.mergedWrite, { isWrite: true });
   /** A node remembers only its own keys, and another node may answer the next try. */
-  readonly keyedMergedWrite: CallRoute = route(this.#merged, Kind.keyedMergedWrite, { isWrite: true, retry: Retry.never });
+  readonly keyedMergedWrite: CallRoute = route(this.#merged, Kind.keyedMergedWrite, {
+    isWrite: true,
+    retry: Retry.never,
+  });
   readonly mergedRead: CallRoute = route(this.#merged, Kind.mergedRead);
   readonly queries: Readonly<Record<ReadLevel, CallRoute>> = {
     [ReadLevel.linearizable]: route(this.#reads, Kind.query, { flags: ReadLevel.linearizable }),

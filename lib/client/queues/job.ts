@@ -64,6 +64,7 @@ export class Job<Value = unknown> {
   #controller: AbortController | null = null;
   #timer: NodeJS.Timeout | undefined;
   #renewal: NodeJS.Timeout | undefined;
+  #runsOut = false;
   #onOver: (() => void) | undefined;
 
   /** @internal Use `JobQueue.take`. `sentMs`: when the job was asked for. */
@@ -139,6 +140,9 @@ export class Job<Value = unknown> {
   /** Reports how far the job has got: any value of up to 4 KiB. Rejects with `NOT_FOUND` if it was cancelled. */
   async progress(progress: unknown, options?: CommandOptions): Promise<void> {
     await this.#send(options, QueueOp.progress, progress ?? null);
+    if (!this.#runsOut) return;
+    this.#runsOut = false;
+    this.#renewLater(0);
   }
 
   /** Acknowledges that the job is done: no worker gets it again. */
@@ -187,6 +191,13 @@ export class Job<Value = unknown> {
     if (this.#leftMs() <= this.#leaseMs / RENEWALS) this.#watch();
   }
 
+  /** @internal Stops renewing the lease, until a report of progress shows that the program still works on the job. */
+  letRunOut(): void {
+    this.#runsOut = true;
+    clearTimeout(this.#renewal);
+    this.#watch();
+  }
+
   /** @internal Ends the job for this worker, and aborts its signal. */
   lose(state: JobEnd = 'lost', reason?: CordwoodError): void {
     if (this.#state !== null) return;
@@ -218,15 +229,15 @@ export class Job<Value = unknown> {
     }
   }
 
-  #renewLater(): void {
-    if (this.#state !== null) return;
+  #renewLater(delayMs = this.#leaseMs / RENEWALS): void {
+    if (this.#state !== null || this.#runsOut) return;
     const again = (): void => this.#renewLater();
     clearTimeout(this.#renewal);
     this.#renewal = setTimeout(() => {
       // If this fails, the signal of the job aborts in time.
       this.extend().then(again, again);
       this.#watch();
-    }, this.#leaseMs / RENEWALS).unref();
+    }, delayMs).unref();
   }
 
   #leftMs(): number {

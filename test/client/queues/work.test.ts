@@ -1,27 +1,68 @@
 import { syncBuiltinESMExports } from 'node:module';
 import nodeTimers from 'node:timers';
-import t from 'tap';
+import t, { type Test } from 'tap';
 import type { PartCalls } from '../../../lib/client/part-calls.ts';
 import { Job } from '../../../lib/client/queues/job.ts';
 import { takeJobs, work } from '../../../lib/client/queues/work.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 
-t.test('a lease that is renewed while its job is acknowledged is not renewed again', async (t) => {
-  const timers: (() => void)[] = [];
-  const setTimer = (run: () => void): object => {
-    const timer = { unref: () => timer };
-    timers.push(run);
-    return timer;
-  };
-  const { setTimeout } = nodeTimers;
-  const install = (timer: unknown): void => {
-    Object.assign(nodeTimers, { setTimeout: timer });
+type Timer = { readonly run: () => void; readonly ms: number; unref(): Timer };
+
+/** Replaces the timers of jobs. Returns those that are set. */
+function fakeTimers(t: Test): Set<Timer> {
+  const timers = new Set<Timer>();
+  const install = (functions: object): void => {
+    Object.assign(nodeTimers, functions);
     syncBuiltinESMExports();
   };
-  install(setTimer);
+  const { setTimeout, clearTimeout } = nodeTimers;
   t.teardown(() => {
-    install(setTimeout);
+    install({ setTimeout, clearTimeout });
   });
+  install({
+    setTimeout(run: () => void, ms: number): Timer {
+      const timer: Timer = { run, ms, unref: () => timer };
+      timers.add(timer);
+      return timer;
+    },
+    clearTimeout: (timer: Timer) => timers.delete(timer) || clearTimeout(timer as never),
+  });
+  return timers;
+}
+
+/** Fires the timers that are set for up to `ms`. */
+function fire(timers: Set<Timer>, ms: number): void {
+  for (const timer of [...timers].filter((one) => one.ms <= ms)) {
+    timers.delete(timer);
+    timer.run();
+  }
+}
+
+t.test('after a loop is left, its last job is renewed only once it reports progress', async (t) => {
+  const timers = fakeTimers(t);
+  const written: number[] = [];
+  const callsOf = (id: number): PartCalls =>
+    ({ write: async () => written.push(id) && 30_000 }) as unknown as PartCalls;
+  let id = 0;
+  const queue = {
+    take: async () => new Job(callsOf(++id), 'mail', [id, 2, 1, 30_000, 'a'], performance.now()),
+  };
+  const renewed = async (): Promise<number[]> => {
+    written.length = 0;
+    fire(timers, 10_000);
+    await new Promise(setImmediate);
+    return written.toSorted((a, b) => a - b);
+  };
+  const handedOn: Job[] = [];
+  for await (const job of takeJobs(queue, { concurrency: 2 })) if (handedOn.push(job) === 2) break;
+  t.same(await renewed(), [1]);
+  await handedOn[1]!.progress('half');
+  t.same(await renewed(), [1, 2]);
+  t.same(await renewed(), [1, 2]);
+});
+
+t.test('a lease that is renewed while its job is acknowledged is not renewed again', async (t) => {
+  const timers = fakeTimers(t);
   const sent: { readonly resolve: (value: unknown) => void; readonly reject: (error: Error) => void }[] = [];
   const write = (): Promise<unknown> =>
     new Promise((resolve, reject) => {
@@ -33,14 +74,14 @@ t.test('a lease that is renewed while its job is acknowledged is not renewed aga
   const stop = new AbortController();
   for await (const job of takeJobs(queue, stop)) {
     const acknowledged = job.ack();
-    for (const run of timers.splice(0)) run();
+    fire(timers, 10_000);
     t.equal(sent.length, 2);
     sent[0]!.resolve(null);
     await acknowledged;
-    const count = timers.length;
+    const count = timers.size;
     sent[1]!.reject(new CordwoodError('NOT_FOUND', 'there is no such job'));
     await new Promise(setImmediate);
-    t.equal(timers.length, count);
+    t.equal(timers.size, count);
     stop.abort();
   }
 });
