@@ -103,7 +103,7 @@ export class ByteWriter {
   }
 
   #grow(needed: number): void {
-    let size = this.#buffer.length * 2;
+    let size = Math.max(1, this.#buffer.length * 2);
     while (size < needed) size *= 2;
     const full = this.#buffer;
     this.#renew(size);

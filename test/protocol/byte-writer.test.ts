@@ -11,7 +11,7 @@ t.test('integers are read back unchanged, even if the buffer has grown in betwee
       fc.integer({ min: 0, max: 0xffff }),
       fc.integer({ min: 0, max: 0xffffffff }),
       safe(0),
-      fc.integer({ min: 1, max: 20 }),
+      fc.integer({ min: 0, max: 20 }),
       (u8, u16, u32, u64, initialBytes) => {
         const out = new ByteWriter(initialBytes);
         out.u8(u8).u16(u16).u32(u32).u64(u64);
@@ -78,4 +78,8 @@ t.test('take() hands over the buffer, clear() keeps it, and patchU32() overwrite
   out.u8(6);
   t.equal(out.take().toString('hex'), '06');
   t.equal(taken.toString('hex'), 'efbeadde05', 'what was taken stays');
+});
+
+t.test('a writer that begins without memory grows', async (t) => {
+  t.same([...new ByteWriter(0).u8(7).u16(1).take()], [7, 1, 0]);
 });
