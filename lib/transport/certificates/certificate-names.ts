@@ -1,4 +1,4 @@
-import { isIPv6 } from 'node:net';
+import { isIP, isIPv6 } from 'node:net';
 
 /** The names in a certificate. */
 export interface CertificateNames {
@@ -42,9 +42,9 @@ export function certificateNames(alternativeNames: string | undefined): Certific
   for (const [, kind, text] of (alternativeNames ?? '').matchAll(ENTRY)) {
     const name = text!.startsWith('"') ? (JSON.parse(text!) as string) : text!;
     if (kind === 'DNS') hosts.push(name);
-    // Node writes IPv6 addresses with all their zeros.
-    if (kind === 'IP Address')
-      hosts.push(new URL(`http://${isIPv6(name) ? `[${name}]` : name}`).hostname.replace(/[[\]]/g, ''));
+    // An address of the wrong length is written as `<invalid length=8>`, and one of IPv6 with all its zeros.
+    if (kind === 'IP Address' && isIP(name) !== 0)
+      hosts.push(isIPv6(name) ? new URL(`http://[${name}]`).hostname.slice(1, -1) : name);
     if (kind !== 'URI') continue;
     const [node, person] = [NODE.exec(name), USER.exec(name)];
     if (node !== null) [cluster, nodeId] = [node[1]!, Number(node[2])];

@@ -25,3 +25,8 @@ t.test('a part of one name is not mistaken for another name', async (t) => {
   ])
     t.match(certificateNames(names), { cluster: null, nodeId: null, user: null }, names);
 });
+
+t.test('an IP address of the wrong length is no host', async (t) => {
+  // As Node writes an address with a network mask, which belongs in the constraints of an authority.
+  t.same(certificateNames('IP Address:<invalid length=8>, DNS:db1.example').hosts, ['db1.example']);
+});
