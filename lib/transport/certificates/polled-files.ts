@@ -156,11 +156,13 @@ async function readAll<Name extends string>({
   return Object.fromEntries(readings.filter(([, reading]) => reading !== null)) as Readings<Name>;
 }
 
+/** A change of the mode counts, too: otherwise the warning about a readable key would outlast the `chmod` that it asks for. */
 function areEqual<Name extends string>(a: Readings<Name>, b: Readings<Name>): boolean {
   const names = new Set([...Object.keys(a), ...Object.keys(b)] as Name[]);
   return [...names].every((name) => {
     const [one, other] = [a[name], b[name]];
-    return one !== undefined && other !== undefined && one.bytes.equals(other.bytes);
+    if (one === undefined || other === undefined) return false;
+    return one.isPublic === other.isPublic && one.bytes.equals(other.bytes);
   });
 }
 

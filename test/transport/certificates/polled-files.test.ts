@@ -1,4 +1,4 @@
-import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import { chmodSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import t from 'tap';
@@ -42,6 +42,21 @@ t.test('a changed file is loaded, and an invalid one is not', async (t) => {
   await polled.poll();
   t.match(told, [2, fault, null, /does not exist/, 3, null], 'each change and fault is told once');
 });
+
+t.test(
+  'a file that is no longer readable by all users counts as changed',
+  { skip: process.platform === 'win32' },
+  async (t) => {
+    const file = path.join(testDir(t, { file: '1' }), 'file');
+    chmodSync(file, 0o644);
+    const polled = await PolledFiles.open({ files: { file }, parse: ({ file }) => file!.isPublic, ...QUICK });
+    t.teardown(() => polled.close());
+    t.equal(polled.value, true);
+    chmodSync(file, 0o600);
+    await polled.poll();
+    t.equal(polled.value, false, 'so the warning ends when its advice is followed');
+  },
+);
 
 t.test('files behind a replaced symbolic link are reloaded automatically', async (t) => {
   const dir = testDir(t, { first: { file: '1' }, second: { file: '2' } });
