@@ -61,22 +61,22 @@ export class RingWriter {
 
   /** Sends `fields`; null means "the next message is on the port", where it must have been put before. */
   write(fields: readonly number[] | null): void {
-    if (this.#backlog.length > 0 || !this.#put(fields)) {
+    if (this.#backlog.length === 0 && this.#put(fields)) Atomics.notify(this.#words, TAIL);
+    else {
       this.#backlog.push(fields);
-      Atomics.store(this.#words, STARVED, 1);
-      // Meanwhile the reader may have made room and checked whether a writer was waiting.
       this.refill();
     }
-    Atomics.notify(this.#words, TAIL);
   }
 
-  /** Called when there is room again: messages that have waited go first. */
+  /** Sends the messages that have waited, as far as there is room. Called when the reader reports room. */
   refill(): void {
+    if (this.#backlog.length === 0) return;
+    // Set before each attempt, so that the reader reports all room that it makes after it. The ring may be full again
+    // when a report arrives, and without another report the backlog would wait for the next `write`.
+    Atomics.store(this.#words, STARVED, 1);
     let done = 0;
     while (done < this.#backlog.length && this.#put(this.#backlog[done]!)) done++;
-    if (done === 0) return;
     this.#backlog.splice(0, done);
-    if (this.#backlog.length > 0) Atomics.store(this.#words, STARVED, 1);
     Atomics.notify(this.#words, TAIL);
   }
 
