@@ -316,6 +316,8 @@ export class OutgoingLane implements DialHost {
     this.#connection = null;
     this.#output.drop();
     this.#clearTimer();
+    // If the successor were welcomed during the pause before the next dial, it would have no connection to replace.
+    this.#dropSuccessor();
     if (this.#state === 'closed') return;
     const wasUp = this.#state === 'up';
     const wasDialling = this.#state === 'dialling';

@@ -1,7 +1,11 @@
 import t from 'tap';
 import { Lane } from '../../../protocol/constants.ts';
-import { bothUp, frame, type Node, pair, start } from '../support/transport-pair.ts';
+import { bothUp, frame, Listener, type Node, pair, start } from '../support/transport-pair.ts';
 import { DAY_MS, TestAuthority } from '../support/peer-certificates.ts';
+import { OutgoingLane } from '../../../lib/transport/lane.ts';
+import { LinkEncryption } from '../../../lib/transport/tls/link-encryption.ts';
+import { PeerTls } from '../../../lib/transport/tls/peer-tls.ts';
+import { transportContext } from '../../../lib/transport/transport-options.ts';
 
 const authority = new TestAuthority();
 /**
@@ -72,3 +76,48 @@ t.test('a peer that returns without TLS is reached without it, unless TLS is req
   one.transport.flush();
   await again.events.until(() => again.events.of('frame').length === 1);
 });
+
+t.test(
+  'a change to TLS ends with the plain connection, also if the lane pauses before it dials again',
+  async (t) => {
+    const one = await start(t, 1);
+    const two = await start(t, 2, { limits, tls: authority.options(authority.node(2), 'allow') });
+    const dropConnections = (): void => {
+      two.transport.setPeers([]);
+      two.transport.setPeers([one.member]);
+    };
+    dropConnections();
+
+    const events = new Listener();
+    const tls = new PeerTls(authority.options(authority.node(1), 'allow'), 1, '127.0.0.1:1');
+    const identity = { clusterId: 'wood', nodeId: 1, incarnation: 'data-1', clientAddress: '' };
+    const address = { host: '127.0.0.1', port: two.transport.port };
+    const ignore = (): void => undefined;
+    // No timer fires, so the first pause of the lane never ends.
+    const context = transportContext({
+      identity,
+      listen: address,
+      events,
+      tls,
+      limits,
+      setTimer: () => ignore,
+    });
+    const encryption = new LinkEncryption(tls, ignore);
+    for (let failures = 0; failures < 3; failures++) encryption.failed();
+    const { onUp: up, onDown: down } = events;
+    const host = { up, down, refused: ignore, unreached: ignore, rejected: ignore, turnedAway: ignore };
+    const lane = new OutgoingLane(context, host, { peer: 2, encryption }, Lane.data, address);
+    t.teardown(() => lane.close(0));
+
+    // After three connections that were lost early, the lane no longer dials at once.
+    for (let connections = 1; connections <= 4; connections++) {
+      await events.until(() => events.of('up').length === connections);
+      if (connections < 4) dropConnections();
+    }
+    t.ok(lane.isPlain);
+    const encrypted = new Promise((resolve) => lane.encrypt(resolve));
+    dropConnections();
+    t.equal(await encrypted, false);
+    t.notOk(lane.isUp);
+  },
+);
