@@ -53,16 +53,17 @@ export class SnapshotFileReader {
     try {
       this.fileBytes = part === null ? disk.size(this.#fd) : part.end - part.start;
       const first = this.#bytes(0, SNAPSHOT_HEADER_BYTES);
-      const header = decodeSnapshotHeader(this.#bytes(0, snapshotHeaderBytes(first)));
+      const headerBytes = snapshotHeaderBytes(first);
+      const header = decodeSnapshotHeader(headerBytes === 0 ? first : this.#bytes(0, headerBytes));
       if (typeof header === 'string') throw damaged(path, header);
       const footer = decodeSnapshotFooter(
         this.#bytes(this.fileBytes - SNAPSHOT_FOOTER_BYTES, SNAPSHOT_FOOTER_BYTES),
       );
-      if (footer === null)
-        throw new CordwoodError('SNAPSHOT_DAMAGED', `${path}: its end is missing or damaged`);
+      if (footer === null) throw damaged(path, 'its end is missing or damaged');
       const chunks = Math.ceil(footer.totalBytes / header.chunkBytes);
       const expected = fileBytesOf(header.contentOffset, footer.totalBytes, header.chunkBytes);
-      if (footer.chunkCount !== chunks || expected !== this.fileBytes) throw damaged(path, 'size');
+      if (footer.chunkCount !== chunks || expected !== this.fileBytes)
+        throw damaged(path, 'size does not verify');
       this.#contentOffset = header.contentOffset;
       this.#chunkBytes = header.chunkBytes;
       this.#chunk = new Uint8Array(Math.min(header.chunkBytes, footer.totalBytes) + CHUNK_HEADER_BYTES);
@@ -98,7 +99,8 @@ export class SnapshotFileReader {
       this.#loadChunk(number);
       hash?.update(this.#chunk.subarray(0, CHUNK_HEADER_BYTES));
     }
-    if (hash !== null && hash.digest('hex') !== this.snapshot.digest) throw damaged(this.path, 'digest');
+    if (hash !== null && hash.digest('hex') !== this.snapshot.digest)
+      throw damaged(this.path, 'digest does not verify');
   }
 
   close(): void {
@@ -120,14 +122,14 @@ export class SnapshotFileReader {
       readU32(this.#chunk, 0) !== length ||
       readU32(this.#chunk, 4) !== chunkCrc(number, content)
     ) {
-      throw damaged(this.path, `chunk ${number}`);
+      throw damaged(this.path, `chunk ${number} does not verify`);
     }
     this.#chunkNumber = number;
     return content;
   }
 
   #bytes(position: number, length: number): Uint8Array {
-    if (position < 0 || length <= 0 || position + length > this.fileBytes)
+    if (position < 0 || position + length > this.fileBytes)
       throw new CordwoodError('SNAPSHOT_DAMAGED', `${this.path} is cut short`);
     return readAt(this.#disk, this.#fd, this.#start + position, length);
   }
@@ -187,8 +189,8 @@ export class SnapshotFileWriter {
   }
 }
 
-function damaged(path: string, what: string): CordwoodError {
-  return new CordwoodError('SNAPSHOT_DAMAGED', `${path}: ${what} does not verify`);
+function damaged(path: string, reason: string): CordwoodError {
+  return new CordwoodError('SNAPSHOT_DAMAGED', `${path}: ${reason}`);
 }
 
 /** Encodes a snapshot file from start to end. Content of any size may be added in pieces of any size. */

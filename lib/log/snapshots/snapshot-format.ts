@@ -95,13 +95,13 @@ export function snapshotHeaderBytes(b: Uint8Array): number {
 /** Decodes the header that fills all of `b`; returns a text that says why if it is not one. */
 export function decodeSnapshotHeader(b: Uint8Array): SnapshotHeader | string {
   if (snapshotHeaderBytes(b) !== b.length) return 'not a snapshot';
-  if (headerCrc(b) !== readU32(b, 12)) return 'checksum of the snapshot header';
+  if (headerCrc(b) !== readU32(b, 12)) return 'checksum of the snapshot header does not verify';
   if ((b[4] !== VERSION && b[4] !== VERSION_WITH_SETTINGS) || b[5] !== 0)
     return `snapshot format ${b[4]! | (b[5]! << 8)} is not known here`;
   const manifest = decodeManifest(b.subarray(SNAPSHOT_HEADER_BYTES));
   if (typeof manifest === 'string') return manifest;
   const chunkBytes = readU32(b, 20);
-  if (chunkBytes === 0) return 'chunks of no size';
+  if (chunkBytes === 0) return 'its chunks have no size';
   return { ...manifest, owner: readU32(b, 16), chunkBytes, contentOffset: b.length };
 }
 
@@ -110,7 +110,7 @@ function headerCrc(b: Uint8Array): number {
 }
 
 function decodeManifest(bytes: Uint8Array): Pick<SnapshotHeader, 'meta' | 'origin'> | string {
-  const bad = 'manifest of the snapshot';
+  const bad = 'manifest of the snapshot does not verify';
   try {
     const value: unknown = decode(bytes);
     if (!Array.isArray(value) || value.length < 4 || value.length > 5) return bad;
