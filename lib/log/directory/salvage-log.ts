@@ -1,9 +1,9 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { Config, HardState, Index, SnapshotMeta, Term } from '../../core/types.ts';
+import type { Config, HardState, Index, Term } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
 import type { LogImage } from '../segments/log-image.ts';
 import { readEntries } from '../segments/log-reader.ts';
-import { findLog, followsOn, recoverFromSnapshot } from '../recovery/log-recovery.ts';
+import { findLog, followsOn, type RecoveredLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import type { LogSlice } from '../log-store.ts';
 import {
   hasMergedStore,
@@ -13,7 +13,7 @@ import {
   SNAPSHOT_DIRECTORY,
 } from '../engine/open-log-files.ts';
 import { contentOfFile } from '../snapshots/snapshot-file.ts';
-import { inspectSnapshots } from '../snapshots/snapshot-files.ts';
+import { inspectSnapshots, type SnapshotReport } from '../snapshots/snapshot-files.ts';
 import type { Identity } from './identity.ts';
 import { type DirectoryReport, inspectDirectory } from './inspect-directory.ts';
 import type { Beginning } from './new-directory.ts';
@@ -38,7 +38,7 @@ export class SalvagedLog {
   /** The newest configuration up to `lastIndex`; null: the one in the identity. */
   readonly config: Config | null;
   readonly #disk: Disk;
-  readonly #snapshot: { readonly file: string; readonly meta: SnapshotMeta } | null;
+  readonly #snapshot: Beginning['snapshot'];
   readonly #image: LogImage;
 
   /** @throws CordwoodError `LOG_DAMAGED` if nothing in `path` is usable, `BAD_OPTION` if it is not a data directory */
@@ -53,15 +53,10 @@ export class SalvagedLog {
     this.#disk = disk;
     this.identity = identity;
     this.hardState = hardState;
-    const newest = snapshots.find(({ snapshot }) => snapshot !== null);
-    const meta = newest?.snapshot?.meta ?? null;
-    this.#snapshot = meta === null || newest === undefined ? null : { file: newest.file, meta };
+    const { snapshot, recovered } = usableFiles(disk, path, ownerOf(identity), snapshots);
+    const meta = snapshot?.meta ?? null;
+    this.#snapshot = snapshot;
     this.committedIndex = meta?.index ?? 0;
-
-    const owner = ownerOf(identity);
-    const logDirectory = `${path}/${LOG_DIRECTORY}`;
-    const found = findLog(disk, logDirectory, owner);
-    const recovered = recoverFromSnapshot(disk, logDirectory, owner, meta, found) ?? found;
     const { image } = recovered;
     const follows = followsOn(image, meta);
     if (meta === null && !follows)
@@ -82,12 +77,11 @@ export class SalvagedLog {
 
   /** Returns the state for a new directory that begins with all usable entries, followed by `extra`. */
   beginning(hardState: HardState, extra: LogSlice): Beginning {
-    const [disk, image, snapshot] = [this.#disk, this.#image, this.#snapshot];
+    const [disk, image] = [this.#disk, this.#image];
     const { committedIndex, lastIndex } = this;
     return {
       hardState,
-      snapshot:
-        snapshot === null ? null : { meta: snapshot.meta, content: () => contentOfFile(disk, snapshot.file) },
+      snapshot: this.#snapshot,
       *entries() {
         yield* slicesOf(disk, image, committedIndex + 1, lastIndex);
         yield extra;
@@ -108,14 +102,30 @@ export interface SalvagedJournal {
 export function salvageJournal(disk: Disk, path: string, owner: number): SalvagedJournal | null {
   if (!hasMergedStore(disk, path)) return null;
   const directory = `${path}/${MERGED_DIRECTORY}`;
-  const newest = inspectSnapshots(disk, `${directory}/${SNAPSHOT_DIRECTORY}`, owner).find(
-    ({ snapshot }) => snapshot !== null,
-  );
-  const { image } = findLog(disk, `${directory}/${LOG_DIRECTORY}`, owner);
-  const covered: Index = newest?.snapshot?.meta.index ?? 0;
+  const snapshots = inspectSnapshots(disk, `${directory}/${SNAPSHOT_DIRECTORY}`, owner);
+  const { snapshot, recovered } = usableFiles(disk, directory, owner, snapshots);
+  const { image } = recovered;
+  const first = Math.max(snapshot?.meta.index ?? 0, image.prevIndex) + 1;
   return {
-    snapshot: newest === undefined ? null : () => contentOfFile(disk, newest.file),
-    records: () => slicesOf(disk, image, Math.max(covered, image.prevIndex) + 1, image.lastIndex),
+    snapshot: snapshot === null ? null : () => snapshot.content(),
+    records: () => slicesOf(disk, image, first, image.lastIndex),
+  };
+}
+
+/** Returns the newest whole snapshot, and the log of `path` without damaged segments that this snapshot covers. */
+function usableFiles(
+  disk: Disk,
+  path: string,
+  owner: number,
+  snapshots: readonly SnapshotReport[],
+): { snapshot: Beginning['snapshot']; recovered: RecoveredLog } {
+  const newest = snapshots.find(({ snapshot }) => snapshot !== null);
+  const meta = newest?.snapshot?.meta ?? null;
+  const logDirectory = `${path}/${LOG_DIRECTORY}`;
+  const found = findLog(disk, logDirectory, owner);
+  return {
+    snapshot: meta === null ? null : { meta, content: () => contentOfFile(disk, newest!.file) },
+    recovered: recoverFromSnapshot(disk, logDirectory, owner, meta, found) ?? found,
   };
 }
 

@@ -6,7 +6,7 @@ import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { openLogFiles, ownerOf } from '../../../lib/log/engine/open-log-files.ts';
 import type { OpenedLogFiles } from '../../../lib/log/engine/open-log-files.ts';
 import { SnapshotFiles } from '../../../lib/log/snapshots/snapshot-files.ts';
-import { SalvagedLog } from '../../../lib/log/directory/salvage-log.ts';
+import { SalvagedLog, salvageJournal } from '../../../lib/log/directory/salvage-log.ts';
 import { LogModel, config, entry, show, tinySizes, writeOf } from '../support/log-model.ts';
 import { randomFrom } from '../../support/random.ts';
 
@@ -205,4 +205,14 @@ t.test('recovering a cluster keeps the entries after rot that a snapshot covers'
   ];
   t.equal(kept[0]!.first, SNAPSHOT + 1);
   t.equal(kept.at(-2)!.last, lastIndex);
+});
+
+t.test('the journal of merged data is salvaged beyond rot that its snapshot covers', async (t) => {
+  const { disk } = filled();
+  const [first] = coveredOf(disk);
+  disk.corrupt(first!.path, first!.end - 8, 1);
+  for (const folder of ['', '/log', '/snapshots']) disk.mkdir(`/d/merged${folder}`);
+  for (const file of disk.files()) disk.rename(file, file.replace('/d', '/d/merged'));
+  const slices = [...salvageJournal(disk, '/d', OWNER)!.records()];
+  t.same([slices[0]?.first, slices.at(-1)?.last], [SNAPSHOT + 1, ENTRIES]);
 });
