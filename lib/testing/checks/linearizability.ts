@@ -153,11 +153,15 @@ class Search<S, I, O> {
       choice.chosen = -1;
       const next = choice.candidates[choice.tried++];
       if (next === undefined) {
+        this.#keepIfBest(path);
         path.pop();
         if (path.length === 0) return 'no';
         continue;
       }
-      if (++this.steps > MAX_STEPS) return 'gave up';
+      if (++this.steps > MAX_STEPS) {
+        this.#keepIfBest(path);
+        return 'gave up';
+      }
       const { input, output } = this.#operations[next]!;
       const state = this.#model.step(choice.state, input, output);
       if (state === null) continue;
@@ -167,12 +171,15 @@ class Search<S, I, O> {
       if (this.#seen.has(key)) continue;
       this.#seen.add(key);
       path.push(this.#choice(state));
-      if (path.length - 1 > this.#best.length) {
-        this.#best = path.slice(0, -1).map((c) => c.chosen);
-        this.#bestState = state;
-      }
     }
     return 'yes';
+  }
+
+  /** Called only where a path ends: a copy at each step would take time in the square of a history's length. */
+  #keepIfBest(path: readonly Choice<S>[]): void {
+    if (path.length - 1 <= this.#best.length) return;
+    this.#best = path.slice(0, -1).map(({ chosen }) => chosen);
+    this.#bestState = path.at(-1)!.state;
   }
 
   explain(part: string, undecided: boolean): string {
@@ -184,7 +191,7 @@ class Search<S, I, O> {
     };
     const placed = new Set(this.#best);
     const left = this.#operations.map((_, i) => i).filter((i) => !placed.has(i));
-    const end = Math.min(...left.map((i) => this.#endMs[i]!));
+    const end = left.reduce((least, i) => Math.min(least, this.#endMs[i]!), Infinity);
     const stuck = left.filter((i) => this.#operations[i]!.callMs <= end);
     return [
       `${undecided ? `undecided after ${this.steps} steps` : 'not linearizable'}${part === '' ? '' : `: ${part}`}`,

@@ -260,7 +260,9 @@ export class ClusterStory<I, O> {
     const { model } = this.#options;
     if (model === undefined) return;
     const verdict = checkLinearizable(model(), this.history);
-    if (!verdict.ok && !verdict.undecided) throw new SafetyViolation(verdict.explanation);
+    if (verdict.ok) return;
+    if (!verdict.undecided) throw new SafetyViolation(verdict.explanation);
+    this.simulation.count('undecided histories');
   }
 
   /** The members of the leader's configuration, except those that have lost their data permanently. */

@@ -71,6 +71,25 @@ t.test('stacks are checked separately', (t) => {
   t.end();
 });
 
+t.test('a long history is checked and explained', (t) => {
+  const counter = {
+    initial: 0,
+    step: (n: number, _: null, got?: number) => (got === n ? n + 1 : null),
+    keyOf: String,
+  };
+  const calls = Array.from({ length: 130_000 }, (_, i) => ({
+    client: 1,
+    input: null,
+    output: i,
+    callMs: i,
+    returnMs: i + 0.5,
+  }));
+  t.ok(checkLinearizable(counter, calls).ok);
+  const verdict = checkLinearizable(counter, calls.toSpliced(3, 1));
+  t.match(!verdict.ok && verdict.explanation, /at most 3 can be put in order/);
+  t.end();
+});
+
 /** Every order, without any cleverness. */
 function bruteForce(ops: readonly Op[]): boolean {
   const model = stackModel();
