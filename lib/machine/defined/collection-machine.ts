@@ -162,12 +162,10 @@ export class CollectionMachine implements StateMachine {
     return {
       *chunks() {
         const out = new ByteWriter(MAX_NAME_BYTES);
-        out.u32(FORMAT).u32(names.length);
+        yield out.u32(FORMAT).u32(names.length).take();
         for (const [index, name] of names.entries()) {
           const text = Buffer.from(name);
-          out.u32(text.length).bytes(text);
-          yield out.buffer.subarray(0, out.position);
-          out.clear();
+          yield out.u32(text.length).bytes(text).take();
           yield* writeMap(view.maps[index]!);
         }
       },
@@ -183,9 +181,7 @@ export class CollectionMachine implements StateMachine {
     const store = new KeyedStore();
     const maps = this.#mapsOf(store);
     try {
-      const format = await reader.u32();
-      if (format !== FORMAT) throw damaged(`format ${format} of the collections is unknown`);
-      for (let left = await reader.u32(); left > 0; left--) {
+      for (let left = await readCount(reader); left > 0; left--) {
         const length = await reader.u32();
         if (length > MAX_NAME_BYTES) throw damaged('the name of a collection is too long');
         await reader.fill(length);
@@ -263,6 +259,15 @@ export class CollectionMachine implements StateMachine {
     const found = typeof name === 'string' ? `There is no ${kind} ${JSON.stringify(name)}` : `Not a ${kind}`;
     throw new CommandError(`${found}. Send [name, input] with one of these names: ${known}.`);
   }
+}
+
+/** Reads the beginning of a snapshot, and returns how many collections follow. */
+async function readCount(reader: ChunkReader): Promise<number> {
+  // Earlier versions wrote nothing at all for a machine without collections.
+  if (await reader.atEnd()) return 0;
+  const format = await reader.u32();
+  if (format !== FORMAT) throw damaged(`format ${format} of the collections is unknown`);
+  return reader.u32();
 }
 
 /** For callers other than nodes. */

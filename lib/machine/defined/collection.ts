@@ -68,7 +68,8 @@ export interface CollectionAccess {
 /** A larger buffer is released after use. */
 const KEPT_BYTES = 1 << 20;
 const keyBytes = Buffer.allocUnsafeSlow(MAX_KEY_BYTES + 4);
-let value = new ByteWriter(4096);
+/** The buffer for values; null while a value is encoded in it. */
+let spare: ByteWriter | null = null;
 
 /** A collection whose entries are stored as bytes in a map. */
 export class KeyedCollection implements Collection<unknown> {
@@ -101,9 +102,11 @@ export class KeyedCollection implements Collection<unknown> {
   set(key: string, item: unknown): this {
     if (this.#access.mode !== 'write') throw this.#refusal();
     if (item === undefined) throw new TypeError('undefined is not a value: use delete');
-    // Encode the value first: it may have a getter that uses this collection, and so the same buffers.
+    // The value may have a getter that uses a collection. So it is encoded before the key, in a buffer of its own.
     const out = emptied();
+    spare = null;
     writeValue(out, item);
+    spare = out;
     this.#map.set(keyBytes, 0, writeKey(key), out.buffer, 0, out.position);
     return this;
   }
@@ -111,7 +114,7 @@ export class KeyedCollection implements Collection<unknown> {
   update(key: string, changes: unknown): boolean {
     if (this.#access.mode !== 'write') throw this.#refusal();
     if (!isPlainObject(changes)) throw new TypeError('give the changes as an object');
-    // Encode the changes first, for the reason that `set` gives.
+    // Encode the changes first: they may have a getter that uses a collection, and so the same buffers.
     const encoded = encodeProperties(changes);
     const keyEnd = writeKey(key);
     if (!this.#map.find(keyBytes, 0, keyEnd)) return false;
@@ -192,9 +195,9 @@ function readStored({ buffer, position }: ByteWriter, start: number): unknown {
 }
 
 function emptied(): ByteWriter {
-  if (value.buffer.length > KEPT_BYTES) value = new ByteWriter(4096);
-  value.clear();
-  return value;
+  if (spare === null || spare.buffer.length > KEPT_BYTES) spare = new ByteWriter(4096);
+  spare.clear();
+  return spare;
 }
 
 /** Writes a key to `keyBytes` and returns its length. */

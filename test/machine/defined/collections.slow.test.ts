@@ -271,3 +271,31 @@ t.test('update changes some properties of a value', async (t) => {
   t.match(run(machine, ['update', 5]).value, /as an object/);
   t.same(job(), { state: 'done', tries: [1, { a: 2 }], by: 'ann' }, 'and nothing has changed');
 });
+
+t.test('a machine without collections can be restored from its snapshot', async (t) => {
+  const stamps = () =>
+    defineMachine({ name: 'stamps', collections: {}, commands: { now: (_, __, { timeMs }) => timeMs } });
+  await t.resolves(stamps().restore(chunked(collect(stamps().snapshot())), 1));
+  await t.resolves(stamps().restore(chunked(new Uint8Array(0)), 1), 'as earlier versions wrote it');
+});
+
+t.test('a value whose getter reads a collection is stored whole', async (t) => {
+  const machine = defineMachine({
+    name: 'shop',
+    collections: { prices: collection<number>(), orders: collection<{ item: string; price: unknown }>() },
+    commands: {
+      order({ orders, prices }, item: string) {
+        prices.set(item, 300);
+        orders.set('1', {
+          item,
+          get price() {
+            return prices.get(item);
+          },
+        });
+      },
+    },
+    queries: { order: ({ orders }) => orders.get('1') },
+  });
+  t.equal(run(machine, ['order', 'axe']).status, Status.ok);
+  t.same(ask(machine, 'order').value, { item: 'axe', price: 300 });
+});
