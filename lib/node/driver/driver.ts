@@ -120,7 +120,7 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   readonly space: SpaceGuard = new SpaceGuard(this);
   readonly memory: MemoryGuard = new MemoryGuard(this, this.environment.ram);
   readonly answers: AnswerCheck = new AnswerCheck(this);
-  readonly catchUp: CatchUp = new CatchUp(this.core, this.state, this.options);
+  readonly catchUp: CatchUp = new CatchUp(this);
   readonly reportSender: ReportSender = new ReportSender(this);
 
   // Entries, from the batch to the machine.

@@ -2,39 +2,31 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeQuery, frameFlags } from '../../../protocol/client/client-codec.ts';
 import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index } from '../../core/types.ts';
-import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { Finding } from '../../util/finding.ts';
-import type { ResolvedOptions } from '../options/options.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import type { CommonParts } from '../common-parts.ts';
 import type { Sink } from '../loop/replies.ts';
 
 /** Entries by which a node that keeps up may lag: several times what a leader has in flight. */
 const MAX_LAG = 32;
+
+type CatchUpParts = Pick<CommonParts, 'core' | 'state' | 'loop' | 'runtime' | 'electionTimeoutMs'>;
 
 /**
  * Knows whether this node has caught up with the cluster. Knowing the leader is not enough: a rolling restart would stop
  * the next node while this one lacks most of the data, and writes would wait until it has all.
  */
 export class CatchUp {
-  readonly #core: RaftCore;
-  readonly #state: ReplicatedState;
-  readonly #options: Pick<ResolvedOptions, 'electionTimeoutMs' | 'runtime'>;
+  readonly #parts: CatchUpParts;
   /** The highest index that a leader has said is committed. Heartbeats name only what the receiver already has. */
   #committed: Index = 0;
   /** Whether the present leader has confirmed that this node had everything. */
   #isConfirmed = false;
   #asking: Promise<boolean> | null = null;
 
-  constructor(
-    core: RaftCore,
-    state: ReplicatedState,
-    options: Pick<ResolvedOptions, 'electionTimeoutMs' | 'runtime'>,
-  ) {
-    this.#core = core;
-    this.#state = state;
-    this.#options = options;
+  constructor(parts: CatchUpParts) {
+    this.#parts = parts;
   }
 
   /** Called when entries or a snapshot from a leader show that `index` is committed. */
@@ -52,9 +44,10 @@ export class CatchUp {
    * end within half an election timeout. It does not always ask, because probes would keep an idle cluster awake.
    */
   check(node: QueryTarget): Promise<boolean> {
+    const { core, electionTimeoutMs, loop, runtime } = this.#parts;
+    if (loop.stopped) return Promise.resolve(false);
     // A leader hibernates only while all members have every entry.
-    if (this.#lag <= MAX_LAG && (this.#isConfirmed || this.#core.hibernating)) return Promise.resolve(true);
-    const { electionTimeoutMs, runtime } = this.#options;
+    if (this.#lag <= MAX_LAG && (this.#isConfirmed || core.hibernating)) return Promise.resolve(true);
     this.#asking ??= readBarrier(node, runtime, { deadlineMs: runtime.now() + electionTimeoutMs / 2 })
       .then(
         () => (this.#isConfirmed = true),
@@ -74,7 +67,8 @@ export class CatchUp {
   }
 
   get #lag(): number {
-    return Math.max(this.#committed, this.#core.commitIndex) - this.#state.appliedIndex;
+    const { core, state } = this.#parts;
+    return Math.max(this.#committed, core.commitIndex) - state.appliedIndex;
   }
 }
 

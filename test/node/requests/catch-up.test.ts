@@ -3,6 +3,7 @@ import { startServer } from '../../../lib/server/index.ts';
 import { Lane } from '../../../protocol/constants.ts';
 import { until } from '../../support/until.ts';
 import { FULL_DISK_BYTES, MemoryCluster, replacing, setFree } from '../support/memory-cluster.ts';
+import { startOneNode } from '../support/one-node.ts';
 
 t.test('a node is ready only when it has caught up, also after it has fallen behind again', async (t) => {
   /** The node that gets heartbeats, but no entries. */
@@ -44,5 +45,12 @@ t.test('a node is ready only when it has caught up, also after it has fallen beh
   await until('the disk to be full', () => node.status().diskFull);
   await cluster.push(40, 80);
   await until('the node to know', () => node.explain().findings.some(({ code }) => code === 'CATCHING_UP'));
+  t.equal(await node.isCaughtUp(), false);
+});
+
+t.test('a node that has stopped is not caught up', async (t) => {
+  const node = await startOneNode(t);
+  await until('the node to be caught up', () => node.isCaughtUp());
+  await node.close();
   t.equal(await node.isCaughtUp(), false);
 });
