@@ -155,8 +155,8 @@ function change(
   return {
     right: 'admin',
     fields: [...OF_CHANGES, ...fields],
-    run: (request, { core, membership }) =>
-      membership.reconfigure(targetOf(request, core.config), changeOptionsOf(request)),
+    run: (request, { membership }) =>
+      membership.change((config) => targetOf(request, config), changeOptionsOf(request)),
   };
 }
 

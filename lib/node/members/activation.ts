@@ -5,6 +5,7 @@ import type { Config, NodeId } from '../../core/types.ts';
 import { CLUSTER_FEATURES, isSinceRelease2, RELEASE_2, REVISIONS, TIMERS } from '../../machine/features.ts';
 import { checkOptions, flag, signal, timeMs } from '../../util/check-options.ts';
 import { type Finding, info } from '../../util/finding.ts';
+import { throwIfAborted } from '../../util/runtime.ts';
 import { namedNodes } from '../../util/text.ts';
 import type { CommonParts } from '../common-parts.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
@@ -89,6 +90,7 @@ export class Activation {
     let activated: readonly string[] = [];
     const isProposed = (): boolean => {
       mustLead(core);
+      throwIfAborted(options.signal);
       activated = this.#inactive(this.#useful);
       const refusal = dryRun ? this.objectionTo(activated) : this.activate(activated);
       if (refusal?.status === Status.unsupported) throw new CordwoodError('UNSUPPORTED', refusal.message);

@@ -2,6 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { ConfigRefusal, ConfigTarget } from '../../core/membership.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, Index, Term } from '../../core/types.ts';
+import { throwIfAborted } from '../../util/runtime.ts';
 import { type TurnLoop, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 import { sameIds } from './membership-plan.ts';
 
@@ -9,8 +10,8 @@ import { sameIds } from './membership-plan.ts';
  * Proposes `target` in place of the configuration at `expectedIndex`. Resolves when it is committed, whichever node
  * leads by then.
  *
- * @throws CordwoodError `NOT_LEADER`, `CHANGE_PENDING`, `CONFIG_MISMATCH`: the change did not happen; any other error
- *   that ends the waiting has the `outcome` `unknown`
+ * @throws CordwoodError `NOT_LEADER`, `CHANGE_PENDING`, `CONFIG_MISMATCH`, or `ABORTED` at once: the change did not
+ *   happen; any other error that ends the waiting has the `outcome` `unknown`
  */
 export async function changeConfig(
   core: RaftCore,
@@ -19,6 +20,7 @@ export async function changeConfig(
   expectedIndex: Index,
   waiting: WaitLimits,
 ): Promise<void> {
+  throwIfAborted(waiting.signal);
   loop.wake();
   const { term } = core;
   const index = core.proposeConfig(target, expectedIndex);

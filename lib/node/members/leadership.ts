@@ -2,6 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId, Term } from '../../core/types.ts';
+import { throwIfAborted } from '../../util/runtime.ts';
 import type { CommonParts } from '../common-parts.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
 
@@ -47,6 +48,7 @@ export class Leadership {
         `no voter answers; node ${options.id} is still the leader`,
       );
     if (core.role !== 'leader') throw new CordwoodError('NOT_LEADER', 'this node does not lead');
+    throwIfAborted(signal);
     if (target === options.id) return target;
     if (target !== 0 && !isVoter(core.config, target))
       throw new CordwoodError('BAD_OPTION', `node ${target} is not a voter`);

@@ -3,6 +3,7 @@ import type { Introduction } from '../../../protocol/peer/introduction.ts';
 import { canWrite, votesNeeded } from '../../core/quorum.ts';
 import type { Config, Index, Member, NodeId } from '../../core/types.ts';
 import { QUORUMS } from '../../machine/features.ts';
+import { throwIfAborted } from '../../util/runtime.ts';
 import { namedNodes } from '../../util/text.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
@@ -268,6 +269,7 @@ export class MembershipChange {
     const { core, loop } = this.#parts;
     const leadsAndIsDone = (): boolean => {
       mustLead(core);
+      throwIfAborted(waiting.signal);
       return done();
     };
     return waitUntil(loop, leadsAndIsDone, waiting, `timed out waiting for ${what}`);

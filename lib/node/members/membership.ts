@@ -40,14 +40,21 @@ export class Membership {
    *   after new nodes had joined as learners
    */
   async reconfigure(target: MembershipTarget, options: ChangeOptions = {}): Promise<ChangeResult> {
-    checkTarget(target);
-    return this.#begin(textOf(target), () => target, options);
+    return this.change(() => target, options);
   }
 
   /**
-   * Puts a new node in the place of a member. The same as `reconfigure`, but the target is worked out when no other
-   * change is in progress.
+   * Like `reconfigure`, for a target that depends on the present members. It is worked out again when no other change
+   * is in progress. A joint configuration does not list the voters that are becoming learners, so a target that was
+   * derived from it would remove them for good.
    */
+  change(targetOf: (config: Config) => MembershipTarget, options: ChangeOptions): Promise<ChangeResult> {
+    const target = targetOf(this.#parts.core.config);
+    checkTarget(target);
+    return this.#begin(textOf(target), targetOf, options);
+  }
+
+  /** Like `change`: puts a new node in the place of a member. */
   async replace(
     replacement: Replacement,
     newcomers: Pick<Newcomers, 'complete' | 'waiting' | 'recent'>,

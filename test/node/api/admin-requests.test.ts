@@ -7,7 +7,7 @@ import { StackOp } from '../../../protocol/machines/stacks.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { until } from '../../support/until.ts';
 import { type Answer, Caller } from '../support/caller.ts';
-import { MemoryCluster } from '../support/memory-cluster.ts';
+import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
 import { startOneNode } from '../support/one-node.ts';
 
 function ask(caller: Caller, request: object): Promise<Answer> {
@@ -57,4 +57,53 @@ t.test('new learners without the voters are refused, and not ignored', async (t)
   const target = { learners: [2], members: [{ id: 1, zone: 'a' }] };
   await t.rejects(client.admin.set(target), { code: 'BAD_OPTION', message: /learners.*voters/ });
   t.match(await client.admin.set({ ...target, learners: [] }, { dryRun: true }), { done: false });
+});
+
+t.test('a change that waits for another one starts from the result of that', async (t) => {
+  let held: (() => boolean)[] | null = null;
+  const cluster = await MemoryCluster.start(t, 3, {
+    electionTimeoutMs: 600_000,
+    through: (_id, transport) =>
+      replacing(transport, {
+        send(to, lane, parts) {
+          const frame = Buffer.concat(parts);
+          const send = (): boolean => transport.send(to, lane, [frame]) && (transport.flush(), true);
+          return held === null ? transport.send(to, lane, parts) : held.push(send) > 0;
+        },
+      }),
+  });
+  await cluster.push(0, 1);
+  const leader = await cluster.leader();
+  await until('all voters to be up', () => leader.members().members.every(({ live }) => live));
+  const learners = [(leader.id % 3) + 1];
+  const voters = [1, 2, 3].filter((id) => !learners.includes(id));
+
+  // The joint configuration stays in the log, and its caller gives up. It does not name the future learner as one.
+  held = [];
+  const stop = new AbortController();
+  const demotion = leader.reconfigure({ voters, learners }, { force: true, signal: stop.signal });
+  await until('the joint configuration', () => leader.core.config.outgoing.length > 0);
+  stop.abort();
+  await t.rejects(demotion, { code: 'ABORTED', outcome: 'unknown' });
+
+  const removal = ask(new Caller(leader), { op: 'remove', id: 9, force: true });
+  const frames = held;
+  held = null;
+  for (const send of frames) send();
+  t.match(await removal, { status: Status.ok, value: { changed: false } });
+  t.same(leader.core.config.learners, learners, 'the learner is still a member');
+});
+
+t.test('a call whose signal has aborted already changes nothing', async (t) => {
+  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 600_000 });
+  await cluster.push(0, 1);
+  const leader = await cluster.leader();
+  const { configIndex, term } = leader.core;
+  const signal = AbortSignal.abort();
+  const nothing = { code: 'ABORTED', outcome: 'not_applied' };
+  await t.rejects(leader.reconfigure({ voters: [leader.id] }, { force: true, signal }), nothing);
+  await t.rejects(leader.activateFeatures({ signal }), nothing);
+  await t.rejects(leader.transferLeadershipTo(0, { signal }), nothing);
+  await cluster.push(1, 2);
+  t.match(leader.core, { configIndex, term, role: 'leader' });
 });
