@@ -23,7 +23,7 @@ function tlsOf(options: ConnectionOptions, addresses: string): Pick<ClientOption
   const schemes = splitAddresses(addresses).map((address) => /^(https?):/i.exec(address)?.[1]?.toLowerCase());
   const isPlain = schemes.includes('http');
   if (isPlain && schemes.includes('https'))
-    throw new UsageError('the addresses begin with http:// and https://: connections are encrypted, or not');
+    throw new UsageError('the addresses mix http:// and https://: use one scheme for all');
   const { ca = pathIn('CORDWOOD_CA'), certs = pathIn('CORDWOOD_CERTS') } = options;
   if (ca === undefined && certs === undefined) return schemes.includes('https') ? { tls: true } : {};
   // The variables apply to all clusters, and this one may have no TLS.

@@ -120,7 +120,8 @@ export async function explainCluster(options: ClusterOptions): Promise<number> {
   // The others follow a frozen leader until their timeout.
   const silent = answers.find((one) => one.explanation === null && known.some((it) => follows(it, one.id)));
   if (silent !== undefined) {
-    if (options.json !== true) printLine(`node ${silent.id} leads, as the others know, and does not answer`);
+    if (options.json !== true)
+      printLine(`node ${silent.id} leads according to the others, but does not answer`);
     return ExitCode.negative;
   }
   return known.every(({ healthy }) => healthy) ? ExitCode.ok : ExitCode.negative;

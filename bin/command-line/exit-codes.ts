@@ -8,7 +8,7 @@ import { withOwnCommand } from './own-command.ts';
 export const ExitCode = {
   /** The command succeeded. */
   ok: 0,
-  /** The command succeeded, and the answer is no: there is no such stack, or it is empty. */
+  /** The command succeeded, and the answer is no: something does not exist, is empty, or is taken. */
   negative: 1,
   /** Wrong input: the command line, or a path, name or value in it. */
   usage: 2,
@@ -24,7 +24,7 @@ export type ExitCode = (typeof ExitCode)[keyof typeof ExitCode];
 export const EXIT_CODE_HELP = `
 Exit status:
   0  success
-  1  the answer is no: the stack does not exist or is empty, or a check found a problem
+  1  the answer is no: not found, empty or taken, or a check found a problem
   2  invalid input: an option, path, name or value on the command line
   3  the command was not carried out: try again, or see the error code
   4  the outcome is unknown or could not be printed: the command may have run

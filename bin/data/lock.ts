@@ -16,7 +16,7 @@ export function register(program: Command): void {
     .command('lock')
     .summary('run a program while holding a lock')
     .description(
-      'Runs a program while holding a lock, and exits with its status. Waits for the lock if another one holds it. ' +
+      'Runs a program while holding a lock, and exits with its status. Waits for the lock if another client holds it. ' +
         'If the lock is lost, the program gets SIGTERM, and SIGKILL five seconds later.\n\n' +
         'Without a program: prints who holds the lock (token, tab, owner), with exit status 1 if nobody does. Without a ' +
         'name: prints all locks (holders, tab, clients that wait, tab, name).',
@@ -30,7 +30,7 @@ export function register(program: Command): void {
     )
     .option(
       '--ttl <ms>',
-      'after this time without contact, another one gets the lock',
+      'after this time without contact, another client gets the lock',
       time('--ttl', { min: 100, max: MAX_LEASE_MS, warn: toStderr }),
       DEFAULT_LEASE_MS,
     )

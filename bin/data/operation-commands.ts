@@ -68,7 +68,7 @@ function descriptionOf(operation: Operation): string {
   } = operation;
   const sentences = [help];
   if (lists !== undefined && typeof text === 'string' && text.includes('\t'))
-    sentences.push(`Each line has, with tabs between: ${text.match(/\w+/g)!.join(', ')}.`);
+    sentences.push(`Tab-separated columns: ${text.match(/\w+/g)!.join(', ')}.`);
   const inCapitals = (_: string, name: string): string =>
     wordOf(takes.find((field) => field.name === name)!).toUpperCase();
   const reasons = [empty ?? [], notFound ?? []]

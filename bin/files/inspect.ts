@@ -76,7 +76,7 @@ function printReport(report: DirectoryReport): void {
 
   const entries =
     log.lastIndex > log.prevIndex ? `entries ${log.prevIndex + 1} to ${log.lastIndex}` : 'no entries';
-  const ended = log.clean ? 'stopped in an orderly way' : 'not stopped in an orderly way';
+  const ended = log.clean ? 'stopped in an orderly way' : 'not stopped cleanly';
   const last = log.lastTimeMs === 0 ? '' : `, the last of ${isoTime(log.lastTimeMs)}`;
   printLine(`log         ${entries} after ${log.prevIndex}, last term ${log.lastTerm}${last}; ${ended}`);
   printSegments(report);

@@ -77,7 +77,7 @@ export function sendControl(
     socket.setTimeout(silenceMs, () => {
       socket.destroy();
       const text =
-        'the process that runs the local cluster does not answer. Is it suspended (Ctrl-Z)? Then continue it';
+        'the process that runs the local cluster does not answer. Is it suspended (Ctrl-Z)? If so, resume it';
       const outcome = request.command === 'status' ? 'not_applied' : 'unknown';
       reject(new CordwoodError('TIMEOUT', text, { outcome }));
     });

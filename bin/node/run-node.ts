@@ -151,7 +151,8 @@ function stopRequest(supervisor: Supervisor, { logger, flush }: NodeLog): Promis
         flush();
         process.exit(exitStatus);
       },
-      onReload: () => logger.info('SIGHUP has no effect: there is nothing to reload or reopen'),
+      onReload: () =>
+        logger.info('SIGHUP has no effect: certificates and the --auth file are read again when they change'),
     });
     signals.listen();
     supervisor.onStop((reason, transfer) => {

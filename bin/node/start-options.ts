@@ -144,7 +144,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     sets: 'audit.file',
   },
   '--audit-writes': {
-    help: 'record commands, too: how many for each stack, client and second',
+    help: 'record commands, too: how many each client sends to each stack, map, … in a second',
     sets: 'audit.writes',
   },
   '--audit-strict': {

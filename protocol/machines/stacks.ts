@@ -22,7 +22,7 @@ export const MAX_STACK_NAME_BYTES = 1024;
 
 const name = text('name', { max: MAX_STACK_NAME_BYTES, help: 'name of the stack' });
 const count = integer('count', {
-  help: 'remove up to so many values, top first; stops at about 1 MiB, so more may be left',
+  help: 'remove up to this many values, top first; stops at about 1 MiB, so more may be left',
 });
 const waitMs = time('waitMs', {
   max: MAX_ADMIN_WAIT_MS,

@@ -110,7 +110,7 @@ export class ValueWriter {
     this.check(object, prototype);
     if (prototype !== Object.prototype && prototype !== Array.prototype && this.#special(out, object)) return;
     if (depth >= this.#maxDepth) {
-      const fault = `a value nests deeper than ${this.#maxDepth} arrays and maps, or one of them holds itself`;
+      const fault = `a value nests deeper than ${this.#maxDepth} arrays and maps, or one of them contains itself`;
       throw new Misfit(RangeError, fault);
     }
     if (Array.isArray(object)) this.#array(out, object, depth + 1);

@@ -134,7 +134,7 @@ t.test('maps of every size have their shortest header', (t) => {
 t.test('a circular value or a getter that throws is refused, and does not affect the next value', (t) => {
   const circle: { self?: object } = {};
   circle.self = circle;
-  t.throws(() => encodeValue(circle), { name: 'RangeError', message: /self\.self.*holds itself/ });
+  t.throws(() => encodeValue(circle), { name: 'RangeError', message: /self\.self.*contains itself/ });
   const broken = {
     get value(): never {
       throw new Error('not loaded');

@@ -49,7 +49,9 @@ export class RequestWriter {
     if (!Array.isArray(items))
       return Promise.reject(badArgument(new TypeError('the commands must be an array')));
     if ((options as CommandOptions | undefined)?.idempotencyKey !== undefined)
-      return Promise.reject(badArgument(new TypeError('one idempotencyKey cannot stand for many commands')));
+      return Promise.reject(
+        badArgument(new TypeError('one idempotencyKey cannot be used for several commands')),
+      );
     const { maker, routes } = this.#dispatcher;
     return maker.makeMany(routes.command, items, writeBody, decode, options);
   }

@@ -165,7 +165,7 @@ function decodeSessionNumber(status: number, bytes: Uint8Array, start: number, e
   if (status !== Status.ok) {
     throw new CordwoodError(
       errorCodeOfStatus(status) ?? 'PROTOCOL_ERROR',
-      `the cluster opens no session (status ${status})`,
+      `the cluster refused to open a session (status ${status})`,
     );
   }
   const id = decodeValue(bytes, start, end);

@@ -43,7 +43,7 @@ export function watchMap<Value>(
   assertKnown(options, ['after', 'initial', 'progress', 'signal']);
   const { after, initial = false } = options;
   if (after !== undefined && (initial || !Number.isSafeInteger(after) || after < 0))
-    throw badArgument(new RangeError('after must be a revision, and excludes initial'));
+    throw badArgument(new RangeError('after must be a revision, and cannot be used with initial'));
   const leaving = new AbortController();
   const signal = untilLeft(options.signal, leaving);
   const ask = (from: number | null, level: ReadLevelName = 'local'): Promise<Changes> =>
@@ -109,7 +109,7 @@ export async function requireReached(
   throw new CordwoodError(
     'COMPACTED',
     `The cluster has not reached revision ${after}: perhaps a backup was restored. List the map, and continue from the ` +
-      `revision of the list (${revision} by now).`,
+      `revision of the list (${revision} now).`,
   );
 }
 

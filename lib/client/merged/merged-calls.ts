@@ -76,7 +76,7 @@ export class MergedCalls implements Calls {
       const next = bytes[start] === PAIR ? skipValue(bytes, start + 1, end) : -1;
       const unheard = next === -1 ? null : decodePlain(bytes, next, end);
       if (!Array.isArray(unheard))
-        throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not one about merged data');
+        throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not about merged data');
       this.unheard = unheard as number[];
       return decode(status, bytes, start + 1, next);
     };

@@ -145,9 +145,13 @@ export class JobQueue<Value = unknown, Result = unknown> {
       }
     } catch (error) {
       if (timeUp?.aborted !== true || !CordwoodError.is(error) || error.code !== 'ABORTED') throw error;
-      throw new CordwoodError('TIMEOUT', `job ${id} was not done within ${timeoutMs} ms; it may still be`, {
-        outcome: 'unknown',
-      });
+      throw new CordwoodError(
+        'TIMEOUT',
+        `job ${id} was not done within ${timeoutMs} ms; it may still finish`,
+        {
+          outcome: 'unknown',
+        },
+      );
     }
   }
 

@@ -127,7 +127,7 @@ function invalidText(leaf: X509Certificate, code: string, hasAuthority: boolean)
     );
   if (code === 'INVALID_PURPOSE') return 'is not a server certificate: give the node the one made for it';
   return hasAuthority
-    ? `comes from another authority than those in tls.ca (${code}): use the ca.crt of this cluster`
+    ? `does not come from an authority in tls.ca (${code}): use the ca.crt of this cluster`
     : `does not come from a public authority (${code}): name the ca.crt of this cluster in tls.ca`;
 }
 
@@ -208,7 +208,7 @@ export function tlsError({ host, port }: Address, error: Error): Error {
   const fault = PLAIN.has(code)
     ? 'does not speak TLS: connect without https:// and tls, or start the node with --certs'
     : WANTS_CERTIFICATE.has(code)
-      ? 'requires a certificate of the client: name its directory in tls.certs'
+      ? 'requires a client certificate: name its directory in tls.certs'
       : `refuses the TLS connection (${code})`;
   return new CordwoodError('PROTOCOL_ERROR', `${address} ${fault}`, { cause: error });
 }

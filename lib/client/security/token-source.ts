@@ -35,6 +35,6 @@ function checked(text: unknown, origin: string): string {
   if (token !== '' && token.length <= MAX_TOKEN_LENGTH && /^[\x21-\x7e]+$/.test(token)) return token;
   throw new CordwoodError(
     'BAD_OPTION',
-    `${origin} must contain one token, as cordwood token new prints it: up to ${MAX_TOKEN_LENGTH} letters, digits and signs`,
+    `${origin} must contain one token, as cordwood token new prints it: up to ${MAX_TOKEN_LENGTH} letters, digits and symbols`,
   );
 }

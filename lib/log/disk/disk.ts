@@ -133,7 +133,7 @@ export function readAt(disk: Disk, fd: number, position: number, length: number)
 export function readSmallFile(disk: Disk, path: string, maxBytes: number): Uint8Array {
   return withFile(disk, disk.open(path, 'read'), (fd) => {
     const size = disk.size(fd);
-    if (size > maxBytes) throw systemError('EFBIG', `${path} is larger than it can be`);
+    if (size > maxBytes) throw systemError('EFBIG', `${path} is too large to be valid`);
     return readAt(disk, fd, 0, size);
   });
 }

@@ -360,7 +360,7 @@ function readSegmentChain(
     }
     if (typeof header === 'string') damage = { file: path, offset: 0, reason: header };
     else if (header.sequence !== sequence)
-      damage = { file: path, offset: 16, reason: 'the segment has the name of another' };
+      damage = { file: path, offset: 16, reason: 'the name of the segment does not match its header' };
     else if (header.owner !== owner)
       damage = { file: path, offset: 52, reason: 'the segment belongs to another node' };
     else if (expected >= 0 && sequence !== expected)

@@ -77,7 +77,10 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
     reader.verify(deep);
     const { snapshot, fileBytes } = reader;
     if (basename(file) !== snapshotName(snapshot.meta.index, snapshot.meta.term) || reader.owner !== owner)
-      throw new CordwoodError('SNAPSHOT_DAMAGED', `${file} has the name or the owner of another`);
+      throw new CordwoodError(
+        'SNAPSHOT_DAMAGED',
+        `${file} does not match its file name, or belongs to another node`,
+      );
     return { file, snapshot, fileBytes, problem: null };
   } catch (error) {
     if (!CordwoodError.is(error) && diskErrorCode(error) !== 'EIO') throw error;
@@ -147,7 +150,10 @@ export class SnapshotFiles {
         file.close();
       }
       if (expectedDigest !== undefined && digest !== expectedDigest) {
-        throw new CordwoodError('SNAPSHOT_DAMAGED', `snapshot ${meta.index}: the content has another digest`);
+        throw new CordwoodError(
+          'SNAPSHOT_DAMAGED',
+          `snapshot ${meta.index}: the content does not match its digest`,
+        );
       }
       stored = this.#readBack(file.path);
       if (stored.digest !== digest) {

@@ -170,7 +170,7 @@ class StateWriter extends SavedWriter {
       }
     }
     if (Visit.isSecond(object, this.#visit))
-      throw new Misfit(TypeError, 'an object that can be reached on two ways would come back as two');
+      throw new Misfit(TypeError, 'an object that can be reached by two paths would come back as two');
   }
 }
 

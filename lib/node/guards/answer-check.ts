@@ -95,9 +95,9 @@ export class AnswerCheck {
     const outvoted = 2 * against > voters.length || (voters.length === 2 && this.#differing.has(core.leader));
     if (!outvoted) return;
     const text =
-      `the answers of this node differ from those of ${against} others at entry ${report.checkIndex}: its memory fails, or ` +
+      `the answers of this node differ from those of ${against} others at entry ${report.checkIndex}: its memory is faulty, or ` +
       'its machine does not do the same on every node; start it again, and if it stops again, fix the machine, or replace ' +
-      'the member by a new one';
+      'the member with a new one';
     this.#parts.failed(new CordwoodError('STATE_DIVERGED', text));
   }
 }

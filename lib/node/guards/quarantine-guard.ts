@@ -161,7 +161,7 @@ export class QuarantineGuard {
     if (this.#toldLonely || nowMs - this.#sinceMs < LONELY_TIMEOUTS * options.electionTimeoutMs) return;
     this.#toldLonely = true;
     const text =
-      'no leader has been heard of: this node can be repaired only if a majority of the nodes is undamaged. If ' +
+      'no leader is known: this node can be repaired only if a majority of the nodes is undamaged. If ' +
       'they are lost for good, see "Quorum lost" in docs/recovery.md';
     options.logger.error({ reason: this.#reason }, text);
   }

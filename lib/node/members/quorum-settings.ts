@@ -49,7 +49,7 @@ export function settingsAfter(
     throw refusal(why, isKept, `--copies ${count === 1 ? 'majority' : count}`);
   }
   if (needed === 1 && count > 1) {
-    const why = 'with one copy of each write, one damaged disk could end all elections';
+    const why = 'with one copy of each write, one damaged disk could make elections impossible';
     throw refusal(why, isKept, `--copies ${isKept ? 'majority' : 2}`);
   }
   const names = [...zonesOf(voters, members).keys()];

@@ -151,7 +151,7 @@ function spareInZones(
 export function spareText({ any, besidesLeader, missingZones }: SpareVoters, leader: NodeId): string {
   const others = leader === 0 ? any : besidesLeader;
   if (others < 0) return `${-any} more must come back${missingZones > 0 ? ', in another zone' : ''}`;
-  if (any < 0) return `the leader may not fail until ${-any} more ${any === -1 ? 'comes' : 'come'} back`;
+  if (any < 0) return `the leader must not fail until ${-any} more ${any === -1 ? 'comes' : 'come'} back`;
   const count = others === 1 ? 'one' : `${others}`;
   if (any === 0) return others === 0 ? 'none may fail' : `${count} more may fail as long as the leader lives`;
   const more = `${any === 1 ? 'one' : any} more may fail`;

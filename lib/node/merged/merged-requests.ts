@@ -35,7 +35,7 @@ const LEAVING: WriteRefusal = {
   message: 'this node is being removed from the cluster',
 };
 const DISK_LOW: WriteRefusal = { status: Status.diskFull, message: 'the disk of this node is nearly full' };
-const NO_FILES: WriteRefusal = { status: Status.unsupported, message: 'this node can have no merged data' };
+const NO_FILES: WriteRefusal = { status: Status.unsupported, message: 'this node cannot keep merged data' };
 const TOO_MANY: WriteRefusal = {
   status: Status.busy,
   message: 'too many requests wait until the merged data is open',

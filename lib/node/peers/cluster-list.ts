@@ -82,8 +82,8 @@ export function checkList(path: string, identity: Identity, options: ResolvedOpt
   if (isSame && clusterId === clusterIdOf({ clusterName: options.clusterName, members })) return;
   const what = isSame
     ? `${path} belongs to cluster ${clusterId}, which has this list and another name: start the node with the name ` +
-      '(--cluster-name) that the cluster was begun with'
-    : `${path} belongs to a cluster that was begun with --cluster ${listText(members)}, and this start says ` +
+      '(--cluster-name) that the cluster was created with'
+    : `${path} belongs to a cluster that was created with --cluster ${listText(members)}, and this start says ` +
       `${listText(options.members)}; ${adviceOn(members, options)}`;
   throw new CordwoodError('WRONG_CLUSTER', what);
 }

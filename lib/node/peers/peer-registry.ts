@@ -102,7 +102,7 @@ export class PeerRegistry {
     if (this.#options.memory.incarnationOf(this.#options.id) === ANOTHER)
       this.bar({
         code: 'INCARNATION_CHANGED',
-        message: this.#replacedMessage('an earlier start was told so'),
+        message: this.#replacedMessage('this was found at an earlier start'),
       });
     this.#connect = connect;
     this.#update();
@@ -258,7 +258,7 @@ export class PeerRegistry {
       code: 'INCARNATION_CHANGED',
       message:
         `node ${other.from} comes with the data directory ${other.incarnation}, but is known by ${known}: it gets no ` +
-        'votes and no entries. Start it with its old directory. If that is lost and a majority is whole, remove it and add ' +
+        'votes and no entries. Start it with its old directory. If that is lost and a majority is intact, remove it and add ' +
         'it under another number; without a majority use cordwood recover',
     };
   }
@@ -386,7 +386,7 @@ function replacedMessage(id: NodeId, why: string, hasServed: boolean): string {
     ? 'Nodes with empty directories have begun a new cluster beside the old data, and what was written since is in their ' +
       'directories only. Nothing is deleted. Stop all nodes and keep all directories; if the old ones are lost for good, ' +
       'cordwood recover makes one cluster out of what is left (docs/recovery.md, “Two histories”)'
-    : 'Start the node with its old directory. If that is lost and a majority of the nodes is whole, start this one with --id ' +
+    : 'Start the node with its old directory. If that is lost and a majority of the nodes is intact, start this one with --id ' +
       `auto and an empty directory, and run: cordwood member replace ${id}. Without a majority use cordwood recover ` +
       '(docs/recovery.md, “Quorum lost”)';
   return `${what}${way}. ${firstSentence(why)}`;

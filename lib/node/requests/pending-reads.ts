@@ -138,7 +138,7 @@ export class PendingReads {
       (group) => group.bytes,
       // All queries of such a group belong to one sink.
       ({ recipients }) =>
-        recipients.at(-1)?.sink?.cutOff?.('too many queries wait until it takes its answers'),
+        recipients.at(-1)?.sink?.cutOff?.('too many queries are waiting for the client to read its answers'),
       () => this.asideBytes,
       this.#maxAsideBytes,
     );

@@ -31,7 +31,7 @@ export async function joinCluster(
   mustBeOneCluster(members);
   const { config, clusterId } = newestOf(members);
   if (config.retired?.includes(id) === true) {
-    const message = `node ${id} was removed from this cluster once: take a number that was never used`;
+    const message = `node ${id} was removed from this cluster: use a number that was never used`;
     throw new CordwoodError('ID_RETIRED', message);
   }
   if (config.members.some((member) => member.id === id)) {

@@ -167,7 +167,7 @@ function aboutLeader(node: DescribedNode): Finding {
     return problem('leader', 'QUORUM_UNREACHABLE', message, { data: { missing, needed } });
   }
   if (isVoter(config, options.id) && node.health.diskStalled) {
-    const message = 'no leader is known, and this node does not ask to lead: its disk does not answer';
+    const message = 'no leader is known, and this node does not stand for election: its disk does not answer';
     return problem('leader', 'DISK_STALLED', message);
   }
   // Nodes send only on connections that they have dialled, so a node that nobody can dial hears nothing.
@@ -278,7 +278,7 @@ function* aboutWrites(node: DescribedNode): Generator<Finding> {
         (isMajority ? 'a majority' : `${copies} nodes`) + (zones === 1 ? '' : ` in ${zones} zones`);
       const zoned = zones === 1 ? '' : zonesBehind(core.config, behind);
       const message =
-        `the oldest write waits for ${waitedMs} ms: entry ${oldest} is not yet durable on ${where}; ` +
+        `the oldest write has waited for ${waitedMs} ms: entry ${oldest} is not yet durable on ${where}; ` +
         `it is missing on node${behind.length === 1 ? '' : 's'} ${behind.join(', ')}${zoned}`;
       yield problem('writes', 'COMMIT_WAITS', message, { data: { waitedMs, index: oldest, behind } });
     }

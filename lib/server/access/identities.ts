@@ -123,7 +123,7 @@ function listed(rate: Rate | null): unknown[] {
 
 function readUser(name: string, value: unknown): User {
   if (!isUserName(name) || name === ANONYMOUS)
-    throw bad(`the name ${JSON.stringify(name)} in "users" is not possible: a name ${USER_NAME_FORM}`);
+    throw bad(`the name ${JSON.stringify(name)} in "users" is not valid: a name ${USER_NAME_FORM}`);
   const entry = objectOf(value, name, ['tokens', 'rights', 'connections', ...RATE_KEYS]);
   const tokens = entry['tokens'] ?? [];
   if (!Array.isArray(tokens) || tokens.length > MAX_TOKENS)

@@ -46,7 +46,7 @@ function addCondition({ incoming }: Request, fields: GivenFields): void {
   const { 'if-match': match, 'if-none-match': none } = incoming.headers;
   if (match === undefined && none === undefined) return;
   if ('ifRevision' in fields)
-    throw malformed('ifRevision stands for If-Match and If-None-Match: send only one of them');
+    throw malformed('send either ifRevision, or If-Match or If-None-Match: they set the same condition');
   const revision =
     none === undefined
       ? /^"(\d{1,15})"$/.exec(match!)?.[1]

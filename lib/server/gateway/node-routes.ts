@@ -72,7 +72,13 @@ function faultOfStatus(node: Requests): Reply | null {
     return errorReply(503, 'NO_LEADER', whyNoLeader ?? 'no leader is known', 'not_applied', RETRY);
   // Requests that need the leader would never get an answer here.
   if (peers.some(({ id, connected }) => id === leader.id && !connected))
-    return errorReply(503, 'NO_LEADER', `node ${leader.id} leads and is out of reach`, 'not_applied', RETRY);
+    return errorReply(
+      503,
+      'NO_LEADER',
+      `node ${leader.id} leads but cannot be reached`,
+      'not_applied',
+      RETRY,
+    );
   // A leader has all entries and refuses writes at once; a follower waits for entries that it does not accept.
   if (diskFull && role !== 'leader') return errorReply(503, 'DISK_FULL', 'the disk is nearly full');
   return null;
@@ -84,7 +90,7 @@ function faultOfStatus(node: Requests): Reply | null {
  */
 function mergedFaultOf(node: Requests): Reply | null {
   const merged = node.merged?.() ?? null;
-  const why = merged === null ? 'this node can have no merged data' : merged.refusal;
+  const why = merged === null ? 'this node cannot keep merged data' : merged.refusal;
   return why === null ? null : errorReply(503, 'NOT_READY', why, 'not_applied', RETRY);
 }
 

@@ -116,7 +116,7 @@ async function decode(
     for await (const chunk of decoder as AsyncIterable<Buffer>) {
       bytes += chunk.length;
       if (bytes > maxBytes)
-        throw new CordwoodError('TOO_LARGE', `without compression the body is larger than ${maxBytes} bytes`);
+        throw new CordwoodError('TOO_LARGE', `the decompressed body is larger than ${maxBytes} bytes`);
       await room.take(chunk.length);
       chunks.push(chunk);
     }

@@ -34,7 +34,7 @@ export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
     ROLES.map((role) => [{ role }, Number(status.role === role)]),
   );
   to.gauge('cordwood_term', 'Term the node is in.', status.term);
-  to.gauge('cordwood_leader_id', 'Node that leads, as this one knows; 0: none.', status.leader ?? 0);
+  to.gauge('cordwood_leader_id', 'Id of the leader that this node knows; 0: none.', status.leader ?? 0);
   to.counter(
     'cordwood_leader_changes_total',
     'Times the known leader changed or was lost.',
@@ -67,7 +67,7 @@ export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
     "How far the cluster's clock is ahead of the wall clocks.",
     clusterMs / 1000,
   );
-  to.gauge('cordwood_queued_bytes', 'Requests taken in and not settled.', metrics.queuedBytes);
+  to.gauge('cordwood_queued_bytes', 'Bytes of requests that are not answered yet.', metrics.queuedBytes);
   to.gauge('cordwood_saturated', '1: requests are not read any more.', Number(metrics.saturated));
   to.gauge('cordwood_takers', 'On the leader: calls that wait for something to take.', metrics.takers);
   to.gauge('cordwood_sessions', 'Open sessions of the cluster.', status.sessions);
@@ -78,7 +78,7 @@ export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
   to.gauge('cordwood_snapshot_running', '1: one is being taken.', Number(snapshots.running));
   to.gauge(
     'cordwood_snapshot_duration_seconds',
-    'How long the last one took.',
+    'How long the last snapshot took.',
     snapshots.lastDurationMs / 1000,
   );
   if (metrics.merged !== undefined) describeMerged(to, metrics.merged);
@@ -91,7 +91,7 @@ export function describeNode(to: MetricSink, metrics: NodeMetrics): void {
   );
   to.gauge(
     'cordwood_peer_match_index',
-    'On the leader: what is durable there.',
+    'On the leader: the last log index that is durable on the peer.',
     status.peers.flatMap(({ id: peer, match }) => (match === null ? [] : [[{ peer }, match]])),
   );
 }
@@ -116,7 +116,11 @@ function describeCertificate(
 
 function describeMemory(to: MetricSink, { limitBytes, fill, full }: MemoryStatus): void {
   to.gauge('cordwood_memory_limit_bytes', 'Memory that the process may take.', limitBytes);
-  to.gauge('cordwood_memory_fill_ratio', 'Share of it that the node needs, with room for snapshots.', fill);
+  to.gauge(
+    'cordwood_memory_fill_ratio',
+    'Share of the memory limit that the node needs, with room for snapshots.',
+    fill,
+  );
   to.gauge('cordwood_memory_full', '1: commands that add data are refused.', Number(full));
 }
 

@@ -68,7 +68,7 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     'If this comes back, check the memory of both machines.',
   ],
   WAITS_TO_JOIN: () => ['Run the command to let the node in, or stop the node.'],
-  REPLICAS: () => ['The replicas cannot mend this by themselves. Do what the message says.'],
+  REPLICAS: () => ['The replicas cannot fix this by themselves. Do what the message says.'],
   INSTALLING: WAIT,
   QUORUM_UNREACHABLE: () => [
     'Start the nodes that are not reached, or repair the network. The cluster then works again by itself.',

@@ -121,7 +121,7 @@ function sentenceFor(
   const works = canWrite
     ? 'Reads and writes work'
     : canRead
-      ? 'Reads work, and writes do not'
+      ? 'Reads work, but writes do not'
       : 'Neither reads nor writes work';
   if (worst === undefined) {
     const all = members.length === 1 ? '' : `, and all ${members.length} nodes are healthy`;

@@ -202,7 +202,7 @@ function blocksIn(source: PemSource): { type: string; text: string }[] {
     text: blockText(text, type!, body!),
   }));
   if (blocks.length < (source.text.match(BEGIN) ?? []).length)
-    throw bad(source, 'ends in the middle: write the file again');
+    throw bad(source, 'is cut short: write the file again');
   return blocks;
 }
 

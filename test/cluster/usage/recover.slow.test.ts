@@ -30,7 +30,7 @@ t.test('one directory of three becomes a cluster of its own', async (t) => {
   await Promise.all(nodes.map((node) => node.kill()));
   t.match(await cordwood(['inspect', nodes[0]!.dataDir]), {
     code: 0,
-    stdout: /not stopped in an orderly way/,
+    stdout: /not stopped cleanly/,
   });
   const peers = await freePorts(1);
   const out = path.join(cluster.dir, 'new', '1');

@@ -200,8 +200,8 @@ t.test('a state that a snapshot would change is refused, both initially and late
     [{ list: Object.assign([1], { index: 0 }) }, /properties of its own/],
     [{ list: /b/.exec('abc') }, /properties of its own/],
     [{ list: [1, , 2] }, /without its holes/],
-    [{ first: shared, list: [shared] }, /can be reached on two ways/],
-    [{ first: circle }, /can be reached on two ways/],
+    [{ first: shared, list: [shared] }, /can be reached by two paths/],
+    [{ first: circle }, /can be reached by two paths/],
   ];
   const plain = { apply: () => null, query: () => null };
   for (const [state, message] of states) {

@@ -59,7 +59,7 @@ t.test('values that are refused are also refused in a state with half a surrogat
   t.throws(() => encodeState({ half, map: new Map() }), /Map/);
   t.throws(() => encodeState({ half, bytes: Buffer.from('a') }), /Buffer/);
   const shared = [half];
-  t.throws(() => encodeState([shared, undefined, shared]), /two ways/);
+  t.throws(() => encodeState([shared, undefined, shared]), /two paths/);
   t.throws(() => encodeState({ half, bare: Object.create(null) as object }), /prototype/);
   t.throws(() => encodeSaved({ half, map: new Map() }), /Map/);
   const bare = Object.assign(Object.create(null) as object, { half });
@@ -74,7 +74,7 @@ t.test(
     for (let i = 0; i < 3; i++) {
       encodeState(state);
       state.list.push(shared);
-      t.throws(() => encodeState(state), { message: /^at list\[2\]: .* two ways/ });
+      t.throws(() => encodeState(state), { message: /^at list\[2\]: .* two paths/ });
       state.list.pop();
     }
     t.same(Reflect.ownKeys(state.list[1]!), [], 'nothing can be seen of it');

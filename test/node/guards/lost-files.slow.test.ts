@@ -174,7 +174,7 @@ t.test('the same damage on two or three nodes never leads to wrong answers', asy
       seen.served++;
     } else {
       await until('a node without a leader to say so', () =>
-        cluster.errors.some((line) => line.includes('no leader has been heard of')),
+        cluster.errors.some((line) => line.includes('no leader is known: this node can be repaired')),
       );
       t.ok(
         nodes.every((node) => node.leader === null),

@@ -95,7 +95,7 @@ t.test('votes of a node in quarantine elect nobody', async (t) => {
   const old = await cluster.boot(behind);
   t.not(sick.status().quarantine, null);
   await until('a node without a leader to say so', () =>
-    cluster.errors.some((line) => line.includes('no leader has been heard of')),
+    cluster.errors.some((line) => line.includes('no leader is known: this node can be repaired')),
   );
   t.equal(
     old.leader,

@@ -155,7 +155,7 @@ t.test('changed bits on two or three nodes never lead to wrong answers', async (
     } else {
       if (sick > 0)
         await until('a node without a leader to say so', () =>
-          cluster.errors.some((line) => line.includes('no leader has been heard of')),
+          cluster.errors.some((line) => line.includes('no leader is known: this node can be repaired')),
         );
       t.ok(nodes.every((n) => n.leader === null));
       seen.silent++;

@@ -43,7 +43,7 @@ t.test('the number of further failures is right while some nodes are down', asyn
   t.match(textOf(4, [], 5), /; any one voter may fail; reads go on without 2 as long as the leader lives$/);
   t.match(textOf(4, [1], 5), /, a read 3 answers; without node 1, none may fail$/);
   t.match(textOf(4, [1, 2], 5), /; without nodes 1 and 2, 1 more must come back$/);
-  t.match(textOf(2, [1, 2], 5), /; without nodes 1 and 2, the leader may not fail until 1 more comes back$/);
+  t.match(textOf(2, [1, 2], 5), /; without nodes 1 and 2, the leader must not fail until 1 more comes back$/);
   t.match(textOf(3, [1], 5), /; without node 1, one more may fail$/);
   t.match(textOf(3, [1, 2, 3], 0), /; without nodes 1, 2 and 3, 1 more must come back$/);
 });
@@ -99,7 +99,7 @@ t.test('unsafe settings are refused, with a suggestion', async (t) => {
     t.throws(() => planMembership(config, whole), { code: 'BAD_OPTION', message });
   };
   refuses(configOf(3), { copies: 4 }, /needs 4 copies, and there would be 3 voters: use --copies 3$/);
-  refuses(configOf(3), { copies: 1 }, /one damaged disk could end all elections: use --copies 2$/);
+  refuses(configOf(3), { copies: 1 }, /one damaged disk could make elections impossible: use --copies 2$/);
   refuses(
     configOf(3),
     { zones: 2 },

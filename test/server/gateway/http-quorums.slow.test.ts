@@ -77,7 +77,7 @@ t.test('while a required zone is missing, the overview reports it until the numb
     return news.health.canWrite ? null : news;
   });
   t.match(overview.mayFail, { voters: 0, besidesLeader: 0, text: '1 more must come back, in another zone' });
-  t.match(overview.health, { canRead: true, sentence: /^Reads work, and writes do not/ });
+  t.match(overview.health, { canRead: true, sentence: /^Reads work, but writes do not/ });
   const { stdout } = await host.run(['explain', '--addr', address]);
   t.match(
     stdout,
@@ -91,5 +91,5 @@ t.test('while a required zone is missing, the overview reports it until the numb
     const news = await get<Overview>('/v1/overview');
     return news.health.canWrite ? news : null;
   });
-  t.equal(again.mayFail.text, 'the leader may not fail until 1 more comes back');
+  t.equal(again.mayFail.text, 'the leader must not fail until 1 more comes back');
 });
