@@ -251,6 +251,8 @@ export const PeerKind = {
   mergedClose: 0x42,
   /** Follows merged data on its lane, to find out whether the connection still carries anything. */
   mergedProbe: 0x43,
+  /** Answers `mergedClose` with a question that covers all changes of the sender. Empty if it has no merged data. */
+  mergedClosed: 0x44,
 } as const;
 export type PeerKind = (typeof PeerKind)[keyof typeof PeerKind];
 

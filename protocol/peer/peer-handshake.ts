@@ -29,6 +29,8 @@ export const PeerFeature = {
   probes: 'probes',
   /** The node understands the flag of a `report` which says that the sender's memory is full. */
   memory: 'memory',
+  /** The node answers `mergedClose` with `mergedClosed`, and understands that answer. */
+  closed: 'closed',
 } as const;
 
 /** How each side of a connection between nodes introduces itself. */

@@ -8,7 +8,7 @@ const MAX_CLOSED_MS = 60_000;
 /** Writes a frame with merged data. Only lib/merge interprets the content. */
 export function encodeMerged(
   out: ByteWriter,
-  kind: typeof PeerKind.mergedQuestion | typeof PeerKind.mergedChanges,
+  kind: typeof PeerKind.mergedQuestion | typeof PeerKind.mergedChanges | typeof PeerKind.mergedClosed,
   parts: readonly Uint8Array[],
 ): void {
   const start = beginPeerFrame(out, kind);

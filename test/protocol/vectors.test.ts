@@ -570,6 +570,7 @@ golden(
     peer('mergedQuestion', { content: '0100' }),
     peer('mergedChanges', { content: '0800000004000000' }),
     peer('mergedClose', { forMs: 20_000 }),
+    peer('mergedClosed', { content: '' }),
     peer('mergedProbe', { lane: 2, confirms: true }),
     peer('clock', { wallMs: 1_767_225_600_000, clusterMs: 1_767_225_600_012, question: 8, answers: 3 }),
     peer('snapshotBegin', {

@@ -189,6 +189,7 @@ export class PeerEvents implements TransportEvents {
       case PeerKind.mergedQuestion:
       case PeerKind.mergedChanges:
       case PeerKind.mergedClose:
+      case PeerKind.mergedClosed:
       case PeerKind.mergedProbe:
         this.#driver.merged.takePeer(from, kind, bytes, start, end);
         break;

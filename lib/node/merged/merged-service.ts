@@ -1,9 +1,13 @@
+import { copyOf } from '../../../protocol/byte-writer.ts';
 import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
+import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import {
+  decodeMerged,
   decodeMergedClose,
   decodeMergedProbe,
+  encodeMerged,
   encodeMergedClose,
   encodeMergedProbe,
 } from '../../../protocol/peer/peer-merged.ts';
@@ -50,7 +54,7 @@ export interface MergedStatus {
   readonly peers: readonly { readonly id: NodeId; readonly standing: MergedStanding }[];
 }
 
-type MergedParts = SyncParts & MergedRequestsParts & DecisionParts & Pick<CommonParts, 'failed'>;
+type MergedParts = SyncParts & MergedRequestsParts & DecisionParts & Pick<CommonParts, 'failed' | 'liveness'>;
 
 /** The data of a node that has some, and the parts that work on it. */
 interface OpenMerged extends StoredMerged {
@@ -74,8 +78,13 @@ export class MergedService {
   #open: OpenMerged | null = null;
   #opening: Promise<void> | null = null;
   #isClosed = false;
-  /** Members that are being removed, and accept no changes now. True if this node has all their data. */
-  readonly #leaving = new Map<NodeId, boolean>();
+  /**
+   * Members that are being removed, each with the question that describes its last data: empty if it has none, null
+   * until it has answered.
+   */
+  readonly #leaving = new Map<NodeId, Uint8Array | null>();
+  /** How often a leader has given up removing this node. */
+  #reopenings = 0;
 
   /** Without `files`, this node can have no merged data. */
   constructor(parts: MergedParts, files: MergedFiles | undefined) {
@@ -98,14 +107,18 @@ export class MergedService {
   takePeer(from: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): void {
     const { loop, transport } = this.#parts;
     const sync = this.#open?.sync;
+    if (this.#leaving.size > 0) loop.wake();
     if (kind === PeerKind.mergedProbe) {
       const { lane, confirms } = decodeMergedProbe(bytes, start, end);
       if (confirms) sync?.confirmed(from, lane);
       else transport.send(from, Lane.control, peerFrame(encodeMergedProbe, { lane, confirms: true }));
       transport.flush();
     } else if (kind === PeerKind.mergedClose) {
-      this.requests.leavingUntilMs = loop.now + decodeMergedClose(bytes, start, end);
-      sync?.ask(from);
+      this.#refuseChanges(from, decodeMergedClose(bytes, start, end)).catch(this.#parts.failed);
+    } else if (kind === PeerKind.mergedClosed) {
+      const question = copyOf(bytes, decodeMerged(bytes, start, end), end);
+      if (question.length > 0) this.#openSoon();
+      this.#heardLast(from, question);
     } else if (sync !== undefined) sync.take(from, kind, bytes, start, end);
     // Another node has merged data. This one requests it once its journal is open.
     else this.#openSoon();
@@ -183,12 +196,13 @@ export class MergedService {
   }
 
   /**
-   * Refuses the removal of members whose changes `collect` could not get.
+   * Refuses the removal of members whose changes `collect` could not get. If no node is known to have merged data, a
+   * member that is down is taken to have none either: clusters that never use it must be able to remove dead members.
    *
    * @throws CordwoodError `UNREACHABLE`
    */
   mustReach(leaving: readonly NodeId[]): void {
-    if (this.#open === null) return;
+    if (this.#opening === null) return;
     const reached = [this.#parts.id, ...mergingPeers(this.#parts)];
     const member = leaving.find((id) => !reached.includes(id));
     if (member === undefined) return;
@@ -205,14 +219,20 @@ export class MergedService {
    * @throws CordwoodError `UNREACHABLE`, `TIMEOUT`, `ABORTED`
    */
   async collect(leaving: readonly NodeId[], waiting: WaitLimits): Promise<void> {
-    const { id: own } = this.#parts;
-    // The first change may just have arrived. Until the journal is open, only the member that made it has it.
+    const { id: own, loop } = this.#parts;
+    const others = leaving.filter((id) => id !== own);
+    // One of them may just have accepted the cluster's first change.
+    for (const member of others) if (this.#opening === null) await this.#askIfAny(member, waiting);
+    if (this.#opening === null) {
+      if (leaving.includes(own)) this.requests.leavingUntilMs = loop.now + LEAVING_MS;
+      return;
+    }
     await this.#opening;
-    if (this.#open === null) return;
-    const { sync } = this.#open;
-    for (const member of leaving) if (member !== own) await this.#fetchFrom(member, waiting);
+    const open = this.#open;
+    if (open === null) return;
+    for (const member of others) await this.#fetchFrom(open, member, waiting);
     // This node comes last, because it passes on what it has fetched from the others.
-    if (leaving.includes(own)) await this.#leave(sync, leaving, waiting);
+    if (leaving.includes(own)) await this.#leave(open.sync, leaving, waiting);
   }
 
   /** Waits until everything is on the disk, and closes the files. */
@@ -249,28 +269,80 @@ export class MergedService {
     }
   }
 
-  async #fetchFrom(member: NodeId, waiting: WaitLimits): Promise<void> {
-    const { loop, transport } = this.#parts;
+  /** Resolves when `member` has said that it has no merged data, cannot say so, or this node has heard of some. */
+  async #askIfAny(member: NodeId, waiting: WaitLimits): Promise<void> {
+    const { electionTimeoutMs, liveness, loop, registry } = this.#parts;
+    if (this.#files === undefined || !registry.supports(member, MERGED)) return;
+    // Earlier versions answer only if they have merged data.
+    const untilMs = registry.supports(member, PeerFeature.closed) ? Infinity : loop.now + electionTimeoutMs;
+    const isSilent = (): boolean => !liveness.isLive(member) || loop.now >= untilMs;
+    await this.#closeMember(member, waiting, (last) => last !== null || this.#opening !== null || isSilent());
+  }
+
+  /** Resolves when the last changes of `member` are on this node's disk. */
+  async #fetchFrom({ data, journal }: OpenMerged, member: NodeId, waiting: WaitLimits): Promise<void> {
     this.mustReach([member]);
+    let syncing: Promise<void> | null = null;
+    let isSynced = false;
+    await this.#closeMember(member, waiting, (last) => {
+      if (last === null || (last.length > 0 && data.compare(last).leads)) return false;
+      syncing ??= journal.synced().then(() => {
+        isSynced = true;
+        this.#parts.loop.wake();
+      });
+      return isSynced;
+    });
+  }
+
+  /** Tells `member` to accept no more changes, and waits until `isDone` accepts its entry in `#leaving`. */
+  async #closeMember(
+    member: NodeId,
+    waiting: WaitLimits,
+    isDone: (last: Uint8Array | null) => boolean,
+  ): Promise<void> {
+    const { electionTimeoutMs, loop, transport } = this.#parts;
     let askedMs = -Infinity;
     const closeFor = (forMs: number): void => {
       askedMs = loop.now;
       transport.send(member, Lane.control, peerFrame(encodeMergedClose, forMs));
       transport.flush();
     };
-    const hasAll = (): boolean => {
-      if (loop.now - askedMs >= CLOSED_MS / 2) closeFor(CLOSED_MS);
-      return this.#leaving.get(member) === true;
+    const check = (): boolean => {
+      // The request or its answer may have been lost with a connection.
+      if (loop.now - askedMs >= Math.min(electionTimeoutMs, CLOSED_MS / 2)) closeFor(CLOSED_MS);
+      return isDone(this.#leaving.get(member) ?? null);
     };
-    this.#leaving.set(member, false);
+    this.#leaving.set(member, null);
     try {
-      await waitUntil(loop, hasAll, waiting, `timed out waiting for the merged data of node ${member}`);
+      await waitUntil(loop, check, waiting, `timed out waiting for the merged data of node ${member}`);
     } catch (error) {
       closeFor(0);
       throw error;
     } finally {
       this.#leaving.delete(member);
     }
+  }
+
+  #heardLast(member: NodeId, question: Uint8Array): void {
+    if (this.#leaving.has(member)) this.#leaving.set(member, question);
+  }
+
+  /** Refuses changes for a time, because `leader` removes this node, and tells it which data it must fetch first. */
+  async #refuseChanges(leader: NodeId, forMs: number): Promise<void> {
+    const { loop, registry, transport } = this.#parts;
+    this.requests.leavingUntilMs = loop.now + forMs;
+    if (forMs === 0) this.#reopenings++;
+    const reopenings = this.#reopenings;
+    await this.#opening;
+    const open = this.#open;
+    const question = open?.data.question();
+    open?.sync.ask(leader, question);
+    await open?.journal.synced();
+    // If this node has accepted changes again meanwhile, the question may not cover them.
+    if (forMs === 0 || reopenings !== this.#reopenings || this.#isClosed) return;
+    if (!registry.supports(leader, PeerFeature.closed)) return;
+    transport.send(leader, Lane.control, peerFrame(encodeMerged, PeerKind.mergedClosed, question ? [question] : []));
+    transport.flush();
   }
 
   #openSoon(): void {
@@ -321,7 +393,8 @@ export class MergedService {
     const stored = { ...state, store, journal };
     const sync = new MergedSync(parts, stored, (member, question) => {
       decisions.heard(member, question);
-      if (this.#leaving.has(member)) this.#leaving.set(member, !state.data.compare(question).leads);
+      // Earlier versions answer `mergedClose` only with an ordinary question.
+      if (!parts.registry.supports(member, PeerFeature.closed)) this.#heardLast(member, question);
       if (loop.watched) loop.wake();
     });
     const decisions: MergedDecisions = new MergedDecisions(parts, stored, sync);

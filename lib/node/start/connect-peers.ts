@@ -58,6 +58,7 @@ export async function connectPeers(
         PeerFeature.clocks,
         PeerFeature.probes,
         PeerFeature.memory,
+        PeerFeature.closed,
       ],
       leaseMs: resolved.leaseReads ? Math.floor(resolved.electionTimeoutMs) : 0,
     },

@@ -76,7 +76,7 @@ export function memoryEnvironment(
             clientAddress: resolved.clientAddress,
             peerAddress: resolved.peerAddress,
             priority: resolved.priority,
-            features: [...resolved.features, PeerFeature.summaries, PeerFeature.memory],
+            features: [...resolved.features, PeerFeature.summaries, PeerFeature.memory, PeerFeature.closed],
             leaseMs: resolved.leaseReads ? resolved.electionTimeoutMs : 0,
           },
           listen: parseAddress(resolved.listenAddress),

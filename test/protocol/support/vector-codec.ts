@@ -150,6 +150,7 @@ export function encodePeerFrame(fields: Fields): Uint8Array {
     }
     case 'mergedQuestion':
     case 'mergedChanges':
+    case 'mergedClosed':
       return written((out) =>
         merged.encodeMerged(out, PeerKind[kind as 'mergedChanges'], [unhex(rest['content'])]),
       );
@@ -205,9 +206,10 @@ export function decodePeerFrame(bytes: Uint8Array): Fields {
       return { kind: 'summary', nowMs, ...summary };
     }
     case PeerKind.mergedQuestion:
-    case PeerKind.mergedChanges: {
+    case PeerKind.mergedChanges:
+    case PeerKind.mergedClosed: {
       const content = hex(bytes.subarray(merged.decodeMerged(bytes, 0, end)));
-      return { kind: kind === PeerKind.mergedChanges ? 'mergedChanges' : 'mergedQuestion', content };
+      return { kind: Object.entries(PeerKind).find(([, number]) => number === kind)![0], content };
     }
     case PeerKind.mergedProbe:
       return { kind: 'mergedProbe', ...merged.decodeMergedProbe(bytes, 0, end) };

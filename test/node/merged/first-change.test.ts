@@ -1,0 +1,81 @@
+import t, { type Test } from 'tap';
+import type { RaftNode } from '../../../lib/node/node.ts';
+import { PeerKind, Status } from '../../../protocol/constants.ts';
+import { MergedOp } from '../../../protocol/machines/merged.ts';
+import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
+import { until } from '../../support/until.ts';
+import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
+import { MergedCaller } from './support/merged-caller.ts';
+
+const ALL = [1, 2, 3];
+const DATA: readonly number[] = [PeerKind.mergedQuestion, PeerKind.mergedChanges];
+
+/** Three nodes that have met. Frames for which `isLost` returns true do not leave their node. */
+async function start(t: Test, isLost = (_kind: number): boolean => false): Promise<MemoryCluster> {
+  const cluster = await MemoryCluster.start(t, 3, {
+    electionTimeoutMs: 400,
+    through: (_id, transport) =>
+      replacing(transport, {
+        send: (peer, lane, parts) => isLost(peerFrameKind(parts[0]!, 0)) || transport.send(peer, lane, parts),
+      }),
+  });
+  await until('all nodes to meet', () =>
+    [...cluster.nodes.values()].every((node) => node.status().peers.every(({ connected }) => connected)),
+  );
+  return cluster;
+}
+
+/** Removes a member, through whichever node leads. Returns that node. */
+function remove(cluster: MemoryCluster, gone: number): Promise<RaftNode> {
+  return until(`node ${gone} to be removed`, async () => {
+    const leader = await cluster.leader();
+    try {
+      await leader.reconfigure({ voters: ALL.filter((id) => id !== gone) });
+      return leader;
+    } catch (error) {
+      if ((error as { code?: string }).code === 'TIMEOUT') throw error;
+      return null;
+    }
+  });
+}
+
+async function followerOf(cluster: MemoryCluster): Promise<number> {
+  const { id } = await cluster.leader();
+  return (id % 3) + 1;
+}
+
+t.test('the first change of a cluster is kept if its node is removed before others have heard of it', async (t) => {
+  let isAsked = false;
+  const cluster = await start(t, (kind) => {
+    isAsked ||= kind === PeerKind.mergedClose;
+    return !isAsked && DATA.includes(kind);
+  });
+  const gone = await followerOf(cluster);
+  await new MergedCaller(cluster.nodes.get(gone)!).add('likes', 5);
+  const leader = await remove(cluster, gone);
+  t.equal(await new MergedCaller(leader).count('likes'), 5);
+});
+
+t.test('a leader without merged data accepts none while it removes itself', async (t) => {
+  const cluster = await start(t);
+  const leader = await cluster.leader();
+  let answer: Promise<{ status: number }> | undefined;
+  cluster.onFrame = () => {
+    if (leader.core.config.outgoing.length > 0)
+      answer ??= new MergedCaller(leader).write(MergedOp.add, 'likes', 1);
+  };
+  await remove(cluster, leader.id);
+  t.not((await answer)?.status, Status.ok);
+});
+
+t.test('a removal creates no files for merged data, and does not wait for a node that is down', async (t) => {
+  const cluster = await start(t);
+  const gone = await followerOf(cluster);
+  await remove(cluster, gone);
+  const other = await start(t);
+  const dead = await followerOf(other);
+  await other.stop(dead);
+  await remove(other, dead);
+  const files = [...cluster.disks, ...other.disks].flatMap((disk) => disk.files());
+  t.same(files.filter((file) => file.includes('merged')), []);
+});
