@@ -98,7 +98,7 @@ async function carryOut(plan: RecoveryPlan, cluster: NewCluster, options: Recove
   const beginning = {
     ...best.beginning({ term, vote: 0 }, { first: index, last: index, bytes }),
     // Each node may have changes that no other one has.
-    merged: await salvageMerged(new NodeDisk(), plan.ranked),
+    merged: await salvageMerged(new NodeDisk(), plan.ranked, plan.config),
   };
   const origin = `what node ${best.identity.nodeId} of cluster ${plan.clusterId} had, up to entry ${best.lastIndex}`;
   const { machine } = best.identity;

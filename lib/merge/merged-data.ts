@@ -200,12 +200,14 @@ export class MergedData {
    * Carries out a decision of consensus (`encodeRetire`, `encodeDrop`, `encodeSettle`). Decisions are numbered 1, 2, 3
    * …, and known ones are skipped. Returns the record for the journal, or null if earlier decisions are missing, which
    * the answers of other nodes will contain.
+   *
+   * @param after the decision that this one follows. Those in between are given up
    */
-  decide(number: number, decision: Uint8Array): Uint8Array | null {
+  decide(number: number, decision: Uint8Array, after: number = number - 1): Uint8Array | null {
     this.#local.seal();
     const { decisions } = this.state;
     const out = new ByteWriter(64);
-    writeDecisions(out, number - 1, number, [{ number, content: decision }]);
+    writeDecisions(out, after, number, [{ number, content: decision }]);
     const record = out.take();
     return decisions.take(record, 0, record.length) ? record : null;
   }

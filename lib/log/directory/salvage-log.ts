@@ -1,8 +1,12 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { recordIndex, recordKind } from '../../../protocol/record.ts';
 import type { Config, HardState, Index, Term } from '../../core/types.ts';
+import { unreadable } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import type { LogImage } from '../segments/log-image.ts';
 import { readEntries } from '../segments/log-reader.ts';
+import { HARD_STATE_KIND, measureRecord } from '../segments/log-record.ts';
+import { readSegmentHeader, SegmentReader, segmentsIn } from '../segments/segment-reader.ts';
 import { findLog, followsOn, type RecoveredLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import type { LogSlice } from '../log-store.ts';
 import {
@@ -94,8 +98,8 @@ export class SalvagedLog {
 export interface SalvagedJournal {
   /** Content of the newest whole snapshot; null: there is none. */
   readonly snapshot: (() => Iterable<Uint8Array>) | null;
-  /** The records after the snapshot. */
-  records(): Iterable<LogSlice>;
+  /** The records after the snapshot, up to the first that is missing. Each is valid until the next is requested. */
+  records(): Iterable<Uint8Array>;
 }
 
 /** Reads the remaining merged data in `path`; null: there is none. Changes nothing. */
@@ -104,11 +108,25 @@ export function salvageJournal(disk: Disk, path: string, owner: number): Salvage
   const directory = `${path}/${MERGED_DIRECTORY}`;
   const snapshots = inspectSnapshots(disk, `${directory}/${SNAPSHOT_DIRECTORY}`, owner);
   const { snapshot, recovered } = usableFiles(disk, directory, owner, snapshots);
-  const { image } = recovered;
+  const { damage, image, obsolete } = recovered;
+  const logDirectory = `${directory}/${LOG_DIRECTORY}`;
   const first = Math.max(snapshot?.meta.index ?? 0, image.prevIndex) + 1;
   return {
     snapshot: snapshot === null ? null : () => snapshot.content(),
-    records: () => slicesOf(disk, image, first, image.lastIndex),
+    *records() {
+      for (const { bytes } of slicesOf(disk, image, first, image.lastIndex)) yield bytes;
+      if (damage === null || !disk.exists(logDirectory)) return;
+      // The snapshot may cover the damage without covering its whole segment. A journal never replaces a record, so an
+      // index is enough to place one.
+      let next = Math.max(first, image.lastIndex + 1);
+      for (const record of wholeRecords(disk, logDirectory, owner, obsolete)) {
+        const index = recordIndex(record, 0);
+        if (index > next) return;
+        if (index < next) continue;
+        yield record;
+        next++;
+      }
+    },
   };
 }
 
@@ -127,6 +145,38 @@ function usableFiles(
     snapshot: meta === null ? null : { meta, content: () => contentOfFile(disk, newest!.file) },
     recovered: recoverFromSnapshot(disk, logDirectory, owner, meta, found) ?? found,
   };
+}
+
+/** Yields the entries of all blocks that verify, whatever is between them. */
+function* wholeRecords(
+  disk: Disk,
+  directory: string,
+  owner: number,
+  obsolete: readonly string[],
+): Generator<Uint8Array> {
+  const segments = segmentsIn(disk, directory).flatMap(({ path }) => {
+    const header = readSegmentHeader(disk, path);
+    return typeof header === 'string' || header.owner !== owner || obsolete.includes(path) ? [] : [{ path, header }];
+  });
+  for (const [i, { path, header }] of segments.entries()) {
+    // Blocks from the successor's first on were cut off as a torn tail.
+    const until = segments[i + 1]?.header.firstBlock ?? Infinity;
+    const reader = new SegmentReader(disk, path);
+    try {
+      reader.readHeader();
+      for (const block of reader.blocksFrom(header.firstBlock)) {
+        if (block.header.sequence >= until) break;
+        for (let at = block.start; at < block.end;) {
+          const record = block.bytes.subarray(at, (at += measureRecord(block.bytes, at, block.end)));
+          if (recordKind(record, 0) !== HARD_STATE_KIND) yield record;
+        }
+      }
+    } catch (error) {
+      unreadable(error);
+    } finally {
+      reader.close();
+    }
+  }
 }
 
 function* slicesOf(disk: Disk, image: LogImage, from: Index, to: Index): Generator<LogSlice> {

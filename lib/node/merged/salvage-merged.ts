@@ -1,3 +1,4 @@
+import type { Config } from '../../core/types.ts';
 import type { Identity } from '../../log/directory/identity.ts';
 import type { Beginning } from '../../log/directory/new-directory.ts';
 import { type SalvagedJournal, salvageJournal } from '../../log/directory/salvage-log.ts';
@@ -24,10 +25,14 @@ interface Survivor {
   readonly report: { readonly path: string };
 }
 
-/** Merges all readable merged data of stopped nodes; null if none of them has any. */
+/**
+ * Merges all readable merged data of stopped nodes, and carries out the decisions of `config`, the last configuration
+ * of their cluster. Returns null if there is neither.
+ */
 export async function salvageMerged(
   disk: Disk,
   survivors: readonly Survivor[],
+  config: Pick<Config, 'decisions'>,
 ): Promise<Omit<Beginning, 'merged'> | null> {
   let whole: MergedState | null = null;
   for (const { identity, report } of survivors) {
@@ -38,6 +43,13 @@ export async function salvageMerged(
     if (whole === null) whole = state;
     else absorb(whole.data, state.data);
   }
+  // A drop is acknowledged when it is committed, and may not have reached any of these journals. Even without data, the
+  // numbers of the decisions must be known: a new node passes through the old configurations, and would repeat them.
+  for (const { number, what } of config.decisions ?? []) {
+    const { data } = (whole ??= emptyMerged());
+    // Earlier decisions that were lost with a journal must not hold up this one.
+    data.decide(number, what, Math.min(data.lastDecision, number - 1));
+  }
   if (whole === null) return null;
   const view = saveMerged(whole);
   return mergedBeginning(() => view.chunks());
@@ -47,7 +59,7 @@ async function readJournalOf(journal: SalvagedJournal): Promise<MergedState> {
   const state = emptyMerged();
   const { snapshot } = journal;
   if (snapshot !== null) await loadMerged(state, asynchronous(snapshot()));
-  for (const { bytes } of journal.records())
+  for (const bytes of journal.records())
     for (const { changes } of recordsIn(bytes)) state.data.receive(changes, 0, changes.length);
   return state;
 }

@@ -1,13 +1,16 @@
 import t from 'tap';
+import type { MergedDecision } from '../../../lib/core/types.ts';
+import type { Identity } from '../../../lib/log/directory/identity.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
 import { encodeDrop, MergedData, replicaId } from '../../../lib/merge/index.ts';
 import { loadMerged, saveMerged } from '../../../lib/node/merged/merged-files.ts';
 import { RememberedKeys } from '../../../lib/node/merged/remembered-keys.ts';
-import { absorb } from '../../../lib/node/merged/salvage-merged.ts';
+import { absorb, salvageMerged } from '../../../lib/node/merged/salvage-merged.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { MergedKind, MergedOp } from '../../../protocol/machines/merged.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { incarnationOf } from '../support/memory-environment.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
 import { MergedCaller, untilAll } from './support/merged-caller.ts';
 
@@ -20,9 +23,11 @@ function sizeOf(disk: MemoryDisk): number {
 }
 
 /** Changes one bit of the journal, in a record that was written before others. */
-function damage(disk: MemoryDisk): void {
-  const file = disk.files().find((name) => name.startsWith(`${MERGED}log/`) && name.endsWith('.log'))!;
-  disk.corrupt(file, Buffer.from(disk.content(file)).indexOf('likes'), 1);
+function damage(disk: MemoryDisk, counter = 'likes'): void {
+  const placeIn = (file: string): number => Buffer.from(disk.content(file)).indexOf(counter);
+  const segments = disk.files().filter((name) => name.startsWith(`${MERGED}log/`) && name.endsWith('.log'));
+  const file = segments.sort().find((name) => placeIn(name) >= 0)!;
+  disk.corrupt(file, placeIn(file), 1);
 }
 
 /** Reads a counter out of the content of a snapshot. */
@@ -111,6 +116,50 @@ t.test('a recovery keeps the changes of a node that has missed a drop', async (t
     const content = Array.from(view.chunks(), (chunk) => Uint8Array.from(chunk));
     t.same([await countIn(content, 'kept'), await countIn(content, 'dropped')], [3, 0]);
   }
+});
+
+/** Stops the only node. Returns a function that recovers its data, and reads counters from the result. */
+async function stopForRecovery(cluster: NodeCluster) {
+  await cluster.stop(1);
+  const disk = cluster.disks.get(1)!;
+  const identity = { clusterId: 'test', nodeId: 1, incarnation: incarnationOf(disk) } as Identity;
+  const survivor = { identity, report: { path: 'node' } };
+  return async (decisions: MergedDecision[], ...counters: string[]): Promise<unknown[]> => {
+    const recovered = await salvageMerged(disk, [survivor], { decisions });
+    const content = Array.from(recovered!.snapshot!.content(), (chunk) => Uint8Array.from(chunk));
+    return Promise.all(counters.map((counter) => countIn(content, counter)));
+  };
+}
+
+t.test('a recovery carries out a drop that is in the log, but in no journal', async (t) => {
+  const cluster = await NodeCluster.start(t, 1);
+  const caller = new MergedCaller(cluster.node(1));
+  await caller.add('kept', 1);
+  await caller.add('dropped', 2);
+  const recover = await stopForRecovery(cluster);
+  const what = encodeDrop(MergedKind.counter, 'dropped');
+  t.same(await recover([], 'kept', 'dropped'), [1, 2]);
+  t.same(await recover([{ number: 1, what }], 'kept', 'dropped'), [1, 0]);
+  t.same(await recover([{ number: 3, what }], 'kept', 'dropped'), [1, 0], 'earlier decisions are lost');
+});
+
+t.test('a recovery reads on after damage in records that a snapshot has replaced', async (t) => {
+  const cluster = await NodeCluster.start(t, 1);
+  const caller = new MergedCaller(cluster.node(1));
+  const disk = cluster.disks.get(1)!;
+  for (let i = 0; i < 22; i++) {
+    await caller.add('likes', 1);
+    await caller.write(MergedOp.mapPut, 'm', 'k', 'x'.repeat(96_000));
+  }
+  await cluster.until('a snapshot', () => disk.files().some((file) => /merged.*\.snap$/.test(file)));
+  for (let i = 0; i < 3; i++) await caller.add('later', 1);
+  await caller.add('lost', 1);
+  await caller.add('later', 1);
+  const recover = await stopForRecovery(cluster);
+  damage(disk);
+  t.same(await recover([], 'likes', 'later'), [22, 4]);
+  damage(disk, 'lost');
+  t.same(await recover([], 'likes', 'later'), [22, 3], 'and stops at a record that is missing');
 });
 
 t.test('a backup contains the merged data', async (t) => {

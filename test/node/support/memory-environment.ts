@@ -95,7 +95,7 @@ export function memoryEnvironment(
 const incarnations = new WeakMap<MemoryDisk, string>();
 
 /** A disk is a data directory: another disk, another incarnation. */
-function incarnationOf(disk: MemoryDisk): string {
+export function incarnationOf(disk: MemoryDisk): string {
   let incarnation = incarnations.get(disk);
   if (incarnation === undefined) {
     incarnation = randomUUID();
