@@ -142,7 +142,8 @@ export class MergedService {
     const standingOf = (id: NodeId): MergedStanding => {
       if (!connected.has(id)) return 'away';
       if (!registry.supports(id, MERGED)) return 'older';
-      return open === null || open.sync.isEqual(id) ? 'equal' : 'differs';
+      // Without any news of merged data, all nodes have none.
+      return this.#opening === null || open?.sync.isEqual(id) === true ? 'equal' : 'differs';
     };
     const { logBytes = 0, snapshotBytes = 0 } = open?.store.stats ?? {};
     return {

@@ -61,8 +61,10 @@ export function makeOverview(
 }
 
 function mergedOf(merged: MergedStatus | null): Pick<Overview, 'merged'> {
-  if (merged === null || merged.names === 0) return {};
+  if (merged === null) return {};
   const { names, memoryBytes, refusal, peers } = merged;
+  // A node that is still fetching the first changes has no names yet, and must say that it lacks something.
+  if (names === 0 && !peers.some(({ standing }) => standing === 'differs')) return {};
   const apart = peers.filter(({ standing }) => standing !== 'equal').map(({ id }) => id);
   return { merged: { names, bytes: memoryBytes, canWrite: refusal === null, apart } };
 }

@@ -6,6 +6,7 @@ import type { Overview, OverviewHistory, OverviewNode } from '../../../lib/serve
 import { PeerKind } from '../../../protocol/constants.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import { until } from '../../support/until.ts';
+import { MergedCaller } from '../../node/merged/support/merged-caller.ts';
 import { MemoryCluster, replacing } from '../../node/support/memory-cluster.ts';
 import { ask } from '../support/http.ts';
 
@@ -143,4 +144,19 @@ t.test('a node that must not take part reports that in its overview', async (t) 
   );
   t.match(overview.health, { level: 'problem' });
   t.match(nodeOf(overview, 3).quarantine, /directory/);
+});
+
+t.test('a node that has heard of merged data says so before the data has arrived', async (t) => {
+  const cluster = await MemoryCluster.start(t, 2, {
+    through: (_id, transport) =>
+      replacing(transport, {
+        send: (peer, lane, parts) =>
+          peerFrameKind(parts[0]!, 0) === PeerKind.mergedChanges || transport.send(peer, lane, parts),
+      }),
+  });
+  const server = await open(t, cluster.nodes.get(2)!);
+  t.equal((await untilOverview(server, 'an overview', () => true)).merged, undefined);
+  await new MergedCaller(cluster.nodes.get(1)!).add('likes', 1);
+  const { merged } = await untilOverview(server, 'merged data', (overview) => overview.merged !== undefined);
+  t.same(merged, { names: 0, bytes: 0, canWrite: true, apart: [1] });
 });
