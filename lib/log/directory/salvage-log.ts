@@ -99,7 +99,7 @@ export interface SalvagedJournal {
   /** Content of the newest whole snapshot; null: there is none. */
   readonly snapshot: (() => Iterable<Uint8Array>) | null;
   /** The records after the snapshot, up to the first that is missing. Each is valid until the next is requested. */
-  records(): Iterable<Uint8Array>;
+  records(): Iterable<LogSlice>;
 }
 
 /** Reads the remaining merged data in `path`; null: there is none. Changes nothing. */
@@ -114,16 +114,16 @@ export function salvageJournal(disk: Disk, path: string, owner: number): Salvage
   return {
     snapshot: snapshot === null ? null : () => snapshot.content(),
     *records() {
-      for (const { bytes } of slicesOf(disk, image, first, image.lastIndex)) yield bytes;
+      yield* slicesOf(disk, image, first, image.lastIndex);
       if (damage === null || !disk.exists(logDirectory)) return;
       // The snapshot may cover the damage without covering its whole segment. A journal never replaces a record, so an
       // index is enough to place one.
       let next = Math.max(first, image.lastIndex + 1);
-      for (const record of wholeRecords(disk, logDirectory, owner, obsolete)) {
-        const index = recordIndex(record, 0);
+      for (const bytes of wholeRecords(disk, logDirectory, owner, obsolete)) {
+        const index = recordIndex(bytes, 0);
         if (index > next) return;
         if (index < next) continue;
-        yield record;
+        yield { first: index, last: index, bytes };
         next++;
       }
     },
@@ -156,7 +156,9 @@ function* wholeRecords(
 ): Generator<Uint8Array> {
   const segments = segmentsIn(disk, directory).flatMap(({ path }) => {
     const header = readSegmentHeader(disk, path);
-    return typeof header === 'string' || header.owner !== owner || obsolete.includes(path) ? [] : [{ path, header }];
+    return typeof header === 'string' || header.owner !== owner || obsolete.includes(path)
+      ? []
+      : [{ path, header }];
   });
   for (const [i, { path, header }] of segments.entries()) {
     // Blocks from the successor's first on were cut off as a torn tail.

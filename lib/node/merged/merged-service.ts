@@ -342,7 +342,11 @@ export class MergedService {
     // If this node has accepted changes again meanwhile, the question may not cover them.
     if (forMs === 0 || reopenings !== this.#reopenings || this.#isClosed) return;
     if (!registry.supports(leader, PeerFeature.closed)) return;
-    transport.send(leader, Lane.control, peerFrame(encodeMerged, PeerKind.mergedClosed, question ? [question] : []));
+    transport.send(
+      leader,
+      Lane.control,
+      peerFrame(encodeMerged, PeerKind.mergedClosed, question ? [question] : []),
+    );
     transport.flush();
   }
 

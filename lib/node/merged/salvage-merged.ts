@@ -59,7 +59,7 @@ async function readJournalOf(journal: SalvagedJournal): Promise<MergedState> {
   const state = emptyMerged();
   const { snapshot } = journal;
   if (snapshot !== null) await loadMerged(state, asynchronous(snapshot()));
-  for (const bytes of journal.records())
+  for (const { bytes } of journal.records())
     for (const { changes } of recordsIn(bytes)) state.data.receive(changes, 0, changes.length);
   return state;
 }

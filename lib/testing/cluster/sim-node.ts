@@ -33,7 +33,13 @@ import { clientAddressOf, memberOf, peerOf, type SimNetwork } from './sim-networ
 const CARE_MS = 250;
 /** Small sizes, so that segments fill up and are recycled within a story. */
 const SIZES = { minSegmentBytes: 8 << 10, maxSegmentBytes: 32 << 10, fillBytes: 2 << 10, spareSegments: 1 };
-const FEATURES = [PeerFeature.summaries, PeerFeature.clocks, PeerFeature.probes, PeerFeature.memory, PeerFeature.closed];
+const FEATURES = [
+  PeerFeature.summaries,
+  PeerFeature.clocks,
+  PeerFeature.probes,
+  PeerFeature.memory,
+  PeerFeature.closed,
+];
 const FRAME_NAMES = new Map<number, string>(Object.entries(PeerKind).map(([name, kind]) => [kind, name]));
 
 /** @internal */

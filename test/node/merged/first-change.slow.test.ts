@@ -44,17 +44,20 @@ async function followerOf(cluster: MemoryCluster): Promise<number> {
   return (id % 3) + 1;
 }
 
-t.test('the first change of a cluster is kept if its node is removed before others have heard of it', async (t) => {
-  let isAsked = false;
-  const cluster = await start(t, (kind) => {
-    isAsked ||= kind === PeerKind.mergedClose;
-    return !isAsked && DATA.includes(kind);
-  });
-  const gone = await followerOf(cluster);
-  await new MergedCaller(cluster.nodes.get(gone)!).add('likes', 5);
-  const leader = await remove(cluster, gone);
-  t.equal(await new MergedCaller(leader).count('likes'), 5);
-});
+t.test(
+  'the first change of a cluster is kept if its node is removed before others have heard of it',
+  async (t) => {
+    let isAsked = false;
+    const cluster = await start(t, (kind) => {
+      isAsked ||= kind === PeerKind.mergedClose;
+      return !isAsked && DATA.includes(kind);
+    });
+    const gone = await followerOf(cluster);
+    await new MergedCaller(cluster.nodes.get(gone)!).add('likes', 5);
+    const leader = await remove(cluster, gone);
+    t.equal(await new MergedCaller(leader).count('likes'), 5);
+  },
+);
 
 t.test('a leader without merged data accepts none while it removes itself', async (t) => {
   const cluster = await start(t);
@@ -77,5 +80,8 @@ t.test('a removal creates no files for merged data, and does not wait for a node
   await other.stop(dead);
   await remove(other, dead);
   const files = [...cluster.disks, ...other.disks].flatMap((disk) => disk.files());
-  t.same(files.filter((file) => file.includes('merged')), []);
+  t.same(
+    files.filter((file) => file.includes('merged')),
+    [],
+  );
 });
