@@ -36,6 +36,8 @@ t.test('a misspelt field of an argument is refused, because it would have no eff
       'a schedule begins with its name and { everyMs } or { cron }',
     ],
     [() => jobs.schedule('nightly', any({}), 1), 'a schedule has either everyMs or cron'],
+    [() => client.election('leader').observe(any({ singal: 1 })).next(), /did you mean signal\?/],
+    [() => jobs.take(any({ waitMs: 1, lease: 5 })), /did you mean leaseMs\?/],
     [() => jobs.work(any(undefined)), 'the handler must be a function'],
     [() => client.lock('printer').run(any(undefined)), 'work must be a function'],
   ];
@@ -104,6 +106,8 @@ t.test('a call refuses an option of another call without which it would do somet
     [(options) => client.pushMany('others', [1], options), ofChanges],
     [(options) => client.pushMany([['others', 1]], options), ofChanges],
     [(options) => client.merged.map('others').put('a', 1, options), ofChanges],
+    [(options) => client.merged.map('others').get('a', options), { level: 'linearizable' }],
+    [(options) => client.pop('others', { ...(options as object), waitMs: 1 }), { key: 'k' }],
     [(options) => client.admin.remove(7, options), ofChanges],
     [(options) => map.transact({ changes: [{ key: 'a', value: 1 }] }, options), ofChanges],
     [(options) => map.put('a', 1, options), { delayMs: 60_000, key: 'k' }],

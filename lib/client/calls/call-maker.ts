@@ -169,7 +169,7 @@ export class CallMaker {
       const { message, cause } = refusing;
       return new CordwoodError('CLOSED', message, cause === undefined ? {} : { cause });
     }
-    const fault = faultOfCall(options, options?.timeoutMs ?? this.#settings.timeoutMs, route.isWrite);
+    const fault = faultOfCall(options, options?.timeoutMs ?? this.#settings.timeoutMs, route);
     if (fault !== null) return fault;
     if (bytes > this.maxFrameBytes) {
       return new CordwoodError(

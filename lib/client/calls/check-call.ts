@@ -1,6 +1,8 @@
+import { Kind } from '../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { shown, unknownOption } from '../../util/check-options.ts';
-import type { CallOptions } from '../options.ts';
+import type { CallOptions, QueryOptions } from '../options.ts';
+import type { CallRoute } from './call.ts';
 
 /**
  * The options that every call accepts, because programs give several calls the same ones. Any other name is refused: a
@@ -48,7 +50,7 @@ const TAKEN_OUT_BEFORE = [
 export function faultOfCall(
   options: CallOptions | undefined,
   timeoutMs: number,
-  isWrite: boolean,
+  route: Pick<CallRoute, 'kind' | 'isWrite'>,
 ): Error | null {
   if (!mayBeOptions(options)) return notOptions(options);
   for (const name in options) {
@@ -59,8 +61,10 @@ export function faultOfCall(
       const known = [...CALL_OPTIONS, ...OF_SOME_CHANGES.keys(), ...TAKEN_OUT_BEFORE];
       return badArgument(new TypeError(unknownOption(name, known)));
     }
-    if (isWrite) return cannotObey(name, `use it with ${obeyedBy}`);
+    if (route.isWrite) return cannotObey(name, `use it with ${obeyedBy}`);
   }
+  if (route.kind === Kind.mergedRead && ((options as QueryOptions | undefined)?.level ?? 'local') !== 'local')
+    return cannotObey('level', 'merged data is always read from the connected node');
   if (typeof timeoutMs !== 'number')
     return badArgument(new TypeError(`timeoutMs must be a number, not ${typeof timeoutMs}`));
   if (!(timeoutMs >= 0))

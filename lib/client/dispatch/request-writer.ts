@@ -5,6 +5,7 @@ import { badArgument } from '../../../protocol/errors.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { decodeAnswerValue } from '../../machine/shared/answer-value.ts';
 import type { Decode } from '../calls/call.ts';
+import { faultOfCall } from '../calls/check-call.ts';
 import { endOf, type TakeCalls, takeWhenReady } from '../calls/keyed-steps.ts';
 import { encodeBody, writeKey } from '../calls/request-body.ts';
 import type { AdminRoute } from '../calls/routes.ts';
@@ -57,7 +58,11 @@ export class RequestWriter {
   }
 
   async #take<T>(options: TakeOptions, decode: Decode<T>, writeBody: WriteBody): Promise<T> {
-    const { runtime, settings, keepsNothing } = this.#dispatcher;
+    const { runtime, settings, routes, keepsNothing } = this.#dispatcher;
+    // The command would be refused only after the wait, or never be made.
+    const ofCommand = { ...options, waitMs: undefined };
+    const fault = faultOfCall(ofCommand, options.timeoutMs ?? settings.timeoutMs, routes.command);
+    if (fault !== null) throw fault;
     const command = encodeBody(writeBody);
     const take: TakeCalls = {
       runtime,

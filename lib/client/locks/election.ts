@@ -1,6 +1,6 @@
 import { Locks } from '../../../protocol/machines/locks.ts';
 import type { LockHolder, LockState } from './lock-codec.ts';
-import { MAX_TIMER_MS } from '../../util/check-options.ts';
+import { assertKnown, MAX_TIMER_MS } from '../../util/check-options.ts';
 import type { QueryOptions } from '../options.ts';
 import { call, type PartCalls, whileWaiting } from '../part-calls.ts';
 import { leavable, untilLeft } from '../leavable.ts';
@@ -53,6 +53,8 @@ export class Election<Value = unknown> {
   observe(
     options: { readonly signal?: AbortSignal | undefined } = {},
   ): AsyncGenerator<LockHolder<Value> | null, void, undefined> {
+    // Programs pass the options of `campaign`.
+    assertKnown(options, ['signal', 'ttlMs', 'waitMs', 'delayMs']);
     const leaving = new AbortController();
     return leavable(this.#leaders(untilLeft(options.signal, leaving), leaving.signal), leaving);
   }
