@@ -43,9 +43,20 @@ export function isWriteKind(kind: number): boolean {
   return (kind & 0xf0) === 0x10;
 }
 
+/** Whether a frame kind is that of any other request. */
+export function isReadKind(kind: number): boolean {
+  return kind >= Kind.query && kind <= Kind.keyedMergedWrite;
+}
+
 /** Whether a frame kind is about merged data. */
 export function isMergedKind(kind: number): boolean {
   return kind >= Kind.mergedWrite && kind <= Kind.keyedMergedWrite;
+}
+
+/** What is wrong with the header of a request: the status of the reply, and a message for whoever writes a client. */
+export interface HeaderMistake {
+  readonly status: Status;
+  readonly message: string;
 }
 
 /**
@@ -53,69 +64,90 @@ export function isMergedKind(kind: number): boolean {
  * the reply. If the result is `ok`, replicas can read the fields at their offsets without checking them again.
  */
 export function checkWriteFrame(bytes: Uint8Array, start: number, end: number): Status {
-  if (end - start < WRITE_HEADER_BYTES) return Status.malformed;
-  // Flags and reserved bytes are for later versions. If a node ignored them, it would carry out such a request
-  // incorrectly.
-  if (bytes[start + 5] !== 0 || bytes[start + 6] !== 0 || bytes[start + 7] !== 0) return Status.malformed;
-  const window = readU32(bytes, start + 12);
-  const session = readU64(bytes, start + 16);
-  const seq = readU64(bytes, start + 24);
-  if (session > Number.MAX_SAFE_INTEGER || seq > Number.MAX_SAFE_INTEGER) return Status.malformed;
-  switch (bytes[start + 4]) {
-    case Kind.command:
-      return numbersFit(session, seq, window) ? Status.ok : Status.malformed;
-    case Kind.openSession:
-      return session === 0 && seq === 0 && window === 0 ? Status.ok : Status.malformed;
-    case Kind.closeSession:
-      return session !== 0 && seq === 0 && window === 0 && end - start === WRITE_HEADER_BYTES
-        ? Status.ok
-        : Status.malformed;
-    case Kind.keepAlive:
-      // `seq` is the next number the client will use, so the unanswered ones begin at `seq` − `window`; both may be 0.
-      return session !== 0 &&
-        seq >= window &&
-        window <= Limits.maxSessionWindow &&
-        end - start === WRITE_HEADER_BYTES
-        ? Status.ok
-        : Status.malformed;
-    case Kind.keyedCommand: {
-      if (!numbersFit(session, seq, window)) return Status.malformed;
-      if (end - start < WRITE_HEADER_BYTES + 2) return Status.malformed;
-      const keyBytes = readU16(bytes, start + WRITE_HEADER_BYTES);
-      if (keyBytes === 0 || keyBytes > Limits.maxIdempotencyKeyBytes) return Status.malformed;
-      return start + WRITE_HEADER_BYTES + 2 + keyBytes <= end ? Status.ok : Status.malformed;
-    }
-    default:
-      return Status.unsupported;
-  }
-}
-
-/** A command without a session has no sequence number either: it runs each time it is sent, or once for its key. */
-function numbersFit(session: number, seq: number, window: number): boolean {
-  if (session === 0) return seq === 0 && window === 0;
-  return seq > window && window <= Limits.maxSessionWindow;
+  return writeMistake(bytes, start, end)?.status ?? Status.ok;
 }
 
 /** Same as `checkWriteFrame`, for all other requests. */
 export function checkReadFrame(bytes: Uint8Array, start: number, end: number): Status {
-  if (end - start < FRAME_HEADER_BYTES) return Status.malformed;
-  const kind = bytes[start + 4];
-  const bounded = kind === Kind.query && bytes[start + 5] === ReadLevel.bounded;
-  if (!bounded && (bytes[start + 6] !== 0 || bytes[start + 7] !== 0)) return Status.malformed;
+  return readMistake(bytes, start, end)?.status ?? Status.ok;
+}
+
+/** Like `checkWriteFrame`, but says what is wrong; null if nothing is. */
+export function writeMistake(bytes: Uint8Array, start: number, end: number): HeaderMistake | null {
+  const bodyAt = start + WRITE_HEADER_BYTES;
+  if (end < bodyAt)
+    return malformed(`the header of a write has ${WRITE_HEADER_BYTES} bytes; this frame has ${end - start}`);
+  // Flags and reserved bytes are for later versions. If a node ignored them, it would carry out such a request
+  // incorrectly.
+  if (bytes[start + 5] !== 0) return malformed('flags is not 0');
+  if (bytes[start + 6] !== 0 || bytes[start + 7] !== 0) return malformed('the reserved bytes are not 0');
+  const window = readU32(bytes, start + 12);
+  const session = readU64(bytes, start + 16);
+  const seq = readU64(bytes, start + 24);
+  if (session > Number.MAX_SAFE_INTEGER)
+    return malformed('session is 2^53 or more: numbers are little-endian');
+  if (seq > Number.MAX_SAFE_INTEGER) return malformed('seq is 2^53 or more: numbers are little-endian');
+  const kind = bytes[start + 4]!;
   switch (kind) {
-    case Kind.query:
-      return bytes[start + 5]! <= ReadLevel.local ? Status.ok : Status.unsupported;
-    case Kind.ping:
-    case Kind.status:
-    case Kind.admin:
-    case Kind.login:
-    case Kind.mergedWrite:
-    case Kind.mergedRead:
-    case Kind.keyedMergedWrite:
-      return bytes[start + 5] === 0 ? Status.ok : Status.malformed;
+    case Kind.command:
+      return numbersMistake(session, seq, window);
+    case Kind.keyedCommand:
+      return numbersMistake(session, seq, window) ?? keyMistake(bytes, bodyAt, end);
+    case Kind.openSession:
+      return session + seq + window === 0
+        ? null
+        : malformed('session, seq and window of openSession are not 0');
+    case Kind.closeSession:
+    case Kind.keepAlive:
+      if (session === 0) return malformed('session is 0');
+      if (end > bodyAt) return malformed('there is a body, and this kind has none');
+      if (kind === Kind.closeSession)
+        return seq + window === 0 ? null : malformed('seq and window of closeSession are not 0');
+      // `seq` is the next number the client will use, so the unanswered ones begin at `seq` − `window`; both may be 0.
+      return window > seq ? malformed('window is above seq') : windowMistake(window);
     default:
-      return Status.unsupported;
+      return unsupported(`write of kind 0x${kind.toString(16)}`);
   }
+}
+
+/** A command without a session has no sequence number either: it runs each time it is sent, or once for its key. */
+function numbersMistake(session: number, seq: number, window: number): HeaderMistake | null {
+  if (session === 0) return seq + window === 0 ? null : malformed('seq and window are not 0, but session is');
+  if (seq > window) return windowMistake(window);
+  return malformed(seq === 0 ? 'seq is 0: in a session it begins at 1' : 'window is not below seq');
+}
+
+function windowMistake(window: number): HeaderMistake | null {
+  const max = Limits.maxSessionWindow;
+  return window > max ? malformed(`window is ${window}; the limit is ${max}`) : null;
+}
+
+function keyMistake(bytes: Uint8Array, at: number, end: number): HeaderMistake | null {
+  const max = Limits.maxIdempotencyKeyBytes;
+  const keyBytes = at + 2 <= end ? readU16(bytes, at) : 0;
+  if (keyBytes > 0 && keyBytes <= max && at + 2 + keyBytes <= end) return null;
+  return malformed(`the key must have 1 to ${max} bytes, and its length before it as a little-endian u16`);
+}
+
+/** Like `checkReadFrame`, but says what is wrong; null if nothing is. */
+export function readMistake(bytes: Uint8Array, start: number, end: number): HeaderMistake | null {
+  if (end - start < FRAME_HEADER_BYTES) return malformed('the header is cut off');
+  const kind = bytes[start + 4]!;
+  const flags = bytes[start + 5]!;
+  const isBounded = kind === Kind.query && flags === ReadLevel.bounded;
+  if (!isBounded && (bytes[start + 6] !== 0 || bytes[start + 7] !== 0))
+    return malformed('the reserved bytes are not 0, which only a query of level 2 may have');
+  if (kind === Kind.query) return flags <= ReadLevel.local ? null : unsupported(`consistency level ${flags}`);
+  if (!isReadKind(kind)) return unsupported(`request of kind 0x${kind.toString(16)}`);
+  return flags === 0 ? null : malformed('flags is not 0');
+}
+
+function malformed(message: string): HeaderMistake {
+  return { status: Status.malformed, message };
+}
+
+function unsupported(what: string): HeaderMistake {
+  return { status: Status.unsupported, message: `this node knows no ${what}` };
 }
 
 /**

@@ -7,9 +7,8 @@ import {
   checkWriteFrame,
   endFrame,
 } from '../../../protocol/client/client-codec.ts';
-import { isWriteKind } from '../../../protocol/client/client-frame.ts';
+import { isWriteKind, readMistake, writeMistake } from '../../../protocol/client/client-frame.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
-import { headerMistake } from '../../../protocol/client/request-reader.ts';
 
 interface Fields {
   readonly session?: number;
@@ -66,12 +65,13 @@ t.test('the message for a refused frame names the wrong field', async (t) => {
     const bytes = frame(kind, fields);
     const check = isWriteKind(kind) ? checkWriteFrame : checkReadFrame;
     t.not(check(bytes, 0, bytes.length), Status.ok);
-    t.match(headerMistake(bytes, 0, bytes.length), told, `0x${kind.toString(16)} ${JSON.stringify(fields)}`);
+    const mistake = (isWriteKind(kind) ? writeMistake : readMistake)(bytes, 0, bytes.length);
+    t.match(mistake?.message, told, `0x${kind.toString(16)} ${JSON.stringify(fields)}`);
   }
   const short = frame(ping, {});
   short[4] = command;
   t.match(
-    headerMistake(short, 0, short.length),
+    writeMistake(short, 0, short.length)?.message,
     /32 bytes; this frame has 12/,
     'a write with the header of a read',
   );
