@@ -60,7 +60,11 @@ export class SignalWatch<Item extends Watched<Item>> implements AbortListener {
   }
 }
 
-/** Calls by abort signal. All calls of a client that share a signal also share one listener. */
+/**
+ * Calls by abort signal. All calls of a client that share a signal also share one listener, and are linked in a list.
+ * With a listener for each, every push of a program that passes one signal to all its calls would make a closure, and
+ * enter and leave a set.
+ */
 export class AbortSignals<Item extends Watched<Item>> {
   readonly #watches = new Map<AbortSignal, SignalWatch<Item>>();
   readonly #onAborted: (call: Item, reason: unknown) => void;

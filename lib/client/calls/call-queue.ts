@@ -11,7 +11,7 @@ interface QueueRules {
   readonly probes?: boolean;
 }
 
-/** The part of a call that a queue needs. The queue manages the links. */
+/** The part of a call that a queue needs. A call names its queue, so importing `Call` here would make a circle. */
 export interface Queued<Item> {
   /** Calls are sent in the order they were made: `order` counts them. */
   readonly order: number;

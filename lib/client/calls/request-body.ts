@@ -2,6 +2,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { badArgument } from '../../../protocol/errors.ts';
 import { isWellFormed } from '../../../protocol/msgpack/encodable.ts';
+import { unwritable } from './call-errors.ts';
 
 /**
  * Returns the error for a body that is not bytes. Any other value with a length would be sent as some bytes, and a
@@ -19,7 +20,7 @@ export function encodeBody(writeBody: (out: ByteWriter) => void): Uint8Array {
   try {
     writeBody(out);
   } catch (error) {
-    throw error instanceof TypeError || error instanceof RangeError ? badArgument(error) : error;
+    throw unwritable(error);
   }
   return out.take();
 }

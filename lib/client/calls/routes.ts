@@ -34,6 +34,7 @@ export class Routes {
     this.#changes,
     this.#merged,
   ];
+  readonly queues: readonly CallQueue<Call>[] = [this.control, ...this.ofCallers];
 
   readonly openSession: CallRoute = route(this.control, Kind.openSession);
   readonly keepAlive: CallRoute = route(this.control, Kind.keepAlive);

@@ -13,7 +13,7 @@ import { ClusterLink, type LinkEvents } from '../link/cluster-link.ts';
 import type { AnswerListener, NodeConnection } from '../link/node-connection.ts';
 import type { ClientSettings } from '../options.ts';
 import { type CallCarriers, CallOutcomes } from './call-outcomes.ts';
-import { Sender, type SendHost } from './sender.ts';
+import { Sender } from './sender.ts';
 import { type CommandQueue, SessionKeeper } from './session-keeper.ts';
 
 export interface DispatcherEvents {
@@ -28,7 +28,7 @@ export interface DispatcherEvents {
  * others that were made in the same turn of the event loop. It returns to its queue if its answer is lost or asks for
  * another try. In the end it settles with its result, or with an error that says correctly whether it may have run.
  */
-export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQueue, SendHost {
+export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQueue {
   readonly settings: ClientSettings;
   readonly runtime: Runtime;
   readonly link: ClusterLink;
@@ -57,10 +57,10 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.#events = events;
     this.link = new ClusterLink(settings, openChannel, runtime, this);
     this.routes = new Routes(settings.session);
-    this.sender = new Sender(settings, runtime, this.routes, this);
+    this.#sessions = new SessionKeeper(this);
+    this.sender = new Sender(settings, runtime, this.routes, this.link, this.#sessions);
     this.calls = new CallRegistry(settings, runtime, this);
     this.maker = new CallMaker(settings, this.calls);
-    this.#sessions = new SessionKeeper(this);
     this.#outcomes = new CallOutcomes(this);
   }
 
@@ -96,7 +96,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     };
     for (const connection of this.link.connections())
       for (const call of connection.requests.calls()) end(call);
-    for (const queue of this.sender.queues) for (const call of queue) end(call);
+    for (const queue of this.routes.queues) for (const call of queue) end(call);
   }
 
   // For the registry of calls.
@@ -125,20 +125,6 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.link.watch(nowMs);
   }
 
-  // For the sender.
-
-  get connection(): NodeConnection | null {
-    return this.link.active;
-  }
-
-  session(): ClientSession | null {
-    return this.#sessions.session();
-  }
-
-  onSessionUsed(nowMs: number): void {
-    this.#sessions.used(nowMs);
-  }
-
   // Events of the link.
 
   onReady(connection: NodeConnection): void {
@@ -160,7 +146,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
 
   onAbandoned(connection: NodeConnection): void {
     const error = new CordwoodError('CONNECTION_LOST', `${connection.address} does not answer`);
-    if (connection.bufferedBytes > 0) {
+    if (connection.channel.bufferedBytes > 0) {
       // Frames are sent again from the same memory, so none of them may still wait in the socket of this connection.
       connection.fail(error);
       return;

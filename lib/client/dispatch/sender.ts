@@ -2,11 +2,12 @@ import { Limits } from '../../../protocol/constants.ts';
 import { type Runtime, soon } from '../../util/runtime.ts';
 import type { Call } from '../calls/call.ts';
 import { HIGH_WATER_BYTES } from '../link/channel.ts';
+import type { ClusterLink } from '../link/cluster-link.ts';
 import type { NodeConnection } from '../link/node-connection.ts';
 import type { CallQueue } from '../calls/call-queue.ts';
 import type { Routes } from '../calls/routes.ts';
 import type { ClientSettings } from '../options.ts';
-import type { ClientSession } from '../calls/client-session.ts';
+import type { SessionKeeper } from './session-keeper.ts';
 
 /** A refused command is not sent again in the last moments before its deadline. */
 const LAST_TRY_MS = 40;
@@ -15,16 +16,6 @@ const LAST_TRY_MS = 40;
  * them, the cluster would be idle while they are made, and the client while the cluster works on them.
  */
 const EAGER_BYTES: number = 192 << 10;
-
-/** What the sender needs to know when it sends. */
-export interface SendHost {
-  /** The connection that requests go to; null if there is none now. */
-  readonly connection: NodeConnection | null;
-  /** The session for commands; null if there is none yet. */
-  session(): ClientSession | null;
-  /** A frame that belongs to the session is being sent. */
-  onSessionUsed(nowMs: number): void;
-}
 
 /**
  * Decides when waiting calls leave: all calls of one turn of the event loop leave together, and those of each queue in
@@ -45,7 +36,8 @@ export class Sender {
   readonly #settings: ClientSettings;
   readonly #runtime: Runtime;
   readonly #routes: Routes;
-  readonly #host: SendHost;
+  readonly #link: ClusterLink;
+  readonly #sessions: SessionKeeper;
   #now: number;
   #flushScheduled = false;
   /** Bytes queued since the last flush. */
@@ -57,11 +49,18 @@ export class Sender {
     this.flush();
   };
 
-  constructor(settings: ClientSettings, runtime: Runtime, routes: Routes, host: SendHost) {
+  constructor(
+    settings: ClientSettings,
+    runtime: Runtime,
+    routes: Routes,
+    link: ClusterLink,
+    sessions: SessionKeeper,
+  ) {
     this.#routes = routes;
     this.#settings = settings;
     this.#runtime = runtime;
-    this.#host = host;
+    this.#link = link;
+    this.#sessions = sessions;
     this.#now = runtime.now();
   }
 
@@ -92,11 +91,6 @@ export class Sender {
     else this.#runtime.defer(this.#flushNow);
   }
 
-  /** Every queue, to go through all waiting calls. */
-  get queues(): readonly CallQueue<Call>[] {
-    return [this.#routes.control, ...this.#routes.ofCallers];
-  }
-
   /** A call is not on the wire any more. */
   offWire(call: Call): void {
     this.inFlight -= call.count;
@@ -106,7 +100,7 @@ export class Sender {
 
   /** Something has changed that makes refusals unlikely, so waiting calls are sent at once. */
   clearHolds(): void {
-    for (const queue of this.queues) queue.clearHold();
+    for (const queue of this.#routes.queues) queue.clearHold();
   }
 
   close(): void {
@@ -117,8 +111,8 @@ export class Sender {
   flush(): void {
     this.#flushScheduled = false;
     this.#freshBytes = 0;
-    const { connection } = this.#host;
-    if (this.#closed || connection === null || connection.bufferedBytes > HIGH_WATER_BYTES) return;
+    const connection = this.#link.active;
+    if (this.#closed || connection === null || connection.channel.bufferedBytes > HIGH_WATER_BYTES) return;
     this.#now = this.#runtime.now();
     const { control, ofCallers: queues } = this.#routes;
     let complete = this.#sendQueue(control, connection);
@@ -152,7 +146,7 @@ export class Sender {
       queue.remove(call);
       if (queue.probing) queue.probe = call;
       // Admin requests have no session: if they counted as its use, they would only delay the keep-alive.
-      if (call.session !== null) this.#host.onSessionUsed(this.#now);
+      if (call.session !== null) this.#sessions.used(this.#now);
       this.inFlight = count;
       this.inFlightBytes = bytes;
       connection.send(call);
@@ -182,7 +176,7 @@ export class Sender {
    * Gives a command, or several, numbers in the open session. Returns false if there is no session or no free number.
    */
   #giveNumber(call: Call): boolean {
-    const session = this.#host.session();
+    const session = this.#sessions.session();
     if (session === null || session.full(this.maxWindow, call.count)) return false;
     call.session = session;
     call.seq = session.take(call.count);

@@ -87,7 +87,7 @@ export class SessionKeeper {
   close(): void {
     this.#cancelTimer?.();
     const { active } = this.#queue.link;
-    if (this.#session === null || active === null || active.bufferedBytes > 0) return;
+    if (this.#session === null || active === null || active.channel.bufferedBytes > 0) return;
     const out = new ByteWriter(WRITE_HEADER_BYTES);
     encodeCloseSession(out, 0, this.#session.id);
     active.writeNow(out.take());

@@ -116,8 +116,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
 
   /** Whether no bytes of any request wait in this process. */
   get idle(): boolean {
-    if (this.active !== null && this.active.bufferedBytes > 0) return false;
-    for (const connection of this.#retiring) if (connection.bufferedBytes > 0) return false;
+    if (this.active !== null && this.active.channel.bufferedBytes > 0) return false;
+    for (const connection of this.#retiring) if (connection.channel.bufferedBytes > 0) return false;
     return true;
   }
 

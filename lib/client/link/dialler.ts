@@ -171,7 +171,7 @@ export class Dialler {
 
   #pauseMs(): number {
     for (const { connection } of this.#dials.values())
-      if (connection.inHandshake) return IN_HANDSHAKE_STAGGER_MS;
+      if (connection.channel.inHandshake === true) return IN_HANDSHAKE_STAGGER_MS;
     return this.#staggerMs;
   }
 
@@ -203,7 +203,8 @@ export class Dialler {
   #startTimer(connection: NodeConnection, timeoutMs: number): () => void {
     // If the first name server is down, every look-up takes seconds. If each timeout started a new look-up, none would
     // ever finish.
-    const { address, lookingUp } = connection;
+    const { address } = connection;
+    const { lookingUp = false } = connection.channel;
     return this.#runtime.timer(timeoutMs, () => {
       if (lookingUp) this.#dials.get(address)!.cancelTimer = this.#startTimer(connection, timeoutMs);
       else

@@ -59,6 +59,7 @@ const ANY_BYTES = 2 ** 32 + 3;
  */
 export class NodeConnection {
   readonly address: string;
+  readonly channel: Channel;
   readonly requests: RequestRing = new RequestRing();
   /** The node's welcome; null until it has come. */
   welcome: Welcome | null = null;
@@ -84,7 +85,6 @@ export class NodeConnection {
   /** A ping has been sent, and nothing has arrived since. */
   pinged = false;
 
-  readonly #channel: Channel;
   readonly #events: ConnectionEvents;
   readonly #settings: ConnectionSettings;
   readonly #now: () => number;
@@ -108,7 +108,7 @@ export class NodeConnection {
     events: ConnectionEvents,
   ) {
     this.address = address;
-    this.#channel = channel;
+    this.channel = channel;
     this.#settings = settings;
     this.#events = events;
     this.#now = now;
@@ -116,7 +116,7 @@ export class NodeConnection {
   }
 
   open(): void {
-    this.#channel.open({
+    this.channel.open({
       onOpen: () => {},
       onData: (chunk) => {
         this.#receive(chunk);
@@ -128,18 +128,6 @@ export class NodeConnection {
         this.fail(lostError(this.address, error, this.#settings.tls !== null));
       },
     });
-  }
-
-  get lookingUp(): boolean {
-    return this.#channel.lookingUp ?? false;
-  }
-
-  get inHandshake(): boolean {
-    return this.#channel.inHandshake ?? false;
-  }
-
-  get bufferedBytes(): number {
-    return this.#channel.bufferedBytes;
   }
 
   /** Queues the call's frame, after writing its changing fields in place. `flush` sends it. */
@@ -170,7 +158,7 @@ export class NodeConnection {
 
   flush(): void {
     this.#writeRun();
-    this.#channel.flush();
+    this.channel.flush();
   }
 
   /** Checks whether the connection is alive. Any bytes that come back prove it. */
@@ -185,8 +173,8 @@ export class NodeConnection {
   /** Sends a frame that belongs to no call. */
   writeNow(frame: Uint8Array): void {
     if (this.closed) return;
-    this.#channel.write(frame);
-    this.#channel.flush();
+    this.channel.write(frame);
+    this.channel.flush();
   }
 
   /** Removes a call from the wire whose answer is not needed any more. */
@@ -200,7 +188,7 @@ export class NodeConnection {
     if (this.closed) return;
     this.closed = true;
     this.#run = null;
-    this.#channel.close();
+    this.channel.close();
   }
 
   fail(error: CordwoodError): void {
@@ -213,7 +201,7 @@ export class NodeConnection {
     const run = this.#run;
     if (run === null) return;
     this.#run = null;
-    this.#channel.write(run.subarray(this.#runStart, this.#runEnd));
+    this.channel.write(run.subarray(this.#runStart, this.#runEnd));
     this.#runEnd = -1;
   }
 
@@ -326,7 +314,7 @@ export class NodeConnection {
     const welcome = decodeWelcome(bytes, at, end);
     const { token } = this.#settings;
     if (welcome.auth === undefined) return welcome;
-    if (token !== null && this.#channel.isPrivate === true) {
+    if (token !== null && this.channel.isPrivate === true) {
       this.#beforeLogin = welcome;
       void this.#logIn(token);
       return null;

@@ -123,7 +123,7 @@ async function persevere(
         }
       }
       askedMs = runtime.now();
-      claim = await unlessPassing(ask(calls, request, waitMs > 0, options));
+      claim = await ask(calls, request, waitMs > 0, options).catch(unlessPassing);
       if (claim === null && waitMs === 0) return null;
       const granted = grantedOf(claim, askedMs, request.ttlMs, runtime.now());
       if (granted !== null) return granted;
@@ -158,8 +158,9 @@ export async function follow(
     if (waitMs <= 0) break;
     const fields: Fields = { name, owner: String(owner), revision: latest.revision, waitMs };
     const patiently = { level: 'local', signal, timeoutMs: waitMs + PATIENCE_MS } as const;
-    const found = await unlessPassing(
-      call<ClaimState | undefined>(calls, Locks.claim, fields, patiently).then((still) => still ?? null),
+    const found = await call<ClaimState | undefined>(calls, Locks.claim, fields, patiently).then(
+      (still) => still ?? null,
+      unlessPassing,
     );
     if (found === undefined) await pause(runtime, PAUSE_MS);
     else latest = found;
@@ -167,14 +168,9 @@ export async function follow(
   return latest;
 }
 
-/** Resolves to undefined if a call fails with an error after which it may be repeated. */
-async function unlessPassing<T>(answer: Promise<T>): Promise<T | undefined> {
-  try {
-    return await answer;
-  } catch (error) {
-    if (isPassing(error)) return undefined;
-    throw error;
-  }
+/** For `catch`: lets a call resolve to undefined if it may be repeated after its error. */
+function unlessPassing(error: unknown): undefined {
+  if (!isPassing(error)) throw error;
 }
 
 /** Ends a claim. Resolves to false if it had ended before. */

@@ -84,7 +84,7 @@ export class Election<Value = unknown> {
     }
   }
 
-  /** Waits until the leader has another token than `known`. */
+  /** Waits until the leader has another token than this one. With null, it does not wait. */
   #ask(token: number | null, signal: AbortSignal): Promise<LockState> {
     const { name } = this;
     if (token === null) return call(this.#calls, Locks.holders, { name }, { signal });

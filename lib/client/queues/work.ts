@@ -3,6 +3,7 @@ import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { assertOptions } from '../calls/check-call.ts';
 import { leavable, untilLeft } from '../leavable.ts';
 import { isPassing } from '../persist.ts';
+import type { TakeJobOptions } from './job-types.ts';
 import { describeFailure, type Job } from './job.ts';
 
 export interface JobsOptions {
@@ -21,11 +22,7 @@ export interface WorkOptions<Value = unknown> extends JobsOptions {
 
 /** The parts of a queue that workers use. */
 interface Source<Value> {
-  take(options: {
-    readonly waitMs?: number | undefined;
-    readonly leaseMs?: number | undefined;
-    readonly signal?: AbortSignal | undefined;
-  }): Promise<Job<Value> | undefined>;
+  take(options: TakeJobOptions): Promise<Job<Value> | undefined>;
 }
 
 const WAIT_MS = 60_000;
@@ -51,14 +48,9 @@ async function* jobsUntilLeft<Value>(
   checkConcurrency(concurrency);
   let atHand = 0;
   let wake = (): void => undefined;
-  stop.addEventListener('abort', () => {
-    wake();
-  });
+  stop.addEventListener('abort', () => wake());
   for (;;) {
-    while (atHand >= concurrency && !stop.aborted)
-      await new Promise<void>((resolve) => {
-        wake = resolve;
-      });
+    while (atHand >= concurrency && !stop.aborted) await new Promise<void>((resolve) => (wake = resolve));
     const job = await nextJob(queue, others, stop);
     if (job === null) return;
     // The program that left while this job was on its way would never settle it.
@@ -160,16 +152,15 @@ function warn(error: unknown, { id, tries }: Job): void {
 async function nextJob<Value>(
   queue: Source<Value>,
   options: Pick<JobsOptions, 'leaseMs'>,
-  signal: AbortSignal | undefined,
+  signal: AbortSignal,
 ): Promise<Job<Value> | null> {
-  const isStopped = (): boolean => signal?.aborted === true;
-  while (!isStopped()) {
+  while (!signal.aborted) {
     try {
       // Tried first without waiting: under load there is a job.
       const job = (await queue.take(options)) ?? (await queue.take({ ...options, waitMs: WAIT_MS, signal }));
       if (job !== undefined) return job;
     } catch (error) {
-      if (isStopped()) return null;
+      if (signal.aborted) return null;
       if (!isPassing(error)) throw error;
       await sleep(PAUSE_MS, undefined, { signal }).catch(() => undefined);
     }
