@@ -154,13 +154,14 @@ async function nextJob<Value>(
   options: Pick<JobsOptions, 'leaseMs'>,
   signal: AbortSignal,
 ): Promise<Job<Value> | null> {
-  while (!signal.aborted) {
+  const isStopped = (): boolean => signal.aborted;
+  while (!isStopped()) {
     try {
       // Tried first without waiting: under load there is a job.
       const job = (await queue.take(options)) ?? (await queue.take({ ...options, waitMs: WAIT_MS, signal }));
       if (job !== undefined) return job;
     } catch (error) {
-      if (signal.aborted) return null;
+      if (isStopped()) return null;
       if (!isPassing(error)) throw error;
       await sleep(PAUSE_MS, undefined, { signal }).catch(() => undefined);
     }

@@ -1,7 +1,7 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { JOB_STATES } from '../../../protocol/machines/queues.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { prefixRange } from '../../bytes/keyed/keyed-cursor.ts';
+import { type KeyedCursor, prefixRange } from '../../bytes/keyed/keyed-cursor.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
 import {
   writeArrayHeader,
@@ -24,6 +24,8 @@ const DEFAULT_PAGE_LENGTH = 100;
 const NOTHING = new Uint8Array(0);
 const DONE = 'done';
 
+type Items = Pick<KeyedCursor, 'next'>;
+
 /** Writes `[[waiting, delayed, taken, failed], [setting, …]]`. */
 export function writeInfo({ groups, head }: JobStore, out: ByteWriter): void {
   writeArrayHeader(out, 2);
@@ -40,17 +42,12 @@ export function listQueues(jobs: JobStore, command: QueueCommand, out: ByteWrite
   const { after, limit, prefix } = command;
   const cursor = jobs.queues.cursor(prefixRange(prefix.text, after.isGiven ? after.text : null));
   const head = new QueueHead();
-  writeQueuePage(
-    out,
-    limit,
-    () => cursor.next(),
-    () => {
-      head.open(cursor.entry);
-      writeArrayHeader(out, 1 + STATES.length);
-      writeStrBytes(out, cursor.key.buffer, 0, cursor.key.position);
-      for (const state of STATES) writeUint(out, head.count(state));
-    },
-  );
+  writeQueuePage(out, limit, cursor, () => {
+    head.open(cursor.entry);
+    writeArrayHeader(out, 1 + STATES.length);
+    writeStrBytes(out, cursor.key.buffer, 0, cursor.key.position);
+    for (const state of STATES) writeUint(out, head.count(state));
+  });
 }
 
 /** Writes `[[id, tries, failedMs, reason, value], …]` for the jobs after `id`. */
@@ -75,19 +72,14 @@ export function listGroups(jobs: JobStore, command: QueueCommand, out: ByteWrite
   };
   const { after, limit, prefix } = command;
   const cursor = groups.numbers.cursor(prefixRange(keyOf(prefix), after.isGiven ? keyOf(after) : null));
-  writeQueuePage(
-    out,
-    limit,
-    () => cursor.next(),
-    () => {
-      writeArrayHeader(out, 7);
-      writeOptionalText(out, groups.find(get48(cursor.entry.page, cursor.entry.headAt)));
-      for (const field of [Group.waiting, Group.taken, Group.jobs, Group.started])
-        writeUint(out, groups.group.get(field));
-      writeUint(out, groups.limit(Group.maxTaken, Rule.groupMaxTaken));
-      writeUint(out, groups.limit(Group.perMinute, Rule.groupPerMinute));
-    },
-  );
+  writeQueuePage(out, limit, cursor, () => {
+    writeArrayHeader(out, 7);
+    writeOptionalText(out, groups.find(get48(cursor.entry.page, cursor.entry.headAt)));
+    for (const field of [Group.waiting, Group.taken, Group.jobs, Group.started])
+      writeUint(out, groups.group.get(field));
+    writeUint(out, groups.limit(Group.maxTaken, Rule.groupMaxTaken));
+    writeUint(out, groups.limit(Group.perMinute, Rule.groupPerMinute));
+  });
 }
 
 /** Reads the job in `jobs.key`, and returns its state; null if there is no such job. */
@@ -120,11 +112,11 @@ export function listJobs(
   );
 }
 
-/** Returns a function that sets `jobs.key` to the next job of the open queue in these maps, or returns false. */
-function jobsAfter(jobs: JobStore, maps: readonly KeyedMap[], after: Slot): () => boolean {
+/** Visits the jobs of the open queue in these maps, by setting `jobs.key` to each. */
+function jobsAfter(jobs: JobStore, maps: readonly KeyedMap[], after: Slot): Items {
   const { key } = jobs;
   let last = Math.min(after.number, QUEUE_RATE);
-  return () => {
+  const next = (): boolean => {
     const ids = maps.map((map) => {
       key.id = last + 1;
       return jobs.findFrom(map) ? key.id : Infinity;
@@ -133,6 +125,7 @@ function jobsAfter(jobs: JobStore, maps: readonly KeyedMap[], after: Slot): () =
     if (last < Infinity) key.id = last;
     return last < Infinity;
   };
+  return { next };
 }
 
 /**
@@ -190,7 +183,7 @@ function writeOptionalText(out: ByteWriter, text: Uint8Array): void {
 }
 
 /** Writes `[more, [element, …]]`. */
-function writeQueuePage(out: ByteWriter, limit: Slot, next: () => boolean, write: () => void): void {
+function writeQueuePage(out: ByteWriter, limit: Slot, items: Items, write: () => void): void {
   writeArrayHeader(out, 2);
-  writePage(out, limit.isGiven ? limit.number : DEFAULT_PAGE_LENGTH, next, write);
+  writePage(out, limit.isGiven ? limit.number : DEFAULT_PAGE_LENGTH, () => items.next(), write);
 }

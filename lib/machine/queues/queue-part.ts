@@ -72,7 +72,7 @@ export class QueuePart implements MachinePart {
 
   activate(feature: string): void {
     if (feature === MAX_TAKEN) this.#changes.knowsMaxTaken = true;
-    if (feature === RELEASE_2) this.#jobs.isRelease2 = this.#changes.schedules.followsWallClock = true;
+    if (feature === RELEASE_2) this.#jobs.isRelease2 = true;
   }
 
   counts(): Readonly<Record<string, number>> {

@@ -83,8 +83,6 @@ function ruleRange({ buffer, position }: ByteWriter): [start: number, end: numbe
  * then they follow the wall clock: the leader computes their times (`CronCalendar`), and sends them with `advance`.
  */
 export class Schedules {
-  /** Whether `RELEASE_2` is active. */
-  followsWallClock = false;
   /** No cron schedule is due before this time. It is not a part of the state: the leader's calendar raises it. */
   firstCronMs: number = UNPLANNED;
   readonly jobs: JobStore;
@@ -183,7 +181,7 @@ export class Schedules {
   }
 
   #isByLeader(rule: ScheduleRule): boolean {
-    return this.followsWallClock && typeof rule !== 'number';
+    return this.jobs.isRelease2 && typeof rule !== 'number';
   }
 
   /** Whether the schedule in `jobs.body` has the rule of the command. */
@@ -256,8 +254,8 @@ export class CronCalendar implements Calendar {
   }
 
   get isEmpty(): boolean {
-    const { followsWallClock, jobs } = this.#schedules();
-    return !followsWallClock || jobs.schedules.count === 0;
+    const { jobs } = this.#schedules();
+    return !jobs.isRelease2 || jobs.schedules.count === 0;
   }
 
   get nextMs(): number {

@@ -42,19 +42,11 @@ export class LiveViews<Item extends Tracked, Capture> {
 
   /** Opens a view of `items` as they are now. `nextId` is the id that the next new item will get. */
   open(items: Items<Item>, nextId: number): LiveView<Item, Capture> {
-    const view = new LiveView(++this.lastId, items, nextId, this.#capture, this);
+    const view: LiveView<Item, Capture> = new LiveView(++this.lastId, items, nextId, this.#capture, () => {
+      if (this.#live.delete(view)) this.#onClose();
+    });
     this.#live.add(view);
     return view;
-  }
-
-  /** @internal */
-  isOpen(view: LiveView<Item, Capture>): boolean {
-    return this.#live.has(view);
-  }
-
-  /** @internal */
-  close(view: LiveView<Item, Capture>): void {
-    if (this.#live.delete(view)) this.#onClose();
   }
 
   /** Must be called before an item with `item.mark !== lastId` changes or leaves its table. */
@@ -72,25 +64,26 @@ export class LiveView<Item extends Tracked, Capture> {
   readonly #items: Items<Item>;
   readonly #nextId: number;
   readonly #capture: (item: Item) => Capture;
-  readonly #views: LiveViews<Item, Capture>;
+  readonly #onRelease: () => void;
   #preserved: Capture[] = [];
   /** Items up to this id have been read. */
   #readThrough = 0;
   #started = false;
+  #isReleased = false;
 
   constructor(
     id: number,
     items: Items<Item>,
     nextId: number,
     capture: (item: Item) => Capture,
-    views: LiveViews<Item, Capture>,
+    onRelease: () => void,
   ) {
     this.count = items.size;
     this.id = id;
     this.#items = items;
     this.#nextId = nextId;
     this.#capture = capture;
-    this.#views = views;
+    this.#onRelease = onRelease;
   }
 
   /** @internal */
@@ -127,10 +120,11 @@ export class LiveView<Item extends Tracked, Capture> {
   /** Releases the captures of the view. Idempotent. */
   release(): void {
     this.#preserved = [];
-    this.#views.close(this);
+    this.#isReleased = true;
+    this.#onRelease();
   }
 
   #check(): void {
-    if (!this.#views.isOpen(this)) throw new TypeError('The snapshot view was released while it was read.');
+    if (this.#isReleased) throw new TypeError('The snapshot view was released while it was read.');
   }
 }
