@@ -1,7 +1,6 @@
 import { Locks, MAX_WAITING_LEASE_MS } from '../../../protocol/machines/locks.ts';
 import type { Fields } from '../../../protocol/machines/operation.ts';
 import { pause } from '../../util/runtime.ts';
-import { MAX_TIMER_MS } from '../../util/check-options.ts';
 import type { CallOptions } from '../options.ts';
 import { call, decoderOf, type PartCalls } from '../part-calls.ts';
 import { isPassing } from '../persist.ts';
@@ -54,7 +53,7 @@ export function claimLock<Result>(
   resultOf: ResultOf<Result>,
 ): Promise<Result> {
   // If the wait is limited, it begins now, and not when this turn of the event loop did.
-  const isLimited = waitMs > 0 && waitMs < MAX_TIMER_MS;
+  const isLimited = waitMs > 0 && waitMs < Infinity;
   const askedMs = isLimited ? calls.runtime.now() : calls.turnNow();
   return ask(calls, request, waitMs > 0, options).then(
     (claim) => {

@@ -1,6 +1,6 @@
 import { Locks } from '../../../protocol/machines/locks.ts';
 import type { LockHolder, LockState } from './lock-codec.ts';
-import { assertKnown, MAX_TIMER_MS } from '../../util/check-options.ts';
+import { assertKnown } from '../../util/check-options.ts';
 import type { QueryOptions } from '../options.ts';
 import { call, type PartCalls, whileWaiting } from '../part-calls.ts';
 import { leavable, untilLeft } from '../leavable.ts';
@@ -36,7 +36,7 @@ export class Election<Value = unknown> {
    * @throws CordwoodError `CONFLICT` if others lead for longer than `waitMs`; `ABORTED`
    */
   campaign(value: Value, options?: AcquireOptions): Promise<HeldLock> {
-    return acquireLock(this.#calls, this.name, 1, options, MAX_TIMER_MS, heldLock, value);
+    return acquireLock(this.#calls, this.name, 1, options, Infinity, heldLock, value);
   }
 
   /** Resolves to the leader, or to null if there is none. */

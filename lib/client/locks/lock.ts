@@ -64,7 +64,7 @@ export class Lock {
    * @throws CordwoodError `CONFLICT` if others hold it for longer than `waitMs`; `ABORTED`
    */
   acquire(options?: AcquireOptions): Promise<HeldLock> {
-    return acquireLock(this.#calls, this.name, this.permits, options, MAX_TIMER_MS, heldLock);
+    return acquireLock(this.#calls, this.name, this.permits, options, Infinity, heldLock);
   }
 
   /** Does not wait: resolves to null if others hold the lock. It waits only if `waitMs` is set. */

@@ -1,5 +1,7 @@
 import t from 'tap';
 import { claimLock, type GrantedClaim } from '../../../lib/client/locks/claim-lock.ts';
+import { Election } from '../../../lib/client/locks/election.ts';
+import { Lock } from '../../../lib/client/locks/lock.ts';
 import type { PartCalls } from '../../../lib/client/part-calls.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
@@ -38,4 +40,26 @@ t.test('a wait that is limited begins when the lock is asked for', async (t) => 
   t.match(await claim(20), [{ askedMs: 1000 }, 1]);
   // All others count from when the turn began, so that the lease ends too early for the client, and never too late.
   t.match(await claim(0), [{ askedMs: TURN_BEGAN_MS }, 1]);
+});
+
+t.test('a wait without a limit lasts for months', async (t) => {
+  const DAY_MS = 86_400_000;
+  let nowMs = 0;
+  const calls: PartCalls = {
+    runtime: { ...systemRuntime, now: () => nowMs },
+    turnNow: () => nowMs,
+    answeredMs: () => nowMs,
+    write: async (_options, decode) => {
+      const isFree = nowMs >= 100 * DAY_MS;
+      if (!isFree) nowMs += DAY_MS;
+      const body = encodeValue([isFree ? 7 : null, 1, 8]);
+      return decode(Status.ok, body, 0, body.length);
+    },
+    read: () => Promise.reject(new Error('each renewal is overdue')),
+  };
+  await using held = await new Lock(calls, 'printer', 1).acquire();
+  t.equal(held.token, 7);
+  nowMs = 0;
+  await using leadership = await new Election(calls, 'scheduler').campaign('me');
+  t.equal(leadership.token, 7);
 });
