@@ -14,7 +14,7 @@ import {
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { nextTimeOf, type Recurrence, ruleOf } from '../../machine/queues/recurrence.ts';
 import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts';
-import { assertKnown } from '../../util/check-options.ts';
+import { assertKnown, callback, checkOptions, MAX_TIMER_MS, type Rules, signal as abortSignal } from '../../util/check-options.ts';
 import { assertOptions } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../options.ts';
 import {
@@ -53,6 +53,12 @@ const decodeId = decoderOf<number>(Queues.push);
 const OF_PUSH = new Set(Queues.push.sends.flatMap(({ name, isOptional }) => (isOptional ? name : [])));
 const OF_TAKE = new Set(['leaseMs']);
 const NO_OPTIONS: PushOptions = {};
+const JOB_IS_OVER = new Set(['JOB_FAILED', 'NOT_FOUND']);
+const RESULT_RULES: Rules<ResultOptions> = {
+  signal: abortSignal,
+  timeoutMs: { form: 'a number of at least 0', fits: (value) => typeof value === 'number' && value >= 0 },
+  onProgress: callback,
+};
 
 /**
  * A handle for one queue, made by `client.queue(name)`. That sends no request. A queue exists as soon as it has a job.
@@ -116,8 +122,17 @@ export class JobQueue<Value = unknown, Result = unknown> {
    */
   async run(value: Value, options: PushOptions & ResultOptions = {}): Promise<Result> {
     const { keepResultMs = DEFAULT_KEEP_RESULT_MS, onProgress, ...others } = options;
+    const ofResult = { onProgress, signal: others.signal, timeoutMs: others.timeoutMs };
+    checkOptions(ofResult, RESULT_RULES);
     const id = await this.push(value, { ...others, keepResultMs });
-    return this.result(id, { onProgress, signal: others.signal, timeoutMs: others.timeoutMs });
+    try {
+      return await this.result(id, ofResult);
+    } catch (error) {
+      // The wait only reads. A caller that took its `not_applied` for that of the whole call would add the job again.
+      if (!CordwoodError.is(error) || error.outcome === 'unknown' || JOB_IS_OVER.has(error.code)) throw error;
+      const message = `job ${id} was added, and may still run: ${error.message}`;
+      throw new CordwoodError(error.code, message, { outcome: 'unknown', cause: error });
+    }
   }
 
   /**
@@ -127,9 +142,9 @@ export class JobQueue<Value = unknown, Result = unknown> {
    * @throws CordwoodError `JOB_FAILED` after its last try; `NOT_FOUND` if it was cancelled, or no result is kept
    */
   async result(id: number, options: ResultOptions = {}): Promise<Result> {
-    assertKnown(options, ['signal', 'timeoutMs', 'onProgress']);
-    const { onProgress, timeoutMs } = options;
-    const timeUp = timeoutMs === undefined ? undefined : AbortSignal.timeout(timeoutMs);
+    checkOptions(options, RESULT_RULES);
+    const { onProgress, timeoutMs = Infinity } = options;
+    const timeUp = timeoutMs > MAX_TIMER_MS ? undefined : AbortSignal.timeout(Math.ceil(timeoutMs));
     const signal = AbortSignal.any([options.signal ?? [], timeUp ?? []].flat());
     try {
       for (let progress: unknown = null; ;) {

@@ -208,3 +208,18 @@ t.test('whatever is thrown is described', (t) => {
   t.ok(Buffer.byteLength(reasonOf(new Error('€'.repeat(5000)))) <= 4096);
   t.end();
 });
+
+t.test('a wait for a result takes any time limit, and says that its job may still run', async (t) => {
+  const queue = client.queue('awaited');
+  await t.rejects(queue.run(1, { timeoutMs: 20.5 }), { code: 'TIMEOUT' });
+  const id = await queue.push(2, { keepResultMs: 60_000 });
+  await t.rejects(queue.result(id, { timeoutMs: -1 }), { code: 'BAD_OPTION' });
+  const results = Promise.all([Infinity, 2 ** 31].map((timeoutMs) => queue.result(id, { timeoutMs })));
+  const stop = new AbortController();
+  const running = client.queue('given up').run(3, { signal: stop.signal, onProgress: () => stop.abort() });
+  const aborted = t.rejects(running, { code: 'ABORTED', outcome: 'unknown' });
+  await (await client.queue('given up').take({ waitMs: 60_000 }))!.progress('begun');
+  await aborted;
+  working(t, queue, () => 'done');
+  t.same(await results, ['done', 'done']);
+});
