@@ -36,7 +36,14 @@ t.test('a misspelt field of an argument is refused, because it would have no eff
       'a schedule begins with its name and { everyMs } or { cron }',
     ],
     [() => jobs.schedule('nightly', any({}), 1), 'a schedule has either everyMs or cron'],
-    [() => client.election('leader').observe(any({ singal: 1 })).next(), /did you mean signal\?/],
+    [
+      () =>
+        client
+          .election('leader')
+          .observe(any({ singal: 1 }))
+          .next(),
+      /did you mean signal\?/,
+    ],
     [() => jobs.take(any({ waitMs: 1, lease: 5 })), /did you mean leaseMs\?/],
     [() => jobs.work(any(undefined)), 'the handler must be a function'],
     [() => client.lock('printer').run(any(undefined)), 'work must be a function'],

@@ -14,7 +14,14 @@ import {
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { nextTimeOf, type Recurrence, ruleOf } from '../../machine/queues/recurrence.ts';
 import { decodeOrKeep, machineError } from '../../machine/shared/answer-value.ts';
-import { assertKnown, callback, checkOptions, MAX_TIMER_MS, type Rules, signal as abortSignal } from '../../util/check-options.ts';
+import {
+  assertKnown,
+  callback,
+  checkOptions,
+  MAX_TIMER_MS,
+  type Rules,
+  signal as abortSignal,
+} from '../../util/check-options.ts';
 import { assertOptions } from '../calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../options.ts';
 import {

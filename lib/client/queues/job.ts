@@ -178,17 +178,18 @@ export class Job<Value = unknown> {
     return this.#wasAsked;
   }
 
-  /** @internal */
+  /** @internal Whether the answer to the take came so late that the first renewal is due. */
   get isRenewalDue(): boolean {
-    return this.#endMs - performance.now() < this.#leaseMs * (1 - SAFETY - 1 / RENEWALS);
+    return this.#leftMs() < this.#leaseMs * (1 - SAFETY - 1 / RENEWALS);
   }
 
   /** @internal Renews the lease until the job is over, also if its lease ends anyway. Then it calls `onOver`. */
   keep(onOver?: () => void): void {
     this.#onOver = onOver;
-    this.#renewLater();
+    const isLate = this.isRenewalDue;
+    this.#renewLater(isLate ? 0 : undefined);
     // Most jobs are over before their first renewal, and need no timer for their end.
-    if (this.#leftMs() <= this.#leaseMs / RENEWALS) this.#watch();
+    if (isLate) this.#watch();
   }
 
   /** @internal Stops renewing the lease, until a report of progress shows that the program still works on the job. */

@@ -98,3 +98,13 @@ t.test('a job whose worker has lost its right is not kept', async (t) => {
   t.match(errors, [{ code: 'UNAUTHORIZED' }, { code: 'UNAUTHORIZED' }]);
   t.equal(job.isOver, true);
 });
+
+t.test('a job whose answer came late is renewed at once', async (t) => {
+  const timers = fakeTimers(t);
+  let renewals = 0;
+  const calls = { write: async () => ++renewals && 30_000 } as unknown as PartCalls;
+  new Job(calls, 'mail', [1, 2, 1, 30_000, 'a'], performance.now() - 18_000).keep();
+  fire(timers, 0);
+  t.equal(renewals, 1);
+  await new Promise(setImmediate);
+});
