@@ -37,7 +37,9 @@ export function honoursOpenFlags(directory: string): boolean {
 export function spaceOf(directory: string): DiskSpace {
   const stats: fs.StatsFs & { readonly frsize?: number } = fs.statfsSync(directory);
   const unit = stats.frsize ?? blockBytes(stats, directory);
-  return { freeBytes: stats.bavail * unit, totalBytes: stats.blocks * unit };
+  // File systems without a limit, such as Amazon's EFS, report 2^63 bytes. Other nodes refuse a number above 2^53 − 1.
+  const bytesOf = (blocks: number): number => Math.min(blocks * unit, Number.MAX_SAFE_INTEGER);
+  return { freeBytes: bytesOf(stats.bavail), totalBytes: bytesOf(stats.blocks) };
 }
 
 /**

@@ -7,6 +7,8 @@ import { honoursOpenFlags, spaceOf } from '../../../lib/log/disk/file-system.ts'
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { mountFuse, noFuse } from '../../support/fuse/mount-fuse.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
+import { decodeReport, encodeReport } from '../../../protocol/peer/peer-report.ts';
 
 const FUSE = 0x65735546;
 const OVERLAY = 0x794c7630;
@@ -118,4 +120,13 @@ t.test('blocks are counted with their actual size', { skip: process.platform !==
   t.same(spaceOf(directory), { freeBytes: 500 * 512, totalBytes: 1000 * 512 }, 'what Node says from 24 on');
   said = { ...numbers, type: 0x6969 };
   t.same(spaceOf(directory), { freeBytes: 500 << 20, totalBytes: 1000 << 20 }, 'NFS has one size only');
+});
+
+t.test('the space of a file system without a limit can be reported to other nodes', async (t) => {
+  const directory = testDir(t);
+  pretend(t, () => ({ type: 0x6969, bsize: 1 << 20, blocks: 2 ** 43, bavail: 2 ** 43 }));
+  const { freeBytes } = spaceOf(directory);
+  const report = { low: false, unwell: false, quarantined: false, freeBytes, checkIndex: 0, answersHash: 0 };
+  const [frame] = peerFrame(encodeReport, report);
+  t.equal(decodeReport(frame!, 0, frame!.length).freeBytes, Number.MAX_SAFE_INTEGER);
 });
