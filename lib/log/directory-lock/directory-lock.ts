@@ -83,9 +83,11 @@ export async function lockDirectory(path: string, traceless = false): Promise<Di
       isVisible: async () => claim !== null && (await isThere(`${path}/${claim.name}`)),
       renew: async () => {
         const renewed = await claimAlone(path);
-        await claim?.withdraw();
+        // `release` withdraws the present claim. A second withdrawal would close whichever file has its descriptor by then.
+        if (released !== null) return renewed.withdraw();
+        const former = claim;
         claim = renewed;
-        if (released !== null) await renewed.withdraw();
+        await former?.withdraw();
       },
       release: () => (released ??= release()),
     };

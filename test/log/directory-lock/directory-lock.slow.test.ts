@@ -16,6 +16,7 @@ import { testDir } from '../../support/test-dir.ts';
 
 const HOLDER = fileURLToPath(new URL('../support/hold-lock.js', import.meta.url));
 const onLinux = process.platform === 'linux';
+const hasFlock = spawnSync('flock', ['--version']).status === 0;
 const canUnshare = onLinux && spawnSync('unshare', ['-n', '-m', 'true']).status === 0;
 const needsNamespaces = canUnshare ? false : 'namespaces need Linux and root';
 
@@ -97,7 +98,6 @@ t.test('if many processes find the lock of a dead one, only one gets the directo
 });
 
 t.test('without sockets, a locked file or the process id serves as the lock', async (t) => {
-  const hasFlock = spawnSync('flock', ['--version']).status === 0;
   for (const kind of hasFlock ? ['flock', 'process'] : ['process']) {
     const dir = testDir(t);
     const first = await hold(t, [dir, kind]);
@@ -279,3 +279,20 @@ t.test('a node notices that its directory is gone, and restores a removed lock',
   t.same(lost.sort(), ['moved LOG_FAILED', 'replaced LOG_FAILED']);
   await t.rejects(claimAlone(unlocked!.path), 'it is locked again');
 });
+
+t.test(
+  'a lock that is released while it is renewed closes each file once',
+  { skip: !onLinux || !hasFlock },
+  async (t) => {
+    const directory = testDir(t);
+    const { statfsSync } = fs;
+    t.teardown(() => (fs.statfsSync = statfsSync));
+    // NFS, where the claim is an open file.
+    fs.statfsSync = (() => ({ type: 0x6969 })) as unknown as typeof statfsSync;
+    const lock = await lockDirectory(directory);
+    t.match(lock.remark?.text, /flock/);
+    for (const name of fs.readdirSync(directory)) fs.rmSync(path.join(directory, name));
+    await t.resolves(Promise.all([lock.renew(), lock.release()]));
+    t.same(fs.readdirSync(directory), []);
+  },
+);
