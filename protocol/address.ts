@@ -158,7 +158,7 @@ export function networkOf(address: string): string {
 }
 
 /** Returns the eight numbers of an IPv6 address. */
-function groupsOf(address: string): number[] {
+export function groupsOf(address: string): number[] {
   const [head = [], tail = []] = address.replace(/%.*$/, '').split('::').map(numbersIn);
   return [...head, ...Array<number>(8 - head.length - tail.length).fill(0), ...tail];
 }
