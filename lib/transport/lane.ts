@@ -21,9 +21,10 @@ export interface LaneHost {
   up(peer: number, lane: Lane, welcome: PeerWelcome): void;
   down(peer: number, lane: Lane): void;
   /** The connection was lost and the port refuses a new one. */
-  refused(peer: number): void;
+  portClosed(peer: number): void;
   /** No peer could be reached at the peer's address. */
   unreached(peer: number, fault: DialFault): void;
+  /** This node refuses the peer, or cannot use its address. */
   rejected(peer: number, code: string, message: string): void;
   /** The peer refused this node. */
   turnedAway(peer: number, code: string, message: string): void;
@@ -324,7 +325,7 @@ export class OutgoingLane implements DialHost {
     const errorCode = error === null ? undefined : faultCode(error);
     this.#state = 'waiting';
     if (wasUp) this.#pace.lost();
-    const refused = errorCode === 'ECONNREFUSED' && this.#pace.portRefused();
+    const isPortClosed = errorCode === 'ECONNREFUSED' && this.#pace.portRefused();
     if (errorCode === 'ECONNREFUSED') this.#encryption.resetFailures();
     else if (wasDialling && connection.isReached) {
       // If a peer does not answer at all, the reason is not TLS: it may have been stopped for a while.
@@ -340,7 +341,7 @@ export class OutgoingLane implements DialHost {
       this.#host.rejected(this.#peer, 'UNREACHABLE', unreachedText(this.#peer, fault));
     // Called last, because the listener may close the lane or send on it.
     if (wasUp || hadFrames) this.#host.down(this.#peer, this.#lane);
-    if (refused) this.#host.refused(this.#peer);
+    if (isPortClosed) this.#host.portClosed(this.#peer);
   }
 
   #watchIdle(): void {

@@ -104,19 +104,9 @@ export function readShared(
   onBytes: (bytes: Buffer) => void,
   maxBytes: number = READ_BYTES,
 ): boolean {
-  const internals = socket as unknown as Internals;
-  slots ??= findSlots(internals);
-  const handle = internals._handle;
-  if (slots === null || typeof handle?.useUserBuffer !== 'function') {
-    socket.on('data', onBytes);
-    return false;
-  }
-  const { callback } = intoReadBuffer(onBytes);
-  const buffer = readBuffer.subarray(0, maxBytes);
-  internals[slots.buffer] = buffer;
-  internals[slots.callback] = callback;
-  handle.useUserBuffer(buffer);
-  return true;
+  const isShared = setOnRead(socket, maxBytes, intoReadBuffer(onBytes).callback);
+  if (!isShared) socket.on('data', onBytes);
+  return isShared;
 }
 
 /**
@@ -131,23 +121,30 @@ export function readFirst(
   maxBytes: number,
   onBytes: (bytes: Buffer) => void,
 ): (() => void) | null {
-  const internals = socket as unknown as Internals;
-  slots ??= findSlots(internals);
-  const handle = internals._handle;
-  if (slots === null || typeof handle?.useUserBuffer !== 'function') return null;
   let isFirst = true;
-  const buffer = readBuffer.subarray(0, maxBytes);
-  internals[slots.buffer] = buffer;
-  internals[slots.callback] = (count: number): boolean => {
-    const bytes = Buffer.from(buffer.subarray(0, count));
+  const isShared = setOnRead(socket, maxBytes, (count) => {
+    const bytes = Buffer.from(readBuffer.subarray(0, count));
     if (!isFirst) return socket.push(bytes);
     onBytes(bytes);
     return true;
-  };
-  handle.useUserBuffer(buffer);
+  });
+  if (!isShared) return null;
   return () => {
     isFirst = false;
   };
+}
+
+/** Does what the option `onread` does. Returns false, with nothing changed, if Node's internals look different. */
+function setOnRead(socket: Socket, maxBytes: number, callback: OnRead['callback']): boolean {
+  const internals = socket as unknown as Internals;
+  slots ??= findSlots(internals);
+  const handle = internals._handle;
+  if (slots === null || typeof handle?.useUserBuffer !== 'function') return false;
+  const buffer = readBuffer.subarray(0, maxBytes);
+  internals[slots.buffer] = buffer;
+  internals[slots.callback] = callback;
+  handle.useUserBuffer(buffer);
+  return true;
 }
 
 /**

@@ -6,7 +6,7 @@ import type { Address } from '../../protocol/address.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { canReadShared, intoReadBuffer } from './read-buffer.ts';
 import { skipChainConversion } from './tls/tls-socket.ts';
-import { isEncrypted } from './tls/tls-acceptor.ts';
+import { connectionBelow, isEncrypted } from './tls/tls-acceptor.ts';
 
 /**
  * The two ports of a node. Every connection in lib begins in this file, which a lint rule enforces, so that settings
@@ -152,11 +152,6 @@ export function sharesReadBuffer(server: Server): boolean {
   return canReadShared(server, new Socket());
 }
 
-/** The property under which Node keeps the connection below a TLS socket. */
-interface Internals {
-  readonly _parent?: Socket | null;
-}
-
 /**
  * Ends a connection and makes the kernel drop unsent data; after `destroy()` the kernel would continue to send it.
  *
@@ -166,7 +161,7 @@ interface Internals {
 export function reset(socket: Socket): void {
   if (!isEncrypted(socket)) socket.resetAndDestroy();
   else {
-    (socket as Internals)._parent?.resetAndDestroy();
+    connectionBelow(socket)?.resetAndDestroy();
     socket.destroy();
   }
 }

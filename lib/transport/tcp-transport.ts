@@ -131,7 +131,6 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
   }
 
   ackChannel(peer: NodeId): AckChannel | null {
-    if (this.#context.directAcks === false) return null;
     return this.#links.get(peer)?.lane(Lane.data).lend() ?? null;
   }
 
@@ -230,7 +229,7 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
       this.rejected(peer, 'UNREACHABLE', unreachedText(peer, fault));
   }
 
-  refused(peer: NodeId): void {
+  portClosed(peer: NodeId): void {
     const link = this.#links.get(peer);
     if (link === undefined || link.isPortClosed) return;
     link.isPortClosed = true;

@@ -19,11 +19,6 @@ export interface TcpTransportOptions {
   /** The node's own decision about its peers. Without it, exactly the peers passed to `setPeers` are accepted. */
   readonly policy?: PeerPolicy;
   readonly limits?: Partial<TransportLimits>;
-  /**
-   * Whether the log may send acks by itself (direct-ack-socket.ts). Default: true. Encrypted connections are never lent
-   * to it. If this is false, all acks go through the node, which is slower but otherwise the same.
-   */
-  readonly directAcks?: boolean;
   /** Encrypts connections with peers. Absent: all are plain. */
   readonly tls?: PeerTls | undefined;
   /** Starts a timer and returns a function that cancels it. Default: `setTimeout`. */

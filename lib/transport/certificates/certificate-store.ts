@@ -10,6 +10,8 @@ import {
   readCertificates,
   secureOptions,
 } from './read-certificates.ts';
+import { badOption } from '../../util/check-options.ts';
+import { tell } from '../../util/listeners.ts';
 
 /**
  * The sources of certificates. `cert`, `key` and `ca` are paths, or contents in PEM. Only files are read again when
@@ -57,22 +59,17 @@ const IN_DIRECTORY = { cert: 'tls.crt', key: 'tls.key', ca: 'ca.crt' } as const;
  */
 export class CertificateStore {
   readonly #port: StoreOptions['port'];
-  readonly #files: PolledFiles<FileName, Certificates>;
-  readonly #listeners: Set<ReloadListener>;
+  readonly #listeners = new Set<ReloadListener>();
+  /** Set before `open` resolves. */
+  #files!: PolledFiles<FileName, Certificates>;
 
-  private constructor(
-    port: StoreOptions['port'],
-    files: PolledFiles<FileName, Certificates>,
-    listeners: Set<ReloadListener>,
-  ) {
+  private constructor(port: StoreOptions['port']) {
     this.#port = port;
-    this.#files = files;
-    this.#listeners = listeners;
   }
 
   /**
-   * Reads the certificates and begins to watch their files. An expired certificate is accepted, but reported as a
-   * fault: if the node did not start because of it, it could not load a new one either.
+   * Reads the certificates and begins to watch their files. An expired certificate is accepted: if the node did not
+   * start because of it, it could not load a new one either.
    *
    * @throws CordwoodError `BAD_OPTION`
    */
@@ -81,37 +78,26 @@ export class CertificateStore {
     const { files, contents } = sourcesOf(options);
     const parse = (readings: Readings<FileName>, current: Certificates | null): Certificates => {
       // Otherwise clients of every cluster with the same authority would be admitted.
-      if (
-        files.own !== undefined &&
-        readings.own === undefined &&
-        current !== null &&
-        current.cluster !== null
-      )
-        throw new CordwoodError(
-          'BAD_OPTION',
-          `${files.own} does not exist: put this node's certificate there again`,
-        );
+      if (files.own !== undefined && readings.own === undefined && typeof current?.cluster === 'string')
+        throw badOption(files.own, "does not exist: put this node's certificate there again");
       const next = certificatesOf(port, contents, readings);
       if (current !== null) checkReplacement(current, next);
       return next;
     };
     const optional: FileName[] = options.ca === undefined ? ['ca', 'own'] : ['own'];
-    const listeners = new Set<ReloadListener>();
-    const tell = (outcome: 'ok' | 'failed'): void => {
-      for (const listener of listeners) listener(outcome);
-    };
-    const polled = await PolledFiles.open({
+    const store = new CertificateStore(port);
+    store.#files = await PolledFiles.open({
       ...{ files, optional, parse, ...polling },
       onChange: (certificates) => {
         onChange?.(certificates);
-        tell('ok');
+        tell(store.#listeners, 'ok');
       },
       onFault: (fault) => {
         onFault?.(fault);
-        if (fault !== null) tell('failed');
+        if (fault !== null) tell(store.#listeners, 'failed');
       },
     });
-    return new CertificateStore(port, polled, listeners);
+    return store;
   }
 
   /** The certificates in use. */
@@ -122,15 +108,6 @@ export class CertificateStore {
   /** Options for `tls.connect`, `tls.createServer` and `setSecureContext`. */
   get secureOptions(): SecureContextOptions {
     return secureOptions(this.#port, this.current);
-  }
-
-  /**
-   * Why the files on the disk are not in use, or why other nodes will refuse the certificate; null if there is no
-   * problem.
-   */
-  get fault(): string | null {
-    const dates = dateFault(this.current);
-    return this.#files.fault ?? (dates === null ? null : `${this.current.origin} ${dates}`);
   }
 
   /** Why the files on the disk are not in use; null if they are. */
@@ -237,5 +214,5 @@ function checkReplacement(current: Certificates, next: Certificates): void {
 }
 
 function unusable({ origin }: Certificates, fault: string, cause?: unknown): CordwoodError {
-  return new CordwoodError('BAD_OPTION', `${origin} ${fault}`, { cause });
+  return badOption(origin, fault, cause);
 }

@@ -4,6 +4,7 @@ import { constants } from 'node:fs';
 import { open } from 'node:fs/promises';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { textOf } from '../../bytes/marked-text.ts';
+import { badOption } from '../../util/check-options.ts';
 
 export interface PolledFilesOptions<Name extends string, Value> {
   readonly files: { readonly [File in Name]?: string };
@@ -130,8 +131,9 @@ export class PolledFiles<Name extends string, Value> {
       const again = await readAll(this.#options);
       if (areEqual(again, readings)) break;
       if (tries === MAX_READINGS)
-        throw unusable(
-          `${Object.values(this.#options.files).join(', ')} keep changing: they are used once they stay the same`,
+        throw badOption(
+          Object.values(this.#options.files).join(', '),
+          'keep changing: they are used once they stay the same',
         );
       readings = again;
     }
@@ -183,9 +185,9 @@ export async function readFile(path: string, maxBytes: number = 1 << 20): Promis
     const file = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
     try {
       const info = await file.stat();
-      if (!info.isFile()) throw unusable(`${path} is not a file: name a file that stays on the disk`);
+      if (!info.isFile()) throw badOption(path, 'is not a file: name a file that stays on the disk');
       if (info.size > maxBytes)
-        throw unusable(`${path} has ${info.size} bytes, and ${maxBytes} are allowed: name the right file`);
+        throw badOption(path, `has ${info.size} bytes, and ${maxBytes} are allowed: name the right file`);
       const bytes = await file.readFile();
       return { path, bytes, text: textOf(bytes), isPublic: (info.mode & 0o004) !== 0 };
     } finally {
@@ -194,7 +196,7 @@ export async function readFile(path: string, maxBytes: number = 1 << 20): Promis
   } catch (error) {
     if (CordwoodError.is(error)) throw error;
     const { code, message } = error as NodeJS.ErrnoException;
-    throw unusable(`${path} ${READ_FAULTS[code ?? ''] ?? `cannot be read: ${message}`}`, error);
+    throw badOption(path, READ_FAULTS[code ?? ''] ?? `cannot be read: ${message}`, error);
   }
 }
 
@@ -214,7 +216,3 @@ const READ_FAULTS: Readonly<Record<string, string>> = {
   EACCES: 'cannot be read: give the user that runs this process the right to read it',
   EPERM: 'cannot be read: give the user that runs this process the right to read it',
 };
-
-function unusable(message: string, cause?: unknown): CordwoodError {
-  return new CordwoodError('BAD_OPTION', message, { cause });
-}

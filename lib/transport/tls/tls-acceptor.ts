@@ -8,11 +8,6 @@ export interface HandshakeListener {
   readonly failed: (error: NodeJS.ErrnoException) => void;
 }
 
-/** The property under which Node keeps the connection below a TLS socket. */
-interface Internals {
-  readonly _parent?: Socket | null;
-}
-
 /**
  * Carries out the accepting side of TLS handshakes on connections that are already open, so that one port can serve
  * both plain and encrypted clients.
@@ -47,11 +42,16 @@ export class TlsAcceptor {
   }
 
   #listenerOf(socket: TLSSocket): HandshakeListener | undefined {
-    const { _parent: raw } = socket as Internals;
+    const raw = connectionBelow(socket);
     return raw ? this.#listeners.get(raw) : undefined;
   }
 }
 
 export function isEncrypted(socket: Socket): socket is TLSSocket {
   return (socket as { readonly encrypted?: boolean }).encrypted === true;
+}
+
+/** Returns the plain connection that a TLS socket uses. Node keeps it in a property that is not documented. */
+export function connectionBelow(socket: TLSSocket): Socket | null {
+  return (socket as { readonly _parent?: Socket | null })._parent ?? null;
 }

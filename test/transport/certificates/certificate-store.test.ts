@@ -13,6 +13,7 @@ import { createAuthority } from '../../../lib/transport/certificates/issue-certi
 import { savedText } from '../../support/saved-text.ts';
 import { authority, nodeCertificate, writeCertificates } from './support/certificate-files.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { dateFault } from '../../../lib/transport/certificates/read-certificates.ts';
 
 const DAY_MS = 86_400_000;
 const first = nodeCertificate();
@@ -32,7 +33,7 @@ t.test('a directory written by Kubernetes or `cordwood cert` can be used', async
   const store = await open(t, { certs });
   const { names, warnings } = store.current;
   t.match(names, { cluster: 'test', nodeId: 1, user: null, hosts: ['localhost', '127.0.0.1'] });
-  t.same([warnings, store.fault], [[], null]);
+  t.same([warnings, store.filesFault, dateFault(store.current)], [[], null, null]);
   createServer(store.secureOptions);
 
   const second = nodeCertificate();
@@ -134,7 +135,7 @@ t.test('an invalid pair never replaces a valid one', async (t) => {
     const outcome = await store.reload();
     t.equal(outcome.changed, false, what);
     t.match(outcome.fault, fault);
-    t.equal(store.fault, outcome.fault);
+    t.equal(store.filesFault, outcome.fault);
     t.equal(store.current.cert, first.certificate);
     writeCertificates(certs, first);
     t.same(await store.reload(), { changed: false, fault: null });
@@ -160,10 +161,10 @@ t.test('a node starts with an expired certificate, and loads a new one later', a
   const expired = nodeCertificate(1, { days: 1 }, authority, new Date(Date.now() - 2 * DAY_MS));
   const certs = writeCertificates(testDir(t), expired);
   const store = await open(t, { certs });
-  t.match(store.fault, /tls\.crt expired on /);
+  t.match(dateFault(store.current), /^expired on /);
   writeCertificates(certs, first);
   t.same(await store.reload(), { changed: true, fault: null });
-  t.equal(store.fault, null);
+  t.equal(dateFault(store.current), null);
 });
 
 t.test('the client port may use a certificate of a public authority', async (t) => {

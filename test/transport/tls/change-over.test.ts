@@ -105,7 +105,7 @@ t.test(
     const encryption = new LinkEncryption(tls, ignore);
     for (let failures = 0; failures < 3; failures++) encryption.failed();
     const { onUp: up, onDown: down } = events;
-    const host = { up, down, refused: ignore, unreached: ignore, rejected: ignore, turnedAway: ignore };
+    const host = { up, down, portClosed: ignore, unreached: ignore, rejected: ignore, turnedAway: ignore };
     const lane = new OutgoingLane(context, host, { peer: 2, encryption }, Lane.data, address);
     t.teardown(() => lane.close(0));
 
