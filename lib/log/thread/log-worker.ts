@@ -78,7 +78,8 @@ class LogThread {
   readonly #shared = new Map<number, SharedArrayBuffer>();
   #loose: Uint8Array[] = [];
   #closing = false;
-  readonly #tasks = new PeriodicTasks();
+  readonly #scrubbing: PeriodicTask;
+  readonly #spaceChecks: PeriodicTask;
   /** When there last was something to do. */
   #workedMs = 0;
   /** The free space that the node was last told of. */
@@ -111,11 +112,8 @@ class LogThread {
     });
     const now = performance.now();
     const { scrubIntervalMs, spaceIntervalMs } = sizes;
-    this.#tasks.add(
-      { intervalMs: scrubIntervalMs, followsWork: false, run: this.#scrub },
-      now + scrubIntervalMs,
-    );
-    this.#tasks.add({ intervalMs: spaceIntervalMs, followsWork: true, run: this.#checkSpace }, now);
+    this.#scrubbing = new PeriodicTask(scrubIntervalMs, now + scrubIntervalMs, this.#scrub);
+    this.#spaceChecks = new PeriodicTask(spaceIntervalMs, now, this.#checkSpace);
     // The node's thread ended without closing the log: its appends are kept, as they would be after a crash.
     this.#port.on('close', () => {
       this.#closing = true;
@@ -167,7 +165,8 @@ class LogThread {
       const now = performance.now();
       if (worked) {
         this.#workedMs = now;
-        this.#tasks.worked(now);
+        // After an idle time, the next check may be ten seconds away, and writes can fill the disk sooner.
+        this.#spaceChecks.hurry(now);
       }
       const isPreparing = this.#scheduler.next === 'prepare';
       if (isPreparing && this.#mayPrepare(now)) {
@@ -177,11 +176,11 @@ class LogThread {
         this.#disk.patient = true;
         continue;
       }
-      const taskMs = Math.min(now + MAX_SLEEP_MS, this.#tasks.nextMs);
+      const taskMs = Math.min(now + MAX_SLEEP_MS, this.#scrubbing.dueMs, this.#spaceChecks.dueMs);
       const wakeMs = isPreparing ? Math.min(taskMs, this.#workedMs + QUIET_MS) : taskMs;
       asleep = wakeMs <= now || (this.#ring.sleep(wakeMs - now) && performance.now() >= taskMs);
     }
-    this.#tasks.run(performance.now());
+    for (const task of [this.#scrubbing, this.#spaceChecks]) task.runIfDue(performance.now());
     setImmediate(this.#run);
   };
 
@@ -274,52 +273,26 @@ class LogThread {
   }
 }
 
-/** A task that is repeated at intervals. */
-interface PeriodicTask {
-  readonly intervalMs: number;
-  /** Whether activity of the log ends a longer pause: the task then runs at most `intervalMs` after it. */
-  readonly followsWork: boolean;
-  /** Runs the task; returns how long to pause beyond `intervalMs`. */
-  run(nowMs: number): number;
-}
-
-interface Due {
-  readonly task: PeriodicTask;
+/** A task of the log thread that is repeated at intervals. */
+export class PeriodicTask {
   dueMs: number;
-}
+  readonly #intervalMs: number;
+  readonly #run: (nowMs: number) => number;
 
-/** The periodic tasks of the log thread, and when each is due. */
-export class PeriodicTasks {
-  readonly #list: Due[] = [];
-
-  /** Adds a task that is first due at `dueMs`. A task without an interval never runs. */
-  add(task: PeriodicTask, dueMs: number): void {
-    if (task.intervalMs > 0) this.#list.push({ task, dueMs });
+  /** A task without an interval never runs. `run` returns how long to pause beyond the interval. */
+  constructor(intervalMs: number, firstMs: number, run: (nowMs: number) => number) {
+    this.#intervalMs = intervalMs > 0 ? intervalMs : Infinity;
+    this.dueMs = intervalMs > 0 ? firstMs : Infinity;
+    this.#run = run;
   }
 
-  /** When the next task is due; Infinity: never. */
-  get nextMs(): number {
-    let nextMs = Infinity;
-    for (const { dueMs } of this.#list) nextMs = Math.min(nextMs, dueMs);
-    return nextMs;
+  /** Ends a longer pause: the task runs at most one interval from now. */
+  hurry(nowMs: number): void {
+    this.dueMs = Math.min(this.dueMs, nowMs + this.#intervalMs);
   }
 
-  /**
-   * Called when the log has done something. Without this, a disk could fill up unnoticed: once, an idle log had its
-   * next check of the free space ten seconds away, and the disk was filled within five.
-   */
-  worked(nowMs: number): void {
-    for (const due of this.#list) {
-      if (due.task.followsWork) due.dueMs = Math.min(due.dueMs, nowMs + due.task.intervalMs);
-    }
-  }
-
-  /** Runs the tasks that are due. */
-  run(nowMs: number): void {
-    for (const due of this.#list) {
-      const { task, dueMs } = due;
-      if (dueMs <= nowMs) due.dueMs = nowMs + task.intervalMs + task.run(nowMs);
-    }
+  runIfDue(nowMs: number): void {
+    if (this.dueMs <= nowMs) this.dueMs = nowMs + this.#intervalMs + this.#run(nowMs);
   }
 }
 
