@@ -31,32 +31,21 @@ export interface Logger {
   error(fields: object, message: string): void;
 }
 
-/**
- * Returns a logger whose errors are reported as uncaught. Log lines are written in the middle of other work, and one
- * that fails must not interrupt a turn, a snapshot or a shutdown.
- */
-function isolatedLogger(given: Logger): Logger {
-  const line =
-    (level: keyof Logger) =>
-    (fields: object, message: string): void => {
-      isolated(() => given[level](fields, message));
-    };
+/** Returns a logger that passes each line to `write`. */
+function loggerTo(write: (level: keyof Logger, fields: object, message: string) => void): Logger {
+  const line = (level: keyof Logger) => (fields: object, message: string) => write(level, fields, message);
   return { debug: line('debug'), info: line('info'), warn: line('warn'), error: line('error') };
 }
 
-const nothing = (): void => undefined;
 /** A logger that prints nothing. */
-export const silent: Logger = { debug: nothing, info: nothing, warn: nothing, error: nothing };
+export const silent: Logger = loggerTo(() => undefined);
 
 /** Returns the logger of node `id`. It logs to `given`, if there is one, and to stderr with `NODE_DEBUG=cordwood`. */
 export function loggerOf(given: Logger | undefined, id: number): Logger {
-  const logger = given === undefined ? silent : isolatedLogger(given);
-  if (!isDebugging) return logger;
-  const line =
-    (level: keyof Logger) =>
-    (fields: object, message: string): void => {
-      debugLine({ node: id, level, ...fields }, message);
-      logger[level](fields, message);
-    };
-  return { debug: line('debug'), info: line('info'), warn: line('warn'), error: line('error') };
+  if (given === undefined && !isDebugging) return silent;
+  return loggerTo((level, fields, message) => {
+    if (isDebugging) debugLine({ node: id, level, ...fields }, message);
+    // Lines are written in the middle of other work, and one that fails must not interrupt a turn or a shutdown.
+    isolated(() => given?.[level](fields, message));
+  });
 }

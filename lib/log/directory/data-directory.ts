@@ -330,8 +330,7 @@ function isUnused(disk: Disk, directory: string, identity: Identity): boolean {
   const votes = VoteFile.open(disk, directory, owner);
   if (typeof votes === 'string' || votes.state.hardState.term > 0 || votes.state.quarantine !== null)
     return false;
-  const peers = new PeerFile(disk, directory);
-  if (peers.damage !== null || peers.known.length > 0) return false;
+  if (disk.exists(`${directory}/${PEER_FILE}`)) return false;
   if (disk.readdir(`${directory}/${SNAPSHOT_DIRECTORY}`).length > 0) return false;
   return isPristine(disk, `${directory}/${LOG_DIRECTORY}`, owner);
 }
