@@ -27,6 +27,9 @@ export const asText = (/** @type {string} */ text) => text;
  * @throws {Refused}
  */
 export async function ask(path, { method = 'GET', body, timeoutMs = 10_000, read = JSON.parse } = {}) {
+  // Browsers resolve these even if they are escaped: discarding `queues/./failed` would drop the queue named "failed".
+  if (/\/\.\.?(\/|$)/.test(path.split('?')[0] ?? ''))
+    throw new Refused('A browser cannot send the names "." and "..": use the cordwood command.', 0, 'BAD_OPTION', false);
   /** @type {Response} */
   let answer;
   /** @type {string} */
@@ -46,25 +49,26 @@ export async function ask(path, { method = 'GET', body, timeoutMs = 10_000, read
   }
   if (answer.ok) return text === '' ? undefined : read(text);
   const { code, message, outcome } = errorOf(text);
-  throw new Refused(message, answer.status, code, outcome === 'unknown');
+  throw new Refused(message, answer.status, code, method !== 'GET' && outcome === 'unknown');
 }
 
 /** @param {string} text */
 function errorOf(text) {
   try {
-    return JSON.parse(text).error;
+    const { error } = JSON.parse(text);
+    if (typeof error.message === 'string') return error;
   } catch {
-    // A proxy may answer in place of the node.
-    return { code: 'INTERNAL', message: text.slice(0, 200), outcome: 'unknown' };
+    // A proxy may answer in place of the node, with any text or with JSON of its own.
   }
+  return { code: 'INTERNAL', message: text.slice(0, 200), outcome: 'unknown' };
 }
 
 /**
- * Returns why a request failed. Any other error is thrown again.
+ * Returns why a request failed, and whether it may have been carried out. Any other error is thrown again.
  *
  * @param {unknown} error
  */
 export function messageOf(error) {
-  if (error instanceof Refused) return error.message;
-  throw error;
+  if (!(error instanceof Refused)) throw error;
+  return error.isUnknown ? `${error.message.replace(/\.$/, '')}. It may have been done anyway.` : error.message;
 }

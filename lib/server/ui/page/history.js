@@ -29,8 +29,9 @@ export class History {
   add({ time, figures }) {
     // If `load` got no answer, the charts begin here.
     if (this.end === 0) this.end = time;
-    if (time < this.end) return;
+    // Rounded, because the node converts the time from another clock: it can be a millisecond early.
     const missed = Math.min(SECONDS, Math.round((time - this.end) / 1_000));
+    if (missed < 0) return;
     for (const [name, value] of Object.entries(figures)) {
       const list = this.#figures.get(name) ?? [];
       list.push(...Array(missed).fill(null), value);

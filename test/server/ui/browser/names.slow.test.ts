@@ -203,3 +203,30 @@ t.test('a user with the right to read sees everything but cannot change it', { s
   }
   t.same(browser!.faults, []);
 });
+
+t.test('a queue named "." is not taken for another one', { skip }, async (t) => {
+  await client.queue('.').push('a');
+  const dialog = await look(await open('writer'), 'Queues', '.');
+  t.match(await dialog.getByRole('alert').textContent(), /cannot send the names "\." and "\.\."/);
+});
+
+t.test('a removal says that it may have been done if a proxy answers for the node', { skip }, async (t) => {
+  await client.counter('proxied').add(1);
+  const page = await open('writer');
+  const dialog = await look(page, 'Counters', 'proxied');
+  await page.route('**/v1/counters/proxied', (route) => route.fulfill({ status: 504, json: { message: 'late' } }));
+  await dialog.getByRole('button', { name: 'Begin at 0 again …' }).click();
+  await confirm(dialog, 'proxied', 'Let it begin at 0');
+  t.match(await dialog.getByRole('status').textContent(), /late.*It may have been done anyway\.$/);
+  t.same(browser!.faults, []);
+});
+
+t.test('the charts keep a second whose time is a millisecond early', { skip }, async (t) => {
+  const page = await open('reader');
+  const kept = await page.evaluate(`import('./history.js').then(({ History }) => {
+    const history = new History();
+    for (const [writes, time] of [5000, 5999, 7000, 7001, 9000].entries()) history.add({ time, figures: { writes } });
+    return history.of('writes').slice(-5);
+  })`);
+  t.same(kept, [0, 1, 2, null, 4]);
+});
