@@ -72,10 +72,12 @@ export interface ChangeParts extends Pick<
   | 'reports'
 > {
   readonly activation: Pick<Activation, 'activate' | 'objectionTo'>;
-  /** Makes sure that no merged data is lost with a member that is removed. */
   readonly merged: {
-    mustReach(leaving: readonly NodeId[]): void;
-    collect(leaving: readonly NodeId[], waiting: WaitLimits): Promise<void>;
+    /** Makes sure that no merged data is lost with a member that is removed. */
+    readonly lastChanges: {
+      mustReach(leaving: readonly NodeId[]): void;
+      collect(leaving: readonly NodeId[], waiting: WaitLimits): Promise<void>;
+    };
   };
   readonly space: Pick<SpaceGuard, 'low'>;
   readonly transfers: { ackedBytesOf(peer: NodeId): number };
@@ -119,7 +121,7 @@ export class MembershipChange {
     const objection = plan.needsQuorums ? activation.objectionTo([QUORUMS]) : null;
     if (objection !== null) throw new CordwoodError('UNSUPPORTED', objection.message);
     if (dryRun === true) return this.#result(plan, false, true);
-    if (force !== true) this.#parts.merged.mustReach(removedBy(plan, core.config));
+    if (force !== true) this.#parts.merged.lastChanges.mustReach(removedBy(plan, core.config));
     if (plan.needsQuorums) await this.#activateQuorums();
     await this.#carryOut(plan, members);
     return this.#result(plan, true, true);
@@ -231,7 +233,8 @@ export class MembershipChange {
     const { core, hibernation, liveness, loop, merged } = this.#parts;
     for (const id of plan.promoted) await this.#catchUp(id);
     // Not earlier: the new nodes may be the only ones that stay, and members refuse changes only for a short time.
-    if (this.#options.force !== true) await merged.collect(removedBy(plan, core.config), this.#waiting);
+    if (this.#options.force !== true)
+      await merged.lastChanges.collect(removedBy(plan, core.config), this.#waiting);
     await hibernation.confirmLiveness(this.#options.signal);
     mustLead(core);
     // Check again, because time has passed since the plan was made.

@@ -14,6 +14,7 @@ import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import { type Recipient, recipientOf, Replies, type Sink } from '../loop/replies.ts';
 import { HeldAnswers } from './held-answers.ts';
+import type { LastChanges } from './last-changes.ts';
 import { emptyMerged, type MergedState, type StoredMerged } from './merged-files.ts';
 import type { MergedSync } from './merged-sync.ts';
 import { writeAnswer } from './remembered-keys.ts';
@@ -65,9 +66,8 @@ type OpenData = StoredMerged & { readonly sync: Pick<MergedSync, 'changed'> };
  */
 export class MergedRequests {
   readonly replies: Replies;
-  /** Until when this node accepts no changes, because it is being removed. */
-  leavingUntilMs: number = -Infinity;
   readonly #parts: MergedRequestsParts;
+  readonly #lastChanges: Pick<LastChanges, 'isClosed'>;
   readonly #openSoon: (() => void) | null;
   #open: OpenData | null = null;
   /** Answers reads until the data is open. It is kept, because making one takes over 100 KB. */
@@ -83,18 +83,23 @@ export class MergedRequests {
   #unheard: { ids: readonly NodeId[]; bytes: Uint8Array } = { ids: [], bytes: encodeValue([]) };
 
   /** @param openSoon opens the files; null if this node can have none */
-  constructor(parts: MergedRequestsParts, openSoon: (() => void) | null) {
+  constructor(
+    parts: MergedRequestsParts,
+    lastChanges: Pick<LastChanges, 'isClosed'>,
+    openSoon: (() => void) | null,
+  ) {
     this.#parts = parts;
+    this.#lastChanges = lastChanges;
     this.#openSoon = openSoon;
     this.replies = new Replies(parts.id);
   }
 
   /** Why this node accepts no changes now; null if it does. */
   get refusal(): WriteRefusal | null {
-    const { registry, runtime, space } = this.#parts;
+    const { registry, space } = this.#parts;
     if (this.#isClosed) return STOPPING;
     if (registry.barred !== null) return { status: Status.shuttingDown, message: registry.barred.message };
-    if (runtime.now() < this.leavingUntilMs) return LEAVING;
+    if (this.#lastChanges.isClosed) return LEAVING;
     return space.low ? DISK_LOW : null;
   }
 

@@ -7,19 +7,16 @@ import {
   decodeMerged,
   decodeMergedClose,
   decodeMergedProbe,
-  encodeMerged,
-  encodeMergedClose,
   encodeMergedProbe,
 } from '../../../protocol/peer/peer-merged.ts';
-import { isMember } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
 import type { MergedView } from '../../merge/merge-state.ts';
 import { replicaId } from '../../merge/replicas.ts';
 import { type Finding, info, problem, warning } from '../../util/finding.ts';
 import type { CommonParts } from '../common-parts.ts';
-import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 import { Journal } from './journal.ts';
+import { LastChanges, type LastChangesParts } from './last-changes.ts';
 import { type DecisionParts, MergedDecisions } from './merged-decisions.ts';
 import {
   emptyMerged,
@@ -30,7 +27,7 @@ import {
   type StoredMerged,
 } from './merged-files.ts';
 import { MergedRequests, type MergedRequestsParts } from './merged-requests.ts';
-import { MergedSync, mergingPeers, OLDER_COPY, type SyncParts } from './merged-sync.ts';
+import { MergedSync, mergingPeers, OLDER_COPY } from './merged-sync.ts';
 
 /** How the merged data of two nodes compares. */
 export type MergedStanding =
@@ -54,7 +51,7 @@ export interface MergedStatus {
   readonly peers: readonly { readonly id: NodeId; readonly standing: MergedStanding }[];
 }
 
-type MergedParts = SyncParts & MergedRequestsParts & DecisionParts & Pick<CommonParts, 'failed' | 'liveness'>;
+type MergedParts = LastChangesParts & MergedRequestsParts & DecisionParts & Pick<CommonParts, 'failed'>;
 
 /** The data of a node that has some, and the parts that work on it. */
 interface OpenMerged extends StoredMerged {
@@ -65,32 +62,27 @@ interface OpenMerged extends StoredMerged {
   readonly damage: string | null;
 }
 
-/** How long a member accepts no changes while it is being removed. If that takes longer, the request is repeated. */
-const CLOSED_MS = 20_000;
-/** How long a leader that removes itself accepts no changes after others have all its data. */
-const LEAVING_MS = 10_000;
-
 /** The merged data of a node. Until a client or another node has some, it needs no files, thread or timer. */
 export class MergedService {
   readonly requests: MergedRequests;
+  readonly lastChanges: LastChanges;
   readonly #parts: MergedParts;
   readonly #files: MergedFiles | undefined;
   #open: OpenMerged | null = null;
-  #opening: Promise<void> | null = null;
+  /** Null as long as this node has never heard of merged data. */
+  #opening: Promise<OpenMerged> | null = null;
   #isClosed = false;
-  /**
-   * Members that are being removed, each with the question that describes its last data: empty if it has none, null
-   * until it has answered.
-   */
-  readonly #leaving = new Map<NodeId, Uint8Array | null>();
-  /** How often a leader has given up removing this node. */
-  #reopenings = 0;
 
   /** Without `files`, this node can have no merged data. */
   constructor(parts: MergedParts, files: MergedFiles | undefined) {
     this.#parts = parts;
     this.#files = files;
-    this.requests = new MergedRequests(parts, files === undefined ? null : () => this.#openSoon());
+    this.lastChanges = new LastChanges(parts, () => this.#opening);
+    this.requests = new MergedRequests(
+      parts,
+      this.lastChanges,
+      files === undefined ? null : () => this.#openSoon(),
+    );
   }
 
   /** Size of the data in memory. */
@@ -105,20 +97,21 @@ export class MergedService {
 
   /** Handles a frame of another node. Throws `PROTOCOL_ERROR`. */
   takePeer(from: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): void {
-    const { loop, transport } = this.#parts;
+    const { failed, loop, transport } = this.#parts;
     const sync = this.#open?.sync;
-    if (this.#leaving.size > 0) loop.wake();
+    // A removal may be waiting for this frame.
+    if (loop.watched) loop.wake();
     if (kind === PeerKind.mergedProbe) {
       const { lane, confirms } = decodeMergedProbe(bytes, start, end);
       if (confirms) sync?.confirmed(from, lane);
       else transport.send(from, Lane.control, peerFrame(encodeMergedProbe, { lane, confirms: true }));
       transport.flush();
     } else if (kind === PeerKind.mergedClose) {
-      this.#refuseChanges(from, decodeMergedClose(bytes, start, end)).catch(this.#parts.failed);
+      this.lastChanges.close(from, decodeMergedClose(bytes, start, end)).catch(failed);
     } else if (kind === PeerKind.mergedClosed) {
       const question = copyOf(bytes, decodeMerged(bytes, start, end), end);
       if (question.length > 0) this.#openSoon();
-      this.#heardLast(from, question);
+      this.lastChanges.answered(from, question);
     } else if (sync !== undefined) sync.take(from, kind, bytes, start, end);
     // Another node has merged data. This one requests it once its journal is open.
     else this.#openSoon();
@@ -196,46 +189,6 @@ export class MergedService {
     await this.#open?.decisions.drop(what);
   }
 
-  /**
-   * Refuses the removal of members whose changes `collect` could not get. If no node is known to have merged data, a
-   * member that is down is taken to have none either: clusters that never use it must be able to remove dead members.
-   *
-   * @throws CordwoodError `UNREACHABLE`
-   */
-  mustReach(leaving: readonly NodeId[]): void {
-    if (this.#opening === null) return;
-    const reached = [this.#parts.id, ...mergingPeers(this.#parts)];
-    const member = leaving.find((id) => !reached.includes(id));
-    if (member === undefined) return;
-    const message =
-      `node ${member} cannot be reached, and may have changes of merged data that no other node has: start it first, ` +
-      'or use --force to give them up';
-    throw new CordwoodError('UNREACHABLE', message);
-  }
-
-  /**
-   * Resolves when the `leaving` members accept no more changes, and a node that stays has all their data. A member that
-   * is removed may be the only one that has the latest changes.
-   *
-   * @throws CordwoodError `UNREACHABLE`, `TIMEOUT`, `ABORTED`
-   */
-  async collect(leaving: readonly NodeId[], waiting: WaitLimits): Promise<void> {
-    const { id: own, loop } = this.#parts;
-    const others = leaving.filter((id) => id !== own);
-    // One of them may just have accepted the cluster's first change.
-    for (const member of others) if (this.#opening === null) await this.#askIfAny(member, waiting);
-    if (this.#opening === null) {
-      if (leaving.includes(own)) this.requests.leavingUntilMs = loop.now + LEAVING_MS;
-      return;
-    }
-    await this.#opening;
-    const open = this.#open;
-    if (open === null) return;
-    for (const member of others) await this.#fetchFrom(open, member, waiting);
-    // This node comes last, because it passes on what it has fetched from the others.
-    if (leaving.includes(own)) await this.#leave(open.sync, leaving, waiting);
-  }
-
   /** Waits until everything is on the disk, and closes the files. */
   async close(): Promise<void> {
     this.#isClosed = true;
@@ -250,115 +203,15 @@ export class MergedService {
     await open.store.close();
   }
 
-  async #leave(sync: MergedSync, leaving: readonly NodeId[], waiting: WaitLimits): Promise<void> {
-    const { core, loop } = this.#parts;
-    const staying = (): NodeId[] =>
-      mergingPeers(this.#parts).filter((peer) => isMember(core.config, peer) && !leaving.includes(peer));
-    const hasHeir = (): boolean => staying().some((peer) => sync.isEqual(peer));
-    this.requests.leavingUntilMs = Infinity;
-    for (const peer of staying()) sync.ask(peer);
-    try {
-      await waitUntil(
-        loop,
-        hasHeir,
-        waiting,
-        'timed out waiting until another node had all merged data of this one',
-      );
-    } finally {
-      // Once it is removed, it accepts no changes anyway.
-      this.requests.leavingUntilMs = loop.now + LEAVING_MS;
-    }
-  }
-
-  /** Resolves when `member` has said that it has no merged data, cannot say so, or this node has heard of some. */
-  async #askIfAny(member: NodeId, waiting: WaitLimits): Promise<void> {
-    const { electionTimeoutMs, liveness, loop, registry } = this.#parts;
-    if (this.#files === undefined || !registry.supports(member, MERGED)) return;
-    // Earlier versions answer only if they have merged data.
-    const untilMs = registry.supports(member, PeerFeature.closed) ? Infinity : loop.now + electionTimeoutMs;
-    const isSilent = (): boolean => !liveness.isLive(member) || loop.now >= untilMs;
-    await this.#closeMember(member, waiting, (last) => last !== null || this.#opening !== null || isSilent());
-  }
-
-  /** Resolves when the last changes of `member` are on this node's disk. */
-  async #fetchFrom({ data, journal }: OpenMerged, member: NodeId, waiting: WaitLimits): Promise<void> {
-    this.mustReach([member]);
-    let syncing: Promise<void> | null = null;
-    let isSynced = false;
-    await this.#closeMember(member, waiting, (last) => {
-      if (last === null || (last.length > 0 && data.compare(last).leads)) return false;
-      syncing ??= journal.synced().then(() => {
-        isSynced = true;
-        this.#parts.loop.wake();
-      });
-      return isSynced;
-    });
-  }
-
-  /** Tells `member` to accept no more changes, and waits until `isDone` accepts its entry in `#leaving`. */
-  async #closeMember(
-    member: NodeId,
-    waiting: WaitLimits,
-    isDone: (last: Uint8Array | null) => boolean,
-  ): Promise<void> {
-    const { electionTimeoutMs, loop, transport } = this.#parts;
-    let askedMs = -Infinity;
-    const closeFor = (forMs: number): void => {
-      askedMs = loop.now;
-      transport.send(member, Lane.control, peerFrame(encodeMergedClose, forMs));
-      transport.flush();
-    };
-    const check = (): boolean => {
-      // The request or its answer may have been lost with a connection.
-      if (loop.now - askedMs >= Math.min(electionTimeoutMs, CLOSED_MS / 2)) closeFor(CLOSED_MS);
-      return isDone(this.#leaving.get(member) ?? null);
-    };
-    this.#leaving.set(member, null);
-    try {
-      await waitUntil(loop, check, waiting, `timed out waiting for the merged data of node ${member}`);
-    } catch (error) {
-      closeFor(0);
-      throw error;
-    } finally {
-      this.#leaving.delete(member);
-    }
-  }
-
-  #heardLast(member: NodeId, question: Uint8Array): void {
-    if (this.#leaving.has(member)) this.#leaving.set(member, question);
-  }
-
-  /** Refuses changes for a time, because `leader` removes this node, and tells it which data it must fetch first. */
-  async #refuseChanges(leader: NodeId, forMs: number): Promise<void> {
-    const { loop, registry, transport } = this.#parts;
-    this.requests.leavingUntilMs = loop.now + forMs;
-    if (forMs === 0) this.#reopenings++;
-    const reopenings = this.#reopenings;
-    await this.#opening;
-    const open = this.#open;
-    const question = open?.data.question();
-    open?.sync.ask(leader, question);
-    await open?.journal.synced();
-    // If this node has accepted changes again meanwhile, the question may not cover them.
-    if (forMs === 0 || reopenings !== this.#reopenings || this.#isClosed) return;
-    if (!registry.supports(leader, PeerFeature.closed)) return;
-    transport.send(
-      leader,
-      Lane.control,
-      peerFrame(encodeMerged, PeerKind.mergedClosed, question ? [question] : []),
-    );
-    transport.flush();
-  }
-
   #openSoon(): void {
     if (this.#opening !== null || this.#isClosed || this.#files === undefined) return;
     this.#opening = this.#begin(this.#files);
     this.#opening.catch(this.#parts.failed);
   }
 
-  async #begin(files: MergedFiles): Promise<void> {
+  async #begin(files: MergedFiles): Promise<OpenMerged> {
     const parts = this.#parts;
-    const { id, logger, loop, runtime } = parts;
+    const { id, logger, runtime } = parts;
     const { replies } = this.requests;
     let open: OpenMerged | null = null;
     const store = await files.open({
@@ -399,15 +252,17 @@ export class MergedService {
     const sync = new MergedSync(parts, stored, (member, question) => {
       decisions.heard(member, question);
       // Earlier versions answer `mergedClose` only with an ordinary question.
-      if (!parts.registry.supports(member, PeerFeature.closed)) this.#heardLast(member, question);
-      if (loop.watched) loop.wake();
+      if (!parts.registry.supports(member, PeerFeature.closed)) this.lastChanges.answered(member, question);
     });
     const decisions: MergedDecisions = new MergedDecisions(parts, stored, sync);
     const compaction: JournalCompaction = new JournalCompaction(stored, parts);
     this.#open = open = { ...stored, sync, decisions, compaction, damage };
     // Changes that have waited must come after the drops that this node knows of, or those would remove them.
     decisions.turn();
-    this.requests.open(open);
+    // The others hear of merged data before the first change is acknowledged. Otherwise this node could die right after
+    // that, and be removed as one that has none.
     for (const peer of mergingPeers(parts)) sync.reached(peer);
+    this.requests.open(open);
+    return open;
   }
 }

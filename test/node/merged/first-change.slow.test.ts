@@ -85,3 +85,13 @@ t.test('a removal creates no files for merged data, and does not wait for a node
     [],
   );
 });
+
+t.test('the others hear of merged data before the first change is acknowledged', async (t) => {
+  const cluster = await start(t);
+  const gate = cluster.gates[0]!;
+  gate.stall();
+  const adding = new MergedCaller(cluster.nodes.get(1)!).add('likes', 1);
+  await until('node 2 to hear of it', () => cluster.disks[1]!.exists('node/merged'));
+  gate.goOn();
+  t.equal(await adding, 1);
+});

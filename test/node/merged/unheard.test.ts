@@ -11,7 +11,7 @@ t.test('answers name the members that are out of reach, whichever other nodes ar
   const connected = new Set([2, 3]);
   const core = { config: configOf(1, 2, 3) };
   const parts = { id: 1, runtime: systemRuntime, core, registry: { barred: null }, connected };
-  const requests = new MergedRequests(parts as unknown as MergedRequestsParts, null);
+  const requests = new MergedRequests(parts as unknown as MergedRequestsParts, { isClosed: false }, null);
   const node = { query: requests.take.bind(requests), submit: requests.take.bind(requests) };
   const caller = new MergedCaller(node as unknown as RaftNode);
   const unheard = async () => ((await caller.read(MergedOp.get, 'visits')).value as unknown[])[1];

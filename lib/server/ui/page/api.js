@@ -29,7 +29,12 @@ export const asText = (/** @type {string} */ text) => text;
 export async function ask(path, { method = 'GET', body, timeoutMs = 10_000, read = JSON.parse } = {}) {
   // Browsers resolve these even if they are escaped: discarding `queues/./failed` would drop the queue named "failed".
   if (/\/\.\.?(\/|$)/.test(path.split('?')[0] ?? ''))
-    throw new Refused('A browser cannot send the names "." and "..": use the cordwood command.', 0, 'BAD_OPTION', false);
+    throw new Refused(
+      'A browser cannot send the names "." and "..": use the cordwood command.',
+      0,
+      'BAD_OPTION',
+      false,
+    );
   /** @type {Response} */
   let answer;
   /** @type {string} */
@@ -70,5 +75,7 @@ function errorOf(text) {
  */
 export function messageOf(error) {
   if (!(error instanceof Refused)) throw error;
-  return error.isUnknown ? `${error.message.replace(/\.$/, '')}. It may have been done anyway.` : error.message;
+  return error.isUnknown
+    ? `${error.message.replace(/\.$/, '')}. It may have been done anyway.`
+    : error.message;
 }

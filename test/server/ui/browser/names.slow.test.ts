@@ -214,7 +214,9 @@ t.test('a removal says that it may have been done if a proxy answers for the nod
   await client.counter('proxied').add(1);
   const page = await open('writer');
   const dialog = await look(page, 'Counters', 'proxied');
-  await page.route('**/v1/counters/proxied', (route) => route.fulfill({ status: 504, json: { message: 'late' } }));
+  await page.route('**/v1/counters/proxied', (route) =>
+    route.fulfill({ status: 504, json: { message: 'late' } }),
+  );
   await dialog.getByRole('button', { name: 'Begin at 0 again …' }).click();
   await confirm(dialog, 'proxied', 'Let it begin at 0');
   t.match(await dialog.getByRole('status').textContent(), /late.*It may have been done anyway\.$/);
