@@ -49,11 +49,11 @@ export interface DoorView extends View {
 
 /** What a table says about an operation. */
 export interface Declaration extends View {
-  /** A few words, for the list of commands. */
+  /** A few words that begin with a verb, for the list of commands and OpenAPI: `delete a key`. */
   readonly summary: string;
   /**
-   * Whole sentences, for `--help`. Default: the summary. The columns of a list and the reasons for exit status 1 are
-   * added, unless it names that status itself.
+   * Whole sentences, for `--help`. Default: the summary with an s after its first word, so a summary with two verbs
+   * needs a help. The columns of a list and the reasons for exit status 1 are added, unless it names that status.
    */
   readonly help?: string;
   /** Its number on the wire. Default: the one that the table's `numbers` have for its name. */
