@@ -174,7 +174,7 @@ export interface FileReading {
   readonly bytes: Buffer;
   /** The content as text, in whichever encoding an editor or a shell has saved it. */
   readonly text: string;
-  /** Whether users other than the owner and the group can read the file. */
+  /** Whether users other than the owner and the group can read the file. Windows reports that of every file: false there. */
   readonly isPublic: boolean;
 }
 
@@ -189,7 +189,8 @@ export async function readFile(path: string, maxBytes: number = 1 << 20): Promis
       if (info.size > maxBytes)
         throw badOption(path, `has ${info.size} bytes, and ${maxBytes} are allowed: name the right file`);
       const bytes = await file.readFile();
-      return { path, bytes, text: textOf(bytes), isPublic: (info.mode & 0o004) !== 0 };
+      const isPublic = (info.mode & 0o004) !== 0 && process.platform !== 'win32';
+      return { path, bytes, text: textOf(bytes), isPublic };
     } finally {
       await file.close();
     }

@@ -5,7 +5,9 @@ import { MemoryCluster } from '../../node/support/memory-cluster.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { AuthFile } from './support/auth-file.ts';
 
-t.test('the log warns of an --auth file that every user can read', async (t) => {
+const WITH_MODES = { skip: process.platform === 'win32' };
+
+t.test('the log warns of an --auth file that every user can read', WITH_MODES, async (t) => {
   const file = new AuthFile(t);
   file.add('ci', ['read']);
   file.write();
@@ -25,7 +27,7 @@ t.test('the log warns of an --auth file that every user can read', async (t) => 
   }
 });
 
-t.test('the finding about such a file ends with a private one, and with the server', async (t) => {
+t.test('the finding about such a file ends with a private one, and with the server', WITH_MODES, async (t) => {
   const [node] = (await MemoryCluster.start(t, 1)).nodes.values();
   const isFound = (): boolean =>
     node!.explain().findings.some(({ message }) => message.includes('chmod o-r'));

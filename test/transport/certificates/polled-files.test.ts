@@ -58,7 +58,17 @@ t.test(
   },
 );
 
-t.test('files behind a replaced symbolic link are reloaded automatically', async (t) => {
+t.test('on Windows, where every file has the mode 666, none counts as readable by all users', async (t) => {
+  const file = path.join(testDir(t, { file: '1' }), 'file');
+  chmodSync(file, 0o666);
+  t.intercept(process, 'platform', { value: 'win32' });
+  const polled = await PolledFiles.open({ files: { file }, parse: ({ file }) => file!.isPublic, ...QUICK });
+  t.teardown(() => polled.close());
+  t.equal(polled.value, false);
+});
+
+// Windows cannot rename one link to a directory over another.
+t.test('files behind a replaced symbolic link are reloaded automatically', { skip: process.platform === 'win32' }, async (t) => {
   const dir = testDir(t, { first: { file: '1' }, second: { file: '2' } });
   symlinkSync('first', path.join(dir, 'data'));
   const file = path.join(dir, 'data', 'file');
@@ -103,6 +113,6 @@ t.test('anything but a file of reasonable size is refused at once', async (t) =>
     PolledFiles.open({ files: { file }, parse: parseNumber, maxBytes: 10, ...QUICK });
   await t.rejects(open(path.join(dir, 'large')), { code: 'BAD_OPTION', message: /100 bytes, and 10/ });
   await t.rejects(open(path.join(dir, 'directory')), { code: 'BAD_OPTION', message: /is not a file/ });
-  await t.rejects(open('/dev/zero'), { code: 'BAD_OPTION', message: /is not a file/ });
+  if (process.platform !== 'win32') await t.rejects(open('/dev/zero'), { code: 'BAD_OPTION', message: /is not a file/ });
   await t.rejects(open(path.join(dir, 'missing')), { code: 'BAD_OPTION', message: /does not exist/ });
 });
