@@ -1,4 +1,4 @@
-import { normalAddress as normalForm, parseAddress } from '../../protocol/address.ts';
+import { normalAddress, parseAddress } from '../../protocol/address.ts';
 import { Limits, type ReadLevel } from '../../protocol/constants.ts';
 import {
   badOption,
@@ -154,7 +154,7 @@ const TLS_RULES: Rules<ClientTlsOptions> = { ca: pem, certs: filledText, cert: p
 export function clientSettings(options: ClientOptions): ClientSettings {
   checkOptions(options, RULES);
   return {
-    addresses: [...new Set(options.addresses.map((address) => normalAddress(address)))],
+    addresses: [...new Set(options.addresses.map((address) => checkedAddress(address)))],
     timeoutMs: options.timeoutMs ?? 5000,
     connectTimeoutMs: options.connectTimeoutMs ?? 5000,
     session: options.session ?? true,
@@ -190,13 +190,13 @@ function clientTls({ addresses, tls }: ClientOptions): ClientTls | null {
 }
 
 /**
- * `host:port` without scheme, path and upper case; IPv6 hosts in brackets.
+ * Checks an address that a client is to connect to. Returns `host:port` without scheme, path and upper case; IPv6 hosts in brackets.
  *
  * @throws CordwoodError `BAD_OPTION`
  */
-export function normalAddress(address: string): string {
+export function checkedAddress(address: string): string {
   try {
-    if (parseAddress(address).port > 0) return normalForm(address);
+    if (parseAddress(address).port > 0) return normalAddress(address);
   } catch (cause) {
     throw badOption('addresses', `must be host:port: ${(cause as Error).message}`, cause);
   }

@@ -3,7 +3,7 @@ import { AddressBook } from '../../lib/client/link/address-book.ts';
 import { Call, Retry, type CallRoute } from '../../lib/client/calls/call.ts';
 import { Deadlines } from '../../lib/client/calls/deadlines.ts';
 import { CallQueue, Chunk, FrameStore } from '../../lib/client/calls/call-queue.ts';
-import { normalAddress } from '../../lib/client/options.ts';
+import { checkedAddress } from '../../lib/client/options.ts';
 import { RequestRing } from '../../lib/client/link/node-connection.ts';
 import { ClientSession } from '../../lib/client/calls/client-session.ts';
 import { Kind, Status } from '../../protocol/constants.ts';
@@ -234,9 +234,9 @@ t.test('nodes are found although their addresses change at each start', async (t
 });
 
 t.test('addresses', async (t) => {
-  t.equal(normalAddress('http://LocalHost:80/'), 'localhost:80');
-  t.equal(normalAddress('[::1]:9'), '[::1]:9');
+  t.equal(checkedAddress('http://LocalHost:80/'), 'localhost:80');
+  t.equal(checkedAddress('[::1]:9'), '[::1]:9');
   for (const bad of ['', 'a', 'a:', ':1', 'a:b', 'a:65536', 'a:0']) {
-    t.throws(() => normalAddress(bad), { code: 'BAD_OPTION' }, bad);
+    t.throws(() => checkedAddress(bad), { code: 'BAD_OPTION' }, bad);
   }
 });

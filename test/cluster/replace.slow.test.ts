@@ -134,7 +134,7 @@ t.test('nodes that ask at once get different numbers, also while the leader is l
     [...numbers].sort(),
   );
   const vague = await cordwood(['member', 'replace', String(leader.id), '--addr', addr]);
-  t.match(vague, { code: 2, stderr: /could take the place: say which/ });
+  t.match(vague, { code: 2, stderr: /could take the place: name one of them/ });
   const named = await cordwood(['member', 'replace', String(leader.id), String(numbers[1]), '--addr', addr]);
   t.match(named, { code: 0, stdout: new RegExp(`Voters: .*\\b${numbers[1]}$`, 'm') }, named.stderr);
 });

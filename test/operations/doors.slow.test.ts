@@ -308,5 +308,6 @@ t.test('small things that single doors got wrong', async (t) => {
 
 t.test('PROTOCOL.md has a row for each operation', async (t) => {
   const protocol = readDocument('protocol/PROTOCOL.md');
-  for (const { op, audit } of OPERATIONS) if (op !== undefined) t.ok(protocol.includes(`\n| ${op} | \``), `${audit} has the row "| ${op} | …"`);
+  for (const { op, audit } of OPERATIONS)
+    if (op !== undefined) t.ok(protocol.includes(`\n| ${op} | \``), `${audit} has the row "| ${op} | …"`);
 });

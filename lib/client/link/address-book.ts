@@ -1,5 +1,5 @@
 import type { ErrorCode } from '../../../protocol/errors.ts';
-import { normalAddress } from '../options.ts';
+import { checkedAddress } from '../options.ts';
 
 /** How many addresses a client keeps beyond the ones it was given. */
 const MAX_LEARNED = 64;
@@ -59,7 +59,7 @@ export class AddressBook {
   learn(address: string, nodeId: number): string | null {
     let normal: string;
     try {
-      normal = normalAddress(address);
+      normal = checkedAddress(address);
     } catch {
       return null;
     }

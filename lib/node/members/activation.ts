@@ -233,7 +233,7 @@ export class Activation {
     }
     const older = others.filter((id) => !features.every((feature) => registry.supports(id, feature)));
     if (older.length === 0) return null;
-    const message = `"${name}" is not active yet, because ${namedNodes(older)} cannot do it: upgrade all nodes first`;
+    const message = `"${name}" is not active yet, because ${namedNodes(older)} cannot use it yet: upgrade all nodes first`;
     return { status: Status.unsupported, message };
   }
 

@@ -73,7 +73,7 @@ export class Leadership {
       });
     };
     try {
-      await waitUntil(loop, taken, limits, 'no new leader is known in time');
+      await waitUntil(loop, taken, limits, 'no new leader was elected in time');
     } catch (error) {
       if (!CordwoodError.is(error) || (leads(core, term) && !core.hasHandedOver)) throw error;
       throw new CordwoodError(error.code, error.message, { outcome: 'unknown', cause: error });

@@ -104,7 +104,7 @@ export class Membership {
     };
     void end.then(mark, mark);
     const waiting = { deadlineMs: loop.now + timeoutMs };
-    const late = 'timed out waiting for the end of this change, which had been asked for before';
+    const late = 'timed out waiting for this change, which was already under way';
     try {
       await waitUntil(loop, () => ended, waiting, late);
     } catch (error) {
@@ -178,7 +178,7 @@ function named({ learners }: Config, id: NodeId, address: string | undefined, { 
   const peerAddress = address ?? waiting.find((node) => node.id === id)?.peerAddress;
   if (peerAddress !== undefined) return { id, peerAddress };
   if (learners.includes(id)) return { id };
-  throw badTarget(`node ${id} does not wait to be added: ${START_ONE}, or give its address`);
+  throw badTarget(`node ${id} is not waiting to be added: ${START_ONE}, or give its address`);
 }
 
 function theOnly({ waiting, recent }: Candidates, address: string | undefined): Next {
@@ -191,5 +191,5 @@ function theOnly({ waiting, recent }: Candidates, address: string | undefined): 
   if (first === undefined)
     throw new CordwoodError('UNREACHABLE', `no node waits to be added: ${START_ONE}, or name a learner`);
   if (all.length === 1) return first;
-  throw badTarget(`nodes ${all.map(({ id }) => id).join(', ')} could take the place: say which`);
+  throw badTarget(`nodes ${all.map(({ id }) => id).join(', ')} could take the place: name one of them`);
 }

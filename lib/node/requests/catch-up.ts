@@ -117,9 +117,7 @@ export function readBarrier(
       giveUp(new CordwoodError('ABORTED', 'the call was aborted', { cause: signal?.reason }));
     };
     const late = (): void => {
-      giveUp(
-        new CordwoodError('TIMEOUT', 'this node does not have everything that was acknowledged in time'),
-      );
+      giveUp(new CordwoodError('TIMEOUT', 'this node did not catch up with the acknowledged writes in time'));
     };
     const sink: Sink = {
       out: new ByteWriter(),

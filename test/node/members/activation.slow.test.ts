@@ -62,7 +62,8 @@ t.test('the first command for a new part activates it once all nodes support it'
   const early = await command(cluster, NoteOp.put, 'a', 'text', 1e9);
   t.ok(early.status === Status.unsupported || early.status === Status.badCommand, 'refused, whoever leads');
   const leader = await cluster.leader();
-  if (leader.id !== 3) t.match(early.value, { code: 'UNSUPPORTED', message: /node 3 cannot do it: upgrade/ });
+  if (leader.id !== 3)
+    t.match(early.value, { code: 'UNSUPPORTED', message: /node 3 cannot use it yet: upgrade/ });
   t.notOk(leader.members().features.includes('notes'));
   await upgrade(cluster, 3);
   t.same(await command(cluster, StackOp.push, 's', 2), { status: Status.ok, value: 2 });

@@ -27,28 +27,32 @@ t.test('the log warns of an --auth file that every user can read', WITH_MODES, a
   }
 });
 
-t.test('the finding about such a file ends with a private one, and with the server', WITH_MODES, async (t) => {
-  const [node] = (await MemoryCluster.start(t, 1)).nodes.values();
-  const isFound = (): boolean =>
-    node!.explain().findings.some(({ message }) => message.includes('chmod o-r'));
-  const file = new AuthFile(t);
-  const write = (name: string, mode: number): void => {
-    file.add(name, ['read']);
-    file.write();
-    chmodSync(file.path, mode);
-  };
-  write('a', 0o644);
-  const server = await startServer({ node: node!, listen: { port: 0 }, auth: file.path });
-  t.ok(isFound());
-  write('b', 0o600);
-  await server.reload();
-  t.notOk(isFound());
-  write('c', 0o644);
-  await server.reload();
-  t.ok(isFound());
-  await server.close();
-  t.notOk(isFound());
-});
+t.test(
+  'the finding about such a file ends with a private one, and with the server',
+  WITH_MODES,
+  async (t) => {
+    const [node] = (await MemoryCluster.start(t, 1)).nodes.values();
+    const isFound = (): boolean =>
+      node!.explain().findings.some(({ message }) => message.includes('chmod o-r'));
+    const file = new AuthFile(t);
+    const write = (name: string, mode: number): void => {
+      file.add(name, ['read']);
+      file.write();
+      chmodSync(file.path, mode);
+    };
+    write('a', 0o644);
+    const server = await startServer({ node: node!, listen: { port: 0 }, auth: file.path });
+    t.ok(isFound());
+    write('b', 0o600);
+    await server.reload();
+    t.notOk(isFound());
+    write('c', 0o644);
+    await server.reload();
+    t.ok(isFound());
+    await server.close();
+    t.notOk(isFound());
+  },
+);
 
 t.test('a server that refuses its --auth file leaves no audit log open', async (t) => {
   const { path: auth } = new AuthFile(t);

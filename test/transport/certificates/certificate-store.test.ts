@@ -191,9 +191,13 @@ t.test('the client port may use a certificate of a public authority', async (t) 
   t.match((await store.reload()).fault, /intermediate certificates/);
 });
 
-t.test('a warning is given for a key that everybody can read', { skip: process.platform === 'win32' }, async (t) => {
-  const certs = writeCertificates(testDir(t), first);
-  chmodSync(path.join(certs, 'tls.key'), 0o644);
-  const store = await open(t, { certs });
-  t.match(store.current.warnings, [/every user of this machine can read .*tls\.key: chmod 600/]);
-});
+t.test(
+  'a warning is given for a key that everybody can read',
+  { skip: process.platform === 'win32' },
+  async (t) => {
+    const certs = writeCertificates(testDir(t), first);
+    chmodSync(path.join(certs, 'tls.key'), 0o644);
+    const store = await open(t, { certs });
+    t.match(store.current.warnings, [/every user of this machine can read .*tls\.key: chmod 600/]);
+  },
+);

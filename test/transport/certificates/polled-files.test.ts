@@ -68,17 +68,21 @@ t.test('on Windows, where every file has the mode 666, none counts as readable b
 });
 
 // Windows cannot rename one link to a directory over another.
-t.test('files behind a replaced symbolic link are reloaded automatically', { skip: process.platform === 'win32' }, async (t) => {
-  const dir = testDir(t, { first: { file: '1' }, second: { file: '2' } });
-  symlinkSync('first', path.join(dir, 'data'));
-  const file = path.join(dir, 'data', 'file');
-  const polled = await PolledFiles.open({ files: { file }, parse: parseNumber, everyMs: 5, settleMs: 5 });
-  t.teardown(() => polled.close());
-  symlinkSync('second', path.join(dir, 'next'));
-  renameSync(path.join(dir, 'next'), path.join(dir, 'data'));
-  while (polled.value !== 2) await delay(5);
-  t.equal(polled.fault, null);
-});
+t.test(
+  'files behind a replaced symbolic link are reloaded automatically',
+  { skip: process.platform === 'win32' },
+  async (t) => {
+    const dir = testDir(t, { first: { file: '1' }, second: { file: '2' } });
+    symlinkSync('first', path.join(dir, 'data'));
+    const file = path.join(dir, 'data', 'file');
+    const polled = await PolledFiles.open({ files: { file }, parse: parseNumber, everyMs: 5, settleMs: 5 });
+    t.teardown(() => polled.close());
+    symlinkSync('second', path.join(dir, 'next'));
+    renameSync(path.join(dir, 'next'), path.join(dir, 'data'));
+    while (polled.value !== 2) await delay(5);
+    t.equal(polled.fault, null);
+  },
+);
 
 t.test('a file that is still being written is not loaded', async (t) => {
   const file = path.join(testDir(t, { file: '1' }), 'file');
@@ -113,6 +117,7 @@ t.test('anything but a file of reasonable size is refused at once', async (t) =>
     PolledFiles.open({ files: { file }, parse: parseNumber, maxBytes: 10, ...QUICK });
   await t.rejects(open(path.join(dir, 'large')), { code: 'BAD_OPTION', message: /100 bytes, and 10/ });
   await t.rejects(open(path.join(dir, 'directory')), { code: 'BAD_OPTION', message: /is not a file/ });
-  if (process.platform !== 'win32') await t.rejects(open('/dev/zero'), { code: 'BAD_OPTION', message: /is not a file/ });
+  if (process.platform !== 'win32')
+    await t.rejects(open('/dev/zero'), { code: 'BAD_OPTION', message: /is not a file/ });
   await t.rejects(open(path.join(dir, 'missing')), { code: 'BAD_OPTION', message: /does not exist/ });
 });
