@@ -76,15 +76,15 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     this.#dispatcher = new Dispatcher(clientSettings(options), openChannel, runtime, {
       onConnect: ({ address, welcome }) => {
         this.#endWait(null);
-        this.events.emit('connect', { nodeId: welcome!.nodeId, address });
+        this.emitEvent('connect', { nodeId: welcome!.nodeId, address });
         if (connectChannel.hasSubscribers) connectChannel.publish({ node: welcome!.nodeId, address });
       },
       onDisconnect: ({ address }, error) => {
-        this.events.emit('disconnect', { address, error });
+        this.emitEvent('disconnect', { address, error });
         if (disconnectChannel.hasSubscribers) disconnectChannel.publish({ address, error });
       },
       onLeader: (leader) => {
-        this.events.emit('leader', leader);
+        this.emitEvent('leader', leader);
       },
       onUnreachable: (error) => {
         this.#endWait(error);

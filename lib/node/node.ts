@@ -92,10 +92,10 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     this.#driver = driver;
     this.closed = driver.closed;
     driver.leaderWatch.on((leader) => {
-      this.events.emit('leader', leader);
+      this.emitEvent('leader', leader);
     });
     driver.whenFailed((error) => {
-      this.events.emit('failure', error);
+      this.emitEvent('failure', error);
     });
   }
 

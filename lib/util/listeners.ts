@@ -37,80 +37,50 @@ export function tell<Event>(listeners: ReadonlySet<(event: Event) => void>, even
 
 type Listener<Event> = (event: Event) => void;
 
-/** Typed listeners by event name. A listener that is added twice is called once. */
-export class Emitter<Events extends object> {
-  readonly #listeners = new Map<keyof Events, Map<Listener<never>, Listener<never>>>();
-
-  /** Calls `listener` at each `name` event. The returned function removes it. */
-  on<Name extends keyof Events>(name: Name, listener: Listener<Events[Name]>): () => void {
-    this.#add(name, checkListener(listener), listener);
-    return () => this.off(name, listener);
-  }
-
-  /** Calls `listener` at the next `name` event only. */
-  once<Name extends keyof Events>(name: Name, listener: Listener<Events[Name]>): void {
-    checkListener(listener);
-    this.#add(name, listener, (event) => {
-      this.off(name, listener);
-      listener(event);
-    });
-  }
-
-  /** Stops calling `listener` at `name` events. */
-  off<Name extends keyof Events>(name: Name, listener: Listener<Events[Name]>): void {
-    this.#listeners.get(name)?.delete(listener);
-  }
-
-  /**
-   * Calls the listeners of `name`. A listener that throws affects neither the others nor the caller: its error is
-   * reported as uncaught.
-   */
-  emit<Name extends keyof Events>(name: Name, event: Events[Name]): void {
-    const listeners = this.#listeners.get(name) as Map<unknown, Listener<Events[Name]>> | undefined;
-    if (listeners === undefined) return;
-    // Iterate over a copy: a listener that adds another in its place would otherwise keep this loop going forever.
-    for (const [given, called] of [...listeners]) {
-      if (listeners.get(given) !== called) continue;
-      isolated(() => called(event));
-    }
-  }
-
-  #add<Event>(name: keyof Events, given: Listener<Event>, called: Listener<Event>): void {
-    let listeners = this.#listeners.get(name);
-    if (listeners === undefined)
-      this.#listeners.set(name, (listeners = new Map<Listener<never>, Listener<never>>()));
-    listeners.set(given, called);
-  }
-}
-
 /**
  * An object that emits events. `events.once(source, name)` and `events.on(source, name)` of `node:events` work with it.
  * Unlike that of an `EventEmitter`, `on` returns a function that removes the listener, so TypeScript needs a cast
  * there: `once(source as unknown as EventEmitter, name)`.
  */
 export abstract class EventSource<Events extends object> {
-  /** @internal */
-  protected readonly events: Emitter<Events> = new Emitter();
+  /** By event name: each listener as it was given, and what is called for it. One that is added twice is called once. */
+  readonly #listeners = new Map<keyof Events, Map<Listener<never>, Listener<never>>>();
 
   /** Calls `listener` at each event. The returned function removes it. */
   on<Name extends keyof Events>(name: Name, listener: (event: Events[Name]) => void): () => void {
-    return this.events.on(name, listener);
+    this.#listenersOf(name).set(checkListener(listener), listener);
+    return () => void this.off(name, listener);
   }
 
   /** Calls `listener` at the next event only. */
   once<Name extends keyof Events>(name: Name, listener: (event: Events[Name]) => void): this {
-    this.events.once(name, listener);
+    this.#listenersOf(name).set(checkListener(listener), (event) => {
+      this.off(name, listener);
+      listener(event);
+    });
     return this;
   }
 
   /** Removes a listener that `on` or `once` added. */
   off<Name extends keyof Events>(name: Name, listener: (event: Events[Name]) => void): this {
-    this.events.off(name, listener);
+    this.#listeners.get(name)?.delete(listener);
     return this;
   }
 
   /** The same as `off`. */
   removeListener<Name extends keyof Events>(name: Name, listener: (event: Events[Name]) => void): this {
     return this.off(name, listener);
+  }
+
+  /** @internal Calls the listeners of `name` in the same way as `tell`. */
+  protected emitEvent<Name extends keyof Events>(name: Name, event: Events[Name]): void {
+    const listeners = this.#listenersOf(name);
+    for (const [given, called] of [...listeners])
+      if (listeners.get(given) === called) isolated(() => called(event));
+  }
+
+  #listenersOf<Name extends keyof Events>(name: Name): Map<Listener<never>, Listener<Events[Name]>> {
+    if (!this.#listeners.has(name)) this.#listeners.set(name, new Map());
+    return this.#listeners.get(name) as Map<Listener<never>, Listener<Events[Name]>>;
   }
 }

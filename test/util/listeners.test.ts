@@ -1,37 +1,43 @@
 import { type EventEmitter, once } from 'node:events';
 import t from 'tap';
 import { Client } from '../../lib/client/client.ts';
-import { Emitter } from '../../lib/util/listeners.ts';
+import { EventSource } from '../../lib/util/listeners.ts';
 import { MemoryCluster } from '../node/support/memory-cluster.ts';
 
+class News extends EventSource<{ news: number }> {
+  publish(news: number): void {
+    this.emitEvent('news', news);
+  }
+}
+
 t.test('listeners are called until they are removed', async (t) => {
-  const emitter = new Emitter<{ news: number }>();
+  const emitter = new News();
   const heard: string[] = [];
   const always = (event: number): void => void heard.push(`always ${event}`);
   const first = (event: number): void => void heard.push(`first ${event}`);
   const stop = emitter.on('news', always);
   emitter.on('news', always);
   emitter.once('news', first);
-  emitter.emit('news', 1);
-  emitter.emit('news', 2);
+  emitter.publish(1);
+  emitter.publish(2);
   t.same(heard, ['always 1', 'first 1', 'always 2']);
   stop();
   emitter.on('news', first);
   emitter.off('news', first);
   emitter.once('news', first);
   emitter.off('news', first);
-  emitter.emit('news', 3);
+  emitter.publish(3);
   t.equal(heard.length, 3);
 });
 
 t.test('a listener that is removed during an event is not called any more', async (t) => {
-  const emitter = new Emitter<{ news: number }>();
+  const emitter = new News();
   const second = (): void => {
     t.fail('it was removed');
   };
   emitter.on('news', () => emitter.off('news', second));
   emitter.on('news', second);
-  emitter.emit('news', 1);
+  emitter.publish(1);
 });
 
 t.test('events.once waits for events of clients and nodes', async (t) => {
