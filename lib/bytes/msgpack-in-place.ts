@@ -153,7 +153,7 @@ export function writeStrBytes(out: ByteWriter, source: Uint8Array, start: number
   out.bytes(source, start, end);
 }
 
-/** Writes a message. Unlike the `writeText` for users' values it cannot fail: half a surrogate pair becomes U+FFFD. */
+/** Writes a message. Unlike `writeString`, which is for users' values, it cannot fail: half a surrogate pair becomes U+FFFD. */
 export function writeText(out: ByteWriter, text: string): void {
   const bytes = Buffer.from(text, 'utf8');
   writeStrBytes(out, bytes, 0, bytes.length);

@@ -12,7 +12,7 @@ const NATIVE_STRING = 32;
 const MAX_STR8 = 85;
 
 /** Writes a string. Returns false, with nothing written, for half a surrogate pair, which has no UTF-8 form. */
-export function writeText(out: ByteWriter, text: string): boolean {
+export function writeString(out: ByteWriter, text: string): boolean {
   const { length } = text;
   if (length < NATIVE_STRING && writeAscii(out, text)) return true;
   if (length >= NATIVE_STRING && length <= MAX_STR8) {

@@ -3,7 +3,7 @@ import { Limits } from '../constants.ts';
 import { isBytes, isWellFormed } from './encodable.ts';
 import { CordwoodError } from '../errors.ts';
 import { decodeValue } from './msgpack-decode.ts';
-import { writeBinary, writeText } from './msgpack-write.ts';
+import { writeBinary, writeString } from './msgpack-write.ts';
 import { ValueWriter } from './value-writer.ts';
 
 export { decodeValue, isWellFormed };
@@ -31,7 +31,7 @@ let scratch: ByteWriter | null = new ByteWriter();
  */
 export function writeValue(out: ByteWriter, value: unknown): void {
   // Most values are strings or bytes: the steps that `values` takes for all others cost some 10 % of a push.
-  if (typeof value === 'string' && writeText(out, value)) return;
+  if (typeof value === 'string' && writeString(out, value)) return;
   if (value instanceof Uint8Array && isBytes(value)) writeBinary(out, value);
   else values.write(out, value);
 }

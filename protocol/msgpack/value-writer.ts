@@ -12,7 +12,7 @@ import {
   writeExtension,
   writeMapHeader,
   writeNumber,
-  writeText,
+  writeString,
   writeTime,
 } from './msgpack-write.ts';
 
@@ -81,7 +81,7 @@ export class ValueWriter {
 
   /** Writes a string or a key. */
   protected text(out: ByteWriter, text: string): void {
-    if (!writeText(out, text)) throw new Misfit(RangeError, 'a string has half a surrogate pair');
+    if (!writeString(out, text)) throw new Misfit(RangeError, 'a string has half a surrogate pair');
   }
 
   protected number(out: ByteWriter, value: number): void {

@@ -1,7 +1,7 @@
 import { Encoder, type ExtData, ExtensionCodec } from '@msgpack/msgpack';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Misfit, ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
-import { writeText } from '../../../protocol/msgpack/msgpack-write.ts';
+import { writeString } from '../../../protocol/msgpack/msgpack-write.ts';
 
 /*
  * Encodes answers of defined machines as msgpack.
@@ -70,7 +70,7 @@ export function encodeResult(result: unknown): Uint8Array {
 class AnswerWriter extends ValueWriter {
   /** If a string was cut in the middle of a character, a replacement character stands for the half that is left. */
   protected override text(out: ByteWriter, text: string): void {
-    if (!writeText(out, text)) writeText(out, text.replaceAll(/\p{Surrogate}/gu, '\ufffd'));
+    if (!writeString(out, text)) writeString(out, text.replaceAll(/\p{Surrogate}/gu, '\ufffd'));
   }
 
   /** Refused, as in answers to commands. */

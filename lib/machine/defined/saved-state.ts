@@ -9,7 +9,7 @@ import {
   isPlainPrototype,
 } from '../../../protocol/msgpack/encodable.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { writeExtension, writeNumber, writeText } from '../../../protocol/msgpack/msgpack-write.ts';
+import { writeExtension, writeNumber, writeString } from '../../../protocol/msgpack/msgpack-write.ts';
 import { Misfit, ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
 import type { StateMemory } from './state-memory.ts';
 
@@ -115,8 +115,8 @@ class SavedWriter extends ValueWriter {
   }
 
   protected override text(out: ByteWriter, text: string): void {
-    if (this.#escapes) writeText(out, escapeText(text));
-    else if (!writeText(out, text)) throw needsEscapes;
+    if (this.#escapes) writeString(out, escapeText(text));
+    else if (!writeString(out, text)) throw needsEscapes;
   }
 
   protected override number(out: ByteWriter, value: number): void {
@@ -146,7 +146,7 @@ class SavedWriter extends ValueWriter {
 
   #escape(out: ByteWriter, escape: string): void {
     if (!this.#escapes) throw needsEscapes;
-    writeText(out, escape);
+    writeString(out, escape);
   }
 }
 
