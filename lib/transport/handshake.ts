@@ -6,10 +6,12 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import {
   type Hello,
   MAX_HANDSHAKE_BYTES,
+  PeerFeature,
   type PeerIntroduction,
   type PeerRefusal,
 } from '../../protocol/peer/peer-handshake.ts';
 import type { PeerIdentity } from './transport.ts';
+import type { TransportContext, TransportLimits } from './transport-options.ts';
 
 /**
  * Collects the first bytes of a connection: `offsetBytes` of preamble, then one frame. Keeps at most
@@ -44,6 +46,29 @@ export class HandshakeBuffer {
     }
     return true;
   }
+}
+
+/** How this node introduces itself to the node `to`. */
+export function introductionTo(
+  context: Pick<TransportContext, 'identity' | 'policy' | 'tls'> & {
+    readonly limits: Pick<TransportLimits, 'maxFrameBytes'>;
+  },
+  to: number,
+): PeerIntroduction {
+  const { identity, limits, policy } = context;
+  return {
+    clusterId: identity.clusterId,
+    from: identity.nodeId,
+    to,
+    incarnation: identity.incarnation,
+    clientAddress: identity.clientAddress,
+    maxFrameBytes: limits.maxFrameBytes,
+    features: [...(identity.features ?? []), ...(context.tls === undefined ? [] : [PeerFeature.tls])],
+    ...(identity.peerAddress === undefined ? {} : { peerAddress: identity.peerAddress }),
+    ...(policy === undefined ? {} : { configIndex: policy.configIndex, timeMs: policy.timeMs }),
+    ...(identity.leaseMs === undefined ? {} : { leaseMs: identity.leaseMs }),
+    ...(identity.priority === undefined ? {} : { priority: identity.priority }),
+  };
 }
 
 /** Whether `bytes`, as far as they have arrived, begin like a connection from a peer. */

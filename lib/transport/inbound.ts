@@ -21,6 +21,7 @@ import { networkOf } from '../../protocol/address.ts';
 import {
   answerForStranger,
   HandshakeBuffer,
+  introductionTo,
   looksLikePeer,
   strangerText,
   TLS_HANDSHAKE,
@@ -28,7 +29,7 @@ import {
 import type { PeerTls } from './tls/peer-tls.ts';
 import { readEarly } from './tls/tls-socket.ts';
 import { readShared, ReadTurn } from './read-buffer.ts';
-import { introductionTo, maxFrameBytesOf, type TransportContext } from './transport-options.ts';
+import { maxFrameBytesOf, type TransportContext } from './transport-options.ts';
 
 /** Callbacks from an accepted connection to the transport. */
 export interface InboundHost {

@@ -15,9 +15,9 @@ import {
   type PeerRefusal,
 } from '../../protocol/peer/peer-handshake.ts';
 import { foreignAnswer, limitAnswer, noAnswer } from './dial-fault.ts';
-import { HandshakeBuffer, judgeWelcome } from './handshake.ts';
+import { HandshakeBuffer, introductionTo, judgeWelcome } from './handshake.ts';
 import { dial, reset } from './sockets.ts';
-import { introductionTo, type TransportContext } from './transport-options.ts';
+import { type TransportContext } from './transport-options.ts';
 
 /** Callbacks from a connection to the lane that made it. */
 export interface DialHost {

@@ -1,6 +1,6 @@
 import type { ListenWait } from './listen-patiently.ts';
 import { Lane, MAX_PEER_BODY_BYTES } from '../../protocol/constants.ts';
-import { PeerFeature, type PeerIntroduction, type PeerRefusal } from '../../protocol/peer/peer-handshake.ts';
+import type { PeerRefusal } from '../../protocol/peer/peer-handshake.ts';
 import type { PeerTls } from './tls/peer-tls.ts';
 import type { PeerIdentity, PeerNames, PeerPolicy, TransportEvents } from './transport.ts';
 import { systemRuntime } from '../util/runtime.ts';
@@ -78,29 +78,6 @@ export interface TransportContext extends TcpTransportOptions {
 
 export function transportContext(options: TcpTransportOptions): TransportContext {
   return { setTimer: systemTimer, ...options, limits: { ...defaults, ...options.limits } };
-}
-
-/** How this node introduces itself to the node `to`. */
-export function introductionTo(
-  context: Pick<TransportContext, 'identity' | 'policy' | 'tls'> & {
-    readonly limits: Pick<TransportLimits, 'maxFrameBytes'>;
-  },
-  to: number,
-): PeerIntroduction {
-  const { identity, limits, policy } = context;
-  return {
-    clusterId: identity.clusterId,
-    from: identity.nodeId,
-    to,
-    incarnation: identity.incarnation,
-    clientAddress: identity.clientAddress,
-    maxFrameBytes: limits.maxFrameBytes,
-    features: [...(identity.features ?? []), ...(context.tls === undefined ? [] : [PeerFeature.tls])],
-    ...(identity.peerAddress === undefined ? {} : { peerAddress: identity.peerAddress }),
-    ...(policy === undefined ? {} : { configIndex: policy.configIndex, timeMs: policy.timeMs }),
-    ...(identity.leaseMs === undefined ? {} : { leaseMs: identity.leaseMs }),
-    ...(identity.priority === undefined ? {} : { priority: identity.priority }),
-  };
 }
 
 /** Largest frame accepted on a lane. */

@@ -1,10 +1,10 @@
 import fs from 'node:fs';
 import { setTimeout as pause } from 'node:timers/promises';
-import { LOG_DIRECTORY } from '../engine/open-log-files.ts';
 import { VOTE_FILE } from '../recovery/vote-file.ts';
 import { processExists, startOf } from './process-mark.ts';
 import { listenAlone, type LiveSocket } from './live-socket.ts';
 import { attempt, systemError } from '../disk/disk-error.ts';
+import { LOG_DIRECTORY } from '../directory-layout.ts';
 
 /** A node that serves clients writes more often than this. */
 const WATCH_MS = 1_000;

@@ -8,15 +8,15 @@ import { type DirectoryLock, lockDirectory, type LockRemark } from '../directory
 import { diskError, diskErrorCode, PATH_FAULTS } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
 import { LogEngine } from '../engine/log-engine.ts';
-import { defaultLogSizes, type LogSizes } from '../log-options.ts';
 import { recoverLog } from '../recovery/log-recovery.ts';
 import { makeDirectory, NodeDisk } from '../disk/node-disk.ts';
-import { hasMergedStore, LOG_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
 import { ownerOfSegments, segmentsIn } from '../segments/segment-reader.ts';
 import { VoteFile } from '../recovery/vote-file.ts';
 import { decodeIdentity, type Identity, IDENTITY_FILE, readIdentity, writeIdentity } from './identity.ts';
 import { PEER_FILE, PeerFile } from './peer-file.ts';
 import { UNFINISHED } from './new-directory.ts';
+import { hasMergedStore, LOG_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+import { defaultLogSizes, type LogSizes } from '../log-store.ts';
 
 const WATCH_MS = 2_000;
 

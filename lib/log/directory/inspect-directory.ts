@@ -19,13 +19,6 @@ import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import { findLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import type { LogDamage } from '../log-store.ts';
-import {
-  hasMergedStore,
-  LOG_DIRECTORY,
-  MERGED_DIRECTORY,
-  ownerOf,
-  SNAPSHOT_DIRECTORY,
-} from '../engine/open-log-files.ts';
 import { inspectSnapshots, type SnapshotReport, summarize } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { HARD_STATE_KIND, decodeHardState, measureRecord } from '../segments/log-record.ts';
@@ -39,6 +32,13 @@ import {
 } from '../segments/segment-reader.ts';
 import { type Identity, IDENTITY_FILE, readIdentity } from './identity.ts';
 import { PEER_FILE, PeerFile } from './peer-file.ts';
+import {
+  hasMergedStore,
+  LOG_DIRECTORY,
+  MERGED_DIRECTORY,
+  ownerOf,
+  SNAPSHOT_DIRECTORY,
+} from '../directory-layout.ts';
 
 /** Everything that can be found out about a data directory without changing it. Offsets and sizes in bytes. */
 export interface DirectoryReport {

@@ -7,12 +7,11 @@ import type { Disk } from '../disk/disk.ts';
 import { type Identity, IDENTITY_FILE, writeIdentity } from './identity.ts';
 import { isLockFile } from '../directory-lock/lock-claim.ts';
 import { LogEngine } from '../engine/log-engine.ts';
-import { defaultLogSizes } from '../log-options.ts';
-import type { LogSlice } from '../log-store.ts';
-import { LOG_DIRECTORY, MERGED_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
+import { defaultLogSizes, type LogSlice } from '../log-store.ts';
 import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { attempt } from '../disk/disk-error.ts';
+import { LOG_DIRECTORY, MERGED_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
 /** The initial state of the data directories of a new cluster. */
 export interface Beginning {

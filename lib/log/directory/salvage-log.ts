@@ -9,18 +9,18 @@ import { HARD_STATE_KIND, measureRecord } from '../segments/log-record.ts';
 import { readSegmentHeader, SegmentReader, segmentsIn } from '../segments/segment-reader.ts';
 import { findLog, followsOn, type RecoveredLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import type { LogSlice } from '../log-store.ts';
+import { contentOfFile } from '../snapshots/snapshot-file.ts';
+import { inspectSnapshots, type SnapshotReport } from '../snapshots/snapshot-files.ts';
+import type { Identity } from './identity.ts';
+import { type DirectoryReport, inspectDirectory } from './inspect-directory.ts';
+import type { Beginning } from './new-directory.ts';
 import {
   hasMergedStore,
   LOG_DIRECTORY,
   MERGED_DIRECTORY,
   ownerOf,
   SNAPSHOT_DIRECTORY,
-} from '../engine/open-log-files.ts';
-import { contentOfFile } from '../snapshots/snapshot-file.ts';
-import { inspectSnapshots, type SnapshotReport } from '../snapshots/snapshot-files.ts';
-import type { Identity } from './identity.ts';
-import { type DirectoryReport, inspectDirectory } from './inspect-directory.ts';
-import type { Beginning } from './new-directory.ts';
+} from '../directory-layout.ts';
 
 const READ_BYTES = 4 << 20;
 

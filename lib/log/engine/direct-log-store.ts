@@ -5,12 +5,22 @@ import type { Disk } from '../disk/disk.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import type { LogEngine } from './log-engine.ts';
 import { type OnResult, LogScheduler, type LogStep } from './log-scheduler.ts';
-import { defaultLogSizes, type LogSizes } from '../log-options.ts';
 import { Scrubber } from './scrubber.ts';
-import type { LogDamage, LogEvents, LogSlice, LogStats, LogStore, LogWrite, Recovery } from '../log-store.ts';
-import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY, openLogFiles } from './open-log-files.ts';
+import {
+  defaultLogSizes,
+  type LogDamage,
+  type LogEvents,
+  type LogSizes,
+  type LogSlice,
+  type LogStats,
+  type LogStore,
+  type LogWrite,
+  type Recovery,
+} from '../log-store.ts';
+import { openLogFiles } from './open-log-files.ts';
 import { performSnapshotCall, RemoteSnapshots, type SnapshotCall } from '../snapshots/remote-snapshots.ts';
 import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
+import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
 /** Work that can be scheduled: a step of the log, a call on snapshots, or the delivery of an answer. */
 export type DirectStep = LogStep | 'snapshot' | 'deliver';

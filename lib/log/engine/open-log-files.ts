@@ -1,5 +1,3 @@
-import { crc32 } from '../../../protocol/crc.ts';
-import type { NodeId } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import type { Recovery, StoredSnapshot } from '../log-store.ts';
@@ -7,22 +5,7 @@ import { type RecoveredSnapshots, recoverSnapshots } from '../snapshots/snapshot
 import { type RecoveredLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { type EngineOptions, LogEngine } from './log-engine.ts';
-
-/** The subdirectories of a node's data directory. */
-export const LOG_DIRECTORY = 'log';
-export const SNAPSHOT_DIRECTORY = 'snapshots';
-/** It has a log and snapshots of its own. A node without merged data has no such directory. */
-export const MERGED_DIRECTORY = 'merged';
-
-/** Whether a data directory holds merged data. */
-export function hasMergedStore(disk: Pick<Disk, 'exists'>, path: string): boolean {
-  return disk.exists(`${path}/${MERGED_DIRECTORY}`);
-}
-
-/** The checksum stored in every file of a node, so that files of another node are noticed. */
-export function ownerOf(of: { clusterId: string; nodeId: NodeId; incarnation: string }): number {
-  return crc32(`${of.clusterId}\n${of.nodeId}\n${of.incarnation}`);
-}
+import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
 export interface OpenedLogFiles {
   readonly engine: LogEngine;

@@ -8,9 +8,9 @@ import {
   withFile,
   writeFully,
 } from '../disk/disk.ts';
-import type { LogSizes } from '../log-options.ts';
 import type { Segment } from '../segments/log-image.ts';
 import type { OpenSpare, SegmentWriter } from '../segments/segment-writer.ts';
+import type { LogSizes } from '../log-store.ts';
 
 /** No segment takes up more than this fraction of a disk, because a log shrinks only by whole segments. */
 const DISK_SHARE = 16;

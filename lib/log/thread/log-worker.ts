@@ -3,12 +3,11 @@ import { performance } from 'node:perf_hooks';
 import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { diskError } from '../disk/disk-error.ts';
 import { LogScheduler, type LogSchedulerEvents } from '../engine/log-scheduler.ts';
-import type { LogSizes } from '../log-options.ts';
-import type { LogSlice } from '../log-store.ts';
+import type { LogSizes, LogSlice } from '../log-store.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { lowMark } from '../disk/disk.ts';
 import { SMALL_SHARE } from '../segments/segment-writer.ts';
-import { type OpenedLogFiles, openLogFiles, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
+import { type OpenedLogFiles, openLogFiles } from '../engine/open-log-files.ts';
 import { Scrubber } from '../engine/scrubber.ts';
 import {
   decodeAppend,
@@ -19,6 +18,7 @@ import {
 } from './thread-messages.ts';
 import { RingReader } from './thread-ring.ts';
 import type { LogEngine } from '../engine/log-engine.ts';
+import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
 /**
  * The log thread: one task that lasts as long as the log is open. It sleeps on its ring. Once woken, it takes every

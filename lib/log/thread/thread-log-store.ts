@@ -3,18 +3,18 @@ import fs from 'node:fs';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import type { Index } from '../../core/types.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
-import { defaultLogSizes, type LogSizes } from '../log-options.ts';
-import type {
-  LogEvents,
-  LogSlice,
-  LogStats,
-  LogStore,
-  LogWrite,
-  Recovery,
-  RecoveryProgress,
-  SegmentStats,
+import {
+  defaultLogSizes,
+  type LogEvents,
+  type LogSizes,
+  type LogSlice,
+  type LogStats,
+  type LogStore,
+  type LogWrite,
+  type Recovery,
+  type RecoveryProgress,
+  type SegmentStats,
 } from '../log-store.ts';
-import { LOG_DIRECTORY, MERGED_DIRECTORY, SNAPSHOT_DIRECTORY } from '../engine/open-log-files.ts';
 import type { RemoteSnapshots } from '../snapshots/remote-snapshots.ts';
 import { segmentSequence } from '../segments/segment-format.ts';
 import { parseSnapshotName } from '../snapshots/snapshot-format.ts';
@@ -29,6 +29,7 @@ import {
 import { RingWriter, ringMemory } from './thread-ring.ts';
 import { SnapshotThread } from './snapshot-thread.ts';
 import { WorkerThread } from './worker-thread.ts';
+import { LOG_DIRECTORY, MERGED_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
 export interface LogStoreOptions {
   /** The node's data directory, which already has an identity. */

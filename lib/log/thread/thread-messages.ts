@@ -1,12 +1,12 @@
 import type { MessagePort } from 'node:worker_threads';
 import { CordwoodError, type ErrorCode, knownCode, messageOf } from '../../../protocol/errors.ts';
 import { diskError, diskErrorCode, systemError } from '../disk/disk-error.ts';
-import type { LogSizes } from '../log-options.ts';
 import { sendDirectAck } from './direct-ack-socket.ts';
 import type {
   AckChannel,
   DirectAckTarget,
   LogDamage,
+  LogSizes,
   LogWrite,
   Recovery,
   SegmentStats,

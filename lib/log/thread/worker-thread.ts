@@ -7,6 +7,7 @@ import { Piscina } from 'piscina';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { checkWorkingDirectory, hasSubstitute } from '../working-directory.ts';
 import { snapshotProgram } from './snapshot-program.ts';
+import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
 /** The worker files beside this one, without extension. Their default exports receive a task with a port. */
 type WorkerName = 'log-worker' | 'snapshot-worker';
@@ -195,7 +196,7 @@ export function startThreads(directory: string): void {
   startAhead('log-worker');
   try {
     // Without a snapshot, the snapshot thread is not needed for a while.
-    if (readdirSync(path.join(directory, 'snapshots')).length > 0) startAhead('snapshot-worker');
+    if (readdirSync(path.join(directory, SNAPSHOT_DIRECTORY)).length > 0) startAhead('snapshot-worker');
   } catch {
     // The directory does not exist yet.
   }

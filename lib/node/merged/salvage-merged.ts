@@ -3,10 +3,10 @@ import type { Identity } from '../../log/directory/identity.ts';
 import type { Beginning } from '../../log/directory/new-directory.ts';
 import { type SalvagedJournal, salvageJournal } from '../../log/directory/salvage-log.ts';
 import type { Disk } from '../../log/disk/disk.ts';
-import { ownerOf } from '../../log/engine/open-log-files.ts';
 import { MergedData } from '../../merge/index.ts';
 import { JOURNAL_TERM, recordsIn } from './journal.ts';
 import { emptyMerged, loadMerged, type MergedState, saveMerged, snapshotMeta } from './merged-files.ts';
+import { ownerOf } from '../../log/directory-layout.ts';
 
 /** The most bytes that are passed from one node's data to another's at once. */
 const PIECE_BYTES: number = 4 << 20;

@@ -1,6 +1,5 @@
 import { DataDirectory, identityIn } from '../../log/directory/data-directory.ts';
 import { NodeDisk } from '../../log/disk/node-disk.ts';
-import { hasMergedStore } from '../../log/engine/open-log-files.ts';
 import type { LogEvents } from '../../log/log-store.ts';
 import { openLogStore, openMergedStore } from '../../log/thread/thread-log-store.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
@@ -17,6 +16,7 @@ import type { Environment } from './bootstrap.ts';
 import { connectPeers } from './connect-peers.ts';
 import { joinCluster } from './join-cluster.ts';
 import { takeOver } from './take-over.ts';
+import { hasMergedStore } from '../../log/directory-layout.ts';
 
 /** Opens the environment of a real node: files in `options.dataDir`, and peers over TCP. */
 export async function openSystemEnvironment(

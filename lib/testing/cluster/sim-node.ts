@@ -20,7 +20,6 @@ import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
 import type { Random } from '../../core/random.ts';
 import type { Disk } from '../../log/disk/disk.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
-import { hasMergedStore, MERGED_DIRECTORY } from '../../log/engine/open-log-files.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { nobody } from '../../node/options/options.ts';
 import type { PeerIdentity } from '../../transport/transport.ts';
@@ -28,6 +27,7 @@ import { formatMessage } from '../cores/packet.ts';
 import type { EventQueue } from '../event-queue.ts';
 import { below } from '../story.ts';
 import { clientAddressOf, memberOf, peerOf, type SimNetwork } from './sim-network.ts';
+import { hasMergedStore, MERGED_DIRECTORY } from '../../log/directory-layout.ts';
 
 /** How often a node checks its disk: the free space, and one piece of the data at rest. */
 const CARE_MS = 250;

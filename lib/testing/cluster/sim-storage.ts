@@ -1,12 +1,12 @@
 import type { Random } from '../../core/random.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Disk } from '../../log/disk/disk.ts';
-import { LOG_DIRECTORY } from '../../log/engine/open-log-files.ts';
 import { recoverLog } from '../../log/recovery/log-recovery.ts';
 import { MemoryDisk } from '../../log/disk/memory-disk.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
 import { below } from '../story.ts';
 import { attempt, systemError } from '../../log/disk/disk-error.ts';
+import { LOG_DIRECTORY } from '../../log/directory-layout.ts';
 
 /** How a disk call can fail: with an error, after a few bytes only, or by a power failure halfway through. */
 export type DiskFault = 'EIO' | 'ENOSPC' | 'short' | 'power';

@@ -8,7 +8,7 @@ import type { AckChannel } from '../../log/log-store.ts';
 import type { PeerPolicy, PeerIdentity, Transport, TransportEvents } from '../../transport/transport.ts';
 import { OVERWRITTEN, SimPipe, type SimNetwork } from './sim-network.ts';
 import type { SimRuntime } from './sim-runtime.ts';
-import { introductionTo } from '../../transport/transport-options.ts';
+import { introductionTo } from '../../transport/handshake.ts';
 
 const LANES = [Lane.control, Lane.data, Lane.bulk] as const;
 

@@ -103,7 +103,7 @@ t.test(
     await second.close();
 
     const { openLogFiles } = await import('../../../lib/log/engine/open-log-files.ts');
-    const { defaultLogSizes } = await import('../../../lib/log/log-options.ts');
+    const { defaultLogSizes } = await import('../../../lib/log/log-store.ts');
     const { NodeDisk } = await import('../../../lib/log/disk/node-disk.ts');
     const settings = { sizes: defaultLogSizes, owner: second.owner, random: () => {} };
     const { engine } = openLogFiles(new NodeDisk(), path, settings, false);

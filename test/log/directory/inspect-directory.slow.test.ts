@@ -4,12 +4,13 @@ import t from 'tap';
 import { lockDirectory } from '../../../lib/log/directory-lock/directory-lock.ts';
 import { inspectDirectory, type RecordReport } from '../../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
-import { openLogFiles, ownerOf } from '../../../lib/log/engine/open-log-files.ts';
+import { openLogFiles } from '../../../lib/log/engine/open-log-files.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { config, tinySizes } from '../support/log-model.ts';
 import { randomFrom } from '../../support/random.ts';
 import { makeDirectory } from '../support/made-directory.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { ownerOf } from '../../../lib/log/directory-layout.ts';
 
 const disk = new NodeDisk();
 

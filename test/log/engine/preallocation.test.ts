@@ -1,7 +1,7 @@
 import t from 'tap';
-import type { LogSizes } from '../../../lib/log/log-options.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { entry, open, tinySizes, writeOf } from '../support/log-model.ts';
+import type { LogSizes } from '../../../lib/log/log-store.ts';
 
 const sizes: LogSizes = { ...tinySizes, maxSegmentBytes: 4096, spareSegments: 8 };
 

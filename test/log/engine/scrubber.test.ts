@@ -2,10 +2,9 @@ import t from 'tap';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { inspectSegments } from '../../../lib/log/directory/inspect-directory.ts';
-import type { LogSizes } from '../../../lib/log/log-options.ts';
 import { Scrubber } from '../../../lib/log/engine/scrubber.ts';
 import type { Disk } from '../../../lib/log/disk/disk.ts';
-import type { LogDamage } from '../../../lib/log/log-store.ts';
+import type { LogDamage, LogSizes } from '../../../lib/log/log-store.ts';
 import { config, entry, open, tinySizes, writeOf } from '../support/log-model.ts';
 import { randomFrom } from '../../support/random.ts';
 

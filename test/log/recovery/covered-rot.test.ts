@@ -3,12 +3,13 @@ import t, { type Test } from 'tap';
 import { inspectDirectory } from '../../../lib/log/directory/inspect-directory.ts';
 import { writeIdentity } from '../../../lib/log/directory/identity.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
-import { openLogFiles, ownerOf } from '../../../lib/log/engine/open-log-files.ts';
+import { openLogFiles } from '../../../lib/log/engine/open-log-files.ts';
 import type { OpenedLogFiles } from '../../../lib/log/engine/open-log-files.ts';
 import { SnapshotFiles } from '../../../lib/log/snapshots/snapshot-files.ts';
 import { SalvagedLog, salvageJournal } from '../../../lib/log/directory/salvage-log.ts';
 import { LogModel, config, entry, show, tinySizes, writeOf } from '../support/log-model.ts';
 import { randomFrom } from '../../support/random.ts';
+import { ownerOf } from '../../../lib/log/directory-layout.ts';
 
 const ENTRIES = 24;
 const SNAPSHOT = 15;

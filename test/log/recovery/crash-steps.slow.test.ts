@@ -2,13 +2,14 @@ import t from 'tap';
 import { createDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { IDENTITY_FILE, readIdentity } from '../../../lib/log/directory/identity.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
-import { openLogFiles, ownerOf } from '../../../lib/log/engine/open-log-files.ts';
+import { openLogFiles } from '../../../lib/log/engine/open-log-files.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { tinySizes } from '../support/log-model.ts';
 import { crashImages } from '../support/crash-images.ts';
 import { logStories } from '../support/crash-stories.ts';
 import { crashTable } from '../support/crash-table.ts';
 import { stepOf } from '../support/disk-trace.ts';
+import { ownerOf } from '../../../lib/log/directory-layout.ts';
 
 /** What the table says, and what was seen. */
 const table = crashTable();

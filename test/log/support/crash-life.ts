@@ -1,11 +1,11 @@
 import { SnapshotFiles } from '../../../lib/log/snapshots/snapshot-files.ts';
 import type { LogEngine } from '../../../lib/log/engine/log-engine.ts';
-import type { LogSizes } from '../../../lib/log/log-options.ts';
 import type { OpenedLogFiles } from '../../../lib/log/engine/open-log-files.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { LogModel, config, entry, open, show, tinySizes, writeOf } from './log-model.ts';
 import { crashImages, fingerprint } from './crash-images.ts';
 import { stepOf } from './disk-trace.ts';
+import type { LogSizes } from '../../../lib/log/log-store.ts';
 
 /** What a directory may say after a crash. */
 export interface State {

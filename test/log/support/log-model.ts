@@ -1,7 +1,6 @@
 import { openLogFiles } from '../../../lib/log/engine/open-log-files.ts';
 import type { OpenedLogFiles } from '../../../lib/log/engine/open-log-files.ts';
-import type { LogSizes } from '../../../lib/log/log-options.ts';
-import type { LogWrite } from '../../../lib/log/log-store.ts';
+import type { LogSizes, LogWrite } from '../../../lib/log/log-store.ts';
 import type { Disk } from '../../../lib/log/disk/disk.ts';
 import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
 import type { Config, HardState } from '../../../lib/core/types.ts';

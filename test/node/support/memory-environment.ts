@@ -1,15 +1,14 @@
 import { randomFillSync, randomUUID } from 'node:crypto';
 import { parseAddress } from '../../../protocol/address.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
-import type { LogSizes } from '../../../lib/log/log-options.ts';
 import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
-import type { LogEvents } from '../../../lib/log/log-store.ts';
-import { hasMergedStore, MERGED_DIRECTORY, ownerOf } from '../../../lib/log/engine/open-log-files.ts';
+import type { LogEvents, LogSizes } from '../../../lib/log/log-store.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { askIntroduction } from '../../../lib/transport/ask-introduction.ts';
 import type { OpenEnvironment } from '../../../lib/node/start/bootstrap.ts';
 import { createTcpTransport } from '../../../lib/transport/tcp-transport.ts';
+import { hasMergedStore, MERGED_DIRECTORY, ownerOf } from '../../../lib/log/directory-layout.ts';
 
 /** A disk that can be made to stand still: its work waits until it continues. */
 export class DiskGate {
