@@ -32,7 +32,7 @@ export class Slot {
   view: DataView = viewOf(NOTHING);
   start = 0;
   end = 0;
-  /** The text follows that of this slot, and one byte between them. */
+  /** If set, the text is copied to one byte after the end of that slot's text. */
   follows: Slot | null = null;
 
   /** A view of the text. */
@@ -54,10 +54,10 @@ const [TEXT, NUMBER, FLAG, VALUE, VALUES, STRUCTURE] = [0, 1, 2, 3, 4, 5];
 /** A structure may have values a few levels down, whose own depth the part checks. */
 const MAX_STRUCTURE_DEPTH = Limits.maxValueDepth + 2;
 
-/** A field in the form that is quickest to follow: all steps have the same members. */
+/** A field, prepared for reading. All steps have the same members, so that V8 sees one shape. */
 interface Step {
   readonly kind: number;
-  /** What is said if the field is not valid. */
+  /** The message for a field that is not valid. */
   readonly problem: string;
   readonly min: number;
   readonly max: number;
@@ -88,13 +88,13 @@ interface Plan {
  * }
  */
 export class CommandReader {
-  /** Why the last command is not valid. If it is, what `refuse` says is that the machine has no case for it. */
+  /** Why the last command is not valid. A valid one reaches `refuse` only if the machine has no case for it. */
   #problem = NO_CASE;
   readonly #sources = new LastView();
   readonly #slots = new Map<string, Slot>();
   /** By the number of the operation. */
   readonly #plans: (Plan | undefined)[] = Array.from({ length: 128 });
-  /** The slots of these steps, from this one on, are still marked as left out. */
+  /** The slots of these steps, from `#omittedFrom` on, are still marked as left out by the last command. */
   #omittedSteps: readonly Step[] | null = null;
   #omittedFrom = 0;
 
@@ -134,8 +134,8 @@ export class CommandReader {
   }
 
   /**
-   * Answers what is not valid, with the reader's reason or with one that the machine has found. This is also the `default`
-   * of every `switch` over operations: a new one must never be taken for another.
+   * Refuses an invalid command, with the reader's reason or with one that the machine has found. This is also the
+   * `default` of every `switch` over operations, so that a new operation is never mistaken for another.
    */
   refuse(out: ByteWriter, problem: string = this.#problem): number {
     writeText(out, problem);

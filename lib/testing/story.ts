@@ -61,7 +61,7 @@ export function drawQuorum(dice: Random, count: number): { copies: number | 'maj
   return { copies: copies === 0 ? 'majority' : copies, zones: pick(dice, [1, 1, 2, 3]) };
 }
 
-/** Returns for how long, from now on, clients make no requests. */
+/** Returns how long the current period without requests still lasts; 0 if there is none. */
 export function lullMs(seed: number, nowMs: number): number {
   if (!hasLulls(seed)) return 0;
   const leftMs = LULL_EVERY_MS - (nowMs % LULL_EVERY_MS);

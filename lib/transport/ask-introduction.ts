@@ -35,7 +35,7 @@ export interface AskOptions {
   readonly request?: IntroduceRequest | undefined;
 }
 
-/** Like `askIntroduction`, for an address that is a name if there are `names`. */
+/** Like `askIntroduction`. With `names`, `name` is looked up there first; otherwise it is the address. */
 export async function askByName(
   names: PeerNames | undefined,
   name: string,

@@ -6,7 +6,7 @@ import type { Logger } from '../util/logger.ts';
 import { pause, type Runtime, systemRuntime, throwIfAborted } from '../util/runtime.ts';
 import { listen, type PortKind } from './sockets.ts';
 
-/** What a node waits for if it cannot open a port yet. It always waits a while for an outgoing connection to end. */
+/** What to wait for if a port cannot be opened yet. If an outgoing connection holds it, the node always waits a while. */
 export interface ListenWait {
   /** Wait without limit until this machine has the address, and its name resolves: both come late after a power cut. */
   readonly forAddress?: boolean | undefined;
@@ -14,7 +14,7 @@ export interface ListenWait {
   readonly inUseMs?: number | undefined;
   /** Ends the wait with `ABORTED`. */
   readonly signal?: AbortSignal | undefined;
-  /** Is told what the node waits for. */
+  /** Gets a warning about what the node is waiting for. */
   readonly logger?: Pick<Logger, 'warn'> | undefined;
   readonly runtime?: Runtime | undefined;
 }
@@ -26,7 +26,7 @@ const OPEN_CONNECTION_MS = 15_000;
 /** Linux keeps the port of a closed connection for 60 s. */
 const CLOSED_CONNECTION_MS = 90_000;
 
-/** The system's errors for an address that may be there later. */
+/** The system's errors for an address that the machine may get later. */
 const LATE: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN', 'EAI_FAIL']);
 
 /** Why a port cannot be opened yet. */

@@ -18,7 +18,7 @@ const keptViews = new Array<Buffer | null>(KEPT_VIEW_BYTES + 1).fill(null);
 const READS_IN_A_ROW = 4;
 
 /**
- * Ends the turn of a socket that brings more than others should wait for. Libuv reads one again as long as it fills the
+ * Keeps a socket with much data from delaying the others. Libuv reads a socket again as long as each read fills the
  * buffer, up to 32 times: 8 MB from a peer took up to 33 ms.
  *
  * @example
@@ -33,7 +33,7 @@ export class ReadTurn {
     this.#socket = socket;
   }
 
-  /** Called for each read. After too many that filled the buffer, the socket is read on in the next turn of the event loop. */
+  /** Called for each read. After too many that filled the buffer, the socket is paused until the next turn. */
   took(bytes: number): void {
     this.#fullReads = bytes < READ_BYTES ? 0 : this.#fullReads + 1;
     if (this.#fullReads < READS_IN_A_ROW) return;

@@ -50,7 +50,7 @@ export class RedialPace {
 
   /**
    * Called when the peer shows during a pause that it is running. Returns whether to dial at once. Two pauses in a row are
-   * not cut short: the peer may send and accept nothing, and each frame would cause another dial.
+   * not cut short: if the peer sends frames but accepts no connections, each frame would cause another dial.
    */
   cutShort(): boolean {
     if (this.#pausesSinceCut < 2) return false;

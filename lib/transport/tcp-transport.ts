@@ -69,7 +69,7 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
   /** Lanes used since the last flush; a lane that alternates with another may be listed twice. */
   #unflushed: OutgoingLane[] = [];
   #closing: Promise<void> | null = null;
-  /** What waits for the first call of `setPeers`; null after that. */
+  /** Handshakes that wait for the first call of `setPeers`; null after that. */
   #waiting: (() => void)[] | null = [];
 
   constructor(options: TcpTransportOptions, server: Server) {

@@ -103,10 +103,10 @@ export interface PeerIdentity {
 
 /** Finds peers whose addresses in the configuration are only names, because their real addresses change. */
 export interface PeerNames {
-  /** Returns where a peer listened lately. */
+  /** Returns the last known address of a peer. */
   readonly locate: (name: string) => Address;
   /** Resolves to where a peer listens now. Rejects with `UNREACHABLE` if it does not. */
   readonly find: (name: string) => Promise<string>;
-  /** Is told where this node listens. */
+  /** Called with the address at which this node listens. */
   readonly onListening: (address: Address) => void;
 }

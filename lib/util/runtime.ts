@@ -28,8 +28,8 @@ export interface Runtime {
   /** Runs `callback` after the I/O that is ready now has been read. */
   defer(callback: () => void): void;
   /**
-   * Runs `callback` once after `delayMs`; the returned function cancels it. With `letsExit`, the process need not stay for
-   * it.
+   * Runs `callback` once after `delayMs`; the returned function cancels it. With `letsExit`, the timer does not keep the
+   * process alive.
    */
   timer(delayMs: number, callback: () => void, letsExit?: boolean): () => void;
   /** An unsigned 32-bit random number. */

@@ -35,7 +35,7 @@ export function unquoted(text: string): string {
     .trim();
 }
 
-/** Letters that are wrong, missing, too many or swapped in a name that was probably meant. */
+/** The most wrong, missing, extra or swapped letters with which a name is still recognised. */
 const MAX_MISTAKES = 2;
 
 /**

@@ -96,7 +96,7 @@ function scalarEnd(bytes: Uint8Array, at: number, end: number): number {
 
 /**
  * Handles arrays and maps with a counter for each open level, so that hostile nesting cannot exhaust the stack. A
- * request of 4 MB has millions of values, and the node stands still for as long as this takes.
+ * request of 4 MB has millions of values, and this blocks the node for as long as it takes.
  */
 function containerEnd(bytes: Uint8Array, at: number, end: number, maxDepth: number): number {
   let depth = 0;

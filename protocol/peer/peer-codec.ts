@@ -30,7 +30,7 @@ interface Layout<Name = string> {
   readonly flags?: readonly Name[];
 }
 
-/** Appends and their acks are not listed: each write takes them, so they have code of their own. */
+/** Appends and their acks are on the path of every write, so they have faster code of their own. */
 const LAYOUTS: { readonly [M in SmallMessage as M['kind']]: Layout<keyof M> } = {
   heartbeat: { fields: ['term', 'commit', 'readSeq', 'sentAtMs', 'restMs'] },
   heartbeatAck: { fields: ['term', 'readSeq', 'sentAtMs'] },
@@ -129,7 +129,7 @@ export function decodeMessage(bytes: Uint8Array, start: number, end: number): Me
   return message;
 }
 
-/** Checks a frame that has so many fields and flags, and returns its flags. */
+/** Checks a frame with this number of fields and flags, and returns its flags. */
 function checkFixedFrame(
   bytes: Uint8Array,
   start: number,

@@ -16,7 +16,7 @@ const ENTRY_HEADER_BYTES = 8;
 
 /** Yields a map as bytes. Each chunk is valid until the next one is requested. */
 export function* writeMap(map: KeyedMapView): Generator<Uint8Array, void, undefined> {
-  // It begins small: a machine has dozens of maps, most of them empty, and new memory for a chunk of each takes long.
+  // The buffer begins small: a machine has dozens of maps, most of them empty, and a whole chunk for each would be slow.
   const out = new ByteWriter(256);
   out.u32(map.headBytes).u64(map.count);
   const cursor = map.cursor();

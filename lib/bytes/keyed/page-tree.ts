@@ -31,7 +31,7 @@ const JOINED_BYTES: number = Math.floor((ROOM_BYTES * 3) / 4);
 
 /**
  * Keys in random order are hardly ever in the leaf of the last search. After this many misses in a row, only one search
- * in so many looks there first. A prime, so that it does not keep hitting the same step of a repeated command.
+ * in this many looks there first. It is a prime, so that this is not always the same step of a repeated command.
  */
 const MISSES = 7;
 
@@ -70,7 +70,7 @@ export class PageTree implements TreeRoot {
   #near = 0;
   /** Whether that leaf is the last one. Jobs and times are added there, and then need no search from the root. */
   #isLast = false;
-  /** Searches since one has found its key in the leaf of the one before. */
+  /** Number of searches in a row whose key was not in the leaf of the previous search. */
   #misses = 0;
 
   constructor(pool: SlabPool, views: OpenViews) {

@@ -108,7 +108,7 @@ async function isThere(file: string): Promise<boolean> {
   }
 }
 
-/** Returns null if the directory is not writable and no other process has it. */
+/** Claims the directory. If it is not writable, only checks that no other process has it, and returns null. */
 async function claimOrLook(path: string, traceless: boolean): Promise<DirectoryClaim | null> {
   try {
     return await claimAlone(path);

@@ -111,7 +111,7 @@ export class Scrubber {
     if (!this.#disk.exists(path)) return null;
     const reader = new SnapshotFileReader(this.#disk, path);
     try {
-      // A snapshot that was removed meanwhile is not read on, because its space is freed only when it is closed.
+      // Stop if the snapshot has been removed, because its space is freed only when the file is closed.
       for (let length = -1; length !== 0 && this.#disk.exists(path); this.#offset += length) {
         length = reader.read(this.#offset, PIECE_BYTES).length;
         yield;

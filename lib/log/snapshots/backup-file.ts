@@ -72,7 +72,7 @@ export class BackupFile {
   }
 }
 
-/** How files of other programs begin, and what they are. */
+/** The first bytes of compressed and encrypted files, with the names of their formats. */
 const PACKED: readonly (readonly [readonly number[], string])[] = [
   [[0x1f, 0x8b], 'gzip'],
   [[0x28, 0xb5, 0x2f, 0xfd], 'zstd'],
@@ -88,8 +88,8 @@ const SHOWN = 150;
 const HEAD_BYTES = 160;
 
 /**
- * Says what a file is that does not begin like a backup; null if it does. People keep their backups packed, and
- * `curl -o FILE` saves the error of a node under the same name. Neither must look like a backup that is lost.
+ * Describes a file that does not begin like a backup; null if it does. People compress their backups, and `curl -o FILE`
+ * saves a node's error message in place of one. Neither should be reported as a damaged backup.
  */
 function notABackup(head: Uint8Array): string | null {
   if (head.length === 0) return 'the file is empty';

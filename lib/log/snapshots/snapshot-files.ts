@@ -51,7 +51,7 @@ export function inspectSnapshots(disk: Disk, directory: string, owner: number): 
   return paths.map((path) => readSnapshot(disk, path, owner, true));
 }
 
-/** What a start makes of these snapshots, of which the newest comes first. */
+/** Returns the snapshot that a start would use, and the unreadable ones. `reports` begin with the newest. */
 export function summarize(reports: readonly SnapshotReport[]): RecoveredSnapshots {
   return {
     latest: reports.find(({ snapshot }) => snapshot !== null)?.snapshot ?? null,

@@ -56,7 +56,7 @@ export class SimRuntime implements Runtime {
     return this.#clock.offsetMs % 3 < 1 ? this.now() : 0;
   }
 
-  /** Other machines have more to do than they can: each thread waits for a core half of the time. */
+  /** Some machines are overloaded: each thread waits for a core half of the time. */
   waitedMs(): number {
     return this.#clock.offsetMs % 3 > 2 ? this.now() / 2 : 0;
   }
