@@ -7,8 +7,8 @@ import type { Client } from '../../lib/client/index.ts';
 import { runCommand } from './run-command.ts';
 import { whileConnected, withClient } from '../cluster/with-client.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
-import { NegativeAnswer } from '../command-line/exit-codes.ts';
-import { printLine } from '../terminal/print.ts';
+import { NegativeAnswer, UsageError } from '../command-line/exit-codes.ts';
+import { printError, printLine } from '../terminal/print.ts';
 import { whenNpmStops } from '../terminal/stop-signals.ts';
 
 export interface LockOptions extends ClusterOptions {
@@ -24,7 +24,9 @@ export async function runLock(
   words: readonly string[],
   options: LockOptions,
 ): Promise<void> {
-  if (name !== undefined && options.release === undefined && words.length > 0) {
+  if (options.release !== undefined && (name === undefined || words.length > 0))
+    throw new UsageError('--release takes the name of a lock, and no program');
+  if (name !== undefined && words.length > 0) {
     await whileConnected(options, async (client) => {
       process.exitCode = await runProgram(client, name, words, options);
     });
@@ -120,17 +122,14 @@ class Program {
     lost.addEventListener('abort', onLost);
     if (lost.aborted) onLost();
     try {
-      const status = await new Promise<number>((resolve, reject) => {
-        child.once('error', (error: NodeJS.ErrnoException) => {
-          if (child.pid !== undefined) reject(error);
-          else {
-            process.stderr.write(`cordwood: cannot run ${JSON.stringify(file)}: ${error.message}\n`);
-            resolve(error.code === 'ENOENT' ? NOT_FOUND : NOT_EXECUTABLE);
-          }
+      const status = await new Promise<number>((resolve) => {
+        child.on('error', (error: NodeJS.ErrnoException) => {
+          // A program that may not be sent signals, as under sudo, keeps running and must keep the lock.
+          const isRunning = child.pid !== undefined;
+          printError(`cannot ${isRunning ? 'stop' : 'run'} ${JSON.stringify(file)}: ${error.message}`);
+          if (!isRunning) resolve(error.code === 'ENOENT' ? NOT_FOUND : NOT_EXECUTABLE);
         });
-        child.once('exit', (code, signal) => {
-          resolve(code ?? statusOf(signal!));
-        });
+        child.once('exit', (code, signal) => resolve(code ?? statusOf(signal!)));
       });
       if (lost.aborted)
         throw new CordwoodError('CONFLICT', `${(lost.reason as Error).message}; the program was ended`);

@@ -6,10 +6,9 @@ import { oneLine } from '../../lib/util/text.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
 import { UsageError } from '../command-line/exit-codes.ts';
-import { whenNpmStops } from '../terminal/stop-signals.ts';
+import { StopSignals } from '../terminal/stop-signals.ts';
 import { whileConnected } from '../cluster/with-client.ts';
 
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 /** How much of a program's stderr is kept, to find its last line. */
 const MAX_LINE_LENGTH = 1000;
 /** How much a program may print as the result of a job. */
@@ -47,8 +46,8 @@ export async function work(
       return job.giveBack();
     }
   };
-  for (const signal of SIGNALS) process.once(signal, stop);
-  const leaveNpm = whenNpmStops(stop);
+  const signals = new StopSignals({ onStop: stop }, true);
+  signals.listen();
   try {
     await whileConnected(options, async (client) => {
       const isLooking = options.untilEmpty === true;
@@ -67,8 +66,7 @@ export async function work(
       }
     });
   } finally {
-    for (const signal of SIGNALS) process.off(signal, stop);
-    leaveNpm();
+    signals.close();
   }
   if (fault !== null) throw fault;
 }
@@ -129,6 +127,8 @@ function run(program: string, args: readonly string[], job: Job): Promise<Ended>
     child.stdin!.on('error', () => undefined);
     child.stdin!.end(valueBytes(encodeValue(job.value)));
     child.on('error', (error: NodeJS.ErrnoException) => {
+      // A program that may not be sent signals keeps running, and 'close' follows.
+      if (child.pid !== undefined) return;
       const why = error.code === 'ENOENT' ? 'there is no such program' : error.message;
       reject(new UsageError(`${program}: ${why}`));
     });

@@ -6,6 +6,7 @@ import t from 'tap';
 import { converse } from '../../../bin/nc/run-nc.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
+import { start } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 import { type CommandResult, PROGRAM, run } from '../support/run-command.ts';
@@ -45,7 +46,7 @@ t.test('the command fails if another client holds the lock', async (t) => {
 t.test('the program gets signals, and ends if the lock is lost', async (t) => {
   const script =
     'process.on("SIGTERM", () => process.exit(9)); console.log("up"); setInterval(() => {}, 1000)';
-  const start = async (name: string): Promise<ReturnType<typeof spawn>> => {
+  const begin = async (name: string): Promise<ReturnType<typeof spawn>> => {
     const child = spawn(node_, [PROGRAM, 'lock', name, '--ttl', '2000', '--', node_, '-e', script], {
       env: { ...process.env, ...env },
     });
@@ -53,15 +54,36 @@ t.test('the program gets signals, and ends if the lock is lost', async (t) => {
     await once(child.stdout, 'data');
     return child;
   };
-  const first = await start('signals');
+  const first = await begin('signals');
   first.kill('SIGTERM');
   t.same(await once(first, 'exit'), [9, null]);
-  const second = await start('lost');
+  const second = await begin('lost');
   const said = text(second.stderr!);
   const { owner } = (await client.lock('lost').state()).holders[0]!;
   await lock('lost', '--release', owner);
   t.same(await once(second, 'exit'), [1, null]);
   t.match(await said, /CONFLICT the lock "lost" is lost.*; the program was ended/);
+});
+
+t.test('the lock stays with a program that may not be sent signals', async (t) => {
+  // What Node does if the program belongs to another user, as under sudo.
+  const refuse = `import { ChildProcess } from 'node:child_process';
+    ChildProcess.prototype.kill = function () { this.emit('error', new Error('kill EPERM')); };`;
+  const script = 'console.log("up"); process.stdin.resume().on("end", () => process.exit(7))';
+  const preload = `--import=data:text/javascript,${encodeURIComponent(refuse)}`;
+  const args = [preload, PROGRAM, 'lock', 'foreign', '--', node_, '-e', script];
+  const { child, finished, stdout, stderr } = start(node_, args, { env: { ...process.env, ...env } });
+  await until('the program runs', () => stdout() !== '');
+  child.kill('SIGTERM');
+  await until('the signal is refused', () => stderr().includes('EPERM'));
+  t.equal((await client.lock('foreign').state()).holders.length, 1);
+  child.stdin!.end();
+  t.match(await finished, { code: 7 });
+});
+
+t.test('--release is not ignored', async (t) => {
+  for (const args of [['--release', 'x'], ['a', '--release', 'x', '--', 'true']])
+    t.match(await lock(...args), { code: 2, stdout: '', stderr: /--release takes/ });
 });
 
 t.test('a signal ends the wait for the lock', async (t) => {

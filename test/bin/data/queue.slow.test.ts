@@ -5,7 +5,9 @@ import { converse } from '../../../bin/nc/run-nc.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
-import { CommandHost, run } from '../support/run-command.ts';
+import { start } from '../../support/run-program.ts';
+import { until } from '../../support/until.ts';
+import { CommandHost, PROGRAM, run } from '../support/run-command.ts';
 
 const node = await startOneNode(t);
 const server = await startServer({ node, listen: { port: 0 } });
@@ -79,6 +81,20 @@ t.test('work runs a program for each job', async (t) => {
   t.equal(missing.code, 2);
   t.match(missing.stderr, /^cordwood: .\/no-such-program: there is no such program\n$/);
   await check(t, 'take run', 0, /\t1\tbad\n$/);
+});
+
+t.test('a signal that arrives twice, as under npx, lets the programs finish', async (t) => {
+  await check(t, 'push twice 1', 0, /\d/);
+  // The copy comes as soon as the first signal has been handled.
+  const copy = "process.once('SIGINT', () => setImmediate(() => process.kill(process.pid, 'SIGINT') && console.log('sent')))";
+  const script = 'process.on("SIGTERM", () => process.exit()); setTimeout(() => {}, 60000); fs.writeSync(1, `${process.pid}\\n`)';
+  const args = [`--import=data:text/javascript,${copy}`, PROGRAM, 'queue', 'work', 'twice', '--'];
+  const worker = start(process.execPath, [...args, process.execPath, '-e', script], { env: { ...process.env, ...env } });
+  await until('the program runs', () => worker.stdout() !== '');
+  worker.child.kill('SIGINT');
+  await until('the copy', () => worker.stdout().includes('sent') || worker.child.signalCode !== null);
+  process.kill(parseInt(worker.stdout()), 'SIGTERM');
+  t.match(await worker.finished, { code: 0, stderr: /^$/ });
 });
 
 t.test('options, groups, progress, results and cancelling have commands', async (t) => {
