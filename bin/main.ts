@@ -42,7 +42,7 @@ export async function main(args: readonly string[]): Promise<number> {
       ? ['start', ...joinLists(args)]
       : joinLists(args);
   const program = newProgram();
-  const named = COMMANDS[given[0] ?? ''];
+  const named = Object.hasOwn(COMMANDS, given[0] ?? '') ? COMMANDS[given[0]!] : undefined;
   const wanted =
     named !== undefined ? [named] : ASKS_VERSION.has(given[0] ?? '') ? [] : Object.values(COMMANDS);
   for (const load of new Set(wanted)) (await load()).register(program);

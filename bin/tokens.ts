@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, existsSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import { textOf } from '../lib/bytes/marked-text.ts';
 import { ANONYMOUS } from '../lib/server/access/caller.ts';
 import { MAX_TOKENS, newToken, readAuthFile, readIdentities } from '../lib/server/access/identities.ts';
@@ -108,6 +108,14 @@ function read(path: string): AuthFile {
 function write(path: string, file: AuthFile, isNew = false): void {
   const text = `${JSON.stringify(file, null, 2)}\n`;
   readIdentities(text);
+  if (isNew) {
+    writeFileSync(path, text, { flag: 'wx', mode: 0o600 });
+    return;
+  }
   // Written in place, so that its owner and mode do not change: the user that runs a node must still be able to read it.
-  writeFileSync(path, text, isNew ? { flag: 'wx', mode: 0o600 } : {});
+  // It grows by spaces first, so that a full disk leaves it usable.
+  const bytes = Buffer.byteLength(text);
+  appendFileSync(path, ' '.repeat(Math.max(0, bytes - statSync(path).size)));
+  writeFileSync(path, text, { flag: 'r+' });
+  truncateSync(path, bytes);
 }

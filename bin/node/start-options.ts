@@ -76,7 +76,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   '--data <dir>': { help: 'data directory (default: cordwood-data/<id>)' },
   '--takeover-ms <ms>': {
     help: 'how long to wait for the data directory and the ports if the previous process still has them (default: 0)',
-    integer: [0, 86_400_000],
+    time: [0, 86_400_000],
     sets: 'node.takeoverMs',
   },
   '--client-address <host:port>': {

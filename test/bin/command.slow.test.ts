@@ -134,6 +134,7 @@ t.test('a list is complete even if it needs several answers', async (t) => {
 
 t.test('an invalid command line is refused', async (t) => {
   const cases: [string[], RegExp][] = [
+    [['constructor'], /unknown command 'constructor'/],
     [['psuh', 'a', '1'], /unknown command 'psuh' \(did you mean push\?\)/],
     [['push', 'a'], /missing required argument 'value'/],
     [['pop', 'a', '--nope'], /unknown option '--nope'/],

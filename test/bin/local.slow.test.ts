@@ -69,6 +69,14 @@ function pretend(t: Test, id: number, mode: string): void {
   });
 }
 
+t.test('a cluster that was stopped before its start starts no node', async (t) => {
+  const { cluster } = bench(t);
+  t.teardown(() => cluster.kill());
+  await cluster.down();
+  await cluster.up();
+  t.same((await cluster.reports()).map(({ pid }) => pid), [null, null, null]);
+});
+
 t.test('the standard layout is that of the original stack server', async (t) => {
   t.same(
     localLayout(5).map((node) => [node.clientAddress, node.peerAddress]),

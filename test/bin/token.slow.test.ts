@@ -3,7 +3,7 @@ import path from 'node:path';
 import t from 'tap';
 import { main } from '../../bin/main.ts';
 import { type Identities, readIdentities } from '../../lib/server/access/identities.ts';
-import { cordwood } from '../support/run-program.ts';
+import { cordwood, PROGRAM, start } from '../support/run-program.ts';
 import { testDir } from '../support/test-dir.ts';
 
 /** What the command prints, and its status. */
@@ -76,8 +76,8 @@ t.test('commands change the --auth file, and keep its other content', async (t) 
 });
 
 t.test('a node with an unusable --auth file does not start', async (t) => {
-  const start = ['start', '--id', '1', '--cluster', '127.0.0.1:1', '--port', '0', '--data', '/dev/null/none'];
-  const { code, stderr } = await cordwood([...start, '--auth', '/dev/null/auth.json']);
+  const args = ['start', '--id', '1', '--cluster', '127.0.0.1:1', '--port', '0', '--data', '/dev/null/none'];
+  const { code, stderr } = await cordwood([...args, '--auth', '/dev/null/auth.json']);
   t.equal(code, 2);
   t.match(stderr, /cordwood: .*auth\.json does not exist/);
 });
@@ -86,4 +86,15 @@ t.test('a token that is refused leaves no empty --auth file behind', async (t) =
   const auth = path.join(testDir(t), 'auth.json');
   t.match(await run('token', 'new', 'anonymous', '--auth', auth), { code: 2, out: '' });
   t.match(await run('token', 'new', 'ci', '--auth', auth), { code: 0 });
+});
+
+t.test('an --auth file that cannot grow stays usable', { skip: process.platform === 'win32' }, async (t) => {
+  const auth = path.join(testDir(t), 'auth.json');
+  const tokens: string[] = [];
+  for (let i = 0; i < 10; i++) tokens.push((await run('token', 'new', `u${i}`, '--auth', auth)).out.trim());
+  const command = [process.execPath, PROGRAM, 'token', 'new', 'more', '--auth', auth];
+  const { finished } = start('sh', ['-c', 'ulimit -f 1; exec "$@"', 'sh', ...command]);
+  t.match(await finished, { code: 3, stdout: /^$/, stderr: /DISK_FULL/ });
+  const identities = readIdentities(readFileSync(auth, 'utf8'));
+  t.ok(tokens.every((token) => identities.ofToken(token) !== null));
 });

@@ -1,4 +1,4 @@
-import { Command } from 'commander';
+import { Command, Option } from 'commander';
 import t from 'tap';
 import { nodeSettings, serverSettings } from '../../../bin/node/node-settings.ts';
 import { FLAGS, type NumberedOptions, startOptions } from '../../../bin/node/start-options.ts';
@@ -69,4 +69,9 @@ t.test('a default that the help names is that of the library', async (t) => {
     compared++;
   }
   t.ok(compared >= 5);
+});
+
+t.test('every flag for a time takes a unit', async (t) => {
+  for (const usage of Object.keys(FLAGS))
+    if (usage.endsWith(' <ms>')) t.equal(parsed(usage.replace(' <ms>', '=2s'))[new Option(usage).attributeName()], 2000, usage);
 });
