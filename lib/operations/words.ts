@@ -1,5 +1,5 @@
 import { isUtf8 } from 'node:buffer';
-import type { Field } from '../../protocol/machines/fields.ts';
+import { type Field, flag as flagField } from '../../protocol/machines/fields.ts';
 import type { Operation } from '../../protocol/machines/operation.ts';
 import { OPERATIONS } from '../../protocol/machines/tables.ts';
 import { nearName } from '../util/text.ts';
@@ -134,7 +134,7 @@ export function parseWords(syntax: Syntax, words: readonly Word[]): OperationReq
       );
     else if (flag === '--key' && operation.right === 'write') extras.idempotencyKey = parseKey(next());
     else if (flag === '--json-value' && operation.takes.some(({ type }) => type === 'value'))
-      extras.isJson = true;
+      extras.isJson = parseField(JSON_VALUE, inline ?? '', flag) as boolean;
     else if (!mayBeOption || given.length < (syntax.door === 'line' ? args.length : required))
       given.push(word);
     else throw unknownOption(syntax, flag);
@@ -143,6 +143,8 @@ export function parseWords(syntax: Syntax, words: readonly Word[]): OperationReq
     throw malformed(`usage: ${usageWithOptions(syntax)}`);
   return requestOfWords(syntax, given, fields, extras);
 }
+
+const JSON_VALUE = flagField('jsonValue');
 
 interface Extras {
   /** A value that was given as an option. */

@@ -74,7 +74,10 @@ t.test('a cluster that was stopped before its start starts no node', async (t) =
   t.teardown(() => cluster.kill());
   await cluster.down();
   await cluster.up();
-  t.same((await cluster.reports()).map(({ pid }) => pid), [null, null, null]);
+  t.same(
+    (await cluster.reports()).map(({ pid }) => pid),
+    [null, null, null],
+  );
 });
 
 t.test('the standard layout is that of the original stack server', async (t) => {

@@ -9,6 +9,7 @@ import { errorReply, failureReply, rawReply, type SendLast } from '../http/http-
 import { toOriginForm } from '../http/http-request.ts';
 import type { Route } from '../http/http-routes.ts';
 import { OverviewFeed, overviewRoutes } from '../overview/overview-feed.ts';
+import { clientOf } from '../proxies.ts';
 import { pageFileRoutes } from '../ui/page-routes.ts';
 import { sessionRoutes } from '../ui/session-routes.ts';
 import { dataFeeds, dataRoutes } from '../data-routes/data-routes.ts';
@@ -82,7 +83,8 @@ export function createHttpGateway(options: HttpGatewayOptions): HttpGateway {
 
   const upgrade = async (incoming: IncomingMessage, head: Buffer): Promise<void> => {
     const { socket, headers } = incoming;
-    const { pass } = connections.of(socket);
+    const { pass, address } = connections.of(socket);
+    if (pass !== null && options.proxies !== null) pass.address = clientOf(address, headers, options.proxies);
     let refused =
       pass && (await refuseRequest(pass, headers, 'read', `GET ${LIVE_PATH}`).catch(failureReply));
     refused ??= places.has(socket) ? noPlace() : refuseHead(incoming, LIVE_PATH);

@@ -64,10 +64,16 @@ export class LazyGateway {
   }
 
   get(): Promise<HttpGateway> {
-    this.#gateway ??= loadGateway().then(({ createHttpGateway, page }) => {
-      const { ui, ...options } = this.#options();
-      return createHttpGateway({ ...options, page: ui ? page : null });
-    });
+    this.#gateway ??= loadGateway().then(
+      ({ createHttpGateway, page }) => {
+        const { ui, ...options } = this.#options();
+        return createHttpGateway({ ...options, page: ui ? page : null });
+      },
+      (error: unknown) => {
+        this.#gateway = null;
+        throw error;
+      },
+    );
     return this.#gateway;
   }
 

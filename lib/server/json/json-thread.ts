@@ -63,8 +63,13 @@ async function run<N extends keyof Conversions>(
   if (bytes.length <= LARGE_BYTES) return here();
   waitingBytes += bytes.length;
   try {
-    const thread = await (current ??= start());
-    if (thread === null) return here();
+    const starting = (current ??= start());
+    const thread = await starting;
+    if (thread === null) {
+      // The reason may pass, such as a lack of file descriptors.
+      if (current === starting) current = null;
+      return here();
+    }
     return await new Promise((resolve, reject) => {
       const id = ++lastId;
       thread.jobs.set(id, {
@@ -101,7 +106,6 @@ function start(): Promise<Thread | null> {
       };
       worker = new Worker(program, options);
     } catch {
-      current = null;
       resolve(null);
       return;
     }

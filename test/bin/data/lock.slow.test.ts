@@ -82,7 +82,10 @@ t.test('the lock stays with a program that may not be sent signals', async (t) =
 });
 
 t.test('--release is not ignored', async (t) => {
-  for (const args of [['--release', 'x'], ['a', '--release', 'x', '--', 'true']])
+  for (const args of [
+    ['--release', 'x'],
+    ['a', '--release', 'x', '--', 'true'],
+  ])
     t.match(await lock(...args), { code: 2, stdout: '', stderr: /--release takes/ });
 });
 

@@ -86,10 +86,14 @@ t.test('work runs a program for each job', async (t) => {
 t.test('a signal that arrives twice, as under npx, lets the programs finish', async (t) => {
   await check(t, 'push twice 1', 0, /\d/);
   // The copy comes as soon as the first signal has been handled.
-  const copy = "process.once('SIGINT', () => setImmediate(() => process.kill(process.pid, 'SIGINT') && console.log('sent')))";
-  const script = 'process.on("SIGTERM", () => process.exit()); setTimeout(() => {}, 60000); fs.writeSync(1, `${process.pid}\\n`)';
+  const copy =
+    "process.once('SIGINT', () => setImmediate(() => process.kill(process.pid, 'SIGINT') && console.log('sent')))";
+  const script =
+    'process.on("SIGTERM", () => process.exit()); setTimeout(() => {}, 60000); fs.writeSync(1, `${process.pid}\\n`)';
   const args = [`--import=data:text/javascript,${copy}`, PROGRAM, 'queue', 'work', 'twice', '--'];
-  const worker = start(process.execPath, [...args, process.execPath, '-e', script], { env: { ...process.env, ...env } });
+  const worker = start(process.execPath, [...args, process.execPath, '-e', script], {
+    env: { ...process.env, ...env },
+  });
   await until('the program runs', () => worker.stdout() !== '');
   worker.child.kill('SIGINT');
   await until('the copy', () => worker.stdout().includes('sent') || worker.child.signalCode !== null);

@@ -73,5 +73,6 @@ t.test('a default that the help names is that of the library', async (t) => {
 
 t.test('every flag for a time takes a unit', async (t) => {
   for (const usage of Object.keys(FLAGS))
-    if (usage.endsWith(' <ms>')) t.equal(parsed(usage.replace(' <ms>', '=2s'))[new Option(usage).attributeName()], 2000, usage);
+    if (usage.endsWith(' <ms>'))
+      t.equal(parsed(usage.replace(' <ms>', '=2s'))[new Option(usage).attributeName()], 2000, usage);
 });

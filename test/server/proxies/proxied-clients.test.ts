@@ -1,9 +1,13 @@
 // Clients behind a proxy, which this test plays itself.
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
 import t from 'tap';
 import { startServer, type Server, type ServerLimits } from '../../../lib/server/index.ts';
 import { encodePreamble } from '../../../protocol/client/client-codec.ts';
 import type { Ending } from '../../support/ending.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { AuthFile } from '../access/support/auth-file.ts';
 import { BinaryClient } from '../support/binary.ts';
 import { FakeNode } from '../support/fake-node.ts';
 import { ask, raw } from '../support/http.ts';
@@ -86,4 +90,18 @@ t.test('limits by address apply to clients and not to the proxy', async (t) => {
   };
   while (!(await Promise.all([push('203.0.113.8'), push('203.0.113.8')])).includes(429));
   t.equal(await push('203.0.113.9'), 200, 'another client of the same proxy');
+});
+
+t.test('a WebSocket is recorded with its own client, not with the one before it', async (t) => {
+  const auth = new AuthFile(t);
+  auth.write();
+  const audit = path.join(testDir(t), 'audit');
+  const options = { listen: { port: 0 }, proxyFrom: ['127.0.0.1'], auth: auth.path, audit };
+  await using server = await startServer({ node: new FakeNode(), ...options });
+  const get = (target: string, from: string, more = ''): string =>
+    `GET ${target} HTTP/1.1\r\nhost: localhost\r\nx-forwarded-for: ${from}\r\n${more}\r\n`;
+  const upgrade = get('/v1/live', '203.0.113.2', 'connection: upgrade\r\nupgrade: websocket\r\n');
+  t.match(await raw(server.port, get('/healthz', '203.0.113.1') + upgrade), /HTTP\/1.1 401 /);
+  await server.close();
+  t.match(readFileSync(audit, 'utf8'), /"address":"203\.0\.113\.2".*"action":"GET \/v1\/live"/);
 });
