@@ -194,7 +194,7 @@ export class ReplicatedMap<Value = unknown> {
    * for await (const change of users.watch('a')) console.log(change.type, change.key);
    */
   watch(prefix = '', options: WatchOptions = {}): AsyncGenerator<MapEvent<Value>, void, undefined> {
-    return watchMap<Value>(this, this.#calls, prefix, options);
+    return watchMap<Value>(this.#calls, this.name, prefix, options);
   }
 }
 

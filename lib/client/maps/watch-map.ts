@@ -3,7 +3,7 @@ import { Maps } from '../../../protocol/machines/maps.ts';
 import { assertKnown } from '../../util/check-options.ts';
 import type { MapEvent, MapPage } from './map-codec.ts';
 import type { ReadLevelName } from '../options.ts';
-import { call, type PartCalls, whileWaiting } from '../part-calls.ts';
+import { call, type Calls, listPages, type PartCalls, whileWaiting } from '../part-calls.ts';
 import { leavable, untilLeft } from '../leavable.ts';
 import { persist } from '../persist.ts';
 
@@ -18,14 +18,9 @@ export interface WatchOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The parts of a map that its watches use. */
-interface Watched<Value> {
-  readonly name: string;
-  pages(prefix: string, options: { signal?: AbortSignal | undefined }): AsyncIterable<MapPage<Value>>;
-}
-
 /** How long a node waits for a change before it answers that there is none. */
 const WAIT_MS = 20_000;
+const PAGE_LENGTH = 1000;
 
 interface Changes {
   readonly position: number;
@@ -35,8 +30,8 @@ interface Changes {
 
 /** See `ReplicatedMap.watch`. */
 export function watchMap<Value>(
-  map: Watched<Value>,
   calls: PartCalls,
+  name: string,
   prefix: string,
   options: WatchOptions,
 ): AsyncGenerator<MapEvent<Value>, void, undefined> {
@@ -46,17 +41,16 @@ export function watchMap<Value>(
     throw badArgument(new RangeError('after must be a revision, and cannot be used with initial'));
   const leaving = new AbortController();
   const signal = untilLeft(options.signal, leaving);
-  const ask = (from: number | null, level: ReadLevelName = 'local'): Promise<Changes> =>
-    persist(calls.runtime, signal, () =>
-      // The level `local` is also used to find the first position. A linearizable read may be answered after a put that
-      // was called later, and the watch would miss that put. A node that is behind only reports a few earlier changes.
-      call(
-        calls,
-        Maps.changes,
-        { name: map.name, prefix, position: from, waitMs: WAIT_MS },
-        { ...whileWaiting(WAIT_MS, signal), level },
-      ),
-    );
+  const persistent: Calls = {
+    ...calls,
+    read: (...query) => persist(calls.runtime, signal, () => calls.read(...query)),
+  };
+  // The level `local` is also used to find the first position. A linearizable read may be answered after a put that was
+  // called later, and the watch would miss that put. A node that is behind only reports a few earlier changes.
+  const ask = (position: number | null, level: ReadLevelName = 'local'): Promise<Changes> => {
+    const fields = { name, prefix, position, waitMs: WAIT_MS };
+    return call(persistent, Maps.changes, fields, { ...whileWaiting(WAIT_MS, signal), level });
+  };
   // The position is asked for at once, so that the watch includes changes made before its first event is awaited.
   const now = after === undefined && !initial ? ask(null) : null;
   now?.catch(() => undefined);
@@ -69,7 +63,9 @@ export function watchMap<Value>(
       if (after !== undefined)
         await requireReached(after, async (level) => (await ask(null, level)).position);
       if (initial) {
-        for await (const { revision, entries } of map.pages(prefix, { signal })) {
+        const fields = { name, prefix, limit: PAGE_LENGTH };
+        const pages = listPages<MapPage<Value>>(persistent, Maps.list, fields, { signal });
+        for await (const { revision, entries } of pages) {
           listed.add(revision, entries.at(-1)?.key);
           for (const entry of entries) yield { type: 'put', ...entry };
         }

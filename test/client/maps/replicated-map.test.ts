@@ -1,5 +1,6 @@
 import t from 'tap';
-import { Client, type MapEvent, type ReplicatedMap } from '../../../lib/client/index.ts';
+import { Client, type MapEvent, ReplicatedMap } from '../../../lib/client/index.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { until } from '../../support/until.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 
@@ -194,4 +195,20 @@ t.test('a map or a prefix is cleared in pieces, once for each key, and watchers 
   t.equal(await map.clear('b/', { idempotencyKey: 'clear' }), 1200, 'a repetition gets the first answer');
   t.equal(await map.clear(), 3, 'and deletes nothing');
   t.same([await map.count(), await client.map('cleared2').count()], [0, 1]);
+});
+
+t.test('a watch outlasts a time without a leader also while it lists the entries', async (t) => {
+  const keys = Array.from({ length: 1001 }, (_, i) => `k${1000 + i}`);
+  await client.map('listed').transact({ changes: keys.map((key) => ({ key, value: 1 })) });
+  const calls = client.partCalls;
+  let reads = 0;
+  const read: typeof calls.read = (...request) =>
+    ++reads === 2 ? Promise.reject(new CordwoodError('NO_LEADER', 'none yet')) : calls.read(...request);
+  const watch = new ReplicatedMap({ ...calls, read }, 'listed').watch('', { initial: true });
+  const events = await take(watch, keys.length);
+  await watch.return();
+  t.same(
+    events.map(({ key }) => key),
+    keys,
+  );
 });
