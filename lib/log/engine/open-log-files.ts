@@ -104,7 +104,7 @@ function describe(
     prevIndex: image.prevIndex,
     prevTerm: image.prevTerm,
     lastIndex: image.lastIndex,
-    termRuns: [...image.runs.list],
+    termRuns: [...image.runs],
     sizes: image.sizes(),
     configs: recovered.configs.filter(({ index }) => index > image.prevIndex && index <= image.lastIndex),
     lastTimeMs: recovered.lastTimeMs,

@@ -16,7 +16,8 @@ export class LogImage {
   lastIndex: Index = 0;
   /** In ascending order; the last one is written to. */
   segments: Segment[] = [];
-  readonly runs: TermRuns = new TermRuns();
+  /** The terms of the entries after `prevIndex`, as runs of equal term: a million entries have only a handful. */
+  runs: TermRun[] = [];
 
   get current(): Segment {
     return this.segments[this.segments.length - 1]!;
@@ -28,14 +29,16 @@ export class LogImage {
 
   /** Term of an entry from `prevIndex` on; 0 if it is not known. */
   termAt(index: Index): Term {
-    return index === this.prevIndex ? this.prevTerm : index > this.lastIndex ? 0 : this.runs.termAt(index);
+    if (index === this.prevIndex) return this.prevTerm;
+    if (index > this.lastIndex) return 0;
+    return this.runs.findLast(({ first }) => first <= index)?.term ?? 0;
   }
 
   /** Adds the next segment. The first one, and one that resets the log, define where the log begins. */
   start(segment: Segment): void {
     if (this.segments.length === 0 || segment.header.reset) {
       this.segments = [];
-      this.runs.clear();
+      this.runs = [];
       this.prevIndex = this.lastIndex = segment.header.prevIndex;
       this.prevTerm = segment.header.prevTerm;
     }
@@ -57,7 +60,7 @@ export class LogImage {
     this.lastIndex = index;
     if (index > this.prevIndex) {
       this.current.push(index, offset, size);
-      this.runs.push(index, term);
+      if (this.runs.at(-1)?.term !== term) this.runs.push({ first: index, term });
     } else if (index === this.prevIndex) {
       this.prevTerm = term;
     }
@@ -69,7 +72,7 @@ export class LogImage {
       segment.truncateFrom(index);
       if (segment.count > 0) break;
     }
-    this.runs.truncateFrom(index);
+    this.runs = this.runs.filter(({ first }) => first < index);
     this.lastIndex = index - 1;
   }
 
@@ -85,7 +88,8 @@ export class LogImage {
     const dropped = this.segments.shift()!;
     const floor = Math.max(this.prevIndex, this.segments[0]!.header.prevIndex);
     this.prevTerm = this.termAt(floor);
-    this.runs.dropThrough(floor, this.lastIndex);
+    const head = { first: floor + 1, term: this.termAt(floor + 1) };
+    this.runs = floor >= this.lastIndex ? [] : [head, ...this.runs.filter(({ first }) => first > head.first)];
     this.prevIndex = floor;
     return dropped;
   }
@@ -164,58 +168,4 @@ function grow(list: Uint32Array): Uint32Array {
   const grown = new Uint32Array(list.length * 2);
   grown.set(list);
   return grown;
-}
-
-/** The term of each entry, stored as runs of equal term: a log of a million entries has only a handful of runs. */
-class TermRuns {
-  #runs: TermRun[] = [];
-
-  get list(): readonly TermRun[] {
-    return this.#runs;
-  }
-
-  /** Adds an entry at the end. */
-  push(index: Index, term: Term): void {
-    if (this.#runs.length === 0 || this.#runs[this.#runs.length - 1]!.term !== term) {
-      this.#runs.push({ first: index, term });
-    }
-  }
-
-  /** Forgets the entries from `index` on. */
-  truncateFrom(index: Index): void {
-    while (this.#runs.length > 0 && this.#runs[this.#runs.length - 1]!.first >= index) this.#runs.pop();
-  }
-
-  /** Forgets the entries up to and including `index`; `last` is the last entry of the log. */
-  dropThrough(index: Index, last: Index): void {
-    if (index >= last) {
-      this.#runs = [];
-      return;
-    }
-    while (this.#runs.length > 1 && this.#runs[1]!.first <= index + 1) this.#runs.shift();
-    const head = this.#runs[0];
-    if (head !== undefined && head.first <= index) this.#runs[0] = { first: index + 1, term: head.term };
-  }
-
-  /** Returns the term of the entry at `index`, which must not be after the last one; 0 if it is before the first. */
-  termAt(index: Index): Term {
-    let low = 0;
-    let high = this.#runs.length - 1;
-    let term = 0;
-    while (low <= high) {
-      const middle = (low + high) >>> 1;
-      const run = this.#runs[middle]!;
-      if (run.first <= index) {
-        term = run.term;
-        low = middle + 1;
-      } else {
-        high = middle - 1;
-      }
-    }
-    return term;
-  }
-
-  clear(): void {
-    this.#runs = [];
-  }
 }
