@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto';
 import path from 'node:path';
 import { readFile } from 'node:fs/promises';
-import { clearInterval, setInterval } from 'node:timers';
+import { clearTimeout, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Member, NodeId } from '../../core/types.ts';
 import { type DirectoryLock, lockDirectory, type LockRemark } from '../directory-lock/directory-lock.ts';
@@ -61,8 +61,8 @@ export class DataDirectory {
   /** A remark for the node's log if the directory could not be locked in the usual way; otherwise null. */
   readonly lockRemark: LockRemark | null;
   readonly #lock: DirectoryLock;
-  /** Null: the directory is not watched, or no longer. */
-  #watch: NodeJS.Timeout | null = null;
+  #nextCheck: NodeJS.Timeout | undefined;
+  #isClosed = false;
 
   /**
    * Locks and opens a directory. Fails with `DIRECTORY_LOCKED`, `WRONG_NODE`, `LOG_DAMAGED` (the identity is missing or
@@ -125,29 +125,21 @@ export class DataDirectory {
    * now at the path.
    */
   watch(onLost: (error: CordwoodError) => void): void {
-    let busy = false;
-    this.#watch = setInterval(() => {
-      // On a disk that hangs, checks would otherwise pile up.
-      if (busy) return;
-      busy = true;
-      void this.#whyLost().then((lost) => {
-        busy = false;
-        if (lost === null || this.#watch === null) return;
-        this.#endWatch();
-        onLost(lost);
-      });
-    }, WATCH_MS).unref();
+    const check = async (): Promise<void> => {
+      const lost = await this.#whyLost();
+      if (this.#isClosed) return;
+      // The next check is planned only now, so that checks do not pile up on a disk that hangs.
+      if (lost === null) this.watch(onLost);
+      else onLost(lost);
+    };
+    this.#nextCheck = setTimeout(() => void check(), WATCH_MS).unref();
   }
 
   /** Releases the directory; the log must be closed first. Idempotent. */
   close(): Promise<void> {
-    this.#endWatch();
+    this.#isClosed = true;
+    clearTimeout(this.#nextCheck);
     return this.#lock.release();
-  }
-
-  #endWatch(): void {
-    if (this.#watch !== null) clearInterval(this.#watch);
-    this.#watch = null;
   }
 
   /** Null if the directory is not lost, or if the disk cannot tell. */
