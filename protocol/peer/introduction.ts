@@ -1,14 +1,7 @@
 import type { Config } from '../../lib/core/types.ts';
-import { encodeConfig, featuresOf, withoutSettings } from './config-codec.ts';
-import {
-  MAX_ADDRESS_LENGTH,
-  PEER_HEADER_BYTES,
-  PeerKind,
-  PREAMBLE_BYTES,
-  PROTOCOL_VERSION,
-} from '../constants.ts';
+import { decodeConfig, encodeConfig, featuresOf, withoutSettings } from './config-codec.ts';
+import { MAX_ADDRESS_LENGTH, PeerKind, PREAMBLE_BYTES, PROTOCOL_VERSION } from '../constants.ts';
 import type { DecodedMap } from '../msgpack/msgpack.ts';
-import { configIn } from './peer-codec.ts';
 import { decodeMap, mapFrame, openingFrame, peerError, peerFrameKind } from './peer-frame.ts';
 
 /** Largest introduction accepted: many times the size of the largest cluster's configuration. */
@@ -111,8 +104,6 @@ export function encodeIntroduction(introduction: Introduction): Uint8Array {
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeIntroduction(bytes: Uint8Array, start: number, end: number): Introduction {
-  if (end - start < PEER_HEADER_BYTES || peerFrameKind(bytes, start) !== PeerKind.introduction)
-    throw peerError('no introduction');
   const fields = decodeMap(bytes, start, end, 'introduction');
   const config = fields.get('config');
   if (!(config instanceof Uint8Array)) throw peerError('introduction: no configuration');
@@ -124,7 +115,7 @@ export function decodeIntroduction(bytes: Uint8Array, start: number, end: number
     peerAddress: fields.string('peerAddress', MAX_ADDRESS_LENGTH),
     clientAddress: fields.string('clientAddress', MAX_ADDRESS_LENGTH),
     empty: fields.get('empty') === true,
-    config: { ...configIn(config, 0, config.length), ...(active.length === 0 ? {} : { features: active }) },
+    config: { ...decodeConfig(config), ...(active.length === 0 ? {} : { features: active }) },
     configIndex: fields.integer('configIndex'),
     ...(fields.has('lastIndex') ? { lastIndex: fields.integer('lastIndex') } : {}),
     ...(fields.has('features') ? { features: featuresOf(fields.get('features')) } : {}),

@@ -1,9 +1,7 @@
-import type { Append, AppendAck, Config, EntryKind, EntryMeta, Message } from '../../lib/core/types.ts';
+import type { Append, AppendAck, EntryKind, EntryMeta, Message } from '../../lib/core/types.ts';
 import { type ByteWriter, readU32 } from '../byte-writer.ts';
 import { decodeConfig } from './config-codec.ts';
 import { MAX_REST_MS, PEER_HEADER_BYTES, PeerKind, RECORD_HEADER_BYTES } from '../constants.ts';
-import { CordwoodError } from '../errors.ts';
-import { skipValue } from '../msgpack/msgpack-scan.ts';
 import {
   beginPeerFrame,
   checkPeerFrame,
@@ -186,7 +184,8 @@ function decodeAppend(bytes: Uint8Array, start: number, end: number): Append {
       throw peerError(`append: body of entry ${index} is cut short or damaged`);
     const sizeBytes = recordBytes(header.bodyBytes);
     if (header.kind === CONFIG_ENTRY) {
-      const config = configIn(bytes, at + RECORD_HEADER_BYTES, at + RECORD_HEADER_BYTES + header.bodyBytes);
+      const body = at + RECORD_HEADER_BYTES;
+      const config = decodeConfig(bytes, body, body + header.bodyBytes);
       entries.push({ term: header.term, kind: header.kind, sizeBytes, config });
     } else {
       entries.push({ term: header.term, kind: header.kind, sizeBytes });
@@ -196,16 +195,4 @@ function decodeAppend(bytes: Uint8Array, start: number, end: number): Append {
   }
   if (at !== end) throw peerError('append: bytes after the last record');
   return { kind: 'append', term, prevIndex, prevTerm, commit, last, entries };
-}
-
-/** Decodes the configuration in `bytes[start, end)`. Any fault in it is reported as `PROTOCOL_ERROR`. */
-export function configIn(bytes: Uint8Array, start: number, end: number): Config {
-  // Check the structure first, because a decoder allocates as many elements as an array announces.
-  if (skipValue(bytes, start, end) !== end) throw peerError('a configuration is not a msgpack value');
-  try {
-    return decodeConfig(bytes, start, end);
-  } catch (cause) {
-    if (!CordwoodError.is(cause)) throw cause;
-    throw new CordwoodError('PROTOCOL_ERROR', `peer: ${cause.message}`, { cause });
-  }
 }

@@ -1,5 +1,5 @@
 import { ByteWriter, readU32, readU64, writeU32 } from '../byte-writer.ts';
-import { PEER_HEADER_BYTES, PEER_MAGIC, type PeerKind, type VersionRange } from '../constants.ts';
+import { PEER_HEADER_BYTES, PEER_MAGIC, PeerKind, type VersionRange } from '../constants.ts';
 import { crcOf } from '../crc.ts';
 import { CordwoodError } from '../errors.ts';
 import { decodeFields, type DecodedMap, writeValue } from '../msgpack/msgpack.ts';
@@ -76,10 +76,17 @@ export function openingFrame(kind: PeerKind, map: object, { lowest, highest }: V
   return Buffer.concat([encodePreamble(PEER_MAGIC, lowest, highest), mapFrame(kind, map)]);
 }
 
-/** Checks a frame whose body is a map, and returns its fields. `what` names the frame in errors. */
-export function decodeMap(bytes: Uint8Array, start: number, end: number, what: string): DecodedMap {
+/** Checks that a frame is of this kind, whose body is a map, and returns its fields. */
+export function decodeMap(
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  kind: keyof typeof PeerKind,
+): DecodedMap {
+  if (end - start < PEER_HEADER_BYTES || peerFrameKind(bytes, start) !== PeerKind[kind])
+    throw peerError(`no ${kind} frame`);
   checkPeerFrame(bytes, start, end, end);
-  return decodeFields(bytes, start + PEER_HEADER_BYTES, end, what);
+  return decodeFields(bytes, start + PEER_HEADER_BYTES, end, kind);
 }
 
 export function peerFrameKind(bytes: Uint8Array, start: number): number {

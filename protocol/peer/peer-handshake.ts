@@ -1,6 +1,5 @@
 import {
   Lane,
-  PEER_HEADER_BYTES,
   PeerKind,
   PREAMBLE_BYTES,
   spokenVersions,
@@ -8,7 +7,7 @@ import {
   MAX_ADDRESS_LENGTH,
 } from '../constants.ts';
 import type { DecodedMap } from '../msgpack/msgpack.ts';
-import { decodeMap, mapFrame, openingFrame, peerError, peerFrameKind } from './peer-frame.ts';
+import { decodeMap, mapFrame, openingFrame } from './peer-frame.ts';
 
 /** Largest frame of a handshake. No more than this is kept for a connection that has not identified itself. */
 export const MAX_HANDSHAKE_BYTES = 4096;
@@ -110,7 +109,7 @@ export function encodeRefused({ code, message }: PeerRefusal): Uint8Array {
  * @throws CordwoodError `PROTOCOL_ERROR`
  */
 export function decodeHello(bytes: Uint8Array, start: number, end: number): Hello {
-  const fields = fieldsOf(bytes, start, end, PeerKind.hello, 'hello');
+  const fields = decodeMap(bytes, start, end, 'hello');
   return {
     ...introductionOf(fields),
     lane: fields.integer('lane', Lane.bulk) as Lane,
@@ -120,24 +119,18 @@ export function decodeHello(bytes: Uint8Array, start: number, end: number): Hell
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodePeerWelcome(bytes: Uint8Array, start: number, end: number): PeerWelcome {
-  const fields = fieldsOf(bytes, start, end, PeerKind.welcome, 'welcome');
+  const fields = decodeMap(bytes, start, end, 'welcome');
   return { ...introductionOf(fields), version: fields.integer('version', 255) };
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeRefused(bytes: Uint8Array, start: number, end: number): PeerRefusal {
-  const fields = fieldsOf(bytes, start, end, PeerKind.refused, 'refused');
+  const fields = decodeMap(bytes, start, end, 'refused');
   return { code: fields.string('code', 64), message: fields.string('message', 2048) };
 }
 
 /** Offset of the hello from the first byte of the connection. */
 export const HELLO_OFFSET: number = PREAMBLE_BYTES;
-
-function fieldsOf(bytes: Uint8Array, start: number, end: number, kind: PeerKind, what: string): DecodedMap {
-  if (end - start < PEER_HEADER_BYTES || peerFrameKind(bytes, start) !== kind)
-    throw peerError(`no ${what} frame`);
-  return decodeMap(bytes, start, end, what);
-}
 
 function introductionOf(fields: DecodedMap): PeerIntroduction {
   return {

@@ -1,9 +1,8 @@
 import type { SnapshotMeta } from '../../lib/core/types.ts';
 import { type ByteWriter, readU32 } from '../byte-writer.ts';
-import { encodeConfig } from './config-codec.ts';
+import { decodeConfig, encodeConfig } from './config-codec.ts';
 import { PEER_HEADER_BYTES, PeerKind, SnapshotStatus } from '../constants.ts';
 import { decodeFields } from '../msgpack/msgpack.ts';
-import { configIn } from './peer-codec.ts';
 import {
   beginPeerFrame,
   checkPlainFrame,
@@ -132,7 +131,7 @@ export function decodeSnapshotBegin(bytes: Uint8Array, start: number, end: numbe
   const meta: SnapshotMeta = {
     index: fields.integer('index'),
     term: fields.integer('term'),
-    config: configIn(config, 0, config.length),
+    config: decodeConfig(config),
     configIndex: fields.integer('configIndex'),
   };
   if (meta.index === 0 || meta.configIndex > meta.index) throw peerError('snapshotBegin: indexes are wrong');
