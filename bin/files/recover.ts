@@ -3,14 +3,14 @@ import { realpathSync } from 'node:fs';
 import { createInterface } from 'node:readline/promises';
 import { EntryKind } from '../../lib/core/types.ts';
 import { type DirectoryLock, lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
-import { refuseOtherDirectory } from '../../lib/log/directory/inspect-directory.ts';
+import { type DirectoryReport, inspectDirectory, refuseOtherDirectory } from '../../lib/log/directory/inspect-directory.ts';
 import { SalvagedLog } from '../../lib/log/directory/salvage-log.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { encodeRecord } from '../../lib/log/segments/log-record.ts';
 import { planRecovery, type RecoveryPlan } from '../../lib/node/members/recovery-plan.ts';
 import { salvageMerged } from '../../lib/node/merged/salvage-merged.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
-import { oneLine } from '../../lib/util/text.ts';
+import { namedNodes, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { encodeConfig } from '../../protocol/peer/config-codec.ts';
 import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
@@ -29,6 +29,8 @@ export async function recover(given: readonly string[], options: RecoverOptions)
   try {
     const disk = new NodeDisk();
     const survivors: SalvagedLog[] = [];
+    /** Directories without a usable log. */
+    const leftOut: DirectoryReport[] = [];
     const seen = new Set<string>();
     for (const directory of given.map((each) => path.resolve(each))) {
       if (!disk.exists(directory)) throw new UsageError(`${directory} does not exist`);
@@ -40,11 +42,16 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       // read.
       locks.push(await lockDirectory(directory, true));
       const survivor = tryRead(disk, directory);
-      if (survivor !== null) survivors.push(survivor);
+      if (survivor === null) leftOut.push(inspectDirectory(disk, directory));
+      else survivors.push(survivor);
     }
     const plan = planRecovery(survivors);
+    // Each node may have merged changes that no other one has, whatever has happened to its log.
+    const merging = [...plan.ranked.map(({ report }) => report), ...leftOut].filter(
+      ({ identity, merged }) => merged !== null && identity?.clusterId === plan.clusterId,
+    );
     const cluster = clusterOf(plan, options);
-    if (options.json !== true || options.dryRun === true) show(plan, cluster, options);
+    if (options.json !== true || options.dryRun === true) show(plan, merging, cluster, options);
     if (plan.quorumLeft && options.force !== true) {
       printError(
         'these directories are an intact majority: start their nodes as they are; --force recovers anyway',
@@ -57,7 +64,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       return ExitCode.negative;
     }
     for (const lock of locks) await lock.confirm();
-    await carryOut(plan, cluster, options);
+    await carryOut(plan, merging, cluster, options);
     return ExitCode.ok;
   } finally {
     for (const lock of locks) await lock.release();
@@ -83,7 +90,7 @@ function tryRead(disk: NodeDisk, directory: string): SalvagedLog | null {
   }
 }
 
-async function carryOut(plan: RecoveryPlan, cluster: NewCluster, options: RecoverOptions): Promise<void> {
+async function carryOut(plan: RecoveryPlan, merging: readonly DirectoryReport[], cluster: NewCluster, options: RecoverOptions): Promise<void> {
   const best = plan.ranked[0]!;
   const { term } = plan;
   const index = best.lastIndex + 1;
@@ -97,15 +104,14 @@ async function carryOut(plan: RecoveryPlan, cluster: NewCluster, options: Recove
   const bytes = encodeRecord(EntryKind.config, term, index, best.lastTimeMs, body);
   const beginning = {
     ...best.beginning({ term, vote: 0 }, { first: index, last: index, bytes }),
-    // Each node may have changes that no other one has.
-    merged: await salvageMerged(new NodeDisk(), plan.ranked, plan.config),
+    merged: await salvageMerged(new NodeDisk(), merging, plan.config),
   };
   const origin = `what node ${best.identity.nodeId} of cluster ${plan.clusterId} had, up to entry ${best.lastIndex}`;
   const { machine } = best.identity;
   await writeCluster(cluster, { origin, machine, features, beginning }, options);
 }
 
-function show(plan: RecoveryPlan, cluster: NewCluster | null, options: RecoverOptions): void {
+function show(plan: RecoveryPlan, merging: readonly DirectoryReport[], cluster: NewCluster | null, options: RecoverOptions): void {
   const best = plan.ranked[0]!;
   if (options.json === true) {
     printLine(
@@ -151,6 +157,10 @@ function show(plan: RecoveryPlan, cluster: NewCluster | null, options: RecoverOp
         : `Nothing that was acknowledged is lost: each write has ${plan.config.copies} copies, one of them here. Only if fewer ` +
           'were set while these nodes were down, the latest writes may be missing.',
   );
+  if (merging.length > 0) {
+    const nodes = namedNodes(merging.map(({ identity }) => identity!.nodeId));
+    printLine(`Merged data comes from ${nodes}. It needs no majority: changes that are on no intact disk here are lost.`);
+  }
   printLine(
     'May take effect: requests at the end of this log whose clients were told that the outcome is unknown.',
   );

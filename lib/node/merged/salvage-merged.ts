@@ -1,5 +1,5 @@
 import type { Config } from '../../core/types.ts';
-import type { Identity } from '../../log/directory/identity.ts';
+import type { DirectoryReport } from '../../log/directory/inspect-directory.ts';
 import type { Beginning } from '../../log/directory/new-directory.ts';
 import { type SalvagedJournal, salvageJournal } from '../../log/directory/salvage-log.ts';
 import type { Disk } from '../../log/disk/disk.ts';
@@ -20,24 +20,18 @@ export function mergedBeginning(content: () => Iterable<Uint8Array>): Omit<Begin
   };
 }
 
-interface Survivor {
-  readonly identity: Identity;
-  readonly report: { readonly path: string };
-}
-
 /**
  * Merges all readable merged data of stopped nodes, and carries out the decisions of `config`, the last configuration
  * of their cluster. Returns null if there is neither.
  */
 export async function salvageMerged(
   disk: Disk,
-  survivors: readonly Survivor[],
+  directories: readonly Pick<DirectoryReport, 'identity' | 'path'>[],
   config: Pick<Config, 'decisions'>,
 ): Promise<Omit<Beginning, 'merged'> | null> {
   let whole: MergedState | null = null;
-  for (const { identity, report } of survivors) {
-    const owner = ownerOf(identity);
-    const journal = salvageJournal(disk, report.path, owner);
+  for (const { identity, path } of directories) {
+    const journal = identity && salvageJournal(disk, path, ownerOf(identity));
     if (journal === null) continue;
     const state = await readJournalOf(journal);
     if (whole === null) whole = state;

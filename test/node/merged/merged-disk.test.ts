@@ -123,9 +123,8 @@ async function stopForRecovery(cluster: NodeCluster) {
   await cluster.stop(1);
   const disk = cluster.disks.get(1)!;
   const identity = { clusterId: 'test', nodeId: 1, incarnation: incarnationOf(disk) } as Identity;
-  const survivor = { identity, report: { path: 'node' } };
   return async (decisions: MergedDecision[], ...counters: string[]): Promise<unknown[]> => {
-    const recovered = await salvageMerged(disk, [survivor], { decisions });
+    const recovered = await salvageMerged(disk, [{ identity, path: 'node' }], { decisions });
     const content = Array.from(recovered!.snapshot!.content(), (chunk) => Uint8Array.from(chunk));
     return Promise.all(counters.map((counter) => countIn(content, counter)));
   };
