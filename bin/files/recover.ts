@@ -3,7 +3,11 @@ import { realpathSync } from 'node:fs';
 import { createInterface } from 'node:readline/promises';
 import { EntryKind } from '../../lib/core/types.ts';
 import { type DirectoryLock, lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
-import { type DirectoryReport, inspectDirectory, refuseOtherDirectory } from '../../lib/log/directory/inspect-directory.ts';
+import {
+  type DirectoryReport,
+  inspectDirectory,
+  refuseOtherDirectory,
+} from '../../lib/log/directory/inspect-directory.ts';
 import { SalvagedLog } from '../../lib/log/directory/salvage-log.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { encodeRecord } from '../../lib/log/segments/log-record.ts';
@@ -90,7 +94,12 @@ function tryRead(disk: NodeDisk, directory: string): SalvagedLog | null {
   }
 }
 
-async function carryOut(plan: RecoveryPlan, merging: readonly DirectoryReport[], cluster: NewCluster, options: RecoverOptions): Promise<void> {
+async function carryOut(
+  plan: RecoveryPlan,
+  merging: readonly DirectoryReport[],
+  cluster: NewCluster,
+  options: RecoverOptions,
+): Promise<void> {
   const best = plan.ranked[0]!;
   const { term } = plan;
   const index = best.lastIndex + 1;
@@ -111,7 +120,12 @@ async function carryOut(plan: RecoveryPlan, merging: readonly DirectoryReport[],
   await writeCluster(cluster, { origin, machine, features, beginning }, options);
 }
 
-function show(plan: RecoveryPlan, merging: readonly DirectoryReport[], cluster: NewCluster | null, options: RecoverOptions): void {
+function show(
+  plan: RecoveryPlan,
+  merging: readonly DirectoryReport[],
+  cluster: NewCluster | null,
+  options: RecoverOptions,
+): void {
   const best = plan.ranked[0]!;
   if (options.json === true) {
     printLine(
@@ -159,7 +173,9 @@ function show(plan: RecoveryPlan, merging: readonly DirectoryReport[], cluster: 
   );
   if (merging.length > 0) {
     const nodes = namedNodes(merging.map(({ identity }) => identity!.nodeId));
-    printLine(`Merged data comes from ${nodes}. It needs no majority: changes that are on no intact disk here are lost.`);
+    printLine(
+      `Merged data comes from ${nodes}. It needs no majority: changes that are on no intact disk here are lost.`,
+    );
   }
   printLine(
     'May take effect: requests at the end of this log whose clients were told that the outcome is unknown.',

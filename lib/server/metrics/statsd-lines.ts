@@ -80,13 +80,15 @@ export class StatsdLines implements MetricSink {
   }
 
   #add(name: string, labels: Labels, value: number, type: 'c' | 'g'): void {
-    // StatsD treats a gauge with a sign as a difference from the last value.
-    if (!Number.isFinite(value) || value < 0) return;
+    if (!Number.isFinite(value)) return;
     const { prefix, tags } = this.#format;
     const parts = tags === null ? Object.values(labels).map(namePart) : [];
     const all = tags === null ? [] : Object.entries({ ...tags, ...labels }).map(tag);
     const full = [prefix, name, ...parts].join('.');
-    const line = `${full}:${decimal(value)}|${type}${all.length === 0 ? '' : `|#${all.join(',')}`}`;
+    const lineOf = (number: number): string =>
+      `${full}:${decimal(number)}|${type}${all.length === 0 ? '' : `|#${all.join(',')}`}`;
+    // StatsD treats a gauge with a sign as a difference from the last value, so that is set to 0 in the same datagram.
+    const line = value < 0 ? `${lineOf(0)}\n${lineOf(value)}` : lineOf(value);
     if (line.length <= MAX_DATAGRAM_BYTES) this.#lines.push(line);
     else this.tooLong.push(full.slice(0, 100));
   }

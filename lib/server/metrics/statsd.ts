@@ -1,5 +1,6 @@
 import { createSocket, type Socket } from 'node:dgram';
 import { lookup } from 'node:dns/promises';
+import { once } from 'node:events';
 import { performance } from 'node:perf_hooks';
 import { clearInterval, clearTimeout, setInterval, setTimeout } from 'node:timers';
 import { parseAddress } from '../../../protocol/address.ts';
@@ -133,13 +134,14 @@ export class Statsd {
     this.#socket = null;
     const socket = createSocket(family === 6 ? 'udp6' : 'udp4').unref();
     // A closed port is reported only to connected sockets, and only with the next datagram.
-    await new Promise<void>((resolve, reject) => {
-      socket.once('error', reject);
-      socket.connect(port, address, () => {
-        socket.off('error', reject);
-        resolve();
-      });
-    });
+    socket.connect(port, address);
+    try {
+      await once(socket, 'connect');
+      if (this.#closed) throw new Error('closed');
+    } catch (error) {
+      socket.close();
+      throw error;
+    }
     socket.on('error', (error) => this.#onFault(error));
     this.#ip = address;
     return (this.#socket = socket);

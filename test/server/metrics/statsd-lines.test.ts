@@ -29,7 +29,7 @@ t.test('counters are sent as the difference from the last flush, unless it is 0'
   t.same(flush(2, 1), ['cordwood.up:1|c', 'cordwood.requests_total.a:2|c'], 'it has begun again at 0');
 });
 
-t.test('numbers have neither sign nor exponent', async (t) => {
+t.test('numbers have no exponent', async (t) => {
   const cases: [number, string | undefined][] = [
     [0, '0'],
     [1e21, '1000000000000000000000'],
@@ -37,7 +37,6 @@ t.test('numbers have neither sign nor exponent', async (t) => {
     [1e-7, '0'],
     [1234.5, '1234.5'],
     [10, '10'],
-    [-1, undefined],
     [NaN, undefined],
     [Infinity, undefined],
   ];
@@ -45,6 +44,10 @@ t.test('numbers have neither sign nor exponent', async (t) => {
     const [, line] = linesOf((to) => to.gauge('cordwood_x', '', value));
     t.equal(line, text === undefined ? undefined : `cordwood.x:${text}|g`);
   }
+});
+
+t.test('a gauge below 0, such as the offset of a slow clock, is set to 0 first', async (t) => {
+  t.same(linesOf((to) => to.gauge('cordwood_x', '', -1.5)).slice(1), ['cordwood.x:0|g', 'cordwood.x:-1.5|g']);
 });
 
 t.test('labels are parts of the name, or tags', async (t) => {

@@ -1,4 +1,4 @@
-import { createSocket } from 'node:dgram';
+import { createSocket, Socket } from 'node:dgram';
 import { once } from 'node:events';
 import t, { type Test } from 'tap';
 import { Client } from '../../../lib/client/index.ts';
@@ -28,7 +28,7 @@ class Daemon {
   }
 
   #take(line: string): void {
-    const [, name, value, type] = /^([\w.-]+):([\d.]+)\|([cg])$/.exec(line) ?? [];
+    const [, name, value, type] = /^([\w.-]+):(-?[\d.]+)\|([cg])$/.exec(line) ?? [];
     if (name === undefined) throw new Error(`not a line: ${line}`);
     if (type === 'g') this.gauges.set(name, Number(value));
     else this.counters.set(name, (this.counters.get(name) ?? 0) + Number(value));
@@ -65,6 +65,24 @@ t.test('StatsD gets the same metrics as Prometheus', async (t) => {
       sample,
     );
   }
+});
+
+t.test('metrics are sent once the network is up, if it was down at the start', async (t) => {
+  const daemon = await Daemon.start(t);
+  const { connect } = Socket.prototype;
+  t.teardown(() => void (Socket.prototype.connect = connect));
+  // As Node reports it: to the callback if there is one, and only otherwise as an event.
+  Socket.prototype.connect = function (this: Socket, ...given: unknown[]) {
+    Socket.prototype.connect = connect;
+    const report =
+      given.find((each) => typeof each === 'function') ?? ((error: Error) => this.emit('error', error));
+    process.nextTick(report, new Error('connect ENETUNREACH'));
+  };
+  const node = await (await MemoryCluster.start(t, 1)).leader();
+  const statsd = { address: daemon.address, intervalMs: 20 };
+  const server = await startServer({ node, listen: { port: 0 }, statsd });
+  t.teardown(() => server.close());
+  t.ok(await until('a flush', () => daemon.counters.has('cordwood.up')));
 });
 
 t.test('without a daemon, the server works and logs one warning', async (t) => {
