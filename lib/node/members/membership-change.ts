@@ -312,7 +312,7 @@ export function checkVoters(plan: MembershipPlan, config: Config, canVote: (id: 
   }
   throw new CordwoodError(
     'WOULD_LOSE_QUORUM',
-    `of the ${count} voters ${needed} must be alive and whole, and ${namedNodes(dead)} cannot be reached, or ` +
+    `${needed} of the ${count} voters must be up and intact, but ${namedNodes(dead)} cannot be reached, or ` +
       `${dead.length === 1 ? 'is' : 'are'} in quarantine: the cluster could no longer decide anything`,
   );
 }
@@ -342,8 +342,8 @@ function checkRoom(plan: MembershipPlan, config: Config, hasRoom: (id: NodeId) =
   const disks = `the disk${full.length === 1 ? '' : 's'} of ${namedNodes(full)} ${full.length === 1 ? 'is' : 'are'}`;
   throw new CordwoodError(
     'WOULD_LOSE_QUORUM',
-    `of the ${plan.voters.length} voters ${quorumOf(next).copies} must have room, and ${disks} nearly full: no ` +
-      'write would be taken any more',
+    `${quorumOf(next).copies} of the ${plan.voters.length} voters must have room, but ${disks} nearly full: ` +
+      'all writes would be refused',
   );
 }
 
