@@ -34,6 +34,7 @@ export class Statsd {
   readonly #timer: NodeJS.Timeout;
   readonly #stopFindings: (() => void) | undefined;
   #socket: Socket | null = null;
+  /** The address that `#socket` is connected to; empty while it is not. */
   #ip = '';
   #resolvedMs = -Infinity;
   #flushing: Promise<void> | null = null;
@@ -128,23 +129,20 @@ export class Statsd {
     const { host, port } = parseAddress(this.#settings.address, { port: STATSD_PORT });
     const { address, family } = await lookup(host);
     if (this.#closed) throw new Error('closed');
-    this.#resolvedMs = performance.now();
-    if (this.#socket !== null && address === this.#ip) return this.#socket;
+    if (this.#socket !== null && address === this.#ip) {
+      this.#resolvedMs = performance.now();
+      return this.#socket;
+    }
     this.#socket?.close();
-    this.#socket = null;
     const socket = createSocket(family === 6 ? 'udp6' : 'udp4').unref();
     // A closed port is reported only to connected sockets, and only with the next datagram.
-    socket.connect(port, address);
-    try {
-      await once(socket, 'connect');
-      if (this.#closed) throw new Error('closed');
-    } catch (error) {
-      socket.close();
-      throw error;
-    }
-    socket.on('error', (error) => this.#onFault(error));
+    this.#socket = socket;
+    this.#ip = '';
+    socket.on('error', (error) => this.#onFault(error)).connect(port, address);
+    await once(socket, 'connect');
     this.#ip = address;
-    return (this.#socket = socket);
+    this.#resolvedMs = performance.now();
+    return socket;
   }
 
   #onFault(error: unknown): void {
