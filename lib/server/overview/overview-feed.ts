@@ -36,10 +36,12 @@ export class OverviewFeed {
   readonly #findings = new OverviewFindings();
   readonly #watchers = new Set<(message: Buffer) => void>();
   #made: Made | null = null;
-  #timer: NodeJS.Timeout | null = null;
+  /** A second caller waits, too: its overview would lack the other nodes, and the first caller would get the same. */
+  #warm = Promise.resolve();
+  #timer: NodeJS.Timeout | undefined;
   #stopNews: (() => void) | null = null;
   /** Set while a change of the leader waits to be reported. */
-  #news: NodeJS.Timeout | null = null;
+  #news: NodeJS.Timeout | undefined;
 
   constructor(node: Requests, telemetry: Telemetry, clients: ClientTable) {
     this.#node = node;
@@ -92,14 +94,15 @@ export class OverviewFeed {
   }
 
   #end(): void {
-    if (this.#timer !== null) clearInterval(this.#timer);
-    if (this.#news !== null) clearTimeout(this.#news);
-    this.#news = null;
+    clearInterval(this.#timer);
+    clearTimeout(this.#news);
+    this.#news = undefined;
     this.#stopNews?.();
   }
 
   #tell(): void {
-    this.#news = null;
+    clearTimeout(this.#news);
+    this.#news = undefined;
     this.#made = null;
     const message = this.#message();
     for (const send of this.#watchers) send(message);
@@ -130,11 +133,11 @@ export class OverviewFeed {
   }
 
   /** If nobody has looked for a while, the first overview waits a moment for the other nodes and the clients. */
-  async #warmUp(): Promise<void> {
-    if (this.#clients.isWatched) return;
+  #warmUp(): Promise<void> {
+    if (this.#clients.isWatched) return this.#warm;
     this.#clients.watch();
     this.#telemetry.summaries.look();
-    await delay(FIRST_LOOK_MS);
+    return (this.#warm = delay(FIRST_LOOK_MS));
   }
 }
 

@@ -2,6 +2,8 @@
 import t, { type Test } from 'tap';
 import type { RaftNode } from '../../../lib/node/node.ts';
 import { startServer, type Server } from '../../../lib/server/index.ts';
+import { ClientTable } from '../../../lib/server/overview/client-table.ts';
+import { OverviewFeed } from '../../../lib/server/overview/overview-feed.ts';
 import type { Overview, OverviewHistory, OverviewNode } from '../../../lib/server/overview/overview.ts';
 import { PeerKind } from '../../../protocol/constants.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
@@ -159,4 +161,16 @@ t.test('a node that has heard of merged data says so before the data has arrived
   await new MergedCaller(cluster.nodes.get(1)!).add('likes', 1);
   const { merged } = await untilOverview(server, 'merged data', (overview) => overview.merged !== undefined);
   t.same(merged, { names: 0, bytes: 0, canWrite: true, apart: [1] });
+});
+
+t.test('two first overviews at once both wait for the summaries of the other nodes', async (t) => {
+  const cluster = await MemoryCluster.start(t, 1);
+  const node = await cluster.leader();
+  const feed = new OverviewFeed(node, node.telemetry, new ClientTable());
+  let made = 0;
+  const both = [feed.overview(), feed.overview()].map((overview) => overview.then(() => made++));
+  // No timer can fire before this.
+  await new Promise((resolve) => queueMicrotask(() => process.nextTick(resolve)));
+  t.equal(made, 0);
+  await Promise.all(both);
 });
