@@ -7,7 +7,6 @@ import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
 import { describeState, type StateDescription } from '../../lib/machine/sessions/describe-state.ts';
 import { mergedBeginning } from '../../lib/node/merged/salvage-merged.ts';
-import { bootstrapOf } from '../../lib/node/options/options.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { errorIn, HttpAsker, readText } from '../cluster/ask-node.ts';
@@ -16,7 +15,7 @@ import type { ClusterOptions } from '../command-line/cluster-options.ts';
 import { ExitCode, isOfDisk, UsageError, describeFailure } from '../command-line/exit-codes.ts';
 import { isoTime, printLine } from '../terminal/print.ts';
 import { SIGNALS } from '../terminal/stop-signals.ts';
-import { type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
+import { firstConfig, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 
 export interface BackupCommandOptions extends ClusterOptions {
   readonly force?: boolean;
@@ -152,9 +151,7 @@ export async function restore(given: string, options: NewClusterOptions): Promis
     const { index, term } = source.meta;
     const { clusterId, machine } = source.origin;
     const cluster = planCluster(options, ['restore', clusterId, String(index), source.digest]);
-    // The configuration in the backup names nodes of the old cluster, so the new one begins with its own.
-    const { features } = source.meta.config;
-    const config = { ...bootstrapOf(cluster.members), ...(features === undefined ? {} : { features }) };
+    const config = firstConfig(cluster, source.meta.config);
     const beginning = {
       hardState: { term, vote: 0 },
       snapshot: { meta: { index, term, config, configIndex: index }, content: () => source.content() },
@@ -162,7 +159,7 @@ export async function restore(given: string, options: NewClusterOptions): Promis
       merged: source.mergedBytes === 0 ? null : mergedBeginning(() => source.mergedContent()),
     };
     const origin = `a backup of cluster ${clusterId} at entry ${index}`;
-    await writeCluster(cluster, { origin, machine, features, beginning }, options);
+    await writeCluster(cluster, { origin, machine, features: config.features, beginning }, options);
     return ExitCode.ok;
   } finally {
     source.close();

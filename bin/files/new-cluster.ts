@@ -4,9 +4,9 @@ import path from 'node:path';
 import { lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
 import type { Identity } from '../../lib/log/directory/identity.ts';
 import { makeDirectory, NodeDisk } from '../../lib/log/disk/node-disk.ts';
-import { writeNewDirectory, checkEmpty } from '../../lib/log/directory/new-directory.ts';
-import type { Beginning } from '../../lib/log/directory/new-directory.ts';
-import type { Member } from '../../lib/core/types.ts';
+import { type Beginning, checkEmpty, writeNewDirectory } from '../../lib/log/directory/new-directory.ts';
+import type { Config, Member } from '../../lib/core/types.ts';
+import { bootstrapOf } from '../../lib/node/options/options.ts';
 import { counted, oneLine, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { clientPorts, peerList } from '../cluster/addresses.ts';
@@ -54,6 +54,11 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
       : [{ id: only, directory: base }];
   checkPlaces(places);
   return { clusterId, members, places };
+}
+
+/** Returns the first configuration of a new cluster. Of the old one, only the features remain: the data needs them. */
+export function firstConfig({ members }: NewCluster, { features }: Config): Config {
+  return { ...bootstrapOf(members), ...(features === undefined ? {} : { features }) };
 }
 
 function checkPlaces(places: NewCluster['places']): void {

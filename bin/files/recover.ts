@@ -13,13 +13,18 @@ import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { encodeRecord } from '../../lib/log/segments/log-record.ts';
 import { planRecovery, type RecoveryPlan } from '../../lib/node/members/recovery-plan.ts';
 import { salvageMerged } from '../../lib/node/merged/salvage-merged.ts';
-import { bootstrapOf } from '../../lib/node/options/options.ts';
 import { namedNodes, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { encodeConfig } from '../../protocol/peer/config-codec.ts';
 import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
 import { isoTime, printError, printLine } from '../terminal/print.ts';
-import { type NewCluster, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
+import {
+  firstConfig,
+  type NewCluster,
+  type NewClusterOptions,
+  planCluster,
+  writeCluster,
+} from './new-cluster.ts';
 
 export interface RecoverOptions extends NewClusterOptions {
   readonly dryRun?: boolean;
@@ -105,11 +110,7 @@ async function carryOut(
   const index = best.lastIndex + 1;
   // Everything in the log is kept, even entries that may not have been committed. This additional entry defines the
   // members from now on.
-  const { features } = plan.config;
-  const body = encodeConfig({
-    ...bootstrapOf(cluster.members),
-    ...(features === undefined ? {} : { features }),
-  });
+  const body = encodeConfig(firstConfig(cluster, plan.config));
   const bytes = encodeRecord(EntryKind.config, term, index, best.lastTimeMs, body);
   const beginning = {
     ...best.beginning({ term, vote: 0 }, { first: index, last: index, bytes }),
@@ -117,7 +118,7 @@ async function carryOut(
   };
   const origin = `what node ${best.identity.nodeId} of cluster ${plan.clusterId} had, up to entry ${best.lastIndex}`;
   const { machine } = best.identity;
-  await writeCluster(cluster, { origin, machine, features, beginning }, options);
+  await writeCluster(cluster, { origin, machine, features: plan.config.features, beginning }, options);
 }
 
 function show(

@@ -234,6 +234,6 @@ export class LocalChanges {
 }
 
 function full(answer: ByteWriter): number {
-  writeText(answer, 'There is too much merged data: remove some, or give the nodes more room for it.');
+  writeText(answer, 'There is too much merged data: remove some of it first.');
   return Status.limit;
 }

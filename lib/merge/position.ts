@@ -1,7 +1,7 @@
 import { type ByteWriter, copyOf } from '../../protocol/byte-writer.ts';
 import { MergedKind } from '../../protocol/machines/merged.ts';
 import type { KeyedCursor } from '../bytes/keyed/keyed-cursor.ts';
-import type { MergedStore } from './merged-store.ts';
+import { CONTAINER_BYTES, type MergedStore } from './merged-store.ts';
 
 /**
  * The kind that precedes all names. It contains removals that arrived before the versions that they remove
@@ -69,7 +69,7 @@ export class PositionWalk {
     for (;;) {
       if (this.#keys?.next() === true) {
         const { buffer, position } = this.#keys.key;
-        return { kind: this.#kind, name: this.#name, key: copyOf(buffer, 4, position) };
+        return { kind: this.#kind, name: this.#name, key: copyOf(buffer, CONTAINER_BYTES, position) };
       }
       this.#keys = null;
       if (!this.#names.next()) return null;

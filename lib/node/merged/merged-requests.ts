@@ -109,7 +109,7 @@ export class MergedRequests {
     const open = this.#open;
     // A read must not create files on every node.
     const waits = open === null && (!isRead || this.#waiting.length > 0);
-    const refusal = this.#whyStranger() ?? (this.#isClosed ? STOPPING : waits ? this.#whyNoWait() : null);
+    const refusal = this.#whyNotMember() ?? (this.#isClosed ? STOPPING : waits ? this.#whyNoWait() : null);
     if (refusal !== null) {
       this.replies.refuseRun(bytes, start, end, sink, refusal.status, refusal.message);
       this.replies.flush();
@@ -141,7 +141,7 @@ export class MergedRequests {
    * Refuses all requests if this node does not belong to the cluster. Others might never get the changes that it accepts,
    * and after the loss of its directory, it would answer that every counter is 0. Clients then look for another node.
    */
-  #whyStranger(): WriteRefusal | null {
+  #whyNotMember(): WriteRefusal | null {
     const { core, id, registry } = this.#parts;
     const message = isMember(core.config, id)
       ? registry.barred?.message

@@ -11,8 +11,7 @@ import {
 } from '../../../protocol/peer/peer-merged.ts';
 import type { NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
-import type { MergedView } from '../../merge/merge-state.ts';
-import { replicaId } from '../../merge/replicas.ts';
+import { type MergedView, replicaId } from '../../merge/index.ts';
 import { type Finding, info, problem, warning } from '../../util/finding.ts';
 import type { CommonParts } from '../common-parts.ts';
 import { Journal } from './journal.ts';

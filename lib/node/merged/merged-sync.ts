@@ -86,7 +86,7 @@ export class MergedSync {
   /** Called when the data has changed here, whichever node changed it. */
   changed(): void {
     this.#version++;
-    this.#wait();
+    this.#compareLater();
   }
 
   /** Sends changes that this node has made, and that are on its disk, to all others. */
@@ -114,7 +114,7 @@ export class MergedSync {
   reached(peer: NodeId): void {
     this.#standings.set(peer, { told: 0, equal: 0 });
     this.ask(peer);
-    this.#wait();
+    this.#compareLater();
   }
 
   lost(peer: NodeId): void {
@@ -182,7 +182,7 @@ export class MergedSync {
     // The other node must learn that nothing is missing, or it would keep asking. It is told only once: if that message
     // is lost, the next comparison follows.
     if ((missing === null || leads) && standing.told !== this.#version) this.ask(peer);
-    this.#wait();
+    this.#compareLater();
   }
 
   close(): void {
@@ -199,7 +199,7 @@ export class MergedSync {
   }
 
   /** Schedules the next comparison, unless all connected nodes are equal. */
-  #wait(): void {
+  #compareLater(): void {
     if (this.#cancelTimer !== null || this.#isClosed) return;
     this.#cancelTimer = this.#parts.runtime.timer(COMPARE_EVERY_MS, this.#compare);
   }
@@ -213,7 +213,7 @@ export class MergedSync {
     batch.madeHere(at);
     const apart = mergingPeers(this.#parts).filter((peer) => !this.isEqual(peer));
     for (const peer of apart) this.ask(peer);
-    if (hasMore || apart.length > 0) this.#wait();
+    if (hasMore || apart.length > 0) this.#compareLater();
   };
 
   /** Returns a frame, which is valid until the next one is encoded unless it is long. */

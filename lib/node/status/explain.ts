@@ -58,21 +58,14 @@ function aboutAll(node: DescribedNode): Finding[] {
   ];
 }
 
-function aboutNode(node: DescribedNode): Finding[] {
-  const { failure } = node;
-  const { barred } = node.registry;
+function aboutNode({ failure, loop, quarantine, registry: { barred } }: DescribedNode): Finding[] {
   if (failure !== null) {
     const code = CordwoodError.is(failure) ? failure.code : 'STOPPED';
-    const message = `the node has stopped: ${failure.message}`;
-    return [problem('node', code, message)];
+    return [problem('node', code, `the node has stopped: ${failure.message}`)];
   }
-  if (node.loop.stopped) return [problem('node', 'STOPPED', 'the node has been closed')];
-  if (barred !== null) {
-    return [problem('node', barred.code, barred.message)];
-  }
-  const { reason } = node.quarantine;
-  if (reason === null) return [];
-  return [problem('node', 'QUARANTINED', reason)];
+  if (loop.stopped) return [problem('node', 'STOPPED', 'the node has been closed')];
+  if (barred !== null) return [problem('node', barred.code, barred.message)];
+  return quarantine.reason === null ? [] : [problem('node', 'QUARANTINED', quarantine.reason)];
 }
 
 function aboutMembers({ core, membership }: DescribedNode): Finding[] {
@@ -254,42 +247,22 @@ function* aboutDiskAndProcess({ health, snapshots, space }: DescribedNode): Gene
 
 /** Explains why writes wait. */
 function* aboutWrites(node: DescribedNode): Generator<Finding> {
-  const { core, forwarder, options, applier } = node;
-  const { now } = node.loop;
-  const { proposals, batcher } = node.pipeline;
-  if (node.admission.saturated) {
-    const bytes = node.admission.uncommittedBytes;
+  const { admission, applier, core, forwarder, pipeline, space } = node;
+  if (admission.saturated) {
+    const bytes = admission.uncommittedBytes;
     const message = `${bytes} bytes wait to be committed: this node reads no more requests`;
     yield warning('writes', 'SATURATED', message, { data: { bytes } });
   }
-  const { refusal } = node.space;
-  if (core.role === 'leader' && refusal !== null)
-    yield problem('writes', 'DISK_LOW', `this node leads and takes no writes: ${refusal}`);
   if (core.role === 'leader') {
-    const waitedMs = proposals.inFlight === 0 ? 0 : Math.round(now - proposals.oldestMs);
-    if (waitedMs > options.electionTimeoutMs / 4) {
-      const oldest = core.commitIndex + 1;
-      const behind = memberIds(core.config).filter(
-        (id) =>
-          isVoter(core.config, id) && (id === options.id ? core.durableIndex : matchOf(node, id)) < oldest,
-      );
-      const { copies, zones, isMajority } = quorumOf(core.config);
-      const where =
-        (isMajority ? 'a majority' : `${copies} nodes`) + (zones === 1 ? '' : ` in ${zones} zones`);
-      const zoned = zones === 1 ? '' : zonesBehind(core.config, behind);
-      const message =
-        `the oldest write has waited for ${waitedMs} ms: entry ${oldest} is not yet durable on ${where}; ` +
-        `it is missing on node${behind.length === 1 ? '' : 's'} ${behind.join(', ')}${zoned}`;
-      yield problem('writes', 'COMMIT_WAITS', message, { data: { waitedMs, index: oldest, behind } });
-    }
-    if (core.transferring) {
-      const bytes = batcher.queuedBytes;
-      yield info('writes', 'TRANSFERRING', 'writes wait while leadership is handed over', {
-        data: { bytes },
-      });
-    }
+    const { refusal } = space;
+    if (refusal !== null)
+      yield problem('writes', 'DISK_LOW', `this node leads and takes no writes: ${refusal}`);
+    yield* aboutOldestWrite(node);
+    const data = { bytes: pipeline.batcher.queuedBytes };
+    if (core.transferring)
+      yield info('writes', 'TRANSFERRING', 'writes wait while leadership is handed over', { data });
   } else if (forwarder.bytes > 0) {
-    const bytes = forwarder.bytes;
+    const { bytes } = forwarder;
     yield info('writes', 'FORWARDED', `${bytes} bytes of requests are with the leader`, { data: { bytes } });
   }
   const unapplied = core.commitIndex - applier.applied;
@@ -300,13 +273,32 @@ function* aboutWrites(node: DescribedNode): Generator<Finding> {
   }
 }
 
+/** On the leader: names the voters for which the oldest write has been waiting for long. */
+function* aboutOldestWrite({
+  core,
+  loop,
+  options,
+  pipeline: { proposals },
+}: DescribedNode): Generator<Finding> {
+  const waitedMs = proposals.inFlight === 0 ? 0 : Math.round(loop.now - proposals.oldestMs);
+  if (waitedMs <= options.electionTimeoutMs / 4) return;
+  const { config } = core;
+  const index = core.commitIndex + 1;
+  const durableOn = (id: NodeId): number =>
+    id === options.id ? core.durableIndex : (core.progressOf(id)?.match ?? 0);
+  const behind = memberIds(config).filter((id) => isVoter(config, id) && durableOn(id) < index);
+  const { copies, zones, isMajority } = quorumOf(config);
+  const where = (isMajority ? 'a majority' : `${copies} nodes`) + (zones === 1 ? '' : ` in ${zones} zones`);
+  const message =
+    `the oldest write waits for ${waitedMs} ms: entry ${index} is not yet durable on ${where}; ` +
+    `it is missing on node${behind.length === 1 ? '' : 's'} ${behind.join(', ')}` +
+    (zones === 1 ? '' : zonesBehind(config, behind));
+  yield problem('writes', 'COMMIT_WAITS', message, { data: { waitedMs, index, behind } });
+}
+
 /** Names the zones in which no voter has the entry. */
 function zonesBehind({ voters, members }: Config, behind: readonly NodeId[]): string {
   const missing = [...zonesOf(voters, members)].filter(([, ids]) => ids.every((id) => behind.includes(id)));
   if (missing.length === 0) return '';
   return `, and so in the whole of zone ${missing.map(([zone]) => zone).join(', ')}`;
-}
-
-function matchOf(node: DescribedNode, id: NodeId): number {
-  return node.core.progressOf(id)?.match ?? 0;
 }

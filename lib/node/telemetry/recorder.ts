@@ -1,7 +1,7 @@
 import type { Runtime } from '../../util/runtime.ts';
 import type { LatencySummary } from '../loop/latency.ts';
 
-/** The figures that a node records each second, in the order in which they are stored. */
+/** The figures that a node records each second. */
 export const FIGURES = [
   'writes',
   'answered',
@@ -45,12 +45,10 @@ export interface ServedClients {
 export const STEP_MS = 1_000;
 /** Number of seconds that are kept. */
 export const KEPT_SECONDS = 900;
-/**
- * The width of a row is one more than the number of figures: the last column is the commit index, which tells how old
- * an entry is.
- */
-const WIDTH = FIGURES.length + 1;
-const COMMIT_AT = FIGURES.length;
+/** A row also has the commit index, which tells how old an entry is. */
+const COLUMNS = [...FIGURES, 'commitIndex'] as const;
+type Row = Readonly<Record<(typeof COLUMNS)[number], number>>;
+const WIDTH = COLUMNS.length;
 const NO_CLIENTS: ServedClients = { answered: 0, refused: 0, connections: 0 };
 
 /**
@@ -105,32 +103,39 @@ export class Recorder {
     const clients = this.clients();
     const busyMs = this.#runtime.busyMs();
     const busy = Math.min(1, (busyMs - this.#busyMs) / (nowMs - this.#measuredMs));
-    const { commit, sync } = measured;
-    const values = [
-      this.#isOld ? NaN : measured.writes - this.#writes,
-      clients.answered - this.#clients.answered,
-      clients.refused - this.#clients.refused,
-      commit?.medianMs ?? NaN,
-      commit?.mostMs ?? NaN,
-      sync?.medianMs ?? NaN,
-      sync?.mostMs ?? NaN,
-      measured.waitingBytes,
-      measured.behind,
-      clients.connections,
+    const { commit, sync, waitingBytes, behind, commitIndex, diskFreeBytes } = measured;
+    const idle: Row = {
+      writes: 0,
+      answered: 0,
+      refused: 0,
+      commitMs: NaN,
+      commitMostMs: NaN,
+      syncMs: NaN,
+      syncMostMs: NaN,
+      waitingBytes,
+      behind,
+      connections: clients.connections,
       busy,
-      measured.diskFreeBytes === 0 ? NaN : measured.diskFreeBytes,
-      measured.commitIndex,
-    ];
+      diskFreeBytes: diskFreeBytes === 0 ? NaN : diskFreeBytes,
+      commitIndex,
+    };
+    const active: Row = {
+      ...idle,
+      writes: this.#isOld ? NaN : measured.writes - this.#writes,
+      answered: clients.answered - this.#clients.answered,
+      refused: clients.refused - this.#clients.refused,
+      ...(commit && { commitMs: commit.medianMs, commitMostMs: commit.mostMs }),
+      ...(sync && { syncMs: sync.medianMs, syncMostMs: sync.mostMs }),
+    };
     const next = Math.floor((nowMs - this.#startMs) / STEP_MS);
     // Everything since the last call belongs to the second that was current then, because later events would have
     // caused a turn and a call in their own second.
-    const idle = [...values].fill(0, 0, 3).fill(NaN, 3, 7);
     for (let second = Math.max(this.#second, next - KEPT_SECONDS); second < next; second++)
-      this.#write(second, second === this.#second ? values : idle);
+      this.#write(second, second === this.#second ? active : idle);
     this.#second = next;
     this.#dueMs = this.#startMs + (next + 1) * STEP_MS;
     this.#writes = measured.writes;
-    this.#isOld &&= measured.commitIndex - measured.behind < this.#oldIndex;
+    this.#isOld &&= commitIndex - behind < this.#oldIndex;
     this.#clients = clients;
     this.#busyMs = busyMs;
     this.#measuredMs = nowMs;
@@ -138,7 +143,7 @@ export class Recorder {
 
   /** Returns the figure of the second that lies `ago` seconds before the last complete one; NaN if there is none. */
   figure(name: Figure, ago = 0): number {
-    return this.#value(ago, FIGURES.indexOf(name));
+    return this.#value(ago, name);
   }
 
   /** When the last complete second began, in milliseconds since 1970. */
@@ -150,22 +155,22 @@ export class Recorder {
   /** Returns for how long the entry at `index` has been committed; null if that is longer than the recorded time. */
   committedForMs(index: number): number | null {
     for (let ago = 0; ago < KEPT_SECONDS; ago++) {
-      const commitIndex = this.#value(ago, COMMIT_AT);
+      const commitIndex = this.#value(ago, 'commitIndex');
       if (!(commitIndex >= index)) return Number.isNaN(commitIndex) ? null : ago * STEP_MS;
     }
     return null;
   }
 
-  #value(ago: number, column: number): number {
+  #value(ago: number, column: keyof Row): number {
     const second = this.#second - 1 - ago;
-    return second < 0 || ago >= KEPT_SECONDS ? NaN : this.#rows[(second % KEPT_SECONDS) * WIDTH + column]!;
+    if (second < 0 || ago >= KEPT_SECONDS) return NaN;
+    return this.#rows[(second % KEPT_SECONDS) * WIDTH + COLUMNS.indexOf(column)]!;
   }
 
-  #write(second: number, values: readonly number[]): void {
+  #write(second: number, row: Row): void {
     const fromMs = this.#startMs + second * STEP_MS;
     const isStill = this.#stall.fromMs <= fromMs && this.#stall.toMs >= fromMs + STEP_MS;
     const at = (second % KEPT_SECONDS) * WIDTH;
-    if (isStill) this.#rows.fill(NaN, at, at + WIDTH);
-    else this.#rows.set(values, at);
+    for (const [i, column] of COLUMNS.entries()) this.#rows[at + i] = isStill ? NaN : row[column];
   }
 }

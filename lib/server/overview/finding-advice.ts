@@ -22,6 +22,11 @@ export interface Advice {
 type StepsOf = (finding: AdvisedFinding) => readonly string[];
 
 const WAIT: StepsOf = () => ['Wait: this ends by itself.'];
+const FREE_MEMORY: StepsOf = () => ['Remove data, or give all nodes more memory, one after the other.'];
+const START_VOTERS: StepsOf = () => [
+  'Start the other voters, or repair the network.',
+  'If that takes long, run the command, if the message has one.',
+];
 
 /** The steps that solve each problem, in their order. docs/monitoring.md has the same in full. */
 const STEPS: Readonly<Record<string, StepsOf>> = {
@@ -43,8 +48,8 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     `Give the machine of node ${node} more memory or processor time.`,
     'Look for swapping and for virtual machines that are suspended.',
   ],
-  MEMORY_LOW: () => ['Remove data, or give all nodes more memory, one after the other.'],
-  MEMORY_FULL: () => ['Remove data, or give all nodes more memory, one after the other.'],
+  MEMORY_LOW: FREE_MEMORY,
+  MEMORY_FULL: FREE_MEMORY,
   CATCHING_UP: WAIT,
   SNAPSHOT_FAILED: ({ node }) => [`Make room on the disk of node ${node}, or do what the message says.`],
   SNAPSHOT_SLOW: ({ node }) => [`Look for a slow disk on node ${node}, or send less.`],
@@ -86,14 +91,8 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   DISK_FULL: ({ node }) => [`Make room on the disk of node ${node} now.`],
   DISK_STALLED: ({ node }) => [`Check the disk of node ${node}, and replace it if this lasts.`],
   SATURATED: () => ['Look for a slow disk or a missing majority.', 'If there is neither, send less.'],
-  NO_SUCCESSOR: () => [
-    'Start the other voters, or repair the network.',
-    'If that takes long, run the command, if the message has one.',
-  ],
-  COPIES_UNREACHABLE: () => [
-    'Start the other voters, or repair the network.',
-    'If that takes long, run the command, if the message has one.',
-  ],
+  NO_SUCCESSOR: START_VOTERS,
+  COPIES_UNREACHABLE: START_VOTERS,
   READS_WAIT: () => ['Reads resume when writes do: see the other findings.'],
   COMMIT_WAITS: () => ['Check the nodes that the message names, their disks and the network.'],
   TRANSFERRING: WAIT,
