@@ -59,7 +59,7 @@ export class LocalCluster {
   /** Starts every node. If one of them cannot start, stops the others and rejects. */
   async up(): Promise<void> {
     // Another terminal may have asked for `down` already, and nobody would stop these nodes.
-    if (this.#ending) return;
+    if (this.#down !== null) return;
     // If a start throws, the other nodes must still be stopped, so `async` turns the error into a rejection.
     const results = await Promise.allSettled(this.#nodes.map(async (node) => node.start()));
     const failed = results.find((result) => result.status === 'rejected');

@@ -1,8 +1,8 @@
 import type { AddressInfo, Server as NetServer, Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
+import { setImmediate } from 'node:timers/promises';
 import type { Client } from '../client/index.ts';
-import type { Requests } from '../node/api/requests.ts';
 import {
   aboutCertificates,
   aboutClientName,
@@ -10,36 +10,22 @@ import {
   logDaily,
 } from '../node/peers/security-findings.ts';
 import { listenPatiently } from '../transport/listen-patiently.ts';
-import { isEncrypted } from '../transport/tls/tls-acceptor.ts';
-import { eventChannel } from '../util/diagnostics.ts';
 import type { Finding } from '../util/finding.ts';
 import { Access } from './access/access.ts';
-import { rateOf } from './access/caller.ts';
-import type { Pass } from './access/pass.ts';
-import { RateLimits } from './access/rate-limits.ts';
 import { Arrivals } from './arrivals/arrivals.ts';
-import { ServerTls } from './arrivals/server-tls.ts';
-import { withoutEmptyLine } from './arrivals/sniff.ts';
 import { BinaryConnection } from './connections/binary-connection.ts';
-import { Budget, OutputBudget } from './connections/budget.ts';
-import { ClientSockets } from './connections/client-sockets.ts';
-import type { Connection, ConnectionDoor } from './connections/connection.ts';
-import { ReadTurns, RoundQueue } from './connections/read-turns.ts';
-import type { ReservedPlaces } from './connections/reserved-places.ts';
+import type { Connection } from './connections/connection.ts';
+import { DoorState } from './connections/door-state.ts';
 import { DoorLog } from './door-log.ts';
-import { LazyGateway, loadResp, loadRestLater } from './gateway/lazy-gateway.ts';
-import { resolveLimits, type ServerLimits } from './limits.ts';
-import { FrameTotals, HttpTotals, reportClients } from './metrics/door-counts.ts';
+import type { HttpGateway } from './gateway/http-gateway.ts';
+import { loadOnce } from './load-once.ts';
+import { reportClients } from './metrics/door-counts.ts';
 import type { Statsd } from './metrics/statsd.ts';
-import { ClientTable, type ListedConnection } from './overview/client-table.ts';
-import { networksOf, remoteOf, remoteText } from './proxies.ts';
 import { checkServerOptions, type ReloadOutcome, type ServerOptions } from './server-options.ts';
+import { ServerTls } from './tls/server-tls.ts';
 
 /** How long clients have to move to a new leader before a closing server ends their connections. */
 const DRAIN_MS = 100;
-
-const connectChannel = eventChannel('cordwood:server:connect');
-const disconnectChannel = eventChannel('cordwood:server:disconnect');
 
 /** A node's open client port, as `startServer` returns it. */
 export interface Server extends AsyncDisposable {
@@ -73,9 +59,16 @@ export interface Server extends AsyncDisposable {
 export async function startServer(options: ServerOptions): Promise<Server> {
   checkServerOptions(options);
   const log = new DoorLog(options.logger);
-  const { auth, tls: given } = options;
+  const { auth, audit, tls: given } = options;
   const tls = given === undefined ? null : await ServerTls.open(given, auth !== undefined, log);
-  const door = new FrontDoor(options, log, tls);
+  let access: Access | null = null;
+  try {
+    if (auth !== undefined || audit !== undefined) access = await Access.open(auth, options);
+  } catch (error) {
+    tls?.close();
+    throw error;
+  }
+  const door = new FrontDoor(options, log, tls, access);
   try {
     await door.listen();
   } catch (error) {
@@ -85,30 +78,29 @@ export async function startServer(options: ServerOptions): Promise<Server> {
   return door;
 }
 
-class FrontDoor implements Server, ConnectionDoor {
-  readonly node: Requests;
-  readonly limits: ServerLimits;
-  readonly output: OutputBudget;
-  readonly input: Budget;
-  readonly discarding: RoundQueue = new RoundQueue();
-  readonly log: DoorLog;
-  readonly turns: ReadTurns;
-  readonly totals: FrameTotals = new FrameTotals();
-  readonly httpTotals: HttpTotals = new HttpTotals();
-  readonly rates: RateLimits;
-  readonly clients: ClientTable = new ClientTable();
-  /** Null if identities are not checked. */
-  access: Access | null = null;
-  readonly #options: ServerOptions;
-  readonly #tls: ServerTls | null;
-  readonly #sockets: ClientSockets;
-  readonly #arrivals: Arrivals;
-  readonly #gateway: LazyGateway;
+/** Opens and closes the port, and hands each connection to its protocol. */
+class FrontDoor extends DoorState implements Server {
+  readonly #arrivals = new Arrivals(this, {
+    binary: (socket, head) => this.#open(new BinaryConnection(this, socket), head),
+    http: (socket, head) => {
+      // The client has sent a request, and a connection beyond the limit ends with the reply.
+      this.places.watch(socket, () => true);
+      this.#whenLoaded(loadHttp, 'http', socket, ({ HttpGateway, page }) => {
+        this.#gateway ??= new HttpGateway(this, page);
+        this.#gateway.open(socket, head);
+      });
+    },
+    resp: (socket, head) =>
+      this.#whenLoaded(loadResp, 'resp', socket, ({ RespConnection, Client }) => {
+        this.#respClient ??= Client.local(this.node);
+        this.#open(new RespConnection(this, socket, this.#respClient), head);
+      }),
+  });
   /** The connections of the binary protocol and of RESP. */
   readonly #connections = new Set<Connection>();
   #listener: NetServer | null = null;
-  #http = 0;
-  #resp = 0;
+  /** Null before the first HTTP connection. */
+  #gateway: HttpGateway | null = null;
   /** The client that all RESP connections share; null before the first. */
   #respClient: Client | null = null;
   #address: AddressInfo = { address: '', family: '', port: 0 };
@@ -119,52 +111,6 @@ class FrontDoor implements Server, ConnectionDoor {
   #onDrained: () => void = () => {};
   #statsd: Statsd | null = null;
   #closing: Promise<void> | null = null;
-
-  constructor(options: ServerOptions, log: DoorLog, tls: ServerTls | null) {
-    this.#options = options;
-    const proxies = options.proxyFrom === undefined ? null : networksOf(options.proxyFrom, 'proxyFrom');
-    this.log = log;
-    this.#tls = tls;
-    this.node = options.node;
-    this.limits = resolveLimits(options.limits);
-    const { requestsPerSecondPerAddress, bytesPerSecondPerAddress } = this.limits;
-    const ofAddress = rateOf(requestsPerSecondPerAddress, bytesPerSecondPerAddress);
-    this.rates = new RateLimits(() => this.access, ofAddress);
-    this.output = new OutputBudget(this.limits);
-    this.input = new Budget(this.limits.maxTotalInputBytes, 'incomplete requests are held');
-    this.turns = new ReadTurns(this.node, this.limits.maxUnansweredRequests);
-    this.#sockets = new ClientSockets(this.limits, this.log, options.auth !== undefined);
-    this.#arrivals = new Arrivals(
-      { sockets: this.#sockets, discarding: this.discarding, limits: this.limits, tls, proxies, log },
-      {
-        openBinary: (socket, head) =>
-          this.#open(new BinaryConnection(this, socket, this.#admit(socket)), head),
-        openHttp: (socket, head) => this.#openHttp(socket, head),
-        openResp: (socket, head) => this.#openResp(socket, head),
-      },
-    );
-    this.#gateway = new LazyGateway(() => ({
-      node: this.node,
-      limits: this.limits,
-      output: this.output,
-      door: this,
-      reload: () => this.reload(),
-      places: this.places,
-      clients: this.clients,
-      rates: this.rates,
-      proxies,
-      mustEncrypt: (socket) => this.#arrivals.mustEncrypt(socket),
-      isExposed: (socket) => this.isExposed(socket),
-      listenHost: options.listen.host ?? '127.0.0.1',
-      allowedHosts: options.allowedHosts ?? [],
-      ui: options.ui ?? true,
-      onFault: (code, message) => this.log.warn(`http ${code}`, { code }, message),
-    }));
-  }
-
-  get places(): ReservedPlaces {
-    return this.#sockets.places;
-  }
 
   get host(): string {
     return this.#address.address;
@@ -178,35 +124,14 @@ class FrontDoor implements Server, ConnectionDoor {
     return this.host.includes(':') ? `[${this.host}]:${this.port}` : `${this.host}:${this.port}`;
   }
 
-  get connections(): Server['connections'] {
-    const resp = this.#resp;
-    return { binary: this.#connections.size - resp, http: this.#http, resp, total: this.#sockets.size };
-  }
-
-  get certificateValidTo(): number | undefined {
-    return this.#tls?.store.current.validTo;
-  }
-
-  get certificateOverdueAt(): number | undefined {
-    return this.#tls?.store.current.overdueAt;
-  }
-
   async listen(): Promise<void> {
-    const { node, auth, audit, statsd, logger } = this.#options;
-    if (auth !== undefined || audit !== undefined)
-      this.access = await Access.open(auth, { node, logger, audit });
+    const { listen, statsd, logger } = this.options;
     const Sender = statsd === undefined ? null : (await import('./metrics/statsd.ts')).Statsd;
-    const {
-      host = '127.0.0.1',
-      port,
-      signal,
-      takeoverMs: inUseMs,
-      waitForAddress: forAddress,
-    } = this.#options.listen;
+    const { host = '127.0.0.1', port, signal, takeoverMs: inUseMs, waitForAddress: forAddress } = listen;
     const listener = await listenPatiently('client', { host, port }, { forAddress, inUseMs, logger, signal });
     this.#listener = listener;
     listener.on('connection', (socket) => this.#arrivals.accept(socket));
-    listener.maxConnections = this.#sockets.maxAccepted;
+    listener.maxConnections = this.sockets.maxAccepted;
     listener.on('drop', () => this.log.warn('drop', {}, 'too many connections: one was closed'));
     // An error here means that one connection could not be accepted, mostly because no file descriptor was free.
     listener.on('error', (error) =>
@@ -229,17 +154,6 @@ class FrontDoor implements Server, ConnectionDoor {
     if (Sender !== null) this.#statsd = new Sender(statsd!, { node: this.node, door: this, logger });
   }
 
-  async reload(): Promise<readonly ReloadOutcome[]> {
-    const kinds = ['peerCertificates', 'certificates', 'identities'] as const;
-    const outcomes = await Promise.all([
-      this.node.reloadCertificates?.(),
-      this.#tls?.store.reload(),
-      this.access?.reload(),
-    ]);
-    // Kinds that are not in use are left out.
-    return outcomes.flatMap((outcome, i) => (outcome ? [{ files: kinds[i]!, ...outcome }] : []));
-  }
-
   close(): Promise<void> {
     this.#closing ??= this.#close();
     return this.#closing;
@@ -249,20 +163,16 @@ class FrontDoor implements Server, ConnectionDoor {
     return this.close();
   }
 
-  isExposed(socket: Socket): boolean {
-    return this.#arrivals.isExposed(socket);
-  }
-
   /**
    * Reports problems of the port in the node's explanations, and once a day in the log: its certificates, and that it is
    * open to everybody.
    */
   #reportProblems(): void {
     const { node, log } = this;
-    const store = this.#tls?.store;
+    const store = this.tls?.store;
     const open = aboutOpenClientPort(this, {
       hasTls: store !== undefined,
-      hasAuth: this.#options.auth !== undefined,
+      hasAuth: this.options.auth !== undefined,
     });
     const ofCertificates = (): Finding[] =>
       store === undefined
@@ -279,7 +189,7 @@ class FrontDoor implements Server, ConnectionDoor {
       }),
       node.addFindings?.(() => [
         ...(this.access?.findings ?? []),
-        ...this.#sockets.findings,
+        ...this.sockets.findings,
         ...open,
         ...ofCertificates(),
       ]),
@@ -297,74 +207,37 @@ class FrontDoor implements Server, ConnectionDoor {
         node.telemetry?.events.add('reload', `node ${node.id} ${text} for ${whose}`);
       };
     this.#stops.push(
-      this.#tls?.store.onReload(recorder('reload.certificates', 'clients', this.#options.tls?.certs)),
+      this.tls?.store.onReload(recorder('reload.certificates', 'clients', this.options.tls?.certs)),
       node.onCertificates?.(recorder('reload.peerCertificates', 'the other nodes')),
     );
   }
 
   #open(connection: Connection, head: Buffer): void {
     this.#connections.add(connection);
-    this.clients.opened(connection);
     connection.socket.once('close', () => {
-      this.clients.closed(connection);
       this.#connections.delete(connection);
       if (this.#connections.size === 0) this.#onDrained();
     });
-    this.#publish(connection.socket, connection.protocol);
+    this.list(connection.socket, connection);
     connection.start(head);
   }
 
-  #admit(socket: Socket): Pass | null {
-    const { address } = remoteOf(socket);
-    const certificateUser = this.#tls?.certificateUser(socket) ?? null;
-    return this.access?.admit({ address, isEncrypted: isEncrypted(socket), certificateUser }) ?? null;
-  }
-
-  #openResp(socket: Socket, head: Buffer): void {
-    loadResp().then(
-      ({ RespConnection, Client }) => {
+  /** Opens a connection once the modules of its protocol are there. */
+  #whenLoaded<Modules>(
+    load: () => Promise<Modules>,
+    protocol: string,
+    socket: Socket,
+    open: (modules: Modules) => void,
+  ): void {
+    load()
+      .then((modules) => {
         if (this.#closing !== null) socket.destroy();
-        if (socket.destroyed) return;
-        this.#respClient ??= Client.local(this.node);
-        this.#resp++;
-        socket.once('close', () => this.#resp--);
-        this.#open(new RespConnection(this, socket, this.#admit(socket), this.#respClient), head);
-      },
-      (error: unknown) => {
-        this.log.warn('resp', { err: error }, 'RESP cannot be served');
+        if (!socket.destroyed) open(modules);
+      })
+      .catch((error: unknown) => {
+        this.log.warn(protocol, { err: error }, `${protocol.toUpperCase()} cannot be served`);
         socket.destroy();
-      },
-    );
-  }
-
-  #openHttp(socket: Socket, bytes: Buffer): void {
-    const head = withoutEmptyLine(bytes);
-    this.#http++;
-    this.#publish(socket, 'http');
-    // The client has sent a request, and the connection ends with the reply.
-    this.places.watch(socket, () => true);
-    socket.once('close', () => this.#http--);
-    socket.unshift(head);
-    this.#gateway.get().then(
-      (gateway) => {
-        if (socket.destroyed) return;
-        gateway.open(socket, this.#admit(socket));
-        socket.resume();
-      },
-      (error: unknown) => {
-        this.log.warn('http', { err: error }, 'HTTP cannot be served');
-        socket.destroy();
-      },
-    );
-  }
-
-  /** Publishes that a client has connected, and later that it has left. */
-  #publish(socket: Socket, protocol: ListedConnection['protocol']): void {
-    const message = { node: this.node.id, remote: remoteText(socket), protocol };
-    if (connectChannel.hasSubscribers) connectChannel.publish(message);
-    socket.once('close', () => {
-      if (disconnectChannel.hasSubscribers) disconnectChannel.publish(message);
-    });
+      });
   }
 
   /**
@@ -394,13 +267,53 @@ class FrontDoor implements Server, ConnectionDoor {
     await this.#drain();
     for (const connection of this.#connections)
       connection.end({ code: 'SHUTTING_DOWN', message: 'this node is stopping' });
-    const httpClosed = this.#gateway.close();
-    // If the cluster has lost its majority, no answer will come. RESP clients get an error while there is still time.
-    const giveUp = setTimeout(() => void this.#respClient?.close(), this.limits.closeGraceMs / 2);
-    await Promise.all([listenerClosed, httpClosed, this.#sockets.closed(this.limits.closeGraceMs)]);
+    this.#gateway?.close();
+    const { closeGraceMs } = this.limits;
+    const closeClients = (): Promise<unknown> =>
+      Promise.all([this.#gateway?.client.close(), this.#respClient?.close()]);
+    // If the cluster has lost its majority, no answer will come. Waiting clients get an error while there is still time.
+    const giveUp = setTimeout(() => void closeClients(), closeGraceMs / 2);
+    await Promise.all([listenerClosed, this.sockets.closed(closeGraceMs)]);
     clearTimeout(giveUp);
-    await this.#respClient?.close();
+    await closeClients();
     await this.#statsd?.close();
     await this.access?.close();
   }
+}
+
+/**
+ * The modules of HTTP would delay a node's start by a tenth of a second. They are loaded one after the other, because
+ * together they would block the node for 40 ms, and twice as long on a busy machine.
+ */
+const loadHttp = loadOnce(async () => {
+  await import('./data-routes/data-routes.ts');
+  await setImmediate();
+  const { loadPageFiles } = await import('./ui/page-files.ts');
+  const page = await loadPageFiles();
+  await setImmediate();
+  const gateway = await import('./gateway/http-gateway.ts');
+  await setImmediate();
+  return { ...gateway, page };
+});
+
+/** RESP needs the client library and the tables of operations, as HTTP does. */
+const loadResp = loadOnce(async () => ({
+  ...(await import('../client/index.ts')),
+  ...(await import('./resp/resp-connection.ts')),
+}));
+
+const LOAD_REST_MS = 2_000;
+
+/**
+ * Loads the modules that the start left out, even if no client needs them yet. An upgrade replaces the package's files
+ * under a running node, and a module loaded after that is missing or belongs to another version.
+ */
+function loadRestLater(): void {
+  setTimeout(() => {
+    loadHttp()
+      .then((gateway) => gateway.loadRest())
+      .then(loadResp)
+      // The next connection that needs the module gets the same error and reports it.
+      .catch(() => undefined);
+  }, LOAD_REST_MS).unref();
 }

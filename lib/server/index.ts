@@ -9,5 +9,5 @@ export type { ServerOptions } from './server-options.ts';
 export type { StatsdSettings } from './metrics/statsd-settings.ts';
 export { defaultLimits } from './limits.ts';
 export type { GivenLimits, ServerLimits } from './limits.ts';
-export type { ClientsWithTls, ServerTlsOptions } from './arrivals/server-tls.ts';
+export type { ClientsWithTls, ServerTlsOptions } from './tls/server-tls.ts';
 export type { CertificateOptions } from '../transport/certificates/certificate-store.ts';

@@ -15,7 +15,7 @@ import {
 } from '../util/check-options.ts';
 import type { Logger } from '../util/logger.ts';
 import type { AuditSettings } from './access/access.ts';
-import type { ServerTlsOptions } from './arrivals/server-tls.ts';
+import type { ServerTlsOptions } from './tls/server-tls.ts';
 import { type GivenLimits, resolveLimits } from './limits.ts';
 import { checkStatsd, type StatsdSettings } from './metrics/statsd-settings.ts';
 import { networksOf } from './proxies.ts';

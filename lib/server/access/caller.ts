@@ -1,4 +1,4 @@
-import { Kind, type Right, Rights, RightsOfKind } from '../../../protocol/constants.ts';
+import { type Right, Rights } from '../../../protocol/constants.ts';
 
 /** The client at the other end of a connection, or the sender of an HTTP request, as this node knows it. */
 export interface Caller {
@@ -36,33 +36,6 @@ export function rightsOf({ rights }: Caller): Right[] {
  */
 export function mayDo(caller: Pick<Caller, 'rights'>, right: Right | null): boolean {
   return right === null || (caller.rights & (1 << Rights.indexOf(right))) !== 0;
-}
-
-/** The bits of all writes in the mask that `allowedKinds` returns. */
-const WRITES = 0xffff0000 | 0;
-
-/**
- * The kinds of frame that `caller` may send, as a mask with the bit `kind & 31` for each: kinds of requests are 0x10 …
- * 0x2f. It is calculated once for a connection, so that checking a run of writes takes a single `and`.
- */
-export function allowedKinds(caller: Pick<Caller, 'rights'>): number {
-  let mask = 0;
-  for (const [name, rights] of Object.entries(RightsOfKind)) {
-    const bit = 1 << (Kind[name as keyof typeof RightsOfKind] & 31);
-    if (rights.length === 0 || rights.some((right) => mayDo(caller, right))) mask |= bit;
-  }
-  return mask;
-}
-
-/** Everything is allowed if identities are not checked. */
-export const ALL_KINDS = -1;
-
-export function allowsWrites(kinds: number): boolean {
-  return (kinds & WRITES) !== 0;
-}
-
-export function allowsKind(kinds: number, kind: number): boolean {
-  return (kinds & (1 << (kind & 31))) !== 0;
 }
 
 /** Average limits per second. Infinity if there is no limit. */

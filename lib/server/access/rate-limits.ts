@@ -14,7 +14,7 @@ const KEPT_BUCKETS = 10_000;
 export class RateLimits {
   /** How often clients had to wait or were refused, by name. */
   readonly limited: Map<string, number> = new Map();
-  readonly #access: () => Access | null;
+  readonly #access: Access | null;
   readonly #ofAddress: Rate | null;
   readonly #buckets = new Map<string, RateBucket>();
   /** The number of buckets at which full ones are deleted. */
@@ -24,7 +24,7 @@ export class RateLimits {
    * @param ofAddress the limit for clients without a name, unless the `--auth` file sets another one; null if there is
    * none
    */
-  constructor(access: () => Access | null, ofAddress: Rate | null) {
+  constructor(access: Access | null, ofAddress: Rate | null) {
     this.#access = access;
     this.#ofAddress = ofAddress;
   }
@@ -39,7 +39,14 @@ export class RateLimits {
     const isNamed = caller !== null && caller.via !== 'none';
     const rate = isNamed ? caller.rate : (caller?.rate ?? this.#ofAddress);
     if (rate === null) return null;
-    return isNamed ? this.#ofName(caller.name) : this.#ofNetwork(networkOf(address));
+    if (!isNamed) return this.#bucket(ANONYMOUS, `address ${networkOf(address)}`, this.#ofAnonymous);
+    const { name } = caller;
+    // A name has the same entry in the file whether it was proved by a certificate or a token.
+    return this.#bucket(
+      name,
+      `name ${name}`,
+      () => this.#access!.identities.ofCertificate(name)?.rate ?? null,
+    );
   }
 
   /** Counts a client that has to wait or is refused. */
@@ -48,20 +55,7 @@ export class RateLimits {
     this.limited.set(name, (this.limited.get(name) ?? 0) + 1);
   }
 
-  #ofName(name: string): RateBucket {
-    return this.#bucket(name, `name ${name}`, () => {
-      // A name has the same entry in the file whether it was proved by a certificate or a token.
-      return this.#access()?.identities.ofCertificate(name)?.rate ?? null;
-    });
-  }
-
-  #ofNetwork(network: string): RateBucket {
-    return this.#bucket(
-      ANONYMOUS,
-      `address ${network}`,
-      () => this.#access()?.identities.anonymous.rate ?? this.#ofAddress,
-    );
-  }
+  readonly #ofAnonymous = (): Rate | null => this.#access?.identities.anonymous.rate ?? this.#ofAddress;
 
   #bucket(name: string, key: string, rateNow: () => Rate | null): RateBucket {
     let bucket = this.#buckets.get(key);

@@ -4,85 +4,50 @@ import { clearTimeout, setTimeout } from 'node:timers';
 import { PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { readFirst } from '../../transport/read-buffer.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
-import type { ClientSockets } from '../connections/client-sockets.ts';
-import { discardInput, inputDeadline, RoundQueue } from '../connections/read-turns.ts';
-import type { DoorLog } from '../door-log.ts';
-import type { ServerLimits } from '../limits.ts';
-import { nameRemote, type Networks, readProxyHeader, remoteOf } from '../proxies.ts';
-import type { ServerTls } from './server-tls.ts';
+import type { DoorState } from '../connections/door-state.ts';
+import { nameRemote, readProxyHeader, remoteOf } from '../proxies.ts';
+import { discardInput, inputDeadline, RoundQueue } from '../rounds.ts';
 import { type Protocol, refusal, sniff, SNIFF_BYTES } from './sniff.ts';
 
 /** More than the first request of most clients. */
 const FIRST_BYTES = 4 << 10;
 
-/** Serves connections whose protocol is known. */
-export interface Openers {
-  openBinary(socket: Socket, head: Buffer): void;
-  openHttp(socket: Socket, head: Buffer): void;
-  openResp(socket: Socket, head: Buffer): void;
-}
-
-export interface ArrivalsParts {
-  readonly sockets: ClientSockets;
-  /** See `discardInput`. */
-  readonly discarding: RoundQueue;
-  readonly limits: Pick<ServerLimits, 'handshakeTimeoutMs' | 'closeGraceMs'>;
-  /** Null if the server has no certificate. */
-  readonly tls: ServerTls | null;
-  /** Proxies that may name the client of a connection; null if there are none. */
-  readonly proxies: Networks | null;
-  readonly log: DoorLog;
-}
+/** Serve connections whose protocol is known. `head` is what has been read; the socket is paused. */
+type Openers = Record<'binary' | 'http' | 'resp', (socket: Socket, head: Buffer) => void>;
 
 /** New connections, until their protocol is known. */
 export class Arrivals {
-  readonly #parts: ArrivalsParts;
+  readonly #door: DoorState;
   readonly #openers: Openers;
   /** Connections whose protocol is not known yet. */
   readonly #silent = new Set<Socket>();
   readonly #waiting = new RoundQueue();
   #closed = false;
 
-  constructor(parts: ArrivalsParts, openers: Openers) {
-    this.#parts = parts;
+  constructor(door: DoorState, openers: Openers) {
+    this.#door = door;
     this.#openers = openers;
   }
 
   accept(socket: Socket): void {
-    const { limits, sockets } = this.#parts;
+    const { limits, sockets } = this.#door;
     // A peer may simply close by resetting the connection; 'close' follows.
     socket.on('error', () => {});
     if (this.#closed) socket.destroy();
     else {
       // A proxy has many clients, and its PROXY header names the client of this connection.
-      const isProxied = this.#isProxy(socket);
+      const isProxied = this.#door.isProxy(socket);
       if (!isProxied && !sockets.admitFrom(socket)) return;
       sockets.admit(socket);
       this.#serve(socket, performance.now() + limits.handshakeTimeoutMs, isProxied);
     }
   }
 
-  /**
-   * Whether a connection is plain although it must be encrypted. A proxy may have decrypted the data that it passes on.
-   */
-  mustEncrypt(socket: Socket): boolean {
-    return this.#parts.tls?.mustEncrypt(socket) === true && !this.#isProxy(socket);
-  }
-
-  /** See `IntakeDoor.isExposed`. */
-  isExposed(socket: Socket): boolean {
-    return this.#parts.tls?.isExposed(socket) === true && !this.#isProxy(socket);
-  }
-
   /** Closes the connections that have not sent anything yet, and all new ones. */
   close(): void {
     this.#closed = true;
     for (const socket of this.#silent) socket.destroy();
-    this.#parts.tls?.close();
-  }
-
-  #isProxy(socket: Socket): boolean {
-    return this.#parts.proxies?.has(socket.remoteAddress ?? '') === true;
+    this.#door.tls?.close();
   }
 
   /**
@@ -90,19 +55,19 @@ export class Arrivals {
    * request.
    */
   #serve(socket: Socket, deadline: number, isProxied: boolean): void {
-    const { sockets, tls } = this.#parts;
+    const { sockets, tls } = this.#door;
     const open = (protocol: Protocol, head: Buffer | null, leftMs: number): void => {
       if (this.#closed) socket.destroy();
       if (socket.destroyed) return;
-      if (protocol === 'http') this.#openers.openHttp(socket, head!);
+      if (protocol === 'http') this.#openers.http(socket, head!);
       else if (protocol === 'tls' && tls !== null && !isEncrypted(socket))
         tls.accept(socket, head!, leftMs, (encrypted, waitedMs) => {
           encrypted.on('error', () => {});
           sockets.places.encrypted(encrypted, socket);
           this.#serve(encrypted, deadline + waitedMs, false);
         });
-      else if (protocol === 'binary' && !this.mustEncrypt(socket)) this.#openers.openBinary(socket, head!);
-      else if (protocol === 'resp' && !this.mustEncrypt(socket)) this.#openers.openResp(socket, head!);
+      else if ((protocol === 'binary' || protocol === 'resp') && !this.#door.mustEncrypt(socket))
+        this.#openers[protocol](socket, head!);
       else this.#refuse(socket, protocol, head !== null);
     };
     // The time that a client waits for its turn does not count against it. Encrypted connections have already waited
@@ -112,9 +77,7 @@ export class Arrivals {
       if (protocol === 'tls' || isEncrypted(socket)) open(protocol, head, leftMs);
       else this.#waiting.add(() => open(protocol, head, leftMs));
     };
-    const onClient = (): void => void sockets.admitFrom(socket);
-    const leftMs = Math.max(1, deadline - performance.now());
-    this.#readProtocol(socket, leftMs, onProtocol, isProxied ? onClient : undefined);
+    this.#readProtocol(socket, Math.max(1, deadline - performance.now()), isProxied, onProtocol);
   }
 
   /**
@@ -124,16 +87,15 @@ export class Arrivals {
    * The binary protocol is reported with its whole preamble, unless the rest of that does not arrive.
    *
    * @param timeoutMs after this time an unknown protocol counts as `more`
-   * @param onClient set for connections from proxies: called when a PROXY header has named the client
+   * @param mayBeProxied whether a PROXY header may come first
    */
   #readProtocol(
     socket: Socket,
     timeoutMs: number,
+    mayBeProxied: boolean,
     onProtocol: (protocol: Protocol, head: Buffer | null) => void,
-    onClient?: () => void,
   ): void {
     let head: Buffer | null = null;
-    let mayBeProxied = onClient !== undefined;
     let decided = false;
     /** What the protocol counts as if nothing more arrives. */
     let undecided: Protocol = 'more';
@@ -162,8 +124,7 @@ export class Arrivals {
         if (header !== 'none') {
           if (header.client !== null) {
             nameRemote(socket, header.client);
-            onClient?.();
-            if (socket.destroyed) return;
+            if (!this.#door.sockets.admitFrom(socket)) return;
           }
           head = header.length === head.length ? null : head.subarray(header.length);
           if (head === null) return;
@@ -193,8 +154,8 @@ export class Arrivals {
   }
 
   #refuse(socket: Socket, protocol: Protocol, hasSent: boolean): void {
-    const { discarding, limits, log } = this.#parts;
-    const needsTls = this.mustEncrypt(socket);
+    const { discarding, limits, log } = this.#door;
+    const needsTls = this.#door.mustEncrypt(socket);
     const why = needsTls
       ? 'a client connects without TLS, which is required'
       : 'a client speaks another protocol';

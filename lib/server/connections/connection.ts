@@ -6,23 +6,16 @@ import type { Recipient } from '../../node/loop/replies.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { NO_LOGIN, type Pass } from '../access/pass.ts';
-import type { DoorLog } from '../door-log.ts';
 import { listedCaller, type ListedCaller, type ListedConnection } from '../overview/client-table.ts';
 import { remoteOf, remoteText } from '../proxies.ts';
-import { Flow, type FlowConnection, type FlowDoor, Hold } from './flow.ts';
-import { discardInput, inputDeadline, type RoundQueue } from './read-turns.ts';
-import { Intake, type IntakeConnection, type IntakeDoor } from './intake.ts';
+import { discardInput, inputDeadline } from '../rounds.ts';
+import type { DoorState } from './door-state.ts';
+import { Flow, type FlowConnection, Hold } from './flow.ts';
+import { Intake, type IntakeConnection } from './intake.ts';
 import { FULL } from './reserved-places.ts';
 
 /** Initial size of the buffer for answers: most connections never have many at once. */
 const FIRST_OUT_BYTES = 1 << 10;
-
-/** What all connections of a server share. */
-export interface ConnectionDoor extends FlowDoor, IntakeDoor {
-  readonly log: DoorLog;
-  /** See `discardInput`. */
-  readonly discarding: RoundQueue;
-}
 
 /**
  * A client's connection whose requests reach the node as frames, from its first request to its close:
@@ -49,7 +42,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   readonly pass: Pass | null;
   readonly flow: Flow;
   protected readonly intake: Intake;
-  protected readonly door: ConnectionDoor;
+  protected readonly door: DoorState;
   readonly #remote: string;
   /** Sent after the last answer. */
   #endReason: ErrorBody | undefined;
@@ -57,10 +50,10 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   /** Ends the current wait: at first for a required login, at the end for the client's FIN. */
   #stopTimer: (() => void) | null = null;
 
-  constructor(door: ConnectionDoor, socket: Socket, pass: Pass | null) {
+  constructor(door: DoorState, socket: Socket) {
     this.door = door;
     this.socket = socket;
-    this.pass = pass;
+    this.pass = door.admit(socket);
     this.#remote = remoteText(socket);
     this.address = remoteOf(socket).address;
     this.isEncrypted = isEncrypted(socket);

@@ -5,10 +5,9 @@ import { setImmediate } from 'node:timers';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { readShared } from '../../transport/read-buffer.ts';
 import type { Pass } from '../access/pass.ts';
-import type { ServerLimits } from '../limits.ts';
-import type { RateBucket, RateLimits } from '../access/rate-limits.ts';
-import { type Budget, type OutputBudget, UnfinishedInput, type UnsentOutput } from './budget.ts';
-import type { ReadTurns } from './read-turns.ts';
+import type { RateBucket } from '../access/rate-limits.ts';
+import { UnfinishedInput, type UnsentOutput } from './budget.ts';
+import type { DoorState } from './door-state.ts';
 
 /** Why a connection is not read at the moment. Reading continues when no reason is left. */
 export const Hold = {
@@ -49,15 +48,6 @@ const KEEP_BYTES = 256 << 10;
  */
 const COPIED_BYTES = 4 << 10;
 
-/** What the flows of all connections share. */
-export interface FlowDoor {
-  readonly limits: ServerLimits;
-  readonly turns: ReadTurns;
-  readonly rates: RateLimits;
-  readonly input: Budget;
-  readonly output: OutputBudget;
-}
-
 /** The connection of a flow. See `Connection` for the members. */
 export interface FlowConnection {
   readonly socket: Socket;
@@ -78,7 +68,7 @@ export interface FlowConnection {
  * it may not be. What has been read and cannot be served yet waits here.
  */
 export class Flow {
-  readonly #door: FlowDoor;
+  readonly #door: DoorState;
   readonly #connection: FlowConnection;
   readonly #socket: Socket;
   readonly #unfinished: UnfinishedInput;
@@ -106,7 +96,7 @@ export class Flow {
   #stopAwaitingTurn: (() => void) | null = null;
   #stopAwaitingRate: (() => void) | null = null;
 
-  constructor(door: FlowDoor, connection: FlowConnection) {
+  constructor(door: DoorState, connection: FlowConnection) {
     this.#door = door;
     this.#connection = connection;
     this.#socket = connection.socket;

@@ -15,10 +15,9 @@ import { type RequestHandler, RequestReader } from '../../../protocol/client/req
 import { Kind, type Right, RightsOfKind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { adminOpOf, adminOps, rightOfAdminOp } from '../../node/api/admin-ops.ts';
-import type { Requests } from '../../node/api/requests.ts';
 import { refusedChannel } from '../../util/diagnostics.ts';
 import type { Sink } from '../../node/loop/replies.ts';
-import { ALL_KINDS, allowedKinds, allowsKind, allowsWrites, rightsOf } from '../access/caller.ts';
+import { rightsOf } from '../access/caller.ts';
 import {
   LAST_ANSWERS_MS,
   type Pass,
@@ -36,9 +35,9 @@ import {
   fieldsOfAdminFrame,
   type NamedCommand,
 } from '../audit/audit-events.ts';
-import type { FrameTotals } from '../metrics/door-counts.ts';
+import type { DoorState } from './door-state.ts';
 import type { Flow } from './flow.ts';
-import { FULL, type ReservedPlaces } from './reserved-places.ts';
+import { FULL } from './reserved-places.ts';
 
 /** Beyond this size, answers are sent before the end of the turn. */
 const SPILL_BYTES = 256 << 10;
@@ -50,19 +49,10 @@ const TOO_MANY_FAILURES: ErrorBody = {
   message: 'too many logins from this address have failed: try again later',
 };
 
-/** The right that a refusal names for each kind of frame; null if the kind needs none. */
+/** The right that each kind of frame needs, or null. For `admin` frames, their operation decides. */
 const RIGHT_OF_KIND = new Map<number, Right | null>(
   Object.entries(RightsOfKind).map(([name, rights]) => [Kind[name as keyof typeof Kind], rights[0] ?? null]),
 );
-
-/** What the intakes of all connections share. */
-export interface IntakeDoor {
-  readonly node: Requests;
-  readonly places: ReservedPlaces;
-  readonly totals: FrameTotals;
-  /** Whether a connection is plain and comes from another machine, although the port speaks TLS. */
-  isExposed(socket: Socket): boolean;
-}
 
 /** The connection of an intake. It receives all answers, those of the node and refusals alike. */
 export interface IntakeConnection extends Sink {
@@ -85,7 +75,7 @@ export interface IntakeConnection extends Sink {
 export class Intake implements RequestHandler {
   /** Number of writes and queries so far: requests other than questions about the node and the cluster. */
   dataRequests = 0;
-  readonly #door: IntakeDoor;
+  readonly #door: DoorState;
   readonly #connection: IntakeConnection;
   readonly #reader: RequestReader;
   readonly #pass: Pass | null;
@@ -94,8 +84,6 @@ export class Intake implements RequestHandler {
   readonly #isExposed: boolean;
   /** False once the connection is known to have a regular place. */
   #mayBeOverflow = true;
-  /** See `allowedKinds`. */
-  #kinds = ALL_KINDS;
   #mayWrite = true;
   /** After a failed login: its id, and those of the requests that followed it. */
   #failedLogin: number[] | null = null;
@@ -106,7 +94,7 @@ export class Intake implements RequestHandler {
   #endsAfterChunk = false;
   #isClosed = false;
 
-  constructor(door: IntakeDoor, connection: IntakeConnection) {
+  constructor(door: DoorState, connection: IntakeConnection) {
     const { pass, socket } = connection;
     this.#door = door;
     this.#connection = connection;
@@ -243,8 +231,7 @@ export class Intake implements RequestHandler {
     const op = kind === Kind.admin ? adminOpOf(bytes, start, end) : null;
     const right = op === null ? (RIGHT_OF_KIND.get(kind) as Right | null) : rightOfAdminOp(op);
     if (right !== null) pass.countAnonymous(right, 1);
-    const isAllowed = op === null ? allowsKind(this.#kinds, kind) : pass.may(right);
-    if (!isAllowed || this.#failedLogin !== null) this.#refuseUnauthorized(bytes, start, end, 1, right);
+    if (!pass.may(right) || this.#failedLogin !== null) this.#refuseUnauthorized(bytes, start, end, 1, right);
     else if (op === 'waitToTake')
       (this.#waits ??= new WaitingTakes(node, this.#connection)).query(bytes, start, end);
     else if (op !== null && pass.audit !== null && isRecorded(op))
@@ -321,8 +308,7 @@ export class Intake implements RequestHandler {
   }
 
   #renewRights(pass: Pass): void {
-    this.#kinds = allowedKinds(pass.caller);
-    this.#mayWrite = allowsWrites(this.#kinds);
+    this.#mayWrite = pass.may('write');
     if (!this.#mayWrite) this.#waits?.refuse(refusalOf(pass.caller, 'write'));
   }
 

@@ -9,8 +9,7 @@ import type { Requests } from '../../node/api/requests.ts';
 import { operationRoutes } from '../http/operation-routes.ts';
 import type { Route } from '../http/http-routes.ts';
 import { errorReply } from '../http/http-reply.ts';
-import type { LiveFeed } from '../http/live-feed.ts';
-import { mapFeed, mapRoutes } from './map-routes.ts';
+import { mapRoutes } from './map-routes.ts';
 import { stackRoutes } from './stack-routes.ts';
 
 /** The tables for which HTTP does more than they say. */
@@ -58,7 +57,6 @@ export function dataRoutes(node: Requests, client: Client): Route[] {
   });
 }
 
-/** Returns the data that can be followed over `/v1/live`. */
-export function dataFeeds(node: Requests, client: Client): LiveFeed[] {
-  return keeps(node, tableOf(Maps)) ? [mapFeed(client)] : [];
+export function keepsMaps(node: Requests): boolean {
+  return keeps(node, tableOf(Maps));
 }

@@ -9,7 +9,6 @@ import type { Reply } from '../http/http-reply.ts';
 import type { Request } from '../http/http-request.ts';
 import { decoded, jsonBytes, operationRoutes } from '../http/operation-routes.ts';
 import { type GivenFields, refuseStray } from '../http/request-fields.ts';
-import type { LiveFeed } from '../http/live-feed.ts';
 import type { Route } from '../http/http-routes.ts';
 
 /** Maps over HTTP. The `ETag` of an entry is its revision. */
@@ -121,14 +120,17 @@ async function* events(
  * {"type":"progress","revision":7}
  * {"type":"changes","revision":8,"changes":[{"type":"put","key":"a","value":1},{"type":"delete","key":"b"}]}
  * ```
+ *
+ * @returns null if the query names no map
  */
-export function mapFeed(client: Client): LiveFeed {
-  return (query) => {
-    const map = query.get('map');
-    if (map === null) return null;
-    const after = revisionOf(query.get('after'));
-    return (signal) => messages(new MapChanges(client, map, query.get('prefix') ?? ''), after, signal);
-  };
+export function mapMessages(
+  client: Client,
+  query: URLSearchParams,
+): ((signal: AbortSignal) => AsyncIterable<Uint8Array>) | null {
+  const map = query.get('map');
+  if (map === null) return null;
+  const after = revisionOf(query.get('after'));
+  return (signal) => messages(new MapChanges(client, map, query.get('prefix') ?? ''), after, signal);
 }
 
 async function* messages(

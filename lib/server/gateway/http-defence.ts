@@ -2,9 +2,9 @@ import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import { isIP } from 'node:net';
 import { isLoopback } from '../../../protocol/address.ts';
 import { NEEDS_TLS } from '../arrivals/sniff.ts';
+import type { DoorState } from '../connections/door-state.ts';
 import { errorReply, type Reply } from '../http/http-reply.ts';
 import { leadToTls } from '../ui/page-routes.ts';
-import type { HttpGatewayOptions } from './gateway-options.ts';
 import { isHost } from './http-router.ts';
 
 /**
@@ -20,7 +20,7 @@ export interface DefencePolicy {
   readonly named: ReadonlySet<string>;
 }
 
-export function defencePolicy(listenHost: string, allowedHosts: readonly string[]): DefencePolicy {
+export function defencePolicy(listenHost = '127.0.0.1', allowedHosts: readonly string[] = []): DefencePolicy {
   const named = allowedHosts.map((host) => host.toLowerCase());
   const hosts = new Set([listenHost.toLowerCase(), ...named]);
   return { loopback: isLoopback(listenHost), hosts, named: new Set(named) };
@@ -85,39 +85,32 @@ function hostName(host: string): string {
 const HEALTH: readonly string[] = ['/healthz', '/readyz'];
 
 /**
- * Returns the reply to a request that is refused for every caller; null if it may proceed.
+ * The first check of each request, the same for all callers: it must be encrypted if the server requires that, have one
+ * valid host, and not come from a page of another site. Returns the reply that refuses it; null if it may proceed.
  *
  * @param path of its route; empty if it has none
  */
-export type RefuseHead = (incoming: IncomingMessage, path: string) => Reply | null;
-
-type HeadOptions = Pick<
-  HttpGatewayOptions,
-  'door' | 'mustEncrypt' | 'isExposed' | 'listenHost' | 'allowedHosts' | 'page'
->;
-
-/**
- * Creates the first check of each request: the request must be encrypted if the server requires that, have one valid
- * host, and not come from a page of another site.
- */
-export function headRefusal(options: HeadOptions): RefuseHead {
-  const policy = defencePolicy(options.listenHost, options.allowedHosts);
-  const hasPage = (options.page ?? null) !== null;
-  return (incoming, path) => {
-    const { headers, httpVersion, socket } = incoming;
-    if (!HEALTH.includes(path)) {
-      if (options.isExposed(socket)) options.door.httpTotals.plain++;
-      if (options.mustEncrypt(socket))
-        return (hasPage ? leadToTls(incoming, path) : null) ?? errorReply(400, 'UNAUTHORIZED', NEEDS_TLS);
-    }
-    const hosts = hostLines(incoming);
-    if (hosts > 1) return errorReply(400, 'MALFORMED', 'there is more than one Host header');
-    if (hosts === 0 && httpVersion === '1.1')
-      return errorReply(400, 'MALFORMED', 'the Host header is missing');
-    if (!isHost(headers.host ?? '')) return errorReply(400, 'MALFORMED', 'invalid Host header');
-    const refused = refusalOf(headers, policy);
-    return refused === null ? null : errorReply(403, 'UNAUTHORIZED', refused);
-  };
+export function refuseHead(
+  door: DoorState,
+  policy: DefencePolicy,
+  incoming: IncomingMessage,
+  path: string,
+): Reply | null {
+  const { headers, httpVersion, socket } = incoming;
+  if (!HEALTH.includes(path)) {
+    if (door.isExposed(socket)) door.httpTotals.plain++;
+    if (door.mustEncrypt(socket))
+      return (
+        (door.options.ui === false ? null : leadToTls(incoming, path)) ??
+        errorReply(400, 'UNAUTHORIZED', NEEDS_TLS)
+      );
+  }
+  const hosts = hostLines(incoming);
+  if (hosts > 1) return errorReply(400, 'MALFORMED', 'there is more than one Host header');
+  if (hosts === 0 && httpVersion === '1.1') return errorReply(400, 'MALFORMED', 'the Host header is missing');
+  if (!isHost(headers.host ?? '')) return errorReply(400, 'MALFORMED', 'invalid Host header');
+  const refused = refusalOf(headers, policy);
+  return refused === null ? null : errorReply(403, 'UNAUTHORIZED', refused);
 }
 
 /** Counts the Host headers: Node keeps the first and ignores the others. */

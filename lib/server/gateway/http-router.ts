@@ -3,10 +3,6 @@ import { TrieRouter } from 'hono/router/trie-router';
 import { errorReply, type Reply } from '../http/http-reply.ts';
 import { toOriginForm } from '../http/http-request.ts';
 import { METHODS, type Route, shownPath } from '../http/http-routes.ts';
-import type { CarryOut, Exchange } from './http-pipelines.ts';
-
-/** Answers a request by its route, or with the given reply if it has no route. Never rejects. */
-export type AnswerRequest = (exchange: Exchange, route: Route | Reply) => Promise<void>;
 
 /** Stands for every method that a path has no route for. */
 const ALL = 'ALL';
@@ -17,7 +13,7 @@ const ALL = 'ALL';
  * Only Hono's router is used. Its adapter for Node would also load `fetch`: 9 MB in every node, for request and
  * response objects that nothing uses.
  */
-export function createRouter(routes: readonly Route[], answer: AnswerRequest): CarryOut {
+export function createRouter(routes: readonly Route[]): (incoming: IncomingMessage) => Route | Reply {
   const router = new TrieRouter<Route | Reply>();
   const methods = new Map<string, string[]>();
   for (const route of routes) {
@@ -42,7 +38,7 @@ export function createRouter(routes: readonly Route[], answer: AnswerRequest): C
       .filter(({ path }) => !/[:*]/.test(path))
       .map(({ method, path }) => [`${method} ${path}`, search(method, path)]),
   );
-  const find = ({ method = '', url = '' }: IncomingMessage): Route | Reply => {
+  return ({ method = '', url = '' }: IncomingMessage): Route | Reply => {
     // This request is about the whole server (RFC 9110, 9.3.7).
     if (method === 'OPTIONS' && url === '*') return { status: 204, headers: { allow: METHODS.join(', ') } };
     const mark = url.indexOf('?');
@@ -52,12 +48,13 @@ export function createRouter(routes: readonly Route[], answer: AnswerRequest): C
     const found = plain.get(`${asked} ${path}`) ?? search(asked, path);
     return found ?? errorReply(404, 'NOT_FOUND', 'no such path; GET / lists all paths');
   };
-  return (incoming, outgoing) => {
-    toOriginForm(incoming);
-    const { headers } = incoming;
-    if (headers.host !== undefined) headers.host = plainHost(headers.host);
-    void answer({ incoming, outgoing }, find(incoming));
-  };
+}
+
+/** Brings the target and the host of a request into their usual forms. */
+export function normalize(incoming: IncomingMessage): void {
+  toOriginForm(incoming);
+  const { headers } = incoming;
+  if (headers.host !== undefined) headers.host = plainHost(headers.host);
 }
 
 /** Returns the host in its normal form, the one that browsers use in `Origin`. */

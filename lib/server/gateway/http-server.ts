@@ -1,16 +1,16 @@
-import { createServer, type Server } from 'node:http';
-import { errorReply, rawReply, type Reply } from '../http/http-reply.ts';
+import { createServer, type Server, type ServerResponse } from 'node:http';
+import { errorReply, type Reply } from '../http/http-reply.ts';
 import { ArrivingRequest } from '../http/http-body.ts';
 import { METHODS } from '../http/http-routes.ts';
 import type { ServerLimits } from '../limits.ts';
-import type { Pipelines } from './http-pipelines.ts';
+import { connectionOf } from './http-connection.ts';
 import { isLiveStream } from './live-stream.ts';
 
 /**
  * Creates Node's HTTP server for connections that a `startServer` port has accepted. Every request goes to its
- * connection's pipeline.
+ * `HttpConnection`.
  */
-export function createHttpServer(limits: ServerLimits, maxBodyBytes: number, pipelines: Pipelines): Server {
+export function createHttpServer(limits: ServerLimits, maxBodyBytes: number): Server {
   const server = createServer({
     maxHeaderSize: limits.maxHeaderBytes,
     headersTimeout: Math.min(limits.headersTimeoutMs, limits.requestTimeoutMs),
@@ -33,10 +33,11 @@ export function createHttpServer(limits: ServerLimits, maxBodyBytes: number, pip
   server.emit('listening');
   server.on('clientError', (error: NodeJS.ErrnoException, socket) => {
     if (error.code === 'ECONNRESET' || !socket.writable) socket.destroy();
-    else if (error.code === 'ERR_HTTP_REQUEST_TIMEOUT') pipelines.of(socket).late(rawReply(TIMEOUT));
-    else pipelines.of(socket).fail(rawReply(replyTo(error, limits)));
+    else if (error.code === 'ERR_HTTP_REQUEST_TIMEOUT') connectionOf(socket).late(TIMEOUT);
+    else connectionOf(socket).fail(replyTo(error, limits));
   });
-  const serve = pipelines.add.bind(pipelines);
+  const serve = (incoming: ArrivingRequest, outgoing: ServerResponse): void =>
+    connectionOf(incoming.socket).add(incoming, outgoing);
   server.on('request', serve);
   server.on('checkExpectation', serve);
   server.on('checkContinue', (incoming: ArrivingRequest, outgoing) => {
@@ -45,7 +46,7 @@ export function createHttpServer(limits: ServerLimits, maxBodyBytes: number, pip
     serve(incoming, outgoing);
   });
   // Without this listener, Node would close the connection, and answers that are due would be lost.
-  server.on('connect', (_incoming, socket) => pipelines.of(socket).fail(rawReply(NO_TUNNEL)));
+  server.on('connect', (_incoming, socket) => connectionOf(socket).fail(NO_TUNNEL));
   return server;
 }
 

@@ -3,18 +3,29 @@ import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 import { clearInterval, setInterval } from 'node:timers';
 import type { WebSocket, WebSocketServer } from 'ws';
-import type { Pass } from '../access/pass.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Client } from '../../client/index.ts';
 import type { Requests } from '../../node/api/requests.ts';
-import { errorReply, failureReply, type Reply, type SendLast } from '../http/http-reply.ts';
-import { type LiveFeed, sendMessages } from '../http/live-feed.ts';
+import type { Pass } from '../access/pass.ts';
+import type { DoorState } from '../connections/door-state.ts';
+import { mapMessages } from '../data-routes/map-routes.ts';
+import { errorReply, failureReply, type Reply } from '../http/http-reply.ts';
 import { requestTarget } from '../http/http-request.ts';
-import type { HttpTotals } from '../metrics/door-counts.ts';
-import type { OverviewFeed } from '../overview/overview-feed.ts';
+import type { Route } from '../http/http-routes.ts';
 import { loadOnce } from '../load-once.ts';
+import type { OverviewFeed } from '../overview/overview-feed.ts';
+import { connectionOf } from './http-connection.ts';
 
 export const loadWebSockets: () => Promise<typeof import('ws')> = loadOnce(() => import('ws'));
 
-export const LIVE_PATH = '/v1/live';
+/** Its handler gets only the requests that ask for no upgrade. */
+export const LIVE_ROUTE: Route = {
+  method: 'GET',
+  path: '/v1/live',
+  right: 'read',
+  handle: () =>
+    errorReply(426, 'UNSUPPORTED', 'this is a WebSocket', 'not_applied', { upgrade: 'websocket' }),
+};
 
 const DEFAULT_INTERVAL_MS = 1_000;
 const MIN_INTERVAL_MS = 100;
@@ -28,8 +39,8 @@ const MAX_MESSAGE_BYTES = 4 << 10;
 /** The supported WebSocket versions. A client that starts with another one tries again (RFC 6455, 4.4). */
 const VERSIONS = { 'sec-websocket-version': '13, 8' };
 const PING_MS = 15_000;
-/** The close code for a breach of the server's policy. */
-const NOT_ALLOWED = 1008;
+/** Close codes: the server stops, its policy forbids the stream, the stream cannot continue. */
+const [GOING_AWAY, NOT_ALLOWED, FAILED] = [1001, 1008, 1011];
 /**
  * A watcher that has not answered this many pings when the next is due counts as gone. One ping is not enough: after
  * this process has stalled, the next is due before the answer that has arrived is read.
@@ -39,22 +50,11 @@ const MAX_UNANSWERED = 2;
 /** Whether a request to upgrade to another protocol asks for the stream. */
 export function isLiveStream(incoming: IncomingMessage): boolean {
   const isWebSocket = /(^|[\s,])websocket([\s,/]|$)/i.test(incoming.headers.upgrade ?? '');
-  return isWebSocket && requestTarget(incoming).split('?', 1)[0] === LIVE_PATH;
+  return isWebSocket && requestTarget(incoming).split('?', 1)[0] === LIVE_ROUTE.path;
 }
 
 /** Begins to send what a watcher has asked for. The returned function stops that. */
 type Begin = (watcher: WebSocket) => () => void;
-
-export interface LiveStreamParts {
-  readonly node: Requests;
-  readonly sendLast: SendLast;
-  /** Creates the overview; null if this node has none. */
-  readonly overview: OverviewFeed | null;
-  /** The other data that watchers can follow. */
-  readonly machineFeeds: readonly LiveFeed[];
-  /** Counts the watchers. */
-  readonly totals: Pick<HttpTotals, 'watchers'>;
-}
 
 /**
  * `GET /v1/live` as a WebSocket: sends the node's status as JSON text once at the beginning, then every `?interval=` ms
@@ -62,32 +62,43 @@ export interface LiveStreamParts {
  * with a query such as `?map=NAME` the changes of a map. Messages from watchers are ignored.
  */
 export class LiveStream {
-  readonly #parts: LiveStreamParts;
+  readonly #totals: DoorState['httpTotals'];
+  readonly #overview: OverviewFeed | null;
+  readonly #maps: Client | null;
   readonly #status: StatusFeed;
   readonly #watchers = new Set<WebSocket>();
   #server: Promise<WebSocketServer> | null = null;
   #closed = false;
 
-  constructor(parts: LiveStreamParts) {
-    this.#parts = parts;
-    this.#status = new StatusFeed(parts.node);
+  /**
+   * @param overview null if this node has none
+   * @param maps the client that follows maps; null if this node keeps none
+   */
+  constructor(
+    door: Pick<DoorState, 'node' | 'httpTotals'>,
+    overview: OverviewFeed | null,
+    maps: Client | null,
+  ) {
+    this.#totals = door.httpTotals;
+    this.#overview = overview;
+    this.#maps = maps;
+    this.#status = new StatusFeed(door.node);
   }
 
   /**
    * Takes over a connection, or refuses it with an HTTP reply and closes it. Never throws. The stream ends when `pass`
    * no longer allows reading.
    */
-  upgrade(incoming: IncomingMessage, socket: Duplex, head: Buffer, pass: Pass | null = null): void {
+  upgrade(incoming: IncomingMessage, socket: Duplex, head: Buffer, pass: Pass | null): void {
     socket.on('error', () => socket.destroy());
     const begin = this.#choose(incoming);
-    if (typeof begin !== 'function') this.#parts.sendLast(socket, begin);
+    if (typeof begin !== 'function') connectionOf(socket).fail(begin);
     else
       this.#open().then(
         (server) =>
           server.handleUpgrade(incoming, socket, head, (watcher) => this.#watch(watcher, begin, pass)),
         () =>
-          this.#parts.sendLast(
-            socket,
+          connectionOf(socket).fail(
             errorReply(500, 'INTERNAL', 'this node cannot open the stream', 'unknown'),
           ),
       );
@@ -97,12 +108,12 @@ export class LiveStream {
   close(): void {
     this.#closed = true;
     this.#status.close();
-    for (const watcher of this.#watchers) watcher.close(1001, 'the node is stopping');
+    for (const watcher of this.#watchers) watcher.close(GOING_AWAY, 'the node is stopping');
   }
 
   /** Returns what the query of a request asks for, or the reply that refuses it. */
   #choose(incoming: IncomingMessage): Begin | Reply {
-    const { machineFeeds, overview } = this.#parts;
+    const overview = this.#overview;
     if (this.#closed) return errorReply(503, 'SHUTTING_DOWN', 'the node is stopping');
     if (this.#watchers.size >= MAX_WATCHERS)
       return errorReply(503, 'BUSY', 'too many clients are watching already');
@@ -118,10 +129,13 @@ export class LiveStream {
       return errorReply(400, 'MALFORMED', `interval must be milliseconds from ${range}`);
     }
     try {
-      for (const feed of machineFeeds) {
-        const messages = feed(query);
-        if (messages !== null) return (watcher) => sendMessages(watcher, messages);
-      }
+      const messages = this.#maps && mapMessages(this.#maps, query);
+      if (messages !== null)
+        return (watcher) => {
+          const ending = new AbortController();
+          void sendAll(watcher, messages(ending.signal));
+          return () => ending.abort();
+        };
     } catch (error) {
       return failureReply(error);
     }
@@ -137,7 +151,7 @@ export class LiveStream {
         perMessageDeflate: false,
       });
       server.on('wsClientError', (error, socket) => {
-        this.#parts.sendLast(socket, errorReply(400, 'MALFORMED', error.message, 'not_applied', VERSIONS));
+        connectionOf(socket).fail(errorReply(400, 'MALFORMED', error.message, 'not_applied', VERSIONS));
       });
       return server;
     });
@@ -146,7 +160,7 @@ export class LiveStream {
 
   #watch(watcher: WebSocket, begin: Begin, pass: Pass | null): void {
     if (this.#closed) {
-      watcher.close(1001, 'the node is stopping');
+      watcher.close(GOING_AWAY, 'the node is stopping');
       return;
     }
     // The right may have been lost since the request was allowed.
@@ -155,7 +169,7 @@ export class LiveStream {
       return;
     }
     this.#watchers.add(watcher);
-    this.#parts.totals.watchers++;
+    this.#totals.watchers++;
     let unanswered = 0;
     const pings = setInterval(() => {
       if (unanswered++ === MAX_UNANSWERED) watcher.terminate();
@@ -174,8 +188,22 @@ export class LiveStream {
       stop();
       stopWatch?.();
       this.#watchers.delete(watcher);
-      this.#parts.totals.watchers--;
+      this.#totals.watchers--;
     });
+  }
+}
+
+/** Sends messages as fast as the watcher reads them. If they end with an error, the error is the last message. */
+async function sendAll(watcher: WebSocket, messages: AsyncIterable<Uint8Array>): Promise<void> {
+  try {
+    for await (const message of messages)
+      await new Promise((resolve) => watcher.send(message, { binary: false }, resolve));
+  } catch (error) {
+    if (watcher.readyState !== watcher.OPEN) return;
+    const known = CordwoodError.is(error) ? error : new CordwoodError('OUTCOME_UNKNOWN', String(error));
+    const { code, message, outcome } = known;
+    watcher.send(JSON.stringify({ type: 'error', error: { code, message, outcome } }));
+    watcher.close(FAILED, code);
   }
 }
 

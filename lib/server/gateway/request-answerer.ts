@@ -2,6 +2,7 @@ import type { IncomingMessage } from 'node:http';
 import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
 import { refuseFast, refuseRequest, refuseWithout } from '../access/http-access.ts';
 import { type Pass, REVOKED } from '../access/pass.ts';
+import type { DoorState } from '../connections/door-state.ts';
 import { FULL } from '../connections/reserved-places.ts';
 import { BodyBudget, readBody } from '../http/http-body.ts';
 import {
@@ -10,84 +11,99 @@ import {
   RefusedRequest,
   type Reply,
   type ReplyStream,
-  type SendLast,
   sendReply,
 } from '../http/http-reply.ts';
 import { isPlain, plainBody } from '../http/http-content.ts';
 import { Request } from '../http/http-request.ts';
 import { METHODS, type Route, titleOf } from '../http/http-routes.ts';
 import { waitingJsonBytes } from '../json/json-thread.ts';
-import { clientOf } from '../proxies.ts';
 import { commandOf, recordAdminReply } from '../audit/audit-events.ts';
 import { NOT_RECORDED } from '../audit/audit-log.ts';
-import type { HttpGatewayOptions } from './gateway-options.ts';
-import type { RefuseHead } from './http-defence.ts';
-import type { HttpConnection, HttpConnections } from './http-connections.ts';
-import type { Exchange } from './http-pipelines.ts';
-import type { AnswerRequest } from './http-router.ts';
+import type { Exchange, HttpConnection } from './http-connection.ts';
+import { type DefencePolicy, defencePolicy, refuseHead } from './http-defence.ts';
+import { createRouter, normalize } from './http-router.ts';
 
 /** Limits the values that wait to be converted to JSON: they are not replies yet, but use as much memory. */
 const MAX_WAITING_JSON_BYTES = 256 << 20;
 
-type AnswererOptions = Pick<
-  HttpGatewayOptions,
-  'door' | 'limits' | 'output' | 'places' | 'rates' | 'proxies' | 'onFault'
->;
-
-interface AnswererParts {
-  readonly connections: HttpConnections;
-  readonly refuseHead: RefuseHead;
-  readonly replies: ReplySender;
-  readonly maxBodyBytes: number;
-}
+/** The largest size of a request besides its value: frame header, command, name and key. */
+const FRAME_OVERHEAD_BYTES = 2_048;
 
 /**
  * Answers HTTP requests. Bodies are read and replies written directly on Node's own objects, because a value is bytes,
  * and its limits must apply before it becomes anything else.
  */
 export class RequestAnswerer {
-  readonly #options: AnswererOptions;
-  readonly #parts: AnswererParts;
+  readonly maxBodyBytes: number;
+  readonly #door: DoorState;
+  readonly #findRoute: (incoming: IncomingMessage) => Route | Reply;
+  readonly #policy: DefencePolicy;
   readonly #bodies: BodyBudget;
+  /** Replies that do not end by themselves. */
+  readonly #endless = new Set<ReplyStream>();
+  /** Its reason is the answer to requests that only wait. */
+  readonly #closing = new AbortController();
 
-  constructor(options: AnswererOptions, parts: AnswererParts) {
-    this.#options = options;
-    this.#parts = parts;
-    this.#bodies = new BodyBudget(options.limits.maxTotalBodyBytes, parts.maxBodyBytes);
+  constructor(door: DoorState, routes: readonly Route[]) {
+    this.#door = door;
+    this.#findRoute = createRouter(routes);
+    this.#policy = defencePolicy(door.options.listen.host, door.options.allowedHosts);
+    this.maxBodyBytes = Math.max(1, door.node.maxFrameBytes - FRAME_OVERHEAD_BYTES);
+    this.#bodies = new BodyBudget(door.limits.maxTotalBodyBytes, this.maxBodyBytes);
   }
 
   /** Answers any request; never rejects. */
-  readonly answer: AnswerRequest = async (exchange, route) => {
+  async answer(exchange: Exchange): Promise<void> {
     const { incoming, outgoing } = exchange;
-    const { door, places, onFault } = this.#options;
+    const { httpTotals, log, places } = this.#door;
+    normalize(incoming);
+    const route = this.#findRoute(incoming);
     let reply: Reply;
     try {
       reply = await this.#replyTo(exchange, route);
     } catch (error) {
       reply = failureReply(error);
-      if (reply.status === 500) onFault('INTERNAL', messageOf(error));
+      if (reply.status === 500) log.warn('http INTERNAL', { code: 'INTERNAL' }, messageOf(error));
       // The rest of the body is not read, so no other request can follow on this connection.
       if (!incoming.complete) outgoing.shouldKeepAlive = false;
     }
     if (places.has(incoming.socket)) outgoing.shouldKeepAlive = false;
     const isRoute = !('status' in route);
-    door.httpTotals.add(methodOf(incoming), isRoute ? route.path : 'none', reply.status);
-    if (isRoute && this.#isAboutData(route)) door.httpTotals.addData(reply.status);
-    this.#parts.replies.send(exchange, reply);
-  };
+    httpTotals.add(methodOf(incoming), isRoute ? route.path : 'none', reply.status);
+    if (isRoute && this.#isAboutData(route)) httpTotals.addData(reply.status);
+    this.#send(exchange, reply);
+  }
+
+  /** Checks a request for a WebSocket as `answer` checks others. Resolves to the reply that refuses it, or to null. */
+  async refuseUpgrade(
+    connection: HttpConnection,
+    incoming: IncomingMessage,
+    route: Route,
+  ): Promise<Reply | null> {
+    const { pass } = connection;
+    const { headers, socket } = incoming;
+    normalize(incoming);
+    connection.begin(headers);
+    let refused = refuseHead(this.#door, this.#policy, incoming, route.path);
+    refused ??= pass && (await refuseRequest(pass, headers, route.right, titleOf(route)).catch(failureReply));
+    return refused ?? (this.#door.places.has(socket) ? noPlace() : null);
+  }
+
+  /** From now on, each reply is the last of its connection. */
+  close(): void {
+    this.#closing.abort(new CordwoodError('SHUTTING_DOWN', 'this node is stopping'));
+    for (const stream of this.#endless) stream.close();
+  }
 
   /** All steps of a request, in order. An error that is thrown here becomes the reply, and the body is not read. */
   async #replyTo(exchange: Exchange, route: Route | Reply): Promise<Reply> {
-    const { incoming, outgoing } = exchange;
-    const { limits, places } = this.#options;
-    const connection = this.#parts.connections.of(incoming.socket);
+    const { connection, incoming, outgoing } = exchange;
+    const { limits, places } = this.#door;
     const { pass } = connection;
-    const address = this.#addressOf(incoming, connection);
-    if (pass !== null) pass.address = address;
-    connection.client.asked(address);
+    connection.begin(incoming.headers);
 
     const isRoute = !('status' in route);
-    let refused = this.#parts.refuseHead(incoming, isRoute ? route.path : '');
+    let refused = refuseHead(this.#door, this.#policy, incoming, isRoute ? route.path : '');
     if (refused === null && pass !== null && isRoute)
       refused = await refuseRequest(pass, incoming.headers, route.right, titleOf(route));
     if (pass?.may('admin') === true) places.letAdminIn(incoming.socket);
@@ -97,9 +113,9 @@ export class RequestAnswerer {
 
     refused = this.#refuseWithoutRoom(incoming, route);
     if (refused !== null) return refused;
-    this.#charge(exchange, route, connection, address);
-    const { maxBodyBytes, replies } = this.#parts;
-    const request = new Request(incoming, limits, replies.closing);
+    if (this.#isAboutData(route)) this.#charge(exchange);
+    const { maxBodyBytes } = this;
+    const request = new Request(incoming, limits, this.#closing.signal);
     const room = this.#bodies.open(outgoing, request.call.timeoutMs);
     if (pass !== null) endWithRight(exchange, route, pass);
     const bodyLimits = { maxBytes: maxBodyBytes, silenceMs: limits.headersTimeoutMs };
@@ -116,24 +132,23 @@ export class RequestAnswerer {
     return this.#ifItFits(route, reply);
   }
 
-  /** Returns the address of the client, which may be behind a proxy. */
-  #addressOf({ headers }: IncomingMessage, { address }: HttpConnection): string {
-    const { proxies } = this.#options;
-    return proxies === null ? address : clientOf(address, headers, proxies);
-  }
-
   #refuseWithoutRoom({ socket }: IncomingMessage, { path }: Route): Reply | null {
-    const { output, places } = this.#options;
+    const { output, places } = this.#door;
     if (places.has(socket) && !places.isOpenFor(path)) return noPlace();
     return output.exceeded || waitingJsonBytes() > MAX_WAITING_JSON_BYTES ? tooManyReplies() : null;
   }
 
   /** Counts a request against its caller's rate limit. Throws if there are too many. */
-  #charge(exchange: Exchange, route: Route, { pass, client }: HttpConnection, address: string): void {
-    if (!this.#isAboutData(route)) return;
-    const refused = refuseFast(this.#options.rates, pass?.caller ?? null, address, exchange);
+  #charge(exchange: Exchange): void {
+    const { connection } = exchange;
+    const refused = refuseFast(
+      this.#door.rates,
+      connection.pass?.caller ?? null,
+      connection.address,
+      exchange,
+    );
     if (refused === null) return;
-    client.holdBack();
+    connection.isHeldBack = true;
     throw new RefusedRequest(refused);
   }
 
@@ -142,14 +157,38 @@ export class RequestAnswerer {
    * could be counted. A request that only reads can be repeated.
    */
   #ifItFits({ method }: Route, reply: Reply): Reply {
-    if (method !== 'GET' || this.#options.output.hasRoomFor(reply.body?.length ?? 0)) return reply;
+    if (method !== 'GET' || this.#door.output.hasRoomFor(reply.body?.length ?? 0)) return reply;
     reply.stream?.close();
     return tooManyReplies();
   }
 
   /** Whether a route is about data, and not about the node or the cluster. */
   #isAboutData({ path, right }: Route): boolean {
-    return (right === 'read' || right === 'write') && !this.#options.places.isOpenFor(path);
+    return (right === 'read' || right === 'write') && !this.#door.places.isOpenFor(path);
+  }
+
+  #send({ connection, incoming, outgoing }: Exchange, reply: Reply): void {
+    const isClosing = this.#closing.signal.aborted;
+    if (isClosing) outgoing.shouldKeepAlive = false;
+    if (!outgoing.shouldKeepAlive && !incoming.complete && !incoming.destroyed) {
+      // Node would close the connection at once, and the reset caused by unread data would overtake the reply.
+      incoming.resume();
+      connection.fail(reply);
+      return;
+    }
+    const { stream } = reply;
+    // If the client has already gone, no 'close' follows that would remove the stream again.
+    if (stream?.endless === true && !outgoing.destroyed) {
+      this.#endless.add(stream);
+      outgoing.once('close', () => {
+        this.#endless.delete(stream);
+        stream.close();
+      });
+      if (isClosing) stream.close();
+    }
+    const { unsent } = connection;
+    sendReply(outgoing, reply);
+    if (unsent.weigh() > 0 || stream !== undefined) outgoing.once('close', () => unsent.weigh());
   }
 }
 
@@ -168,7 +207,7 @@ function refuseExpectation({ headers: { expect } }: IncomingMessage): Reply | nu
 }
 
 /** The reply to a request for data on a connection beyond the limit. */
-export function noPlace(): Reply {
+function noPlace(): Reply {
   return failureReply(new CordwoodError('BUSY', FULL));
 }
 
@@ -183,78 +222,20 @@ function methodOf({ method = '' }: IncomingMessage): string {
   return METHODS.includes(method) ? method : 'other';
 }
 
-/** Sends replies, and ends those that do not end by themselves. */
-export class ReplySender {
-  readonly #connections: HttpConnections;
-  readonly #sendLast: SendLast;
-  readonly #endless = new Set<ReplyStream>();
-  readonly #closing = new AbortController();
-
-  constructor(connections: HttpConnections, sendLast: SendLast) {
-    this.#connections = connections;
-    this.#sendLast = sendLast;
-  }
-
-  /** Aborts when the server closes; the reason is the answer to requests that only wait. */
-  get closing(): AbortSignal {
-    return this.#closing.signal;
-  }
-
-  send({ incoming, outgoing }: Exchange, reply: Reply): void {
-    if (this.closing.aborted) outgoing.shouldKeepAlive = false;
-    if (!outgoing.shouldKeepAlive && isStillComing(incoming)) {
-      // Node would close the connection at once, and the reset caused by unread data would overtake the reply.
-      incoming.resume();
-      this.#sendLast(incoming.socket, reply);
-      return;
-    }
-    const { stream } = reply;
-    // If the client has already gone, no 'close' follows that would remove the stream again.
-    if (stream?.endless === true && !outgoing.destroyed) {
-      this.#endless.add(stream);
-      outgoing.once('close', () => {
-        this.#endless.delete(stream);
-        stream.close();
-      });
-      if (this.closing.aborted) stream.close();
-    }
-    const { unsent } = this.#connections.of(incoming.socket);
-    sendReply(outgoing, reply);
-    if (unsent.weigh() > 0 || stream !== undefined) outgoing.once('close', () => unsent.weigh());
-  }
-
-  /** From now on, each reply is the last of its connection. */
-  close(): void {
-    this.#closing.abort(new CordwoodError('SHUTTING_DOWN', 'this node is stopping'));
-    for (const stream of this.#endless) stream.close();
-  }
-}
-
-function isStillComing({ complete, destroyed }: IncomingMessage): boolean {
-  return !complete && !destroyed;
-}
-
 /** Carries out an HTTP request, and records it if it belongs in the audit log. */
 async function handleRecorded(route: Route, request: Request, pass: Pass): Promise<Reply> {
   const { actor, audit } = pass;
-  if (audit === null) return handleWhileAllowed(route, request, pass);
-  if (route.right === 'write' && audit.writes) {
+  if (route.right === 'write' && audit?.writes === true)
     request.call.onCommand = (body) => {
       const command = commandOf(body, 0, body.length);
       if (command !== null)
         audit.count({ actor, action: command.action, target: command.target, outcome: 'ok' }, 1);
     };
+  if (audit === null || (route.right !== 'admin' && route.right !== 'backup'))
     return handleWhileAllowed(route, request, pass);
-  }
-  if (route.right !== 'admin' && route.right !== 'backup') return handleWhileAllowed(route, request, pass);
   if (audit.isClosed) throw new CordwoodError('DISK_FULL', NOT_RECORDED);
   const action = route.right === 'backup' ? 'backup' : `admin.${route.path.split('/').at(-1)}`;
-  let reply: Reply;
-  try {
-    reply = await handleWhileAllowed(route, request, pass);
-  } catch (error) {
-    reply = failureReply(error);
-  }
+  const reply = await handleWhileAllowed(route, request, pass).catch(failureReply);
   recordAdminReply(audit, actor, action, request.body, reply);
   return reply;
 }

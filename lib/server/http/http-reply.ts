@@ -1,5 +1,4 @@
 import { STATUS_CODES, type ServerResponse } from 'node:http';
-import type { Duplex } from 'node:stream';
 import { SMALL_BYTES } from '../../../protocol/byte-writer.ts';
 import { CordwoodError, type ErrorCode, type Outcome } from '../../../protocol/errors.ts';
 import { writeJson } from '../json/json-thread.ts';
@@ -152,9 +151,6 @@ export function rawReply({ status, type = '', body, headers }: Reply): string {
   const connection = headers?.['upgrade'] === undefined ? 'close' : 'close, upgrade';
   return `HTTP/1.1 ${status} ${STATUS_CODES[status]}\r\nconnection: ${connection}\r\n${head.join('')}\r\n${String(body ?? '')}`;
 }
-
-/** Sends the last reply of a connection, and closes the connection once the client has read it, or has had time to. */
-export type SendLast = (socket: Duplex, reply: Reply) => void;
 
 /** Sends a reply. The `OutputBudget` disconnects a client that does not read it. */
 export function sendReply(outgoing: ServerResponse, reply: Reply): void {

@@ -1,9 +1,6 @@
-import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
-import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import type { Caller } from '../access/caller.ts';
 import type { Pass } from '../access/pass.ts';
-import { remoteOf } from '../proxies.ts';
 import type { OverviewClient, OverviewClients } from './overview.ts';
 
 export type ListedCaller = Pick<Caller, 'name' | 'via'>;
@@ -186,41 +183,4 @@ function describe(client: ListedClient, seconds: number): OverviewClient {
 /** Returns the caller of a connection; null if identities are not checked. */
 export function listedCaller(pass: Pass | null): ListedCaller | null {
   return pass === null || pass.isOpen ? null : pass.caller;
-}
-
-/** An HTTP connection in the list of clients. */
-export class HttpClient implements ListedConnection {
-  readonly protocol = 'http';
-  readonly isEncrypted: boolean;
-  address: string;
-  requests = 0;
-  readonly #pass: Pass | null;
-  #isHeldBack = false;
-
-  constructor(socket: Socket, pass: Pass | null) {
-    this.isEncrypted = isEncrypted(socket);
-    this.#pass = pass;
-    this.address = remoteOf(socket).address;
-  }
-
-  get caller(): ListedCaller | null {
-    return listedCaller(this.#pass);
-  }
-
-  /** Counts a request. @param address of the client that sent it, because a proxy has many clients */
-  asked(address: string): void {
-    this.address = address;
-    this.requests++;
-  }
-
-  /** Called when a request was refused because the client sends too many. */
-  holdBack(): void {
-    this.#isHeldBack = true;
-  }
-
-  takeHeldBack(): boolean {
-    const isHeldBack = this.#isHeldBack;
-    this.#isHeldBack = false;
-    return isHeldBack;
-  }
 }

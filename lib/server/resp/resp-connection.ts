@@ -11,8 +11,9 @@ import {
 import { Status } from '../../../protocol/constants.ts';
 import type { Client } from '../../client/index.ts';
 import type { NamedCall } from '../../machine/state-machine.ts';
-import { type Pass, refusalOf } from '../access/pass.ts';
-import { Connection, type ConnectionDoor } from '../connections/connection.ts';
+import { refusalOf } from '../access/pass.ts';
+import { Connection } from '../connections/connection.ts';
+import type { DoorState } from '../connections/door-state.ts';
 import { Hold } from '../connections/flow.ts';
 import { RespParser } from './resp-parser.ts';
 import { type Commanded, ConnectionCommands } from './connection-commands.ts';
@@ -64,14 +65,14 @@ export class RespConnection extends Connection implements Commanded {
   #noWaits: ErrorBody | null = null;
   #onLogin: ((refusal: ErrorBody | null) => void) | null = null;
 
-  constructor(door: ConnectionDoor, socket: Socket, pass: Pass | null, client: Client) {
-    super(door, socket, pass);
+  constructor(door: DoorState, socket: Socket, client: Client) {
+    super(door, socket);
     this.calls = door.node.calls ?? [];
     this.#client = client;
     this.#parser = new RespParser(door.node.maxFrameBytes);
     this.#pushes = new PushRun(this.#parser);
     const isRenamed = this.calls.some(({ part, name }) => /^l?push$/i.test(part?.name ?? name));
-    this.#mayRunPushes = pass?.audit?.writes !== true && client.whyNoStacks() === null && !isRenamed;
+    this.#mayRunPushes = this.pass?.audit?.writes !== true && client.whyNoStacks() === null && !isRenamed;
     socket.on('drain', () => this.#schedule(setImmediate));
   }
 

@@ -2,9 +2,10 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
 import { Access } from '../../../lib/server/access/access.ts';
-import { allowedKinds, allowsKind, allowsWrites, mayDo } from '../../../lib/server/access/caller.ts';
+import { mayDo } from '../../../lib/server/access/caller.ts';
 import { digestOf, newToken, readIdentities } from '../../../lib/server/access/identities.ts';
-import { Kind } from '../../../protocol/constants.ts';
+import { isWriteKind } from '../../../protocol/client/client-codec.ts';
+import { Kind, RightsOfKind } from '../../../protocol/constants.ts';
 import { savedText } from '../../support/saved-text.ts';
 import { testDir } from '../../support/test-dir.ts';
 
@@ -58,16 +59,11 @@ t.test('a caller stays known as long as its token or name is in the file', async
   t.ok(mayDo(after.renew(before.anonymous)!, 'read'));
 });
 
-t.test('the mask of frame kinds matches the rights', async (t) => {
-  const kindsOf = (...rights: string[]): number => {
-    const identities = readIdentities(file({ anonymous: { rights } }));
-    return allowedKinds(identities.anonymous);
-  };
-  t.notOk(allowsWrites(kindsOf('read', 'metrics', 'backup', 'admin')));
-  t.ok(allowsWrites(kindsOf('write')));
-  t.ok(allowsKind(kindsOf(), Kind.ping));
-  t.notOk(allowsKind(kindsOf('write'), Kind.query));
-  t.ok(allowsKind(kindsOf('read'), Kind.query));
+t.test('one right decides about each kind of frame, and it is the same for all writes', async (t) => {
+  for (const [name, rights] of Object.entries(RightsOfKind)) {
+    if (isWriteKind(Kind[name as keyof typeof Kind])) t.same(rights, ['write'], name);
+    else if (name !== 'admin') t.ok(rights.length <= 1, name);
+  }
 });
 
 t.test('equal files have equal digests, however they are formatted', async (t) => {

@@ -5,12 +5,10 @@ import { Duplex } from 'node:stream';
 import type { Test } from 'tap';
 import { Client } from '../../../lib/client/index.ts';
 import { OutputBudget } from '../../../lib/server/connections/budget.ts';
-import { ReservedPlaces } from '../../../lib/server/connections/reserved-places.ts';
-import { createHttpGateway } from '../../../lib/server/gateway/http-gateway.ts';
-import { defaultLimits, type Server, type ServerLimits, startServer } from '../../../lib/server/index.ts';
-import { FrameTotals, HttpTotals } from '../../../lib/server/metrics/door-counts.ts';
-import { ClientTable } from '../../../lib/server/overview/client-table.ts';
-import { RateLimits } from '../../../lib/server/access/rate-limits.ts';
+import { DoorState } from '../../../lib/server/connections/door-state.ts';
+import { DoorLog } from '../../../lib/server/door-log.ts';
+import { HttpGateway } from '../../../lib/server/gateway/http-gateway.ts';
+import { type Server, type ServerLimits, startServer } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';
 import { BinaryClient, pushFrame, topFrame } from '../support/binary.ts';
 import { FakeNode } from '../support/fake-node.ts';
@@ -177,33 +175,20 @@ t.test('replies that were all requested at once are counted before they are kept
   const setUp = Client.local(node, {});
   await setUp.push('large', 'x'.repeat(MIB));
   await setUp.close();
-  const output = new OutputBudget({ stallTimeoutMs: FOR_EVER_MS, maxTotalOutputBytes: 4.5 * MIB });
-  const rates = new RateLimits(() => null, null);
-  const gateway = createHttpGateway({
-    node,
-    limits: { ...defaultLimits, closeGraceMs: 100 },
-    output,
-    door: {
-      connections: { binary: 0, http: 0, resp: 0, total: 0 },
-      totals: new FrameTotals(),
-      httpTotals: new HttpTotals(),
-      output,
-      rates,
-    },
-    rates,
-    proxies: null,
-    reload: () => Promise.resolve([]),
-    places: new ReservedPlaces(1, FOR_EVER_MS),
-    clients: new ClientTable(),
-    mustEncrypt: () => false,
-    isExposed: () => false,
-    listenHost: '127.0.0.1',
-    allowedHosts: [],
-    onFault: (_code, message) => t.fail(message),
-  });
+  const limits = { stallTimeoutMs: FOR_EVER_MS, maxTotalOutputBytes: 4.5 * MIB, closeGraceMs: 100 };
+  const log = new DoorLog(undefined);
+  log.warn = (_kind, _fields, message) => void t.fail(message);
+  const door = new DoorState(
+    { node, listen: { port: 0 }, limits: { ...limits, maxConnections: 30 } },
+    log,
+    null,
+    null,
+  );
+  const { output } = door;
+  const gateway = new HttpGateway(door, new Map());
   node.holding = true;
   const connections = Array.from({ length: 30 }, () => new StuckConnection(GET));
-  for (const connection of connections) gateway.open(connection as unknown as Socket);
+  for (const connection of connections) gateway.open(connection as unknown as Socket, Buffer.alloc(0));
   await until('all requests', () => node.waiting === connections.length);
   node.holding = false;
   node.work();
@@ -212,5 +197,6 @@ t.test('replies that were all requested at once are counted before they are kept
   t.strictSame(statuses, [...Array<string>(4).fill('200'), ...Array<string>(26).fill('429')]);
   t.ok(output.bytes > 4 * MIB && !output.exceeded);
   for (const connection of connections) connection.destroy();
-  await gateway.close();
+  gateway.close();
+  await gateway.client.close();
 });

@@ -7,6 +7,7 @@ import t from 'tap';
 import { WebSocket } from 'ws';
 import type { Pass } from '../../../lib/server/access/pass.ts';
 import { LiveStream } from '../../../lib/server/gateway/live-stream.ts';
+import { HttpTotals } from '../../../lib/server/metrics/door-counts.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { until } from '../../support/until.ts';
 import { FakeNode } from '../support/fake-node.ts';
@@ -215,13 +216,7 @@ t.test('a node that stops closes its streams properly', async (t) => {
 });
 
 t.test('a caller that loses the right to read during the request gets no data', async (t) => {
-  const live = new LiveStream({
-    node,
-    sendLast: (socket) => socket.destroy(),
-    overview: null,
-    machineFeeds: [],
-    totals: { watchers: 0 },
-  });
+  const live = new LiveStream({ node, httpTotals: new HttpTotals() }, null, null);
   const http = createServer();
   const pass = { may: () => false, whileAllowed: () => () => undefined } as unknown as Pass;
   http.on('upgrade', (incoming, socket, head) => live.upgrade(incoming, socket, head, pass));

@@ -6,7 +6,7 @@ import { networkOf } from '../../../protocol/address.ts';
 import { TlsAcceptor } from '../../transport/tls/tls-acceptor.ts';
 import { readEarly, writeInPieces } from '../../transport/tls/tls-socket.ts';
 import { setNewest } from '../../util/recently-used.ts';
-import { inputDeadline } from '../connections/read-turns.ts';
+import { inputDeadline } from '../rounds.ts';
 import { remoteOf } from '../proxies.ts';
 
 /** A handshake takes about 1 ms of the main thread, which also sends heartbeats. */

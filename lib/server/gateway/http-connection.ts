@@ -1,61 +1,57 @@
-import type { ServerResponse } from 'node:http';
+import type { IncomingHttpHeaders, ServerResponse } from 'node:http';
+import type { Socket } from 'node:net';
 import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 import { clearTimeout, setTimeout } from 'node:timers';
+import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
+import type { Pass } from '../access/pass.ts';
+import type { UnsentOutput } from '../connections/budget.ts';
+import type { DoorState } from '../connections/door-state.ts';
 import type { ArrivingRequest } from '../http/http-body.ts';
-import type { ServerLimits } from '../limits.ts';
+import { rawReply, type Reply } from '../http/http-reply.ts';
+import { listedCaller, type ListedCaller, type ListedConnection } from '../overview/client-table.ts';
+import { clientOf, remoteOf } from '../proxies.ts';
 
 /** At this many unanswered requests, a connection is no longer read from. */
 const MAX_UNANSWERED = 16;
 
-export type CarryOut = (incoming: ArrivingRequest, outgoing: ServerResponse) => void;
-
 /** A request, and the place for its reply. */
 export interface Exchange {
+  readonly connection: HttpConnection;
   readonly incoming: ArrivingRequest;
   readonly outgoing: ServerResponse;
 }
 
-/** The pipelines of all HTTP connections of a gateway. */
-export class Pipelines {
-  readonly carryOut: CarryOut;
-  readonly limits: ServerLimits;
-  /**
-   * Number of requests that wait after the first one on their connection. Each has 25 bytes on the wire, but takes a
-   * few KiB here.
-   */
-  waiting = 0;
-  readonly #all = new WeakMap<Duplex, HttpPipeline>();
+/** Node's server names only the socket in its events. */
+const bySocket = new WeakMap<Duplex, HttpConnection>();
 
-  constructor(carryOut: CarryOut, limits: ServerLimits) {
-    this.carryOut = carryOut;
-    this.limits = limits;
-  }
-
-  add(incoming: ArrivingRequest, outgoing: ServerResponse): void {
-    this.of(incoming.socket).add(incoming, outgoing);
-  }
-
-  of(socket: Duplex): HttpPipeline {
-    let pipeline = this.#all.get(socket);
-    if (pipeline === undefined) {
-      pipeline = new HttpPipeline(socket, this);
-      this.#all.set(socket, pipeline);
-    }
-    return pipeline;
-  }
+export function connectionOf(socket: Duplex): HttpConnection {
+  return bySocket.get(socket)!;
 }
 
 /**
- * The unanswered requests of one HTTP connection. They are carried out one at a time: otherwise all their replies would
- * pile up in memory if a client reads none.
+ * An HTTP connection: its client, and its unanswered requests. They are carried out one at a time: otherwise all their
+ * replies would pile up in memory if a client reads none.
  *
  * Node parses everything it has read, and one read of 64 KiB holds over two thousand requests. So the connection is
  * paused while many are waiting: those from the last read wait here, the rest at the client.
  */
-class HttpPipeline {
-  readonly #socket: Duplex;
-  readonly #all: Pipelines;
+export class HttpConnection implements ListedConnection {
+  readonly protocol = 'http';
+  readonly isEncrypted: boolean;
+  /** Null if identities are neither checked nor recorded. */
+  readonly pass: Pass | null;
+  readonly unsent: UnsentOutput;
+  /** That of the latest request's client: a proxy sends the requests of many clients on one connection. */
+  address: string;
+  requests = 0;
+  /** Set when a request is refused because the client sends too many. */
+  isHeldBack = false;
+  readonly #door: DoorState;
+  readonly #socket: Socket;
+  /** The address of the client or, behind HTTP proxies, of the last proxy. */
+  readonly #peer: string;
+  readonly #answer: (exchange: Exchange) => void;
   /** Requests without an answer. The first one is being carried out. */
   readonly #unanswered: Exchange[] = [];
   #waiting = 0;
@@ -72,9 +68,19 @@ class HttpPipeline {
   #successor: (() => void) | null = null;
   #timer: NodeJS.Timeout | undefined;
 
-  constructor(socket: Duplex, all: Pipelines) {
+  /** Node's server must have the socket already: its own listener for `resume` has to come first. */
+  constructor(door: DoorState, socket: Socket, answer: (exchange: Exchange) => void) {
+    this.#door = door;
     this.#socket = socket;
-    this.#all = all;
+    this.#answer = answer;
+    this.address = this.#peer = remoteOf(socket).address;
+    this.isEncrypted = isEncrypted(socket);
+    this.pass = door.admit(socket);
+    this.unsent = door.output.watch(socket, (why) => {
+      door.log.warn('http CONNECTION_LOST', { code: 'CONNECTION_LOST' }, why);
+      socket.destroy();
+    });
+    bySocket.set(socket, this);
     // Node resumes a connection whenever a body is requested or an answer has been sent.
     socket.on('resume', () => {
       if (this.#held) socket.pause();
@@ -85,7 +91,27 @@ class HttpPipeline {
     socket.once('close', () => {
       clearTimeout(this.#timer);
       this.#forget();
+      this.pass?.close();
     });
+  }
+
+  get caller(): ListedCaller | null {
+    return listedCaller(this.pass);
+  }
+
+  takeHeldBack(): boolean {
+    const { isHeldBack } = this;
+    this.isHeldBack = false;
+    return isHeldBack;
+  }
+
+  /** Counts a request whose turn has come, and takes its client for that of the connection. */
+  begin(headers: IncomingHttpHeaders): void {
+    const { proxies } = this.#door;
+    this.requests++;
+    if (proxies === null) return;
+    this.address = clientOf(this.#peer, headers, proxies);
+    if (this.pass !== null) this.pass.address = this.address;
   }
 
   /** Called when another protocol follows the requests. Calls `successor` when all answers have been sent. */
@@ -107,10 +133,10 @@ class HttpPipeline {
     // Node drops the bytes after such a request, even if the connection stays with HTTP: their client would wait
     // forever.
     if (incoming.headers.upgrade !== undefined) outgoing.shouldKeepAlive = false;
-    this.#unanswered.push({ incoming, outgoing });
+    this.#unanswered.push({ connection: this, incoming, outgoing });
     this.#count();
     if (this.#unanswered.length === 1) this.#start();
-    if (this.#all.waiting > this.#all.limits.maxWaitingRequests) this.#socket.destroy();
+    if (this.#door.waitingRequests > this.#door.limits.maxWaitingRequests) this.#socket.destroy();
   }
 
   /**
@@ -118,9 +144,9 @@ class HttpPipeline {
    * reason were sent at once, the client would take it for the answer to a request in progress: "not_applied" for a
    * push that is being carried out.
    */
-  fail(finalReply: string): void {
+  fail(finalReply: Reply): void {
     if (this.#finalReply !== null) return;
-    this.#finalReply = finalReply;
+    this.#finalReply = rawReply(finalReply);
     if (this.#latest?.complete === false) {
       // The latest request cannot arrive completely. If it is still waiting for its turn or its body, it is not carried
       // out; if it did not need its body, it has already been answered.
@@ -133,8 +159,8 @@ class HttpPipeline {
   }
 
   /** Like `fail`, unless the client is not to blame: Node's timeout also runs while the connection is not read. */
-  late(finalReply: string): void {
-    const { headersTimeoutMs, requestTimeoutMs } = this.#all.limits;
+  late(finalReply: Reply): void {
+    const { headersTimeoutMs, requestTimeoutMs } = this.#door.limits;
     if (!this.#held && performance.now() - this.#readingSinceMs >= headersTimeoutMs) {
       this.fail(finalReply);
       return;
@@ -149,9 +175,9 @@ class HttpPipeline {
   }
 
   #start(): void {
-    const { incoming, outgoing } = this.#unanswered[0]!;
-    outgoing.once('close', this.#next);
-    this.#all.carryOut(incoming, outgoing);
+    const exchange = this.#unanswered[0]!;
+    exchange.outgoing.once('close', this.#next);
+    this.#answer(exchange);
   }
 
   readonly #next = (): void => {
@@ -166,7 +192,7 @@ class HttpPipeline {
 
   #count(): void {
     const waiting = Math.max(0, this.#unanswered.length - 1);
-    this.#all.waiting += waiting - this.#waiting;
+    this.#door.waitingRequests += waiting - this.#waiting;
     this.#waiting = waiting;
     if (this.#held === this.#unanswered.length >= MAX_UNANSWERED) return;
     this.#held = !this.#held;
@@ -188,6 +214,6 @@ class HttpPipeline {
     // Closing with unread bytes would send a reset, which can overtake the last reply. So the socket keeps reading and
     // ignores the data.
     this.#socket.resume();
-    this.#timer = setTimeout(() => this.#socket.destroy(), this.#all.limits.closeGraceMs);
+    this.#timer = setTimeout(() => this.#socket.destroy(), this.#door.limits.closeGraceMs);
   }
 }

@@ -1,8 +1,8 @@
 import { once } from 'node:events';
 import type { Socket } from 'node:net';
 import t from 'tap';
-import { discardInput, RoundQueue, RoundSize } from '../../../lib/server/connections/read-turns.ts';
-import { socketPair } from '../../support/socket-pair.ts';
+import { discardInput, RoundQueue, RoundSize } from '../../lib/server/rounds.ts';
+import { socketPair } from '../support/socket-pair.ts';
 
 const PIECE_BYTES = 32 << 10;
 const SENT_BYTES = 2 << 20;

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { Socket } from 'node:net';
 import t from 'tap';
 import { nameRemote, remoteOf } from '../../../lib/server/proxies.ts';
-import { FairQueue, Handshakes } from '../../../lib/server/arrivals/handshakes.ts';
+import { FairQueue, Handshakes } from '../../../lib/server/tls/handshakes.ts';
 import { TlsAcceptor } from '../../../lib/transport/tls/tls-acceptor.ts';
 import { readEarly } from '../../../lib/transport/tls/tls-socket.ts';
 import { socketPair } from '../../support/socket-pair.ts';
