@@ -95,6 +95,7 @@ class CombinedMachine implements StateMachine {
   #somePartLooks = false;
   /** Names of active parts and features of parts. */
   #activated = new Set<string>();
+  #hasRelease2 = false;
   readonly #starts = new Int32Array(64);
 
   constructor({ name, base, parts }: CombineOptions) {
@@ -131,7 +132,9 @@ class CombinedMachine implements StateMachine {
     // Before the activation, replicas without the part apply the same commands, so all replicas must answer as if they
     // lacked it.
     const part = find(this.#activePartOf, bytes, start, end);
-    if (part !== undefined) return part.apply(bytes, start, end, out, meta as ChangeMeta);
+    // Earlier versions took the byte after an empty list for its op, and so must all replicas until they are upgraded.
+    if (part !== undefined && (end - start > 1 || !this.#hasRelease2))
+      return part.apply(bytes, start, end, out, meta as ChangeMeta);
     return this.#base === null ? unknown(out) : this.#base.apply(bytes, start, end, out, meta);
   }
 
@@ -142,24 +145,24 @@ class CombinedMachine implements StateMachine {
     out: ByteWriter,
     meta: ChangeMeta = NO_CHANGE,
   ): number {
-    const part = find(this.#partOf, bytes, start, end);
+    const part = this.#partFor(bytes, start, end);
     // A part that is not active yet is empty and answers accordingly.
     if (part !== undefined) return part.query(bytes, start, end, out, meta);
     return this.#base === null ? unknown(out) : askMachine(this.#base, bytes, start, end, out, meta);
   }
 
   waitMs(bytes: Uint8Array, start: number, end: number, checked: number): number {
-    const machine = find(this.#partOf, bytes, start, end) ?? this.#base;
+    const machine = this.#partFor(bytes, start, end) ?? this.#base;
     return machine?.waitMs?.(bytes, start, end, checked) ?? 0;
   }
 
   stock(bytes: Uint8Array, start: number, end: number): Stock | null {
-    const machine = find(this.#partOf, bytes, start, end) ?? this.#base;
+    const machine = this.#partFor(bytes, start, end) ?? this.#base;
     return machine?.stock?.(bytes, start, end) ?? null;
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    const machine = find(this.#partOf, bytes, start, end) ?? this.#base;
+    const machine = this.#partFor(bytes, start, end) ?? this.#base;
     return machine?.makesRoom?.(bytes, start, end) ?? false;
   }
 
@@ -199,7 +202,7 @@ class CombinedMachine implements StateMachine {
   }
 
   featureOf(bytes: Uint8Array, start: number, end: number): string | null {
-    const part = find(this.#partOf, bytes, start, end);
+    const part = this.#partFor(bytes, start, end);
     const feature = (part ?? this.#base)?.featureOf?.(bytes, start, end) ?? null;
     // The base was there before features, so it has no others.
     if (part === undefined) return feature === RELEASE_2 ? feature : null;
@@ -208,6 +211,7 @@ class CombinedMachine implements StateMachine {
 
   activate(feature: string): void {
     if (feature === RELEASE_2) {
+      this.#hasRelease2 = true;
       for (const machine of [this.#base, ...this.#parts])
         if (machine?.features?.includes(RELEASE_2)) machine.activate?.(RELEASE_2);
       return;
@@ -262,11 +266,18 @@ class CombinedMachine implements StateMachine {
       const machines = [...(this.#base === null ? [] : [this.#base]), ...this.#parts];
       this.#activated = new Set(await readSections(chunks, machines));
     }
+    // If it is active, `activate` is called again.
+    this.#hasRelease2 = false;
     this.#follow();
     for (const feature of this.#activated) {
       const [name, own] = feature.split('.');
       if (own !== undefined) this.#parts.find((part) => part.name === name)?.activate?.(own);
     }
+  }
+
+  /** Returns the part that a command or query belongs to, whether or not it is active. */
+  #partFor(bytes: Uint8Array, start: number, end: number): MachinePart | undefined {
+    return end - start > 1 ? find(this.#partOf, bytes, start, end) : undefined;
   }
 
   #follow(): void {
@@ -314,7 +325,7 @@ function noParts(): PartsByOp {
   return Array.from({ length: MAX_OP + 1 });
 }
 
-/** Returns the part that the command or query at `start` belongs to; undefined: the base, or none. */
+/** Returns the part whose op the command or query at `start` has; undefined: the base, or none. Reads two bytes at least. */
 function find(partOf: PartsByOp, bytes: Uint8Array, start: number, end: number): MachinePart | undefined {
   const op = bytes[start + 1]!;
   // The short form that every client writes.

@@ -6,6 +6,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';
 import type { MachineClient } from '../../../lib/client/index.ts';
 import { collection, combine, defineMachine, StackMachine } from '../../../lib/machine/index.ts';
+import { RELEASE_2 } from '../../../lib/machine/features.ts';
 import { hashSnapshot } from '../../../lib/machine/shared/snapshot-stream.ts';
 import { askMachine, type SnapshotView, type StateMachine } from '../../../lib/machine/state-machine.ts';
 import { Notes, NoteOp } from './notes.ts';
@@ -171,4 +172,17 @@ t.test('parts with the same name or a common op are refused', (t) => {
   t.throws(() => combine({ name: 'a', base, parts: [] }), { code: 'BAD_OPTION', message: /call it first$/ });
   t.throws(() => combine({ name: 'a', base: new StackMachine(), parts: [] }), { code: 'BAD_OPTION' });
   t.end();
+});
+
+t.test('an empty list goes to the base, whatever byte follows it', async (t) => {
+  const base = defineMachine({ name: 'sum', version: 1, initial: () => 0, apply: () => 0, query: () => 0 });
+  const machine = combine({ name: 'sum', base, parts: [new Notes()] });
+  machine.activate!('notes');
+  const bytes = Uint8Array.of(0x90, NoteOp.put);
+  const apply = (): number => machine.apply(bytes, 0, 1, new ByteWriter(64), { index: 1, timeMs: 0 });
+  t.equal(machine.query(bytes, 0, 1, new ByteWriter(64)), Status.ok);
+  t.equal(machine.featureOf!(bytes, 0, 1), null);
+  t.equal(apply(), Status.badCommand, 'as long as replicas of an earlier version may refuse it');
+  machine.activate!(RELEASE_2);
+  t.equal(apply(), Status.ok);
 });
