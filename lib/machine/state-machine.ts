@@ -120,7 +120,7 @@ export interface StateMachine {
   /**
    * Returns for how long the answer to the query in `bytes[start, end)` should wait for something new, in milliseconds;
    * 0: not at all. Called for queries of the level `local`, and again after changes. `checked` is the revision at the
-   * previous call, at first 0. This allows clients to follow changes without polling.
+   * previous call, at first 0. This allows clients to follow changes without polling. An error counts as 0.
    */
   waitMs?(bytes: Uint8Array, start: number, end: number, checked: number): number;
 

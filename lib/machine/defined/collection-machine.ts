@@ -89,7 +89,10 @@ export class CollectionMachine implements StateMachine {
       this.makesRoom = (bytes, start, end) =>
         makesRoom.includes(this.#callIn(bytes, start, end)[0] as string);
     if (Object.keys(waits).length > 0)
-      this.waitMs = (bytes, start, end) => this.#with('read', () => this.#waitMs(waits, bytes, start, end));
+      this.waitMs = (bytes, start, end) => {
+        const [name, input] = this.#callIn(bytes, start, end) as [string, unknown];
+        return Object.hasOwn(waits, name) ? this.#with('read', () => waits[name]!(this.#state, input)) : 0;
+      };
     if (dueMs === undefined || tick === undefined) return;
     const due = new DueTime(() => this.#with('read', () => dueMs(this.#state)));
     this.#due = due;
@@ -234,16 +237,6 @@ export class CollectionMachine implements StateMachine {
   #callIn(bytes: Uint8Array, start: number, end: number): readonly unknown[] {
     const call = this.callOf(readInput(bytes, start, end));
     return Array.isArray(call) && call.length <= 2 ? call : [call];
-  }
-
-  /** Nodes call this between two turns, where an error would stop them. The query itself then says what is wrong. */
-  #waitMs(waits: Waits, bytes: Uint8Array, start: number, end: number): number {
-    try {
-      const [name, input] = this.#callIn(bytes, start, end);
-      return Object.hasOwn(waits, name as string) ? waits[name as string]!(this.#state, input) : 0;
-    } catch {
-      return 0;
-    }
   }
 
   #find(

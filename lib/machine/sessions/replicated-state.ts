@@ -221,7 +221,19 @@ export class ReplicatedState {
   waitMs(frames: Uint8Array, start: number, end: number, checked: number): number {
     const { machine } = this;
     if (machine.waitMs === undefined || this.#failure.isSet) return 0;
-    return machine.waitMs(this.#plain.of(frames), start + FRAME_HEADER_BYTES, end, checked);
+    try {
+      // A program may return whatever its client has sent.
+      const waitMs: unknown = machine.waitMs(
+        this.#plain.of(frames),
+        start + FRAME_HEADER_BYTES,
+        end,
+        checked,
+      );
+      return Number(waitMs);
+    } catch {
+      // A query must not stop the node. It is answered at once, and the machine can say then what is wrong with it.
+      return 0;
+    }
   }
 
   /** Returns how much is available for a command, see `StateMachine.stock`. */

@@ -12,6 +12,8 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { Caller, type Answer } from '../support/caller.ts';
 import { ManualRuntime } from '../support/snapshot-rig.ts';
 import { NodeCluster } from '../support/node-cluster.ts';
+import { MemoryCluster } from '../support/memory-cluster.ts';
+import { defineMachine } from '../../../lib/machine/index.ts';
 
 function bounded(caller: Caller, maxStalenessMs: number): Promise<Answer> {
   return caller.send((out, id) => {
@@ -181,4 +183,19 @@ t.test('a waiting query asks for no turn while a snapshot is installed', async (
   t.equal(waiting.nextMs, Infinity);
   core.installing = false;
   t.equal(waiting.nextMs, 1100);
+});
+
+t.test('a query is answered at once if the machine does not know how long it should wait', async (t) => {
+  const machineOf = () =>
+    defineMachine({
+      name: 'news',
+      collections: {},
+      commands: {},
+      queries: { next: (_state, _waitMs: number) => 'nothing' },
+      waits: { next: (_state, waitMs) => waitMs },
+    });
+  const cluster = await MemoryCluster.start(t, 1, { machineOf });
+  const caller = new Caller(await cluster.leader());
+  const notANumber = { valueOf: 1, toString: 1 };
+  t.same(await caller.queryAt(ReadLevel.local, 'next', notANumber), { status: Status.ok, value: 'nothing' });
 });
