@@ -17,7 +17,7 @@ import type { PeerReports } from './peers/peer-reports.ts';
 
 /**
  * The parts of a node that many others use. A part picks from here those that it needs, and names any further ones
- * itself. `Driver` builds them all.
+ * itself. `Driver` builds them all. The folders that this file imports cannot import it, so their parts name all.
  */
 export interface CommonParts {
   readonly id: NodeId;

@@ -7,7 +7,8 @@ import { dismiss, type Sink } from '../loop/replies.ts';
 import type { MergedService } from '../merged/merged-service.ts';
 import { type Admission, IN_QUARANTINE } from '../requests/admission.ts';
 import type { PendingReads } from '../requests/pending-reads.ts';
-import type { ReadLevels, WaitingQueries } from '../requests/read-levels.ts';
+import type { ReadLevels } from '../requests/read-levels.ts';
+import type { WaitingQueries } from '../requests/waiting-queries.ts';
 import type { NodeView } from '../status/node-view.ts';
 import type { Admin } from './admin.ts';
 

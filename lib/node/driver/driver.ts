@@ -7,6 +7,7 @@ import type { LogDamage, LogStore, UnsyncedNames } from '../../log/log-store.ts'
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
+import { everyStep } from '../../util/every-step.ts';
 import { warning } from '../../util/finding.ts';
 import { tell } from '../../util/listeners.ts';
 import type { Logger } from '../../util/logger.ts';
@@ -28,9 +29,8 @@ import { PeerSender } from '../loop/append-outbox.ts';
 import { Applier } from '../loop/applier.ts';
 import { BatchSize } from '../loop/batcher.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
-import { everyStep } from '../../util/every-step.ts';
 import { GiveWay } from '../loop/give-way.ts';
-import { LoopLoad, Pipeline, type Proposals } from '../loop/pipeline.ts';
+import { Pipeline, type Proposals } from '../loop/pipeline.ts';
 import { RecordBuffer } from '../loop/record-buffer.ts';
 import { Replies } from '../loop/replies.ts';
 import { TurnLoop } from '../loop/turn-loop.ts';
@@ -44,16 +44,16 @@ import type { ResolvedOptions } from '../options/options.ts';
 import { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
 import type { Introduce } from '../peers/introduce.ts';
 import { Hibernation, Liveness } from '../peers/liveness.ts';
-import { mustKnowFeatures, type PeerRegistry } from '../peers/peer-registry.ts';
+import type { PeerRegistry } from '../peers/peer-registry.ts';
 import { PeerReports } from '../peers/peer-reports.ts';
 import { Autopilot } from '../replicas/autopilot.ts';
 import { Admission } from '../requests/admission.ts';
 import { CatchUp } from '../requests/catch-up.ts';
 import { Forwarder } from '../requests/forwarder.ts';
 import { PendingReads } from '../requests/pending-reads.ts';
-import { ReadLevels, WaitingQueries } from '../requests/read-levels.ts';
-import { RoleWatcher } from '../requests/role-watcher.ts';
+import { ReadLevels } from '../requests/read-levels.ts';
 import { Takers } from '../requests/takers.ts';
+import { WaitingQueries } from '../requests/waiting-queries.ts';
 import { installSnapshot, SnapshotReceiver } from '../snapshots/snapshot-receiver.ts';
 import { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
 import { Snapshots } from '../snapshots/snapshots.ts';
@@ -63,6 +63,7 @@ import { NodeView } from '../status/node-view.ts';
 import type { Summaries } from '../telemetry/summaries.ts';
 import { Telemetry } from '../telemetry/telemetry.ts';
 import { MachineTimer, WallTimer } from './machine-timer.ts';
+import { RoleWatcher } from './role-watcher.ts';
 
 /** A class of its own, because the fields of `Driver` are built before its constructor runs, and need both of these. */
 class Foundation {
@@ -86,7 +87,6 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   readonly runtime: Runtime = this.options.runtime;
   readonly logger: Logger = this.options.logger;
   readonly electionTimeoutMs: number = this.options.electionTimeoutMs;
-  readonly maxUncommittedBytes: number = this.options.maxUncommittedBytes;
   readonly startedMs: number = this.runtime.now();
 
   readonly environment: Environment = this.opened.environment;
@@ -104,7 +104,7 @@ export class Driver extends Foundation implements CommonParts, LogNews {
 
   readonly failed = (error: Error): void => this.onFailure(error);
   readonly wake = (): void => this.loop.wake();
-  readonly loop: TurnLoop = new TurnLoop(this.core, this.log, this.runtime, this.failed);
+  readonly loop: TurnLoop = new TurnLoop(this);
   readonly replies: Replies = new Replies(this.id);
 
   // The other nodes, and what guards this one.
@@ -115,7 +115,7 @@ export class Driver extends Foundation implements CommonParts, LogNews {
     this.electionTimeoutMs,
   );
   readonly liveness: Liveness = new Liveness(this);
-  readonly hibernation: Hibernation = new Hibernation(this.core, this.loop, this.electionTimeoutMs);
+  readonly hibernation: Hibernation = new Hibernation(this);
   readonly health: Health = new Health(this);
   readonly space: SpaceGuard = new SpaceGuard(this);
   readonly memory: MemoryGuard = new MemoryGuard(this, this.environment.ram);
@@ -126,52 +126,22 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   // Entries, from the batch to the machine.
   readonly records: RecordBuffer = new RecordBuffer(this.core.lastIndex + 1, this.clock);
   readonly cache: EntryCache = this.records.cache;
-  readonly giveWay: GiveWay = new GiveWay({
-    runtime: this.runtime,
-    lastIndex: this.core.lastIndex,
-    cache: this.cache,
-    wake: this.wake,
-  });
+  readonly giveWay: GiveWay = new GiveWay(this);
   readonly batchSize: BatchSize = new BatchSize(this.options.maxBatchBytes);
-  readonly pipeline: Pipeline = new Pipeline(
-    this.core,
-    this.records,
-    this.replies,
-    new LoopLoad(this.runtime),
-    this.batchSize,
-  );
+  readonly pipeline: Pipeline = new Pipeline(this);
   readonly proposals: Proposals = this.pipeline.proposals;
-  readonly applier: Applier = new Applier(this, {
-    more: this.wake,
-    applied: (index) => this.answers.applied(index),
-    failed: this.failed,
-  });
-  readonly peerSender: PeerSender = new PeerSender(this.cache, this.log, this.transport, (index, error) => {
-    // If the entry is applied, a new snapshot replaces it. If not, this node has no other copy of it, and would keep
-    // leading without committing anything. So it stops: its next start finds out what is left of its log, and lets other
-    // nodes help.
-    if (index > this.applier.applied) this.failed(error);
-  });
+  readonly applier: Applier = new Applier(this);
+  readonly peerSender: PeerSender = new PeerSender(this);
   readonly transfers: SnapshotTransfers = new SnapshotTransfers(this);
   readonly receiver: SnapshotReceiver = new SnapshotReceiver(this, (meta) => installSnapshot(meta, this));
   readonly snapshots: Snapshots = new Snapshots(this);
   readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
 
   // Requests of clients, and those that the machine makes by itself.
-  readonly forwarder: Forwarder = new Forwarder(
-    this.transport,
-    this.replies,
-    this.runtime,
-    this.deadConnections,
-  );
-  readonly reads: PendingReads = new PendingReads(
-    this.replies,
-    this.runtime,
-    (token) => this.core.readLost(token),
-    this.maxUncommittedBytes,
-  );
+  readonly forwarder: Forwarder = new Forwarder(this);
+  readonly reads: PendingReads = new PendingReads(this);
   readonly levels: ReadLevels = new ReadLevels(this);
-  readonly waiting: WaitingQueries = new WaitingQueries(this.core, this.state, this.replies);
+  readonly waiting: WaitingQueries = new WaitingQueries(this);
   readonly takers: Takers = new Takers(this);
   readonly activation: Activation = new Activation(this);
   readonly admission: Admission = new Admission(this);
@@ -184,15 +154,8 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   readonly leaderWatch: LeaderWatch = new LeaderWatch(this);
   readonly leadership: Leadership = new Leadership(this);
   readonly membership: Membership = new Membership(this);
+  readonly roleWatcher: RoleWatcher = new RoleWatcher(this);
   readonly autopilot: Autopilot | null = this.options.place && new Autopilot(this, this.options.place);
-  readonly roleWatcher: RoleWatcher = new RoleWatcher(this, {
-    changed: () => {
-      this.catchUp.doubt();
-      this.leaderWatch.follow();
-      this.telemetry.followLeader(this.core.leader);
-    },
-    reconfigured: () => this.#followConfig(),
-  });
 
   // What programs and operators ask of the node.
   readonly view: NodeView = new NodeView(this);
@@ -335,18 +298,6 @@ export class Driver extends Foundation implements CommonParts, LogNews {
       this.transfers.stop();
       this.admission.releaseWaiters();
       this.loop.callWatchers();
-    }
-  }
-
-  #followConfig(): void {
-    const { config, configIndex } = this.core;
-    this.telemetry.followMembers();
-    this.registry.follow(config, configIndex);
-    try {
-      mustKnowFeatures(config, this.options.features);
-      this.environment.useFeatures?.(config.features ?? []);
-    } catch (error) {
-      this.failed(error as Error);
     }
   }
 }

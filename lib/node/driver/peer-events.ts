@@ -239,7 +239,7 @@ export class PeerEvents implements TransportEvents {
   }
 
   #takeForward(from: NodeId, bytes: Uint8Array, start: number, end: number): void {
-    const { admission, core, loop, replies, transport } = this.#driver;
+    const { admission, core, loop, options, replies, transport } = this.#driver;
     const token = decodeForward(bytes, start, end);
     const runStart = start + FORWARD_HEADER_BYTES;
     // Whatever gets into the log reaches every replica, so the framing is checked here, whichever node sent it.
@@ -251,7 +251,7 @@ export class PeerEvents implements TransportEvents {
       at = next;
     }
     const sink = new RemoteSink(transport, from, token);
-    const limit = FORWARD_SLACK * this.#driver.maxUncommittedBytes;
+    const limit = FORWARD_SLACK * options.maxUncommittedBytes;
     if (core.role !== 'leader') {
       // Do not pass the run on a second time: two nodes that take each other for the leader would pass it back and
       // forth forever.

@@ -35,7 +35,7 @@ export class Turn implements TurnSteps {
 
   run(): void {
     const driver = this.#driver;
-    const { core, pipeline, records, replies, roleWatcher, transport } = driver;
+    const { core, pipeline, reads, records, replies, roleWatcher, transport } = driver;
     const { now } = driver.loop;
     this.#advanceClock(now);
     this.#askAndPropose(now);
@@ -50,7 +50,8 @@ export class Turn implements TurnSteps {
     this.#send(effects, now);
     // The log may send the ack by itself, because all other messages of this turn to the leader have already left.
     if (persist?.ack) this.#persist(persist, transport.ackChannel?.(persist.ack.to) ?? null);
-    this.#settleReads(effects);
+    for (const { token, index } of effects.reads) reads.confirmed(token, index);
+    for (const token of effects.failedReads) reads.failed(token);
     for (const peer of effects.snapshots) driver.transfers.send(peer);
 
     pipeline.committed(core.commitIndex, now);
@@ -106,16 +107,14 @@ export class Turn implements TurnSteps {
   }
 
   #askAndPropose(now: number): void {
-    const { activation, core, machineTimer, pipeline, reads, levels } = this.#driver;
+    const { activation, core, machineTimer, pipeline, reads } = this.#driver;
     if (core.role === 'leader') {
       activation.turn();
       pipeline.propose(now);
     }
     machineTimer.turn();
     const token = reads.ask();
-    if (token === 0) return;
-    core.readIndex(token);
-    levels.asked(token, now);
+    if (token !== 0) core.readIndex(token);
   }
 
   #persist(persist: Persist, channel: AckChannel | null): void {
@@ -138,24 +137,11 @@ export class Turn implements TurnSteps {
     transport.flush();
   }
 
-  #settleReads(effects: Effects): void {
-    const { reads, levels } = this.#driver;
-    for (const read of effects.reads) {
-      reads.confirmed(read.token, read.index);
-      levels.confirmed(read.token, read.index);
-    }
-    for (const failed of effects.failedReads) {
-      reads.failed(failed);
-      levels.failed(failed);
-    }
-  }
-
   /** Applies what is committed, and answers the reads that waited for it. */
   #apply(): Unserved {
-    const { core, applier, giveWay, levels, loop, reads, state, takers, waiting } = this.#driver;
+    const { core, applier, giveWay, loop, reads, state, takers, waiting } = this.#driver;
     if (core.installing) return 'nothing';
     if (!giveWay.pauses(applier.applied, core.commitIndex, loop.now)) applier.advance(core.commitIndex);
-    levels.applied(applier.applied);
     waiting.turn(loop.now);
     takers.turn(loop.now);
     return reads.serve(state, applier.applied);
@@ -163,28 +149,17 @@ export class Turn implements TurnSteps {
 
   /** Handles cases that no event reports: answers that were lost on the way, and transfers without progress. */
   #sweep(now: number): void {
-    const {
-      admission,
-      forwarder,
-      levels,
-      options,
-      reads,
-      records,
-      reportSender,
-      deadConnections,
-      receiver,
-      transfers,
-    } = this.#driver;
+    const { admission, forwarder, options, reads, receiver, transfers } = this.#driver;
+    const { deadConnections, records, reportSender, wallClocks } = this.#driver;
     const patienceMs = 5 * options.electionTimeoutMs;
     this.#sweepDueMs = now + options.electionTimeoutMs;
     admission.expire(now);
     forwarder.expire(now - patienceMs);
     reads.expire(now - patienceMs);
-    levels.expire(now - patienceMs);
     transfers.sweep(patienceMs);
     receiver.sweep();
     reportSender.sendIfDue(now);
-    this.#driver.wallClocks.check();
+    wallClocks.check();
     deadConnections.check(now);
     records.trim();
   }

@@ -2,13 +2,19 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Lane, MAX_PEER_BODY_BYTES } from '../../../protocol/constants.ts';
 import { encodeAppendHeader, encodeMessage } from '../../../protocol/peer/peer-codec.ts';
 import { recordBodyBytes, recordBytes, recordTerm } from '../../../protocol/record.ts';
-import type { Append, Index, Message, NodeId } from '../../core/types.ts';
+import type { Append, Message, NodeId } from '../../core/types.ts';
 import type { LogSlice, LogStore } from '../../log/log-store.ts';
 import type { Transport } from '../../transport/transport.ts';
+import type { Applier } from './applier.ts';
 import type { EntryCache } from './entry-cache.ts';
 
-/** Called when the log has the entry at `index` but cannot read it. */
-export type Unreadable = (index: Index, error: Error) => void;
+export interface PeerSenderParts {
+  readonly log: LogStore;
+  readonly transport: Transport;
+  readonly cache: EntryCache;
+  readonly applier: Pick<Applier, 'applied'>;
+  readonly failed: (error: Error) => void;
+}
 
 /**
  * Appends on their way to one follower, in the order that the core decided on. Their records are usually in memory. For
@@ -16,21 +22,15 @@ export type Unreadable = (index: Index, error: Error) => void;
  */
 export class AppendOutbox {
   readonly #peer: NodeId;
-  readonly #cache: EntryCache;
-  readonly #log: LogStore;
-  readonly #transport: Transport;
-  readonly #unreadable: Unreadable;
+  readonly #parts: PeerSenderParts;
   #queue: Append[] = [];
   readonly #header = new ByteWriter(64);
   #reading = false;
   #generation = 0;
 
-  constructor(peer: NodeId, cache: EntryCache, log: LogStore, transport: Transport, unreadable: Unreadable) {
+  constructor(peer: NodeId, parts: PeerSenderParts) {
     this.#peer = peer;
-    this.#cache = cache;
-    this.#log = log;
-    this.#transport = transport;
-    this.#unreadable = unreadable;
+    this.#parts = parts;
   }
 
   push(message: Append): void {
@@ -47,10 +47,11 @@ export class AppendOutbox {
   }
 
   #trySend(message: Append): boolean {
-    if (message.last > message.prevIndex && this.#cache.first > message.prevIndex + 1) return false;
+    const { cache } = this.#parts;
+    if (message.last > message.prevIndex && cache.first > message.prevIndex + 1) return false;
     // A leader of a later term may have replaced the tail meanwhile. Then this append is no longer needed.
-    if (message.last > this.#cache.last) return true;
-    this.#write(message, this.#cache.views(message.prevIndex + 1, message.last));
+    if (message.last > cache.last) return true;
+    this.#write(message, cache.views(message.prevIndex + 1, message.last));
     return true;
   }
 
@@ -60,7 +61,10 @@ export class AppendOutbox {
     const header = this.#header;
     header.clear();
     encodeAppendHeader(message, bytes, message.last - message.prevIndex, header);
-    this.#transport.send(this.#peer, Lane.data, [header.buffer.subarray(0, header.position), ...records]);
+    this.#parts.transport.send(this.#peer, Lane.data, [
+      header.buffer.subarray(0, header.position),
+      ...records,
+    ]);
   }
 
   #pump(): void {
@@ -72,16 +76,17 @@ export class AppendOutbox {
   }
 
   #read(message: Append): void {
+    const { cache, log, transport } = this.#parts;
     this.#reading = true;
     const generation = this.#generation;
     // Records that are still in memory may not be on disk yet: their write may be requested later than this read.
-    const last = Math.min(message.last, this.#cache.first - 1);
-    this.#log.read(message.prevIndex + 1, last, MAX_PEER_BODY_BYTES).then(
+    const last = Math.min(message.last, cache.first - 1);
+    log.read(message.prevIndex + 1, last, MAX_PEER_BODY_BYTES).then(
       (slice) => {
         this.#reading = false;
         if (generation === this.#generation && slice.first === message.prevIndex + 1) {
           this.#write({ ...message, last: slice.last }, [slice.bytes]);
-          this.#transport.flush();
+          transport.flush();
           if (slice.last < message.last) this.#queue[0] = restAfter(message, slice);
           else this.#queue.shift();
         }
@@ -108,7 +113,10 @@ export class AppendOutbox {
       return;
     }
     this.#queue.shift();
-    if (!isCompacted) this.#unreadable(first, error);
+    // If the entry is applied, a new snapshot replaces it. If not, this node has no other copy of it, and would keep
+    // leading without committing anything. So it stops: its next start finds out what is left of its log, and lets other
+    // nodes help.
+    if (!isCompacted && first > this.#parts.applier.applied) this.#parts.failed(error);
   }
 }
 
@@ -122,19 +130,13 @@ function restAfter(message: Append, { bytes, last }: LogSlice): Append {
 
 /** Encodes the core's messages, and sends each on its lane. */
 export class PeerSender {
-  readonly #cache: EntryCache;
-  readonly #log: LogStore;
-  readonly #transport: Transport;
-  readonly #unreadable: Unreadable;
+  readonly #parts: PeerSenderParts;
   readonly #appends = new Map<NodeId, AppendOutbox>();
   /** Each message is encoded here; the transport copies it. */
   readonly #frame = new ByteWriter(256);
 
-  constructor(cache: EntryCache, log: LogStore, transport: Transport, unreadable: Unreadable) {
-    this.#cache = cache;
-    this.#log = log;
-    this.#transport = transport;
-    this.#unreadable = unreadable;
+  constructor(parts: PeerSenderParts) {
+    this.#parts = parts;
   }
 
   /** Returns false if the message cannot leave because there is no connection. */
@@ -149,7 +151,7 @@ export class PeerSender {
     // `lostLog` must arrive after every ack from before the loss. Otherwise the leader would receive again what it must
     // forget (quarantine.ts).
     const lane = message.kind === 'appendAck' || message.kind === 'lostLog' ? Lane.data : Lane.control;
-    return this.#transport.send(to, lane, [out.buffer.subarray(0, out.position)]);
+    return this.#parts.transport.send(to, lane, [out.buffer.subarray(0, out.position)]);
   }
 
   /** Drops the appends that wait for `peer`, because the connection to it is lost. */
@@ -165,7 +167,7 @@ export class PeerSender {
   #appendsTo(peer: NodeId): AppendOutbox {
     let appends = this.#appends.get(peer);
     if (appends === undefined) {
-      appends = new AppendOutbox(peer, this.#cache, this.#log, this.#transport, this.#unreadable);
+      appends = new AppendOutbox(peer, this.#parts);
       this.#appends.set(peer, appends);
     }
     return appends;

@@ -1,6 +1,6 @@
 import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
-import { recordBodyBytes, recordBytes, recordKind, recordTimeMs } from '../../../protocol/record.ts';
 import { decodeConfig } from '../../../protocol/peer/config-codec.ts';
+import { recordBodyBytes, recordBytes, recordKind, recordTimeMs } from '../../../protocol/record.ts';
 import { EntryKind, type Index } from '../../core/types.ts';
 import type { LogSlice, LogStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
@@ -24,33 +24,22 @@ const MEMORY_BYTES: number = READ_BYTES + (READ_BYTES >> 1);
 
 export interface ApplierParts {
   readonly state: ReplicatedState;
-  readonly cache: EntryCache;
   readonly log: LogStore;
-  readonly proposals: Proposals;
   readonly replies: Replies;
   readonly runtime: Pick<Runtime, 'now'>;
+  readonly cache: EntryCache;
+  readonly proposals: Proposals;
   /** Learns how long batches take. */
   readonly batchSize: BatchSize;
-}
-
-export interface ApplierEvents {
-  /** Another turn is needed, because there is more to apply or entries have arrived from disk. */
-  more(): void;
-  /** The entry at `index` has been applied. */
-  applied(index: Index): void;
-  failed(error: Error): void;
+  /** Is told of each entry that has been applied. */
+  readonly answers: { applied(index: Index): void };
+  readonly wake: () => void;
+  readonly failed: (error: Error) => void;
 }
 
 /** Applies committed entries in order, from memory if they are there and otherwise from disk. */
 export class Applier {
-  readonly #state: ReplicatedState;
-  readonly #cache: EntryCache;
-  readonly #log: LogStore;
-  readonly #proposals: Proposals;
-  readonly #replies: Replies;
-  readonly #runtime: Pick<Runtime, 'now'>;
-  readonly #batchSize: BatchSize;
-  readonly #events: ApplierEvents;
+  readonly #parts: ApplierParts;
   #applied: Index;
   /** When the last entry had been applied, or the turn began. */
   #appliedMs = 0;
@@ -65,16 +54,9 @@ export class Applier {
   #generation = 0;
   #appliedBytes = 0;
 
-  constructor(parts: ApplierParts, events: ApplierEvents) {
-    this.#state = parts.state;
-    this.#cache = parts.cache;
-    this.#log = parts.log;
-    this.#proposals = parts.proposals;
-    this.#replies = parts.replies;
-    this.#runtime = parts.runtime;
-    this.#batchSize = parts.batchSize;
+  constructor(parts: ApplierParts) {
+    this.#parts = parts;
     this.#applied = parts.state.appliedIndex;
-    this.#events = events;
   }
 
   get applied(): Index {
@@ -89,12 +71,13 @@ export class Applier {
   /** Applies what is committed, as far as one turn allows. */
   advance(commit: Index): void {
     if (this.#applied >= commit) return;
-    this.#appliedMs = this.#runtime.now();
+    const { cache, runtime, wake } = this.#parts;
+    this.#appliedMs = runtime.now();
     const untilMs = this.#appliedMs + MAX_TURN_MS;
     let bytes = 0;
     while (this.#applied < commit) {
       if (bytes >= MAX_TURN_BYTES || this.#appliedMs >= untilMs) {
-        this.#events.more();
+        wake();
         return;
       }
       const index = this.#applied + 1;
@@ -105,7 +88,7 @@ export class Applier {
         if (this.#sliceAt >= this.#slice.length) this.#endSlice(this.#slice);
         continue;
       }
-      const record = this.#cache.get(index);
+      const record = cache.get(index);
       if (record === undefined) {
         this.#read(index, commit);
         return;
@@ -130,7 +113,7 @@ export class Applier {
     if (first !== index) return;
     this.#slice = bytes;
     this.#sliceAt = 0;
-    if (last >= commit || this.#cache.get(last + 1) !== undefined) return;
+    if (last >= commit || this.#parts.cache.get(last + 1) !== undefined) return;
     this.#spare ??= new Uint8Array(new SharedArrayBuffer(MEMORY_BYTES));
     this.#read(last + 1, commit);
   }
@@ -146,52 +129,54 @@ export class Applier {
   }
 
   #applyRecord(index: Index, bytes: Uint8Array, at: number): number {
+    const { answers, batchSize, proposals, replies, runtime, state } = this.#parts;
     const bodyBytes = recordBodyBytes(bytes, at);
     const kind = recordKind(bytes, at);
     const meta = { index, timeMs: recordTimeMs(bytes, at), revision: 0 };
     const body = at + RECORD_HEADER_BYTES;
     if (kind === EntryKind.batch) {
-      const runs = this.#proposals.take(index);
+      const runs = proposals.take(index);
       try {
-        this.#state.applyBatch(bytes, body, body + bodyBytes, meta, runs);
+        state.applyBatch(bytes, body, body + bodyBytes, meta, runs);
       } finally {
         // Do this after a failure, too, because all clients in `runs` have been answered.
-        for (const { sink } of runs) if (sink !== null) this.#replies.touch(sink);
+        for (const { sink } of runs) if (sink !== null) replies.touch(sink);
       }
     } else if (kind === EntryKind.config) {
       const { features = [] } = decodeConfig(bytes, body, body + bodyBytes);
-      this.#state.applyConfig(meta, features);
+      state.applyConfig(meta, features);
     } else {
-      if (index === 1 && bodyBytes > 0) this.#state.numberByClock();
-      this.#state.applyEmpty(meta, true);
+      if (index === 1 && bodyBytes > 0) state.numberByClock();
+      state.applyEmpty(meta, true);
     }
     this.#applied = index;
-    this.#events.applied(index);
+    answers.applied(index);
     this.#appliedBytes += RECORD_HEADER_BYTES + bodyBytes;
-    const nowMs = this.#runtime.now();
-    this.#batchSize.applied(bodyBytes, nowMs - this.#appliedMs);
+    const nowMs = runtime.now();
+    batchSize.applied(bodyBytes, nowMs - this.#appliedMs);
     this.#appliedMs = nowMs;
     return bodyBytes;
   }
 
   #read(from: Index, to: Index): void {
     if (this.#reading) return;
+    const { cache, failed, log, wake } = this.#parts;
     this.#reading = true;
     const generation = this.#generation;
     const into = this.#spare;
     this.#spare = null;
     // Records that are still in memory may not be on disk yet.
-    this.#log.read(from, Math.min(to, this.#cache.first - 1), READ_BYTES, into).then(
+    log.read(from, Math.min(to, cache.first - 1), READ_BYTES, into).then(
       (slice) => {
         this.#reading = false;
         if (generation === this.#generation) this.#ahead = slice;
-        this.#events.more();
+        wake();
       },
       (error: unknown) => {
         this.#reading = false;
         // A snapshot that came meanwhile may have replaced the entries that were to be read.
-        if (generation === this.#generation) this.#events.failed(error as Error);
-        else this.#events.more();
+        if (generation === this.#generation) failed(error as Error);
+        else wake();
       },
     );
   }

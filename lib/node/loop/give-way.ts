@@ -11,13 +11,11 @@ const CROWDED_SHARE = 0.03;
 const MAX_RECORD_BYTES = 1 << 20;
 
 export interface GiveWayParts {
+  readonly core: { readonly lastIndex: Index };
   readonly runtime: Runtime;
-  /** The last entry that the node found in its log when it started. */
-  readonly lastIndex: Index;
+  readonly wake: () => void;
   /** The records that are in memory. */
   readonly cache: { readonly bytes: number };
-  /** Causes a turn. */
-  readonly wake: () => void;
 }
 
 /**
@@ -27,6 +25,8 @@ export interface GiveWayParts {
  */
 export class GiveWay {
   readonly #parts: GiveWayParts;
+  /** The last entry that the node found in its log when it started. */
+  readonly #lastIndex: Index;
   #isOver: boolean;
   /** When the last look at the machine was taken, and how long this thread had waited for a core by then. */
   #lookedMs: number;
@@ -35,9 +35,10 @@ export class GiveWay {
   #pausedMs = 0;
 
   constructor(parts: GiveWayParts) {
-    const { runtime, lastIndex } = parts;
+    const { core, runtime } = parts;
     this.#parts = parts;
-    this.#isOver = lastIndex === 0 || runtime.waitedMs === undefined;
+    this.#lastIndex = core.lastIndex;
+    this.#isOver = core.lastIndex === 0 || runtime.waitedMs === undefined;
     this.#lookedMs = runtime.now();
     this.#waitedMs = runtime.waitedMs?.() ?? 0;
   }
@@ -51,8 +52,8 @@ export class GiveWay {
   pauses(applied: Index, commit: Index, nowMs: number): boolean {
     if (this.#isOver || applied >= commit) return false;
     if (nowMs < this.#pausedUntilMs) return true;
-    const { runtime, lastIndex, cache, wake } = this.#parts;
-    if (applied >= lastIndex || this.#pausedMs >= MAX_PAUSED_MS || cache.bytes > MAX_RECORD_BYTES) {
+    const { runtime, cache, wake } = this.#parts;
+    if (applied >= this.#lastIndex || this.#pausedMs >= MAX_PAUSED_MS || cache.bytes > MAX_RECORD_BYTES) {
       this.end();
       return false;
     }

@@ -2,18 +2,26 @@ import { RECORD_HEADER_BYTES, Status } from '../../../protocol/constants.ts';
 import { recordBytes } from '../../../protocol/record.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Index } from '../../core/types.ts';
-import { type Batch, Batcher, type BatchSize, type Run } from './batcher.ts';
-import type { RecordBuffer } from './record-buffer.ts';
-import { ReturningClients } from './returning-clients.ts';
-import type { Replies, Sink } from './replies.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import { type Batch, Batcher, type BatchSize, type Run } from './batcher.ts';
 import { Latency } from './latency.ts';
+import type { RecordBuffer } from './record-buffer.ts';
+import type { Replies, Sink } from './replies.ts';
+import { ReturningClients } from './returning-clients.ts';
 
 /** Most batches in flight. A second one starts only when the first is late, see `hasRoom`. */
 const MAX_PIPELINE = 8;
 const LATE_MS = 1;
 /** On a full thread, batches are late because of all other work, and another batch makes them later. */
 const LATE_ON_FULL_MS = 4;
+
+export interface PipelineParts {
+  readonly core: RaftCore;
+  readonly replies: Replies;
+  readonly runtime: Runtime;
+  readonly records: RecordBuffer;
+  readonly batchSize: BatchSize;
+}
 
 /** Passes on a run of frames that no longer has a place in this pipeline. */
 export type Submit = (bytes: Uint8Array, start: number, end: number, sink: Sink) => void;
@@ -22,18 +30,14 @@ export type Submit = (bytes: Uint8Array, start: number, end: number, sink: Sink)
 export class Pipeline {
   readonly batcher: Batcher;
   readonly proposals: Proposals = new Proposals();
-  readonly #core: RaftCore;
-  readonly #records: RecordBuffer;
-  readonly #replies: Replies;
+  readonly #parts: PipelineParts;
   readonly #load: LoopLoad;
   readonly #returning: ReturningClients;
 
-  constructor(core: RaftCore, records: RecordBuffer, replies: Replies, load: LoopLoad, batchSize: BatchSize) {
-    this.#core = core;
-    this.#records = records;
-    this.#replies = replies;
-    this.#load = load;
-    this.batcher = new Batcher(records.batchArena, batchSize);
+  constructor(parts: PipelineParts) {
+    this.#parts = parts;
+    this.#load = new LoopLoad(parts.runtime);
+    this.batcher = new Batcher(parts.records.batchArena, parts.batchSize);
     this.#returning = new ReturningClients(this.batcher);
   }
 
@@ -42,10 +46,10 @@ export class Pipeline {
    * node's own disk has it, because it stays in memory until then.
    */
   get bytes(): number {
+    const { core, records } = this.#parts;
     const { inFlightBytes } = this.proposals;
     // Only a leader counts pinned records: what other leaders left uncommitted has no clients waiting on this node.
-    const leads = this.#core.role === 'leader';
-    const underWay = leads ? Math.max(inFlightBytes, this.#records.pinnedBytes) : inFlightBytes;
+    const underWay = core.role === 'leader' ? Math.max(inFlightBytes, records.pinnedBytes) : inFlightBytes;
     return this.batcher.queuedBytes + underWay;
   }
 
@@ -56,17 +60,17 @@ export class Pipeline {
 
   /** Proposes the waiting batches, as far as there is room. */
   propose(now: number): void {
-    const core = this.#core;
+    const { core, records } = this.#parts;
     while (this.isReady(now)) {
       const batch = this.batcher.take();
       if (batch === null) return;
-      this.#records.layCreated(core.takeCreated());
+      records.layCreated(core.takeCreated());
       const index = core.propose(recordBytes(batch.bodyBytes));
       if (index === 0) {
         this.#refuse(batch, Status.noLeader, 'leadership was just lost');
         continue;
       }
-      this.#records.seal(batch, index, core.term);
+      records.seal(batch, index, core.term);
       this.batcher.done(batch);
       this.proposals.add(index, batch, now);
     }
@@ -82,15 +86,17 @@ export class Pipeline {
 
   /** When a waiting batch is proposed if nothing happens before. */
   get dueMs(): number {
-    return this.batcher.queuedBytes === 0 || this.#core.transferring ? Infinity : this.#returning.untilMs;
+    return this.batcher.queuedBytes === 0 || this.#parts.core.transferring
+      ? Infinity
+      : this.#returning.untilMs;
   }
 
   /** Proposes an entry without commands. Returns its index, or 0 if this node cannot propose now. */
   proposeEmpty(): Index {
-    const core = this.#core;
-    this.#records.layCreated(core.takeCreated());
+    const { core, records } = this.#parts;
+    records.layCreated(core.takeCreated());
     const index = core.propose(recordBytes(0));
-    if (index !== 0) this.#records.layEmpty(index, core.term);
+    if (index !== 0) records.layEmpty(index, core.term);
     return index;
   }
 
@@ -100,7 +106,7 @@ export class Pipeline {
    */
   abandon(message: string): void {
     for (const { index, runs } of this.proposals.takeAll()) {
-      const record = this.#records.cache.get(index);
+      const record = this.#parts.records.cache.get(index);
       if (record) this.#refuseRuns(record.slab.bytes, record.offset, runs, Status.unknown, message);
     }
   }
@@ -136,7 +142,7 @@ export class Pipeline {
     const { inFlight } = this.proposals;
     // Propose nothing during a leadership transfer: waking up for it would keep the loop spinning until the transfer
     // ends.
-    if (this.#core.transferring || inFlight >= MAX_PIPELINE) return false;
+    if (this.#parts.core.transferring || inFlight >= MAX_PIPELINE) return false;
     if (inFlight === 0) return !this.#returning.areAwaited(now);
     if (this.batcher.hasFull) return true;
     const waitedMs = now - this.proposals.oldestMs;
@@ -157,7 +163,7 @@ export class Pipeline {
     message: string,
   ): void {
     eachRun(offset, runs, (start, end, sink) => {
-      this.#replies.refuseRun(bytes, start, end, sink, status, message);
+      this.#parts.replies.refuseRun(bytes, start, end, sink, status, message);
     });
   }
 }
@@ -189,7 +195,7 @@ const FULL_SHARE = 0.7;
  * Measures whether this thread has more work than it can do. If so, anything that saves it work makes everything
  * faster.
  */
-export class LoopLoad {
+class LoopLoad {
   readonly #runtime: Runtime;
   #sinceMs: number;
   #busyMs: number;

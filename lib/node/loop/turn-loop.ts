@@ -11,6 +11,14 @@ export interface TurnSteps {
   cancel(): void;
 }
 
+interface TurnLoopParts {
+  readonly core: Pick<RaftCore, 'clock'>;
+  readonly log: Pick<LogStore, 'poll'>;
+  readonly runtime: Runtime;
+  /** Called with any error that a turn throws. */
+  readonly failed: (error: Error) => void;
+}
+
 /**
  * Decides when a node has its next turn: when something has happened and all I/O that is ready has been read. Any
  * number of events share one turn.
@@ -18,26 +26,16 @@ export interface TurnSteps {
 export class TurnLoop {
   /** The clock and event loop that drive the turns. */
   readonly runtime: Runtime;
-  readonly #core: Pick<RaftCore, 'clock'>;
-  readonly #log: Pick<LogStore, 'poll'>;
-  readonly #failed: (error: Error) => void;
+  readonly #parts: TurnLoopParts;
   readonly #watchers = new Set<() => void>();
   #steps: TurnSteps | null = null;
   #turns = 0;
   #due = false;
   #stopped = false;
 
-  /** `failed` is called with any error that a turn throws. */
-  constructor(
-    core: Pick<RaftCore, 'clock'>,
-    log: Pick<LogStore, 'poll'>,
-    runtime: Runtime,
-    failed: (error: Error) => void,
-  ) {
-    this.#core = core;
-    this.#log = log;
-    this.runtime = runtime;
-    this.#failed = failed;
+  constructor(parts: TurnLoopParts) {
+    this.#parts = parts;
+    this.runtime = parts.runtime;
   }
 
   get now(): number {
@@ -73,7 +71,7 @@ export class TurnLoop {
   wake(): void {
     if (this.#due || this.#stopped) return;
     this.#due = true;
-    this.#core.clock(this.now);
+    this.#parts.core.clock(this.now);
     this.runtime.defer(this.#takeTurn);
   }
 
@@ -82,7 +80,7 @@ export class TurnLoop {
    * you show the current state.
    */
   pollLog(): void {
-    if (!this.#stopped) this.#log.poll();
+    if (!this.#stopped) this.#parts.log.poll();
   }
 
   /** Calls `watcher` at the end of every turn and when the turns end, until `unwatch`. */
@@ -117,7 +115,7 @@ export class TurnLoop {
     try {
       this.#steps?.run();
     } catch (error) {
-      this.#failed(error as Error);
+      this.#parts.failed(error as Error);
     }
   };
 }

@@ -46,20 +46,22 @@ export class Liveness {
   }
 }
 
+interface HibernationParts {
+  readonly core: RaftCore;
+  readonly loop: TurnLoop;
+  readonly electionTimeoutMs: number;
+}
+
 /**
  * Handles the heartbeat pauses of an idle cluster's leader (`restMs`, lib/core/hibernation.ts). All other code in
  * lib/node can act as if leaders always sent heartbeats. It only calls this class when it needs the leader, or must
  * know which nodes are alive. If the leader is not pausing, that costs nothing.
  */
 export class Hibernation {
-  readonly #core: RaftCore;
-  readonly #loop: TurnLoop;
-  readonly #electionTimeoutMs: number;
+  readonly #parts: HibernationParts;
 
-  constructor(core: RaftCore, loop: TurnLoop, electionTimeoutMs: number) {
-    this.#core = core;
-    this.#loop = loop;
-    this.#electionTimeoutMs = electionTimeoutMs;
+  constructor(parts: HibernationParts) {
+    this.#parts = parts;
   }
 
   /**
@@ -67,9 +69,10 @@ export class Hibernation {
    * about the other nodes.
    */
   end(): void {
-    if (!this.#core.hibernating) return;
-    this.#loop.wake();
-    this.#core.wakeLeader();
+    const { core, loop } = this.#parts;
+    if (!core.hibernating) return;
+    loop.wake();
+    core.wakeLeader();
   }
 
   /**
@@ -90,16 +93,18 @@ export class Hibernation {
    * @throws CordwoodError `ABORTED`, `SHUTTING_DOWN`
    */
   async confirmLiveness(signal?: AbortSignal): Promise<void> {
-    const isKnown = (): boolean => this.#core.config.members.every(({ id }) => this.#isCertain(id));
+    const { core, loop } = this.#parts;
+    const isKnown = (): boolean => core.config.members.every(({ id }) => this.#isCertain(id));
     if (isKnown()) return;
     this.end();
-    await waitUntil(this.#loop, isKnown, { deadlineMs: Infinity, signal }, '');
+    await waitUntil(loop, isKnown, { deadlineMs: Infinity, signal }, '');
   }
 
   #isCertain(id: NodeId): boolean {
-    const progress = this.#core.progressOf(id);
-    const { now } = this.#loop;
-    if (progress === undefined || now - progress.lastActiveMs < this.#electionTimeoutMs) return true;
-    return !this.#core.isActive(progress, now);
+    const { core, electionTimeoutMs, loop } = this.#parts;
+    const progress = core.progressOf(id);
+    const { now } = loop;
+    if (progress === undefined || now - progress.lastActiveMs < electionTimeoutMs) return true;
+    return !core.isActive(progress, now);
   }
 }

@@ -1,21 +1,19 @@
+import { copyOf, readU16, readU32 } from '../../../protocol/byte-writer.ts';
 import { Kind, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import type { ErrorCode } from '../../../protocol/errors.ts';
 import { canElect } from '../../core/quorum.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
+import { isolated } from '../../util/listeners.ts';
+import type { CommonParts } from '../common-parts.ts';
+import type { MemoryGuard } from '../guards/memory-guard.ts';
+import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { GiveWay } from '../loop/give-way.ts';
+import type { Pipeline } from '../loop/pipeline.ts';
+import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import type { Activation } from '../members/activation.ts';
 import type { Forwarder } from './forwarder.ts';
-import type { GiveWay } from '../loop/give-way.ts';
-import type { Hibernation } from '../peers/liveness.ts';
-import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { PendingReads } from './pending-reads.ts';
-import type { Pipeline } from '../loop/pipeline.ts';
-import { type Recipient, recipientOf, type Replies, type Sink } from '../loop/replies.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
-import { isolated } from '../../util/listeners.ts';
-import type { TurnLoop } from '../loop/turn-loop.ts';
-import { copyOf, readU16, readU32 } from '../../../protocol/byte-writer.ts';
-import type { ErrorCode } from '../../../protocol/errors.ts';
 
 /** The answer to clients while the node must not serve, for a while or permanently. They then ask another node. */
 export const IN_QUARANTINE = 'this node is in quarantine and does not serve';
@@ -27,25 +25,17 @@ const NO_LEADER = 'no leader is known';
 /** How many election timeouts writes wait for a leader, if one can be elected. */
 const HOLD_FOR = 2;
 
-export interface AdmissionParts {
-  /** Id of this node. */
-  readonly id: NodeId;
-  readonly core: RaftCore;
-  readonly loop: TurnLoop;
+export interface AdmissionParts extends Pick<
+  CommonParts,
+  'core' | 'loop' | 'replies' | 'hibernation' | 'machine' | 'options' | 'connected'
+> {
   readonly pipeline: Pipeline;
   readonly forwarder: Forwarder;
   readonly reads: PendingReads;
-  readonly replies: Replies;
   readonly space: SpaceGuard;
   readonly memory: MemoryGuard;
-  readonly hibernation: Hibernation;
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly activation: Activation;
-  readonly machine: StateMachine;
-  readonly maxUncommittedBytes: number;
-  readonly electionTimeoutMs: number;
-  /** Peers whose control lane is up. */
-  readonly connected: ReadonlySet<NodeId>;
 }
 
 /**
@@ -72,7 +62,7 @@ export class Admission {
 
   /** Whether too much is in flight: read no more requests until `onRoom` calls. */
   get saturated(): boolean {
-    return this.uncommittedBytes > this.#parts.maxUncommittedBytes;
+    return this.uncommittedBytes > this.#parts.options.maxUncommittedBytes;
   }
 
   /** Whether any code waits for room, so that the log must report what this node's disk has taken. */
@@ -133,7 +123,7 @@ export class Admission {
 
   /** Refuses writes that have waited too long for a leader. */
   expire(now: number): void {
-    this.#held.take(now - HOLD_FOR * this.#parts.electionTimeoutMs, (bytes, sink) => {
+    this.#held.take(now - HOLD_FOR * this.#parts.options.electionTimeoutMs, (bytes, sink) => {
       this.#refuse(bytes, 0, bytes.length, sink, Status.noLeader, NO_LEADER);
     });
   }
@@ -157,10 +147,9 @@ export class Admission {
   }
 
   #canElect(): boolean {
-    const { id, core, connected } = this.#parts;
-    return (
-      core.config.voters.length > 0 && canElect(core.config, (each) => each === id || connected.has(each))
-    );
+    const { core, connected, options } = this.#parts;
+    const isReached = (id: NodeId): boolean => id === options.id || connected.has(id);
+    return core.config.voters.length > 0 && canElect(core.config, isReached);
   }
 
   #lead(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
@@ -179,13 +168,18 @@ export class Admission {
       const command = isGated ? commandStart(bytes, at, next) : -1;
       return command < 0 ? null : activation.activateFor(bytes, command, next);
     };
-    splitRun(bytes, start, end, objectionTo, (from, to, objection) => {
-      if (objection === null) pipeline.batcher.add(bytes, from, to, sink);
-      else {
-        sink.answerTogether?.(bytes, start, end);
-        replies.refuseRun(bytes, from, to, sink, objection.status, objection.message, objection.code);
-      }
-    });
+    // The frames between two refused ones enter the batch together.
+    let from = start;
+    for (let at = start, next: number; at < end; at = next) {
+      next = at + 4 + readU32(bytes, at);
+      const objection = objectionTo(at, next);
+      if (objection === null) continue;
+      if (at > from) pipeline.batcher.add(bytes, from, at, sink);
+      from = next;
+      sink.answerTogether?.(bytes, start, end);
+      replies.refuseRun(bytes, at, next, sink, objection.status, objection.message, objection.code);
+    }
+    if (end > from) pipeline.batcher.add(bytes, from, end, sink);
   }
 
   /** Returns the answer to commands that add data while disks or memory are full; null if there is room. */
@@ -223,36 +217,11 @@ function makesRoom(bytes: Uint8Array, at: number, next: number, machine: StateMa
 }
 
 /** Why a write may not enter the log now. It is certainly not applied. */
-export interface WriteObjection {
+interface WriteObjection {
   readonly status: Status;
   readonly message: string;
   /** Default: that of the status. */
   readonly code?: ErrorCode;
-}
-
-/** Gets the pieces of a run: `objection` is null for those that may enter the log. */
-export type TakePiece = (start: number, end: number, objection: WriteObjection | null) => void;
-
-/** Splits a run of write frames into those that may enter the log and those to which `objectionTo` objects. */
-function splitRun(
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  objectionTo: (at: number, next: number) => WriteObjection | null,
-  take: TakePiece,
-): void {
-  let from = start;
-  for (let at = start; at < end;) {
-    const next = at + 4 + readU32(bytes, at);
-    const objection = objectionTo(at, next);
-    if (objection !== null) {
-      if (at > from) take(from, at, null);
-      take(at, next, objection);
-      from = next;
-    }
-    at = next;
-  }
-  if (end > from) take(from, end, null);
 }
 
 /** Returns where the machine's command begins in the write frame at `at`; −1 if the frame has none. */
@@ -285,11 +254,7 @@ class HeldWrites {
   }
 
   add(bytes: Uint8Array, start: number, end: number, sink: Sink, nowMs: number): void {
-    this.#runs.push({
-      bytes: copyOf(bytes.subarray(start, end)),
-      recipient: recipientOf(sink),
-      sinceMs: nowMs,
-    });
+    this.#runs.push({ bytes: copyOf(bytes, start, end), recipient: recipientOf(sink), sinceMs: nowMs });
     this.#bytes += end - start;
   }
 

@@ -2,14 +2,15 @@ import { ByteWriter, copyOf, readU32 } from '../../../protocol/byte-writer.ts';
 import { encodeErrorResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
 import { Lane, MAX_PEER_BODY_BYTES, Status } from '../../../protocol/constants.ts';
 import {
-  FORWARD_HEADER_BYTES,
   encodeForward,
   encodeForwardReply,
+  FORWARD_HEADER_BYTES,
 } from '../../../protocol/peer/peer-transfer.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Transport } from '../../transport/transport.ts';
-import { type Recipient, recipientOf, type Replies, type Sink } from '../loop/replies.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import type { CommonParts } from '../common-parts.ts';
+import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import type { DeadConnectionDetector } from '../peers/dead-connection-detector.ts';
 
 /** Most bytes of answers in one frame, unless a single answer is larger. All other frames on the lane wait for it. */
@@ -17,6 +18,10 @@ const MAX_REPLY_BYTES = 1 << 20;
 
 /** A larger answer exceeds what a peer accepts in one frame. The client can get it only from the leader itself. */
 const MAX_ANSWER_BYTES = MAX_PEER_BODY_BYTES;
+
+interface ForwarderParts extends Pick<CommonParts, 'transport' | 'replies' | 'runtime'> {
+  readonly deadConnections: Pick<DeadConnectionDetector, 'sentData'>;
+}
 
 interface ForwardedRun {
   readonly leader: NodeId;
@@ -32,23 +37,14 @@ interface ForwardedRun {
  * without reading them.
  */
 export class Forwarder {
-  readonly #transport: Transport;
-  readonly #replies: Replies;
-  readonly #deadConnections: Pick<DeadConnectionDetector, 'sentData'>;
+  readonly #parts: ForwarderParts;
   readonly #runs = new Map<number, ForwardedRun>();
   readonly #tokens: RequestIds;
   #bytes = 0;
 
-  constructor(
-    transport: Transport,
-    replies: Replies,
-    runtime: Runtime,
-    deadConnections: Pick<DeadConnectionDetector, 'sentData'>,
-  ) {
-    this.#transport = transport;
-    this.#replies = replies;
-    this.#deadConnections = deadConnections;
-    this.#tokens = new RequestIds(runtime);
+  constructor(parts: ForwarderParts) {
+    this.#parts = parts;
+    this.#tokens = new RequestIds(parts.runtime);
   }
 
   /** Bytes of runs that have not been answered. */
@@ -57,16 +53,17 @@ export class Forwarder {
   }
 
   forward(leader: NodeId, bytes: Uint8Array, start: number, end: number, sink: Sink, nowMs: number): void {
+    const { deadConnections, replies, transport } = this.#parts;
     const token = this.#tokens.next();
     const out = new ByteWriter(FORWARD_HEADER_BYTES + end - start);
     encodeForward(out, token, bytes, start, end);
     const frame = out.buffer.subarray(0, out.position);
-    if (!this.#transport.send(leader, Lane.data, [frame])) {
+    if (!transport.send(leader, Lane.data, [frame])) {
       // The run was never sent, so it is certainly not applied.
-      this.#replies.refuseRun(bytes, start, end, sink, Status.noLeader, 'the leader cannot be reached');
+      replies.refuseRun(bytes, start, end, sink, Status.noLeader, 'the leader cannot be reached');
       return;
     }
-    this.#deadConnections.sentData(leader, nowMs);
+    deadConnections.sentData(leader, nowMs);
     const recipient = recipientOf(sink);
     this.#runs.set(token, { leader, frame, at: FORWARD_HEADER_BYTES, sinceMs: nowMs, recipient });
     this.#bytes += frame.length;
@@ -84,7 +81,7 @@ export class Forwarder {
     const { sink } = run.recipient;
     if (sink === null) return;
     sink.out.bytes(bytes, start, end);
-    this.#replies.touch(sink);
+    this.#parts.replies.touch(sink);
   }
 
   /**
@@ -109,7 +106,7 @@ export class Forwarder {
     this.#drop(token, run);
     const { frame, at, recipient } = run;
     if (recipient.sink === null) return;
-    this.#replies.refuseRun(frame, at, frame.length, recipient.sink, Status.unknown, message);
+    this.#parts.replies.refuseRun(frame, at, frame.length, recipient.sink, Status.unknown, message);
   }
 
   #drop(token: number, run: ForwardedRun): void {

@@ -1,16 +1,19 @@
-import { Status } from '../../../protocol/constants.ts';
-import type { Index } from '../../core/types.ts';
-import { ShortCopy } from '../../bytes/short-copy.ts';
-import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
-import { closeLargest, type Recipient, recipientOf, type Replies, type Sink } from '../loop/replies.ts';
-import type { Clock, Runtime } from '../../util/runtime.ts';
-import { RequestIds } from './forwarder.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { ShortCopy } from '../../bytes/short-copy.ts';
+import type { Index } from '../../core/types.ts';
+import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
+import type { Clock } from '../../util/runtime.ts';
+import type { CommonParts } from '../common-parts.ts';
+import { closeLargest, type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import { RequestIds } from './forwarder.ts';
 
 /** Most bytes of answers in one turn, so that heartbeats and requests never wait long. */
 const MAX_TURN_BYTES = 8 << 20;
 /** When a sink holds this many bytes of answers, they are passed on before more are added. */
 const SPILL_BYTES = 1 << 20;
+
+export type PendingReadsParts = Pick<CommonParts, 'core' | 'replies' | 'runtime' | 'options'>;
 
 /** The result of a round of answers: the work that is left. */
 export type Unserved =
@@ -32,9 +35,9 @@ export type Unserved =
  * wait for that client, too.
  */
 export class PendingReads {
-  readonly #replies: Replies;
-  /** Called when no client waits for this read index any more. */
-  readonly #lost: (token: number) => void;
+  /** This node's state contains everything that was acknowledged anywhere before this time. */
+  freshAsOfMs: number = -Infinity;
+  readonly #parts: PendingReadsParts;
   #open: ReadGroup | null = null;
   readonly #asked = new Map<number, ReadGroup>();
   #confirmed: ReadGroup[] = [];
@@ -43,6 +46,7 @@ export class PendingReads {
   readonly #tokens: RequestIds;
   readonly #waiting: Tally = { bytes: 0 };
   readonly #aside: Tally = { bytes: 0 };
+  /** When more bytes of queries wait for clients that do not read their answers, such clients are disconnected. */
   readonly #maxAsideBytes: number;
   readonly #copy = new ShortCopy();
   /** Initial memory for the queries of the next turn: as much as the last turn used, so that it seldom has to grow. */
@@ -50,15 +54,10 @@ export class PendingReads {
   /** Whether clients have disconnected whose queries are still counted. */
   #someLeft = false;
 
-  /**
-   * When more than `maxAsideBytes` of queries wait for clients that do not read their answers, such clients are
-   * disconnected.
-   */
-  constructor(replies: Replies, runtime: Runtime, lost: (token: number) => void, maxAsideBytes: number) {
-    this.#replies = replies;
-    this.#lost = lost;
-    this.#maxAsideBytes = maxAsideBytes;
-    this.#tokens = new RequestIds(runtime);
+  constructor(parts: PendingReadsParts) {
+    this.#parts = parts;
+    this.#tokens = new RequestIds(parts.runtime);
+    this.#maxAsideBytes = parts.options.maxUncommittedBytes;
   }
 
   /** Bytes of queries that wait for this node or its leader. */
@@ -84,7 +83,7 @@ export class PendingReads {
     const group = this.#open;
     if (group === null) return 0;
     this.#open = null;
-    this.#firstBytes = firstBytesAfter(group);
+    this.#firstBytes = Math.min(Math.max(group.frames.position, MIN_GROUP_BYTES), MAX_FIRST_BYTES);
     this.#asked.set(group.token, group);
     return group.token;
   }
@@ -162,7 +161,7 @@ export class PendingReads {
     for (const [token, group] of this.#asked) {
       if (group.sinceMs >= beforeMs) continue;
       this.failed(token);
-      this.#lost(token);
+      this.#parts.core.readLost(token);
     }
   }
 
@@ -198,7 +197,7 @@ export class PendingReads {
     for (const [token, group] of this.#asked) {
       if (!this.#isLeft(group)) continue;
       this.#asked.delete(token);
-      this.#lost(token);
+      this.#parts.core.readLost(token);
     }
     this.#confirmed = this.#confirmed.filter((group) => !this.#isLeft(group));
   }
@@ -252,7 +251,9 @@ export class PendingReads {
    * Answers queries of a group until their answers reach `room` bytes or no query is left. Returns the number of bytes.
    */
   #answer(group: ReadGroup, state: ReplicatedState, room: number): number {
-    const { frames, ends, recipients } = group;
+    const { replies } = this.#parts;
+    const { frames, ends, recipients, sinceMs } = group;
+    if (sinceMs > this.freshAsOfMs) this.freshAsOfMs = sinceMs;
     let answered = 0;
     while (group.next < ends.length && answered < room) {
       const i = group.next++;
@@ -270,7 +271,7 @@ export class PendingReads {
       const before = sink.out.position;
       state.query(frames.buffer, start, ends[i]!, sink.out);
       answered += sink.out.position - before;
-      this.#replies.touch(sink);
+      replies.touch(sink);
     }
     if (!isOpen(group)) this.#drop(group);
     return answered;
@@ -291,7 +292,8 @@ export class PendingReads {
     const { frames, ends, recipients } = group;
     for (let i = group.next; i < ends.length; i++) {
       const sink = recipients[i]?.sink;
-      if (sink) this.#replies.refuseRun(frames.buffer, startOf(group, i), ends[i]!, sink, status, message);
+      if (sink)
+        this.#parts.replies.refuseRun(frames.buffer, startOf(group, i), ends[i]!, sink, status, message);
     }
     this.#drop(group);
   }
@@ -307,11 +309,11 @@ const MIN_GROUP_BYTES = 256;
 const MAX_FIRST_BYTES = 64 << 10;
 
 /** The total bytes of several groups of queries. */
-export interface Tally {
+interface Tally {
   bytes: number;
 }
 
-export interface ReadGroup {
+interface ReadGroup {
   readonly token: number;
   readonly tally: Tally;
   readonly frames: ByteWriter;
@@ -323,17 +325,11 @@ export interface ReadGroup {
    */
   readonly ends: number[];
   readonly recipients: (Recipient | null)[];
+  /** When the first query came. The read index was asked for after that. */
   readonly sinceMs: number;
   index: Index;
   /** The first query that has no answer yet. */
   next: number;
-}
-
-/**
- * Returns the initial memory for the group of the next turn: as much as this one used, so that it seldom has to grow.
- */
-function firstBytesAfter({ frames }: ReadGroup): number {
-  return Math.min(Math.max(frames.position, MIN_GROUP_BYTES), MAX_FIRST_BYTES);
 }
 
 function newGroup(token: number, sinceMs: number, tally: Tally, firstBytes: number): ReadGroup {

@@ -1,6 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { RaftCore } from '../../core/raft-core.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
+import type { CommonParts } from '../common-parts.ts';
 
 /** Most memory for clients that wait. Further clients are told to try again. */
 const MAX_BYTES = 16 << 20;
@@ -9,11 +9,7 @@ const OVERHEAD_BYTES = 512;
 /** Most lines that are checked in one turn, so that waiting clients do not slow down others. */
 const LINES_PER_TURN = 1000;
 
-export interface TakersParts {
-  readonly core: Pick<RaftCore, 'role' | 'termCommitted'>;
-  readonly state: Pick<ReplicatedState, 'appliedIndex' | 'stock' | 'knowsKey'>;
-  readonly wake: () => void;
-}
+type TakersParts = Pick<CommonParts, 'core' | 'state' | 'wake'>;
 
 /**
  * Clients that wait until there is something for their command to take, such as a value on an empty stack. They wait at
@@ -263,7 +259,7 @@ export interface TakeRequest {
 }
 
 /** A client in a line. */
-export interface Taker extends TakeRequest {
+interface Taker extends TakeRequest {
   readonly sinceMs: number;
   readonly dueMs: number;
   /** Tells the client whether it can take something now, or that its time is over. */

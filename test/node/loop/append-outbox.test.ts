@@ -4,13 +4,20 @@ import type { LogSlice, LogStore } from '../../../lib/log/log-store.ts';
 import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
 import { AppendOutbox, PeerSender } from '../../../lib/node/loop/append-outbox.ts';
 import { EntryCache } from '../../../lib/node/loop/entry-cache.ts';
-import { RoleWatcher, type RoleWatcherParts } from '../../../lib/node/requests/role-watcher.ts';
+import { RoleWatcher, type RoleWatcherParts } from '../../../lib/node/driver/role-watcher.ts';
 import type { Transport } from '../../../lib/transport/transport.ts';
 import { decodeMessage } from '../../../protocol/peer/peer-codec.ts';
 
 /** Entry 1 to 3 are of term 1, later ones of term 2. */
 const record = (index: number): Uint8Array =>
   encodeRecord(EntryKind.noop, index > 3 ? 2 : 1, index, 0, new Uint8Array(100));
+
+const healthy = {
+  applier: { applied: 0 },
+  failed: (error: Error): void => {
+    throw error;
+  },
+};
 
 function slice(first: number, last: number): LogSlice {
   const records = Array.from({ length: last - first + 1 }, (_, i) => record(first + i));
@@ -41,9 +48,7 @@ t.test('a message is sent completely, from disk as far as it is there, and then 
       return slice(from, Math.min(to, from + 1));
     },
   } as unknown as LogStore;
-  const outbox = new AppendOutbox(2, cache, log, transport, (_index, error) => {
-    throw error;
-  });
+  const outbox = new AppendOutbox(2, { cache, log, transport, ...healthy });
   outbox.push({ kind: 'append', term: 2, prevIndex: 2, prevTerm: 1, last: 8, commit: 1, entries: [] });
   while (sent.length < 3) await new Promise((resolve) => setImmediate(resolve));
   t.same(read, [
@@ -66,18 +71,20 @@ t.test('a former leader does not send entries that it was still reading from dis
   const log = { read: () => new Promise<LogSlice>((resolve) => read.push(resolve)) } as unknown as LogStore;
   let sent = 0;
   const transport = { flush: () => undefined, send: () => ++sent > 0 } as unknown as Transport;
-  const peerSender = new PeerSender(new EntryCache(9), log, transport, (_index, error) => {
-    throw error;
-  });
+  const peerSender = new PeerSender({ cache: new EntryCache(9), log, transport, ...healthy });
   const core = { role: 'leader', term: 1, leader: 1 };
   const pipeline = { abandon: () => undefined, reroute: () => undefined };
   const others = {
+    options: { id: 1 },
     admission: { passOnHeld: () => undefined },
     transfers: { stop: () => undefined },
     forwarder: { lost: () => undefined },
+    catchUp: { doubt: () => undefined },
+    leaderWatch: { follow: () => undefined },
+    telemetry: { followLeader: () => undefined },
   };
   const parts = { core, peerSender, pipeline, ...others } as unknown as RoleWatcherParts;
-  const roleWatcher = new RoleWatcher(parts, { changed: () => undefined } as never);
+  const roleWatcher = new RoleWatcher(parts);
   roleWatcher.followRole();
 
   const append: Append = {

@@ -1,7 +1,7 @@
 import t from 'tap';
-import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
-import type { LogSlice, LogStore } from '../../../lib/log/log-store.ts';
 import { EntryKind } from '../../../lib/core/types.ts';
+import type { LogSlice, LogStore } from '../../../lib/log/log-store.ts';
+import { encodeRecord } from '../../../lib/log/segments/log-record.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { Applier } from '../../../lib/node/loop/applier.ts';
 import { BatchSize } from '../../../lib/node/loop/batcher.ts';
@@ -10,6 +10,7 @@ import { Proposals } from '../../../lib/node/loop/pipeline.ts';
 import type { Replies } from '../../../lib/node/loop/replies.ts';
 
 const MIB = 1 << 20;
+const answers = { applied: (): void => undefined };
 const runtime = { now: () => 0 };
 const batchSize = new BatchSize(MIB);
 
@@ -39,9 +40,10 @@ function fromDisk() {
     runtime,
     batchSize,
   };
-  const applier = new Applier(parts, {
-    more: () => undefined,
-    applied: () => undefined,
+  const applier = new Applier({
+    ...parts,
+    wake: () => undefined,
+    answers,
     failed: (error) => failures.push(error),
   });
   /** The disk answers the oldest read. */
@@ -128,9 +130,10 @@ t.test('two blocks of memory are enough to apply any number of entries from disk
     batchSize,
   };
   let isMore = true;
-  const applier = new Applier(parts, {
-    more: () => (isMore = true),
-    applied: () => undefined,
+  const applier = new Applier({
+    ...parts,
+    wake: () => (isMore = true),
+    answers,
     failed: (error) => t.fail(error.message),
   });
   while (applier.applied < 100) {
@@ -160,18 +163,18 @@ t.test('a turn ends when applying has taken long, however small the entries are'
   const bytes = encodeRecord(EntryKind.noop, 1, 1, 1, new Uint8Array(100));
   const cache = { get: () => ({ slab: { bytes }, offset: 0 }), first: 1 } as unknown as EntryCache;
   let turns = 1;
-  const applier = new Applier(
-    {
-      state,
-      cache,
-      log: {} as unknown as LogStore,
-      proposals: new Proposals(),
-      replies: {} as unknown as Replies,
-      runtime: { now: () => nowMs },
-      batchSize,
-    },
-    { more: () => turns++, applied: () => undefined, failed: (error) => t.fail(error.message) },
-  );
+  const applier = new Applier({
+    state,
+    cache,
+    log: {} as unknown as LogStore,
+    proposals: new Proposals(),
+    replies: {} as unknown as Replies,
+    runtime: { now: () => nowMs },
+    batchSize,
+    answers,
+    wake: () => turns++,
+    failed: (error) => t.fail(error.message),
+  });
   applier.advance(8);
   t.strictSame(applied, [1, 2, 3]);
   t.equal(turns, 2);

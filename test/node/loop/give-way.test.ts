@@ -21,7 +21,7 @@ function starting(machine: 'crowded' | 'idle' | 'silent') {
         machine === 'silent'
           ? runtime
           : Object.assign(runtime, { waitedMs: () => (machine === 'crowded' ? runtime.now() / 2 : 0) }),
-      lastIndex: LAST,
+      core: { lastIndex: LAST },
       cache,
       wake: () => turns++,
     }),

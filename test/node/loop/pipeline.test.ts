@@ -1,11 +1,11 @@
 import t from 'tap';
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { RaftCore } from '../../../lib/core/raft-core.ts';
 import { ClusterClock } from '../../../lib/node/clock/cluster-clock.ts';
 import { BatchSize } from '../../../lib/node/loop/batcher.ts';
-import { LoopLoad, Pipeline } from '../../../lib/node/loop/pipeline.ts';
+import { Pipeline } from '../../../lib/node/loop/pipeline.ts';
 import { RecordBuffer } from '../../../lib/node/loop/record-buffer.ts';
 import { Replies } from '../../../lib/node/loop/replies.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { ManualRuntime } from '../support/snapshot-rig.ts';
 
 const MAX_BATCH_BYTES = 1000;
@@ -17,13 +17,13 @@ function pipelineAt(busyShare: number) {
   const core = { role: 'leader', transferring: false, term: 1, takeCreated: () => [], lastIndex: 0 };
   const propose = (): number => ++core.lastIndex;
   const records = new RecordBuffer(1, new ClusterClock(runtime, 0));
-  const pipeline = new Pipeline(
-    { ...core, propose } as unknown as RaftCore,
+  const pipeline = new Pipeline({
+    core: { ...core, propose } as unknown as RaftCore,
     records,
-    new Replies(1),
-    new LoopLoad(runtime),
-    new BatchSize(MAX_BATCH_BYTES),
-  );
+    replies: new Replies(1),
+    runtime,
+    batchSize: new BatchSize(MAX_BATCH_BYTES),
+  });
   const sink = { out: new ByteWriter(64), flush: () => undefined };
   return {
     /** Batches under way after a command of so many bytes has come, `afterMs` later than what came before. */

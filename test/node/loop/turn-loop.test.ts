@@ -6,7 +6,12 @@ function rig() {
   const said: string[] = [];
   const core = { clock: () => said.push('clock') };
   const log = { poll: () => said.push('poll') };
-  const loop = new TurnLoop(core, log, new ManualRuntime(), (error) => said.push(error.message));
+  const loop = new TurnLoop({
+    core,
+    log,
+    runtime: new ManualRuntime(),
+    failed: (error) => said.push(error.message),
+  });
   return { loop, said };
 }
 

@@ -23,10 +23,17 @@ function silentLeader() {
       core.hibernating = false;
     },
   };
-  const loop = new TurnLoop(core, { poll: () => undefined }, runtime, (error) => {
-    throw error;
+  const loop = new TurnLoop({
+    core,
+    log: { poll: () => undefined },
+    runtime,
+    failed: (error) => t.fail(error),
   });
-  const hibernation = new Hibernation(core as unknown as RaftCore, loop, TIMEOUT_MS);
+  const hibernation = new Hibernation({
+    core: core as unknown as RaftCore,
+    loop,
+    electionTimeoutMs: TIMEOUT_MS,
+  });
   return { core, hibernation, loop, progress, runtime, wakes: () => wakes };
 }
 

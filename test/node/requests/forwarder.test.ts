@@ -32,7 +32,12 @@ function forwarded() {
     refuseRun: (_frames: Uint8Array, start: number, end: number, _sink: Sink, status: number) =>
       refused.push({ bytes: end - start, from: start - FORWARD_HEADER_BYTES, status }),
   } as unknown as Replies;
-  const forwarder = new Forwarder(transport, replies, systemRuntime, { sentData: () => undefined });
+  const forwarder = new Forwarder({
+    transport,
+    replies,
+    runtime: systemRuntime,
+    deadConnections: { sentData: () => undefined },
+  });
   const sink: Sink = { out: new ByteWriter(64), flush: () => undefined };
   forwarder.forward(LEADER, frames(3), 0, 60, sink, 0);
   return { forwarder, token, sink, refused };

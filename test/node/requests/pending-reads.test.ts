@@ -1,11 +1,11 @@
 import t from 'tap';
+import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
+import { dismiss, Replies, type Sink } from '../../../lib/node/loop/replies.ts';
+import { PendingReads, type PendingReadsParts } from '../../../lib/node/requests/pending-reads.ts';
+import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeQuery, encodeResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
 import { ReadLevel, Status } from '../../../protocol/constants.ts';
-import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import { PendingReads } from '../../../lib/node/requests/pending-reads.ts';
-import { dismiss, Replies, type Sink } from '../../../lib/node/loop/replies.ts';
-import { systemRuntime } from '../../../lib/util/runtime.ts';
 
 const QUERY_BYTES = 100;
 const ANSWER_BYTES = 3 << 20;
@@ -15,7 +15,12 @@ const MAX_ASIDE_BYTES = 10 * QUERY_BYTES;
 function setUp(): { reads: PendingReads; lost: number[]; answered: number[]; state: ReplicatedState } {
   const lost: number[] = [];
   const answered: number[] = [];
-  const reads = new PendingReads(new Replies(1), systemRuntime, (token) => lost.push(token), MAX_ASIDE_BYTES);
+  const reads = new PendingReads({
+    core: { readLost: (token: number) => lost.push(token) },
+    replies: new Replies(1),
+    runtime: systemRuntime,
+    options: { maxUncommittedBytes: MAX_ASIDE_BYTES },
+  } as unknown as PendingReadsParts);
   const state = {
     query: (bytes: Uint8Array, start: number, _end: number, out: ByteWriter) => {
       const id = frameRequestId(bytes, start);

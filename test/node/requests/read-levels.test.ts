@@ -1,19 +1,21 @@
 import t from 'tap';
-import { ClockGuard } from '../../../lib/node/clock/clock-guard.ts';
+import { defineMachine } from '../../../lib/machine/index.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import type { Replies } from '../../../lib/node/loop/replies.ts';
-import { ReadLevels, type ReadLevelsParts, WaitingQueries } from '../../../lib/node/requests/read-levels.ts';
+import { ClockGuard } from '../../../lib/node/clock/clock-guard.ts';
+import { Replies } from '../../../lib/node/loop/replies.ts';
+import { PendingReads, type PendingReadsParts } from '../../../lib/node/requests/pending-reads.ts';
+import { ReadLevels, type ReadLevelsParts } from '../../../lib/node/requests/read-levels.ts';
+import { type WaitingParts, WaitingQueries } from '../../../lib/node/requests/waiting-queries.ts';
 import { systemRuntime } from '../../../lib/util/runtime.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeBoundedQuery, encodeQuery } from '../../../protocol/client/client-codec.ts';
 import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { Caller, type Answer } from '../support/caller.ts';
-import { ManualRuntime } from '../support/snapshot-rig.ts';
-import { NodeCluster } from '../support/node-cluster.ts';
+import { type Answer, Caller } from '../support/caller.ts';
 import { MemoryCluster } from '../support/memory-cluster.ts';
-import { defineMachine } from '../../../lib/machine/index.ts';
+import { NodeCluster } from '../support/node-cluster.ts';
+import { ManualRuntime } from '../support/snapshot-rig.ts';
 
 function bounded(caller: Caller, maxStalenessMs: number): Promise<Answer> {
   return caller.send((out, id) => {
@@ -96,17 +98,27 @@ function leaderWithLease(commitIndex: number, readMs: number) {
   const runtime = new ManualRuntime();
   const parts = {
     options: { runtime, electionTimeoutMs: 1000, leaseReads: true },
-    core: { role: 'leader', installing: false, commitIndex, leaseUntil: () => 100 },
-    applier: { applied: 5 },
+    core: {
+      role: 'leader',
+      installing: false,
+      commitIndex,
+      leaseUntil: () => 100,
+      clock() {},
+      dropLease() {},
+    },
+    replies: new Replies(1),
+    runtime,
     state: {
+      appliedIndex: 5,
       query: (_bytes: Uint8Array, _start: number, _end: number, out: ByteWriter) => {
         runtime.advance(readMs);
         out.u32(0);
       },
     },
     registry: { factsOf: () => undefined },
-  } as unknown as ReadLevelsParts;
-  const levels = new ReadLevels(parts);
+  } as unknown as ReadLevelsParts & PendingReadsParts;
+  const reads = new PendingReads(parts);
+  const levels = new ReadLevels({ ...parts, reads });
   const serve = (encode: (frame: ByteWriter) => void): boolean => {
     const frame = new ByteWriter();
     encode(frame);
@@ -118,7 +130,16 @@ function leaderWithLease(commitIndex: number, readMs: number) {
   const nothing = new Uint8Array(0);
   return {
     runtime,
-    levels,
+    /** Begins a linearizable read. The returned function lets the leader confirm it. */
+    ask: (): (() => void) => {
+      const frame = new ByteWriter();
+      encodeQuery(frame, 1, ReadLevel.linearizable, nothing);
+      const sink = { out: new ByteWriter(), flush: () => undefined };
+      reads.add(frame.buffer, 0, frame.position, sink, { now: runtime.now() });
+      const token = reads.ask();
+      return () => reads.confirmed(token, 5);
+    },
+    apply: () => reads.serve(parts.state, 5),
     lease: () =>
       serve((frame) => {
         encodeQuery(frame, 1, ReadLevel.lease, nothing);
@@ -140,14 +161,28 @@ t.test('a lease must last until the state is read, with all committed entries', 
 });
 
 t.test('the age of a bounded read counts from the request to the leader', async (t) => {
-  const { runtime, levels, bounded } = leaderWithLease(5, 0);
-  levels.asked(1, runtime.now());
+  const { runtime, ask, apply, bounded } = leaderWithLease(5, 0);
+  const confirm = ask();
   runtime.advance(500);
-  levels.confirmed(1, 5);
+  confirm();
   t.notOk(bounded(1000), 'not applied yet');
-  levels.applied(5);
+  apply();
   t.notOk(bounded(499));
   t.ok(bounded(500));
+});
+
+t.test('a read index from before the machine slept makes no bounded read fresh', async (t) => {
+  const { runtime, ask, apply, bounded } = leaderWithLease(5, 0);
+  const confirm = ask();
+  runtime.wallNow = () => runtime.now() + 3_600_000;
+  t.notOk(bounded(1000));
+  confirm();
+  apply();
+  t.notOk(bounded(1000));
+  runtime.advance(1);
+  ask()();
+  apply();
+  t.ok(bounded(1000));
 });
 
 t.test('clocks that drift apart are noticed, however small the steps', async (t) => {
@@ -174,7 +209,7 @@ t.test('clocks that drift apart are noticed, however small the steps', async (t)
 t.test('a waiting query asks for no turn while a snapshot is installed', async (t) => {
   const core = { leader: 1, installing: false };
   const state = { waitMs: () => 100, revision: 1 } as unknown as ReplicatedState;
-  const waiting = new WaitingQueries(core, state, {} as unknown as Replies);
+  const waiting = new WaitingQueries({ core, state } as unknown as WaitingParts);
   const frame = new ByteWriter(64);
   encodeQuery(frame, 1, ReadLevel.local, encodeValue([StackOp.size, 's']));
   const sink = { out: new ByteWriter(64), flush: () => undefined };

@@ -1,0 +1,104 @@
+import { Status } from '../../../protocol/constants.ts';
+import type { Config, NodeId, Role, Term } from '../../core/types.ts';
+import { eventChannel } from '../../util/diagnostics.ts';
+import type { CommonParts } from '../common-parts.ts';
+import type { PeerSender } from '../loop/append-outbox.ts';
+import type { Pipeline } from '../loop/pipeline.ts';
+import type { LeaderWatch } from '../members/leader-watch.ts';
+import { mustKnowFeatures } from '../peers/peer-registry.ts';
+import type { Admission } from '../requests/admission.ts';
+import type { CatchUp } from '../requests/catch-up.ts';
+import type { Forwarder } from '../requests/forwarder.ts';
+import type { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
+import type { Environment } from '../start/bootstrap.ts';
+import type { Telemetry } from '../telemetry/telemetry.ts';
+
+const roleChannel = eventChannel('cordwood:node:role');
+const electionChannel = eventChannel('cordwood:node:election');
+
+export interface RoleWatcherParts extends Pick<
+  CommonParts,
+  'core' | 'replies' | 'registry' | 'options' | 'failed'
+> {
+  readonly admission: Admission;
+  readonly pipeline: Pipeline;
+  readonly forwarder: Forwarder;
+  readonly peerSender: PeerSender;
+  readonly transfers: SnapshotTransfers;
+  readonly catchUp: CatchUp;
+  readonly leaderWatch: LeaderWatch;
+  readonly telemetry: Telemetry;
+  readonly environment: Environment;
+}
+
+/**
+ * Remembers this node's role, term, leader and members as last seen. A change ends the work that was begun under the
+ * old ones.
+ */
+export class RoleWatcher {
+  readonly #parts: RoleWatcherParts;
+  #role: Role = 'follower';
+  #term: Term = 0;
+  #leader: NodeId = 0;
+  #config: Config;
+
+  constructor(parts: RoleWatcherParts) {
+    this.#parts = parts;
+    this.#config = parts.core.config;
+  }
+
+  followRole(): void {
+    const { admission, catchUp, core, forwarder, leaderWatch, telemetry } = this.#parts;
+    if (core.role === this.#role && core.term === this.#term && core.leader === this.#leader) return;
+    const oldLeader = this.#leader;
+    this.#role = core.role;
+    this.#term = core.term;
+    this.#leader = core.leader;
+    if (core.role !== 'leader') this.#endLeading();
+    if (oldLeader !== 0 && oldLeader !== core.leader) forwarder.lost(oldLeader);
+    if (core.leader !== 0) admission.passOnHeld();
+    catchUp.doubt();
+    leaderWatch.follow();
+    telemetry.followLeader(core.leader);
+    this.#publish();
+  }
+
+  followConfig(): void {
+    const { core, environment, failed, options, registry, telemetry } = this.#parts;
+    const { config, configIndex } = core;
+    if (config === this.#config) return;
+    this.#config = config;
+    telemetry.followMembers();
+    registry.follow(config, configIndex);
+    try {
+      mustKnowFeatures(config, options.features);
+      environment.useFeatures?.(config.features ?? []);
+    } catch (error) {
+      failed(error as Error);
+    }
+  }
+
+  #endLeading(): void {
+    const { admission, pipeline, peerSender, replies, transfers } = this.#parts;
+    pipeline.abandon('leadership was lost before the entry was committed');
+    peerSender.clear();
+    transfers.stop();
+    pipeline.reroute((bytes, start, end, sink) => {
+      // A run that came from another node is not passed on a second time. The next leader's answers would come in
+      // several turns, and the node that sent the run would forget it after the first of them: the rest would be
+      // applied and never answered.
+      if (sink.forwarded === true)
+        replies.refuseRun(bytes, start, end, sink, Status.noLeader, 'another node leads now');
+      else admission.submit(bytes, start, end, sink);
+    });
+  }
+
+  #publish(): void {
+    const node = this.#parts.options.id;
+    const role = this.#role;
+    const term = this.#term;
+    if (roleChannel.hasSubscribers) roleChannel.publish({ node, role, term, leader: this.#leader || null });
+    if (!electionChannel.hasSubscribers || (role !== 'candidate' && role !== 'preCandidate')) return;
+    electionChannel.publish({ node, term, preVote: role === 'preCandidate' });
+  }
+}
