@@ -225,7 +225,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * probes: unlike `ready`, it does not keep an idle cluster awake. Never rejects.
    */
   isCaughtUp(): Promise<boolean> {
-    return this.#driver.catchUp.check(this);
+    return this.#driver.catchUp.check();
   }
 
   status(): NodeStatus {

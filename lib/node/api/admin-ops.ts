@@ -9,7 +9,7 @@ import {
 } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { MAX_MERGED_NAME_BYTES, MergedKind } from '../../../protocol/machines/merged.ts';
-import { decodeFields, type DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
+import { type DecodedMap, decodeFields } from '../../../protocol/msgpack/msgpack.ts';
 import type { Config, Member, NodeId } from '../../core/types.ts';
 import { encodeDrop } from '../../merge/index.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
@@ -20,7 +20,7 @@ import type { ChangeOptions } from '../members/membership-change.ts';
 import type { MembershipTarget } from '../members/membership-plan.ts';
 import type { Membership } from '../members/membership.ts';
 import type { MergedService } from '../merged/merged-service.ts';
-import type { QueryTarget } from '../requests/catch-up.ts';
+import type { BarrierParts } from '../requests/catch-up.ts';
 import type { Takers } from '../requests/takers.ts';
 import type { NodeView } from '../status/node-view.ts';
 
@@ -29,17 +29,13 @@ const MAX_COMMAND_BYTES = 4096;
 const MAX_TICKET_LENGTH = 64;
 
 /** The parts that carry out admin requests. */
-export interface AdminParts extends Pick<
-  CommonParts,
-  'core' | 'loop' | 'transport' | 'replies' | 'hibernation'
-> {
+export interface AdminParts
+  extends BarrierParts, Pick<CommonParts, 'core' | 'runtime' | 'transport' | 'replies' | 'hibernation'> {
   readonly membership: Membership;
   readonly newcomers: Newcomers;
   readonly leadership: Leadership;
   readonly merged: Pick<MergedService, 'drop'>;
   readonly activation: Activation;
-  /** Answers this node's own queries. */
-  readonly requests: QueryTarget;
   readonly takers: Takers;
   readonly view: NodeView;
 }

@@ -12,15 +12,16 @@ import { decodeFields, encodeValue } from '../../../protocol/msgpack/msgpack.ts'
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import { encodeAdmin, encodeAdminReply } from '../../../protocol/peer/peer-transfer.ts';
 import type { NodeId } from '../../core/types.ts';
-import type { Transport } from '../../transport/transport.ts';
-import type { Runtime } from '../../util/runtime.ts';
-import { recipientOf, type Replies, type Sink } from '../loop/replies.ts';
+import { recipientOf, type Sink } from '../loop/replies.ts';
 import { readBarrier } from '../requests/catch-up.ts';
 import { RequestIds } from '../requests/forwarder.ts';
 import { adminOpOf, adminOps, type AdminParts } from './admin-ops.ts';
 
 /** The longest time for which the answer to a drop is held back. */
 const CATCH_UP_MS = 2_000;
+
+/** Takes a whole response frame, which is its own to keep. */
+type Respond = (response: Uint8Array) => void;
 
 /**
  * Handles requests about the cluster itself: members, changes of membership, leadership transfers and explanations. The
@@ -32,7 +33,7 @@ export class Admin {
 
   constructor(parts: AdminParts) {
     this.#parts = parts;
-    this.relay = new AdminRelay(parts.transport, parts.replies, parts.loop.runtime);
+    this.relay = new AdminRelay(parts);
   }
 
   /**
@@ -43,7 +44,7 @@ export class Admin {
     const { core, loop, replies, hibernation } = this.#parts;
     const frame = copyOf(bytes, start, end);
     const recipient = recipientOf(sink);
-    const respond = (response: Uint8Array): void => {
+    const respond: Respond = (response) => {
       if (recipient.sink === null) return;
       sink.out.bytes(response);
       replies.touch(sink);
@@ -58,51 +59,46 @@ export class Admin {
     if (core.role !== 'leader' || known?.isRoutine !== true) hibernation.end();
     if (core.role === 'leader' || core.leader === 0 || known?.isLocal === true)
       void this.#answer(frame, () => recipient.sink === null).then(respond);
-    else if (op === 'mergedDrop') this.relay.pass(core.leader, frame, this.#afterCatchingUp(respond));
-    else this.relay.pass(core.leader, frame, sink, op === 'waitToTake' ? stopWaiting(frame) : null);
+    else if (op === 'mergedDrop')
+      this.relay.pass(frame, sink, (answer) => void this.#catchUp(answer).then(respond));
+    else this.relay.pass(frame, sink, respond, op === 'waitToTake' ? stopWaiting(frame) : null);
   }
 
   /**
-   * Returns a sink that holds the leader's answer back until this node knows what the leader has committed. Otherwise a
-   * client that drops a name and then changes it here would lose that change, when this node hears of the drop.
+   * Holds the leader's answer back until this node knows what the leader has committed. Otherwise a client that drops a
+   * name and then changes it here would lose that change, when this node hears of the drop.
    */
-  #afterCatchingUp(respond: (response: Uint8Array) => void): Sink {
-    const { loop, requests } = this.#parts;
-    const out = new ByteWriter(128);
-    const flush = (): void => {
-      if (out.position === 0) return;
-      const response = out.take();
-      // The leader's answer is true even if the wait fails.
-      const send = (): void => respond(response);
-      const isDone = frameFlags(response, 0) === Status.ok && !loop.stopped;
-      const limits = { deadlineMs: loop.now + CATCH_UP_MS };
-      // A query must not be made while answers are being flushed.
-      void Promise.resolve()
-        .then(() => (isDone ? readBarrier(requests, loop.runtime, limits) : undefined))
-        .then(send, send);
-    };
-    return { out, flush };
+  async #catchUp(response: Uint8Array): Promise<Uint8Array> {
+    const deadlineMs = this.#parts.loop.now + CATCH_UP_MS;
+    // The leader's answer is true even if the wait fails.
+    if (frameFlags(response, 0) === Status.ok)
+      await readBarrier(this.#parts, { deadlineMs }).catch(() => undefined);
+    return response;
   }
 
   /** Takes a request that the node `peer` has passed on. It is not passed on again. */
   takePassed(peer: NodeId, token: number, bytes: Uint8Array, start: number, end: number): void {
+    const { transport } = this.#parts;
     void this.#answer(copyOf(bytes, start, end)).then((response) => {
-      this.relay.answer(peer, token, response);
+      transport.send(peer, Lane.data, peerFrame(encodeAdminReply, token, response));
+      transport.flush();
     });
   }
 
   /** Resolves to the whole response frame; never rejects. `isGone` says whether the client has left. */
   async #answer(frame: Uint8Array, isGone = (): boolean => false): Promise<Uint8Array> {
-    const out = new ByteWriter(512);
     const requestId = frame.length < FRAME_HEADER_BYTES ? 0 : frameRequestId(frame, 0);
     try {
       const result = await reading(() => this.#run(frame, isGone));
+      const out = new ByteWriter(512);
       encodeResponse(out, requestId, Status.ok, encodeValue(result));
+      return out.take();
     } catch (error) {
-      const known = CordwoodError.is(error) ? error : internal(error);
-      encodeErrorResponse(out, requestId, statusOfError(known), known.code, known.message);
+      const known = CordwoodError.is(error)
+        ? error
+        : new CordwoodError('OUTCOME_UNKNOWN', `admin: ${messageOf(error)}`);
+      return errorResponse(requestId, known);
     }
-    return out.take();
   }
 
   #run(frame: Uint8Array, isGone: () => boolean): object | Promise<object> {
@@ -139,6 +135,12 @@ function reading<T>(read: () => T): T {
   }
 }
 
+function errorResponse(requestId: number, error: CordwoodError): Uint8Array {
+  const out = new ByteWriter(128);
+  encodeErrorResponse(out, requestId, statusOfError(error), error.code, error.message);
+  return out.take();
+}
+
 /** Returns the status that makes a client do the right thing: try again, ask again, or report. */
 function statusOfError(error: CordwoodError): Status {
   if (error.outcome === 'unknown') return Status.unknown;
@@ -157,18 +159,12 @@ function statusOfError(error: CordwoodError): Status {
   }
 }
 
-function internal(cause: unknown): CordwoodError {
-  const message = messageOf(cause);
-  return new CordwoodError('OUTCOME_UNKNOWN', `admin: ${message}`, { cause });
-}
-
 interface Passed {
   readonly leader: NodeId;
   readonly requestId: number;
-  readonly sink: Sink;
-  /**
-   * The frame that ends the request at the leader if its client disconnects; null if the request is carried out anyway.
-   */
+  readonly client: Sink;
+  readonly respond: Respond;
+  /** The frame that ends the request at the leader if its client disconnects; null if it is carried out anyway. */
   readonly end: Uint8Array | null;
 }
 
@@ -177,43 +173,30 @@ interface Passed {
  * minutes, so only the loss of the leader ends the wait. The client has its own deadline.
  */
 class AdminRelay {
-  readonly #transport: Transport;
-  readonly #replies: Replies;
+  readonly #parts: Pick<AdminParts, 'core' | 'transport'>;
   readonly #passed = new Map<number, Passed>();
   /** The tokens of each client's requests. */
-  readonly #bySink = new Map<Sink, Set<number>>();
+  readonly #byClient = new WeakMap<Sink, Set<number>>();
   readonly #tokens: RequestIds;
 
-  constructor(transport: Transport, replies: Replies, runtime: Runtime) {
-    this.#transport = transport;
-    this.#replies = replies;
-    this.#tokens = new RequestIds(runtime);
+  constructor(parts: Pick<AdminParts, 'core' | 'transport' | 'runtime'>) {
+    this.#parts = parts;
+    this.#tokens = new RequestIds(parts.runtime);
   }
 
-  pass(leader: NodeId, frame: Uint8Array, sink: Sink, end: Uint8Array | null = null): void {
+  pass(frame: Uint8Array, client: Sink, respond: Respond, end: Uint8Array | null = null): void {
+    const { leader } = this.#parts.core;
     const token = this.#tokens.next();
     const requestId = frameRequestId(frame, 0);
     if (this.#send(leader, token, frame)) {
-      this.#passed.set(token, { leader, requestId, sink, end });
-      const tokens = this.#bySink.get(sink);
-      if (tokens === undefined) this.#bySink.set(sink, new Set([token]));
-      else tokens.add(token);
-    } else this.#refuse(sink, requestId, Status.noLeader, 'NO_LEADER', 'the leader cannot be reached');
+      this.#passed.set(token, { leader, requestId, client, respond, end });
+      this.#byClient.set(client, (this.#byClient.get(client) ?? new Set<number>()).add(token));
+    } else respond(errorResponse(requestId, new CordwoodError('NO_LEADER', 'the leader cannot be reached')));
   }
 
   /** Called with the leader's answer: a whole response frame in `bytes[start, end)`. */
   replied(from: NodeId, token: number, bytes: Uint8Array, start: number, end: number): void {
-    const passed = this.#passed.get(token);
-    if (passed?.leader !== from) return;
-    this.#forget(token, passed.sink);
-    passed.sink.out.bytes(bytes, start, end);
-    this.#replies.touch(passed.sink);
-  }
-
-  /** Answers the request that came from `peer` under `token`. */
-  answer(peer: NodeId, token: number, frame: Uint8Array): void {
-    this.#transport.send(peer, Lane.data, peerFrame(encodeAdminReply, token, frame));
-    this.#transport.flush();
+    if (this.#passed.get(token)?.leader === from) this.#take(token).respond(copyOf(bytes, start, end));
   }
 
   /** Called when the connection to `peer` is lost. It may have carried out the requests that were sent to it. */
@@ -228,37 +211,31 @@ class AdminRelay {
       this.#giveUp(token, 'the node stopped before the leader answered');
   }
 
-  detach(sink: Sink): void {
-    for (const token of this.#bySink.get(sink) ?? []) {
-      const { end, leader } = this.#passed.get(token)!;
-      this.#passed.delete(token);
+  detach(client: Sink): void {
+    for (const token of this.#byClient.get(client) ?? []) {
+      const { end, leader } = this.#take(token);
       // Nothing waits for the answer to this frame.
       if (end !== null) this.#send(leader, this.#tokens.next(), end);
     }
-    this.#bySink.delete(sink);
   }
 
   #send(leader: NodeId, token: number, frame: Uint8Array): boolean {
-    if (!this.#transport.send(leader, Lane.data, peerFrame(encodeAdmin, token, frame))) return false;
-    this.#transport.flush();
+    const { transport } = this.#parts;
+    if (!transport.send(leader, Lane.data, peerFrame(encodeAdmin, token, frame))) return false;
+    transport.flush();
     return true;
   }
 
   #giveUp(token: number, why: string): void {
-    const { sink, requestId } = this.#passed.get(token)!;
-    this.#forget(token, sink);
-    this.#refuse(sink, requestId, Status.unknown, 'OUTCOME_UNKNOWN', why);
+    const { requestId, respond } = this.#take(token);
+    respond(errorResponse(requestId, new CordwoodError('OUTCOME_UNKNOWN', why)));
   }
 
-  #forget(token: number, sink: Sink): void {
+  /** Returns a request and forgets it. */
+  #take(token: number): Passed {
+    const passed = this.#passed.get(token)!;
     this.#passed.delete(token);
-    const tokens = this.#bySink.get(sink);
-    tokens?.delete(token);
-    if (tokens?.size === 0) this.#bySink.delete(sink);
-  }
-
-  #refuse(sink: Sink, requestId: number, status: Status, code: string, message: string): void {
-    encodeErrorResponse(sink.out, requestId, status, code, message);
-    this.#replies.touch(sink);
+    this.#byClient.get(passed.client)!.delete(token);
+    return passed;
   }
 }

@@ -9,9 +9,10 @@ import type { SnapshotView } from '../../machine/state-machine.ts';
 import { checkOptions, type Rules, signal, timeMs } from '../../util/check-options.ts';
 import { pause, type Runtime, throwIfAborted, yieldToIo } from '../../util/runtime.ts';
 import type { CommonParts } from '../common-parts.ts';
+import { STOPPING } from '../loop/turn-loop.ts';
 import { snapshotMeta } from '../merged/merged-files.ts';
 import type { MergedService } from '../merged/merged-service.ts';
-import { type QueryTarget, readBarrier } from '../requests/catch-up.ts';
+import { type BarrierParts, readBarrier } from '../requests/catch-up.ts';
 
 export interface BackupOptions {
   /**
@@ -44,9 +45,7 @@ const NO_OWNER = 0;
 /** Pause between two tries while no leader confirms the position. */
 const RETRY_MS = 50;
 
-export interface BackupsParts extends Pick<CommonParts, 'core' | 'state' | 'options' | 'loop' | 'clusterId'> {
-  /** Answers this node's own queries. */
-  readonly requests: QueryTarget;
+export interface BackupsParts extends BarrierParts, Pick<CommonParts, 'id' | 'core' | 'state' | 'clusterId'> {
   readonly merged: Pick<MergedService, 'save'>;
 }
 
@@ -77,14 +76,13 @@ export class Backups {
 
   /** Waits until this node has everything that was acknowledged before the call. */
   async #catchUp({ timeoutMs = 5_000, signal: stop }: BackupOptions): Promise<void> {
-    const { core, loop, requests } = this.#parts;
-    const { runtime } = loop;
+    const { core, loop } = this.#parts;
     const deadlineMs = loop.now + timeoutMs;
     for (;;) {
       throwIfAborted(stop);
-      if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
+      if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', STOPPING);
       try {
-        await readBarrier(requests, runtime, { deadlineMs, signal: stop });
+        await readBarrier(this.#parts, { deadlineMs, signal: stop });
         // While a leader's snapshot is replacing the state, there is no state to look at.
         if (!core.installing) return;
         if (loop.now >= deadlineMs)
@@ -93,23 +91,17 @@ export class Backups {
         const again = CordwoodError.is(error) && (error.code === 'NO_LEADER' || error.code === 'BUSY');
         if (!again || loop.now >= deadlineMs) throw error;
       }
-      await pause(runtime, RETRY_MS);
+      await pause(loop.runtime, RETRY_MS);
     }
   }
 
   #freeze(signal: AbortSignal | undefined): Backup {
-    const { core, state, options, loop, clusterId } = this.#parts;
+    const { id: nodeId, core, state, loop, clusterId } = this.#parts;
     throwIfAborted(signal);
     const index = state.appliedIndex;
     const meta = core.snapshotMetaAt(index);
     const { name: machine, version: machineVersion } = state.machine;
-    const origin = {
-      clusterId,
-      nodeId: options.id,
-      createdMs: loop.runtime.wallNow(),
-      machine,
-      machineVersion,
-    };
+    const origin = { clusterId, nodeId, createdMs: loop.runtime.wallNow(), machine, machineVersion };
     const view = viewOf(state);
     const merged = this.#parts.merged.save();
     let isOpen = true;
@@ -130,7 +122,7 @@ export class Backups {
     const check = (): void => {
       throwIfAborted(signal);
       if (!isOpen) throw new CordwoodError('CLOSED', 'the backup is closed');
-      if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
+      if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', STOPPING);
     };
     const file = (about: SnapshotMeta, content: SnapshotView): Pieces =>
       snapshotFile(new SnapshotEncoder(about, NO_OWNER, origin), content, loop.runtime, check);

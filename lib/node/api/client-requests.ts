@@ -4,6 +4,7 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import { dismiss, type Sink } from '../loop/replies.ts';
+import { STOPPING } from '../loop/turn-loop.ts';
 import type { MergedService } from '../merged/merged-service.ts';
 import { type Admission, IN_QUARANTINE } from '../requests/admission.ts';
 import type { PendingReads } from '../requests/pending-reads.ts';
@@ -11,8 +12,6 @@ import type { ReadLevels } from '../requests/read-levels.ts';
 import type { WaitingQueries } from '../requests/waiting-queries.ts';
 import type { NodeView } from '../status/node-view.ts';
 import type { Admin } from './admin.ts';
-
-export const STOPPING = 'the node is stopping';
 
 export interface ClientRequestsParts extends Pick<CommonParts, 'core' | 'loop' | 'replies' | 'hibernation'> {
   readonly admission: Admission;

@@ -3,7 +3,7 @@ import { checkOptions, type Rules, signal, timeMs } from '../../util/check-optio
 import { pause, throwIfAborted } from '../../util/runtime.ts';
 import type { CommonParts } from '../common-parts.ts';
 import { waitUntil } from '../loop/turn-loop.ts';
-import { type QueryTarget, readBarrier } from '../requests/catch-up.ts';
+import { type BarrierParts, readBarrier } from '../requests/catch-up.ts';
 import type { NodeView } from '../status/node-view.ts';
 
 export interface ReadyOptions {
@@ -13,8 +13,7 @@ export interface ReadyOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
-export interface ReadyParts extends Pick<CommonParts, 'loop' | 'core' | 'registry'> {
-  readonly requests: QueryTarget;
+export interface ReadyParts extends BarrierParts, Pick<CommonParts, 'core' | 'registry'> {
   readonly view: NodeView;
 }
 
@@ -26,14 +25,14 @@ const AGAIN: ReadonlySet<string> = new Set(['NO_LEADER', 'BUSY', 'TIMEOUT']);
 /** Waits until a leader has confirmed that this node has everything that was acknowledged before the call. */
 export async function waitUntilReady(parts: ReadyParts, options: ReadyOptions): Promise<void> {
   checkOptions(options, RULES);
-  const { loop, requests } = parts;
+  const { loop } = parts;
   const { timeoutMs = 30_000, signal } = options;
   const deadlineMs = loop.now + timeoutMs;
   for (;;) {
     throwIfAborted(signal);
     try {
       await waitUntil(loop, () => hasLeader(parts), { deadlineMs, signal }, '');
-      await readBarrier(requests, loop.runtime, { deadlineMs, signal });
+      await readBarrier(parts, { deadlineMs, signal });
       return;
     } catch (error) {
       if (!CordwoodError.is(error) || !AGAIN.has(error.code)) throw error;

@@ -154,7 +154,6 @@ export class PeerEvents implements TransportEvents {
       case PeerKind.adminReply: {
         const token = decodeForward(bytes, start, end);
         admin.relay.replied(from, token, bytes, start + FORWARD_HEADER_BYTES, end);
-        loop.wake();
         break;
       }
       case PeerKind.report: {

@@ -1,8 +1,10 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { LogStore } from '../../log/log-store.ts';
-import type { Runtime } from '../../util/runtime.ts';
 import { MAX_TIMER_MS } from '../../util/check-options.ts';
+import { type Runtime, throwIfAborted } from '../../util/runtime.ts';
+
+export const STOPPING = 'the node is stopping';
 
 /** The steps of a turn. */
 export interface TurnSteps {
@@ -90,10 +92,6 @@ export class TurnLoop {
 
   unwatch(watcher: () => void): void {
     this.#watchers.delete(watcher);
-  }
-
-  isWatching(watcher: () => void): boolean {
-    return this.#watchers.has(watcher);
   }
 
   callWatchers(): void {
@@ -191,35 +189,40 @@ export function waitUntil(
   return new Promise((resolve, reject) => {
     let cancelTimer: () => void = () => undefined;
     const finish = (error?: Error): void => {
-      loop.unwatch(check);
-      limits.signal?.removeEventListener('abort', check);
+      loop.unwatch(afterTurn);
+      limits.signal?.removeEventListener('abort', betweenTurns);
       cancelTimer();
       if (error === undefined) resolve();
       else reject(error);
     };
-    const check = (): void => {
+    const check = (mayTimeOut: boolean): void => {
       try {
-        if (done()) finish();
-        else if (limits.signal?.aborted === true) {
-          finish(new CordwoodError('ABORTED', 'the call was aborted', { cause: limits.signal.reason }));
-        } else if (loop.stopped) finish(new CordwoodError('SHUTTING_DOWN', 'the node is stopping'));
-        else if (loop.now >= limits.deadlineMs) finish(new CordwoodError('TIMEOUT', late));
+        if (done()) {
+          finish();
+          return;
+        }
+        throwIfAborted(limits.signal);
+        if (loop.stopped) throw new CordwoodError('SHUTTING_DOWN', STOPPING);
+        if (mayTimeOut && loop.now >= limits.deadlineMs) throw new CordwoodError('TIMEOUT', late);
       } catch (error) {
         finish(error as Error);
       }
     };
+    const afterTurn = (): void => check(true);
+    // A turn that is due may bring the answer, which is better than a timeout.
+    const betweenTurns = (): void => check(!loop.due);
     const arm = (): void => {
       const leftMs = Math.min(Math.max(limits.deadlineMs - loop.now, 1), MAX_TIMER_MS);
       cancelTimer = loop.runtime.timer(leftMs, () => {
-        check();
-        if (loop.isWatching(check)) arm();
+        arm();
+        betweenTurns();
       });
     };
     // Do this first: it throws if `signal` is not an `AbortSignal`, and a turn in which a watcher throws is the node's
     // last.
-    limits.signal?.addEventListener('abort', check);
-    loop.watch(check);
+    limits.signal?.addEventListener('abort', betweenTurns);
+    loop.watch(afterTurn);
     arm();
-    check();
+    betweenTurns();
   });
 }

@@ -2,9 +2,9 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Newcomer } from '../../../protocol/peer/introduction.ts';
 import type { Config, Member, NodeId } from '../../core/types.ts';
 import { checkOptions, flag, type Rules, signal, timeMs, wholeNumber } from '../../util/check-options.ts';
+import { pause } from '../../util/runtime.ts';
 import type { Newcomers } from '../auto-id/newcomers.ts';
-import { waitUntil } from '../loop/turn-loop.ts';
-import { changePending, isChanging, mustLead, unknownAfter } from './config-change.ts';
+import { changePending, isChanging, mustLead } from './config-change.ts';
 import {
   type ChangeOptions,
   type ChangeParts,
@@ -96,21 +96,12 @@ export class Membership {
   /** Waits for the end of a change that another caller has begun, up to this caller's time limit. */
   async #join(end: Promise<ChangeResult>, timeoutMs: number | undefined): Promise<ChangeResult> {
     if (timeoutMs === undefined) return end;
-    const { loop } = this.#parts;
-    let ended = false;
-    const mark = (): void => {
-      ended = true;
-      loop.wake();
-    };
-    void end.then(mark, mark);
-    const waiting = { deadlineMs: loop.now + timeoutMs };
-    const late = 'timed out waiting for this change, which was already under way';
-    try {
-      await waitUntil(loop, () => ended, waiting, late);
-    } catch (error) {
-      throw CordwoodError.is(error) ? unknownAfter(error, 'it goes on') : error;
-    }
-    return end;
+    const over = new AbortController();
+    const late = pause(this.#parts.loop.runtime, timeoutMs, over.signal).then(() => null);
+    const result = await Promise.race([end, late]).finally(() => over.abort());
+    if (result !== null) return result;
+    const message = 'timed out waiting for this change, which was already under way; it goes on';
+    throw new CordwoodError('TIMEOUT', message, { outcome: 'unknown' });
   }
 
   /** Whether a change is in progress here, or the log holds one that is not finished. */

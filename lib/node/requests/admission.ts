@@ -11,6 +11,7 @@ import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import { STOPPING } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
 import type { Forwarder } from './forwarder.ts';
 import type { PendingReads } from './pending-reads.ts';
@@ -102,7 +103,7 @@ export class Admission {
     // Earlier writes that are still held go first.
     if (this.#held.bytes > 0 && core.leader !== 0) this.passOnHeld();
     if (loop.stopped) {
-      this.#refuse(bytes, start, end, sink, Status.shuttingDown, 'the node is stopping');
+      this.#refuse(bytes, start, end, sink, Status.shuttingDown, STOPPING);
       // No turn follows that would flush the refusal.
       this.#parts.replies.flush();
     } else if (core.quarantined) this.#refuse(bytes, start, end, sink, Status.noLeader, IN_QUARANTINE);

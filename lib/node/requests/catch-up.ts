@@ -3,15 +3,15 @@ import { encodeQuery, frameFlags } from '../../../protocol/client/client-codec.t
 import { ReadLevel, Status } from '../../../protocol/constants.ts';
 import { CordwoodError, errorCodeOfStatus } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';
-import type { Finding } from '../../util/finding.ts';
-import type { Runtime } from '../../util/runtime.ts';
+import { type Finding, warning } from '../../util/finding.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { Sink } from '../loop/replies.ts';
+import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 
 /** Entries by which a node that keeps up may lag: several times what a leader has in flight. */
 const MAX_LAG = 32;
 
-type CatchUpParts = Pick<CommonParts, 'core' | 'state' | 'loop' | 'runtime' | 'electionTimeoutMs'>;
+type CatchUpParts = BarrierParts & Pick<CommonParts, 'core' | 'state' | 'electionTimeoutMs'>;
 
 /**
  * Knows whether this node has caught up with the cluster. Knowing the leader is not enough: a rolling restart would stop
@@ -43,12 +43,12 @@ export class CatchUp {
    * Resolves to whether this node has caught up. If it cannot tell by itself, it makes a linearizable read, which must
    * end within half an election timeout. It does not always ask, because probes would keep an idle cluster awake.
    */
-  check(node: QueryTarget): Promise<boolean> {
-    const { core, electionTimeoutMs, loop, runtime } = this.#parts;
+  check(): Promise<boolean> {
+    const { core, electionTimeoutMs, loop } = this.#parts;
     if (loop.stopped) return Promise.resolve(false);
     // A leader hibernates only while all members have every entry.
     if (this.#lag <= MAX_LAG && (this.#isConfirmed || core.hibernating)) return Promise.resolve(true);
-    this.#asking ??= readBarrier(node, runtime, { deadlineMs: runtime.now() + electionTimeoutMs / 2 })
+    this.#asking ??= readBarrier(this.#parts, { deadlineMs: loop.now + electionTimeoutMs / 2 })
       .then(
         () => (this.#isConfirmed = true),
         () => (this.#isConfirmed = false),
@@ -63,7 +63,7 @@ export class CatchUp {
     const entries = this.#lag;
     if (entries <= MAX_LAG) return [];
     const message = `this node is catching up, and has ${entries} committed entries left to apply`;
-    return [{ topic: 'node', code: 'CATCHING_UP', severity: 'warning', message, data: { entries } }];
+    return [warning('node', 'CATCHING_UP', message, { data: { entries } })];
   }
 
   get #lag(): number {
@@ -76,15 +76,12 @@ const NOTHING = new Uint8Array(0);
 /** Lower statuses are answers of state machines. */
 const FIRST_NODE_STATUS = Status.sessionExpired;
 
-/** The part of a node that answers queries; see `Requests`. */
-export interface QueryTarget {
-  query(bytes: Uint8Array, start: number, end: number, sink: Sink): void;
-  detach(sink: Sink): void;
-}
-
-interface BarrierLimits {
-  readonly deadlineMs: number;
-  readonly signal?: AbortSignal | undefined;
+export interface BarrierParts extends Pick<CommonParts, 'loop'> {
+  /** Answers this node's own queries; see `Requests`. */
+  readonly requests: {
+    query(bytes: Uint8Array, start: number, end: number, sink: Sink): void;
+    detach(sink: Sink): void;
+  };
 }
 
 /**
@@ -94,47 +91,19 @@ interface BarrierLimits {
  *
  * @throws CordwoodError `NO_LEADER`, `SHUTTING_DOWN`, …: ask again; `TIMEOUT`, `ABORTED`: the limits
  */
-export function readBarrier(
-  node: QueryTarget,
-  runtime: Runtime,
-  { deadlineMs, signal }: BarrierLimits,
-): Promise<void> {
-  return new Promise((resolve, reject) => {
-    let settled = false;
-    const settle = (error?: CordwoodError): void => {
-      settled = true;
-      cancelTimer();
-      signal?.removeEventListener('abort', abort);
-      if (error === undefined) resolve();
-      else reject(error);
-    };
-    const giveUp = (error: CordwoodError): void => {
-      if (settled) return;
-      node.detach(sink);
-      settle(error);
-    };
-    const abort = (): void => {
-      giveUp(new CordwoodError('ABORTED', 'the call was aborted', { cause: signal?.reason }));
-    };
-    const late = (): void => {
-      giveUp(new CordwoodError('TIMEOUT', 'this node did not catch up with the acknowledged writes in time'));
-    };
-    const sink: Sink = {
-      out: new ByteWriter(),
-      flush: () => {
-        if (settled) return;
-        const status = frameFlags(sink.out.take(), 0);
-        const code = status < FIRST_NODE_STATUS ? undefined : errorCodeOfStatus(status);
-        settle(code === undefined ? undefined : new CordwoodError(code, 'no leader has confirmed the read'));
-      },
-    };
-    // Input is read before timers run: an answer that a turn is about to give is better than a timeout.
-    const cancelTimer = runtime.timer(Math.max(0, deadlineMs - runtime.now()), () => {
-      runtime.defer(late);
-    });
-    signal?.addEventListener('abort', abort);
-    const frame = new ByteWriter();
-    encodeQuery(frame, 1, ReadLevel.linearizable, NOTHING);
-    node.query(frame.buffer, 0, frame.position, sink);
-  });
+export async function readBarrier({ loop, requests }: BarrierParts, limits: WaitLimits): Promise<void> {
+  const frame = new ByteWriter();
+  encodeQuery(frame, 1, ReadLevel.linearizable, NOTHING);
+  const sink: Sink = { out: new ByteWriter(), flush: () => undefined };
+  requests.query(frame.buffer, 0, frame.position, sink);
+  try {
+    const late = 'this node did not catch up with the acknowledged writes in time';
+    await waitUntil(loop, () => sink.out.position > 0, limits, late);
+  } catch (error) {
+    requests.detach(sink);
+    throw error;
+  }
+  const status = frameFlags(sink.out.buffer, 0);
+  const code = status < FIRST_NODE_STATUS ? undefined : errorCodeOfStatus(status);
+  if (code !== undefined) throw new CordwoodError(code, 'no leader has confirmed the read');
 }
