@@ -9,7 +9,7 @@ export type {
 } from './state-machine.ts';
 export { CommandError } from './defined/command-error.ts';
 export { collection, defineMachine } from './defined/define-machine.ts';
-export type { CollectionMachineDefinition } from './defined/define-machine.ts';
+export type { CollectionMachineDefinition } from './defined/collection-machine.ts';
 export type { Collection, EntryRange, ReadonlyCollection } from './defined/collection.ts';
 export type {
   Collections,

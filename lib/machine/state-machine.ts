@@ -22,6 +22,9 @@ export interface ChangeMeta extends ApplyMeta {
   readonly revision: number;
 }
 
+/** @internal The facts for a query whose caller is not a node, and passes none. */
+export const NO_CHANGE: ChangeMeta = { index: 0, timeMs: 0, revision: 0 };
+
 /** Facts about a call of `tick`. */
 export interface TickMeta extends ChangeMeta {
   /**

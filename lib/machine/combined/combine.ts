@@ -2,6 +2,7 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { arrayLength, headerBytes, readUint, writeText } from '../../bytes/msgpack-in-place.ts';
+import type { TypedMachine } from '../defined/machine-types.ts';
 import { RELEASE_2 } from '../features.ts';
 import {
   type ApplyMeta,
@@ -9,13 +10,13 @@ import {
   type Calendar,
   type ChangeMeta,
   type NamedCall,
+  NO_CHANGE,
   type SnapshotView,
   type StateMachine,
   type Stock,
   type TickMeta,
 } from '../state-machine.ts';
-import type { TypedMachine } from '../defined/machine-types.ts';
-import { CombinedSnapshot, COMBINED_VERSION, readSections, unknownVersion } from './combined-snapshot.ts';
+import { COMBINED_VERSION, CombinedSnapshot, readSections, unknownVersion } from './combined-snapshot.ts';
 
 /**
  * One of several machines in one log, see `combine`. A part is a state machine whose commands and queries are msgpack
@@ -333,8 +334,6 @@ function find(partOf: PartsByOp, bytes: Uint8Array, start: number, end: number):
   if (arrayLength(bytes, start, end) < 1) return undefined;
   return partOf[readUint(bytes, start + headerBytes(bytes[start]!), end)];
 }
-
-const NO_CHANGE: ChangeMeta = { index: 0, timeMs: 0, revision: 0 };
 
 function unknown(out: ByteWriter): number {
   writeText(out, 'Unknown operation.');

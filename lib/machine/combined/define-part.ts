@@ -1,13 +1,12 @@
-import { badArgument } from '../../../protocol/errors.ts';
 import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { arrayLength, headerBytes, msgpackEnd, strLength } from '../../bytes/msgpack-in-place.ts';
-import { type CollectionDefinition, CollectionMachine } from '../defined/collection-machine.ts';
-import { CommandError } from '../defined/command-error.ts';
 import {
-  checkDefinition,
+  type CollectionDefinition,
+  CollectionMachine,
   type CollectionMachineDefinition,
-  type GivenDefinition,
-} from '../defined/define-machine.ts';
+} from '../defined/collection-machine.ts';
+import { CommandError } from '../defined/command-error.ts';
+import { checkCollectionDefinition, invalid } from '../defined/define-machine.ts';
 import type {
   Collections,
   CollectionTypes,
@@ -54,20 +53,20 @@ export function definePart<
   Commands extends CommandFunctions<Collections<Types>>,
   Queries extends QueryFunctions<ReadonlyCollections<Types>>,
 >(definition: PartDefinition<Types, Commands, Queries>): MachinePart & TypedCalls<Commands, Queries> {
-  if (!Number.isInteger(definition.op))
-    throw badArgument(new TypeError('A part needs an op, a whole number.'));
-  const checked = checkDefinition(definition as unknown as GivenDefinition);
-  const { features = {} } = definition;
+  const { op, commands, features = {} } = definition;
+  if (!Number.isInteger(op)) throw invalid('A part needs an op, a whole number.');
+  const untyped = definition as unknown as CollectionDefinition;
+  checkCollectionDefinition(untyped);
   if (!isPlainObject(features) || !Object.values(features).every(Array.isArray))
-    throw badArgument(new TypeError('Give features as { name: [command, …] }.'));
-  for (const [feature, commands] of Object.entries(features)) {
+    throw invalid('Give features as { name: [command, …] }.');
+  for (const [feature, names] of Object.entries(features)) {
     if (feature.includes('.') || feature === RELEASE_2)
-      throw badArgument(new TypeError(`features: "${feature}" has a dot, or belongs to this package.`));
-    for (const command of commands)
-      if (!Object.hasOwn(checked.commands, command))
-        throw badArgument(new TypeError(`features: there is no command ${JSON.stringify(command)}.`));
+      throw invalid(`features: "${feature}" has a dot, or belongs to this package.`);
+    for (const name of names)
+      if (!Object.hasOwn(commands, name))
+        throw invalid(`features: there is no command ${JSON.stringify(name)}.`);
   }
-  return new CollectionPart(checked, definition);
+  return new CollectionPart(untyped, definition);
 }
 
 /** What a part has besides the definition of a machine. */
@@ -87,22 +86,10 @@ export class CollectionPart extends CollectionMachine {
   readonly #inactive: Set<string>;
 
   constructor(definition: CollectionDefinition, { op, features = {} }: PartTraits) {
-    const inactive = new Set(Object.keys(features));
-    const commands = { ...definition.commands };
-    for (const [feature, names] of Object.entries(features))
-      for (const name of names) {
-        const run = commands[name]!;
-        // A leader of an earlier version lets the command into the log, and refuses it there. So must all others.
-        commands[name] = (state, input, meta) => {
-          if (inactive.has(feature))
-            throw new CommandError(`"${name}" needs "${feature}": upgrade all nodes first.`);
-          return run(state, input, meta);
-        };
-      }
-    super({ ...definition, commands }, op);
+    super(definition, op);
     this.ops = [op, op];
     this.features = Object.keys(features);
-    this.#inactive = inactive;
+    this.#inactive = new Set(this.features);
     for (const feature of this.features)
       for (const name of features[feature]!) this.#needs.set(name, feature);
   }
@@ -120,8 +107,11 @@ export class CollectionPart extends CollectionMachine {
     this.#inactive.delete(feature);
   }
 
-  protected override callOf(decoded: unknown): unknown {
-    return (decoded as unknown[]).slice(1);
+  /** A leader of an earlier version lets the command into the log, and refuses it there. So must all others. */
+  protected override assertActive(command: string): void {
+    const feature = this.#inactive.size === 0 ? undefined : this.#needs.get(command);
+    if (feature !== undefined && this.#inactive.has(feature))
+      throw new CommandError(`"${command}" needs "${feature}": upgrade all nodes first.`);
   }
 }
 

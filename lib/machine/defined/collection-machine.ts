@@ -1,43 +1,88 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
-import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
-import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
-import { encodeAnswer, encodeResult } from './machine-answers.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
+import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
+import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
+import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
-import type {
-  ApplyMeta,
-  ChangeMeta,
-  SnapshotView,
-  StateMachine,
-  TickMeta,
-  NamedCall,
+import {
+  type ApplyMeta,
+  type ChangeMeta,
+  type NamedCall,
+  NO_CHANGE,
+  type SnapshotView,
+  type StateMachine,
+  type TickMeta,
 } from '../state-machine.ts';
-import { type CollectionAccess, type Collection, KeyedCollection } from './collection.ts';
+import { type CollectionAccess, KeyedCollection } from './collection.ts';
 import { CommandError } from './command-error.ts';
-import { DueTime, synchronous } from './program-calls.ts';
+import { DefinedMachine, synchronous } from './defined-machine.ts';
+import { encodeAnswer, encodeResult } from './machine-answers.ts';
+import type {
+  Collections,
+  CollectionTypes,
+  CommandFunctions,
+  QueryFunctions,
+  ReadonlyCollections,
+  WaitFunctions,
+} from './machine-types.ts';
 import { readInput } from './read-input.ts';
 
-type State = Readonly<Record<string, Collection<unknown>>>;
-type Call = (state: State, input: unknown, meta: ApplyMeta) => unknown;
-type Calls = Readonly<Record<string, Call>>;
-type Waits = Readonly<Record<string, (state: State, input: unknown) => number>>;
-
-/** A definition that `defineMachine` has checked. */
-export interface CollectionDefinition {
+/** The definition of a machine whose state is collections, for `defineMachine`. */
+export interface CollectionMachineDefinition<
+  Types extends CollectionTypes,
+  Commands extends CommandFunctions<Collections<Types>>,
+  Queries extends QueryFunctions<ReadonlyCollections<Types>>,
+> {
+  /**
+   * Stored with the machine's data. A node refuses the data of a machine with another name, so never change it. 1 to
+   * 255 bytes.
+   */
   readonly name: string;
-  readonly version: number;
+  /** Raise it when you add a collection (docs/embedding.md, "Changing a machine"). Default: 1. */
+  readonly version?: number | undefined;
+  /** The oldest version whose data this one can read. Default: `version`. */
   readonly oldestVersion?: number | undefined;
-  readonly collections: Readonly<Record<string, unknown>>;
-  readonly commands: Calls;
-  readonly queries: Calls;
-  readonly waits?: Waits | undefined;
-  readonly makesRoom?: readonly string[] | undefined;
-  readonly dueMs?: ((state: State) => number | null) | undefined;
-  readonly tick?: ((state: State, meta: TickMeta) => unknown) | undefined;
+  /** The state, by name: `{ accounts: collection<Account>() }`. */
+  readonly collections: Types;
+  /**
+   * The commands that clients can send. Each runs on every replica and must have the same effect on all of them: it may
+   * use no clock but `meta.timeMs`, no randomness and no I/O. If it throws, nothing is changed, and the caller gets
+   * `BAD_COMMAND` with the message.
+   */
+  readonly commands: Commands;
+  /** The queries that clients can send. They must not change anything. */
+  readonly queries?: Queries | undefined;
+  /**
+   * For queries whose answer may wait for something new: each returns for how many milliseconds; 0 means that there is
+   * something to answer now. It gets the collections and the query's input, and is asked again after each change. Only
+   * queries of the level `local` wait. When the time is over, they are answered as the state is then.
+   */
+  readonly waits?: WaitFunctions<ReadonlyCollections<Types>, Queries> | undefined;
+  /**
+   * The names of the commands that add no data, but only remove or change some. A cluster whose disks or memory are nearly
+   * full still accepts these, so that clients can make room. Default: none.
+   */
+  readonly makesRoom?: readonly (keyof Commands & string)[] | undefined;
+  /** Returns when to call `tick` next, in milliseconds since 1970; null if nothing is due. Called after each change. */
+  readonly dueMs?: ((state: ReadonlyCollections<Types>) => number | null) | undefined;
+  /**
+   * Does whatever is due at `meta.timeMs`, under the same rules as commands. Every replica calls it at the same place
+   * in the log. Handle a limited number of items per call: if more is due, the next call follows soon. Each new leader
+   * also causes one call (`meta.newLeader`), whether or not anything is due. An error in it stops the node.
+   */
+  readonly tick?: ((state: Collections<Types>, meta: TickMeta) => void) | undefined;
 }
+
+type State = Collections<CollectionTypes>;
+type Calls = QueryFunctions<State>;
+
+export type CollectionDefinition = CollectionMachineDefinition<
+  CollectionTypes,
+  CommandFunctions<State>,
+  QueryFunctions<ReadonlyCollections<CollectionTypes>>
+>;
 
 /**
  * A snapshot, with each map in the format of `keyed-snapshot.ts`:
@@ -53,38 +98,34 @@ const MAX_NAME_BYTES = 1024;
  * A machine whose state is collections. Commands and queries are msgpack: `[name, input]`, or the name alone. If a
  * command throws, its changes are undone.
  */
-export class CollectionMachine implements StateMachine {
-  readonly name: string;
-  readonly version: number;
-  readonly oldestVersion: number;
-  readonly keeps: readonly string[] = [];
+export class CollectionMachine extends DefinedMachine implements StateMachine {
   readonly heapBytes: number = 0;
   readonly calls: readonly NamedCall[];
-  // Absent if they are not defined, because nodes check whether the methods exist.
-  readonly dueMs?: () => number | null;
-  readonly tick?: (meta: TickMeta) => void;
-  readonly makesRoom?: NonNullable<StateMachine['makesRoom']>;
   readonly waitMs?: NonNullable<StateMachine['waitMs']>;
-  readonly #definition: CollectionDefinition;
+  readonly #commands: CommandFunctions<State>;
+  readonly #queries: Calls;
+  /** The names of the collections, in an order that does not depend on the definition's. */
+  readonly #names: readonly string[];
+  readonly #isPart: boolean;
   readonly #access: CollectionAccess = { mode: 'none' };
-  #store!: KeyedStore;
-  #maps!: ReadonlyMap<string, KeyedMap>;
+  #store = new KeyedStore();
+  #maps!: readonly KeyedMap[];
   #state!: State;
-  #due: DueTime | null = null;
 
-  /** @param op the number of the part, if this is one */
+  /** @param op the number of the part, if this is one. Its commands and queries then begin with that number. */
   constructor(definition: CollectionDefinition, op?: number) {
-    this.name = definition.name;
-    this.version = definition.version;
-    this.oldestVersion = definition.oldestVersion ?? definition.version;
-    const part = op === undefined ? {} : { part: { name: definition.name, op } };
+    const { name, version = 1, commands, queries = {}, waits = {}, makesRoom, dueMs, tick } = definition;
+    super(name, version, definition.oldestVersion);
+    const part = op === undefined ? {} : { part: { name, op } };
     this.calls = [
-      ...Object.keys(definition.commands).map((name) => ({ name, right: 'write' as const, ...part })),
-      ...Object.keys(definition.queries).map((name) => ({ name, right: 'read' as const, ...part })),
+      ...Object.keys(commands).map((name) => ({ name, right: 'write' as const, ...part })),
+      ...Object.keys(queries).map((name) => ({ name, right: 'read' as const, ...part })),
     ];
-    this.#definition = definition;
-    this.#begin(new KeyedStore());
-    const { makesRoom, waits = {}, dueMs, tick } = definition;
+    this.#commands = commands;
+    this.#queries = queries;
+    this.#names = Object.keys(definition.collections).sort();
+    this.#isPart = op !== undefined;
+    this.#use(this.#names.map(() => this.#store.map()));
     if (makesRoom !== undefined)
       this.makesRoom = (bytes, start, end) =>
         makesRoom.includes(this.#callIn(bytes, start, end)[0] as string);
@@ -93,14 +134,11 @@ export class CollectionMachine implements StateMachine {
         const [name, input] = this.#callIn(bytes, start, end) as [string, unknown];
         return Object.hasOwn(waits, name) ? this.#with('read', () => waits[name]!(this.#state, input)) : 0;
       };
-    if (dueMs === undefined || tick === undefined) return;
-    const due = new DueTime(() => this.#with('read', () => dueMs(this.#state)));
-    this.#due = due;
-    this.dueMs = () => due.get();
-    this.tick = (meta) => {
-      due.forget();
-      this.#with('write', () => synchronous('tick', tick(this.#state, meta)));
-    };
+    if (dueMs !== undefined && tick !== undefined)
+      this.setTimers(
+        () => this.#with('read', () => dueMs(this.#state)),
+        (meta) => this.#with('write', () => tick(this.#state, meta)),
+      );
   }
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ApplyMeta): number {
@@ -109,10 +147,13 @@ export class CollectionMachine implements StateMachine {
     this.#access.mode = 'write';
     store.begin();
     try {
-      const { run, input } = this.#find(this.#definition.commands, 'command', bytes, start, end);
+      const [name, input] = this.#callIn(bytes, start, end);
+      assertCall(this.#commands, 'command', name);
+      this.assertActive(name);
+      const run = this.#commands[name]!;
       out.bytes(encodeResult(synchronous('a command', run(this.#state, input, meta))));
       store.commit();
-      this.#due?.forget();
+      this.changed();
       return Status.ok;
     } catch (error) {
       store.rollback();
@@ -136,7 +177,9 @@ export class CollectionMachine implements StateMachine {
   ): number {
     this.#access.mode = 'read';
     try {
-      const { run, input } = this.#find(this.#definition.queries, 'query', bytes, start, end);
+      const [name, input] = this.#callIn(bytes, start, end);
+      assertCall(this.#queries, 'query', name);
+      const run = this.#queries[name]!;
       out.bytes(encodeAnswer(synchronous('a query', run(this.#state, input, meta))));
       return Status.ok;
     } catch (error) {
@@ -151,7 +194,7 @@ export class CollectionMachine implements StateMachine {
   counts(): Readonly<Record<string, number>> {
     let keys = 0;
     let bytes = 0;
-    for (const map of this.#maps.values()) {
+    for (const map of this.#maps) {
       keys += map.count;
       bytes += map.bytes;
     }
@@ -161,7 +204,7 @@ export class CollectionMachine implements StateMachine {
   /** Takes constant time: pages are shared, and copied when they change while the view is open. */
   snapshot(): SnapshotView {
     const view = this.#store.view();
-    const names = [...this.#maps.keys()];
+    const names = this.#names;
     return {
       *chunks() {
         const out = new ByteWriter(MAX_NAME_BYTES);
@@ -182,7 +225,7 @@ export class CollectionMachine implements StateMachine {
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const reader = new ChunkReader(chunks);
     const store = new KeyedStore();
-    const maps = this.#mapsOf(store);
+    const maps = this.#names.map(() => store.map());
     try {
       for (let left = await readCount(reader); left > 0; left--) {
         const length = await reader.u32();
@@ -190,7 +233,7 @@ export class CollectionMachine implements StateMachine {
         await reader.fill(length);
         const name = reader.buffer.toString('utf8', reader.at, reader.at + length);
         reader.at += length;
-        const map = maps.get(name);
+        const map = maps[this.#names.indexOf(name)];
         if (map === undefined)
           throw new CordwoodError(
             'MACHINE_FAILED',
@@ -203,7 +246,8 @@ export class CollectionMachine implements StateMachine {
     } finally {
       await reader.close();
     }
-    this.#begin(store, maps);
+    this.#store = store;
+    this.#use(maps);
   }
 
   #with<T>(mode: 'read' | 'write', run: () => T): T {
@@ -215,43 +259,33 @@ export class CollectionMachine implements StateMachine {
     }
   }
 
-  #begin(store: KeyedStore, maps = this.#mapsOf(store)): void {
-    this.#store = store;
+  /** @param maps one for each of `#names` */
+  #use(maps: readonly KeyedMap[]): void {
     this.#maps = maps;
-    const collections = [...maps].map(([name, map]) => [name, new KeyedCollection(map, this.#access)]);
+    const collections = this.#names.map((name, i) => [name, new KeyedCollection(maps[i]!, this.#access)]);
     this.#state = Object.freeze(Object.fromEntries(collections) as State);
-    this.#due?.forget();
+    this.changed();
   }
 
-  /** Creates empty maps, in an order that does not depend on the definition's. */
-  #mapsOf(store: KeyedStore): ReadonlyMap<string, KeyedMap> {
-    const names = Object.keys(this.#definition.collections).sort();
-    return new Map(names.map((name) => [name, store.map()]));
-  }
-
-  /** Returns the call in a decoded command or query: `[name, input]`, or the name alone. */
-  protected callOf(decoded: unknown): unknown {
-    return decoded;
-  }
-
+  /** Returns the name and the input of a command or query. */
   #callIn(bytes: Uint8Array, start: number, end: number): readonly unknown[] {
-    const call = this.callOf(readInput(bytes, start, end));
+    const decoded = readInput(bytes, start, end);
+    const call = this.#isPart ? (decoded as unknown[]).slice(1) : decoded;
     return Array.isArray(call) && call.length <= 2 ? call : [call];
   }
 
-  #find(
-    calls: Calls,
-    kind: 'command' | 'query',
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-  ): { run: Call; input: unknown } {
-    const [name, input] = this.#callIn(bytes, start, end);
-    if (typeof name === 'string' && Object.hasOwn(calls, name)) return { run: calls[name]!, input };
-    const known = Object.keys(calls).join(', ') || 'none';
-    const found = typeof name === 'string' ? `There is no ${kind} ${JSON.stringify(name)}` : `Not a ${kind}`;
-    throw new CommandError(`${found}. Send [name, input] with one of these names: ${known}.`);
+  /** @throws CommandError if the command must not run yet */
+  protected assertActive(_command: string): void {
+    // Only parts have features.
   }
+}
+
+/** @throws CommandError unless `calls` has a function of that name */
+function assertCall(calls: Calls, kind: 'command' | 'query', name: unknown): asserts name is string {
+  if (typeof name === 'string' && Object.hasOwn(calls, name)) return;
+  const known = Object.keys(calls).join(', ') || 'none';
+  const found = typeof name === 'string' ? `There is no ${kind} ${JSON.stringify(name)}` : `Not a ${kind}`;
+  throw new CommandError(`${found}. Send [name, input] with one of these names: ${known}.`);
 }
 
 /** Reads the beginning of a snapshot, and returns how many collections follow. */
@@ -262,9 +296,6 @@ async function readCount(reader: ChunkReader): Promise<number> {
   if (format !== FORMAT) throw damaged(`format ${format} of the collections is unknown`);
   return reader.u32();
 }
-
-/** For callers other than nodes. */
-const NO_CHANGE: ChangeMeta = { index: 0, timeMs: 0, revision: 0 };
 
 /** Whether an error comes from a lack of stack or memory, and may therefore have occurred on this node only. */
 function isExhaustion(error: unknown): boolean {

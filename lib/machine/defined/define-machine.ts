@@ -1,6 +1,11 @@
-import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { badArgument } from '../../../protocol/errors.ts';
-import { type CollectionDefinition, CollectionMachine } from './collection-machine.ts';
+import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
+import { faultOfName, type StateMachine } from '../state-machine.ts';
+import {
+  type CollectionDefinition,
+  CollectionMachine,
+  type CollectionMachineDefinition,
+} from './collection-machine.ts';
 import type {
   Collections,
   CollectionType,
@@ -9,10 +14,12 @@ import type {
   QueryFunctions,
   ReadonlyCollections,
   TypedMachine,
-  WaitFunctions,
 } from './machine-types.ts';
-import { type MachineDefinition, WholeStateMachine } from './whole-state-machine.ts';
-import { faultOfName, type StateMachine, type TickMeta } from '../state-machine.ts';
+import {
+  type MachineDefinition,
+  type WholeStateDefinition,
+  WholeStateMachine,
+} from './whole-state-machine.ts';
 
 /**
  * Declares a collection of a machine. In TypeScript, its type parameter is the type of the values.
@@ -23,52 +30,6 @@ import { faultOfName, type StateMachine, type TickMeta } from '../state-machine.
 // eslint-disable-next-line @typescript-eslint/no-explicit-any -- without a type, as in JavaScript, values can be anything
 export function collection<Value = any>(): CollectionType<Value> {
   return {};
-}
-
-/** The definition of a machine whose state is collections, for `defineMachine`. */
-export interface CollectionMachineDefinition<
-  Types extends CollectionTypes,
-  Commands extends CommandFunctions<Collections<Types>>,
-  Queries extends QueryFunctions<ReadonlyCollections<Types>>,
-> {
-  /**
-   * Stored with the machine's data. A node refuses the data of a machine with another name, so never change it. 1 to
-   * 255 bytes.
-   */
-  readonly name: string;
-  /** Raise it when you add a collection (docs/embedding.md, "Changing a machine"). Default: 1. */
-  readonly version?: number | undefined;
-  /** The oldest version whose data this one can read. Default: `version`. */
-  readonly oldestVersion?: number | undefined;
-  /** The state, by name: `{ accounts: collection<Account>() }`. */
-  readonly collections: Types;
-  /**
-   * The commands that clients can send. Each runs on every replica and must have the same effect on all of them: it may
-   * use no clock but `meta.timeMs`, no randomness and no I/O. If it throws, nothing is changed, and the caller gets
-   * `BAD_COMMAND` with the message.
-   */
-  readonly commands: Commands;
-  /** The queries that clients can send. They must not change anything. */
-  readonly queries?: Queries | undefined;
-  /**
-   * For queries whose answer may wait for something new: each returns for how many milliseconds; 0 means that there is
-   * something to answer now. It gets the collections and the query's input, and is asked again after each change. Only
-   * queries of the level `local` wait. When the time is over, they are answered as the state is then.
-   */
-  readonly waits?: WaitFunctions<ReadonlyCollections<Types>, Queries> | undefined;
-  /**
-   * The names of the commands that add no data, but only remove or change some. A cluster whose disks or memory are nearly
-   * full still accepts these, so that clients can make room. Default: none.
-   */
-  readonly makesRoom?: readonly (keyof Commands & string)[] | undefined;
-  /** Returns when to call `tick` next, in milliseconds since 1970; null if nothing is due. Called after each change. */
-  readonly dueMs?: ((state: ReadonlyCollections<Types>) => number | null) | undefined;
-  /**
-   * Does whatever is due at `meta.timeMs`, under the same rules as commands. Every replica calls it at the same place
-   * in the log. Handle a limited number of items per call: if more is due, the next call follows soon. Each new leader
-   * also causes one call (`meta.newLeader`), whether or not anything is due. An error in it stops the node.
-   */
-  readonly tick?: ((state: Collections<Types>, meta: TickMeta) => void) | undefined;
 }
 
 /**
@@ -126,18 +87,18 @@ export function defineMachine<State, Command = unknown, Query = unknown, Result 
 export function defineMachine(definition: unknown): StateMachine {
   if (typeof definition !== 'object' || definition === null)
     throw invalid('Give a definition: { name, collections, commands, queries }.');
-  if ('collections' in definition)
-    return new CollectionMachine(checkDefinition(definition as GivenDefinition));
-  return defineWholeState(definition as MachineDefinition<unknown, unknown, unknown, unknown, unknown>);
+  if ('collections' in definition) {
+    checkCollectionDefinition(definition as CollectionDefinition);
+    return new CollectionMachine(definition as CollectionDefinition);
+  }
+  checkWholeStateDefinition(definition as WholeStateDefinition);
+  return new WholeStateMachine(definition as WholeStateDefinition);
 }
 
 /** @internal */
-export type GivenDefinition = Partial<CollectionDefinition> & Pick<CollectionDefinition, 'name'>;
-
-/** @internal */
-export function checkDefinition(given: GivenDefinition): CollectionDefinition {
-  const { name, version = 1, oldestVersion, collections, commands, queries = {}, waits = {} } = given;
-  const { makesRoom, dueMs, tick } = given;
+export function checkCollectionDefinition(given: CollectionDefinition): void {
+  const { name, version = 1, oldestVersion, collections, commands } = given;
+  const { queries = {}, waits = {}, makesRoom = [] } = given;
   const fault = faultOfName({ name, version, oldestVersion });
   if (fault !== null) throw invalid(fault);
   if (!isPlainObject(collections)) throw invalid('Give collections as { name: collection() }.');
@@ -145,10 +106,9 @@ export function checkDefinition(given: GivenDefinition): CollectionDefinition {
     if (!isPlainObject(calls)) throw invalid(`Give ${kind} as { name: function }.`);
     for (const [call, run] of Object.entries(calls)) assertSynchronous(call, run);
   }
-  if (makesRoom !== undefined && !Array.isArray(makesRoom))
-    throw invalid('Give makesRoom as a list of commands.');
-  for (const command of (makesRoom ?? []) as readonly string[])
-    if (!Object.hasOwn(commands!, command))
+  if (!Array.isArray(makesRoom)) throw invalid('Give makesRoom as a list of commands.');
+  for (const command of makesRoom as readonly string[])
+    if (!Object.hasOwn(commands, command))
       throw invalid(`makesRoom: there is no command ${JSON.stringify(command)}.`);
   if (!isPlainObject(waits)) throw invalid('Give waits as { query: function }.');
   for (const [query, waitMs] of Object.entries(waits)) {
@@ -156,31 +116,14 @@ export function checkDefinition(given: GivenDefinition): CollectionDefinition {
     assertSynchronous(query, waitMs);
   }
   assertTimers(given);
-  return {
-    name,
-    version,
-    oldestVersion,
-    collections,
-    commands: commands!,
-    queries,
-    waits,
-    makesRoom,
-    dueMs,
-    tick,
-  };
 }
 
-function defineWholeState<State, Command, Query, Result, Answer>(
-  definition: MachineDefinition<State, Command, Query, Result, Answer>,
-): StateMachine {
-  const fault = faultOfName(definition);
+function checkWholeStateDefinition(given: WholeStateDefinition): void {
+  const fault = faultOfName(given);
   if (fault !== null) throw invalid(fault);
-  for (const name of ['initial', 'apply', 'query'] as const) assertSynchronous(name, definition[name]);
-  if (definition.makesRoom !== undefined) assertSynchronous('makesRoom', definition.makesRoom);
-  assertTimers(definition);
-  const machine = new WholeStateMachine(definition);
-  machine.tryOut();
-  return machine;
+  for (const name of ['initial', 'apply', 'query'] as const) assertSynchronous(name, given[name]);
+  if (given.makesRoom !== undefined) assertSynchronous('makesRoom', given.makesRoom);
+  assertTimers(given);
 }
 
 function assertTimers(definition: { readonly dueMs?: unknown; readonly tick?: unknown }): void {
@@ -198,6 +141,7 @@ function assertSynchronous(name: string, given: unknown): void {
     throw invalid(`${name}() must answer at once: it can be neither async nor a generator.`);
 }
 
-function invalid(fault: string): TypeError {
+/** @internal */
+export function invalid(fault: string): TypeError {
   return badArgument(new TypeError(fault));
 }

@@ -1,17 +1,16 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
-import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { badArgument, CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
-import { encodeAnswer, encodeResult } from './machine-answers.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
-import { CommandError } from './command-error.ts';
-import { DueTime, synchronous } from './program-calls.ts';
-import { readInput } from './read-input.ts';
-import { assertValuesOnly, decodeState, encodeSaved, encodeState } from './saved-state.ts';
-import { StateMemory } from './state-memory.ts';
 import type { ApplyMeta, SnapshotView, StateMachine, TickMeta } from '../state-machine.ts';
+import { CommandError } from './command-error.ts';
+import { DefinedMachine, synchronous } from './defined-machine.ts';
+import { encodeAnswer, encodeResult } from './machine-answers.ts';
+import { readInput } from './read-input.ts';
+import { assertValuesOnly, decodeState, encodeSaved, encodeState, StateMemory } from './saved-state.ts';
 
 /**
  * The definition of a machine for `defineMachine`. Commands, queries, results and states can be anything that msgpack
@@ -75,50 +74,38 @@ export interface MachineDefinition<State, Command, Query, Result, Answer> {
   readonly load?: ((saved: unknown, version: number) => State) | undefined;
 }
 
+export type WholeStateDefinition = MachineDefinition<unknown, unknown, unknown, unknown, unknown>;
+
 const SNAPSHOT_CHUNK_BYTES = 256 * 1024;
 
 /** A machine whose state is one JavaScript value. Each snapshot encodes all of it at once. */
-export class WholeStateMachine<State, Command, Query, Result, Answer> implements StateMachine {
-  readonly name: string;
-  readonly version: number;
-  readonly oldestVersion: number;
-  readonly keeps: readonly string[] = [];
-  // Absent if they are not defined, because nodes check whether the methods exist.
-  readonly dueMs?: () => number | null;
-  readonly tick?: (meta: TickMeta) => void;
-  readonly makesRoom?: NonNullable<StateMachine['makesRoom']>;
-  readonly #definition: MachineDefinition<State, Command, Query, Result, Answer>;
+export class WholeStateMachine extends DefinedMachine implements StateMachine {
+  readonly #definition: WholeStateDefinition;
   readonly #memory = new StateMemory();
-  #state: State;
-  #due: DueTime | null = null;
+  #state: unknown;
 
-  constructor(definition: MachineDefinition<State, Command, Query, Result, Answer>) {
-    this.name = definition.name;
-    this.version = definition.version;
-    this.oldestVersion = definition.oldestVersion ?? definition.version;
+  /** @throws TypeError if the initial state cannot be saved and loaded */
+  constructor(definition: WholeStateDefinition) {
+    super(definition.name, definition.version, definition.oldestVersion);
     this.#definition = definition;
-    this.#state = definition.initial();
+    this.#state = this.#savedAndLoaded(definition.initial());
     const { makesRoom, dueMs, tick } = definition;
     if (makesRoom !== undefined)
-      this.makesRoom = (bytes, start, end) => makesRoom(readInput(bytes, start, end) as Command);
-    if (dueMs === undefined || tick === undefined) return;
-    const due = new DueTime(() => dueMs(this.#state));
-    const run: (state: State, meta: TickMeta) => unknown = tick;
-    this.#due = due;
-    this.dueMs = () => due.get();
-    this.tick = (meta) => {
-      due.forget();
-      synchronous('tick', run(this.#state, meta));
-    };
+      this.makesRoom = (bytes, start, end) => makesRoom(readInput(bytes, start, end));
+    if (dueMs !== undefined && tick !== undefined)
+      this.setTimers(
+        () => dueMs(this.#state),
+        (meta) => tick(this.#state, meta),
+      );
   }
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ApplyMeta): number {
     const { index, timeMs } = meta;
-    this.#due?.forget();
+    this.changed();
     // All commands of an entry share one `meta` object. A state that stored this object twice could not be saved, so
     // each command gets a copy.
     const run = (command: unknown): unknown => {
-      const result = this.#definition.apply(this.#state, command as Command, { index, timeMs });
+      const result = this.#definition.apply(this.#state, command, { index, timeMs });
       // `instanceof`, as in `encodeResult` (that file explains why): a promise from another realm has always been
       // treated as an object.
       return result instanceof Promise ? synchronous('a machine', result) : result;
@@ -128,36 +115,8 @@ export class WholeStateMachine<State, Command, Query, Result, Answer> implements
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
     const run = (query: unknown): unknown =>
-      synchronous('a machine', this.#definition.query(this.#state, query as Query));
+      synchronous('a machine', this.#definition.query(this.#state, query));
     return this.#answer(bytes, start, end, out, run, encodeAnswer);
-  }
-
-  /**
-   * Saves and loads the state once, so that a state that cannot be saved is detected now and not at the first snapshot.
-   */
-  tryOut(): void {
-    try {
-      const saved = this.#save(this.#state);
-      const loaded = this.#load(decodeState(saved), this.version);
-      const again = this.#save(loaded);
-      if (!isDeepStrictEqual(decodeState(saved), decodeState(again)))
-        throw new TypeError('the state that load() returns is saved differently');
-      // Without `load`, the saved form of a `Map` would become the state itself, and the first command would find no
-      // `get`.
-      if (this.#definition.load === undefined && !isPlainState(this.#state))
-        throw new TypeError('it is not a plain object: define load() for it');
-      // Check this last: by now it is certain that no object in the state contains itself.
-      if (this.#definition.save === undefined) assertValuesOnly(this.#state);
-      // Use the loaded copy: `{ ...DEFAULTS }` shares its nested objects with every other machine of this process.
-      this.#state = loaded;
-    } catch (cause) {
-      const reason = messageOf(cause);
-      throw badArgument(
-        new TypeError(`The state of machine "${this.name}" cannot be saved and loaded: ${reason}.`, {
-          cause,
-        }),
-      );
-    }
   }
 
   snapshot(): SnapshotView {
@@ -185,7 +144,7 @@ export class WholeStateMachine<State, Command, Query, Result, Answer> implements
     }
     try {
       this.#state = this.#load(saved, version);
-      this.#due?.forget();
+      this.changed();
     } catch (cause) {
       // The checksums of these bytes have been verified, so they are what `save` returned, and the error is in `load`.
       throw new CordwoodError('MACHINE_FAILED', `machine "${this.name}" threw in load: ${String(cause)}`, {
@@ -194,16 +153,39 @@ export class WholeStateMachine<State, Command, Query, Result, Answer> implements
     }
   }
 
-  #save(state: State, memory?: StateMemory): Uint8Array {
+  /**
+   * Saves and loads a state, so that one that cannot be saved is detected now and not at the first snapshot. Returns the
+   * loaded copy, because `{ ...DEFAULTS }` shares its nested objects with every other machine of this process.
+   */
+  #savedAndLoaded(state: unknown): unknown {
+    try {
+      const saved = this.#save(state);
+      const loaded = this.#load(decodeState(saved), this.version);
+      if (!isDeepStrictEqual(decodeState(saved), decodeState(this.#save(loaded))))
+        throw new TypeError('the state that load() returns is saved differently');
+      // Without `load`, the saved form of a `Map` would become the state itself, and the first command would find no
+      // `get`.
+      if (this.#definition.load === undefined && !isPlainState(state))
+        throw new TypeError('it is not a plain object: define load() for it');
+      // Check this last: by now it is certain that no object in the state contains itself.
+      if (this.#definition.save === undefined) assertValuesOnly(state);
+      return loaded;
+    } catch (cause) {
+      const message = `The state of machine "${this.name}" cannot be saved and loaded: ${messageOf(cause)}.`;
+      throw badArgument(new TypeError(message, { cause }));
+    }
+  }
+
+  #save(state: unknown, memory?: StateMemory): Uint8Array {
     const { save } = this.#definition;
     return save === undefined
       ? encodeState(state, memory)
       : encodeSaved(synchronous('save', save(state)), memory);
   }
 
-  #load(saved: unknown, version: number): State {
+  #load(saved: unknown, version: number): unknown {
     const { load } = this.#definition;
-    if (load === undefined) return saved as State;
+    if (load === undefined) return saved;
     const state = synchronous('load', load(saved, version));
     // `load` lacks a `return` for an old version. Stop now, because the next snapshot would replace the good one.
     if (state === undefined) throw new TypeError('load returned nothing');

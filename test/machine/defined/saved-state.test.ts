@@ -1,8 +1,12 @@
 import { deepStrictEqual } from 'node:assert';
 import { runInNewContext } from 'node:vm';
 import t from 'tap';
-import { decodeState, encodeSaved, encodeState } from '../../../lib/machine/defined/saved-state.ts';
-import { StateMemory } from '../../../lib/machine/defined/state-memory.ts';
+import {
+  decodeState,
+  encodeSaved,
+  encodeState,
+  StateMemory,
+} from '../../../lib/machine/defined/saved-state.ts';
 import fc from '../../support/fast-check.ts';
 
 t.test('a string that was cut in the middle of a character is restored unchanged', async (t) => {
