@@ -31,7 +31,8 @@ t.test('commands that npx runs end with it', { skip: !existsSync('/proc/self/cmd
     [`lock l -- sh -c 'echo begun; exec sleep 600'`, /begun/],
   ] as const) {
     const script = `'${process.execPath}' '${PROGRAM}'`;
-    const env = { ...process.env, CORDWOOD_ADDR: server.address, npm_lifecycle_script: script };
+    // If the tests run under nohup, `_` says so, and the command would rightly outlive its shell.
+    const env = { ...process.env, _: 'npx', CORDWOOD_ADDR: server.address, npm_lifecycle_script: script };
     // A shell that has more to do does not turn into the command.
     const shell = start('/bin/sh', ['-c', `${script} ${args}; exit`], { env });
     await until(`${args} to begin`, () => begun.test(shell.stdout()));
