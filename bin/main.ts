@@ -5,33 +5,34 @@ import { acceptQuotes, joinLists, readPaths, refuseEmpty } from './command-line/
 import { debugStack } from '../lib/util/logger.ts';
 import { VERSION } from '../lib/version.ts';
 import { OPERATIONS } from '../protocol/machines/tables.ts';
-import { type CommandModule, DATA_COMMANDS } from './data/data-commands.ts';
 
-const cluster = (): Promise<CommandModule> => import('./commands/cluster.ts');
-const files = (): Promise<CommandModule> => import('./commands/files.ts');
+interface CommandModule {
+  /** @param only the command that is about to run, if it is known; the module need not add its others */
+  register(program: Command, only?: string): void;
+}
 
-const COMMANDS: Readonly<Record<string, () => Promise<CommandModule>>> = {
-  start: () => import('./commands/start.ts'),
-  local: () => import('./commands/local.ts'),
-  ...DATA_COMMANDS,
-  watch: () => import('./data/watch.ts'),
-  lock: () => import('./data/lock.ts'),
-  nc: () => import('./commands/nc.ts'),
-  dapr: () => import('./commands/dapr.ts'),
-  status: cluster,
-  members: cluster,
-  member: () => import('./commands/member.ts'),
-  transfer: cluster,
-  activate: cluster,
-  explain: cluster,
-  reload: cluster,
-  token: () => import('./commands/token.ts'),
-  backup: files,
-  restore: files,
-  inspect: files,
-  recover: files,
-  cert: () => import('./commands/cert.ts'),
-};
+/**
+ * The modules in the order of the help, each with the first words of its commands. A command line loads only the one that
+ * it needs.
+ */
+const MODULES: readonly (readonly [words: readonly string[], load: () => Promise<CommandModule>])[] = [
+  [['start'], () => import('./commands/start.ts')],
+  [['local'], () => import('./commands/local.ts')],
+  [
+    OPERATIONS.flatMap(({ command }) => command?.split(' ', 1) ?? []),
+    () => import('./commands/operations.ts'),
+  ],
+  [['watch'], () => import('./commands/watch.ts')],
+  [['lock'], () => import('./commands/lock.ts')],
+  [['nc'], () => import('./commands/nc.ts')],
+  [['dapr'], () => import('./commands/dapr.ts')],
+  [['status', 'members', 'explain'], () => import('./commands/status.ts')],
+  [['member', 'transfer', 'activate'], () => import('./commands/member.ts')],
+  [['reload'], () => import('./commands/reload.ts')],
+  [['token'], () => import('./commands/token.ts')],
+  [['backup', 'restore', 'inspect', 'recover'], () => import('./commands/files.ts')],
+  [['cert'], () => import('./commands/cert.ts')],
+];
 
 /** Runs the command line and resolves to the exit status. */
 export async function main(args: readonly string[]): Promise<number> {
@@ -42,15 +43,14 @@ export async function main(args: readonly string[]): Promise<number> {
       ? ['start', ...joinLists(args)]
       : joinLists(args);
   const program = newProgram();
-  const named = Object.hasOwn(COMMANDS, given[0] ?? '') ? COMMANDS[given[0]!] : undefined;
-  const wanted =
-    named !== undefined ? [named] : ASKS_VERSION.has(given[0] ?? '') ? [] : Object.values(COMMANDS);
-  for (const load of new Set(wanted)) (await load()).register(program);
+  const [word = ''] = given;
+  const [, load] = MODULES.find(([words]) => words.includes(word)) ?? [];
+  if (load !== undefined) (await load()).register(program, word);
+  else if (!ASKS_VERSION.has(word)) for (const [, each] of MODULES) (await each()).register(program);
   try {
     if (given.length === 0) program.help();
     acceptQuotes(program);
-    const start = program.commands.find((command) => command.name() === 'start');
-    if (given[0] === 'start') readEnvironment(start!, given);
+    if (word === 'start') readEnvironment(program.commands[0]!, given);
     await program.parseAsync(given, { from: 'user' });
     return Number(process.exitCode ?? ExitCode.ok);
   } catch (error) {

@@ -1,4 +1,4 @@
-import { Client, type ClientOptions } from '../../lib/client/index.ts';
+import type { Client, ClientOptions } from '../../lib/client/index.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { ClusterOptions } from '../command-line/cluster-options.ts';
 import { connectOptions } from './connect-options.ts';
@@ -18,6 +18,8 @@ export async function whileConnected<T>(
   more?: Partial<ClientOptions>,
 ): Promise<T> {
   const timeoutMs = options.timeout;
+  // Loaded here, so that help and mistakes in a command line need not wait for it.
+  const { Client } = await import('../../lib/client/index.ts');
   const client = await Client.connect({
     ...connectOptions(options),
     timeoutMs,

@@ -17,9 +17,9 @@ export interface ClusterOptions extends ConnectionOptions {
   readonly timeout: number;
 }
 
-export function clusterOptions(command: Command): Command {
+export function clusterOptions(command: Command, timeoutMs = 5_000): Command {
   return connectionOptions(command)
-    .option('--timeout <ms>', 'time limit', time('--timeout', { min: 1, max: 3_600_000 }), 5_000)
+    .option('--timeout <ms>', 'time limit', time('--timeout', { min: 1, max: 3_600_000 }), timeoutMs)
     .option('--json', 'print JSON');
 }
 

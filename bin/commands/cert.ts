@@ -1,7 +1,40 @@
+import { randomBytes, X509Certificate } from 'node:crypto';
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs';
+import { isIP } from 'node:net';
+import path from 'node:path';
 import { type Command, Option } from 'commander';
+import { textOf } from '../../lib/bytes/marked-text.ts';
+import { isUserName, USER_NAME_FORM } from '../../lib/server/access/identities.ts';
+import { certificateNames, nodeUri, userUri } from '../../lib/transport/certificates/certificate-names.ts';
+import {
+  type CertificateRequest,
+  createAuthority,
+  issueCertificate,
+  type KeyPair,
+} from '../../lib/transport/certificates/issue-certificate.ts';
+import {
+  certificatesIn,
+  dateFault,
+  type PemSource,
+  readCertificates,
+  timeText,
+} from '../../lib/transport/certificates/read-certificates.ts';
+import { counted, oneLine } from '../../lib/util/text.ts';
+import { parseAddress } from '../../protocol/address.ts';
+import { oneAddress } from '../cluster/addresses.ts';
+import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
 import { integer } from '../command-line/numbers.ts';
+import { printLine } from '../terminal/print.ts';
 
-const certificates = () => import('../certificates.ts');
 const MADE_DIRECTORY = 'directory that "cordwood cert new" has written';
 
 export function register(program: Command): void {
@@ -27,9 +60,7 @@ export function register(program: Command): void {
     )
     .option('--name <name>', 'name of the cluster in the certificates (default: a random one)')
     .addOption(days())
-    .action(async (dir: string, options: { nodes: string; name?: string; days: number }) => {
-      (await certificates()).newCluster(dir, options);
-    });
+    .action(newCluster);
   cert
     .command('node')
     .summary('make the certificate of one node')
@@ -40,9 +71,7 @@ export function register(program: Command): void {
     .argument('<id>', 'number of the node', integer('a node id', 1, Number.MAX_SAFE_INTEGER))
     .argument('<host...>', 'names and IP addresses at which the node is reached')
     .addOption(days())
-    .action(async (dir: string, id: number, hosts: string[], options: { days: number }) => {
-      (await certificates()).issueForNode(dir, id, hosts, options.days);
-    });
+    .action(issueForNode);
   cert
     .command('client')
     .summary('make a certificate for a client')
@@ -52,18 +81,14 @@ export function register(program: Command): void {
     .argument('<dir>', MADE_DIRECTORY)
     .argument('<name>', 'name of the client')
     .addOption(days())
-    .action(async (dir: string, name: string, options: { days: number }) => {
-      (await certificates()).issueForClient(dir, name, options.days);
-    });
+    .action(issueForClient);
   cert
     .command('renew')
     .summary('renew all certificates')
     .description('Renews all certificates in the directory, for the same names and with new keys.')
     .argument('<dir>', MADE_DIRECTORY)
     .addOption(days())
-    .action(async (dir: string, options: { days: number }) => {
-      (await certificates()).renewAll(dir, options.days);
-    });
+    .action(renewAll);
   cert
     .command('replace-ca')
     .summary('make a new authority beside the old one')
@@ -71,17 +96,13 @@ export function register(program: Command): void {
       'Makes a new authority beside the old one. Nodes and clients must trust both until all certificates are renewed.',
     )
     .argument('<dir>', MADE_DIRECTORY)
-    .action(async (dir: string) => {
-      (await certificates()).beginReplacement(dir);
-    });
+    .action(beginReplacement);
   cert
     .command('retire-ca')
     .summary('remove the old authority')
     .description('Removes the old authority, once all certificates are from the new one.')
     .argument('<dir>', MADE_DIRECTORY)
-    .action(async (dir: string) => {
-      (await certificates()).endReplacement(dir);
-    });
+    .action(endReplacement);
   cert
     .command('show')
     .summary('print whom a certificate names, and when it expires')
@@ -89,7 +110,299 @@ export function register(program: Command): void {
       'Prints whom a certificate names and when it expires. Exits with status 1 if it, or its key and authority in a directory, cannot be used.',
     )
     .argument('<file>', 'a certificate, or a directory with tls.crt, tls.key and ca.crt')
-    .action(async (file: string) => {
-      process.exitCode = (await certificates()).showCertificate(file);
+    .action(showCertificate);
+}
+
+/** With these names, programs on the node's own machine can also verify the certificate. */
+const LOCAL = ['localhost', '127.0.0.1', '::1'];
+const DAY_MS = 86_400_000;
+const CLUSTER_NAME = /^[a-z\d][a-z\d.-]{0,39}$/i;
+const HOST_NAME =
+  /^(?=.{1,253}$)([a-z\d_]([a-z\d_-]{0,61}[a-z\d_])?)(\.[a-z\d_]([a-z\d_-]{0,61}[a-z\d_])?)*$/i;
+
+interface CertOptions {
+  readonly days: number;
+}
+
+/** `cordwood cert new` */
+function newCluster(
+  dir: string,
+  { nodes, name, days }: CertOptions & { nodes: string; name?: string },
+): void {
+  const cluster = name ?? `c-${randomBytes(4).toString('hex')}`;
+  if (!CLUSTER_NAME.test(cluster))
+    throw new UsageError(`--name ${cluster}: use up to 40 letters, digits, dots and dashes`);
+  // Everything is checked before anything is written.
+  const hosts = nodes.split(',').map((node) => node.split('+').map(hostOf));
+  refuseAuthority(dir);
+  const authority = newAuthority(cluster);
+  for (const [i, names] of hosts.entries()) writeForNode(dir, { cluster, authority }, i + 1, names, days);
+  writeAuthority(dir, authority);
+  printLine(`${path.join(dir, 'ca')}: the authority of cluster ${cluster}. Keep ca.key away from the nodes.`);
+  const first = path.join(dir, 'node1');
+  printLine(
+    `Next: copy ${first} to node 1 and so on, and start each node with --certs and the path there. ` +
+      `Clients trust the nodes with ${path.join(dir, 'ca', 'ca.crt')}.`,
+  );
+}
+
+/** `cordwood cert node` */
+function issueForNode(dir: string, id: number, hosts: readonly string[], { days }: CertOptions): void {
+  const place = writeForNode(dir, openAuthority(dir), id, hosts.map(hostOf), days);
+  printLine(
+    `Next: copy ${place} to node ${id}. A node that has --certs picks up the new files automatically.`,
+  );
+}
+
+/** `cordwood cert client` */
+function issueForClient(dir: string, name: string, { days }: CertOptions): void {
+  if (!isUserName(name))
+    throw new UsageError(`${JSON.stringify(name)}: the name of a client ${USER_NAME_FORM}`);
+  const own = openAuthority(dir);
+  const place = path.join(dir, `client-${name}`);
+  write(place, own, clientRequest(own.cluster, name, days));
+  printLine(`Next: give ${place} to the client, and name ${name} in the nodes' --auth file with its rights.`);
+}
+
+/** `cordwood cert renew` */
+function renewAll(dir: string, { days }: CertOptions): void {
+  const own = openAuthority(dir);
+  for (const place of certificateDirectories(dir)) {
+    const { hosts, nodeId, user } = certificateNames(certificateAt(place).subjectAltName);
+    if (nodeId !== null) write(place, own, nodeRequest(own.cluster, nodeId, hosts, days));
+    else if (user !== null) write(place, own, clientRequest(own.cluster, user, days));
+  }
+  printLine(
+    'Next: copy the directories to their nodes and clients. Nodes pick up the new files automatically.',
+  );
+}
+
+function writeForNode(
+  dir: string,
+  own: AuthorityDirectory,
+  id: number,
+  hosts: readonly string[],
+  days: number,
+): string {
+  const place = path.join(dir, `node${id}`);
+  write(place, own, nodeRequest(own.cluster, id, [...new Set([...hosts, ...LOCAL])], days));
+  return place;
+}
+
+function nodeRequest(
+  cluster: string,
+  id: number,
+  hosts: readonly string[],
+  days: number,
+): CertificateRequest {
+  return {
+    commonName: `node ${id}`,
+    hosts,
+    uris: [nodeUri(cluster, id)],
+    usages: ['server', 'client'],
+    days,
+  };
+}
+
+function clientRequest(cluster: string, name: string, days: number): CertificateRequest {
+  return { commonName: name, uris: [userUri(cluster, name)], usages: ['client'], days };
+}
+
+function write(place: string, { authority }: AuthorityDirectory, request: CertificateRequest): void {
+  const { validTo } = new X509Certificate(authority.certificate);
+  const daysLeft = Math.floor((Date.parse(validTo) - Date.now()) / DAY_MS);
+  if (request.days > daysLeft)
+    throw new UsageError(
+      `--days ${request.days}: the authority itself is valid for ${counted(daysLeft, 'more day')}. Choose at most that, or replace it first: cordwood cert replace-ca ${path.dirname(place)}`,
+    );
+  const issued = issueCertificate(authority, request);
+  writeCertificate(place, issued, authority.certificate);
+  const names = request.hosts === undefined ? '' : `, reached as ${request.hosts.join(', ')}`;
+  const until = new Date(new X509Certificate(issued.certificate).validTo).toISOString().slice(0, 10);
+  printLine(`${place}: ${request.commonName}${names}, valid until ${until}`);
+}
+
+/** Returns a host without the port that it has in `--cluster`. */
+function hostOf(given: string): string {
+  const text = given.trim();
+  const host =
+    isIP(text) === 0 && text !== '' ? parseAddress(oneAddress(text, 'a host', { port: 1 })).host : text;
+  if (isIP(host) !== 0 || HOST_NAME.test(host)) return host;
+  throw new UsageError(`${JSON.stringify(given)} is neither a host name nor an IP address`);
+}
+
+const COPY = 'copy the directories to their nodes, and ca/ca.crt to the clients';
+
+/**
+ * `cordwood cert replace-ca`. The old authority stays in `ca.crt`, after the new one: nodes and clients must trust the
+ * new one before they meet the first certificate from it.
+ */
+function beginReplacement(dir: string): void {
+  const { cluster, authority } = openAuthority(dir);
+  const [current, older] = authoritiesIn(authority);
+  if (older !== undefined)
+    throw new UsageError(
+      `${dir} has two authorities already: finish with "cordwood cert renew ${dir}" and "cordwood cert retire-ca ${dir}"`,
+    );
+  const next = newAuthority(cluster);
+  trust(dir, next.certificate + String(current!), next.key);
+  printLine(`Next: ${COPY}. They then trust both authorities. After that, run "cordwood cert renew ${dir}".`);
+}
+
+/** `cordwood cert retire-ca` */
+function endReplacement(dir: string): void {
+  const [current, older] = authoritiesIn(openAuthority(dir).authority);
+  if (older === undefined) throw new UsageError(`${dir} has only one authority: there is none to remove`);
+  const outdated = certificateDirectories(dir).find(
+    (place) => !certificateAt(place).verify(current!.publicKey),
+  );
+  if (outdated !== undefined)
+    throw new UsageError(
+      `the certificate in ${outdated} is from the old authority: run "cordwood cert renew ${dir}", and copy the directories first`,
+    );
+  trust(dir, String(current!));
+  printLine(`Next: ${COPY}. They then no longer trust the old authority.`);
+}
+
+function trust(dir: string, authorities: string, key?: string): void {
+  if (key !== undefined) replaceFile(path.join(dir, 'ca', 'ca.key'), key, 0o600);
+  for (const place of [path.join(dir, 'ca'), ...certificateDirectories(dir)])
+    replaceFile(path.join(place, 'ca.crt'), authorities, 0o644);
+}
+
+/** `cordwood cert show` */
+function showCertificate(given: string): void {
+  const isDirectory = statSync(given).isDirectory();
+  const file = isDirectory ? path.join(given, 'tls.crt') : given;
+  const certificate = certificateIn(file);
+  const { hosts, cluster, nodeId, user } = certificateNames(certificate.subjectAltName);
+  const [from, to] = [Date.parse(certificate.validFrom), Date.parse(certificate.validTo)];
+  const left = Math.floor((to - Date.now()) / DAY_MS);
+  const lines: [string, string][] = [
+    ['name', certificate.subject.replaceAll('\n', ', ')],
+    ['issued by', certificate.issuer.replaceAll('\n', ', ')],
+    [
+      'valid',
+      `${timeText(from)} to ${timeText(to)} (${left < 0 ? 'expired' : `${counted(left, 'day')} left`})`,
+    ],
+  ];
+  if (nodeId !== null) lines.push(['for', `node ${nodeId} of cluster ${cluster}`]);
+  if (user !== null) lines.push(['for', `client ${user} of cluster ${cluster}`]);
+  if (certificate.ca) lines.push(['for', 'issuing other certificates']);
+  if (hosts.length > 0) lines.push(['reached as', hosts.join(', ')]);
+  for (const [label, text] of lines) printLine(`${`${label}:`.padEnd(12)}${oneLine(text)}`);
+  const fault = isDirectory ? faultIn(given) : dateFault({ validFrom: from, validTo: to });
+  if (fault === null) return;
+  printLine(`problem:    ${oneLine(fault)}`);
+  process.exitCode = ExitCode.negative;
+}
+
+/** Returns the first certificate of a file, which may also be in the binary format of `.cer` files. */
+function certificateIn(file: string): X509Certificate {
+  const source = pemFile(file);
+  return source.text.includes('-----BEGIN ')
+    ? certificatesIn(source)[0]!
+    : new X509Certificate(readFileSync(file));
+}
+
+/** Returns why a node could not use the directory. */
+function faultIn(dir: string): string | null {
+  const source = (name: string): PemSource => pemFile(path.join(dir, name));
+  try {
+    const all = readCertificates({
+      cert: source('tls.crt'),
+      key: source('tls.key'),
+      ca: source('ca.crt'),
     });
+    return all.hasAuthority ? dateFault(all) : 'tls.crt was not issued by an authority in ca.crt';
+  } catch (error) {
+    return (error as Error).message;
+  }
+}
+
+/** The name of the authority contains that of the cluster, so that later certificates get the same one. */
+const AUTHORITY_NAME = 'Cordwood cluster ';
+/** Twice the longest `--days`: an authority has to outlive the certificates that replace the first ones. */
+const AUTHORITY_DAYS = 7_300;
+
+function newAuthority(cluster: string): KeyPair {
+  return createAuthority(AUTHORITY_NAME + cluster, AUTHORITY_DAYS);
+}
+
+/** A directory with an authority in `ca`, and a directory next to it for each certificate. */
+interface AuthorityDirectory {
+  readonly cluster: string;
+  readonly authority: KeyPair;
+}
+
+/** @throws UsageError if there is no authority that `cordwood cert new` made */
+function openAuthority(dir: string): AuthorityDirectory {
+  const [ca, caKey] = ['ca.crt', 'ca.key'].map((name) => {
+    const file = path.join(dir, 'ca', name);
+    if (!existsSync(file))
+      throw new UsageError(`${file} does not exist: begin with "cordwood cert new ${dir}"`);
+    return pemFile(file);
+  }) as [PemSource, PemSource];
+  const { leaf, cert: certificate, key } = readCertificates({ cert: ca, key: caKey });
+  const name = leaf.subject.replace(/^CN=/, '');
+  if (!name.startsWith(AUTHORITY_NAME))
+    throw new UsageError(`${ca.name} was not made by "cordwood cert new"`);
+  return { cluster: name.slice(AUTHORITY_NAME.length), authority: { certificate, key } };
+}
+
+/** The authorities in `ca.crt`, the current one first. While one replaces another, there are two. */
+function authoritiesIn({ certificate }: KeyPair): X509Certificate[] {
+  return certificatesIn({ name: 'ca.crt', text: certificate });
+}
+
+/** Returns the text of a certificate or key, in whichever encoding it was saved. */
+function pemFile(file: string): PemSource {
+  return { name: file, text: textOf(readFileSync(file)) };
+}
+
+/** Returns the certificate of a node or client in its directory. */
+function certificateAt(place: string): X509Certificate {
+  return certificatesIn(pemFile(path.join(place, 'tls.crt')))[0]!;
+}
+
+/** @throws UsageError if there already is an authority, because its certificates may be in use */
+function refuseAuthority(dir: string): void {
+  const place = path.join(dir, 'ca');
+  if (existsSync(place))
+    throw new UsageError(
+      `${place} exists already: add certificates with "cordwood cert node" and "cordwood cert client", or choose another directory`,
+    );
+}
+
+/** Writes a new authority. Until this has succeeded, the directory has none, and `cordwood cert new` can be repeated. */
+function writeAuthority(dir: string, { certificate, key }: KeyPair): void {
+  const place = path.join(dir, 'ca');
+  rmSync(`${place}.new`, { recursive: true, force: true });
+  mkdirSync(`${place}.new`, { recursive: true, mode: 0o700 });
+  writeFileSync(path.join(`${place}.new`, 'ca.key'), key, { mode: 0o600, flag: 'wx' });
+  writeFileSync(path.join(`${place}.new`, 'ca.crt'), certificate);
+  renameSync(`${place}.new`, place);
+}
+
+/**
+ * Writes the files that one node or client needs. Each file is replaced as a whole, because a node may be reading it.
+ */
+function writeCertificate(place: string, { certificate, key }: KeyPair, authority: string): void {
+  mkdirSync(place, { recursive: true, mode: 0o700 });
+  replaceFile(path.join(place, 'ca.crt'), authority, 0o644);
+  replaceFile(path.join(place, 'tls.key'), key, 0o600);
+  replaceFile(path.join(place, 'tls.crt'), certificate, 0o644);
+}
+
+function replaceFile(file: string, text: string, mode: number): void {
+  rmSync(`${file}.new`, { force: true });
+  writeFileSync(`${file}.new`, text, { mode, flag: 'wx' });
+  renameSync(`${file}.new`, file);
+}
+
+function certificateDirectories(dir: string): string[] {
+  return readdirSync(dir, { withFileTypes: true })
+    .filter((entry) => entry.isDirectory() && existsSync(path.join(dir, entry.name, 'tls.crt')))
+    .map(({ name }) => path.join(dir, name))
+    .sort((a, b) => a.localeCompare(b, 'en', { numeric: true }));
 }

@@ -7,7 +7,7 @@ import type { RecoverOptions } from '../files/recover.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';
 import type { NewClusterOptions } from '../files/new-cluster.ts';
 
-/** Adds the commands for backups, and for the data of stopped nodes. */
+/** Adds the commands for backups, and for the data of stopped nodes. They need much of a node, so they load it late. */
 export function register(program: Command): void {
   registerBackup(program);
   registerRestore(program);

@@ -1,8 +1,28 @@
+import { createServer } from 'node:net';
+import path from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { type Command, Option } from 'commander';
-import { DEFAULT_LOCAL_DATA, MAX_LOCAL_NODES } from '../cluster/addresses.ts';
-import { LOG_LEVELS } from '../node/start-options.ts';
+import { makeDirectory } from '../../lib/log/disk/node-disk.ts';
+import { portHolder } from '../../lib/transport/listen-patiently.ts';
+import { counted, shellCommand } from '../../lib/util/text.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import { DEFAULT_LOCAL_DATA, localLayout, type LocalNode, MAX_LOCAL_NODES } from '../cluster/addresses.ts';
+import { nodeTable } from '../cluster/node-table.ts';
+import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
 import { integer } from '../command-line/numbers.ts';
-import type { UpOptions } from '../local/run-local.ts';
+import { ownCommand } from '../command-line/own-command.ts';
+import {
+  type ControlRequest,
+  controlSocketPath,
+  removeControlSocket,
+  sendControl,
+  serveControl,
+} from '../local/control.ts';
+import { LocalCluster } from '../local/local-cluster.ts';
+import { LOG_LEVELS } from '../node/start-options.ts';
+import { readControlFile, writeControlFile } from '../node/supervisor.ts';
+import { printError, printLine } from '../terminal/print.ts';
+import { StopSignals } from '../terminal/stop-signals.ts';
 
 /** The commands for a cluster that is running. */
 const CONTROLS = [
@@ -41,10 +61,7 @@ export function register(program: Command): void {
         .choices(LOG_LEVELS)
         .default('info'),
     )
-    .action(async (options: UpOptions) => {
-      const { runLocal } = await import('../local/run-local.ts');
-      process.exitCode = await runLocal(options);
-    });
+    .action(runLocal);
   for (const [name, summary, description] of CONTROLS) {
     const command = local.command(name).summary(summary).description(description);
     if (name !== 'status' && name !== 'down')
@@ -52,11 +69,172 @@ export function register(program: Command): void {
     command
       .addOption(dataOption())
       .option('--json', 'print the reply as JSON')
-      .action(async () => {
-        const { data, json = false } = command.opts<{ data: string; json?: boolean }>();
-        const [id] = command.processedArgs as number[];
-        const { controlLocal } = await import('../local/run-local.ts');
-        process.exitCode = await controlLocal(data, { command: name, id }, json);
-      });
+      .action(() =>
+        controlLocal({ command: name, id: command.processedArgs[0] as number | undefined }, command.opts()),
+      );
   }
+}
+
+interface UpOptions {
+  readonly nodes?: number;
+  readonly data: string;
+  readonly basePort?: number;
+  readonly logLevel: string;
+}
+
+/** Long enough for a cluster that has to read a large log first. */
+const LEADER_WAIT_MS = 30_000;
+
+/** `cordwood local up`: runs the cluster until Ctrl-C or `cordwood local down`. */
+async function runLocal(options: UpOptions): Promise<void> {
+  const dataDir = path.resolve(options.data);
+  const found = readControlFile(dataDir);
+  const count = options.nodes ?? found?.nodes ?? 5;
+  const basePort = options.basePort ?? found?.basePort ?? null;
+  if (found !== null && (found.nodes !== count || found.basePort !== basePort)) {
+    const ports = found.basePort === null ? 'the standard ports' : `--base-port ${found.basePort}`;
+    throw new UsageError(
+      `${options.data} holds a cluster of ${found.nodes} nodes on ${ports}; leave out the options, or choose another directory with --data`,
+    );
+  }
+  const nodes = localLayout(count, basePort ?? undefined);
+  makeDirectory(dataDir);
+  const socketPath = controlSocketPath(dataDir);
+  const cluster = new LocalCluster({
+    nodes,
+    dataDir,
+    program: [process.execPath, thisProgram(), 'start'],
+    nodeArgs: ['--log-level', options.logLevel],
+    startCommand: (id) => localCommand(`start ${id}`, options.data),
+    say: (line) => printLine(`${new Date().toTimeString().slice(0, 8)}  ${line}`),
+  });
+  const control = await serveControl(socketPath, (request) => cluster.handle(request));
+  if (control === null)
+    throw new UsageError(
+      `the cluster in ${options.data} is already running; see: ${localCommand('status', options.data)}`,
+    );
+  try {
+    await checkPorts(nodes);
+    writeControlFile(dataDir, { version: 1, nodes: count, basePort, pid: process.pid });
+    const stopped = stopOnSignal(cluster);
+    printLine(`starting ${counted(count, 'node')}, data in ${path.relative(process.cwd(), dataDir) || '.'}`);
+    await cluster.up();
+    const lead = await cluster.leaderKnown(LEADER_WAIT_MS);
+    if (lead !== null) printLine(await introduction(cluster, lead, options, basePort === null && count <= 5));
+    await Promise.race([stopped, cluster.ended]);
+    printLine('stopped');
+  } finally {
+    control.close();
+    removeControlSocket(socketPath);
+  }
+}
+
+/** `cordwood local stop|start|restart|status|down` */
+async function controlLocal(
+  request: ControlRequest,
+  { data, json = false }: { data: string; json?: boolean },
+): Promise<void> {
+  const reply = await sendControl(controlSocketPath(path.resolve(data)), request);
+  if (reply === null) {
+    const where = data === DEFAULT_LOCAL_DATA ? `${data} (below this directory)` : data;
+    throw new UsageError(
+      `no local cluster is running in ${where}; start one with: ${localCommand('up', data)}`,
+    );
+  }
+  if (json) printLine(JSON.stringify(reply));
+  else if (reply.nodes !== undefined) printLine(nodeTable(reply.nodes));
+  else if (reply.ok) printLine(reply.message);
+  if (reply.ok) return;
+  printError(reply.message);
+  process.exitCode = ExitCode.notApplied;
+}
+
+/** Returns a subcommand of `cordwood local` for the cluster in `data`, ready to be pasted. */
+function localCommand(words: string, data: string): string {
+  return `${ownCommand()} local ${words}${data === DEFAULT_LOCAL_DATA ? '' : ` --data ${shellCommand(data)}`}`;
+}
+
+/** Lists the nodes and some commands to try. `standard`: client commands find these addresses by themselves. */
+async function introduction(
+  cluster: LocalCluster,
+  lead: boolean,
+  options: UpOptions,
+  standard: boolean,
+): Promise<string> {
+  const reports = await cluster.reports();
+  const addresses = reports.map((report) => report.clientAddress);
+  const [first, second = first, third = second] = addresses;
+  const self = ownCommand();
+  const examples: [string, string][] = [
+    [`curl http://${first}/sPush -d jobs,hello`, 'push "hello" onto the stack "jobs"'],
+    [`curl http://${second}/sPop -d jobs`, 'pop it, from another node'],
+    [`${self} push jobs one two three`, 'the same from a shell'],
+    [`seq 1000 | sed 's/^/push 1 /' | ${self} nc${standard ? '' : ` ${third}`}`, 'a line in, a line out'],
+    [
+      localCommand(`stop ${Math.min(3, reports.length)}`, options.data),
+      'stop a node; also start, restart, status',
+    ],
+  ];
+  const width = Math.max(...examples.map(([command]) => command.length));
+  return [
+    '',
+    nodeTable(reports),
+    ...(lead ? [] : ['', 'No leader yet: the logs are in the data directory.']),
+    '',
+    'Try it from another terminal:',
+    ...(standard ? [] : [`  export CORDWOOD_ADDR=${addresses.join(',')}`]),
+    ...examples.map(([command, what]) => `  ${command.padEnd(width)}   ${what}`),
+    'Ctrl-C stops all nodes.',
+    '',
+  ].join('\n');
+}
+
+/** Resolves when a signal has stopped the cluster; a second request kills the nodes. */
+function stopOnSignal(cluster: LocalCluster): Promise<void> {
+  return new Promise((resolve, reject) => {
+    new StopSignals({
+      onStop: () => {
+        printLine('\nstopping all nodes (again to end them at once)');
+        cluster.down().then(resolve, reject);
+      },
+      onForce: (exitStatus) => {
+        cluster.kill();
+        process.exit(exitStatus);
+      },
+    }).listen();
+  });
+}
+
+/** The file that runs this command. It is in the parent folder and has the same extension as this file. */
+function thisProgram(): string {
+  const extension = import.meta.url.endsWith('.ts') ? 'ts' : 'js';
+  return fileURLToPath(new URL(`../cordwood.${extension}`, import.meta.url));
+}
+
+/**
+ * Fails with `ADDRESS_IN_USE` if another program listens on a port of the layout, so that the user gets one
+ * message and not one from each of five processes.
+ */
+export async function checkPorts(nodes: readonly LocalNode[]): Promise<void> {
+  const ports = nodes.flatMap((node) => [node.clientPort, node.peerPort]);
+  const taken = (await Promise.all(ports.map(isTaken))).flatMap((is, i) => (is ? [ports[i]!] : []));
+  if (taken.length === 0) return;
+  const which = taken.length === 1 ? `port ${taken[0]} is` : `ports ${taken.join(', ')} are`;
+  throw new CordwoodError(
+    'ADDRESS_IN_USE',
+    `${which} in use. Another cluster? It can be given other ports and data: --base-port 7380 --data DIR`,
+  );
+}
+
+/** A port that an outgoing connection has does not count: the node waits for it, and says why. */
+async function isTaken(port: number): Promise<boolean> {
+  return (await isInUse(port)) && ((await portHolder(port)) ?? 'listener') === 'listener';
+}
+
+function isInUse(port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const probe = createServer();
+    probe.once('error', () => resolve(true));
+    probe.listen({ host: '127.0.0.1', port, exclusive: true }, () => probe.close(() => resolve(false)));
+  });
 }

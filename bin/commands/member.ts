@@ -1,14 +1,14 @@
 import type { Command } from 'commander';
-import { connectionOptions } from '../command-line/cluster-options.ts';
+import type { ChangeCallOptions, ClusterAdmin } from '../../lib/client/index.ts';
+import type { ChangeResult } from '../../lib/node/members/membership-change.ts';
+import { oneLine } from '../../lib/util/text.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
-import { integer, time } from '../command-line/numbers.ts';
 import { memberAddress, peerAddress } from '../cluster/addresses.ts';
-import type { ChangeCommandOptions, changeMembers as change } from '../cluster/with-admin.ts';
-
-/** The client is loaded only when a command runs, and not for `--help`. */
-const changeMembers: typeof change = async (...args) =>
-  (await import('../cluster/with-admin.ts')).changeMembers(...args);
+import { whileConnected } from '../cluster/with-client.ts';
+import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
+import { integer } from '../command-line/numbers.ts';
+import { printError, printLine } from '../terminal/print.ts';
 
 /** Parses a list of node ids such as `1,2,4`, for commander. */
 const ids = (text: string): number[] => text.split(',').map((part) => nodeId(part.trim()));
@@ -37,7 +37,14 @@ interface SetOptions extends ChangeCommandOptions {
   readonly zone?: { id: number; zone: string }[];
 }
 
+/** Adds the commands that change the members, the leader or the features of a running cluster. */
 export function register(program: Command): void {
+  registerMember(program);
+  registerTransfer(program);
+  registerActivate(program);
+}
+
+function registerMember(program: Command): void {
   const member = program
     .command('member')
     .summary('add, promote, replace or remove members of the cluster')
@@ -67,18 +74,18 @@ export function register(program: Command): void {
       .summary('turn a learner into a voter')
       .description('Turns a learner into a voter once it has caught up.')
       .argument('<id>', 'number of the node', nodeId),
-  ).action(async (id: number, options: ChangeCommandOptions) => {
-    await changeMembers(options, (admin, call) => admin.promote(id, call));
-  });
+  ).action((id: number, options: ChangeCommandOptions) =>
+    changeMembers(options, (admin, call) => admin.promote(id, call)),
+  );
   changes(
     member
       .command('remove')
       .summary('remove a member permanently')
       .description('Removes a member permanently. Its number cannot be used again.')
       .argument('<id>', 'number of the node', nodeId),
-  ).action(async (id: number, options: ChangeCommandOptions) => {
-    await changeMembers(options, (admin, call) => admin.remove(id, call), `node ${id} is not a member`);
-  });
+  ).action((id: number, options: ChangeCommandOptions) =>
+    changeMembers(options, (admin, call) => admin.remove(id, call), `node ${id} is not a member`),
+  );
   changes(
     member
       .command('replace')
@@ -132,8 +139,7 @@ export function register(program: Command): void {
 }
 
 function changes(command: Command): Command {
-  return connectionOptions(command)
-    .option('--timeout <ms>', 'time limit', time('--timeout', { min: 1, max: 3_600_000 }), 60_000)
+  return clusterOptions(command, 60_000)
     .option('--dry-run', 'check and show the plan, but change nothing')
     .option(
       '--force',
@@ -143,6 +149,94 @@ function changes(command: Command): Command {
       '--if-index <n>',
       'change only if the members are still those of this configIndex (see cordwood members --json)',
       integer('--if-index', 0, Number.MAX_SAFE_INTEGER),
+    );
+}
+
+function registerTransfer(program: Command): void {
+  const command = program
+    .command('transfer')
+    .summary('transfer leadership to another node')
+    .description(
+      'Transfers leadership to the given node, or to the most up-to-date one. Prints the new leader.',
     )
-    .option('--json', 'print JSON');
+    .argument('[id]', 'number of the new leader', nodeId);
+  clusterOptions(command).action(async (id: number | undefined, options: ClusterOptions) => {
+    const leader = await withAdmin(options, (admin) =>
+      admin.transferLeadership(id, { timeoutMs: options.timeout }),
+    );
+    printLine(options.json === true ? JSON.stringify({ leader }) : `node ${leader} leads`);
+  });
+}
+
+function registerActivate(program: Command): void {
+  const command = program
+    .command('activate')
+    .summary('end an upgrade: activate all features of the new version')
+    .description(
+      'Activates all features of the version that the nodes run, so that their first use also works while a node is ' +
+        'down. All nodes must be up. After that, no node can go back to a version without these features. A new ' +
+        'cluster does this by itself.',
+    )
+    .option('--dry-run', 'show what would be activated, and change nothing');
+  clusterOptions(command).action(async (options: ChangeCommandOptions) => {
+    const { dryRun, json, timeout: timeoutMs } = options;
+    const result = await withAdmin(options, (admin) => admin.activateFeatures({ dryRun, timeoutMs }));
+    const text =
+      result.activated.length === 0
+        ? 'all features are active already'
+        : `${dryRun === true ? 'would activate' : 'activated'}: ${result.activated.join(', ')}`;
+    printLine(json === true ? JSON.stringify(result) : text);
+  });
+}
+
+/** Options of every command that changes the cluster. */
+interface ChangeCommandOptions extends ClusterOptions {
+  readonly dryRun?: boolean;
+  readonly force?: boolean;
+  readonly ifIndex?: number;
+}
+
+/** Connects, runs `work`, and closes the connection in any case. */
+function withAdmin<T>(options: ClusterOptions, work: (admin: ClusterAdmin) => Promise<T>): Promise<T> {
+  return whileConnected(options, (client) => work(client.admin), {
+    connectTimeoutMs: Math.min(options.timeout, 5_000),
+    session: false,
+    // Any node forwards the request. If the client switched to the leader, it would give up the connection on which the
+    // answer arrives.
+    preferLeader: false,
+  });
+}
+
+/**
+ * Carries out one change and prints the result.
+ *
+ * @param unchanged why there was nothing to do, if that is so; the message reveals a mistyped number
+ */
+async function changeMembers(
+  options: ChangeCommandOptions,
+  change: (admin: ClusterAdmin, call: ChangeCallOptions) => Promise<ChangeResult>,
+  unchanged = 'the members are as requested',
+): Promise<void> {
+  const { timeout: timeoutMs, dryRun, force, ifIndex: expectedConfigIndex } = options;
+  const result = await withAdmin(options, (admin) =>
+    change(admin, { timeoutMs, dryRun, force, expectedConfigIndex }),
+  );
+  if (options.json === true) {
+    printLine(JSON.stringify(result));
+    return;
+  }
+  for (const warning of result.plan.warnings) printError(`warning: ${warning}`);
+  if (!result.changed) {
+    // This need not mean that somebody else made the change. A leader that was lost before it answered may have made
+    // it, and the client then asked the next leader. So the message must show the current members.
+    printLine(`nothing to do: ${unchanged}. ${members(result)}`);
+    return;
+  }
+  for (const [i, step] of result.plan.steps.entries()) printLine(`${i + 1}. ${oneLine(step)}`);
+  printLine(result.done ? `done. ${members(result)}` : 'nothing was changed (--dry-run)');
+}
+
+function members({ config: { voters, learners } }: ChangeResult): string {
+  const rest = learners.length === 0 ? '' : `; learners: ${learners.join(', ')}`;
+  return `Voters: ${voters.join(', ')}${rest}`;
 }

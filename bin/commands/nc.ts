@@ -1,7 +1,13 @@
 import type { Command } from 'commander';
-import { securityOptions } from '../command-line/cluster-options.ts';
+import { Client } from '../../lib/client/index.ts';
+import { connectOptions } from '../cluster/connect-options.ts';
+import { untilStopped } from '../cluster/with-client.ts';
+import { type ConnectionOptions, securityOptions } from '../command-line/cluster-options.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
 import { integer, time } from '../command-line/numbers.ts';
-import type { NcOptions } from '../nc/run-nc.ts';
+import type { LineOptions } from '../nc/line-runner.ts';
+import { converse } from '../nc/converse.ts';
+import { TappedChannel } from '../nc/tapped-channel.ts';
 
 export function register(program: Command): void {
   const command = program
@@ -48,8 +54,31 @@ For an empty stack, pop and top print ERR EMPTY message, or {"empty":true} with 
 
   seq 100000 | sed 's/^/push 1 /' | cordwood nc | tail -1`,
     )
-    .action(async (target: string | undefined, options: NcOptions) => {
-      const { runNc } = await import('../nc/run-nc.ts');
-      process.exitCode = await runNc(target, options);
-    });
+    .action(runNc);
+}
+
+interface NcOptions extends ConnectionOptions, LineOptions {
+  readonly hex?: boolean;
+}
+
+async function runNc(target: string | undefined, options: NcOptions): Promise<void> {
+  if (target !== undefined && options.addr !== undefined)
+    throw new UsageError('give host:port or --addr, not both');
+  const settings = {
+    ...connectOptions(options, target),
+    timeoutMs: options.timeout,
+    connectTimeoutMs: options.timeout,
+  };
+  const client = await (options.hex === true
+    ? Client.connect(settings, (address, tls) => new TappedChannel(address, tls))
+    : Client.connect(settings));
+  try {
+    const { stdin, stdout } = process;
+    const interactive = stdin.isTTY && stdout.isTTY;
+    process.exitCode = await untilStopped(client, (stopping) =>
+      converse(client, stdin, stdout, options, interactive, stopping),
+    );
+  } finally {
+    await client.close();
+  }
 }

@@ -15,6 +15,7 @@ export function register(program: Command): void {
     )
     .action(async (options: StartOptions) => {
       startThreads(dataDirOf(options));
+      // The node's modules are loaded while its threads start.
       const { runNode } = await import('../node/run-node.ts');
       process.exitCode = await runNode(options, unusedVariables(command));
       // A log that is not being read must not keep the process alive.

@@ -1,5 +1,11 @@
+import { appendFileSync, existsSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import type { Command } from 'commander';
-import type { TokenOptions } from '../tokens.ts';
+import { textOf } from '../../lib/bytes/marked-text.ts';
+import { ANONYMOUS } from '../../lib/server/access/caller.ts';
+import { MAX_TOKENS, newToken, readAuthFile, readIdentities } from '../../lib/server/access/identities.ts';
+import { type Right, Rights } from '../../protocol/constants.ts';
+import { asUsage, UsageError } from '../command-line/exit-codes.ts';
+import { printLine } from '../terminal/print.ts';
 
 export function register(program: Command): void {
   const token = program
@@ -23,10 +29,7 @@ export function register(program: Command): void {
       'put the line into this file; in a new file, clients without a token may do everything',
     )
     .option('--json', 'print both as one JSON object on stdout')
-    .action(async (name: string, options: TokenOptions) => {
-      const { printNewToken } = await import('../tokens.ts');
-      printNewToken(name, options);
-    });
+    .action(printNewToken);
   token
     .command('rights')
     .summary('change what a client may do')
@@ -34,18 +37,126 @@ export function register(program: Command): void {
     .argument('<name>', 'name of the client, or anonymous')
     .argument('<list>', 'metrics, read, write, backup, admin, separated by commas, or none')
     .requiredOption('--auth <file>', 'the file to change')
-    .action(async (name: string, list: string, options: { auth: string }) => {
-      const { changeRights } = await import('../tokens.ts');
-      changeRights(name, list, options.auth);
-    });
+    .action(changeRights);
   token
     .command('retire')
     .summary('remove the older of two tokens')
     .description('Removes the older of two tokens, once the client uses the newer one.')
     .argument('<name>', 'name of the client')
     .requiredOption('--auth <file>', 'the file to change')
-    .action(async (name: string, options: { auth: string }) => {
-      const { retireTokens } = await import('../tokens.ts');
-      retireTokens(name, options.auth);
-    });
+    .action(retireTokens);
+}
+
+interface TokenOptions {
+  readonly rights?: string;
+  readonly auth?: string;
+  readonly json?: boolean;
+}
+
+/** The parts of an `--auth` file that commands change. All other content is kept. */
+interface AuthFile {
+  users?: Record<string, UserEntry>;
+  anonymous?: { rights?: readonly Right[] };
+}
+
+interface UserEntry {
+  tokens?: string[];
+  rights: readonly Right[];
+}
+
+/**
+ * Creates a token and prints it on stdout alone, so that `cordwood token new ci > ci.token` writes only the token to
+ * the file.
+ */
+function printNewToken(name: string, options: TokenOptions): void {
+  const rights = options.rights === undefined ? undefined : rightsOf(options.rights);
+  const { token, digest } = asUsage(() => newToken(name));
+  const entry = { tokens: [digest], rights: rights ?? ['read'] };
+  if (options.auth !== undefined) addToken(options.auth, name, digest, rights);
+  if (options.json === true) {
+    printLine(JSON.stringify({ name, token, entry }));
+    return;
+  }
+  printLine(token);
+  if (options.auth !== undefined) return;
+  process.stderr.write(
+    `For "users" in the --auth file:\n  ${JSON.stringify(name)}: ${JSON.stringify(entry)}\n`,
+  );
+}
+
+/** If `rights` is undefined, the rights of the name do not change; a new name gets `read`. */
+function addToken(path: string, name: string, digest: string, rights: readonly Right[] | undefined): void {
+  const isNew = !existsSync(path);
+  // In a new file, clients without a login may do everything, so that a node that gets it still serves all its clients.
+  const file: AuthFile = isNew ? { users: {}, anonymous: { rights: Rights } } : read(path);
+  const users = (file.users ??= {});
+  const old = Object.hasOwn(users, name) ? users[name] : undefined;
+  const tokens = old?.tokens ?? [];
+  if (tokens.length >= MAX_TOKENS)
+    throw new UsageError(
+      `${name} has two tokens in ${path}: remove the older one first, with "cordwood token retire ${name} --auth ${path}"`,
+    );
+  users[name] = { ...old, tokens: [...tokens, digest], rights: rights ?? old?.rights ?? ['read'] };
+  write(path, file, isNew);
+}
+
+/** `cordwood token rights` */
+function changeRights(name: string, list: string, { auth: path }: { auth: string }): void {
+  const rights = rightsOf(list);
+  const file = read(path);
+  if (name === ANONYMOUS) file.anonymous = { ...file.anonymous, rights };
+  else userOf(file, name, path).rights = rights;
+  write(path, file);
+  printLine(`${name}: ${rights.join(', ') || 'no rights'}`);
+}
+
+/** `cordwood token retire`: removes all tokens of a name except the newest. */
+function retireTokens(name: string, { auth: path }: { auth: string }): void {
+  const file = read(path);
+  const user = userOf(file, name, path);
+  const { tokens = [] } = user;
+  user.tokens = tokens.slice(-1);
+  write(path, file);
+  printLine(tokens.length > 1 ? `${name}: the older token is removed` : `${name} has no older token`);
+}
+
+/** @param list names with commas, or `none` */
+function rightsOf(list: string): Right[] {
+  if (list.trim() === 'none') return [];
+  const rights = list
+    .split(',')
+    .map((right) => right.trim())
+    .filter((right) => right !== '');
+  const unknown = rights.find((right) => !Rights.includes(right as Right));
+  if (unknown !== undefined)
+    throw new UsageError(
+      `--rights ${unknown}: there is no such right; rights are ${Rights.join(', ')}, or none`,
+    );
+  return rights as Right[];
+}
+
+function userOf({ users = {} }: AuthFile, name: string, path: string): UserEntry {
+  if (Object.hasOwn(users, name)) return users[name]!;
+  throw new UsageError(`${path} has no ${JSON.stringify(name)}: make a token with "cordwood token new"`);
+}
+
+function read(path: string): AuthFile {
+  const text = textOf(readFileSync(path));
+  asUsage(() => readAuthFile(path, text));
+  return JSON.parse(text) as AuthFile;
+}
+
+function write(path: string, file: AuthFile, isNew = false): void {
+  const text = `${JSON.stringify(file, null, 2)}\n`;
+  readIdentities(text);
+  if (isNew) {
+    writeFileSync(path, text, { flag: 'wx', mode: 0o600 });
+    return;
+  }
+  // Written in place, so that its owner and mode do not change: the user that runs a node must still be able to read it.
+  // It grows by spaces first, so that a full disk leaves it usable.
+  const bytes = Buffer.byteLength(text);
+  appendFileSync(path, ' '.repeat(Math.max(0, bytes - statSync(path).size)));
+  writeFileSync(path, text, { flag: 'r+' });
+  truncateSync(path, bytes);
 }

@@ -14,7 +14,7 @@ import {
 import { withHugePages } from '../../bin/node/huge-pages.ts';
 import { humanLine } from '../../bin/node/node-log.ts';
 import { onlyReads } from '../../bin/main.ts';
-import { splitLines } from '../../bin/nc/run-nc.ts';
+import { splitLines } from '../../bin/nc/converse.ts';
 import { nodeSettings } from '../../bin/node/node-settings.ts';
 import { type NumberedOptions, proxyNetworks } from '../../bin/node/start-options.ts';
 import { joinLists } from '../../bin/command-line/arguments.ts';

@@ -13,7 +13,7 @@ import {
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import t from 'tap';
-import { defaultSocket } from '../../bin/run-dapr.ts';
+import { defaultSocket } from '../../bin/commands/dapr.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { start } from '../support/run-program.ts';

@@ -9,7 +9,7 @@ import type { Test } from 'tap';
 import { controlSocketPath, sendControl, serveControl, type ControlReply } from '../../bin/local/control.ts';
 import { localLayout } from '../../bin/cluster/addresses.ts';
 import { LocalCluster } from '../../bin/local/local-cluster.ts';
-import { checkPorts } from '../../bin/local/run-local.ts';
+import { checkPorts } from '../../bin/commands/local.ts';
 import { nodeTable } from '../../bin/cluster/node-table.ts';
 import { readControlFile, writeControlFile } from '../../bin/node/supervisor.ts';
 import { freePortRange } from '../support/free-ports.ts';

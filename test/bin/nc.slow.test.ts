@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { spawn } from 'node:child_process';
 import t from 'tap';
 import type { Test } from 'tap';
-import { converse } from '../../bin/nc/run-nc.ts';
+import { converse } from '../../bin/nc/converse.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import type { Server } from '../../lib/server/index.ts';

@@ -6,7 +6,7 @@ import path from 'node:path';
 import { PassThrough, type Readable, type Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import t, { type Test } from 'tap';
-import { converse } from '../../bin/nc/run-nc.ts';
+import { converse } from '../../bin/nc/converse.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { until } from '../support/until.ts';

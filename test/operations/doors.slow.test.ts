@@ -11,7 +11,7 @@ import { Queues } from '../../protocol/machines/queues.ts';
 import { Stacks } from '../../protocol/machines/stacks.ts';
 import { OPERATIONS } from '../../protocol/machines/tables.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import { converse } from '../../bin/nc/run-nc.ts';
+import { converse } from '../../bin/nc/converse.ts';
 import { Client } from '../../lib/client/index.ts';
 import { requestOf } from '../../lib/operations/operation-request.ts';
 import { runOperation } from '../../lib/operations/run-operation.ts';

@@ -2,7 +2,7 @@
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
-import { converse } from '../../../bin/nc/run-nc.ts';
+import { converse } from '../../../bin/nc/converse.ts';
 import { visibleText } from '../../../bin/terminal/print.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';

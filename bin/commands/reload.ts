@@ -1,13 +1,25 @@
+import type { Command } from 'commander';
 import type { ReloadOutcome } from '../../lib/server/index.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import { isNamed } from '../cluster/addresses.ts';
+import { askNode, HttpAsker, type NodeAnswer } from '../cluster/ask-node.ts';
+import { connectOptions } from '../cluster/connect-options.ts';
+import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
 import { ExitCode } from '../command-line/exit-codes.ts';
 import { withOwnCommand } from '../command-line/own-command.ts';
 import { printLine } from '../terminal/print.ts';
-import { isNamed } from './addresses.ts';
-import { type NodeAnswer, askNode, HttpAsker } from './ask-node.ts';
-import { connectOptions } from './connect-options.ts';
+
+export function register(program: Command): void {
+  const reload = program
+    .command('reload')
+    .summary('make nodes read their certificates and --auth file now')
+    .description(
+      'Makes the nodes read their certificates and their --auth file now, which they otherwise do within seconds, and ' +
+        'prints the result. Only the nodes in --addr are asked. Exit status 1 if a file cannot be used.',
+    );
+  clusterOptions(reload).action(reloadNodes);
+}
 
 const NAMES: Readonly<Record<ReloadOutcome['files'], string>> = {
   certificates: 'certificates for clients',
@@ -19,8 +31,7 @@ interface Reloaded extends NodeAnswer<{ readonly files: readonly ReloadOutcome[]
   readonly address: string;
 }
 
-/** `cordwood reload`. Resolves to the exit status. */
-export async function reloadNodes(options: ClusterOptions): Promise<number> {
+async function reloadNodes(options: ClusterOptions): Promise<void> {
   const connect = connectOptions(options);
   const asker = new HttpAsker(connect);
   const all = await Promise.all(
@@ -42,7 +53,7 @@ export async function reloadNodes(options: ClusterOptions): Promise<number> {
     );
   else for (const node of shown) print(node);
   const isFine = shown.every(({ answer }) => answer?.files.every(({ fault }) => fault === null) === true);
-  return isFine ? ExitCode.ok : ExitCode.negative;
+  if (!isFine) process.exitCode = ExitCode.negative;
 }
 
 function print({ address, answer, problem }: Reloaded): void {

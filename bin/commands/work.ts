@@ -1,13 +1,50 @@
-import { valueBytes } from '../../lib/operations/encoded-value.ts';
 import { isUtf8 } from 'node:buffer';
 import { spawn } from 'node:child_process';
+import type { Command } from 'commander';
 import type { Client, Job } from '../../lib/client/index.ts';
-import { oneLine } from '../../lib/util/text.ts';
+import { valueBytes } from '../../lib/operations/encoded-value.ts';
+import { wordOf } from '../../lib/operations/words.ts';
+import { MAX_LEASE_MS, QUEUE_SETTINGS } from '../../protocol/machines/queues.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import type { ClusterOptions } from '../command-line/cluster-options.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
-import { StopSignals } from '../terminal/stop-signals.ts';
 import { whileConnected } from '../cluster/with-client.ts';
+import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
+import { UsageError } from '../command-line/exit-codes.ts';
+import { integer, time, toStderr } from '../command-line/numbers.ts';
+import { printError } from '../terminal/print.ts';
+import { StopSignals } from '../terminal/stop-signals.ts';
+
+/** Adds `work` to the commands that derive from the table of the queues. */
+export function register(queue: Command): void {
+  // Over HTTP, a request without settings creates the queue. Here it is a mistake.
+  const flags = QUEUE_SETTINGS.map((setting) => `--${wordOf(setting)}`);
+  queue.commands
+    .find((command) => command.name() === 'set')!
+    .hook('preAction', (set) => {
+      const settings = set.options.filter(({ long }) => flags.includes(long!));
+      if (settings.every((option) => set.getOptionValue(option.attributeName()) === undefined))
+        throw new UsageError('name at least one setting, such as --max-tries 3');
+    });
+  const work = queue
+    .command('work')
+    .usage('[options] <queue> -- <program> [args...]')
+    .summary('run a program for each job')
+    .description(
+      'Runs a program for each job until it is stopped. The value is its stdin; CORDWOOD_JOB_ID, CORDWOOD_JOB_TOKEN, ' +
+        'CORDWOOD_JOB_TRIES and CORDWOOD_JOB_GROUP are in its environment. If it exits with 0, the job is done; otherwise it has failed, and the ' +
+        'last line on stderr says why. If a result is asked for, it is what the program prints.',
+    )
+    .argument('<queue>', 'name of the queue')
+    .argument('<program>', 'the program to run')
+    .argument('[args...]', 'its arguments')
+    .option('--concurrency <n>', 'how many jobs at a time', integer('--concurrency', 1, 10_000), 1)
+    .option(
+      '--lease <ms>',
+      'how long a job stays here if this process dies',
+      time('--lease', { min: 1, max: MAX_LEASE_MS, warn: toStderr }),
+    )
+    .option('--until-empty', 'end when no job waits, is delayed or taken');
+  clusterOptions(work).action(runWork);
+}
 
 /** How much of a program's stderr is kept, to find its last line. */
 const MAX_LINE_LENGTH = 1000;
@@ -15,21 +52,21 @@ const MAX_LINE_LENGTH = 1000;
 const MAX_RESULT_BYTES = 1 << 20;
 const LOOK_MS = 500;
 
+interface WorkOptions extends ClusterOptions {
+  readonly concurrency: number;
+  readonly lease?: number;
+  readonly untilEmpty?: boolean;
+}
+
 /** Runs a program for each job. After a signal, it takes no more jobs and waits for the running programs. */
-export async function work(
+async function runWork(
   queue: string,
   program: string,
   args: readonly string[],
-  options: ClusterOptions & {
-    readonly concurrency: number;
-    readonly lease?: number;
-    readonly untilEmpty?: boolean;
-  },
+  options: WorkOptions,
 ): Promise<void> {
   const ending = new AbortController();
-  const stop = (): void => {
-    ending.abort();
-  };
+  const stop = (): void => ending.abort();
   /** Why no job can be processed. */
   let fault: UsageError | null = null as UsageError | null;
   const handle = async (job: Job): Promise<unknown> => {
@@ -51,15 +88,15 @@ export async function work(
   try {
     await whileConnected(options, async (client) => {
       const isLooking = options.untilEmpty === true;
-      const looking = isLooking ? setInterval(() => void look(client, queue, stop), LOOK_MS) : undefined;
+      const looking = isLooking
+        ? setInterval(() => void stopIfEmpty(client, queue, stop), LOOK_MS)
+        : undefined;
       try {
         await client.queue(queue).work(handle, {
           concurrency: options.concurrency,
           leaseMs: options.lease,
           signal: ending.signal,
-          onError: (error, job) => {
-            process.stderr.write(`cordwood: job ${job.id}: ${oneLine((error as Error).message)}\n`);
-          },
+          onError: (error, job) => printError(`job ${job.id}: ${(error as Error).message}`),
         });
       } finally {
         clearInterval(looking);
@@ -71,7 +108,8 @@ export async function work(
   if (fault !== null) throw fault;
 }
 
-async function look(client: Client, queue: string, stop: () => void): Promise<void> {
+/** For `--until-empty`. */
+async function stopIfEmpty(client: Client, queue: string, stop: () => void): Promise<void> {
   const status = await client
     .queue(queue)
     .status()
@@ -109,9 +147,7 @@ function run(program: string, args: readonly string[], job: Job): Promise<Ended>
     let said = '';
     const { signal } = job;
     // Another worker may have the job now.
-    const onLost = (): void => {
-      child.kill();
-    };
+    const onLost = (): void => void child.kill();
     signal.addEventListener('abort', onLost, { once: true });
     const printed: Buffer[] = [];
     let printedBytes = 0;

@@ -1,17 +1,68 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
-import { oneLine } from '../../lib/util/text.ts';
-import { Locks } from '../../protocol/machines/locks.ts';
-import { CordwoodError } from '../../protocol/errors.ts';
+import type { Command } from 'commander';
 import type { Client } from '../../lib/client/index.ts';
-import { runCommand } from './run-command.ts';
+import { oneLine } from '../../lib/util/text.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import {
+  DEFAULT_LEASE_MS,
+  Locks,
+  MAX_LEASE_MS,
+  MAX_LOCK_DELAY_MS,
+  MAX_PERMITS,
+} from '../../protocol/machines/locks.ts';
 import { whileConnected, withClient } from '../cluster/with-client.ts';
-import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
 import { NegativeAnswer, UsageError } from '../command-line/exit-codes.ts';
+import { integer, time, toStderr } from '../command-line/numbers.ts';
+import { runCommand } from './operations.ts';
 import { printError, printLine } from '../terminal/print.ts';
 import { whenNpmStops } from '../terminal/stop-signals.ts';
 
-export interface LockOptions extends ClusterOptions {
+const LONGEST_WAIT_MS = 0x7fffffff;
+
+export function register(program: Command): void {
+  const lock = program
+    .command('lock')
+    .summary('run a program while holding a lock')
+    .description(
+      'Runs a program while holding a lock, and exits with its status. Waits for the lock if another client holds it. ' +
+        'If the lock is lost, the program gets SIGTERM, and SIGKILL five seconds later.\n\n' +
+        'Without a program: prints who holds the lock (token, tab, owner), with exit status 1 if nobody does. Without a ' +
+        'name: prints all locks (holders, tab, clients that wait, tab, name).',
+    )
+    .argument('[name]', 'name of the lock')
+    .argument('[program...]', 'the program and its arguments, after --')
+    .option(
+      '--wait <ms>',
+      'how long to wait, such as 30s; exit status 1 after that',
+      time('--wait', { min: 0, max: LONGEST_WAIT_MS, warn: toStderr }),
+    )
+    .option(
+      '--ttl <ms>',
+      'after this time without contact, another client gets the lock',
+      time('--ttl', { min: 100, max: MAX_LEASE_MS, warn: toStderr }),
+      DEFAULT_LEASE_MS,
+    )
+    .option(
+      '--delay <ms>',
+      'how long nobody gets the lock after this process has vanished',
+      time('--delay', { min: 0, max: MAX_LOCK_DELAY_MS }),
+    )
+    .option('--permits <n>', 'how many may run at a time', integer('--permits', 1, MAX_PERMITS), 1)
+    .option('--release <owner>', 'take the lock away from this owner')
+    .addHelpText(
+      'after',
+      `
+The program finds the lock and its token in $CORDWOOD_LOCK, as NAME:TOKEN.
+
+Example:
+  cordwood lock nightly-report --wait 0 -- ./report.sh`,
+    );
+  clusterOptions(lock).action(runLock);
+}
+
+interface LockOptions extends ClusterOptions {
   readonly wait?: number;
   readonly ttl: number;
   readonly delay?: number;
@@ -19,7 +70,7 @@ export interface LockOptions extends ClusterOptions {
   readonly release?: string;
 }
 
-export async function runLock(
+async function runLock(
   name: string | undefined,
   words: readonly string[],
   options: LockOptions,
@@ -90,9 +141,7 @@ class Program {
   constructor(words: readonly string[]) {
     this.#words = words;
     for (const signal of SIGNALS) process.on(signal, this.#onSignal);
-    this.#leaveNpm = whenNpmStops(() => {
-      this.#onSignal('SIGTERM');
-    });
+    this.#leaveNpm = whenNpmStops(() => this.#onSignal('SIGTERM'));
   }
 
   /** Aborts when a signal arrives before the program has been started. */

@@ -1,19 +1,41 @@
+import type { Command } from 'commander';
 import { REVISIONS } from '../../lib/machine/features.ts';
-import type { MembersView, MemberView } from '../../lib/node/status/status.ts';
 import type { Explanation } from '../../lib/node/status/explain.ts';
+import type { MembersView, MemberView } from '../../lib/node/status/status.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { PeerFeature } from '../../protocol/peer/peer-handshake.ts';
-import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import { askNode } from '../cluster/ask-node.ts';
+import { advice, findCluster, type FoundNode, noAnswer } from '../cluster/find-nodes.ts';
+import { type NodeReport, nodeTable } from '../cluster/node-table.ts';
+import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
 import { ExitCode } from '../command-line/exit-codes.ts';
 import { withOwnCommand } from '../command-line/own-command.ts';
-import { advice, findCluster, type FoundNode, noAnswer } from './find-nodes.ts';
-import { type NodeReport, nodeTable } from './node-table.ts';
 import { printError, printLine } from '../terminal/print.ts';
-import { askNode } from './ask-node.ts';
 
-/** `cordwood status`. Resolves to the exit status. */
-export async function showStatus(options: ClusterOptions): Promise<number> {
+/** Adds the commands that look at a running cluster. */
+export function register(program: Command): void {
+  const status = program
+    .command('status')
+    .summary('show the state of every node')
+    .description('Shows the state of every node. Exit status 3 if no node knows a leader.');
+  const members = program
+    .command('members')
+    .summary('list the members of the cluster')
+    .description('Lists the members of the cluster as the leader knows them.');
+  const explain = program
+    .command('explain')
+    .summary('show what is wrong with the cluster, and why')
+    .description(
+      'Shows why there is no leader, why writes wait, and which nodes lag, as seen by each node that answers. ' +
+        'Exit status 1 if any node reports a problem.',
+    );
+  clusterOptions(status).action(showStatus);
+  clusterOptions(members).action(showMembers);
+  clusterOptions(explain).action(explainCluster);
+}
+
+async function showStatus(options: ClusterOptions): Promise<void> {
   const { found } = await findCluster(options, options.timeout);
   const led = found.some(({ status }) => status !== null && status.leader !== null);
   if (options.json === true) {
@@ -32,11 +54,10 @@ export async function showStatus(options: ClusterOptions): Promise<number> {
       if (trouble !== null) printError(`node ${status!.id}: ${trouble}`);
     }
   }
-  return led ? ExitCode.ok : ExitCode.notApplied;
+  if (!led) process.exitCode = ExitCode.notApplied;
 }
 
-/** `cordwood members`. Resolves to the exit status. */
-export async function showMembers(options: ClusterOptions): Promise<number> {
+async function showMembers(options: ClusterOptions): Promise<void> {
   const { found, asker } = await findCluster(options, options.timeout);
   const known = found.flatMap(({ address, status }) => (status === null ? [] : [{ address, status }]));
   // The leader's configuration is the newest; without a leader, that of the node with the longest log is used.
@@ -63,7 +84,6 @@ export async function showMembers(options: ClusterOptions): Promise<number> {
     if (features.length > 0 && (isPartly || process.stdout.isTTY))
       printLine(`features\t${oneLine(features.join(', '))}`);
   }
-  return ExitCode.ok;
 }
 
 /** What nodes support without it being active: features of connections, and revisions of a machine that needs none. */
@@ -102,8 +122,7 @@ interface Explained {
   readonly explanation: Explanation | null;
 }
 
-/** `cordwood explain`. Resolves to the exit status. */
-export async function explainCluster(options: ClusterOptions): Promise<number> {
+async function explainCluster(options: ClusterOptions): Promise<void> {
   const timeoutMs = Math.min(options.timeout, EXPLAIN_TIMEOUT_MS);
   const { found, asker } = await findCluster(options, timeoutMs);
   const answers = await Promise.all(
@@ -119,12 +138,9 @@ export async function explainCluster(options: ClusterOptions): Promise<number> {
   else answers.forEach((answer, i) => printExplained(answer, found[i]!.problem));
   // The others follow a frozen leader until their timeout.
   const silent = answers.find((one) => one.explanation === null && known.some((it) => follows(it, one.id)));
-  if (silent !== undefined) {
-    if (options.json !== true)
-      printLine(`node ${silent.id} leads according to the others, but does not answer`);
-    return ExitCode.negative;
-  }
-  return known.every(({ healthy }) => healthy) ? ExitCode.ok : ExitCode.negative;
+  if (silent !== undefined && options.json !== true)
+    printLine(`node ${silent.id} leads according to the others, but does not answer`);
+  if (silent !== undefined || known.some(({ healthy }) => !healthy)) process.exitCode = ExitCode.negative;
 }
 
 function follows({ findings }: Explanation, id: number | null): boolean {

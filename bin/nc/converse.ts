@@ -2,46 +2,14 @@ import { createInterface } from 'node:readline';
 import type { Readable, Writable } from 'node:stream';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { Client, type ClientOptions } from '../../lib/client/index.ts';
-import { connectOptions } from '../cluster/connect-options.ts';
-import { GRACE_MS, untilStopped } from '../cluster/with-client.ts';
-import type { ConnectionOptions } from '../command-line/cluster-options.ts';
+import { Client } from '../../lib/client/index.ts';
+import { GRACE_MS } from '../cluster/with-client.ts';
 import { UsageError } from '../command-line/exit-codes.ts';
 import { CommandText } from '../terminal/input.ts';
 import { type LineOptions, LineRunner } from './line-runner.ts';
 
-export interface NcOptions extends ConnectionOptions, LineOptions {
-  readonly hex?: boolean;
-}
-
 /** The largest frame a node accepts, with some room for the command's words. */
 const MAX_LINE_BYTES = Limits.maxFrameBytes + 2_048;
-
-/** `cordwood nc`. Resolves to the exit status. */
-export async function runNc(target: string | undefined, options: NcOptions): Promise<number> {
-  if (target !== undefined && options.addr !== undefined)
-    throw new UsageError('give host:port or --addr, not both');
-  const settings = {
-    ...connectOptions(options, target),
-    timeoutMs: options.timeout,
-    connectTimeoutMs: options.timeout,
-  };
-  const client = await (options.hex === true ? connectTapped(settings) : Client.connect(settings));
-  try {
-    const { stdin, stdout } = process;
-    const interactive = stdin.isTTY && stdout.isTTY;
-    return await untilStopped(client, (stopping) =>
-      converse(client, stdin, stdout, options, interactive, stopping),
-    );
-  } finally {
-    await client.close();
-  }
-}
-
-async function connectTapped(settings: ClientOptions): Promise<Client> {
-  const { TappedChannel } = await import('./tapped-channel.ts');
-  return Client.connect(settings, (address, tls) => new TappedChannel(address, tls));
-}
 
 /**
  * Reads lines from `input` until it ends or contains `quit`, and resolves to the exit status once all are answered.

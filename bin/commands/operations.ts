@@ -1,0 +1,170 @@
+import { Argument, type Command, Option } from 'commander';
+import {
+  type OperationRequest,
+  parseField,
+  requestOf,
+  viewOf,
+} from '../../lib/operations/operation-request.ts';
+import { eachPage, emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
+import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
+import { addValues, COMMANDS, flagOf, type Syntax, wordOf } from '../../lib/operations/words.ts';
+import { oneLine } from '../../lib/util/text.ts';
+import type { Field } from '../../protocol/machines/fields.ts';
+import type { Fields, Operation, Result } from '../../protocol/machines/operation.ts';
+import { withClient } from '../cluster/with-client.ts';
+import { clusterOptions, type ClusterOptions, idempotencyKey } from '../command-line/cluster-options.ts';
+import { asUsage, ExitCode, NegativeAnswer } from '../command-line/exit-codes.ts';
+import { warnIfShort } from '../command-line/numbers.ts';
+import { readValues } from '../terminal/input.ts';
+import { printLine, printOn, printValues } from '../terminal/print.ts';
+import { register as registerWatch } from './watch.ts';
+import { register as registerWork } from './work.ts';
+
+/** The subcommands of a group that are written by hand, because they run until they are stopped. */
+const BY_HAND: Readonly<Record<string, (group: Command) => void>> = {
+  map: registerWatch,
+  queue: registerWork,
+};
+
+/** Adds the commands of the tables of operations: all of them, or those that begin with the word `only`. */
+export function register(program: Command, only?: string): void {
+  for (const word of only === undefined ? new Set(COMMANDS.map(({ words }) => words[0]!)) : [only]) {
+    const all = COMMANDS.filter(({ words }) => words[0] === word);
+    const { group } = all[0]!.operation.table;
+    const parent =
+      group === undefined ? program : program.command(word).summary(group.summary).description(group.help);
+    for (const syntax of all) registerOperation(parent, syntax);
+    BY_HAND[word]?.(parent);
+  }
+}
+
+function registerOperation(parent: Command, syntax: Syntax): void {
+  const { operation, words, args, options } = syntax;
+  const { summary, right, takes, answered, at } = operation;
+  const command = parent.command(words.at(-1)!).summary(summary).description(descriptionOf(operation));
+  for (const { field, what, isRequired, isRest } of args) {
+    const word = `${wordOf(field)}${isRest ? '...' : ''}`;
+    const argument = new Argument(isRequired ? `<${word}>` : `[${word}]`, helpOf(field));
+    if (field.choices !== undefined) argument.choices(field.choices);
+    else if (!['text', 'value'].includes(field.type)) argument.argParser(parserOf(field, what));
+    command.addArgument(argument);
+  }
+  const named = [...options].map(([flag, field]) => {
+    const option = new Option(`${flag}${placeholderOf(field)}`, helpOf(field));
+    if (!['flag', 'value'].includes(field.type)) option.argParser(parserOf(field, flag));
+    command.addOption(option);
+    return [field.name, option.attributeName()] as const;
+  });
+  if (takes.some(({ type }) => type === 'value'))
+    command.option('--json-value', 'parse values as JSON: numbers, lists, objects, …');
+  if (viewOf(operation, 'command').only === 'value' && answered.some(({ type }) => type === 'value'))
+    command.option('--raw', 'print no newline after the value');
+  if (right === 'write')
+    command.option(
+      '--key <text>',
+      'idempotency key: a command repeated with the same key runs only once',
+      idempotencyKey,
+    );
+  if (at?.command?.isOneObject === true) command.option('--json-lines', 'print a line of JSON for each item');
+  clusterOptions(command).action(async () => {
+    const given = command.opts<OperationOptions & Record<string, unknown>>();
+    const entries = [
+      ...args.map(({ field }, i) => [field.name, command.processedArgs[i] as unknown] as const),
+      ...named.map(([name, attribute]) => [name, given[attribute]] as const),
+    ];
+    const fields = Object.fromEntries(entries.filter(([, content]) => content !== undefined));
+    await runCommand(operation, fields, given);
+  });
+}
+
+function descriptionOf(operation: Operation): string {
+  const { summary, lists, text, notFound, empty, takes } = operation;
+  // `print the value` becomes `Prints the value.`
+  const {
+    help = summary.replace(
+      /^(.)(\w*)(.*)/,
+      (_, first: string, verb, rest) => `${first.toUpperCase()}${verb}s${rest}.`,
+    ),
+  } = operation;
+  const sentences = [help];
+  if (lists !== undefined && typeof text === 'string' && text.includes('\t'))
+    sentences.push(`Tab-separated columns: ${text.match(/\w+/g)!.join(', ')}.`);
+  const inCapitals = (_: string, name: string): string =>
+    wordOf(takes.find((field) => field.name === name)!).toUpperCase();
+  const reasons = [empty ?? [], notFound ?? []]
+    .flat()
+    .join(', or ')
+    .replace(/\{(\w+)\}/g, inCapitals);
+  if (reasons !== '' && !/exit status/i.test(help)) sentences.push(`Exit status 1 if ${reasons}.`);
+  return sentences.join(' ');
+}
+
+function helpOf({ type, help, fallback }: Field): string {
+  const text = help ?? (type === 'value' ? 'text, or - to read stdin' : '');
+  return fallback === undefined ? text : `${text} (default: ${String(fallback)})`;
+}
+
+function placeholderOf({ type, unit }: Field): string {
+  if (type === 'flag') return '';
+  if (type === 'time') return unit === 's' ? ' <seconds>' : ' <ms>';
+  return ` <${type === 'integer' ? 'n' : type === 'lock' ? 'lock' : type === 'data' ? 'json' : 'text'}>`;
+}
+
+function parserOf(field: Field, what: string): (text: string) => unknown {
+  const limited = field.name === 'limit' ? { ...field, min: 1 } : field;
+  return (text) => {
+    const content = asUsage(() => parseField(limited, text, what, field.unit));
+    // Something that lasts for 30 ms was probably meant to last for 30 s.
+    if (field.type === 'time' && field.unit === undefined && field.min > 0)
+      warnIfShort(what, text, content as number);
+    return content;
+  };
+}
+
+interface OperationOptions extends ClusterOptions {
+  readonly jsonValue?: boolean;
+  readonly jsonLines?: boolean;
+  readonly raw?: boolean;
+  readonly key?: string;
+}
+
+/** Carries out an operation, and prints its result. Values are given as the words of the command line. */
+export async function runCommand(
+  operation: Operation,
+  given: Fields,
+  options: OperationOptions,
+): Promise<void> {
+  const { value, ...fields } = given;
+  if (value !== undefined)
+    addValues(fields, await readValues([value].flat() as string[], options.jsonValue === true));
+  const request = asUsage(() => requestOf(operation, fields, 'command', flagOf));
+  const { lists } = request.operation;
+  await withClient(options, async (client, { timeoutMs }) => {
+    const call = { timeoutMs, idempotencyKey: options.key };
+    const isJson = options.json === true || options.jsonLines === true;
+    const isOneObject = isJson && request.view.isOneObject === true && options.jsonLines !== true;
+    if (lists === undefined || isOneObject) {
+      const result = await runWhole(client, request, call);
+      print(request, isOneObject ? { [lists!]: result![lists!] } : result, options);
+      return;
+    }
+    for await (const page of eachPage(client, request, call)) {
+      const lines = isJson ? itemsOf(request.operation, page!).map(jsonText) : textLines(request, page!);
+      if (!(await printOn(lines))) return;
+    }
+  });
+}
+
+function print(request: OperationRequest, result: Result | null, { json, raw }: OperationOptions): void {
+  const { removes, unless, confirms } = request.operation;
+  const values = result && bareValues(request, result);
+  const isEmpty = result === null || values?.length === 0;
+  if (result !== null) {
+    const taken = isEmpty ? undefined : removes;
+    if (json === true) printLine(jsonText(shownOf(request, result)), taken);
+    else if (values !== null) printValues(values, raw === true && 'value' in result ? '' : '\n', taken);
+    else printLine(textLines(request, result).join('\n'), taken);
+    if (unless === 'notFound' && result[confirms!] === false) process.exitCode = ExitCode.negative;
+  }
+  if (isEmpty) throw new NegativeAnswer('EMPTY', oneLine(emptyText(request)));
+}

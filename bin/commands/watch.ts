@@ -1,0 +1,46 @@
+import type { Command } from 'commander';
+import { persist } from '../../lib/client/persist.ts';
+import { MapChanges, typeOf } from '../../lib/operations/map-changes.ts';
+import { cellOf, jsonText } from '../../lib/operations/show-result.ts';
+import { systemRuntime } from '../../lib/util/runtime.ts';
+import { withClient } from '../cluster/with-client.ts';
+import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
+import { integer } from '../command-line/numbers.ts';
+import { printOn } from '../terminal/print.ts';
+
+interface WatchOptions extends ClusterOptions {
+  readonly after?: number;
+}
+
+/** Adds `watch` to the program, or to `cordwood map`. */
+export function register(parent: Command): void {
+  const watch = parent
+    .command('watch')
+    .summary('print the changes of a map until you stop it')
+    .description('Prints each change until you stop it: revision, tab, put or delete, tab, key, tab, value.')
+    .argument('<map>', 'name of the map')
+    .argument('[prefix]', 'watch only keys that begin with this', '')
+    .option(
+      '--after <revision>',
+      'begin with the changes after this revision, whichever node printed it',
+      integer('--after', 0, Number.MAX_SAFE_INTEGER),
+    );
+  clusterOptions(watch).action(runWatch);
+}
+
+function runWatch(map: string, prefix: string, options: WatchOptions): Promise<void> {
+  return withClient(options, async (client, call) => {
+    const changes = new MapChanges(client, map, prefix);
+    await changes.begin(options.after, call);
+    for (;;) {
+      const next = await persist(systemRuntime, undefined, () => changes.next());
+      const lines = next.map((change) => {
+        const { revision, key, value } = change;
+        const type = typeOf(change);
+        if (options.json === true) return jsonText({ type, ...change });
+        return [revision, type, key, ...(value === undefined ? [] : [value])].map(cellOf).join('\t');
+      });
+      if (!(await printOn(lines))) return;
+    }
+  });
+}
