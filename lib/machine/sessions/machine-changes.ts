@@ -47,8 +47,11 @@ export class MachineChanges {
   restore(revision: number, features: readonly string[]): void {
     this.revision = revision;
     this.#follow(features);
-    // A machine's snapshot may have been made when nothing but this was active, in the format of earlier versions.
-    if (features.includes(RELEASE_2) && this.#knowsRelease2) this.#tellMachine(RELEASE_2);
+    // A machine's snapshot may have been made when nothing but `RELEASE_2` was active, in the format of earlier versions.
+    // A part leaves all its features to the snapshots of `combine`, but a program may run one alone.
+    const isPart = 'ops' in this.#machine;
+    for (const feature of this.#machine.features ?? [])
+      if (features.includes(feature) && (isPart || feature === RELEASE_2)) this.#tellMachine(feature);
   }
 
   /** Runs one command and returns the status of its answer. */

@@ -1,7 +1,9 @@
 import t from 'tap';
 import { Client, collection, combine, defineMachine, definePart, RaftNode } from '../../../lib/index.ts';
 import type { EntryRange } from '../../../lib/index.ts';
+import { ReplicatedState, type StateMachine } from '../../../lib/machine/index.ts';
 import { simulate } from '../../../lib/testing/index.ts';
+import { applyOne, chunked, collect } from '../support/run-machine.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 interface Reading {
@@ -125,4 +127,21 @@ t.test('parts agree on all replicas through faults', async (t) => {
     step: ({ client, dice }) => client.send([500, 'add', { place: 'roof', celsius: dice.next() }]),
   });
   t.equal(seeds, 5);
+});
+
+t.test('a part that runs without combine keeps its features after a restore', async (t) => {
+  const refunds = () =>
+    definePart({
+      name: 'shop',
+      op: 500,
+      collections: {},
+      commands: { refund: () => 'done' },
+      features: { refunds: ['refund'] },
+    }) as unknown as StateMachine;
+  const state = new ReplicatedState(refunds());
+  state.applyConfig({ index: 1, timeMs: 0 }, ['revisions', 'refunds']);
+  const restored = new ReplicatedState(refunds());
+  await restored.restore(chunked(collect(state.snapshot())));
+  for (const replica of [state, restored])
+    t.equal(applyOne(replica, { body: [500, 'refund'] }).value, 'done');
 });
