@@ -57,7 +57,9 @@ export class Admin {
     // An admin request needs the current state, not that from before the leader paused its heartbeats. Clients that
     // wait for something to take do not end that pause.
     if (core.role !== 'leader' || known?.isRoutine !== true) hibernation.end();
-    if (core.role === 'leader' || core.leader === 0 || known?.isLocal === true)
+    // A node that has stopped would miss the leader's answer.
+    const hasOtherLeader = core.role !== 'leader' && core.leader !== 0 && !loop.stopped;
+    if (!hasOtherLeader || known?.isLocal === true)
       void this.#answer(frame, () => recipient.sink === null).then(respond);
     else if (op === 'mergedDrop')
       this.relay.pass(frame, sink, (answer) => void this.#catchUp(answer).then(respond));

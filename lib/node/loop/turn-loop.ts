@@ -164,8 +164,10 @@ export class TurnTimer {
     });
   }
 
+  /** Ends the timer for good, even if the turn in which the node stops goes on to set it. */
   cancel(): void {
     this.#cancelTimer?.();
+    this.#firesAtMs = -Infinity;
   }
 }
 

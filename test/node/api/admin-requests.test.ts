@@ -107,3 +107,14 @@ t.test('a call whose signal has aborted already changes nothing', async (t) => {
   await cluster.push(1, 2);
   t.match(leader.core, { configIndex, term, role: 'leader' });
 });
+
+t.test('a follower that has stopped passes no request on, because it would miss the answer', async (t) => {
+  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 600_000 });
+  const leader = await cluster.leader();
+  const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+  await follower.ready();
+  const closed = follower.close({ transfer: false });
+  const wait = waitToPop(new Caller(follower), 'a');
+  await closed;
+  t.match(await Promise.race([wait, setImmediate(null)]), { status: Status.noLeader });
+});

@@ -33,3 +33,15 @@ t.test('several timers replace one that is too long for Node.js', async (t) => {
   t.equal(turns, 1);
   t.strictSame(delaysMs, [MAX_TIMER_MS, Math.ceil(MAX_TIMER_MS / 2)]);
 });
+
+t.test('a turn during which the node stops leaves no timer that keeps the process alive', async (t) => {
+  const runtime = { ...systemRuntime, timer: () => (t.fail('a timer was set'), () => undefined) };
+  const timer = new TurnTimer(
+    runtime,
+    () => false,
+    () => undefined,
+  );
+  timer.cancel();
+  timer.arm(runtime.now() + 1000);
+  t.pass();
+});
