@@ -5,7 +5,7 @@ import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
-import { describeState, type StateDescription } from '../../lib/machine/sessions/describe-state.ts';
+import { describeState, type StateDescription } from '../../lib/machine/sessions/state-snapshot.ts';
 import { mergedBeginning } from '../../lib/node/merged/salvage-merged.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';

@@ -24,15 +24,10 @@ export type {
   ValueOf,
 } from './defined/machine-types.ts';
 export type { MachineDefinition } from './defined/whole-state-machine.ts';
-export { defaultStackLimits, StackMachine } from './stacks/stack-machine.ts';
-export type { StackLimits } from './stacks/stack-machine.ts';
+export { defaultStackLimits, type StackLimits, StackMachine } from './stacks/stack-machine.ts';
 export { ReplicatedState } from './sessions/replicated-state.ts';
 export type { ReplyRun } from './sessions/response-frame.ts';
-export { defaultSessionLimits } from './sessions/session-table.ts';
-export type { SessionLimits } from './sessions/session-table.ts';
+export { defaultSessionLimits, type SessionLimits } from './sessions/session-table.ts';
 export { hashSnapshot } from './shared/snapshot-stream.ts';
-export { combine } from './combined/combine.ts';
-export type { CombineOptions } from './combined/combine.ts';
-export type { MachinePart } from './combined/combine.ts';
-export { definePart } from './combined/define-part.ts';
-export type { PartDefinition } from './combined/define-part.ts';
+export { combine, type CombineOptions, type MachinePart } from './combined/combine.ts';
+export { definePart, type PartDefinition } from './combined/define-part.ts';

@@ -15,16 +15,14 @@ export type { ActivationOptions, ActivationResult } from './members/activation.t
 export type { ChangeOptions, ChangeResult } from './members/membership-change.ts';
 export type { MembershipTarget } from './members/membership-plan.ts';
 export type { ClockOffsets } from './clock/wall-clocks.ts';
-export type { NodeMetrics } from './status/status.ts';
 export type { ReadyOptions } from './api/ready.ts';
 export type { Runtime } from '../util/runtime.ts';
 export type { Sink } from './loop/replies.ts';
 export type { SnapshotCounts } from './snapshots/snapshots.ts';
 export type { LeaderInfo } from './members/leader-watch.ts';
 export type { Logger } from '../util/logger.ts';
-export type { MembersView, MemberView } from './status/status.ts';
 export type { MergedStanding, MergedStatus } from './merged/merged-service.ts';
 export type { QuorumSettings } from './members/quorum-settings.ts';
 export type { QuorumView } from './members/quorum-view.ts';
 export type { Requests } from './api/requests.ts';
-export type { NodeStatus, PeerStatus } from './status/status.ts';
+export type { MembersView, MemberView, NodeMetrics, NodeStatus, PeerStatus } from './status/status.ts';

@@ -46,12 +46,9 @@ export type { Recurrence } from '../machine/queues/recurrence.ts';
 export { JobQueue } from '../client/queues/job-queue.ts';
 export type { Job } from '../client/queues/job.ts';
 export type { JobsOptions, WorkOptions } from '../client/queues/work.ts';
-export type { CommandOptions, QueryOptions, ReadLevelName } from '../client/options.ts';
-export type { CallOptions } from '../client/options.ts';
-export { combine } from '../machine/combined/combine.ts';
-export type { CombineOptions } from '../machine/combined/combine.ts';
+export type { CallOptions, CommandOptions, QueryOptions, ReadLevelName } from '../client/options.ts';
+export { combine, type CombineOptions, type MachinePart } from '../machine/combined/combine.ts';
 export type { TypedCalls, TypedMachine } from '../machine/defined/machine-types.ts';
-export type { MachinePart } from '../machine/combined/combine.ts';
 export type {
   ApplyMeta,
   Calendar,

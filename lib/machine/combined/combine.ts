@@ -76,6 +76,9 @@ export function combine(options: CombineOptions): StateMachine {
   return new CombinedMachine(options);
 }
 
+/** The base or a part. */
+type Member = StateMachine | MachinePart;
+
 class CombinedMachine implements StateMachine {
   readonly name: string;
   readonly version = COMBINED_VERSION;
@@ -86,16 +89,18 @@ class CombinedMachine implements StateMachine {
   readonly calendar: Calendar | undefined;
   readonly #base: StateMachine | null;
   readonly #parts: readonly MachinePart[];
+  /** The base, if there is one, and then the parts. */
+  readonly #all: readonly Member[];
   /** The part that each op belongs to. */
-  readonly #partOf: PartsByOp = noParts();
+  readonly #partOf: PartsByOp = Array.from({ length: MAX_OP + 1 });
   /** The same, but only for active parts. */
-  #activePartOf: PartsByOp = noParts();
-  /** Active parts, in the order of `#parts`. */
-  #active: readonly MachinePart[] = [];
+  #activePartOf: PartsByOp = [];
+  /** The base and the active parts, in the order of `#all`. */
+  #active: readonly Member[] = [];
   /** Whether an active part has `lookAhead`. */
   #somePartLooks = false;
   /** Names of active parts and features of parts. */
-  #activated = new Set<string>();
+  readonly #activated = new Set<string>();
   #hasRelease2 = false;
   readonly #starts = new Int32Array(64);
 
@@ -111,15 +116,16 @@ class CombinedMachine implements StateMachine {
     this.name = name;
     this.#base = base ?? null;
     this.#parts = parts;
+    this.#all = base === undefined ? parts : [base, ...parts];
     this.oldestVersion = base === undefined ? COMBINED_VERSION : (base.oldestVersion ?? base.version);
     const ownOf = (part: MachinePart): string[] =>
       (part.features ?? []).filter((feature) => feature !== RELEASE_2).map((own) => `${part.name}.${own}`);
     this.features = [...parts.flatMap((part) => [part.name, ...ownOf(part)]), RELEASE_2];
-    const keeps = [base, ...parts].flatMap((machine) => machine?.keeps ?? []);
+    const keeps = this.#all.flatMap((machine) => machine.keeps ?? []);
     // A part that does not say what it keeps may keep anything.
     this.keeps = keeps.length > 0 ? keeps : undefined;
-    this.calls = [base, ...parts].flatMap((machine) => machine?.calls ?? []);
-    this.calendar = together([base, ...parts].flatMap((machine) => machine?.calendar ?? []));
+    this.calls = this.#all.flatMap((machine) => machine.calls ?? []);
+    this.calendar = together(this.#all.flatMap((machine) => machine.calendar ?? []));
     const names = new Set([name]);
     for (const part of parts) {
       if (names.has(part.name) || part.name.includes('.'))
@@ -127,6 +133,7 @@ class CombinedMachine implements StateMachine {
       names.add(part.name);
       this.#assign(part);
     }
+    this.#follow();
   }
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ApplyMeta): number {
@@ -172,8 +179,8 @@ class CombinedMachine implements StateMachine {
     if (!this.#somePartLooks && find(this.#activePartOf, bytes, starts[0]!, bytes.length) === undefined)
       return this.#base?.lookAhead?.(bytes, starts, count) ?? false;
     let isOfUse = false;
-    for (const machine of [this.#base, ...this.#active]) {
-      if (machine?.lookAhead === undefined) continue;
+    for (const machine of this.#active) {
+      if (machine.lookAhead === undefined) continue;
       let own = 0;
       for (let i = 0; i < count && own < this.#starts.length; i++) {
         if ((find(this.#activePartOf, bytes, starts[i]!, bytes.length) ?? this.#base) === machine)
@@ -186,17 +193,17 @@ class CombinedMachine implements StateMachine {
   }
 
   dueMs(): number | null {
-    let earliest = this.#base?.dueMs?.() ?? null;
-    for (const part of this.#active) {
-      const due = part.dueMs?.() ?? null;
+    let earliest: number | null = null;
+    for (const machine of this.#active) {
+      const due = machine.dueMs?.() ?? null;
       if (due !== null && (earliest === null || due < earliest)) earliest = due;
     }
     return earliest;
   }
 
   tick(meta: TickMeta): void {
-    for (const machine of [this.#base, ...this.#active]) {
-      if (machine?.tick === undefined) continue;
+    for (const machine of this.#active) {
+      if (machine.tick === undefined) continue;
       const due = machine.dueMs?.() ?? null;
       if (meta.newLeader || (due !== null && due <= meta.timeMs)) machine.tick(meta);
     }
@@ -213,67 +220,47 @@ class CombinedMachine implements StateMachine {
   activate(feature: string): void {
     if (feature === RELEASE_2) {
       this.#hasRelease2 = true;
-      for (const machine of [this.#base, ...this.#parts])
-        if (machine?.features?.includes(RELEASE_2)) machine.activate?.(RELEASE_2);
+      for (const machine of this.#all)
+        if (machine.features?.includes(RELEASE_2)) machine.activate?.(RELEASE_2);
       return;
     }
     this.#activated.add(feature);
     const [name, own] = feature.split('.');
-    const part = this.#parts.find((one) => one.name === name);
-    if (own !== undefined) part?.activate?.(own);
+    if (own !== undefined) this.#parts.find((part) => part.name === name)?.activate?.(own);
     else this.#follow();
   }
 
   get heapBytes(): number {
-    let bytes = this.#base === null ? 0 : (this.#base.heapBytes ?? Infinity);
-    for (const part of this.#active) bytes += part.heapBytes ?? Infinity;
-    return bytes;
+    return this.#active.reduce((bytes, { heapBytes = Infinity }) => bytes + heapBytes, 0);
   }
 
   counts(): Readonly<Record<string, number>> {
-    return Object.assign(
-      {},
-      ...[this.#base, ...this.#parts].map((machine) => machine?.counts?.() ?? {}),
-    ) as Record<string, number>;
+    return Object.fromEntries(this.#all.flatMap((machine) => Object.entries(machine.counts?.() ?? {})));
   }
 
   snapshot(): SnapshotView {
-    if (this.#active.length === 0 && this.#base !== null && this.#base.version < COMBINED_VERSION) {
-      const view = this.#base.snapshot();
-      const { bytesAtOnce = 0, version = this.#base.version } = view;
-      return {
-        bytesAtOnce,
-        version,
-        chunks: () => view.chunks(),
-        release: () => {
-          view.release();
-        },
-      };
-    }
-    return new CombinedSnapshot(
-      [...(this.#base === null ? [] : [this.#base]), ...this.#active],
-      [...this.#activated],
-    );
+    const base = this.#base;
+    if (base === null || this.#active.length > 1 || base.version >= COMBINED_VERSION)
+      return new CombinedSnapshot(this.#active, [...this.#activated]);
+    const view = base.snapshot();
+    const { bytesAtOnce = 0, version = base.version } = view;
+    return { bytesAtOnce, version, chunks: () => view.chunks(), release: () => view.release() };
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>, version: number): Promise<void> {
-    if (version < COMBINED_VERSION) {
-      const { name, version: known } = this.#base!;
+    let activated: readonly string[] = [];
+    if (version >= COMBINED_VERSION) activated = await readSections(chunks, this.#all);
+    else {
+      const base = this.#base!;
       // The node has compared the version only with that of the combined machine, which is higher.
-      if (version > known) throw unknownVersion(name, version);
-      await this.#base!.restore(chunks, version);
-      this.#activated = new Set();
-    } else {
-      const machines = [...(this.#base === null ? [] : [this.#base]), ...this.#parts];
-      this.#activated = new Set(await readSections(chunks, machines));
+      if (version > base.version) throw unknownVersion(base.name, version);
+      await base.restore(chunks, version);
     }
-    // If it is active, `activate` is called again.
+    // If it is active, the node says so again.
     this.#hasRelease2 = false;
+    this.#activated.clear();
     this.#follow();
-    for (const feature of this.#activated) {
-      const [name, own] = feature.split('.');
-      if (own !== undefined) this.#parts.find((part) => part.name === name)?.activate?.(own);
-    }
+    for (const feature of activated) this.activate(feature);
   }
 
   /** Returns the part that a command or query belongs to, whether or not it is active. */
@@ -282,9 +269,10 @@ class CombinedMachine implements StateMachine {
   }
 
   #follow(): void {
-    this.#active = this.#parts.filter((part) => this.#activated.has(part.name));
-    this.#somePartLooks = this.#active.some((part) => part.lookAhead !== undefined);
-    this.#activePartOf = this.#partOf.map((part) => (part && this.#active.includes(part) ? part : undefined));
+    const parts = this.#parts.filter((part) => this.#activated.has(part.name));
+    this.#active = this.#base === null ? parts : [this.#base, ...parts];
+    this.#somePartLooks = parts.some((part) => part.lookAhead !== undefined);
+    this.#activePartOf = this.#partOf.map((part) => (part && parts.includes(part) ? part : undefined));
   }
 
   #assign(part: MachinePart): void {
@@ -321,10 +309,6 @@ function isPart(given: unknown): given is MachinePart {
 }
 
 type PartsByOp = (MachinePart | undefined)[];
-
-function noParts(): PartsByOp {
-  return Array.from({ length: MAX_OP + 1 });
-}
 
 /** Returns the part whose op the command or query at `start` has; undefined: the base, or none. Reads two bytes at least. */
 function find(partOf: PartsByOp, bytes: Uint8Array, start: number, end: number): MachinePart | undefined {

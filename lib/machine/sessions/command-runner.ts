@@ -136,14 +136,65 @@ export class CommandRunner {
 
   /** Handles frames other than plain commands, under a session or without one. */
   #other(kind: number, bytes: Uint8Array, at: number, end: number, out: ByteWriter, meta: ApplyMeta): number {
-    const state = {
-      sessions: this.sessions,
-      keyed: this.keyed,
-      limits: this.#limits,
-      timeMs: this.timeMs,
-      run: (start: number, end: number) => this.#changes.apply(bytes, start, end, out, meta),
-    };
-    return otherFrame(state, kind, bytes, at, end, out);
+    const id = readU64(bytes, at + 16);
+    const start = at + WRITE_HEADER_BYTES;
+    if (kind === Kind.closeSession) return this.#closeSession(id, out);
+    if (kind === Kind.keepAlive) return malformed(out, 'keepAlive needs a session');
+    if (kind === Kind.keyedCommand) return this.#keyedCommand(bytes, start, end, out, meta);
+    if (id !== 0) return malformed(out, 'this kind of frame has session 0');
+    if (kind === Kind.openSession) return this.#openSession(bytes, start, end, out);
+    return malformed(out, 'unknown kind of frame');
+  }
+
+  #closeSession(id: number, out: ByteWriter): number {
+    const { sessions } = this;
+    const session = sessions.get(id);
+    writeNil(out);
+    if (session === undefined) return Status.sessionExpired;
+    sessions.remove(session);
+    return Status.ok;
+  }
+
+  /** Opens a session, or finds the one that was opened with the same nonce. Answers with its number. */
+  #openSession(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
+    const { sessions, timeMs } = this;
+    const request = readOpenRequest(bytes, start, end);
+    if (request === undefined) return malformed(out, 'openSession takes a map of ttlMs and nonce');
+    let session = request.nonce === '' ? undefined : sessions.byNonce(request.nonce);
+    if (session !== undefined) sessions.use(session, timeMs);
+    else {
+      if (sessions.count >= this.#limits.maxSessions) sessions.evictOldest();
+      session = sessions.open(roundTtl(request.ttlMs ?? this.#limits.defaultTtlMs), request.nonce, timeMs);
+    }
+    writeUint(out, session.id);
+    return Status.ok;
+  }
+
+  /** Runs a command only once, however many frames contain its key. */
+  #keyedCommand(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ApplyMeta): number {
+    const { keyed, timeMs } = this;
+    const keyBytes = end - start < 2 ? 0 : readU16(bytes, start);
+    const body = start + 2 + keyBytes;
+    if (keyBytes === 0 || keyBytes > Limits.maxIdempotencyKeyBytes || body > end) {
+      return malformed(out, 'an idempotency key has 1 to 255 bytes');
+    }
+    const key = Buffer.from(bytes.subarray(start + 2, body)).toString('latin1');
+    const digest = createHash('sha256').update(bytes.subarray(body, end)).digest('binary');
+    const known = keyed.get(key);
+    if (known !== undefined) {
+      if (known.digest !== digest) {
+        writeNil(out);
+        return Status.keyReused;
+      }
+      out.bytes(known.body);
+      return known.status;
+    }
+    const bodyStart = out.position;
+    const status = this.#changes.apply(bytes, body, end, out, meta);
+    const answer = Buffer.from(out.buffer.subarray(bodyStart, out.position));
+    keyed.makeRoom(key.length + answer.length, this.#limits.maxKeys, this.#limits.maxKeyBytes);
+    keyed.add(key, digest, status, answer, timeMs);
+    return status;
   }
 }
 
@@ -173,64 +224,6 @@ function isNumbered(kind: number): boolean {
   return kind === Kind.command || kind === Kind.keyedCommand || kind === Kind.keepAlive;
 }
 
-/** The state that the functions below use. They handle the write frames other than the plain commands of a session. */
-interface SessionState {
-  readonly sessions: SessionTable;
-  readonly keyed: KeyedAnswers;
-  readonly limits: SessionLimits;
-  /** The cluster's clock. */
-  readonly timeMs: number;
-  /** Lets the machine run the command in `[start, end)` and returns its status. */
-  readonly run: (start: number, end: number) => number;
-}
-
-/** Handles a frame that is neither a plain command nor keeps a session. Returns the status. */
-function otherFrame(
-  state: SessionState,
-  kind: number,
-  bytes: Uint8Array,
-  at: number,
-  end: number,
-  out: ByteWriter,
-): number {
-  const id = readU64(bytes, at + 16);
-  const start = at + WRITE_HEADER_BYTES;
-  if (kind === Kind.closeSession) return closeSession(state, id, out);
-  if (kind === Kind.keepAlive) return malformed(out, 'keepAlive needs a session');
-  if (kind === Kind.keyedCommand) return keyedCommand(state, bytes, start, end, out);
-  if (id !== 0) return malformed(out, 'this kind of frame has session 0');
-  if (kind === Kind.openSession) return openSession(state, bytes, start, end, out);
-  return malformed(out, 'unknown kind of frame');
-}
-
-function closeSession({ sessions }: SessionState, id: number, out: ByteWriter): number {
-  const session = sessions.get(id);
-  writeNil(out);
-  if (session === undefined) return Status.sessionExpired;
-  sessions.remove(session);
-  return Status.ok;
-}
-
-/** Opens a session, or finds the one that was opened with the same nonce. Answers with its number. */
-function openSession(
-  { sessions, limits, timeMs }: SessionState,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  out: ByteWriter,
-): number {
-  const request = readOpenRequest(bytes, start, end);
-  if (request === undefined) return malformed(out, 'openSession takes a map of ttlMs and nonce');
-  let session = request.nonce === '' ? undefined : sessions.byNonce(request.nonce);
-  if (session !== undefined) sessions.use(session, timeMs);
-  else {
-    if (sessions.count >= limits.maxSessions) sessions.evictOldest();
-    session = sessions.open(roundTtl(request.ttlMs ?? limits.defaultTtlMs), request.nonce, timeMs);
-  }
-  writeUint(out, session.id);
-  return Status.ok;
-}
-
 /** Renews the session, and drops the answers that the client already has: all those below seq − window. */
 function keepAlive(session: Session, bytes: Uint8Array, at: number, out: ByteWriter): number {
   const seq = readU64(bytes, at + 24);
@@ -239,38 +232,6 @@ function keepAlive(session: Session, bytes: Uint8Array, at: number, out: ByteWri
   session.trim();
   writeNil(out);
   return Status.ok;
-}
-
-/** Runs a command only once, however many frames contain its key. */
-function keyedCommand(
-  { keyed, limits, timeMs, run }: SessionState,
-  bytes: Uint8Array,
-  start: number,
-  end: number,
-  out: ByteWriter,
-): number {
-  const keyBytes = end - start < 2 ? 0 : readU16(bytes, start);
-  const body = start + 2 + keyBytes;
-  if (keyBytes === 0 || keyBytes > Limits.maxIdempotencyKeyBytes || body > end) {
-    return malformed(out, 'an idempotency key has 1 to 255 bytes');
-  }
-  const key = Buffer.from(bytes.subarray(start + 2, body)).toString('latin1');
-  const digest = createHash('sha256').update(bytes.subarray(body, end)).digest('binary');
-  const known = keyed.get(key);
-  if (known !== undefined) {
-    if (known.digest !== digest) {
-      writeNil(out);
-      return Status.keyReused;
-    }
-    out.bytes(known.body);
-    return known.status;
-  }
-  const bodyStart = out.position;
-  const status = run(body, end);
-  const answer = Buffer.from(out.buffer.subarray(bodyStart, out.position));
-  keyed.makeRoom(key.length + answer.length, limits.maxKeys, limits.maxKeyBytes);
-  keyed.add(key, digest, status, answer, timeMs);
-  return status;
 }
 
 /** Maximum length of a nonce, in bytes as msgpack. */

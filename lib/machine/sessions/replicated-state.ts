@@ -134,7 +134,7 @@ export class ReplicatedState {
     try {
       this.#changes.tick(meta.index, this.#runner.timeMs, false);
     } catch (error) {
-      answerRest(view, start, start, runs, Status.unknown);
+      answerRest(view, start, start, runs);
       throw error;
     }
     const runner = this.#runner;
@@ -183,7 +183,7 @@ export class ReplicatedState {
       // the opposite meaning.
       if (answering === at) {
         out.position = header;
-        answerRest(view, start, at, runs, Status.unknown);
+        answerRest(view, start, at, runs);
       }
       throw error;
     }

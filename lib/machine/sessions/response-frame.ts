@@ -19,14 +19,8 @@ export function finishResponse(out: ByteWriter, header: number, status: number, 
   endFrame(out, header);
 }
 
-/** Answers all frames from offset `from` on with `status` and an empty body. `start` is the start of the batch. */
-export function answerRest(
-  view: DataView,
-  start: number,
-  from: number,
-  runs: readonly ReplyRun[],
-  status: number,
-): void {
+/** Answers all frames from offset `from` on with an unknown outcome. `start` is the start of the batch. */
+export function answerRest(view: DataView, start: number, from: number, runs: readonly ReplyRun[]): void {
   let at = from;
   for (const { end, out } of runs) {
     for (; at < start + end; at += 4 + view.getUint32(at, true)) {
@@ -35,7 +29,7 @@ export function answerRest(
       out.ensure(FRAME_HEADER_BYTES);
       out.position = header + FRAME_HEADER_BYTES;
       writeNil(out);
-      finishResponse(out, header, status, view.getUint32(at + 8, true));
+      finishResponse(out, header, Status.unknown, view.getUint32(at + 8, true));
     }
   }
 }

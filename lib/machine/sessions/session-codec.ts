@@ -103,7 +103,7 @@ export function readSession(fields: FieldReader, mark: number): Session {
     const distance = fields.u32();
     const status = fields.u8();
     const body = fields.bytes(fields.u32());
-    if (distance <= before || low + distance >= next) throw damaged('an answer stands in the wrong place');
+    if (distance <= before || low + distance >= next) throw damaged('an answer is out of order');
     before = distance;
     session.record(low + distance, status, body, 0, body.length);
   }

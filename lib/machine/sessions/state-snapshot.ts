@@ -171,6 +171,33 @@ function mustFit(head: StateHead, { name, version, oldestVersion = version }: St
   );
 }
 
+/** Describes the state in a snapshot. */
+export interface StateDescription {
+  readonly machine: string;
+  readonly version: number;
+  readonly appliedIndex: number;
+  /** The cluster's clock. */
+  readonly timeMs: number;
+  readonly sessions: number;
+  /** Number of idempotency keys whose answers are kept. */
+  readonly keys: number;
+}
+
+/**
+ * Reads the state in `chunks` to its end, verifies each of its checksums, and describes it, whichever machine it
+ * belongs to. Throws `SNAPSHOT_DAMAGED`.
+ */
+export async function describeState(chunks: AsyncIterable<Uint8Array>): Promise<StateDescription> {
+  const reader = new ChunkReader(readBlocks(chunks));
+  try {
+    const { machine, version, appliedIndex, timeMs, sessions, keyed } = await readHead(reader);
+    while (!(await reader.atEnd())) reader.at = reader.end;
+    return { machine, version, appliedIndex, timeMs, sessions, keys: keyed };
+  } finally {
+    await reader.close();
+  }
+}
+
 /** Reads the next record. Its fields are valid until the reader continues. */
 async function readFields(reader: ChunkReader, maxBytes: number): Promise<FieldReader> {
   const { start, end } = await readRecord(reader, maxBytes);
@@ -178,9 +205,9 @@ async function readFields(reader: ChunkReader, maxBytes: number): Promise<FieldR
 }
 
 /** @throws CordwoodError `SNAPSHOT_DAMAGED` */
-export async function readHead(reader: ChunkReader): Promise<StoredHead> {
+async function readHead(reader: ChunkReader): Promise<StoredHead> {
   const fields = await readFields(reader, MAX_HEAD_BYTES);
-  if (fields.u32() !== MAGIC) throw damaged('it does not start like one');
+  if (fields.u32() !== MAGIC) throw damaged('it does not begin like a snapshot');
   const format = fields.u32();
   if (format !== FORMAT && format !== FORMAT_WITH_FEATURES) throw damaged(`format ${format} is unknown`);
   const numbers = {

@@ -92,9 +92,9 @@ async function readStack(reader: ChunkReader, table: StackTable, nextId: number)
     throw damaged('the name of a stack is not UTF-8');
   if (table.find(reader.buffer, nameStart, reader.at) !== undefined)
     throw damaged('two stacks have the same name');
-  const stack = table.restore(reader.buffer, nameStart, reader.at, id);
+  const stack = table.create(reader.buffer, nameStart, reader.at, id);
   await readItems(reader, stack, bytes);
-  if (stack.size !== size) throw damaged('a stack has another size than it says');
+  if (stack.size !== size) throw damaged('the size of a stack is wrong');
   table.bytes += bytes;
 }
 

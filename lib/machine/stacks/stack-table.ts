@@ -48,14 +48,17 @@ export class StackTable {
     return this.#index.fetch(bytes, starts, count);
   }
 
-  /** Creates an empty stack. The name must not be taken. */
-  create(source: Uint8Array, start: number, end: number): SlabStack {
-    return this.#add(source, start, end, this.#nextId);
-  }
-
-  /** Creates a stack with its id from a snapshot. */
-  restore(source: Uint8Array, start: number, end: number, id: number): SlabStack {
-    return this.#add(source, start, end, id);
+  /** Creates an empty stack. The name must not be taken. `id` is given only for a stack from a snapshot. */
+  create(source: Uint8Array, start: number, end: number, id: number = this.#nextId): SlabStack {
+    const hash = this.#index.hashOf(source, start, end);
+    const nameAt = this.#names.add(source, start, end);
+    const stack = new SlabStack(id, end - start, nameAt, hash, this.views.lastId, this.#pool);
+    if (id >= this.#nextId) this.#nextId = id + 1;
+    this.#index.add(stack);
+    this.#byId.add(stack);
+    this.bytes += stackBytes(stack.nameBytes);
+    this.#order.add(stack);
+    return stack;
   }
 
   /** Completes a restore: new ids begin at `nextId`, and the stacks are sorted by their ids. */
@@ -128,18 +131,6 @@ export class StackTable {
   /** Returns a stack's name, without copying it. */
   nameOf(stack: SlabStack): Uint8Array {
     return this.#names.of(stack.nameAt, stack.nameBytes);
-  }
-
-  #add(source: Uint8Array, start: number, end: number, id: number): SlabStack {
-    const hash = this.#index.hashOf(source, start, end);
-    const nameAt = this.#names.add(source, start, end);
-    const stack = new SlabStack(id, end - start, nameAt, hash, this.views.lastId, this.#pool);
-    if (id >= this.#nextId) this.#nextId = id + 1;
-    this.#index.add(stack);
-    this.#byId.add(stack);
-    this.bytes += stackBytes(stack.nameBytes);
-    this.#order.add(stack);
-    return stack;
   }
 }
 

@@ -30,7 +30,7 @@ import { Applier } from '../loop/applier.ts';
 import { BatchSize } from '../loop/batcher.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
 import { GiveWay } from '../loop/give-way.ts';
-import { Pipeline, type Proposals } from '../loop/pipeline.ts';
+import { Pipeline, type Proposals, type Submit } from '../loop/pipeline.ts';
 import { RecordBuffer } from '../loop/record-buffer.ts';
 import { Replies } from '../loop/replies.ts';
 import { STOPPING, TurnLoop } from '../loop/turn-loop.ts';
@@ -280,10 +280,11 @@ export class Driver extends Foundation implements CommonParts, LogNews {
   #stop(): void {
     this.autopilot?.close();
     if (this.loop.stopped) return;
+    const refuse: Submit = (...run) => this.replies.refuseRun(...run, Status.shuttingDown, STOPPING);
     try {
       this.pipeline.abandon(STOPPING);
-      this.pipeline.refuseAll(Status.shuttingDown, STOPPING);
-      this.admission.refuseHeld(Status.shuttingDown, STOPPING);
+      this.pipeline.reroute(refuse);
+      this.admission.passOnHeld(refuse);
       this.reads.refuseAll(Status.shuttingDown, STOPPING);
       this.waiting.refuseAll(Status.shuttingDown, STOPPING);
       this.takers.refuseAll(new CordwoodError('SHUTTING_DOWN', STOPPING));

@@ -67,7 +67,8 @@ export class Pipeline {
       records.layCreated(core.takeCreated());
       const index = core.propose(recordBytes(batch.bodyBytes));
       if (index === 0) {
-        this.#refuse(batch, Status.noLeader, 'leadership was just lost');
+        this.#refuse(batch.slab.bytes, batch.offset, batch.runs, Status.noLeader, 'leadership was just lost');
+        this.batcher.done(batch);
         continue;
       }
       records.seal(batch, index, core.term);
@@ -107,28 +108,18 @@ export class Pipeline {
   abandon(message: string): void {
     for (const { index, runs } of this.proposals.takeAll()) {
       const record = this.#parts.records.cache.get(index);
-      if (record) this.#refuseRuns(record.slab.bytes, record.offset, runs, Status.unknown, message);
+      if (record) this.#refuse(record.slab.bytes, record.offset, runs, Status.unknown, message);
     }
   }
 
   /**
    * Passes on the batches that never got an index. They are certainly not applied, so they can go to the current
-   * leader.
+   * leader, or be refused.
    */
   reroute(submit: Submit): void {
     for (let batch = this.batcher.take(); batch !== null; batch = this.batcher.take()) {
-      const { slab } = batch;
-      eachRun(batch.offset, batch.runs, (start, end, sink) => {
-        submit(slab.bytes, start, end, sink);
-      });
+      eachRun(batch.slab.bytes, batch.offset, batch.runs, submit);
       this.batcher.done(batch);
-    }
-  }
-
-  /** Refuses everything that waits, because the node stops. */
-  refuseAll(status: Status, message: string): void {
-    for (let batch = this.batcher.take(); batch !== null; batch = this.batcher.take()) {
-      this.#refuse(batch, status, message);
     }
   }
 
@@ -149,36 +140,19 @@ export class Pipeline {
     return waitedMs >= LATE_MS && (waitedMs >= LATE_ON_FULL_MS || !this.#load.isFull(now));
   }
 
-  #refuse(batch: Batch, status: Status, message: string): void {
-    this.#refuseRuns(batch.slab.bytes, batch.offset, batch.runs, status, message);
-    this.batcher.done(batch);
-  }
-
   /** Gives all runs of the record at `offset` the same answer. */
-  #refuseRuns(
-    bytes: Uint8Array,
-    offset: number,
-    runs: readonly Run[],
-    status: Status,
-    message: string,
-  ): void {
-    eachRun(offset, runs, (start, end, sink) => {
-      this.#parts.replies.refuseRun(bytes, start, end, sink, status, message);
-    });
+  #refuse(bytes: Uint8Array, offset: number, runs: readonly Run[], status: Status, message: string): void {
+    eachRun(bytes, offset, runs, (...run) => this.#parts.replies.refuseRun(...run, status, message));
   }
 }
 
-/** Calls `action` for each run of the record at `offset` whose client is still connected. */
-function eachRun(
-  offset: number,
-  runs: readonly Run[],
-  action: (start: number, end: number, sink: Sink) => void,
-): void {
+/** Passes on each run of the record at `offset` whose client is still connected. */
+function eachRun(bytes: Uint8Array, offset: number, runs: readonly Run[], submit: Submit): void {
   let start = offset + RECORD_HEADER_BYTES;
   for (const run of runs) {
     const { sink } = run;
     const end = offset + RECORD_HEADER_BYTES + run.end;
-    if (sink !== null) action(start, end, sink);
+    if (sink !== null) submit(bytes, start, end, sink);
     start = end;
   }
 }

@@ -14,7 +14,7 @@ const MAX_STALLS = 3;
  * A node must have been well for this long before a leader transfers leadership to it. A node that has just started has
  * not stalled yet, but on an overloaded machine it will.
  */
-const RECORD = 10;
+const MIN_WELL = 10;
 /**
  * A leader that is not well leads for this long before it transfers leadership, and for four times as long after each
  * transfer. Otherwise, if all nodes are equally slow, leadership would move from node to node forever, because followers
@@ -203,7 +203,7 @@ export class HandOver {
 
   /** A node without space would refuse writes and pass leadership on, perhaps back to this one, again and again. */
   #isFit(id: NodeId, now: number): boolean {
-    return this.#hasSpace(id) && this.#hasLasted(this.#wellSinceMs.get(id) ?? Infinity, RECORD, now);
+    return this.#hasSpace(id) && this.#hasLasted(this.#wellSinceMs.get(id) ?? Infinity, MIN_WELL, now);
   }
 
   /** Whether `id` is known to reach enough voters to be elected and to write. The first call only asks the others. */

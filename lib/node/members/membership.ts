@@ -66,9 +66,9 @@ export class Membership {
     return this.#begin(JSON.stringify(replacement), targetOf, options);
   }
 
-  /** @param wish a text that is the same for equal requests */
+  /** @param request a text that is the same for equal requests */
   async #begin(
-    wish: string,
+    request: string,
     targetOf: (config: Config) => MembershipTarget,
     options: ChangeOptions,
   ): Promise<ChangeResult> {
@@ -76,7 +76,7 @@ export class Membership {
     mustLead(this.#parts.core);
     const { dryRun, expectedConfigIndex, force } = options;
     const joins = dryRun !== true && expectedConfigIndex === undefined && options.signal === undefined;
-    const text = `${wish} ${String(force === true)}`;
+    const text = `${request} ${String(force === true)}`;
     if (this.#running !== null) {
       // The caller may have lost its connection to the node that passed its request on, and repeats the request.
       if (joins && this.#running.target === text) return this.#join(this.#running.end, options.timeoutMs);

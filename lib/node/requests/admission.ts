@@ -9,7 +9,7 @@ import type { CommonParts } from '../common-parts.ts';
 import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { GiveWay } from '../loop/give-way.ts';
-import type { Pipeline } from '../loop/pipeline.ts';
+import type { Pipeline, Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
@@ -99,41 +99,32 @@ export class Admission {
   }
 
   #route(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { core, loop, forwarder, hibernation } = this.#parts;
+    const { core, loop, forwarder, hibernation, replies } = this.#parts;
     // Earlier writes that are still held go first.
     if (this.#held.bytes > 0 && core.leader !== 0) this.passOnHeld();
     if (loop.stopped) {
-      this.#refuse(bytes, start, end, sink, Status.shuttingDown, STOPPING);
+      replies.refuseRun(bytes, start, end, sink, Status.shuttingDown, STOPPING);
       // No turn follows that would flush the refusal.
-      this.#parts.replies.flush();
-    } else if (core.quarantined) this.#refuse(bytes, start, end, sink, Status.noLeader, IN_QUARANTINE);
+      replies.flush();
+    } else if (core.quarantined) replies.refuseRun(bytes, start, end, sink, Status.noLeader, IN_QUARANTINE);
     else if (core.role === 'leader') this.#lead(bytes, start, end, sink);
     else if (core.leader !== 0) {
       hibernation.end();
       forwarder.forward(core.leader, bytes, start, end, sink, loop.now);
     } else if (sink.forwarded !== true && this.#canElect()) this.#held.add(bytes, start, end, sink, loop.now);
-    else this.#refuse(bytes, start, end, sink, Status.noLeader, NO_LEADER);
+    else replies.refuseRun(bytes, start, end, sink, Status.noLeader, NO_LEADER);
   }
 
-  /** Submits the writes that waited for a leader, because there is one now, or because everything must be refused. */
-  passOnHeld(): void {
-    this.#held.take(Infinity, (bytes, sink) => {
-      this.submit(bytes, 0, bytes.length, sink);
-    });
+  /** Passes on the writes that have waited for a leader: by default to that leader, because there is one now. */
+  passOnHeld(submit: Submit = (...run) => this.submit(...run)): void {
+    this.#held.take(Infinity, submit);
   }
 
   /** Refuses writes that have waited too long for a leader. */
   expire(now: number): void {
-    this.#held.take(now - HOLD_FOR * this.#parts.options.electionTimeoutMs, (bytes, sink) => {
-      this.#refuse(bytes, 0, bytes.length, sink, Status.noLeader, NO_LEADER);
-    });
-  }
-
-  /** Refuses all writes that wait for a leader, because the node stops. */
-  refuseHeld(status: Status, message: string): void {
-    this.#held.take(Infinity, (bytes, sink) => {
-      this.#refuse(bytes, 0, bytes.length, sink, status, message);
-    });
+    const { options, replies } = this.#parts;
+    const refuse: Submit = (...run) => replies.refuseRun(...run, Status.noLeader, NO_LEADER);
+    this.#held.take(now - HOLD_FOR * options.electionTimeoutMs, refuse);
   }
 
   /** Called at the end of a turn: calls the callbacks that wait for room, if there is some. */
@@ -195,10 +186,6 @@ export class Admission {
     if (ofDisk === null)
       return { status, code: 'MEMORY_FULL', message: why + (isNamed ? STILL_TAKEN : NONE_NAMED) };
     return { status, code: 'DISK_FULL', message: isNamed && space.hasReserve ? why + STILL_TAKEN : why };
-  }
-
-  #refuse(bytes: Uint8Array, start: number, end: number, sink: Sink, status: Status, message: string): void {
-    this.#parts.replies.refuseRun(bytes, start, end, sink, status, message);
   }
 }
 
@@ -263,10 +250,11 @@ class HeldWrites {
    * Passes on, in order, the writes that have been held since before `beforeMs`, unless their client no longer waits
    * for the answers.
    */
-  take(beforeMs: number, action: (bytes: Uint8Array, sink: Sink) => void): void {
+  take(beforeMs: number, submit: Submit): void {
     const firstLeft = this.#runs.findIndex(({ sinceMs }) => sinceMs >= beforeMs);
     const taken = this.#runs.splice(0, firstLeft === -1 ? this.#runs.length : firstLeft);
     for (const { bytes } of taken) this.#bytes -= bytes.length;
-    for (const { bytes, recipient } of taken) if (recipient.sink !== null) action(bytes, recipient.sink);
+    for (const { bytes, recipient } of taken)
+      if (recipient.sink !== null) submit(bytes, 0, bytes.length, recipient.sink);
   }
 }

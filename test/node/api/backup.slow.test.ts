@@ -3,7 +3,7 @@ import { Client } from '../../../lib/client/index.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
 import { defineMachine } from '../../../lib/machine/defined/define-machine.ts';
-import { describeState } from '../../../lib/machine/sessions/describe-state.ts';
+import { describeState } from '../../../lib/machine/sessions/state-snapshot.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { StackMachine } from '../../../lib/machine/stacks/stack-machine.ts';
 import type { Backup } from '../../../lib/node/api/backup.ts';
