@@ -114,8 +114,10 @@ export class Newcomers {
 
   #note(node: Newcomer): void {
     const now = this.#parts.runtime.now();
+    // Replicas that have come and gone in the last minutes must not keep a new one out.
+    const keptMs = this.#waiting.size >= MAX_WAITING ? SILENT_MS : RECENT_MS;
     for (const [incarnation, { heardMs }] of this.#waiting)
-      if (now - heardMs > RECENT_MS) this.#waiting.delete(incarnation);
+      if (now - heardMs > keptMs) this.#waiting.delete(incarnation);
     if (!this.#waiting.has(node.incarnation) && this.#waiting.size >= MAX_WAITING) return;
     this.#waiting.set(node.incarnation, { node, heardMs: now });
   }

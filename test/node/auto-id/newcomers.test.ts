@@ -94,3 +94,13 @@ t.test('the suggested command replaces the member at the same address, or adds a
   const messages = aboutNewcomers(bootstrapOf(members), [four, five]).map(({ message }) => message);
   t.match(messages, [/: cordwood member replace 3 4$/, /: cordwood member add 5 10\.0\.0\.5:1$/]);
 });
+
+t.test('nodes that have stopped announcing themselves leave their place to a new one', async (t) => {
+  const { newcomers, clock } = make();
+  for (let id = 100; id < 200; id++)
+    newcomers.answer({ waits: { id, incarnation: `gone ${id}`, peerAddress: `10.0.1.${id}:1` } });
+  t.equal(newcomers.waiting.length, 64, 'the list is bounded');
+  clock.ms = 10_000;
+  newcomers.answer({ waits: four });
+  t.same(newcomers.waiting, [four]);
+});
