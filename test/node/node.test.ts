@@ -1,3 +1,4 @@
+import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { MemoryDisk } from '../../lib/log/disk/memory-disk.ts';
 import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
@@ -10,6 +11,7 @@ import { StackOp } from '../../protocol/machines/stacks.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { until } from '../support/until.ts';
 import { Caller } from './support/caller.ts';
+import { MemoryCluster, replacing } from './support/memory-cluster.ts';
 import { memoryEnvironment } from './support/memory-environment.ts';
 import { freePorts } from '../support/free-ports.ts';
 
@@ -104,4 +106,22 @@ await t.test('any of three nodes accepts any request', async (t) => {
   const caller = new Caller(next);
   t.same(await caller.query(StackOp.size, 'n'), { status: Status.ok, value: 5000 });
   for (const node of others) await node.close();
+});
+
+await t.test('a node that has stopped is not the leader while it is still being closed', async (t) => {
+  let release = (): void => undefined;
+  const released = new Promise<void>((resolve) => (release = resolve));
+  const cluster = await MemoryCluster.start(t, 1, {
+    through: (_id, transport) =>
+      replacing(transport, { close: () => released.then(() => transport.close()) }),
+  });
+  const node = await cluster.leader();
+  const told: unknown[] = [];
+  node.onLeader((leader) => told.push(leader));
+  const closed = node.close({ transfer: false });
+  await setImmediate();
+  t.equal(node.leader, null);
+  release();
+  await closed;
+  t.same(told, [null]);
 });

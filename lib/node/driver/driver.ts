@@ -240,6 +240,7 @@ export class Driver extends Foundation implements CommonParts, LogNews {
     this.#closing ??= everyStep([
       ...(transfer && this.failure === null ? [() => this.#resign()] : []),
       () => this.#stop(),
+      () => this.leaderWatch.stepDown(),
       () => this.snapshots.close(),
       () => this.receiver.close(),
       () => this.merged.close(),

@@ -50,9 +50,14 @@ export class LeaderWatch {
     this.#set(leader === 0 ? null : { id: leader, address });
   }
 
+  /** Called when the turns have ended. Closing may take long, and a program must not act as the leader meanwhile. */
+  stepDown(): void {
+    if (this.#leader?.id === this.#parts.options.id) this.end();
+  }
+
   /** Called when the node has stopped and no longer knows of any leader. */
   end(): void {
-    this.#set(null);
+    if (this.#leader !== null) this.#set(null);
   }
 
   #addressOf(leader: NodeId): string {
