@@ -12,13 +12,16 @@ import { Scrubber } from '../engine/scrubber.ts';
 import {
   decodeAppend,
   type FromLogThread,
+  fromPortBytes,
   type LogThreadTask,
+  type PortSlice,
   type ToLogThread,
   toPlainError,
 } from './thread-messages.ts';
 import { RingReader } from './thread-ring.ts';
 import type { LogEngine } from '../engine/log-engine.ts';
 import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+import { viewOf } from '../../../protocol/byte-writer.ts';
 
 /**
  * The log thread: one task that lasts as long as the log is open. It sleeps on its ring. Once woken, it takes every
@@ -207,11 +210,13 @@ class LogThread {
         this.#shared.delete(message.id);
         break;
       case 'loose':
-        this.#loose.push(message.bytes);
+        this.#loose.push(fromPortBytes(message.bytes));
         break;
-      case 'read':
-        this.#scheduler.read(message.range, (result) => this.#answer(message.id, result));
+      case 'read': {
+        const into = message.into === null ? null : fromPortBytes(message.into);
+        this.#scheduler.read({ ...message.range, into }, (result) => this.#answer(message.id, result));
         break;
+      }
       case 'compact':
         this.#scheduler.compact(message.through);
         break;
@@ -261,10 +266,11 @@ class LogThread {
 
   #answer(id: number, result: LogSlice | Error | undefined): void {
     if (result instanceof Error) this.#send({ kind: 'answer', id, error: toPlainError(result) });
+    else if (result === undefined) this.#send({ kind: 'answer', id });
     else {
-      const buffer = result?.bytes.buffer;
-      const isOwn = buffer !== undefined && !(buffer instanceof SharedArrayBuffer);
-      this.#send({ kind: 'answer', id, result }, isOwn ? [buffer] : []);
+      const { buffer } = result.bytes;
+      const slice: PortSlice = { ...result, bytes: viewOf(result.bytes) };
+      this.#send({ kind: 'answer', id, result: slice }, buffer instanceof SharedArrayBuffer ? [] : [buffer]);
     }
   }
 

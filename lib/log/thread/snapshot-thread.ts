@@ -1,11 +1,13 @@
 import { clearTimeout, setTimeout } from 'node:timers';
-import { copyBytes } from '../../../protocol/byte-writer.ts';
+import { copyBytes, viewOf } from '../../../protocol/byte-writer.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import { RemoteSnapshots, type SnapshotCall } from '../snapshots/remote-snapshots.ts';
 import type { StoredSnapshot } from '../log-store.ts';
 import {
+  fromPortBytes,
   type FromSnapshotThread,
   PendingCalls,
+  type PortBytes,
   type SnapshotThreadTask,
   type ToSnapshotThread,
 } from './thread-messages.ts';
@@ -101,10 +103,13 @@ export class SnapshotThread {
     if (this.#closed) throw logClosed();
     this.warmUp();
     clearTimeout(this.#idle);
-    if (call[0] !== 'write') return this.#calls.add((id) => this.#post({ kind: 'call', id, call }));
-    const content = this.#copyOf(call[2]);
-    await this.#calls.add((id) => this.#post({ kind: 'call', id, call: ['write', call[1], content] }));
-    this.#spare = content.buffer;
+    if (call[0] !== 'write') {
+      const result = await this.#calls.add((id) => this.#post({ kind: 'call', id, call }));
+      return call[0] === 'read' ? fromPortBytes(result as PortBytes) : result;
+    }
+    const copy = this.#copyOf(call[2]);
+    await this.#calls.add((id) => this.#post({ kind: 'write', id, handle: call[1], content: viewOf(copy) }));
+    this.#spare = copy.buffer;
     return undefined;
   }
 

@@ -3,11 +3,13 @@ import { performSnapshotCall, type SnapshotCall } from '../snapshots/remote-snap
 import { SnapshotFiles, removeUnfinished } from '../snapshots/snapshot-files.ts';
 import {
   type CallOutcome,
+  fromPortBytes,
   type FromSnapshotThread,
   type SnapshotThreadTask,
   toPlainError,
   type ToSnapshotThread,
 } from './thread-messages.ts';
+import { viewOf } from '../../../protocol/byte-writer.ts';
 
 /** The snapshot thread. It is separate because snapshots are large, and an append must never wait for one. */
 export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> {
@@ -19,11 +21,12 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
   const answer = (id: number, call: SnapshotCall): void => {
     let outcome: CallOutcome;
     try {
-      outcome = { id, result: performSnapshotCall(files, call) };
+      const result = performSnapshotCall(files, call);
+      outcome = { id, result: result instanceof Uint8Array ? viewOf(result) : result };
     } catch (error) {
       outcome = { id, error: toPlainError(error) };
     }
-    const transfer = outcome.result instanceof Uint8Array ? [outcome.result.buffer as ArrayBuffer] : [];
+    const transfer = outcome.result instanceof DataView ? [outcome.result.buffer as ArrayBuffer] : [];
     port.postMessage({ ...outcome, hasOpenFiles: files.hasOpenFiles } satisfies FromSnapshotThread, transfer);
   };
   return new Promise((resolve) => {
@@ -38,7 +41,8 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
     port.on('message', (message: ToSnapshotThread) => {
       if (message.kind === 'close') finish();
       else if (message.kind === 'latest') files.latest ??= message.latest;
-      else answer(message.id, message.call);
+      else if (message.kind === 'call') answer(message.id, message.call);
+      else answer(message.id, ['write', message.handle, fromPortBytes(message.content)]);
     });
   });
 }

@@ -1,6 +1,6 @@
 import { clearInterval, setInterval } from 'node:timers';
 import fs from 'node:fs';
-import { copyBytes } from '../../../protocol/byte-writer.ts';
+import { copyBytes, viewOf } from '../../../protocol/byte-writer.ts';
 import type { Index } from '../../core/types.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import {
@@ -22,8 +22,10 @@ import {
   encodeAppend,
   type FromLogThread,
   fromPlainError,
+  fromPortBytes,
   type LogThreadTask,
   PendingCalls,
+  type PortSlice,
   type ToLogThread,
 } from './thread-messages.ts';
 import { RingWriter, ringMemory } from './thread-ring.ts';
@@ -162,7 +164,7 @@ class ThreadLogStore implements LogStore {
         // Shared and not transferred: `SnapshotThread` explains how a transfer would slow down this thread's code.
         const bytes = new Uint8Array(new SharedArrayBuffer(part.length));
         copyBytes(part, 0, part.length, bytes, 0);
-        this.#post({ kind: 'loose', bytes });
+        this.#post({ kind: 'loose', bytes: viewOf(bytes) });
         message.push(0, 0, bytes.length);
       }
     }
@@ -185,9 +187,16 @@ class ThreadLogStore implements LogStore {
     if (wanted && this.#ring.durable !== this.#durable) this.#ring.interrupt();
   }
 
-  read(from: Index, to: Index, maxBytes: number, into: Uint8Array | null = null): Promise<LogSlice> {
-    const range = { from, to, maxBytes, into };
-    return this.#request((id) => ({ kind: 'read', id, range })) as Promise<LogSlice>;
+  async read(from: Index, to: Index, maxBytes: number, memory: Uint8Array | null = null): Promise<LogSlice> {
+    const range = { from, to, maxBytes };
+    const into = memory === null ? null : viewOf(memory);
+    const { first, last, bytes } = (await this.#request((id) => ({
+      kind: 'read',
+      id,
+      range,
+      into,
+    }))) as PortSlice;
+    return { first, last, bytes: fromPortBytes(bytes) };
   }
 
   compact(through: Index): void {

@@ -7,6 +7,7 @@ import type {
   DirectAckTarget,
   LogDamage,
   LogSizes,
+  LogSlice,
   LogWrite,
   Recovery,
   SegmentStats,
@@ -51,11 +52,28 @@ export interface SnapshotThreadTask {
 export type AppendMessage = readonly number[];
 const APPEND_FIELDS = 14;
 
+/**
+ * Bytes in a message. Deno searches each message for ports, property by property, and so visits every element of a
+ * `Uint8Array`: reading a snapshot or a part of the log blocked the node for long enough to cause elections.
+ */
+export type PortBytes = DataView;
+
+export function fromPortBytes({ buffer, byteOffset, byteLength }: PortBytes): Uint8Array {
+  return new Uint8Array(buffer, byteOffset, byteLength);
+}
+
+export type PortSlice = Omit<LogSlice, 'bytes'> & { readonly bytes: PortBytes };
+
 export type ToLogThread =
   | { readonly kind: 'share'; readonly id: number; readonly buffer: SharedArrayBuffer }
   | { readonly kind: 'forget'; readonly id: number }
-  | { readonly kind: 'loose'; readonly bytes: Uint8Array }
-  | { readonly kind: 'read'; readonly id: number; readonly range: ReadRange }
+  | { readonly kind: 'loose'; readonly bytes: PortBytes }
+  | {
+      readonly kind: 'read';
+      readonly id: number;
+      readonly range: Omit<ReadRange, 'into'>;
+      readonly into: PortBytes | null;
+    }
   | { readonly kind: 'compact'; readonly through: number }
   | { readonly kind: 'quarantine'; readonly id: number; readonly reason: string | null }
   | { readonly kind: 'close' };
@@ -77,10 +95,12 @@ export type FromLogThread =
 
 export type ToSnapshotThread =
   | { readonly kind: 'call'; readonly id: number; readonly call: SnapshotCall }
+  | { readonly kind: 'write'; readonly id: number; readonly handle: number; readonly content: PortBytes }
   /** The newest snapshot; sent before any call. */
   | { readonly kind: 'latest'; readonly latest: StoredSnapshot | null }
   | { readonly kind: 'close' };
 
+/** The result of a `read` is sent as `PortBytes`. */
 export type FromSnapshotThread = CallOutcome & { readonly hasOpenFiles: boolean };
 
 /** A thread's answer to the call with this id: its result, unless there is an error. */

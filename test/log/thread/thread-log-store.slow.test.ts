@@ -325,3 +325,44 @@ t.test('only their owner can access the files', async (t) => {
     t.equal(stat.mode & 0o777, stat.isDirectory() ? 0o700 : 0o600, name);
   }
 });
+
+t.test(
+  'no message between the threads has its bytes in a Uint8Array, which Deno searches for ports',
+  async (t) => {
+    const { on, postMessage } = MessagePort.prototype;
+    t.teardown(() => void Object.assign(MessagePort.prototype, { on, postMessage }));
+    let elements = 0;
+    const count = (value: unknown): void => {
+      if (value instanceof Uint8Array) elements += value.length;
+      else if (typeof value === 'object' && value !== null) Object.values(value).forEach(count);
+    };
+    Object.assign(MessagePort.prototype, {
+      on(this: MessagePort, name: string, listener: (value: unknown) => void) {
+        if (name === 'message') on.call(this, name, count);
+        return on.call(this, name, listener);
+      },
+      postMessage(this: MessagePort, ...given: Parameters<MessagePort['postMessage']>) {
+        count(given[0]);
+        postMessage.apply(this, given);
+      },
+    });
+    const { log, durable, close } = await openAt(testDir(t));
+    const first = entry(1, 1, 1, 500);
+    log.append(writeOf(1, [first], { term: 1, vote: 1 }));
+    await durable(1);
+    const memory = new Uint8Array(new SharedArrayBuffer(2000), 8);
+    for (const into of [null, memory])
+      t.same([...(await log.read(1, 1, 1000, into)).bytes], [...first.bytes]);
+    t.same(
+      [...memory.subarray(0, first.bytes.length)],
+      [...first.bytes],
+      'it was read into the memory that was given',
+    );
+    const writer = await log.snapshots.create({ index: 1, term: 1, config, configIndex: 0 });
+    await writer.write(first.bytes);
+    const reader = await log.snapshots.open(await writer.commit());
+    t.same([...(await reader.read(0, 1000))], [...first.bytes]);
+    await close();
+    t.equal(elements, 0);
+  },
+);
