@@ -1,9 +1,10 @@
-// What `npm run test:runtimes` runs on each runtime, in a project that has installed the package. Its argument is a directory
-// for data.
+// What `npm run test:runtimes` runs on each runtime, in a project that has installed the package and has certificates
+// in `certs`. Its argument is a directory for data.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import path from 'node:path';
+import { setTimeout } from 'node:timers/promises';
 import { Client, RaftNode, StackMachine, defineMachine } from 'cordwood';
 import { startServer } from 'cordwood/server';
 
@@ -51,4 +52,29 @@ await withNode([await freeAddress()], path.join(data, 'counter'), counter(), asy
   assert.equal(await client.send(2), 2);
   assert.equal(await client.ask(null), 2);
 });
+
+// Three nodes: plain and encrypted connections between them, the snapshot thread, and the journal of merged data.
+const cluster = [await freeAddress(), await freeAddress(), await freeAddress()];
+for (const life of [1, 2]) {
+  const start = (id) =>
+    RaftNode.start({
+      id,
+      cluster,
+      dataDir: path.join(data, `node${id}`),
+      machine: new StackMachine(),
+      tls: life === 1 ? undefined : { certs: `certs/node${id}`, peers: 'require', loopback: true },
+    });
+  const nodes = await Promise.all([1, 2, 3].map(start));
+  await Promise.all(nodes.map((node) => node.ready()));
+  const client = Client.local(nodes[0]);
+  for (let i = 0; i < 50; i++) await client.push('large', new Uint8Array(20_000));
+  assert.equal(await client.size('large'), 50 * life);
+  assert.equal(await client.merged.counter('likes').add(1), life);
+  const { snapshotIndex } = nodes[0].status();
+  assert.equal(snapshotIndex > 0, life > 1, 'the second life begins with a snapshot');
+  nodes[0].snapshot();
+  while (nodes[0].status().snapshotIndex === snapshotIndex) await setTimeout(10);
+  await client.close();
+  await Promise.all(nodes.map((node) => node.close()));
+}
 console.log('everything is closed');

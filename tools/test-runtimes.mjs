@@ -53,6 +53,15 @@ try {
   const tarball = readdirSync(scratch).find((name) => name.endsWith('.tgz'));
   const project = newProject('project', path.join(scratch, tarball));
   copyFileSync(path.join(root, 'tools', PROGRAM), path.join(project, PROGRAM));
+  run(
+    project,
+    'node_modules/.bin/cordwood',
+    'cert',
+    'new',
+    'certs',
+    '--nodes',
+    'localhost,localhost,localhost',
+  );
   for (const [name, [spec, program, ...args]] of Object.entries(RUNTIMES)) {
     try {
       const runtime = path.join(newProject(name, spec), 'node_modules', program);

@@ -86,7 +86,6 @@ export function readCertificates({ cert, key, ca, own }: CertificateSources): Ce
   const authority = issuerOf(chain.at(-1)!, trusted);
   const all = authority === null ? chain : [...chain, authority];
   const names = certificateNames(leaf!.subjectAltName);
-  const usages = leaf!.keyUsage as string[] | undefined;
   return {
     cert: [leaf!, ...others].map(String).join(''),
     key: privateKey.pem,
@@ -95,10 +94,7 @@ export function readCertificates({ cert, key, ca, own }: CertificateSources): Ce
     names,
     cluster:
       own === undefined ? names.cluster : certificateNames(certificatesIn(own)[0]!.subjectAltName).cluster,
-    usages: {
-      server: usages?.includes(SERVER_AUTH) ?? true,
-      client: usages?.includes(CLIENT_AUTH) ?? true,
-    },
+    usages: usagesOf(leaf!),
     validFrom: Math.max(...all.map(({ validFrom }) => Date.parse(validFrom))),
     validTo: Math.min(...all.map(({ validTo }) => Date.parse(validTo))),
     overdueAt: Math.min(...all.map(overdueAt)),
@@ -109,6 +105,14 @@ export function readCertificates({ cert, key, ca, own }: CertificateSources): Ce
     warnings:
       key.isPublic === true ? [`every user of this machine can read ${key.name}: chmod 600 ${key.name}`] : [],
   };
+}
+
+/** A certificate that lists no purposes may be used for all. */
+function usagesOf({ keyUsage }: X509Certificate): Certificates['usages'] {
+  // Deno lists other uses here, by name and not by object identifier, so there the purposes are not known.
+  const purposes = (keyUsage as string[] | undefined)?.filter((usage) => /^\d/.test(usage)) ?? [];
+  const allows = (purpose: string): boolean => purposes.length === 0 || purposes.includes(purpose);
+  return { server: allows(SERVER_AUTH), client: allows(CLIENT_AUTH) };
 }
 
 function expiriesOf(
