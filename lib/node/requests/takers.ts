@@ -89,8 +89,10 @@ export class Takers {
       this.#unseen = [...this.#lines.values()];
     }
     for (const line of this.#unseen.splice(-LINES_PER_TURN)) {
-      this.#dueMs = Math.min(this.#dueMs, line.look(state, nowMs));
+      const dueMs = line.look(state, nowMs);
+      // Without any line, no later turn would clear the due time.
       if (line.isEmpty) this.#lines.delete(line.name);
+      else this.#dueMs = Math.min(this.#dueMs, dueMs);
     }
     if (this.#unseen.length > 0 || state.appliedIndex !== this.#seenIndex) wake();
   }
