@@ -6,6 +6,7 @@ import { encodeMerged, encodeMergedClose } from '../../../protocol/peer/peer-mer
 import { isMember } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
 import { MERGED } from '../../machine/features.ts';
+import { namedNodes } from '../../util/text.ts';
 import type { CommonParts } from '../common-parts.ts';
 import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 import type { StoredMerged } from './merged-files.ts';
@@ -32,6 +33,8 @@ export class LastChanges {
    * has none, and null until it has answered.
    */
   readonly #leaving = new Map<NodeId, Uint8Array | null>();
+  /** When they were last told to accept no changes. */
+  #askedMs = -Infinity;
   #closedUntilMs = -Infinity;
   /** How often a leader has given up removing this node. */
   #reopenings = 0;
@@ -70,19 +73,30 @@ export class LastChanges {
    * @throws CordwoodError `UNREACHABLE`, `TIMEOUT`, `ABORTED`
    */
   async collect(leaving: readonly NodeId[], waiting: WaitLimits): Promise<void> {
+    if (leaving.length === 0) return;
     const { id: own, loop } = this.#parts;
     const others = leaving.filter((id) => id !== own);
-    // One of them may just have accepted the cluster's first change.
-    for (const member of others) if (this.#opening() === null) await this.#askIfAny(member, waiting);
-    const opening = this.#opening();
-    if (opening === null) {
-      if (leaving.includes(own)) this.#closedUntilMs = loop.now + LEAVING_MS;
-      return;
+    for (const id of others) this.#leaving.set(id, null);
+    this.#askedMs = -Infinity;
+    try {
+      // One of them may just have accepted the cluster's first change.
+      if (this.#opening() === null) await this.#askIfAny(waiting);
+      const opening = this.#opening();
+      if (opening === null) {
+        if (leaving.includes(own)) this.#closedUntilMs = loop.now + LEAVING_MS;
+        return;
+      }
+      const open = await opening;
+      this.mustReach(others);
+      if (others.length > 0) await this.#fetch(open, waiting);
+      // This node comes last, because it passes on what it has fetched from the others.
+      if (leaving.includes(own)) await this.#leave(open.sync, leaving, waiting);
+    } catch (error) {
+      this.#closeMembers(0);
+      throw error;
+    } finally {
+      this.#leaving.clear();
     }
-    const open = await opening;
-    for (const member of others) await this.#fetchFrom(open, member, waiting);
-    // This node comes last, because it passes on what it has fetched from the others.
-    if (leaving.includes(own)) await this.#leave(open.sync, leaving, waiting);
   }
 
   /** Called with the answer of a member to `mergedClose`. */
@@ -108,62 +122,55 @@ export class LastChanges {
     transport.flush();
   }
 
-  /** Resolves when `member` has said that it has no merged data, cannot say so, or this node has heard of some. */
-  async #askIfAny(member: NodeId, waiting: WaitLimits): Promise<void> {
+  /** Resolves when this node has heard of merged data, or each leaving member has said that it has none, or cannot say. */
+  #askIfAny(waiting: WaitLimits): Promise<void> {
     const { electionTimeoutMs, liveness, loop, registry } = this.#parts;
-    if (!registry.supports(member, MERGED)) return;
     // Earlier versions answer only if they have merged data.
-    const untilMs = registry.supports(member, PeerFeature.closed) ? Infinity : loop.now + electionTimeoutMs;
-    const isSilent = (): boolean => !liveness.isLive(member) || loop.now >= untilMs;
-    await this.#closeMember(
-      member,
-      waiting,
-      (last) => last !== null || this.#opening() !== null || isSilent(),
-    );
+    const untilMs = loop.now + electionTimeoutMs;
+    const mayAnswer = (id: NodeId): boolean =>
+      liveness.isLive(id) &&
+      registry.supports(id, MERGED) &&
+      (registry.supports(id, PeerFeature.closed) || loop.now < untilMs);
+    const isKnown = (): boolean =>
+      this.#opening() !== null || [...this.#leaving].every(([id, last]) => last !== null || !mayAnswer(id));
+    return this.#until(isKnown, waiting);
   }
 
-  /** Resolves when the last changes of `member` are on this node's disk. */
-  async #fetchFrom({ data, journal }: SyncedData, member: NodeId, waiting: WaitLimits): Promise<void> {
-    this.mustReach([member]);
-    let syncing: Promise<void> | null = null;
+  /** Resolves when the last changes of the leaving members are on this node's disk. */
+  async #fetch({ data, journal }: SyncedData, waiting: WaitLimits): Promise<void> {
+    const has = (last: Uint8Array | null): boolean =>
+      last !== null && (last.length === 0 || !data.compare(last).leads);
+    await this.#until(() => [...this.#leaving.values()].every(has), waiting);
     let isSynced = false;
-    await this.#closeMember(member, waiting, (last) => {
-      if (last === null || (last.length > 0 && data.compare(last).leads)) return false;
-      syncing ??= journal.synced().then(() => {
-        isSynced = true;
-        this.#parts.loop.wake();
-      });
-      return isSynced;
+    void journal.synced().then(() => {
+      isSynced = true;
+      this.#parts.loop.wake();
     });
+    await this.#until(() => isSynced, waiting);
   }
 
-  /** Tells `member` to accept no more changes, and waits until `isDone` accepts its entry in `#leaving`. */
-  async #closeMember(
-    member: NodeId,
+  /** Waits until `isDone` returns true, and keeps all leaving members from accepting changes meanwhile. */
+  #until(
+    isDone: () => boolean,
     waiting: WaitLimits,
-    isDone: (last: Uint8Array | null) => boolean,
+    what = `for the merged data of ${namedNodes([...this.#leaving.keys()])}`,
   ): Promise<void> {
-    const { electionTimeoutMs, loop, transport } = this.#parts;
-    let askedMs = -Infinity;
-    const closeFor = (forMs: number): void => {
-      askedMs = loop.now;
-      transport.send(member, Lane.control, peerFrame(encodeMergedClose, forMs));
-      transport.flush();
-    };
+    const { electionTimeoutMs, loop } = this.#parts;
     const check = (): boolean => {
-      // The request or its answer may have been lost with a connection.
-      if (loop.now - askedMs >= Math.min(electionTimeoutMs, CLOSED_MS / 2)) closeFor(CLOSED_MS);
-      return isDone(this.#leaving.get(member) ?? null);
+      // A request or its answer may also have been lost with a connection.
+      if (loop.now - this.#askedMs >= Math.min(electionTimeoutMs, CLOSED_MS / 2))
+        this.#closeMembers(CLOSED_MS);
+      return isDone();
     };
-    this.#leaving.set(member, null);
-    try {
-      await waitUntil(loop, check, waiting, `timed out waiting for the merged data of node ${member}`);
-    } catch (error) {
-      closeFor(0);
-      throw error;
-    } finally {
-      this.#leaving.delete(member);
-    }
+    return waitUntil(loop, check, waiting, `timed out waiting ${what}`);
+  }
+
+  #closeMembers(forMs: number): void {
+    const { loop, transport } = this.#parts;
+    this.#askedMs = loop.now;
+    for (const id of mergingPeers(this.#parts))
+      if (this.#leaving.has(id)) transport.send(id, Lane.control, peerFrame(encodeMergedClose, forMs));
+    transport.flush();
   }
 
   /** Resolves when a member that stays has all data of this node. */
@@ -175,12 +182,7 @@ export class LastChanges {
     this.#closedUntilMs = Infinity;
     for (const peer of staying()) sync.ask(peer);
     try {
-      await waitUntil(
-        loop,
-        hasHeir,
-        waiting,
-        'timed out waiting until another node had all merged data of this one',
-      );
+      await this.#until(hasHeir, waiting, 'until another node had all merged data of this one');
     } finally {
       // Once it is removed, it accepts no changes anyway.
       this.#closedUntilMs = loop.now + LEAVING_MS;

@@ -25,12 +25,12 @@ async function start(t: Test, isLost = (_kind: number): boolean => false): Promi
   return cluster;
 }
 
-/** Removes a member, through whichever node leads. Returns that node. */
-function remove(cluster: MemoryCluster, gone: number): Promise<RaftNode> {
-  return until(`node ${gone} to be removed`, async () => {
+/** Removes members, through whichever node leads. Returns that node. */
+function remove(cluster: MemoryCluster, ...gone: number[]): Promise<RaftNode> {
+  return until(`${gone.join()} to be removed`, async () => {
     const leader = await cluster.leader();
     try {
-      await leader.reconfigure({ voters: ALL.filter((id) => id !== gone) });
+      await leader.reconfigure({ voters: ALL.filter((id) => !gone.includes(id)) });
       return leader;
     } catch (error) {
       if ((error as { code?: string }).code === 'TIMEOUT') throw error;
@@ -94,4 +94,27 @@ t.test('the others hear of merged data before the first change is acknowledged',
   await until('node 2 to hear of it', () => cluster.disks[1]!.exists('node/merged'));
   gate.goOn();
   t.equal(await adding, 1);
+});
+
+t.test('a member that leaves is kept from accepting changes while another one is awaited', async (t) => {
+  const cluster = await start(t);
+  const leader = await cluster.leader();
+  const [first, slow] = ALL.filter((id) => id !== leader.id) as [number, number];
+  const writer = new MergedCaller(cluster.nodes.get(slow)!);
+  await writer.add('likes', 1);
+  await until('all to have it', () =>
+    [...cluster.nodes.values()].every((node) => node.merged()!.names === 1),
+  );
+  const gate = cluster.gates[slow - 1]!;
+  gate.stall();
+  const adding = writer.add('likes', 1);
+  let closes = 0;
+  cluster.onFrame = (to, bytes, start) => {
+    if (to === first && peerFrameKind(bytes, start) === PeerKind.mergedClose) closes++;
+  };
+  const removing = remove(cluster, first, slow);
+  await until('the request to be renewed', () => closes > 1 || leader.status().role !== 'leader');
+  gate.goOn();
+  await Promise.all([adding, removing]);
+  t.equal(await new MergedCaller(leader).count('likes'), 2);
 });
