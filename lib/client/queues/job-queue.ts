@@ -227,11 +227,11 @@ export class JobQueue<Value = unknown, Result = unknown> {
    * failed: do one of these with each, because only `concurrency` jobs are at hand at a time.
    * The loop ends when `signal` aborts.
    *
-   * If an exception or a `break` leaves the loop, the job of that round is not renewed any more. You can still settle or
-   * extend it, and a report of progress resumes the renewals. Otherwise another worker gets it when its lease ends.
+   * Leaving the loop does not end the renewals, because the program may have handed its jobs on. With `await using`, a
+   * job fails if its round ends before it is settled.
    *
    * @example
-   * for await (const job of mails.jobs({ signal })) {
+   * for await (await using job of mails.jobs({ signal })) {
    *   await send(job.value);
    *   await job.ack();
    * }

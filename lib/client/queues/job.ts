@@ -37,7 +37,7 @@ export type TakenJob = readonly [
  *   await job.ack();
  * }
  */
-export class Job<Value = unknown> {
+export class Job<Value = unknown> implements AsyncDisposable {
   readonly value: Value;
   readonly id: number;
   /**
@@ -64,7 +64,6 @@ export class Job<Value = unknown> {
   #controller: AbortController | null = null;
   #timer: NodeJS.Timeout | undefined;
   #renewal: NodeJS.Timeout | undefined;
-  #runsOut = false;
   #onOver: (() => void) | undefined;
 
   /** @internal Use `JobQueue.take`. `sentMs`: when the job was asked for. */
@@ -140,9 +139,6 @@ export class Job<Value = unknown> {
   /** Reports how far the job has got: any value of up to 4 KiB. Rejects with `NOT_FOUND` if it was cancelled. */
   async progress(progress: unknown, options?: CommandOptions): Promise<void> {
     await this.#send(options, QueueOp.progress, progress ?? null);
-    if (!this.#runsOut) return;
-    this.#runsOut = false;
-    this.#renewLater(0);
   }
 
   /** Acknowledges that the job is done: no worker gets it again. */
@@ -168,6 +164,13 @@ export class Job<Value = unknown> {
     return this.#settle(options, QueueOp.fail, reasonOf(reason));
   }
 
+  /** For `await using`: fails the job if its block is left before the job is settled, as by an exception. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (this.#state !== null) return;
+    // An error here would hide the one that left the block. Without renewals, the job fails when its lease ends.
+    await this.fail('the worker left the job without settling it').catch(() => this.lose());
+  }
+
   /** @internal How the job has ended for this worker; null: it has not. */
   get end(): JobEnd | null {
     return this.#state;
@@ -190,13 +193,6 @@ export class Job<Value = unknown> {
     this.#renewLater(isLate ? 0 : undefined);
     // Most jobs are over before their first renewal, and need no timer for their end.
     if (isLate) this.#watch();
-  }
-
-  /** @internal Stops renewing the lease, until a report of progress shows that the program still works on the job. */
-  letRunOut(): void {
-    this.#runsOut = true;
-    clearTimeout(this.#renewal);
-    this.#watch();
   }
 
   /** @internal Ends the job for this worker, and aborts its signal. */
@@ -231,7 +227,7 @@ export class Job<Value = unknown> {
   }
 
   #renewLater(delayMs = this.#leaseMs / RENEWALS): void {
-    if (this.#state !== null || this.#runsOut) return;
+    if (this.#state !== null) return;
     const again = (): void => this.#renewLater();
     clearTimeout(this.#renewal);
     this.#renewal = setTimeout(() => {

@@ -63,15 +63,7 @@ async function* jobsUntilLeft<Value>(
       atHand--;
       wake();
     });
-    let wantsMore = false;
-    try {
-      yield job;
-      wantsMore = true;
-    } finally {
-      // A generator cannot tell an exception from a `break`, so nobody may be left to settle this job. It is not given
-      // back, because the program may also have handed it on, and another worker would run it at the same time.
-      if (!wantsMore) job.letRunOut();
-    }
+    yield job;
   }
 }
 

@@ -307,18 +307,17 @@ t.test('a take that has waited does not count its lease from a late answer', asy
   await second.ack();
 });
 
-t.test('a job whose loop is left goes to another worker, but only when its lease has ended', async (t) => {
+t.test('with await using, a job fails if its round ends before it is settled', async (t) => {
   const queue = client.queue('left');
   await queue.set({ backoffMs: 0 });
   const id = await queue.push(1);
   await t.rejects(async () => {
-    for await (const job of queue.jobs({ leaseMs: 300 })) if (job.id === id) throw new Error('broken');
+    for await (await using job of queue.jobs()) if (job.id === id) throw new Error('broken');
   }, /broken/);
-  await until('the end of the lease', async () => (await queue.job(id))!.state === 'waiting');
-  const jobs = queue.jobs();
-  const handedOn = (await jobs.next()).value!;
-  await jobs.return();
-  t.match(await queue.job(id), { state: 'taken', tries: 2 });
-  t.notOk(handedOn.signal.aborted);
-  await handedOn.ack();
+  t.match(await queue.job(id), { state: 'waiting', tries: 1, reason: /without settling/ });
+  for await (await using job of queue.jobs()) {
+    await job.ack();
+    break;
+  }
+  t.equal(await queue.job(id), undefined);
 });

@@ -38,7 +38,7 @@ function fire(timers: Set<Timer>, ms: number): void {
   }
 }
 
-t.test('after a loop is left, its last job is renewed only once it reports progress', async (t) => {
+t.test('jobs that were handed on are renewed after their loop is left', async (t) => {
   const timers = fakeTimers(t);
   const written: number[] = [];
   const callsOf = (id: number): PartCalls =>
@@ -55,8 +55,6 @@ t.test('after a loop is left, its last job is renewed only once it reports progr
   };
   const handedOn: Job[] = [];
   for await (const job of takeJobs(queue, { concurrency: 2 })) if (handedOn.push(job) === 2) break;
-  t.same(await renewed(), [1]);
-  await handedOn[1]!.progress('half');
   t.same(await renewed(), [1, 2]);
   t.same(await renewed(), [1, 2]);
 });
@@ -97,6 +95,15 @@ t.test('a job whose worker has lost its right is not kept', async (t) => {
   await work({ take: async () => job }, () => stop.abort(), { signal: stop.signal, onError });
   t.match(errors, [{ code: 'UNAUTHORIZED' }, { code: 'UNAUTHORIZED' }]);
   t.equal(job.isOver, true);
+});
+
+t.test('a job that cannot be failed at the end of its block is not renewed either', async (t) => {
+  const timers = fakeTimers(t);
+  const write = (): Promise<never> => Promise.reject(new CordwoodError('TIMEOUT', 'no answer'));
+  const job = new Job({ write } as unknown as PartCalls, 'mail', [1, 2, 1, 30_000, 'a'], performance.now());
+  job.keep();
+  await job[Symbol.asyncDispose]();
+  t.same([job.isOver, timers.size], [true, 0]);
 });
 
 t.test('a job whose answer came late is renewed at once', async (t) => {
