@@ -122,19 +122,13 @@ function registerMember(program: Command): void {
     const isQuorum = copies !== undefined || zones !== undefined || zone.length > 0;
     if (voters === undefined && (!isQuorum || given.length > 0 || learners !== undefined))
       throw new UsageError('--voters is missing: it lists all voters');
-    const quorum = { ...(copies === undefined ? {} : { copies }), ...(zones === undefined ? {} : { zones }) };
-    await changeMembers(options, (admin, call) => {
-      if (voters === undefined) return admin.set({ ...quorum, members: zone }, call);
-      const members = given.map(memberAddress).map((member) => {
-        const place = zone.find(({ id }) => id === member.id);
-        return place === undefined ? member : { ...member, zone: place.zone };
-      });
-      const others = zone.filter(({ id }) => !members.some((member) => member.id === id));
-      return admin.set(
-        { ...quorum, voters, learners: learners ?? [], members: [...members, ...others] },
-        call,
-      );
-    });
+    const moved = given.map(memberAddress);
+    const members = [
+      ...moved.map((one) => ({ ...one, ...zone.find(({ id }) => id === one.id) })),
+      ...zone.filter(({ id }) => !moved.some((one) => one.id === id)),
+    ];
+    const roles = voters === undefined ? {} : { voters, learners: learners ?? [] };
+    await changeMembers(options, (admin, call) => admin.set({ ...roles, members, copies, zones }, call));
   });
 }
 

@@ -5,7 +5,7 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import { Client } from '../../lib/client/index.ts';
 import { GRACE_MS } from '../cluster/with-client.ts';
 import { UsageError } from '../command-line/exit-codes.ts';
-import { CommandText } from '../terminal/input.ts';
+import { inUtf8 } from '../terminal/input.ts';
 import { type LineOptions, LineRunner } from './line-runner.ts';
 
 /** The largest frame a node accepts, with some room for the command's words. */
@@ -88,12 +88,6 @@ async function* typedLines(
   } finally {
     editor.close();
   }
-}
-
-async function* inUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
-  const text = new CommandText();
-  for await (const chunk of input) yield text.push(chunk);
-  yield text.end();
 }
 
 /**

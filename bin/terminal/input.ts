@@ -1,11 +1,12 @@
 import { isUtf8 } from 'node:buffer';
 import { TextDecoder } from 'node:util';
 import { hasUtf8Mark, markedUtf16, utf16Of } from '../../lib/bytes/marked-text.ts';
+import { textValue } from '../../lib/operations/encoded-value.ts';
+import { parseJson } from '../../lib/operations/operation-request.ts';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { encodeJsonText } from '../../protocol/msgpack/json-reader.ts';
-import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
+import { asUsage, UsageError } from '../command-line/exit-codes.ts';
+import { printError } from './print.ts';
 
 /**
  * Returns the encoded values of a push. `-` means all of stdin, unchanged except for a byte order mark; with `json`,
@@ -17,31 +18,24 @@ export async function readValues(texts: readonly string[], json: boolean): Promi
   const values: Uint8Array[] = [];
   for (const text of texts) {
     const bytes = text === '-' ? unmarked(await readStdin()) : Buffer.from(text);
-    if (json) {
-      values.push(encodeText(bytes));
-      continue;
-    }
-    const isText = isUtf8(bytes);
-    if (!isText && looksLikeText(bytes))
-      process.stderr.write(
-        `cordwood: warning: line ${foreignLine(bytes)} is not UTF-8: stored as bytes. If it is text, ${TO_UTF8}\n`,
-      );
-    values.push(encodeValue(isText ? bytes.toString('utf8') : bytes));
+    values.push(json ? encodeJson(bytes) : encodeText(bytes));
   }
   return values;
 }
 
-function encodeText(text: Buffer): Uint8Array {
+function encodeText(bytes: Buffer): Uint8Array {
+  if (!isUtf8(bytes) && looksLikeText(bytes))
+    printError(
+      `warning: line ${foreignLine(bytes)} is not UTF-8: stored as bytes. If it is text, ${TO_UTF8}`,
+    );
+  return textValue(bytes);
+}
+
+function encodeJson(text: Buffer): Uint8Array {
   const foreign = foreignLine(text);
   if (foreign > 0)
     throw new UsageError(`the value is not JSON: line ${foreign} is not UTF-8. Please ${TO_UTF8}`);
-  try {
-    return encodeJsonText(text);
-  } catch (error) {
-    const { message } = error as Error;
-    const problem = error instanceof SyntaxError ? 'the value is not JSON' : 'not a value that can be stored';
-    throw new UsageError(`${problem}: ${message}`);
-  }
+  return asUsage(() => parseJson(text, 'the value'));
 }
 
 /** Reads stdin, but no more than a node would accept, because the input may never end. */
@@ -98,27 +92,20 @@ export function looksLikeText(bytes: Buffer): boolean {
  * Converts commands that arrive in pieces to UTF-8 without a mark. Each command begins with a letter, so UTF-16 is
  * recognised even without a mark.
  */
-export class CommandText {
-  #decoder: TextDecoder | null = null;
-  #head: Buffer | null = Buffer.alloc(0);
-
-  push(chunk: Buffer): Buffer {
-    if (this.#head !== null) {
-      chunk = Buffer.concat([this.#head, chunk]);
-      if (chunk.length < 3) {
-        this.#head = chunk;
-        return Buffer.alloc(0);
-      }
-      this.#head = null;
+export async function* inUtf8(input: AsyncIterable<Buffer>): AsyncGenerator<Buffer, void, undefined> {
+  let decoder: TextDecoder | null = null;
+  /** The first bytes, until there are enough for a mark. */
+  let head: Buffer | null = Buffer.alloc(0);
+  for await (let chunk of input) {
+    if (head !== null) {
+      chunk = head = Buffer.concat([head, chunk]);
+      if (chunk.length < 3) continue;
+      head = null;
       const encoding = utf16Of(chunk);
-      if (encoding !== null) this.#decoder = new TextDecoder(encoding);
+      if (encoding !== null) decoder = new TextDecoder(encoding);
       else if (hasUtf8Mark(chunk)) chunk = chunk.subarray(3);
     }
-    return this.#decoder === null ? chunk : Buffer.from(this.#decoder.decode(chunk, { stream: true }));
+    yield decoder === null ? chunk : Buffer.from(decoder.decode(chunk, { stream: true }));
   }
-
-  /** Returns the remaining bytes when the input has ended. */
-  end(): Buffer {
-    return this.#head ?? Buffer.from(this.#decoder?.decode() ?? '');
-  }
+  yield head ?? Buffer.from(decoder?.decode() ?? '');
 }

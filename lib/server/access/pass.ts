@@ -31,7 +31,8 @@ export interface Loss {
 
 /** What is known about a connection before its client has logged in. */
 export interface Origin {
-  readonly address: string;
+  /** It changes with each HTTP request of a proxy, which sends those of many clients on one connection. */
+  address: string;
   readonly isEncrypted: boolean;
   /** `NAME` in `cordwood://CLUSTER/user/NAME` of the client's certificate, if it was issued for this cluster. */
   readonly certificateUser: string | null;
@@ -85,14 +86,12 @@ export interface PassHost {
  * if (pass.logIn(token) && pass.may('write')) …
  */
 export class Pass {
-  #origin: Origin;
+  readonly origin: Origin;
+  events: PassEvents | null = null;
   readonly #access: PassHost;
   #caller: Caller;
-  #events: PassEvents | null = null;
-  /** Long actions in progress, such as a backup, and the right that each needs. */
-  readonly #running = new Map<() => void, Right>();
   /** See `lossOf`. */
-  readonly #losses = new Map<Right, Loss>();
+  readonly #losses = new Map<Right, Loss & { readonly abort: () => void }>();
   #proof: Proof | null = null;
   /** The browser's session that identified the caller; null if something else did. */
   #session: string | null = null;
@@ -100,21 +99,10 @@ export class Pass {
 
   constructor(access: PassHost, origin: Origin) {
     this.#access = access;
-    this.#origin = origin;
+    this.origin = origin;
     this.#caller = access.identities.anonymous;
     access.count(null, this.#caller);
     this.#takeCertificate();
-  }
-
-  get origin(): Origin {
-    return this.#origin;
-  }
-
-  /**
-   * Sets the address from which the next HTTP request comes: a proxy sends requests of many clients on one connection.
-   */
-  set address(address: string) {
-    if (address !== this.#origin.address) this.#origin = { ...this.#origin, address };
   }
 
   get caller(): Caller {
@@ -134,10 +122,6 @@ export class Pass {
   get actor(): AuditActor {
     const { name, via } = this.#caller;
     return { name, address: this.origin.address, via, tls: this.origin.isEncrypted };
-  }
-
-  set events(events: PassEvents) {
-    this.#events = events;
   }
 
   may(right: Right | null): boolean {
@@ -203,8 +187,9 @@ export class Pass {
 
   /** Calls `cut` if the caller loses `right` before the returned function is called. */
   whileAllowed(right: Right, cut: () => void): () => void {
-    this.#running.set(cut, right);
-    return () => this.#running.delete(cut);
+    const { now } = this.lossOf(right);
+    now.addEventListener('abort', cut);
+    return () => now.removeEventListener('abort', cut);
   }
 
   /** Returns the signals that abort if the caller loses `right`. They serve all HTTP requests of the connection. */
@@ -212,17 +197,16 @@ export class Pass {
     let loss = this.#losses.get(right);
     if (loss === undefined) {
       const [now, late] = [new AbortController(), new AbortController()];
-      loss = { now: now.signal, late: late.signal };
-      this.#losses.set(right, loss);
-      // After the end of the connection, nothing would remove the listener.
-      if (!this.#isClosed) listenForAbort(late.signal, BETWEEN_REQUESTS);
-      const forget = this.whileAllowed(right, () => {
-        forget();
+      const abort = (): void => {
         this.#losses.delete(right);
         forgetAbort(late.signal, BETWEEN_REQUESTS);
         now.abort(new CordwoodError('ABORTED', `the right "${right}" was taken away`));
         setTimeout(() => late.abort(), LAST_ANSWERS_MS).unref();
-      });
+      };
+      loss = { now: now.signal, late: late.signal, abort };
+      this.#losses.set(right, loss);
+      // After the end of the connection, nothing would remove the listener.
+      if (!this.#isClosed) listenForAbort(late.signal, BETWEEN_REQUESTS);
     }
     return loss;
   }
@@ -242,7 +226,6 @@ export class Pass {
     this.#access.count(this.#caller, null);
     this.#isClosed = true;
     this.#access.left(this);
-    this.#running.clear();
     for (const { late } of this.#losses.values()) forgetAbort(late, BETWEEN_REQUESTS);
     this.#losses.clear();
   }
@@ -255,16 +238,16 @@ export class Pass {
     if (caller !== null && !this.#access.count(this.#caller, caller)) caller = null;
     if (caller === null) this.#access.count(this.#caller, anonymous);
     this.#caller = caller ?? anonymous;
-    for (const [cut, right] of this.#running) if (caller === null || !this.may(right)) cut();
-    if (caller === null) this.#events?.onRevoked();
-    else this.#events?.onChange();
+    for (const [right, { abort }] of this.#losses) if (caller === null || !this.may(right)) abort();
+    if (caller === null) this.events?.onRevoked();
+    else this.events?.onChange();
   }
 
   /** @internal Called when a browser's session has ended. */
   leaveSession(secret: string): void {
     if (this.#session !== secret) return;
     this.logOut();
-    for (const [cut, right] of this.#running) if (!this.may(right)) cut();
+    for (const [right, { abort }] of this.#losses) if (!this.may(right)) abort();
   }
 
   #takeCertificate(): void {

@@ -61,7 +61,7 @@ export class Arrivals {
       if (socket.destroyed) return;
       if (protocol === 'http') this.#openers.http(socket, head!);
       else if (protocol === 'tls' && tls !== null && !isEncrypted(socket))
-        tls.accept(socket, head!, leftMs, (encrypted, waitedMs) => {
+        tls.handshakes.open(socket, head!, leftMs, (encrypted, waitedMs) => {
           encrypted.on('error', () => {});
           sockets.places.encrypted(encrypted, socket);
           this.#serve(encrypted, deadline + waitedMs, false);

@@ -1,6 +1,6 @@
 import type { CallOptions, ChangeCallOptions, ClusterAdmin, MemberPlace } from '../../client/index.ts';
 import type { ReloadOutcome } from '../server-options.ts';
-import { integerOf, JsonFields, listOf, textOf } from '../http/http-json.ts';
+import { type Check, flagOf, integerOf, JsonFields, textOf } from '../http/http-json.ts';
 import { BYTES, contentTypeOf, JSON_TYPE } from '../http/content-types.ts';
 import { errorReply, jsonReply } from '../http/http-reply.ts';
 import { hasTimeout, type Request } from '../http/http-request.ts';
@@ -12,109 +12,102 @@ import type { Requests } from '../../node/api/requests.ts';
 /** How long a change is tried if the request sets no timeout. A new node may need long to catch up. */
 const CHANGE_TIMEOUT_MS = 50_000;
 
+/** The fields of a request, each with its check. */
+type Checks<Fields> = { readonly [Name in keyof Fields]: Check<Fields[Name]> };
+
+const OF_CHANGES = { dryRun: flagOf, force: flagOf, expectedConfigIndex: optional(integerOf) };
+const idsOf = listOf(integerOf);
+
 /**
- * Management of the cluster, with JSON requests and replies, on any node:
- *
- * ```
- * GET  /v1/members               the configuration in force
- * GET  /v1/explain               problems and their causes
- * POST /v1/admin/add             {"id","address","learner"?,"zone"?}
- * POST /v1/admin/promote         {"id"}
- * POST /v1/admin/remove          {"id"}
- * POST /v1/admin/replace         {"id","by"?,"address"?}
- * POST /v1/admin/set             {"voters"?,"learners"?,"members"?:[{"id","peerAddress"?,"zone"?}],"copies"?,"zones"?}
- * POST /v1/admin/transfer        {"target"?}
- * POST /v1/admin/activate        {"dryRun"?}
- * ```
- * Changes of members also accept `"dryRun"`, `"force"` and `"expectedConfigIndex"`. Each POST must be sent as
- * `application/json`, which a page of another site cannot do without the server's permission.
+ * Management of the cluster, with JSON requests and replies, on any node. The node checks the same fields again, but as
+ * it does for the client library; a mistake is refused here in the words of HTTP.
  */
 export function adminRoutes(admin: ClusterAdmin): Route[] {
-  const post = (
-    path: string,
-    known: readonly string[],
-    run: (fields: JsonFields, call: CallOptions) => Promise<object>,
-  ): Route => ({
-    method: 'POST',
-    path: `/v1/admin/${path}`,
-    right: 'admin',
-    handle: async (request) => jsonReply(200, await run(await fieldsOf(request, known), callOf(request))),
-  });
-  const change = (
-    path: string,
-    known: readonly string[],
-    run: (fields: JsonFields, options: ChangeCallOptions) => Promise<object>,
-  ): Route =>
-    post(path, [...known, 'dryRun', 'force', 'expectedConfigIndex'], (fields, call) =>
-      run(fields, {
-        ...call,
-        dryRun: fields.flag('dryRun'),
-        force: fields.flag('force'),
-        expectedConfigIndex: fields.optional('expectedConfigIndex', integerOf),
-      }),
-    );
   return [
-    {
-      method: 'GET',
-      path: '/v1/members',
-      right: 'read',
-      handle: async ({ call }) => jsonReply(200, await admin.members(call)),
-    },
-    {
-      method: 'GET',
-      path: '/v1/explain',
-      right: 'read',
-      handle: async ({ call }) => jsonReply(200, await admin.explain(call)),
-    },
-    change('add', ['id', 'address', 'learner', 'zone'], (fields, options) => {
-      const [id, address, learner] = [fields.integer('id'), fields.text('address'), fields.flag('learner')];
-      return admin.add({ id, address, learner, zone: fields.optional('zone', textOf) }, options);
-    }),
-    change('promote', ['id'], (fields, options) => admin.promote(fields.integer('id'), options)),
-    change('remove', ['id'], (fields, options) => admin.remove(fields.integer('id'), options)),
-    change('replace', ['id', 'by', 'address'], (fields, options) => {
-      const replacement = {
-        by: fields.optional('by', integerOf),
-        address: fields.optional('address', textOf),
-      };
-      return admin.replace(fields.integer('id'), replacement, options);
-    }),
-    change('set', ['voters', 'learners', 'members', 'copies', 'zones'], (fields, options) => {
-      const isAboutQuorums = ['copies', 'zones', 'members'].some((name) => fields.has(name));
-      const target = {
-        voters: isAboutQuorums ? fields.optional('voters', idsOf) : idsOf(fields.get('voters'), '"voters"'),
-        learners: fields.optional('learners', idsOf),
-        members: fields.optional('members', membersOf),
-        copies: fields.optional('copies', copiesOf),
-        zones: fields.optional('zones', integerOf),
-      };
-      return admin.set(target, options);
-    }),
-    post('activate', ['dryRun'], (fields, call) =>
-      admin.activateFeatures({ ...call, dryRun: fields.flag('dryRun') }),
+    get('/v1/members', (call) => admin.members(call)),
+    get('/v1/explain', (call) => admin.explain(call)),
+    change(
+      'add',
+      { id: integerOf, address: textOf, learner: flagOf, zone: optional(textOf) },
+      (member, options) => admin.add(member, options),
     ),
-    post('transfer', ['target'], async (fields, call) => ({
-      leader: await admin.transferLeadership(fields.optional('target', integerOf), call),
+    change('promote', { id: integerOf }, ({ id }, options) => admin.promote(id, options)),
+    change('remove', { id: integerOf }, ({ id }, options) => admin.remove(id, options)),
+    change(
+      'replace',
+      { id: integerOf, by: optional(integerOf), address: optional(textOf) },
+      ({ id, ...replacement }, options) => admin.replace(id, replacement, options),
+    ),
+    change(
+      'set',
+      {
+        voters: optional(idsOf),
+        learners: optional(idsOf),
+        members: optional(listOf(memberOf)),
+        copies: optional((value, what) => (value === 'majority' ? value : integerOf(value, what))),
+        zones: optional(integerOf),
+      },
+      (target, options) => {
+        const { voters, members, copies, zones } = target;
+        if ((voters ?? members ?? copies ?? zones) === undefined) throw malformed('"voters" must be a list');
+        return admin.set(target, options);
+      },
+    ),
+    post('activate', { dryRun: flagOf }, (fields, call) => admin.activateFeatures({ ...call, ...fields })),
+    post('transfer', { target: optional(integerOf) }, async ({ target }, call) => ({
+      leader: await admin.transferLeadership(target, call),
     })),
   ];
 }
 
 /** `POST /v1/admin/reload`: checks certificates and identities now, on this node only. */
 export function reloadRoute(reload: () => Promise<readonly ReloadOutcome[]>): Route {
-  return {
-    method: 'POST',
-    path: '/v1/admin/reload',
-    right: 'admin',
-    handle: async (request) => {
-      await fieldsOf(request, []);
-      return jsonReply(200, { files: await reload() });
-    },
+  return post('reload', {}, async () => ({ files: await reload() }));
+}
+
+function get(path: string, ask: (call: CallOptions) => Promise<object>): Route {
+  return { method: 'GET', path, right: 'read', handle: async ({ call }) => jsonReply(200, await ask(call)) };
+}
+
+function post<Fields>(
+  name: string,
+  checks: Checks<Fields>,
+  run: (fields: Fields, call: CallOptions) => Promise<object>,
+): Route {
+  const handle: Route['handle'] = async (request) => {
+    const { incoming, call } = request;
+    const json = await fieldsOf(request, Object.keys(checks));
+    const fields = Object.entries<Check<unknown>>(checks).map(([field, check]) => [
+      field,
+      json.checked(field, check),
+    ]);
+    const timeoutMs = hasTimeout(incoming) ? call.timeoutMs : CHANGE_TIMEOUT_MS;
+    return jsonReply(
+      200,
+      await run(Object.fromEntries(fields) as Fields, { timeoutMs, signal: call.signal }),
+    );
   };
+  return { method: 'POST', path: `/v1/admin/${name}`, right: 'admin', handle };
+}
+
+/** Like `post`, for a change of the members. */
+function change<Fields>(
+  name: string,
+  checks: Checks<Fields>,
+  run: (fields: Fields, options: ChangeCallOptions) => Promise<object>,
+): Route {
+  return post(
+    name,
+    { ...checks, ...OF_CHANGES } as Checks<ChangeCallOptions>,
+    ({ dryRun, force, expectedConfigIndex, ...fields }, call) =>
+      run(fields as Fields, { ...call, dryRun, force, expectedConfigIndex }),
+  );
 }
 
 /** Reads the fields of a request, from its body and its address. */
 async function fieldsOf(request: Request, known: readonly string[]): Promise<JsonFields> {
   const { incoming, body, query } = request;
+  // A page of another site cannot send this type without the server's permission.
   if (contentTypeOf(incoming) !== JSON_TYPE)
     throw malformed('admin requests must be sent as application/json');
   const fields = await JsonFields.read(body.length === 0 ? Buffer.from('{}') : body, known);
@@ -146,29 +139,25 @@ function parameterOf(name: string, text: string): unknown {
   }
 }
 
-function callOf({ incoming, call }: Request): CallOptions {
-  return { timeoutMs: hasTimeout(incoming) ? call.timeoutMs : CHANGE_TIMEOUT_MS, signal: call.signal };
+function optional<Value>(check: Check<Value>): Check<Value | undefined> {
+  return (value, what) => (value === undefined ? undefined : check(value, what));
 }
 
-function idsOf(value: unknown, what: string): number[] {
-  return listOf(value, what, integerOf);
+function listOf<Item>(check: Check<Item>): Check<Item[]> {
+  return (value, what) => {
+    if (Array.isArray(value)) return value.map((item, i) => check(item, `${what}[${i}]`));
+    throw malformed(`${what} must be a list`);
+  };
 }
 
-function membersOf(value: unknown, list: string): MemberPlace[] {
-  return listOf(value, list, (member, what) => {
-    const { id, peerAddress, zone } = (member ?? {}) as Record<string, unknown>;
+function memberOf(member: unknown, what: string): MemberPlace {
+  const { id, peerAddress, zone } = (member ?? {}) as Record<string, unknown>;
+  return {
+    id: integerOf(id, `${what}.id`),
     // A request that only sets a member's zone need not repeat its address.
-    const keepsAddress = peerAddress === undefined && zone !== undefined;
-    return {
-      id: integerOf(id, `${what}.id`),
-      peerAddress: keepsAddress ? undefined : textOf(peerAddress, `${what}.peerAddress`),
-      zone: zone === undefined ? undefined : textOf(zone, `${what}.zone`),
-    };
-  });
-}
-
-function copiesOf(value: unknown, what: string): number | 'majority' {
-  return value === 'majority' ? value : integerOf(value, what);
+    peerAddress: (zone === undefined ? textOf : optional(textOf))(peerAddress, `${what}.peerAddress`),
+    zone: optional(textOf)(zone, `${what}.zone`),
+  };
 }
 
 /**

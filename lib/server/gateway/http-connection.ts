@@ -111,7 +111,7 @@ export class HttpConnection implements ListedConnection {
     this.requests++;
     if (proxies === null) return;
     this.address = clientOf(this.#peer, headers, proxies);
-    if (this.pass !== null) this.pass.address = this.address;
+    if (this.pass !== null) this.pass.origin.address = this.address;
   }
 
   /** Called when another protocol follows the requests. Calls `successor` when all answers have been sent. */

@@ -89,33 +89,23 @@ export class JsonFields {
       throw malformed(NOT_STORABLE + 'it is nested too deeply');
   }
 
-  /** Returns a boolean field; false if it is absent. */
-  flag(name: string): boolean {
-    const value = this.get(name) ?? false;
-    if (typeof value === 'boolean') return value;
-    throw malformed(`${quoted(name)} must be true or false`);
-  }
-
-  integer(name: string): number {
-    return integerOf(this.get(name), quoted(name));
+  /** Returns what `check` makes of a field's value, which is undefined if the field is absent. */
+  checked<Value>(name: string, check: Check<Value>): Value {
+    return check(this.get(name), quoted(name));
   }
 
   text(name: string): string {
-    return textOf(this.get(name), quoted(name));
-  }
-
-  /** Returns what `check` makes of a field's value; undefined if the field is absent. */
-  optional<Value>(name: string, check: Check<Value>): Value | undefined {
-    return this.has(name) ? check(this.get(name), quoted(name)) : undefined;
+    return this.checked(name, textOf);
   }
 }
 
 /** Returns a value with its type, or throws `MALFORMED`. `what` names the value in the error, as the body calls it. */
-type Check<Value> = (value: unknown, what: string) => Value;
+export type Check<Value> = (value: unknown, what: string) => Value;
 
-export function listOf<Item>(value: unknown, what: string, checkItem: Check<Item>): Item[] {
-  if (Array.isArray(value)) return value.map((item, i) => checkItem(item, `${what}[${i}]`));
-  throw malformed(`${what} must be a list`);
+/** A flag that is absent is false. */
+export function flagOf(value: unknown, what: string): boolean {
+  if (typeof (value ?? false) === 'boolean') return value === true;
+  throw malformed(`${what} must be true or false`);
 }
 
 export function integerOf(value: unknown, what: string): number {

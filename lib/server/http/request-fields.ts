@@ -5,7 +5,7 @@ import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { nearName } from '../../util/text.ts';
 import { textValue } from '../../operations/encoded-value.ts';
 import { malformed, parseField } from '../../operations/operation-request.ts';
-import { JsonFields } from './http-json.ts';
+import { flagOf, integerOf, JsonFields } from './http-json.ts';
 import { BYTES, contentTypeOf } from './content-types.ts';
 import type { Request } from './http-request.ts';
 
@@ -146,13 +146,13 @@ function fieldIn(json: JsonFields, name: string, field: Field): unknown {
     case 'text':
       return json.text(name);
     case 'flag':
-      return json.flag(name);
+      return json.checked(name, flagOf);
     case 'data':
       return json.structure(name);
     case 'lock':
       return lockIn(json.get(name), name, field);
     default: {
-      if (field.min >= 0) return json.integer(name);
+      if (field.min >= 0) return json.checked(name, integerOf);
       const number = json.get(name);
       if (Number.isSafeInteger(number)) return number;
       throw malformed(`"${name}" must be a whole number`);

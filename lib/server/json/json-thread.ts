@@ -36,109 +36,72 @@ export function waitingJsonBytes(): number {
   return waitingBytes;
 }
 
-interface Job {
-  settle(answer: JsonAnswer): void;
-  /** Called if the thread has ended: the work is then done in the main thread. */
-  lost(): void;
-}
-
-interface Thread {
-  readonly worker: Worker;
-  readonly jobs: Map<number, Job>;
-}
-
-let lastId = 0;
 let waitingBytes = 0;
-/** The thread that accepts work. It resolves to null if there can be none, as under Node's permission model. */
-let current: Promise<Thread | null> | null = null;
-let idle: NodeJS.Timeout | undefined;
+/** The thread that takes work; null until there is some, and after the thread has ended. */
+let current: JsonThread | null = null;
 
 async function run<N extends keyof Conversions>(
   name: N,
   ...args: Parameters<Conversions[N]>
 ): Promise<ReturnType<Conversions[N]>> {
-  const here = (): ReturnType<Conversions[N]> =>
-    (conversions[name] as (...args: unknown[]) => ReturnType<Conversions[N]>)(...args);
-  const [bytes, ...rest] = args as readonly unknown[] as [Uint8Array, ...unknown[]];
-  if (bytes.length <= LARGE_BYTES) return here();
-  waitingBytes += bytes.length;
-  try {
-    const starting = (current ??= start());
-    const thread = await starting;
-    if (thread === null) {
-      // The reason may pass, such as a lack of file descriptors.
-      if (current === starting) current = null;
-      return here();
-    }
-    return await new Promise((resolve, reject) => {
-      const id = ++lastId;
-      thread.jobs.set(id, {
-        settle: ({ problem, result }) => {
-          if (problem === undefined) resolve(result as ReturnType<Conversions[N]>);
-          else reject(errorOf(problem));
-        },
-        lost: () => resolve(Promise.resolve().then(here)),
-      });
-      clearTimeout(idle);
-      // A copy is sent because the original is needed if the thread ends, and may be part of something larger.
-      const copy = copyOf(bytes);
-      // The process stays alive for the result, and only for that.
-      thread.worker.ref();
-      thread.worker.postMessage({ id, name, args: [copy, ...rest] }, [copy.buffer]);
-    });
-  } finally {
+  const [bytes] = args;
+  if (bytes.length > LARGE_BYTES) {
+    waitingBytes += bytes.length;
+    // There may be no thread, as under Node's permission model, or it may end. The work is then done here.
+    const answer = await askThread(name, args).catch(() => null);
     waitingBytes -= bytes.length;
+    if (answer?.problem !== undefined) throw errorOf(answer.problem);
+    if (answer !== null) return answer.result as ReturnType<Conversions[N]>;
   }
+  return (conversions[name] as (...args: unknown[]) => ReturnType<Conversions[N]>)(...args);
 }
 
-/** Resolves when the thread can work. */
-function start(): Promise<Thread | null> {
-  return new Promise((resolve) => {
-    let worker: Worker;
-    try {
-      checkWorkingDirectory();
-      const program = jsonProgram ?? new URL('./json-worker.js', import.meta.url);
-      const options = {
-        eval: jsonProgram !== null,
-        execArgv: [],
-        name: THREAD_NAME,
-        workerData: THREAD_NAME,
-      };
-      worker = new Worker(program, options);
-    } catch {
-      resolve(null);
-      return;
-    }
-    const thread: Thread = { worker, jobs: new Map() };
-    worker.on('message', (answer: JsonAnswer) => {
-      if (answer.id === 0) resolve(thread);
-      const job = thread.jobs.get(answer.id);
-      thread.jobs.delete(answer.id);
-      job?.settle(answer);
-      if (thread.jobs.size > 0) return;
-      worker.unref();
-      clearTimeout(idle);
-      idle = setTimeout(stop, IDLE_MS).unref();
+async function askThread(
+  name: string,
+  [bytes, ...rest]: readonly [Uint8Array, ...unknown[]],
+): Promise<JsonAnswer | null> {
+  current ??= new JsonThread();
+  // A copy is sent because the original is needed if the thread ends, and may be part of something larger.
+  const copy = copyOf(bytes);
+  return current.ask({ name, args: [copy, ...rest] }, copy.buffer);
+}
+
+class JsonThread {
+  readonly #worker: Worker;
+  /** The thread answers in the order of the requests. */
+  readonly #waiting: ((answer: JsonAnswer | null) => void)[] = [];
+  #idle: NodeJS.Timeout | undefined;
+
+  constructor() {
+    checkWorkingDirectory();
+    const options = { eval: jsonProgram !== null, execArgv: [], name: THREAD_NAME, workerData: THREAD_NAME };
+    this.#worker = new Worker(jsonProgram ?? new URL('./json-worker.js', import.meta.url), options);
+    this.#worker.on('message', (answer: JsonAnswer) => {
+      this.#waiting.shift()?.(answer);
+      if (this.#waiting.length > 0) return;
+      this.#worker.unref();
+      this.#idle = setTimeout(() => this.#end(), IDLE_MS).unref();
     });
-    let takesWork = true;
-    const leave = (): void => {
-      // Later work needs another thread, which may already be working when this one has ended.
-      if (takesWork) current = null;
-      takesWork = false;
-    };
-    const stop = (): void => {
-      leave();
-      void worker.terminate();
-    };
     // 'exit' follows.
-    worker.on('error', () => {});
-    worker.on('exit', () => {
-      leave();
-      for (const job of thread.jobs.values()) job.lost();
-      // Releases callers that are waiting for the thread to start.
-      resolve(null);
-    });
-  });
+    this.#worker.on('error', () => {});
+    this.#worker.on('exit', () => this.#end());
+  }
+
+  /** Resolves to null if the thread ends first. */
+  ask(request: object, transferred: ArrayBuffer): Promise<JsonAnswer | null> {
+    this.#worker.postMessage(request, [transferred]);
+    clearTimeout(this.#idle);
+    // The process stays alive for the result, and only for that.
+    this.#worker.ref();
+    return new Promise((resolve) => this.#waiting.push(resolve));
+  }
+
+  #end(): void {
+    // Another thread may already be working when this one has ended.
+    if (current === this) current = null;
+    void this.#worker.terminate();
+    for (const resolve of this.#waiting.splice(0)) resolve(null);
+  }
 }
 
 /** An error that the thread had posted itself would fail `instanceof` in a sandbox, such as that of Jest. */

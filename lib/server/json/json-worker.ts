@@ -19,14 +19,11 @@ export const conversions: {
 } = { read: jsonToMsgpack, write: msgpackToJson, recode };
 
 interface Request {
-  readonly id: number;
   readonly name: keyof typeof conversions;
   readonly args: [Uint8Array, never];
 }
 
-/** The answer to the request `id`. The id 0 says that the thread is ready. */
 export interface JsonAnswer {
-  readonly id: number;
   readonly result?: unknown;
   readonly problem?: { readonly name: string; readonly message: string };
 }
@@ -47,17 +44,16 @@ function recode(bytes: Uint8Array, label: string): Uint8Array {
 }
 
 function serve(port: MessagePort): void {
-  port.on('message', ({ id, name, args }: Request) => {
+  port.on('message', ({ name, args }: Request) => {
     try {
       const result = conversions[name](...args);
       const { buffer } = 'bytes' in result ? result.bytes : result;
-      port.postMessage({ id, result }, buffer.byteLength > LARGE_BYTES ? [buffer as ArrayBuffer] : []);
+      port.postMessage({ result }, buffer.byteLength > LARGE_BYTES ? [buffer as ArrayBuffer] : []);
     } catch (error) {
       const { name, message } = error as Error;
-      port.postMessage({ id, problem: { name, message } });
+      port.postMessage({ problem: { name, message } });
     }
   });
-  port.postMessage({ id: 0 });
 }
 
 // A server may itself run in a thread of its program, whose port is not ours.

@@ -22,7 +22,7 @@ const REMEMBERED_MS = 60_000;
 const MAX_REMEMBERED = 10_000;
 
 /** Receives an encrypted connection. `waitedMs` is how long its client had to wait for the handshake to begin. */
-export type SecureListener = (socket: TLSSocket, waitedMs: number) => void;
+type SecureListener = (socket: TLSSocket, waitedMs: number) => void;
 
 /** A connection whose handshake has not ended. */
 interface Handshake {
@@ -36,13 +36,10 @@ interface Handshake {
   /** How long the client may take once its turn has come. */
   readonly timeoutMs: number;
   readonly openedAt: number;
-  waitedMs: number;
   /** Stops reading the socket while the handshake waits for its turn. */
   readonly stopReading: () => void;
   /** Ends the current wait: at first for the handshake's turn, then for the client. */
   stopWaiting: () => void;
-  /** Runs while the handshake counts. */
-  counted: NodeJS.Timeout | null;
 }
 
 /**
@@ -57,7 +54,8 @@ export class Handshakes {
   /** Handshakes of parties that have recently had failed ones. */
   readonly #waitingLast = new FairQueue<Handshake>();
   readonly #failedAt = new Map<string, number>();
-  #running = 0;
+  /** The handshakes that count as in progress, each with the timer that ends that. */
+  readonly #running = new Map<Handshake, NodeJS.Timeout>();
   #isScheduled = false;
 
   /**
@@ -96,8 +94,6 @@ export class Handshakes {
       onSecure,
       timeoutMs,
       openedAt: performance.now(),
-      waitedMs: 0,
-      counted: null,
       stopReading: readEarly(socket, head),
       stopWaiting: inputDeadline(timeoutMs, () => {
         if (this.#end(handshake)) this.#onFailure(remote, 'too many handshakes were under way');
@@ -117,12 +113,12 @@ export class Handshakes {
   }
 
   #schedule(): void {
-    if (this.#isScheduled || this.#running >= MAX_HANDSHAKES) return;
+    if (this.#isScheduled || this.#running.size >= MAX_HANDSHAKES) return;
     if (this.#waiting.isEmpty && this.#waitingLast.isEmpty) return;
     this.#isScheduled = true;
     setImmediate(() => {
       this.#isScheduled = false;
-      for (let begun = 0; begun < HANDSHAKES_PER_TURN && this.#running < MAX_HANDSHAKES; begun++) {
+      for (let begun = 0; begun < HANDSHAKES_PER_TURN && this.#running.size < MAX_HANDSHAKES; begun++) {
         const next = this.#waiting.take() ?? this.#waitingLast.take();
         if (next === undefined) return;
         this.#begin(next);
@@ -134,21 +130,23 @@ export class Handshakes {
   #begin(handshake: Handshake): void {
     // The handshake is about to be removed.
     if (handshake.socket.destroyed) return;
-    this.#running++;
-    handshake.waitedMs = performance.now() - handshake.openedAt;
+    const waitedMs = performance.now() - handshake.openedAt;
     handshake.stopReading();
     handshake.stopWaiting();
     handshake.stopWaiting = inputDeadline(handshake.timeoutMs, () => {
       this.#failed(handshake, 'the client did not finish in time');
       handshake.socket.destroy();
     });
-    handshake.counted = setTimeout(() => this.#uncount(handshake), COUNTED_MS);
+    this.#running.set(
+      handshake,
+      setTimeout(() => this.#uncount(handshake), COUNTED_MS),
+    );
     this.#acceptor.accept(handshake.socket, {
       secured: (socket) => {
         // The deadline may have passed in this turn.
         if (!this.#end(handshake)) return;
         writeInPieces(socket);
-        handshake.onSecure(socket, handshake.waitedMs);
+        handshake.onSecure(socket, waitedMs);
       },
       failed: (error) => this.#failed(handshake, reasonOf(error)),
     });
@@ -171,11 +169,8 @@ export class Handshakes {
   }
 
   #uncount(handshake: Handshake): void {
-    if (handshake.counted === null) return;
-    clearTimeout(handshake.counted);
-    handshake.counted = null;
-    this.#running--;
-    this.#schedule();
+    clearTimeout(this.#running.get(handshake));
+    if (this.#running.delete(handshake)) this.#schedule();
   }
 }
 
@@ -191,33 +186,6 @@ function reasonOf({ code = '', message }: NodeJS.ErrnoException): string {
   return message;
 }
 
-/** If fewer items than this were removed, it is not worth rebuilding the list. */
-const MAX_GONE = 64;
-
-/** The items of one party: a stack from which any item can be removed in constant time. */
-class PartyItems<Item> {
-  readonly waiting: Set<Item> = new Set<Item>();
-  /** In the order of arrival, including some that no longer wait. */
-  #items: Item[] = [];
-
-  push(item: Item): void {
-    this.waiting.add(item);
-    this.#items.push(item);
-  }
-
-  pop(): Item | undefined {
-    for (let item = this.#items.pop(); item !== undefined; item = this.#items.pop())
-      if (this.waiting.delete(item)) return item;
-    return undefined;
-  }
-
-  remove(item: Item): void {
-    this.waiting.delete(item);
-    if (this.#items.length > 2 * this.waiting.size + MAX_GONE)
-      this.#items = this.#items.filter((one) => this.waiting.has(one));
-  }
-}
-
 /**
  * Items that wait, each of them for one party. Parties take turns, so that one with thousands of items does not delay
  * the others.
@@ -226,16 +194,16 @@ class PartyItems<Item> {
  * about to give up: in the order of arrival, all work would be done for clients that have just left.
  */
 export class FairQueue<Item> {
-  readonly #parties = new Map<string, PartyItems<Item>>();
+  readonly #parties = new Map<string, Item[]>();
 
   get isEmpty(): boolean {
     return this.#parties.size === 0;
   }
 
   add(party: string, item: Item): void {
-    let items = this.#parties.get(party);
-    if (items === undefined) this.#parties.set(party, (items = new PartyItems()));
-    items.push(item);
+    const items = this.#parties.get(party);
+    if (items === undefined) this.#parties.set(party, [item]);
+    else items.push(item);
   }
 
   /** Removes and returns the item whose turn it is. */
@@ -244,15 +212,17 @@ export class FairQueue<Item> {
       const item = items.pop();
       // If the party has more items, it moves to the end of the queue.
       this.#parties.delete(party);
-      if (items.waiting.size > 0) this.#parties.set(party, items);
+      if (items.length > 0) this.#parties.set(party, items);
       return item;
     }
     return undefined;
   }
 
+  /** Searching thousands of items takes less time than closing one socket. */
   remove(party: string, item: Item): void {
-    const items = this.#parties.get(party);
-    items?.remove(item);
-    if (items?.waiting.size === 0) this.#parties.delete(party);
+    const items = this.#parties.get(party) ?? [];
+    const at = items.indexOf(item);
+    if (at !== -1) items.splice(at, 1);
+    if (items.length === 0) this.#parties.delete(party);
   }
 }

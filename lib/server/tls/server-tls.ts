@@ -6,7 +6,7 @@ import { type CertificateOptions, CertificateStore } from '../../transport/certi
 import { isEncrypted } from '../../transport/tls/tls-acceptor.ts';
 import { checkOptions, filledText, type Rule, type Rules } from '../../util/check-options.ts';
 import type { DoorLog } from '../door-log.ts';
-import { Handshakes, type SecureListener } from './handshakes.ts';
+import { Handshakes } from './handshakes.ts';
 
 /** Which clients must use TLS. */
 export type ClientsWithTls = 'allow' | 'require' | 'require-all';
@@ -42,9 +42,9 @@ const RULES: Rules<ServerTlsOptions> = {
 /** The encrypted side of a client port. */
 export class ServerTls {
   readonly store: CertificateStore;
+  readonly handshakes: Handshakes;
   readonly #clients: ClientsWithTls;
   readonly #cluster: string | undefined;
-  readonly #handshakes: Handshakes;
   readonly #log: DoorLog;
 
   private constructor(
@@ -56,7 +56,7 @@ export class ServerTls {
     this.store = store;
     this.#clients = clients;
     this.#cluster = cluster;
-    this.#handshakes = handshakes;
+    this.handshakes = handshakes;
     this.#log = log;
   }
 
@@ -118,14 +118,9 @@ export class ServerTls {
     return own === cluster ? user : null;
   }
 
-  /** Does the handshake for a client that has begun one; see `Handshakes`. */
-  accept(socket: Socket, head: Buffer, timeoutMs: number, onSecure: SecureListener): void {
-    this.#handshakes.open(socket, head, timeoutMs, onSecure);
-  }
-
   /** Ends handshakes in progress, and stops following the files. */
   close(): void {
-    this.#handshakes.destroyUnfinished();
+    this.handshakes.destroyUnfinished();
     this.store.close();
   }
 }

@@ -1,12 +1,6 @@
-import { PassThrough } from 'node:stream';
+import { PassThrough, Readable } from 'node:stream';
 import t from 'tap';
-import {
-  CommandText,
-  foreignLine,
-  looksLikeText,
-  readValues,
-  unmarked,
-} from '../../../bin/terminal/input.ts';
+import { foreignLine, inUtf8, looksLikeText, readValues, unmarked } from '../../../bin/terminal/input.ts';
 import { parseLine } from '../../../lib/operations/words.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 
@@ -67,10 +61,10 @@ t.test('commands may arrive in any pieces', async (t) => {
   for (const [name, encode] of Object.entries(forms)) {
     const bytes = encode(text);
     for (const size of [1, 2, 3, 5, 1000]) {
-      const reader = new CommandText();
+      const pieces: Buffer[] = [];
+      for (let at = 0; at < bytes.length; at += size) pieces.push(bytes.subarray(at, at + size));
       const read: Buffer[] = [];
-      for (let at = 0; at < bytes.length; at += size) read.push(reader.push(bytes.subarray(at, at + size)));
-      read.push(reader.end());
+      for await (const piece of inUtf8(Readable.from(pieces))) read.push(piece);
       t.equal(Buffer.concat(read).toString(), text, `${name} by ${size}`);
     }
   }
