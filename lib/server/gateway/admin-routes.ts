@@ -96,9 +96,9 @@ function change<Fields>(
   checks: Checks<Fields>,
   run: (fields: Fields, options: ChangeCallOptions) => Promise<object>,
 ): Route {
-  return post(
+  return post<ChangeCallOptions>(
     name,
-    { ...checks, ...OF_CHANGES } as Checks<ChangeCallOptions>,
+    { ...checks, ...OF_CHANGES },
     ({ dryRun, force, expectedConfigIndex, ...fields }, call) =>
       run(fields as Fields, { ...call, dryRun, force, expectedConfigIndex }),
   );
