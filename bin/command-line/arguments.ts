@@ -11,7 +11,14 @@ import { UsageError } from './exit-codes.ts';
  */
 
 /** Options whose value is a comma-separated list. */
-const LISTS: ReadonlySet<string> = new Set(['--cluster', '--addr', '--voters', '--learners']);
+const LISTS: ReadonlySet<string> = new Set([
+  '--cluster',
+  '--addr',
+  '--voters',
+  '--learners',
+  '--proxy-from',
+  '--rights',
+]);
 
 /**
  * Joins lists that were given in pieces: `--cluster a:1, b:2` arrives as two words, the first of which ends with a comma,

@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import type { ChangeCallOptions, ClusterAdmin } from '../../lib/client/index.ts';
+import type { ChangeCallOptions, ClusterAdmin, MemberPlace } from '../../lib/client/index.ts';
 import type { ChangeResult } from '../../lib/node/members/membership-change.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';
@@ -17,12 +17,14 @@ const copies = (text: string): number | 'majority' =>
   text === 'majority' ? text : integer('--copies', 1, MAX_MEMBERS, '"majority" or ')(text);
 
 /** Parses zones such as `1=a,2=b`, for commander. */
-const zonesOf = (text: string): { id: number; zone: string }[] =>
-  text.split(',').map((part) => {
+const zonesOf = (text: string, earlier: MemberPlace[] = []): MemberPlace[] => [
+  ...earlier,
+  ...text.split(',').map((part) => {
     const [id = '', zone = '', ...rest] = part.trim().split('=');
     if (zone === '' || rest.length > 0) throw new UsageError(`--zone must be like 1=a,2=b, not "${text}"`);
     return { id: nodeId(id), zone };
-  });
+  }),
+];
 
 interface AddOptions extends ChangeCommandOptions {
   readonly learner?: boolean;
@@ -34,7 +36,7 @@ interface SetOptions extends ChangeCommandOptions {
   readonly learners?: number[];
   readonly copies?: number | 'majority';
   readonly zones?: number;
-  readonly zone?: { id: number; zone: string }[];
+  readonly zone?: MemberPlace[];
 }
 
 /** Adds the commands that change the members, the leader or the features of a running cluster. */

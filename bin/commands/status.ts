@@ -135,7 +135,7 @@ async function explainCluster(options: ClusterOptions): Promise<void> {
   const known = answers.flatMap(({ explanation }) => (explanation === null ? [] : [explanation]));
   if (known.length === 0) throw noAnswer(found);
   if (options.json === true) printLine(JSON.stringify({ nodes: answers }));
-  else answers.forEach((answer, i) => printExplained(answer, found[i]!.problem));
+  else answers.forEach((answer, i) => printExplained(answer, found[i]!));
   // The others follow a frozen leader until their timeout.
   const silent = answers.find((one) => one.explanation === null && known.some((it) => follows(it, one.id)));
   if (silent !== undefined && options.json !== true)
@@ -147,9 +147,10 @@ function follows({ findings }: Explanation, id: number | null): boolean {
   return findings.some(({ code, data }) => code === 'FOLLOWS' && data?.['leader'] === id);
 }
 
-function printExplained({ address, id, explanation }: Explained, problem: string): void {
+function printExplained({ address, id, explanation }: Explained, { problem, refusal }: FoundNode): void {
   if (explanation === null) {
-    printLine(address === '' ? `node ${id}: ${problem}` : `${oneLine(address)} does not answer`);
+    if (address === '') printLine(`node ${id}: ${problem}`);
+    else printLine(oneLine(refusal === undefined ? `${address} does not answer` : `${address}: ${problem}`));
     return;
   }
   printLine(`${oneLine(address)} ${oneLine(withOwnCommand(explanation.summary))}`);

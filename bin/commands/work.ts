@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import type { Client, Job } from '../../lib/client/index.ts';
 import { valueBytes } from '../../lib/operations/encoded-value.ts';
 import { wordOf } from '../../lib/operations/words.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
 import { MAX_LEASE_MS, QUEUE_SETTINGS } from '../../protocol/machines/queues.ts';
 import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { whileConnected } from '../cluster/with-client.ts';
@@ -68,7 +69,11 @@ async function runWork(
   const ending = new AbortController();
   const stop = (): void => ending.abort();
   /** Why no job can be processed. */
-  let fault: UsageError | null = null as UsageError | null;
+  let fault: Error | null = null as Error | null;
+  const fail = (error: Error): void => {
+    fault = error;
+    stop();
+  };
   const handle = async (job: Job): Promise<unknown> => {
     try {
       const { killedBy, printed } = await run(program, args, job);
@@ -78,8 +83,7 @@ async function runWork(
       return isUtf8(printed) ? printed.toString().replace(/\r?\n$/, '') : printed;
     } catch (error) {
       if (!(error instanceof UsageError)) throw error;
-      fault = error;
-      stop();
+      fail(error);
       return job.giveBack();
     }
   };
@@ -89,7 +93,7 @@ async function runWork(
     await whileConnected(options, async (client) => {
       const isLooking = options.untilEmpty === true;
       const looking = isLooking
-        ? setInterval(() => void stopIfEmpty(client, queue, stop), LOOK_MS)
+        ? setInterval(() => void isEmpty(client, queue).then((is) => is && stop(), fail), LOOK_MS)
         : undefined;
       try {
         await client.queue(queue).work(handle, {
@@ -108,15 +112,15 @@ async function runWork(
   if (fault !== null) throw fault;
 }
 
-/** For `--until-empty`. */
-async function stopIfEmpty(client: Client, queue: string, stop: () => void): Promise<void> {
-  const status = await client
-    .queue(queue)
-    .status()
-    .catch(() => null);
-  if (status === null) return;
-  const { waiting = 0, delayed = 0, taken = 0 } = status ?? {};
-  if (waiting + delayed + taken === 0) stop();
+/** False if the cluster does not answer now. Rejects if the caller may not ask, because it would never find out. */
+async function isEmpty(client: Client, queue: string): Promise<boolean> {
+  try {
+    const { waiting = 0, delayed = 0, taken = 0 } = (await client.queue(queue).status()) ?? {};
+    return waiting + delayed + taken === 0;
+  } catch (error) {
+    if (CordwoodError.is(error) && error.code.startsWith('UNAUTH')) throw error;
+    return false;
+  }
 }
 
 /** The stack of this command would say nothing about the program. */

@@ -3,7 +3,7 @@ import { ByteWriter, copyOf } from '../../protocol/byte-writer.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { type Field, fieldsOf, isOneField } from '../../protocol/machines/fields.ts';
-import { LockOp, Locks, MAX_LOCK_OWNER_BYTES } from '../../protocol/machines/locks.ts';
+import { Locks, MAX_LOCK_OWNER_BYTES } from '../../protocol/machines/locks.ts';
 import { Maps, MAX_WAIT_MS } from '../../protocol/machines/maps.ts';
 import { Merged, type MergedKindName } from '../../protocol/machines/merged.ts';
 import {
@@ -15,7 +15,7 @@ import {
 } from '../../protocol/machines/operation.ts';
 import { jobFailed, Queues } from '../../protocol/machines/queues.ts';
 import { Stacks } from '../../protocol/machines/stacks.ts';
-import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
+import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import type { Answer, Client, ReadLevelName } from '../client/index.ts';
 import { claimForOwner, type OwnerRequest } from '../client/locks/claim-for-owner.ts';
 import { askAgain, runSteps, whileWaiting } from '../client/part-calls.ts';
@@ -26,6 +26,13 @@ import { AS_BYTES, asRecord, readAnswer, writeRequest } from '../machine/shared/
 import { systemRuntime } from '../util/runtime.ts';
 import { malformed, type OperationRequest } from './operation-request.ts';
 
+/** A command as it appears in the audit log. */
+export interface NamedCommand {
+  readonly action: string;
+  /** Name of the stack, map, lock, counter or queue. Empty for a transaction, which may concern several maps. */
+  readonly target: string;
+}
+
 /** How a door wants a request to be carried out. */
 export interface RunOptions {
   readonly timeoutMs: number;
@@ -34,8 +41,8 @@ export interface RunOptions {
   readonly signal?: AbortSignal | undefined;
   /** For queries. Default: linearizable. */
   readonly level?: ReadLevelName | undefined;
-  /** Called with each command that is sent for the request, for the audit log. */
-  readonly onCommand?: ((body: Uint8Array) => void) | undefined;
+  /** Called with each command that is sent for the request, for the audit log: with its bytes, or its name. */
+  readonly onCommand?: ((command: Uint8Array | NamedCommand) => void) | undefined;
 }
 
 type Asked = Pick<OperationRequest, 'operation' | 'fields' | 'idempotencyKey'>;
@@ -230,7 +237,7 @@ async function acquire(client: Client, fields: Fields, call: RunOptions): Promis
     isPrivate: known === undefined,
     value: value === undefined ? undefined : decodeValue(value as Uint8Array),
   } as OwnerRequest;
-  onCommand?.(encodeValue([LockOp.acquire, wanted.name]));
+  onCommand?.({ action: Locks.acquire.audit, target: wanted.name });
   const claim = await claimForOwner(client.partCalls, wanted, waitMs, options);
   if (claim === null) throw conflictOf({ operation: Locks.acquire, fields });
   return { owner: wanted.owner, ...claim };
@@ -318,7 +325,8 @@ function stepsOf(fields: Fields, { name, of }: Field): unknown[] {
 }
 
 function dropMerged(kind: MergedKindName): Run {
-  return async (client, { name }, { timeoutMs, signal }) => {
+  return async (client, { name }, { timeoutMs, signal, onCommand }) => {
+    onCommand?.({ action: Merged.drop.audit, target: name as string });
     await client.merged.calls.drop(kind, name as string, { timeoutMs, signal });
     return { deleted: true };
   };

@@ -122,6 +122,7 @@ t.test('lists that are given as several options are joined', async (t) => {
   t.same(joinLists(['--cluster=a:1,', '--cluster=b:2']), ['--cluster=a:1,b:2']);
   t.same(joinLists(['--addr', 'a:1', '--', '--addr', 'b:2']), ['--addr', 'a:1', '--', '--addr', 'b:2']);
   t.same(joinLists(['--addr', 'a:1', '--addr', '']), ['--addr', 'a:1', '--addr', ''], 'which is refused');
+  for (const flag of ['--proxy-from', '--rights']) t.same(joinLists([flag, 'a', flag, 'b']), [flag, 'a,b']);
   t.same(joinLists(['size', 'a', '--addr']), ['size', 'a', '--addr']);
 });
 

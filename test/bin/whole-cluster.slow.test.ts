@@ -73,6 +73,11 @@ t.test('the number of copies for a write can be changed', async (t) => {
   t.not(refused.code, 0);
   t.match(await set('--zone', '1'), { stderr: /--zone must be like 1=a,2=b/ });
   t.match(await set('--learners', '1'), { stderr: /--voters is missing/ });
+  t.match(
+    await set('--zone', '99=a', '--zone', '1=b', '--dry-run'),
+    { stdout: /^$/, stderr: /./ },
+    'both count',
+  );
   const count = String(cluster.nodes.length);
   const dry = await set('--copies', count, '--dry-run');
   t.match(dry, {

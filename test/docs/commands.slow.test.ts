@@ -84,7 +84,9 @@ function check(t: { ok(ok: unknown, what: string): void }, where: string, line: 
   for (const [, rest] of line.matchAll(/(?:^|[|;&] *)(?:npx )?cordwood ([^|;&]*)/g)) {
     const words = ['cordwood', ...rest!.trim().split(/\s+/)];
     const given =
-      words[1]!.startsWith('-') && !['--help', '--version'].includes(words[1]!) ? ['cordwood', 'start', ...words.slice(1)] : words;
+      words[1]!.startsWith('-') && !['--help', '--version'].includes(words[1]!)
+        ? ['cordwood', 'start', ...words.slice(1)]
+        : words;
     const page = all
       .filter(({ command }) => `${given.join(' ')} `.startsWith(`${command} `))
       .sort((a, b) => b.command.length - a.command.length)[0]!;

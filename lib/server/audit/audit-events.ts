@@ -5,15 +5,9 @@ import { OPERATIONS } from '../../../protocol/machines/tables.ts';
 import { skipValue } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { decodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Sink } from '../../node/loop/replies.ts';
+import type { NamedCommand } from '../../operations/run-operation.ts';
 import type { Reply } from '../http/http-reply.ts';
 import type { AuditActor, AuditEvent, AuditLog } from './audit-log.ts';
-
-/** A command as it appears in the audit log. */
-export interface NamedCommand {
-  readonly action: string;
-  /** Name of the stack, map, lock, counter or queue. Empty for a transaction, which may concern several maps. */
-  readonly target: string;
-}
 
 const NAMES = new Map<unknown, string>(
   OPERATIONS.filter(({ table, name }) => name in table.numbers).map(({ op, audit }) => [op, audit]),
@@ -51,6 +45,16 @@ export function commandOf(bytes: Uint8Array, at: number, end: number): NamedComm
     // The machine refuses this command. An error here would end the connection, with all its other commands.
     return null;
   }
+}
+
+/** Counts a command of `actor`, given by its bytes or its name. Commands without a name are left out. */
+export function countCommand(
+  audit: AuditLog,
+  actor: AuditActor,
+  command: Uint8Array | NamedCommand | null,
+): void {
+  const named = command instanceof Uint8Array ? commandOf(command, 0, command.length) : command;
+  if (named !== null) audit.count({ actor, action: named.action, target: named.target, outcome: 'ok' }, 1);
 }
 
 /** The answer to an admin request. */

@@ -15,6 +15,7 @@ import { type RequestHandler, RequestReader } from '../../../protocol/client/req
 import { Kind, type Right, RightsOfKind, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { adminOpOf, adminOps, rightOfAdminOp } from '../../node/api/admin-ops.ts';
+import type { RunOptions } from '../../operations/run-operation.ts';
 import { refusedChannel } from '../../util/diagnostics.ts';
 import type { Sink } from '../../node/loop/replies.ts';
 import { rightsOf } from '../access/caller.ts';
@@ -28,13 +29,7 @@ import {
 } from '../access/pass.ts';
 import { WaitingTakes } from '../access/waiting-takes.ts';
 import { type AuditLog, NOT_RECORDED } from '../audit/audit-log.ts';
-import {
-  AuditedAdmin,
-  commandOf,
-  commandOfFrame,
-  fieldsOfAdminFrame,
-  type NamedCommand,
-} from '../audit/audit-events.ts';
+import { AuditedAdmin, commandOfFrame, countCommand, fieldsOfAdminFrame } from '../audit/audit-events.ts';
 import type { DoorState } from './door-state.ts';
 import type { Flow } from './flow.ts';
 import { FULL } from './reserved-places.ts';
@@ -181,8 +176,8 @@ export class Intake implements RequestHandler {
     return pass === null || pass.may(right) ? null : this.#recordRefusal(right, requests);
   }
 
-  readonly recordCommand = (body: Uint8Array): void => {
-    if (this.#writesAudit !== null) this.#record(commandOf(body, 0, body.length));
+  readonly recordCommand: RunOptions['onCommand'] = (command) => {
+    if (this.#writesAudit !== null) countCommand(this.#writesAudit, this.#pass!.actor, command);
   };
 
   /** Counts the response frames in `bytes[0, end)`, which are about to be sent. */
@@ -259,13 +254,8 @@ export class Intake implements RequestHandler {
   #recordWrites(bytes: Uint8Array, start: number, end: number): void {
     for (let at = start, next; at < end; at = next) {
       next = at + readU32(bytes, at) + 4;
-      this.#record(commandOfFrame(bytes, at, next));
+      countCommand(this.#writesAudit!, this.#pass!.actor, commandOfFrame(bytes, at, next));
     }
-  }
-
-  #record(command: NamedCommand | null): void {
-    if (command !== null)
-      this.#writesAudit!.count({ actor: this.#pass!.actor, ...command, outcome: 'ok' }, 1);
   }
 
   #logIn(pass: Pass, bytes: Uint8Array, start: number, end: number): void {

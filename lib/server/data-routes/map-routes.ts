@@ -8,15 +8,14 @@ import { type Change, MapChanges, typeOf } from '../../operations/map-changes.ts
 import type { Reply } from '../http/http-reply.ts';
 import type { Request } from '../http/http-request.ts';
 import { decoded, jsonBytes, operationRoutes } from '../http/operation-routes.ts';
-import { type GivenFields, refuseStray } from '../http/request-fields.ts';
+import { refuseStray } from '../http/request-fields.ts';
 import type { Route } from '../http/http-routes.ts';
 
 /** Maps over HTTP. The `ETag` of an entry is its revision. */
 export function mapRoutes(client: Client): Route[] {
   return operationRoutes(client, Maps, {
     get: { after: withTag },
-    put: { before: addCondition, after: withTag },
-    delete: { before: addCondition },
+    put: { after: withTag },
     transact: {
       before: ({ body }, fields) => {
         if (body.length === 0 && !('changes' in fields)) throw malformed('the body needs "changes"');
@@ -38,25 +37,6 @@ function withTag({ incoming }: Request, { revision }: Result, reply: Reply): Rep
   const headers = { etag: `"${revision as number}"` };
   const isKnown = incoming.method !== 'PUT' && incoming.headers['if-none-match'] === headers.etag;
   return isKnown ? { status: 304, headers } : { ...reply, headers };
-}
-
-/** `If-Match` names a revision, and `If-None-Match: *` stands for revision 0. */
-function addCondition({ incoming }: Request, fields: GivenFields): void {
-  const { 'if-match': match, 'if-none-match': none } = incoming.headers;
-  if (match === undefined && none === undefined) return;
-  if ('ifRevision' in fields)
-    throw malformed('send either ifRevision, or If-Match or If-None-Match: they set the same condition');
-  const revision =
-    none === undefined
-      ? /^"(\d{1,15})"$/.exec(match!)?.[1]
-      : none === '*' && match === undefined
-        ? 0
-        : undefined;
-  if (revision === undefined)
-    throw malformed(
-      'a change takes If-Match with the ETag of the entry, quotes included ("7"), or If-None-Match: *',
-    );
-  fields['ifRevision'] = Number(revision);
 }
 
 /* The changes of a map as server-sent events and over a WebSocket. A client that is too slow gets `COMPACTED`. */

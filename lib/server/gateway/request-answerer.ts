@@ -17,7 +17,7 @@ import { isPlain, plainBody } from '../http/http-content.ts';
 import { Request } from '../http/http-request.ts';
 import { METHODS, type Route, titleOf } from '../http/http-routes.ts';
 import { waitingJsonBytes } from '../json/json-thread.ts';
-import { commandOf, recordAdminReply } from '../audit/audit-events.ts';
+import { countCommand, recordAdminReply } from '../audit/audit-events.ts';
 import { NOT_RECORDED } from '../audit/audit-log.ts';
 import type { Exchange, HttpConnection } from './http-connection.ts';
 import { type DefencePolicy, defencePolicy, refuseHead } from './http-defence.ts';
@@ -226,11 +226,7 @@ function methodOf({ method = '' }: IncomingMessage): string {
 async function handleRecorded(route: Route, request: Request, pass: Pass): Promise<Reply> {
   const { actor, audit } = pass;
   if (route.right === 'write' && audit?.writes === true)
-    request.call.onCommand = (body) => {
-      const command = commandOf(body, 0, body.length);
-      if (command !== null)
-        audit.count({ actor, action: command.action, target: command.target, outcome: 'ok' }, 1);
-    };
+    request.call.onCommand = (command) => countCommand(audit, actor, command);
   if (audit === null || (route.right !== 'admin' && route.right !== 'backup'))
     return handleWhileAllowed(route, request, pass);
   if (audit.isClosed) throw new CordwoodError('DISK_FULL', NOT_RECORDED);

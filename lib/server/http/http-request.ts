@@ -2,19 +2,12 @@ import type { IncomingMessage } from 'node:http';
 import { isUtf8 } from 'node:buffer';
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { RunOptions } from '../../operations/run-operation.ts';
 import type { ServerLimits } from '../limits.ts';
 import { type Form, formOf } from './content-types.ts';
 
-/** The options for a command or query that a request contains. */
-export interface RequestCallOptions {
-  readonly timeoutMs: number;
-  readonly idempotencyKey?: string;
-  /** See `TakeOptions.waitMs`. */
-  readonly waitMs?: number | undefined;
-  signal?: AbortSignal | undefined;
-  /** Called with each command that is sent for the request. */
-  onCommand?: (body: Uint8Array) => void;
-}
+/** The options for a command or query that a request contains. The gateway and routes may add to them. */
+type RequestCallOptions = { -readonly [Name in keyof RunOptions]: RunOptions[Name] };
 
 const NO_BODY = new Uint8Array(0);
 const NO_QUERY = new URLSearchParams();

@@ -30,7 +30,7 @@ import { type GivenFields, jsonName, RequestFields } from './request-fields.ts';
 /** Copying more takes milliseconds, especially if new memory is needed. */
 const LARGE_BYTES = 256 << 10;
 
-/** What only HTTP does for an operation, such as `ETag` and `If-Match`. */
+/** What only HTTP does for an operation, such as an `ETag`. */
 export interface Refinement {
   /** Checks, adds or changes fields. */
   readonly before?: (request: Request, fields: GivenFields) => void;
@@ -130,10 +130,34 @@ function handlerOf(
         (fields['limit'] as number | undefined) ?? DEFAULT_PAGE_LENGTH,
         MAX_PAGE_LENGTH,
       );
+    if (method !== 'GET') addCondition(request, operation, fields);
     refinement.before?.(request, fields);
     const asked = requestOf(operation, fields, 'http', (field) => `"${jsonName(field)}"`);
     return answer(client, request, asked, 'json', refinement.after);
   };
+}
+
+/** `If-Match` names a revision, and `If-None-Match: *` stands for revision 0. */
+function addCondition({ incoming }: Request, operation: Operation, fields: GivenFields): void {
+  const { 'if-match': match, 'if-none-match': none } = incoming.headers;
+  if (match === undefined && none === undefined) return;
+  if (!operation.takes.some(({ name }) => name === 'ifRevision')) {
+    // Some clients send `If-Match: *` for "no condition", and some changes never replace anything anyway.
+    const replacesNothing = operation.conflict !== undefined || operation.confirms === 'created';
+    if ((match ?? '*') === '*' && (none === undefined || replacesNothing)) return;
+    throw malformed(
+      'If-Match and If-None-Match are only for the entries of maps: this change cannot obey them',
+    );
+  }
+  if ('ifRevision' in fields)
+    throw malformed('ifRevision stands for If-Match and If-None-Match: send only one of them');
+  const mustBeNew = none === '*' && match === undefined;
+  const revision = none === undefined ? /^"(\d{1,15})"$/.exec(match!)?.[1] : undefined;
+  if (revision === undefined && !mustBeNew)
+    throw malformed(
+      'a change takes If-Match with the ETag of the entry, quotes included ("7"), or If-None-Match: *',
+    );
+  fields['ifRevision'] = Number(revision ?? 0);
 }
 
 export function decoded(segment: string): string {

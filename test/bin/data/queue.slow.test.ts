@@ -5,6 +5,7 @@ import { converse } from '../../../bin/nc/converse.ts';
 import { Client } from '../../../lib/client/index.ts';
 import { startServer } from '../../../lib/server/index.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
+import { AuthFile } from '../../server/access/support/auth-file.ts';
 import { start } from '../../support/run-program.ts';
 import { until } from '../../support/until.ts';
 import { CommandHost, PROGRAM, run } from '../support/run-command.ts';
@@ -99,6 +100,17 @@ t.test('a signal that arrives twice, as under npx, lets the programs finish', as
   await until('the copy', () => worker.stdout().includes('sent') || worker.child.signalCode !== null);
   process.kill(parseInt(worker.stdout()), 'SIGTERM');
   t.match(await worker.finished, { code: 0, stderr: /^$/ });
+});
+
+t.test('a caller that lacks a right is told so', async (t) => {
+  const auth = new AuthFile(t);
+  auth.anonymous = ['write'];
+  auth.write();
+  await using strict = await startServer({ node, listen: { port: 0 }, auth: auth.path });
+  const work = ['queue', 'work', 'none', '--until-empty', '--addr', strict.address, '--', 'true'];
+  t.match(await host.run(work), { code: 3, stderr: /UNAUTHENTICATED.*"read"/ }, 'it could never end');
+  const { stdout } = await host.run(['explain', '--addr', `${server.address},${strict.address}`]);
+  t.match(stdout, new RegExp(`^${strict.address}: this needs the right "read"`, 'm'));
 });
 
 t.test('options, groups, progress, results and cancelling have commands', async (t) => {

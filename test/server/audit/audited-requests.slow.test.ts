@@ -60,6 +60,11 @@ function frames(token: string, ...requests: object[]): Buffer {
   return out.take();
 }
 
+t.test('a drop of merged data over HTTP is recorded', async (t) => {
+  await ask(port, '/v1/merged/sets/dropped', { method: 'DELETE', headers: bearer(ops) });
+  t.match(await line({ action: 'merged.drop' }), { name: 'ops', target: 'dropped', count: 1 });
+});
+
 t.test('changes of members are recorded over both protocols, with plan and outcome', async (t) => {
   const client = new BinaryClient(port);
   const add = { op: 'add', id: 2, address: '127.0.0.1:9', dryRun: true };

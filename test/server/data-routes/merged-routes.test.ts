@@ -55,3 +55,21 @@ t.test('values of maps keep all digits', async (t) => {
   t.equal(await reply('DELETE', 'maps/m'), '{"deleted":true}');
   t.equal(await reply('GET', 'maps'), '{"maps":[],"next":null,"unheard":[]}');
 });
+
+t.test('a condition that a change cannot obey is refused, and nothing changes', async (t) => {
+  await reply('PUT', 'maps/m/kept', '{"value":1}');
+  for (const headers of [{ 'if-match': '"7"' }, { 'if-none-match': '*' }])
+    for (const [method, path] of [
+      ['PUT', '/v1/merged/maps/m/kept?value=2'],
+      ['DELETE', '/v1/merged/maps/m'],
+      ['POST', '/v1/counters/conditional'],
+    ] as const)
+      t.match(
+        errorOf(await ask(server.port, path, { method, headers })),
+        { code: 'MALFORMED', message: /^If-/ },
+        path,
+      );
+  t.match(await reply('GET', 'maps/m/kept'), /"value":1/);
+  const create = { method: 'PUT', headers: { 'if-none-match': '*' } };
+  t.equal((await ask(server.port, '/v1/stacks/new', create)).status, 201, 'this never replaces anything');
+});
