@@ -212,6 +212,15 @@ export function askMachine(
   return asked.query(bytes, start, end, out, meta);
 }
 
+/** Returns what a machine has thrown as text. `String` itself throws for some objects, which may come from a client. */
+export function thrownText(thrown: unknown): string {
+  try {
+    return String(thrown);
+  } catch {
+    return 'an object without a text';
+  }
+}
+
 /** Returns what is wrong with a machine's name or versions, which must fit into a snapshot; null if nothing is. */
 export function faultOfName({
   name,

@@ -296,7 +296,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * returned function removes them.
    */
   addFindings(source: () => readonly Finding[]): () => void {
-    return this.#driver.view.addFindings(source);
+    return this.#driver.view.addFindings(checkListener(source));
   }
 
   /**

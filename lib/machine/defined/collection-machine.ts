@@ -13,6 +13,7 @@ import {
   NO_CHANGE,
   type SnapshotView,
   type StateMachine,
+  thrownText,
   type TickMeta,
 } from '../state-machine.ts';
 import { type CollectionAccess, KeyedCollection } from './collection.ts';
@@ -92,7 +93,7 @@ export type CollectionDefinition = CollectionMachineDefinition<
  * ```
  */
 const FORMAT = 1;
-const MAX_NAME_BYTES = 1024;
+export const MAX_NAME_BYTES = 1024;
 
 /**
  * A machine whose state is collections. Commands and queries are msgpack: `[name, input]`, or the name alone. If a
@@ -161,7 +162,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       // others.
       if (isExhaustion(error)) throw error;
       out.position = before;
-      writeText(out, CommandError.is(error) ? error.message : `The command failed: ${String(error)}`);
+      writeText(out, CommandError.is(error) ? error.message : `The command failed: ${thrownText(error)}`);
       return Status.badCommand;
     } finally {
       this.#access.mode = 'none';

@@ -1,9 +1,10 @@
 import { badArgument } from '../../../protocol/errors.ts';
-import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
+import { isPlainObject, isWellFormed } from '../../../protocol/msgpack/encodable.ts';
 import { faultOfName, type StateMachine } from '../state-machine.ts';
 import {
   type CollectionDefinition,
   CollectionMachine,
+  MAX_NAME_BYTES,
   type CollectionMachineDefinition,
 } from './collection-machine.ts';
 import type {
@@ -102,6 +103,9 @@ export function checkCollectionDefinition(given: CollectionDefinition): void {
   const fault = faultOfName({ name, version, oldestVersion });
   if (fault !== null) throw invalid(fault);
   if (!isPlainObject(collections)) throw invalid('Give collections as { name: collection() }.');
+  // A snapshot with such a name could not be restored.
+  if (!Object.keys(collections).every((one) => isWellFormed(one) && Buffer.byteLength(one) <= MAX_NAME_BYTES))
+    throw invalid(`The name of a collection is Unicode text of at most ${MAX_NAME_BYTES} bytes.`);
   for (const [kind, calls] of Object.entries({ commands, queries })) {
     if (!isPlainObject(calls)) throw invalid(`Give ${kind} as { name: function }.`);
     for (const [call, run] of Object.entries(calls)) assertSynchronous(call, run);

@@ -3,7 +3,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 import { CLUSTER_FEATURES, isSinceRelease2, RELEASE_2, REVISIONS, TIMERS } from '../features.ts';
-import type { ApplyMeta, StateMachine } from '../state-machine.ts';
+import { type ApplyMeta, type StateMachine, thrownText } from '../state-machine.ts';
 import { isMachineStatus } from './response-frame.ts';
 
 /** Makes all calls that change the machine. Numbers the changes once the cluster has activated that feature. */
@@ -110,7 +110,7 @@ export class MachineChanges {
   }
 
   #threw(method: string, error: unknown): CordwoodError {
-    return this.#fail(`threw in ${method}: ${String(error)}`, error);
+    return this.#fail(`threw in ${method}: ${thrownText(error)}`, error);
   }
 
   #fail(what: string, cause?: unknown): CordwoodError {

@@ -3,7 +3,7 @@ import { endFrame, frameRequestId, setFrameHeader } from '../../../protocol/clie
 import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';
 import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { writeNil, writeText } from '../../bytes/msgpack-in-place.ts';
-import { askMachine, type ChangeMeta, type StateMachine } from '../state-machine.ts';
+import { askMachine, type ChangeMeta, type StateMachine, thrownText } from '../state-machine.ts';
 
 /** A part of a batch whose answers go to the same place. */
 export interface ReplyRun {
@@ -97,7 +97,7 @@ export function answerQuery(
     if (!isMachineStatus(status)) throw new RangeError(`${status} is not a valid status of a machine`);
   } catch (error) {
     out.position = header + FRAME_HEADER_BYTES;
-    writeText(out, `The machine "${machine.name}" threw in query: ${String(error)}`);
+    writeText(out, `The machine "${machine.name}" threw in query: ${thrownText(error)}`);
     status = Status.badCommand;
   }
   if (out.position - header > MAX_QUERY_ANSWER_BYTES) {

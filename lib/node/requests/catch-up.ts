@@ -6,7 +6,7 @@ import type { Index } from '../../core/types.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { Sink } from '../loop/replies.ts';
-import { type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
+import { STOPPING, type WaitLimits, waitUntil } from '../loop/turn-loop.ts';
 
 /** Entries by which a node that keeps up may lag: several times what a leader has in flight. */
 const MAX_LAG = 32;
@@ -105,5 +105,6 @@ export async function readBarrier({ loop, requests }: BarrierParts, limits: Wait
   }
   const status = frameFlags(sink.out.buffer, 0);
   const code = status < FIRST_NODE_STATUS ? undefined : errorCodeOfStatus(status);
-  if (code !== undefined) throw new CordwoodError(code, 'no leader has confirmed the read');
+  if (code === undefined) return;
+  throw new CordwoodError(code, code === 'SHUTTING_DOWN' ? STOPPING : 'no leader has confirmed the read');
 }

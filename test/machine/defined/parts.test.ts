@@ -1,10 +1,21 @@
 import t from 'tap';
-import { Client, collection, combine, defineMachine, definePart, RaftNode } from '../../../lib/index.ts';
-import type { EntryRange } from '../../../lib/index.ts';
+import {
+  Client,
+  collection,
+  combine,
+  defineMachine,
+  definePart,
+  type EntryRange,
+  RaftNode,
+} from '../../../lib/index.ts';
 import { ReplicatedState, type StateMachine } from '../../../lib/machine/index.ts';
 import { simulate } from '../../../lib/testing/index.ts';
-import { applyOne, chunked, collect } from '../support/run-machine.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { encodeQuery } from '../../../protocol/client/client-codec.ts';
+import { ReadLevel, Status } from '../../../protocol/constants.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { testDir } from '../../support/test-dir.ts';
+import { applyOne, chunked, collect, responses } from '../support/run-machine.ts';
 
 interface Reading {
   readonly place: string;
@@ -111,6 +122,11 @@ t.test('a definition that cannot work is refused', async (t) => {
   const features = { refunds: ['refund'] } as never;
   t.throws(() => definePart({ ...parts, op: 500, features }), /there is no command "refund"/);
   t.throws(() => definePart({ ...parts, op: 500, features: { 'v1.2': [] } }), /has a dot/);
+  for (const name of ['x'.repeat(1025), '\ud800'])
+    t.throws(
+      () => defineMachine({ ...parts, collections: { [name]: collection() } }),
+      /name of a collection/,
+    );
   const waits = { later: () => 5 } as object;
   t.throws(() => defineMachine({ ...parts, waits }), /there is no query "later"/);
   t.throws(
@@ -144,4 +160,19 @@ t.test('a part that runs without combine keeps its features after a restore', as
   await restored.restore(chunked(collect(state.snapshot())));
   for (const replica of [state, restored])
     t.equal(applyOne(replica, { body: [500, 'refund'] }).value, 'done');
+});
+
+t.test('a command or query may throw anything, and only its caller is affected', async (t) => {
+  const rethrow = (_state: unknown, input: Error): never => {
+    throw input;
+  };
+  const state = new ReplicatedState(
+    defineMachine({ name: 'm', collections: {}, commands: { rethrow }, queries: { rethrow } }),
+  );
+  const body = ['rethrow', { toString: 1, valueOf: 1 }];
+  t.equal(applyOne(state, { body }).status, Status.badCommand);
+  const [frame, out] = [new ByteWriter(), new ByteWriter()];
+  encodeQuery(frame, 1, ReadLevel.local, encodeValue(body));
+  state.query(frame.buffer, 0, frame.position, out);
+  t.match(responses(out.take()), [{ status: Status.badCommand }]);
 });
