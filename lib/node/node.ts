@@ -1,3 +1,4 @@
+import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { RaftCore } from '../core/raft-core.ts';
 import type { NodeId } from '../core/types.ts';
@@ -65,7 +66,7 @@ export interface CloseOptions {
 export class RaftNode extends EventSource<NodeEvents> implements Requests {
   readonly id: NodeId;
   readonly clusterId: string;
-  readonly maxFrameBytes: number;
+  readonly maxFrameBytes: number = Limits.maxFrameBytes;
   /** See `StateMachine.keeps`. */
   readonly keeps: readonly string[];
   /** @internal See `StateMachine.calls`. */
@@ -84,7 +85,6 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
       throw new CordwoodError('BAD_OPTION', 'start a node with RaftNode.start()');
     this.id = driver.id;
     this.clusterId = driver.clusterId;
-    this.maxFrameBytes = driver.options.maxFrameBytes;
     const { keeps, calls = [] } = driver.state.machine;
     this.calls = calls;
     this.keeps = keeps ?? [];

@@ -1,4 +1,4 @@
-import { ByteWriter, copyOf } from '../../../protocol/byte-writer.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { readRecord } from '../shared/snapshot-stream.ts';
@@ -107,7 +107,7 @@ function writeRecord(out: ByteWriter, text: string): void {
 
 async function readText(reader: ChunkReader): Promise<string> {
   const { start, end } = await readRecord(reader, MAX_NAMES_BYTES);
-  return Buffer.from(copyOf(reader.buffer, start, end)).toString();
+  return reader.buffer.toString('utf8', start, end);
 }
 
 /** Reads the pieces of one section, even if the machine does not read them all. */

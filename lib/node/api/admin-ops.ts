@@ -17,7 +17,7 @@ import type { CommonParts } from '../common-parts.ts';
 import type { Activation } from '../members/activation.ts';
 import type { Leadership } from '../members/leadership.ts';
 import type { ChangeOptions } from '../members/membership-change.ts';
-import type { MembershipTarget } from '../members/membership-plan.ts';
+import { badValue, type MembershipTarget } from '../members/membership-plan.ts';
 import type { Membership } from '../members/membership.ts';
 import type { MergedService } from '../merged/merged-service.ts';
 import type { BarrierParts } from '../requests/catch-up.ts';
@@ -108,7 +108,7 @@ const OPS: Readonly<Record<string, AdminOp>> = {
   }),
   promote: change(['id'], (request, { voters, learners }) => {
     const id = request.integer('id');
-    if (!learners.includes(id) && !voters.includes(id)) throw bad(`node ${id} is not a learner`);
+    if (!learners.includes(id) && !voters.includes(id)) throw badValue(`node ${id} is not a learner`);
     return { voters: withId(voters, id), learners: without(learners, id) };
   }),
   replace: {
@@ -181,7 +181,7 @@ function waitToTake(
   const ticket = request.string('ticket', MAX_TICKET_LENGTH);
   const command = request.get('command');
   if (!(command instanceof Uint8Array) || command.length > MAX_COMMAND_BYTES)
-    throw bad(`command must be bytes, at most ${MAX_COMMAND_BYTES}`);
+    throw badValue(`command must be bytes, at most ${MAX_COMMAND_BYTES}`);
   const wait = {
     command: copyOf(command, 0, command.length),
     waitMs: request.integer('waitMs', MAX_ADMIN_WAIT_MS),
@@ -198,10 +198,10 @@ function waitToTake(
 function droppedName(request: DecodedMap): Uint8Array {
   const kind = request.string('kind', 16);
   const name = request.string('name');
-  if (!Object.hasOwn(MergedKind, kind)) throw bad('kind must be counter, set or map');
+  if (!Object.hasOwn(MergedKind, kind)) throw badValue('kind must be counter, set or map');
   const bytes = Buffer.byteLength(name);
   if (bytes === 0 || bytes > MAX_MERGED_NAME_BYTES)
-    throw bad(`name must have 1 to ${MAX_MERGED_NAME_BYTES} bytes`);
+    throw badValue(`name must have 1 to ${MAX_MERGED_NAME_BYTES} bytes`);
   return encodeDrop(MergedKind[kind as keyof typeof MergedKind], name);
 }
 
@@ -211,24 +211,24 @@ function rolesOf(request: DecodedMap, config: Config): Pick<Config, 'voters' | '
   if (request.has('voters')) return { voters: idsOf(request.get('voters'), 'voters'), learners };
   // Some languages send an empty list for a field that was not set, so only a learner that would be missing counts.
   if (learners.some((id) => !config.learners.includes(id)))
-    throw bad('to add learners, name the voters, too');
+    throw badValue('to add learners, name the voters, too');
   return { voters: config.voters, learners: config.learners };
 }
 
 function idsOf(value: unknown, what: string): NodeId[] {
   if (!Array.isArray(value) || value.length > MAX_MEMBERS || !value.every((id) => Number.isSafeInteger(id)))
-    throw bad(`${what} must be a list of node ids`);
+    throw badValue(`${what} must be a list of node ids`);
   return value as NodeId[];
 }
 
 function membersOf(value: unknown, config: Config): Member[] {
-  if (!Array.isArray(value) || value.length > MAX_MEMBERS) throw bad('members must be a list');
+  if (!Array.isArray(value) || value.length > MAX_MEMBERS) throw badValue('members must be a list');
   return value.map((member: unknown) => {
     const { id, peerAddress, zone } = (member ?? {}) as Record<string, unknown>;
     // For a member that stays at its address, the request may name only a zone.
     const address = peerAddress ?? config.members.find((known) => known.id === id)?.peerAddress;
     if (!Number.isSafeInteger(id) || typeof address !== 'string')
-      throw bad('members must be a list of {id, peerAddress}');
+      throw badValue('members must be a list of {id, peerAddress}');
     return {
       id: id as NodeId,
       peerAddress: address,
@@ -243,9 +243,4 @@ function withId(ids: readonly NodeId[], id: NodeId): NodeId[] {
 
 function without(ids: readonly NodeId[], id: NodeId): NodeId[] {
   return ids.filter((other) => other !== id);
-}
-
-/** The error for a request with a wrong value. */
-function bad(message: string): CordwoodError {
-  return new CordwoodError('BAD_OPTION', message);
 }

@@ -59,6 +59,7 @@ export class Applier {
     this.#applied = parts.state.appliedIndex;
   }
 
+  /** Unlike the state's own index, this follows a leader's snapshot only once the core has installed it, too. */
   get applied(): Index {
     return this.#applied;
   }

@@ -49,12 +49,8 @@ export class HandOver {
   readonly #parts: HandOverParts;
   readonly #timeoutMs: number;
   #lookDueMs = 0;
-  readonly #lastMs: Record<Reason, number> = {
-    unwell: -Infinity,
-    priority: -Infinity,
-    space: -Infinity,
-    reach: -Infinity,
-  };
+  /** When the last transfer for each reason began. */
+  readonly #lastMs = { unwell: -Infinity, priority: -Infinity, space: -Infinity, reach: -Infinity };
   #unwellTenure = MIN_UNWELL_TENURE;
   #leaderSinceMs = Infinity;
   /** Since when this leader has reached too few voters for a write. */

@@ -89,11 +89,11 @@ export function checkTarget(target: MembershipTarget): void {
 export function planMembership(config: Config, target: MembershipTarget): MembershipPlan {
   const voters = idsOf(target.voters, 'voters');
   const learners = idsOf(target.learners ?? [], 'learners');
-  if (voters.length === 0) throw badTarget('voters: a cluster without a voter cannot decide anything');
+  if (voters.length === 0) throw badValue('voters: a cluster without a voter cannot decide anything');
   if (voters.length + learners.length > MAX_MEMBERS)
-    throw badTarget(`a cluster has at most ${MAX_MEMBERS} members`);
+    throw badValue(`a cluster has at most ${MAX_MEMBERS} members`);
   const both = voters.find((id) => learners.includes(id));
-  if (both !== undefined) throw badTarget(`node ${both} cannot be voter and learner at once`);
+  if (both !== undefined) throw badValue(`node ${both} cannot be voter and learner at once`);
   const wanted = [...voters, ...learners];
   for (const id of wanted) {
     if (config.retired?.includes(id) !== true) continue;
@@ -155,13 +155,13 @@ function addressesOf(
   const members = wanted.map((id): Member => {
     const before = old.get(id);
     const address = addresses.get(id) ?? before?.peerAddress;
-    if (address === undefined) throw badTarget(`node ${id} is not a member yet: give its peer address`);
+    if (address === undefined) throw badValue(`node ${id} is not a member yet: give its peer address`);
     const zone = zones.get(id) ?? before?.zone;
     return { ...(before ?? { id }), peerAddress: address, ...(zone === undefined ? {} : { zone }) };
   });
   for (const [i, member] of members.entries()) {
     const other = members.findIndex(({ peerAddress }) => peerAddress === member.peerAddress);
-    if (other !== i) throw badTarget(`nodes ${members[other]!.id} and ${member.id} have the same address`);
+    if (other !== i) throw badValue(`nodes ${members[other]!.id} and ${member.id} have the same address`);
   }
   return members;
 }
@@ -169,18 +169,18 @@ function addressesOf(
 function normal(address: string): string {
   // Text that cannot be encoded as UTF-8 could not be written into the log.
   if (address.length > MAX_ADDRESS_LENGTH || !isWellFormed(address))
-    throw badTarget(`an address is Unicode text of at most ${MAX_ADDRESS_LENGTH} characters`);
+    throw badValue(`an address is Unicode text of at most ${MAX_ADDRESS_LENGTH} characters`);
   try {
     return normalAddress(address);
   } catch (cause) {
-    throw badTarget((cause as Error).message);
+    throw badValue((cause as Error).message);
   }
 }
 
 function idsOf(ids: readonly NodeId[], what: string): NodeId[] {
   if (!ids.every((id) => Number.isSafeInteger(id) && id >= 1))
-    throw badTarget(`${what}: ids are positive integers`);
-  if (new Set(ids).size !== ids.length) throw badTarget(`${what} names a node twice`);
+    throw badValue(`${what}: ids are positive integers`);
+  if (new Set(ids).size !== ids.length) throw badValue(`${what} names a node twice`);
   return [...ids].sort((a, b) => a - b);
 }
 
@@ -192,8 +192,8 @@ export function textOf(target: MembershipTarget): string {
   return JSON.stringify([...sorted, addresses, copies, zones]);
 }
 
-/** Returns the error for members that a cluster cannot have. */
-export function badTarget(message: string): CordwoodError {
+/** Returns the error for a wrong value in a request, such as members that a cluster cannot have. */
+export function badValue(message: string): CordwoodError {
   return new CordwoodError('BAD_OPTION', message);
 }
 

@@ -11,7 +11,7 @@ import {
   type ChangeResult,
   MembershipChange,
 } from './membership-change.ts';
-import { badTarget, checkTarget, type MembershipTarget, textOf } from './membership-plan.ts';
+import { badValue, checkTarget, type MembershipTarget, textOf } from './membership-plan.ts';
 
 const RULES: Rules<ChangeOptions> = {
   dryRun: flag,
@@ -144,7 +144,7 @@ export function replacementTarget(
   const { voters, learners, retired = [] } = config;
   const isHere = (one: NodeId): boolean => voters.includes(one) || learners.includes(one);
   if (!isHere(id)) {
-    if (!retired.includes(id)) throw badTarget(`node ${id} is not a member`);
+    if (!retired.includes(id)) throw badValue(`node ${id} is not a member`);
     if (by === undefined || isHere(by)) return { voters, learners };
     const message = `node ${id} is not a member any more: add node ${by} with cordwood member add`;
     throw new CordwoodError('ID_RETIRED', message);
@@ -152,7 +152,7 @@ export function replacementTarget(
   const hasPlace = (one: NodeId): boolean =>
     voters.includes(one) || (learners.includes(one) && learners.includes(id));
   if (by !== undefined && hasPlace(by))
-    throw badTarget(`node ${by} has a place already: to remove node ${id}, use cordwood member remove`);
+    throw badValue(`node ${by} has a place already: to remove node ${id}, use cordwood member remove`);
   const next = by === undefined ? theOnly(candidates, address) : named(config, by, address, candidates);
   const replaced = (ids: readonly NodeId[]): NodeId[] =>
     ids.filter((one) => one !== next.id).map((one) => (one === id ? next.id : one));
@@ -169,11 +169,11 @@ function named({ learners }: Config, id: NodeId, address: string | undefined, { 
   const peerAddress = address ?? waiting.find((node) => node.id === id)?.peerAddress;
   if (peerAddress !== undefined) return { id, peerAddress };
   if (learners.includes(id)) return { id };
-  throw badTarget(`node ${id} is not waiting to be added: ${START_ONE}, or give its address`);
+  throw badValue(`node ${id} is not waiting to be added: ${START_ONE}, or give its address`);
 }
 
 function theOnly({ waiting, recent }: Candidates, address: string | undefined): Next {
-  if (address !== undefined) throw badTarget('an address needs the number of the new node');
+  if (address !== undefined) throw badValue('an address needs the number of the new node');
   const all: Next[] = [
     ...waiting.map(({ id, peerAddress }) => ({ id, peerAddress })),
     ...recent.map((id) => ({ id })),
@@ -182,5 +182,5 @@ function theOnly({ waiting, recent }: Candidates, address: string | undefined): 
   if (first === undefined)
     throw new CordwoodError('UNREACHABLE', `no node waits to be added: ${START_ONE}, or name a learner`);
   if (all.length === 1) return first;
-  throw badTarget(`nodes ${all.map(({ id }) => id).join(', ')} could take the place: name one of them`);
+  throw badValue(`nodes ${all.map(({ id }) => id).join(', ')} could take the place: name one of them`);
 }

@@ -1,9 +1,10 @@
 import { isSameAddress, normalAddress } from '../../../protocol/address.ts';
-import { Limits, MAX_MEMBERS, MAX_PEER_BODY_BYTES, MAX_REST_MS } from '../../../protocol/constants.ts';
+import { MAX_MEMBERS, MAX_PEER_BODY_BYTES, MAX_REST_MS } from '../../../protocol/constants.ts';
 import { MAX_PRIORITY } from '../../../protocol/peer/peer-handshake.ts';
 import type { Config, Member } from '../../core/types.ts';
-import { RELEASE_2, CLUSTER_FEATURES, supportedFeatures } from '../../machine/features.ts';
+import { CLUSTER_FEATURES, RELEASE_2, supportedFeatures } from '../../machine/features.ts';
 import { faultOfName } from '../../machine/state-machine.ts';
+import type { ListenWait } from '../../transport/listen-patiently.ts';
 import {
   badOption,
   callback,
@@ -18,18 +19,17 @@ import {
   positive,
   positiveUpTo,
   required,
+  type Rule,
+  type Rules,
   signal,
   text,
   texts,
   timeMs,
   wholeNumber,
-  type Rule,
-  type Rules,
 } from '../../util/check-options.ts';
-import { JoinAdvice } from './join-advice.ts';
-import { systemRuntime, type Runtime } from '../../util/runtime.ts';
 import { type Logger, loggerOf } from '../../util/logger.ts';
-import type { ListenWait } from '../../transport/listen-patiently.ts';
+import { type Runtime, systemRuntime } from '../../util/runtime.ts';
+import { JoinAdvice } from './join-advice.ts';
 import type { NodeOptions, NodeTlsOptions, ReplicaPlace } from './node-options.ts';
 
 /** `NodeOptions`, checked and with every default in place. */
@@ -70,7 +70,6 @@ export interface ResolvedOptions {
   readonly minFreeBytes: number;
   /** Undefined if the system determines it. */
   readonly maxMemoryBytes: number | undefined;
-  readonly maxFrameBytes: number;
   /** The features that this node supports beyond version 0.1.0, see lib/machine/features.ts. */
   readonly features: readonly string[];
   readonly logger: Logger;
@@ -162,7 +161,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     : addresses.map((own, i): Member => ({ id: i + 1, peerAddress: own }));
   const others = addresses.filter((other) => other !== peerAddress);
   if (joins && others.length === 0)
-    throw badOption('cluster', 'must name a member to join beside this node itself');
+    throw badOption('cluster', 'must name a member to join, besides this node itself');
   const heartbeatMs = options.heartbeatMs ?? 100;
   const electionTimeoutMs = options.electionTimeoutMs ?? 1000;
   if (electionTimeoutMs < 2 * heartbeatMs) {
@@ -211,7 +210,6 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     logAheadBytes: options.logAheadBytes ?? 0,
     minFreeBytes: options.minFreeBytes ?? 0,
     maxMemoryBytes: options.maxMemoryBytes,
-    maxFrameBytes: Limits.maxFrameBytes,
     features: [...supportedFeatures(options.machine), ...CLUSTER_FEATURES],
     logger: log,
     runtime: options.runtime ?? systemRuntime,
