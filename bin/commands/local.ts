@@ -116,12 +116,12 @@ async function runLocal(options: UpOptions): Promise<void> {
   try {
     await checkPorts(nodes);
     writeControlFile(dataDir, { version: 1, nodes: count, basePort, pid: process.pid });
-    const stopped = stopOnSignal(cluster);
+    stopOnSignal(cluster);
     printLine(`starting ${counted(count, 'node')}, data in ${path.relative(process.cwd(), dataDir) || '.'}`);
     await cluster.up();
     const lead = await cluster.leaderKnown(LEADER_WAIT_MS);
     if (lead !== null) printLine(await introduction(cluster, lead, options, basePort === null && count <= 5));
-    await Promise.race([stopped, cluster.ended]);
+    await cluster.ended;
     printLine('stopped');
   } finally {
     control.close();
@@ -189,20 +189,18 @@ async function introduction(
   ].join('\n');
 }
 
-/** Resolves when a signal has stopped the cluster; a second request kills the nodes. */
-function stopOnSignal(cluster: LocalCluster): Promise<void> {
-  return new Promise((resolve, reject) => {
-    new StopSignals({
-      onStop: () => {
-        printLine('\nstopping all nodes (again to end them at once)');
-        cluster.down().then(resolve, reject);
-      },
-      onForce: (exitStatus) => {
-        cluster.kill();
-        process.exit(exitStatus);
-      },
-    }).listen();
-  });
+/** A signal stops the cluster, and a second one kills the nodes. */
+function stopOnSignal(cluster: LocalCluster): void {
+  new StopSignals({
+    onStop: () => {
+      printLine('\nstopping all nodes (again to end them at once)');
+      void cluster.down();
+    },
+    onForce: (exitStatus) => {
+      cluster.kill();
+      process.exit(exitStatus);
+    },
+  }).listen();
 }
 
 /** The file that runs this command. It is in the parent folder and has the same extension as this file. */

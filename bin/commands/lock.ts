@@ -1,7 +1,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import type { Command } from 'commander';
-import type { Client } from '../../lib/client/index.ts';
+import type { Client, HeldLock } from '../../lib/client/index.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import {
@@ -20,6 +20,12 @@ import { printError, printLine } from '../terminal/print.ts';
 import { whenNpmStops } from '../terminal/stop-signals.ts';
 
 const LONGEST_WAIT_MS = 0x7fffffff;
+/** How long a program has to end after the lock is lost. */
+const GRACE_MS = 5000;
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR2'] as const;
+/** Exit statuses with which shells report a program that cannot be run. */
+const NOT_FOUND = 127;
+const NOT_EXECUTABLE = 126;
 
 export function register(program: Command): void {
   const lock = program
@@ -89,30 +95,67 @@ async function runLock(
   else await withClient(options, (client) => printHolders(client, name, options));
 }
 
-/** Returns the exit status. */
+/** Runs the program under the lock, and forwards signals to it. Resolves to the exit status. */
 async function runProgram(
   client: Client,
   name: string,
-  words: readonly string[],
+  [file = '', ...args]: readonly string[],
   { wait, ttl, delay, permits }: LockOptions,
 ): Promise<number> {
-  const program = new Program(words);
+  /** Aborts with a signal that arrives before the program has been started. */
+  const stopping = new AbortController();
+  let child: ChildProcess | null = null;
+  const onSignal = (signal: NodeJS.Signals): void => {
+    // If the signal has ended npm's shell, too, that is no second request.
+    if (signal !== 'SIGUSR2') leaveNpm();
+    // A terminal sends these to all processes in the foreground.
+    const hasReachedChild = (signal === 'SIGINT' || signal === 'SIGQUIT') && process.stdin.isTTY;
+    if (child === null) stopping.abort(signal);
+    else if (!hasReachedChild) child.kill(signal);
+  };
+  const leaveNpm = whenNpmStops(() => onSignal('SIGTERM'));
+  for (const signal of SIGNALS) process.on(signal, onSignal);
+  let held: HeldLock | undefined;
   try {
-    const lock = client.semaphore(name, permits);
-    const options = { ttlMs: ttl, waitMs: wait, delayMs: delay, signal: program.stopped };
-    const held = await lock.acquire(options).catch((error: unknown) => {
-      if (program.stopped.aborted) return null;
-      throw error;
-    });
-    if (held === null) return program.stopStatus;
-    try {
-      return await program.run({ CORDWOOD_LOCK: `${name}:${held.token}` }, held.signal);
-    } finally {
-      await held[Symbol.asyncDispose]();
-    }
+    const options = { ttlMs: ttl, waitMs: wait, delayMs: delay, signal: stopping.signal };
+    held = await client.semaphore(name, permits).acquire(options);
+    stopping.signal.throwIfAborted();
+    const env = { ...process.env, CORDWOOD_LOCK: `${name}:${held.token}` };
+    child = spawn(file, args, { stdio: 'inherit', env });
+    return await endOf(child, held.signal);
+  } catch (error) {
+    if (!stopping.signal.aborted) throw error;
+    return statusOf(stopping.signal.reason as NodeJS.Signals);
   } finally {
-    program.close();
+    await held?.[Symbol.asyncDispose]();
+    for (const signal of SIGNALS) process.off(signal, onSignal);
+    leaveNpm();
   }
+}
+
+/** Resolves to the exit status of a program. If the lock is lost, ends the program and rejects. */
+async function endOf(child: ChildProcess, lost: AbortSignal): Promise<number> {
+  let killer: NodeJS.Timeout | undefined;
+  const onLost = (): void => {
+    child.kill('SIGTERM');
+    killer = setTimeout(() => child.kill('SIGKILL'), GRACE_MS);
+  };
+  const status = await new Promise<number>((resolve) => {
+    child.on('error', (error: NodeJS.ErrnoException) => {
+      // A program that may not be sent signals, as under sudo, keeps running and must keep the lock.
+      const isRunning = child.pid !== undefined;
+      printError(`cannot ${isRunning ? 'stop' : 'run'} ${JSON.stringify(child.spawnfile)}: ${error.message}`);
+      if (!isRunning) resolve(error.code === 'ENOENT' ? NOT_FOUND : NOT_EXECUTABLE);
+    });
+    child.once('exit', (code, signal) => resolve(code ?? statusOf(signal!)));
+    lost.addEventListener('abort', onLost);
+    if (lost.aborted) onLost();
+  });
+  clearTimeout(killer);
+  lost.removeEventListener('abort', onLost);
+  if (lost.aborted)
+    throw new CordwoodError('CONFLICT', `${(lost.reason as Error).message}; the program was ended`);
+  return status;
 }
 
 async function printHolders(client: Client, name: string, { json }: LockOptions): Promise<void> {
@@ -121,87 +164,6 @@ async function printHolders(client: Client, name: string, { json }: LockOptions)
   else for (const { token, owner } of state.holders) printLine(`${token}\t${oneLine(owner)}`);
   if (state.holders.length === 0)
     throw new NegativeAnswer('NOT_FOUND', oneLine(`nobody holds the lock ${JSON.stringify(name)}`));
-}
-
-/** How long a program has to end after the lock is lost. */
-const GRACE_MS = 5000;
-const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR2'] as const;
-/** Exit statuses with which shells report a program that cannot be run. */
-const NOT_FOUND = 127;
-const NOT_EXECUTABLE = 126;
-
-/** A program to which this process forwards its signals. */
-class Program {
-  readonly #words: readonly string[];
-  readonly #stopping = new AbortController();
-  #stopSignal: NodeJS.Signals = 'SIGTERM';
-  #child: ChildProcess | null = null;
-  readonly #leaveNpm: () => void;
-
-  constructor(words: readonly string[]) {
-    this.#words = words;
-    for (const signal of SIGNALS) process.on(signal, this.#onSignal);
-    this.#leaveNpm = whenNpmStops(() => this.#onSignal('SIGTERM'));
-  }
-
-  /** Aborts when a signal arrives before the program has been started. */
-  get stopped(): AbortSignal {
-    return this.#stopping.signal;
-  }
-
-  get stopStatus(): number {
-    return statusOf(this.#stopSignal);
-  }
-
-  close(): void {
-    for (const signal of SIGNALS) process.off(signal, this.#onSignal);
-    this.#leaveNpm();
-  }
-
-  /** Runs the program, and ends it if the lock is lost. Resolves to its exit status. */
-  async run(env: NodeJS.ProcessEnv, lost: AbortSignal): Promise<number> {
-    const [file = '', ...args] = this.#words;
-    const child = spawn(file, args, { stdio: 'inherit', env: { ...process.env, ...env } });
-    this.#child = child;
-    let killer: NodeJS.Timeout | undefined;
-    const onLost = (): void => {
-      child.kill('SIGTERM');
-      killer = setTimeout(() => child.kill('SIGKILL'), GRACE_MS);
-    };
-    lost.addEventListener('abort', onLost);
-    if (lost.aborted) onLost();
-    try {
-      const status = await new Promise<number>((resolve) => {
-        child.on('error', (error: NodeJS.ErrnoException) => {
-          // A program that may not be sent signals, as under sudo, keeps running and must keep the lock.
-          const isRunning = child.pid !== undefined;
-          printError(`cannot ${isRunning ? 'stop' : 'run'} ${JSON.stringify(file)}: ${error.message}`);
-          if (!isRunning) resolve(error.code === 'ENOENT' ? NOT_FOUND : NOT_EXECUTABLE);
-        });
-        child.once('exit', (code, signal) => resolve(code ?? statusOf(signal!)));
-      });
-      if (lost.aborted)
-        throw new CordwoodError('CONFLICT', `${(lost.reason as Error).message}; the program was ended`);
-      return status;
-    } finally {
-      clearTimeout(killer);
-      lost.removeEventListener('abort', onLost);
-      this.#child = null;
-    }
-  }
-
-  readonly #onSignal = (signal: NodeJS.Signals): void => {
-    // If the signal has ended npm's shell, too, that is no second request.
-    if (signal !== 'SIGUSR2') this.#leaveNpm();
-    if (this.#child === null) {
-      this.#stopSignal = signal;
-      this.#stopping.abort();
-      return;
-    }
-    // A terminal sends these to all processes in the foreground.
-    if ((signal === 'SIGINT' || signal === 'SIGQUIT') && process.stdin.isTTY) return;
-    this.#child.kill(signal);
-  };
 }
 
 /** Returns the exit status with which a shell reports a program that a signal has ended. */

@@ -1,4 +1,5 @@
 import path from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { ChildNode } from './child-node.ts';
 import type { LocalNode } from '../cluster/addresses.ts';
 import type { NodeReport } from '../cluster/node-table.ts';
@@ -19,6 +20,7 @@ export interface LocalClusterOptions {
 
 /** Followers learn of a new leader within a round trip; if one takes longer than this, something is wrong with it. */
 const FOLLOWERS_WAIT_MS = 2_000;
+const LOOK_MS = 10;
 
 /** A cluster on this machine: each node is a child process of this one. */
 export class LocalCluster {
@@ -29,8 +31,7 @@ export class LocalCluster {
   #ending = false;
   #down: Promise<void> | null = null;
   #onDown: () => void = () => {};
-  #onNews: () => void = () => {};
-  /** Resolves when another terminal has requested `down` and it has been carried out. */
+  /** Resolves when `down` has stopped all nodes. */
   readonly ended: Promise<void>;
 
   constructor(options: LocalClusterOptions) {
@@ -38,10 +39,7 @@ export class LocalCluster {
     this.ended = new Promise((resolve) => (this.#onDown = resolve));
     const peers = options.nodes.map((node) => `http://${node.peerAddress}`).join(',');
     const events = {
-      onLeader: (leader: number | null, term: number) => {
-        this.#onLeader(leader, term);
-        this.#onNews();
-      },
+      onLeader: (leader: number | null, term: number) => this.#onLeader(leader, term),
       onDeath: ({ place: { id }, note }: ChildNode) => {
         if (!this.#ending)
           this.#say(`node ${id} is down: ${note}. Start it again with: ${options.startCommand(id)}`);
@@ -81,16 +79,9 @@ export class LocalCluster {
   }
 
   /** Resolves when `holds` returns true, after `withinMs`, or when the cluster is being stopped. */
-  #until(holds: () => boolean, withinMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      const timer = setTimeout(resolve, withinMs);
-      this.#onNews = () => {
-        if (!this.#ending && !holds()) return;
-        clearTimeout(timer);
-        resolve();
-      };
-      this.#onNews();
-    });
+  async #until(holds: () => boolean, withinMs: number): Promise<void> {
+    const endMs = performance.now() + withinMs;
+    while (!this.#ending && !holds() && performance.now() < endMs) await sleep(LOOK_MS);
   }
 
   reports(): Promise<NodeReport[]> {
@@ -99,20 +90,15 @@ export class LocalCluster {
 
   /** Stops every node. Leadership is not transferred, because no node is left to take it over. */
   down(): Promise<void> {
-    this.#end();
+    this.#ending = true;
     this.#down ??= Promise.all(this.#nodes.map((node) => node.stop(false))).then(() => this.#onDown());
     return this.#down;
   }
 
   /** Kills every node at once. */
   kill(): void {
-    this.#end();
-    for (const node of this.#nodes) node.kill();
-  }
-
-  #end(): void {
     this.#ending = true;
-    this.#onNews();
+    for (const node of this.#nodes) node.kill();
   }
 
   /** Carries out a command from another terminal. */

@@ -95,12 +95,8 @@ export async function runNode(given: StartOptions, unused: readonly string[] = [
     logger.info({ id: options.id }, 'stopped');
     return ExitCode.ok;
   } catch (error) {
-    if (
-      server === undefined &&
-      joining.signal.aborted &&
-      CordwoodError.is(error) &&
-      error.code === 'ABORTED'
-    ) {
+    const isAborted = CordwoodError.is(error) && error.code === 'ABORTED';
+    if (server === undefined && joining.signal.aborted && isAborted) {
       await node?.close();
       return ExitCode.ok;
     }

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Requests } from '../../lib/node/api/requests.ts';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
@@ -21,11 +21,11 @@ export class Supervisor {
   attach(node: Requests): void {
     if (!this.#supervised) return;
     this.#node = node;
-    node.onLeader((leader) =>
-      this.#tell({ type: 'leader', leader: leader?.id ?? null, term: node.status().term }),
-    );
+    const tellLeader = (leader: Requests['leader']): void =>
+      this.#tell({ type: 'leader', leader: leader?.id ?? null, term: node.status().term });
+    node.onLeader(tellLeader);
     this.#tell({ type: 'ready' });
-    this.#tell({ type: 'leader', leader: node.leader?.id ?? null, term: node.status().term });
+    tellLeader(node.leader);
   }
 
   onStop(stop: (reason: string, transfer: boolean) => void): void {
@@ -105,7 +105,6 @@ export interface ControlFile {
 
 export function readControlFile(dataDir: string): ControlFile | null {
   const file = path.join(dataDir, 'cluster.json');
-  if (!existsSync(file)) return null;
   try {
     const value = JSON.parse(readFileSync(file, 'utf8')) as ControlFile;
     return Number.isInteger(value.nodes) ? value : null;

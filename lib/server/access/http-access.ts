@@ -74,7 +74,7 @@ export async function refuseLogin(pass: Pass, token: string): Promise<Reply> {
 
 function unauthenticated(message: string): Reply {
   // If this offered Basic, browsers would show a password dialog.
-  return errorReply(401, 'UNAUTHENTICATED', message, 'not_applied', {
+  return errorReply(401, 'UNAUTHENTICATED', message, {
     'www-authenticate': 'Bearer realm="cordwood"',
   });
 }
@@ -126,5 +126,5 @@ function uncharged(socket: Socket): number {
 
 function tooFast(seconds: number): Reply {
   const message = `more requests than this client may send: try again in ${seconds} s`;
-  return errorReply(429, 'BUSY', message, 'not_applied', { 'retry-after': String(seconds) });
+  return errorReply(429, 'BUSY', message, { 'retry-after': String(seconds) });
 }

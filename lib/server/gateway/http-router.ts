@@ -26,7 +26,7 @@ export function createRouter(routes: readonly Route[]): (incoming: IncomingMessa
     const headers = { allow: [...known, 'OPTIONS'].join(', ') };
     router.add('OPTIONS', path, { status: 204, headers });
     const message = `${shownPath(path)} takes ${known.join(', ')}`;
-    router.add(ALL, path, errorReply(405, 'UNSUPPORTED', message, 'not_applied', headers));
+    router.add(ALL, path, errorReply(405, 'UNSUPPORTED', message, headers));
   }
   const search = (method: string, path: string): Route | Reply | undefined => {
     const [found] = router.match(method, path)[0];

@@ -102,6 +102,6 @@ const TWO_RETURNS = errorReply(
   'MALFORMED',
   "a header ends with a carriage return: it came from a file with Windows line ends, perhaps that of a token. Remove them: tr -d '\\r'",
 );
-const NO_METHOD = errorReply(501, 'UNSUPPORTED', 'this method is not known', 'not_applied', ALLOW);
+const NO_METHOD = errorReply(501, 'UNSUPPORTED', 'this method is not known', ALLOW);
 const NO_VERSION = errorReply(505, 'UNSUPPORTED', 'this version of HTTP is not supported: use HTTP/1.1');
-const NO_TUNNEL = errorReply(405, 'UNSUPPORTED', 'this server is not a proxy', 'not_applied', ALLOW);
+const NO_TUNNEL = errorReply(405, 'UNSUPPORTED', 'this server is not a proxy', ALLOW);

@@ -23,8 +23,7 @@ export const LIVE_ROUTE: Route = {
   method: 'GET',
   path: '/v1/live',
   right: 'read',
-  handle: () =>
-    errorReply(426, 'UNSUPPORTED', 'this is a WebSocket', 'not_applied', { upgrade: 'websocket' }),
+  handle: () => errorReply(426, 'UNSUPPORTED', 'this is a WebSocket', { upgrade: 'websocket' }),
 };
 
 const DEFAULT_INTERVAL_MS = 1_000;
@@ -99,7 +98,7 @@ export class LiveStream {
           server.handleUpgrade(incoming, socket, head, (watcher) => this.#watch(watcher, begin, pass)),
         () =>
           connectionOf(socket).fail(
-            errorReply(500, 'INTERNAL', 'this node cannot open the stream', 'unknown'),
+            errorReply(500, 'INTERNAL', 'this node cannot open the stream', undefined, 'unknown'),
           ),
       );
   }
@@ -151,7 +150,7 @@ export class LiveStream {
         perMessageDeflate: false,
       });
       server.on('wsClientError', (error, socket) => {
-        connectionOf(socket).fail(errorReply(400, 'MALFORMED', error.message, 'not_applied', VERSIONS));
+        connectionOf(socket).fail(errorReply(400, 'MALFORMED', error.message, VERSIONS));
       });
       return server;
     });

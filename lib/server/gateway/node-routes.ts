@@ -44,17 +44,17 @@ export function nodeRoutes(node: Requests, data: readonly Route[] = [], hasDashb
         const isForMerged = request.query.get('for') === 'merged';
         const fault = isForMerged ? mergedFaultOf(node) : await faultOf(node);
         if (fault !== null) return request.mayRead ? fault : NOT_READY;
-        const leader = isForMerged || !request.mayRead ? {} : { leader: node.leader!.id };
-        const ready = { ready: true, ...leader };
-        return lineReply(200, request.form('text'), 'ready', ready);
+        const leader = isForMerged || !request.mayRead ? undefined : node.leader!.id;
+        return lineReply(200, request.form('text'), 'ready', { ready: true, leader });
       },
     },
     { method: 'GET', path: '/v1/status', right: 'read', handle: () => jsonReply(200, node.status()) },
   ];
 }
 
-const NOT_READY = errorReply(503, 'NOT_READY', 'this node is not ready', 'not_applied', RETRY);
-const BEHIND = errorReply(503, 'NOT_READY', 'this node has not caught up yet', 'not_applied', RETRY);
+const notYet = (code: string, why: string): Reply => errorReply(503, code, why, RETRY);
+const NOT_READY = notYet('NOT_READY', 'this node is not ready');
+const BEHIND = notYet('NOT_READY', 'this node has not caught up yet');
 
 /** Returns the reply that says why the node is not ready; null if it is ready. */
 async function faultOf(node: Requests): Promise<Reply | null> {
@@ -68,17 +68,10 @@ function faultOfStatus(node: Requests): Reply | null {
   const { quarantine, quarantineCode, diskFull, role, peers, whyNoLeader } = node.status();
   if (quarantineCode !== null) return errorReply(503, quarantineCode, `in quarantine: ${quarantine}`);
   const { leader } = node;
-  if (leader === null)
-    return errorReply(503, 'NO_LEADER', whyNoLeader ?? 'no leader is known', 'not_applied', RETRY);
+  if (leader === null) return notYet('NO_LEADER', whyNoLeader ?? 'no leader is known');
   // Requests that need the leader would never get an answer here.
   if (peers.some(({ id, connected }) => id === leader.id && !connected))
-    return errorReply(
-      503,
-      'NO_LEADER',
-      `node ${leader.id} leads but cannot be reached`,
-      'not_applied',
-      RETRY,
-    );
+    return notYet('NO_LEADER', `node ${leader.id} leads but cannot be reached`);
   // A leader has all entries and refuses writes at once; a follower waits for entries that it does not accept.
   if (diskFull && role !== 'leader') return errorReply(503, 'DISK_FULL', 'the disk is nearly full');
   return null;
@@ -91,7 +84,7 @@ function faultOfStatus(node: Requests): Reply | null {
 function mergedFaultOf(node: Requests): Reply | null {
   const merged = node.merged?.() ?? null;
   const why = merged === null ? 'this node cannot keep merged data' : merged.refusal;
-  return why === null ? null : errorReply(503, 'NOT_READY', why, 'not_applied', RETRY);
+  return why === null ? null : notYet('NOT_READY', why);
 }
 
 const PATHS = [

@@ -2,6 +2,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import * as zlib from 'node:zlib';
 import type { Transform } from 'node:stream';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { markedUtf16 } from '../../bytes/marked-text.ts';
 import { toUtf8 } from '../json/json-thread.ts';
 import type { BodyRoom } from './http-body.ts';
 import { BYTES, JSON_TYPE } from './content-types.ts';
@@ -10,20 +11,17 @@ import { errorReply, RefusedRequest } from './http-reply.ts';
 /** With more nested content codings, a few bytes could keep a processor busy for long. */
 const MAX_CODINGS = 3;
 const CHUNK = { chunkSize: 64 << 10 };
-type CreateDecoder = (options: object) => Transform;
-const { createZstdDecompress } = zlib as { createZstdDecompress?: CreateDecoder };
-
-type Decoder = (body: Uint8Array) => Transform;
+const { createZstdDecompress: zstd } = zlib as { createZstdDecompress?: (options: object) => Transform };
 
 /** Decoders for content codings by name; zstd is available from Node 22.15 on. */
-const DECODERS: ReadonlyMap<string, Decoder> = new Map<string, Decoder>([
+const DECODERS = new Map<string, (body: Uint8Array) => Transform>([
   ['gzip', () => zlib.createGunzip(CHUNK)],
   ['x-gzip', () => zlib.createGunzip(CHUNK)],
   // Some clients leave out the header that the standard requires.
   ['deflate', (body) => (hasZlibHeader(body) ? zlib.createInflate(CHUNK) : zlib.createInflateRaw(CHUNK))],
   ['br', () => zlib.createBrotliDecompress(CHUNK)],
-  ...(createZstdDecompress === undefined ? [] : [zstdDecoder(createZstdDecompress)]),
 ]);
+if (zstd !== undefined) DECODERS.set('zstd', () => zstd(CHUNK));
 const CODINGS = [...DECODERS.keys()].filter((name) => !name.startsWith('x-')).join(', ');
 
 /** Charsets that need no conversion. */
@@ -84,7 +82,7 @@ function onlyPart(form: Uint8Array, boundary: string): { type: string; content: 
   const message =
     'a form is accepted only if it has one field: send the text itself, as with curl -d, or JSON';
   const accept = `text/plain, ${JSON_TYPE}, ${BYTES}`;
-  throw new RefusedRequest(errorReply(415, 'UNSUPPORTED', message, 'not_applied', { accept }));
+  throw unsupported(message, { accept });
 }
 
 /** Returns the codings, last applied first, as they must be undone. Transfer codings enclose content codings. */
@@ -129,13 +127,12 @@ async function decode(
 
 function unknownCoding(coding: string): RefusedRequest {
   const message = `bodies are not accepted as ${JSON.stringify(coding.slice(0, 64))}, only as ${CODINGS}, or as they are`;
-  return new RefusedRequest(
-    errorReply(415, 'UNSUPPORTED', message, 'not_applied', { 'accept-encoding': CODINGS }),
-  );
+  return unsupported(message, { 'accept-encoding': CODINGS });
 }
 
-function zstdDecoder(create: CreateDecoder): [string, Decoder] {
-  return ['zstd', () => create(CHUNK)];
+/** @param accepted a header that says what the server takes */
+function unsupported(message: string, accepted: Record<string, string>): RefusedRequest {
+  return new RefusedRequest(errorReply(415, 'UNSUPPORTED', message, accepted));
 }
 
 function hasZlibHeader(body: Uint8Array): boolean {
@@ -145,12 +142,7 @@ function hasZlibHeader(body: Uint8Array): boolean {
 /** Returns the encoding of a text, as a name that `TextDecoder` knows; null if it needs no conversion. */
 function charsetOf(type: string, body: Uint8Array): string | null {
   if (type === '' || type.toLowerCase().startsWith(BYTES)) return null;
-  const mark =
-    body[0] === 0xfe && body[1] === 0xff
-      ? 'utf-16be'
-      : body[0] === 0xff && body[1] === 0xfe
-        ? 'utf-16le'
-        : null;
+  const mark = markedUtf16(body);
   const named = /;\s*charset\s*=\s*"?([^\s";]+)/i.exec(type)?.[1]?.toLowerCase();
   if (named === undefined) return /^\s*text\//i.test(type) ? mark : null;
   if (PLAIN_CHARSETS.has(named)) return null;
@@ -165,8 +157,6 @@ async function recoded(body: Uint8Array, charset: string): Promise<Uint8Array> {
   } catch (error) {
     if (error instanceof TypeError) throw new CordwoodError('MALFORMED', `the body is not in ${shown}`);
     const message = `the encoding ${shown} is not known: send UTF-8`;
-    throw new RefusedRequest(
-      errorReply(415, 'UNSUPPORTED', message, 'not_applied', { 'accept-charset': 'utf-8' }),
-    );
+    throw unsupported(message, { 'accept-charset': 'utf-8' });
   }
 }

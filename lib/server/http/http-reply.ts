@@ -28,7 +28,7 @@ export function lineReply(status: number, form: Form, line: string | number, jso
   return { status, type: TEXT, body: `${line}\n` };
 }
 
-export function jsonReply(status: number, json: object, headers?: Readonly<Record<string, string>>): Reply {
+export function jsonReply(status: number, json: object, headers?: Reply['headers']): Reply {
   const reply = { status, type: JSON_TYPE, body: `${JSON.stringify(json)}\n` };
   return headers === undefined ? reply : { ...reply, headers };
 }
@@ -76,8 +76,8 @@ export function errorReply(
   status: number,
   code: string,
   message: string,
+  headers?: Reply['headers'],
   outcome: Outcome = 'not_applied',
-  headers?: Readonly<Record<string, string>>,
 ): Reply {
   return jsonReply(status, { error: { code, message, outcome } }, headers);
 }
@@ -123,11 +123,12 @@ const STATUS_OF_CODE: Partial<Record<ErrorCode, number>> = {
 /** Returns the reply for an error from a handler. Any error but a `CordwoodError` is a bug in this program. */
 export function failureReply(error: unknown): Reply {
   if (error instanceof RefusedRequest) return error.reply;
-  if (!CordwoodError.is(error)) return errorReply(500, 'INTERNAL', 'this node could not answer', 'unknown');
+  if (!CordwoodError.is(error))
+    return errorReply(500, 'INTERNAL', 'this node could not answer', undefined, 'unknown');
   const { code, message, outcome } = error;
   // All other errors happened on the way to the cluster: the client can try again, at this node or another.
   const status = outcome === 'unknown' ? 504 : (STATUS_OF_CODE[code] ?? 503);
-  return errorReply(status, code, message, outcome, status === 503 || status === 429 ? RETRY : undefined);
+  return errorReply(status, code, message, status === 503 || status === 429 ? RETRY : undefined, outcome);
 }
 
 /** The header of a refusal that may end soon. */
@@ -158,8 +159,8 @@ export function sendReply(outgoing: ServerResponse, reply: Reply): void {
     reply.stream?.close();
     return;
   }
-  const { body } = reply;
-  if (body !== undefined && reply.headers === undefined && reply.stream === undefined) {
+  const { body, stream } = reply;
+  if (body !== undefined && reply.headers === undefined && stream === undefined) {
     // Nearly all replies are of this kind, and a list costs much less than an object that is built up.
     const length = String(Buffer.byteLength(body));
     outgoing.writeHead(reply.status, [...FIXED_LIST, 'content-type', reply.type!, 'content-length', length]);
@@ -170,20 +171,13 @@ export function sendReply(outgoing: ServerResponse, reply: Reply): void {
   // `Upgrade` applies only to this connection, and the `Connection` header must say so (RFC 9110, 7.8).
   if (headers['upgrade'] !== undefined)
     headers['connection'] = outgoing.shouldKeepAlive ? 'upgrade' : 'close, upgrade';
-  if (body !== undefined) {
-    headers['content-type'] = reply.type!;
-    headers['content-length'] = Buffer.byteLength(body);
-  }
-  if (reply.stream !== undefined) {
-    headers['content-type'] = reply.type!;
-    // nginx would hold events back until it has a few KiB of them.
-    if (reply.stream.endless === true) headers['x-accel-buffering'] = 'no';
-    outgoing.writeHead(reply.status, headers);
-    void sendStream(outgoing, reply.stream);
-    return;
-  }
+  if (reply.type !== undefined) headers['content-type'] = reply.type;
+  if (body !== undefined) headers['content-length'] = Buffer.byteLength(body);
+  // nginx would hold events back until it has a few KiB of them.
+  if (stream?.endless === true) headers['x-accel-buffering'] = 'no';
   outgoing.writeHead(reply.status, headers);
-  outgoing.end(body);
+  if (stream === undefined) outgoing.end(body);
+  else void sendStream(outgoing, stream);
 }
 
 /**
