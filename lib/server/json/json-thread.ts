@@ -4,7 +4,7 @@ import { copyOf } from '../../../protocol/byte-writer.ts';
 import type { ReadJson } from '../../../protocol/msgpack/json-reader.ts';
 import { checkWorkingDirectory } from '../../log/working-directory.ts';
 import { jsonProgram } from './json-program.ts';
-import { type JsonAnswer, conversions, LARGE_BYTES, THREAD_NAME } from './json-worker.ts';
+import { type JsonAnswer, type JsonRequest, conversions, LARGE_BYTES, THREAD_NAME } from './json-worker.ts';
 
 /*
  * Reads and writes JSON without blocking the node: small texts are converted here, large ones in a thread that all
@@ -50,20 +50,25 @@ async function run<N extends keyof Conversions>(
     // There may be no thread, as under Node's permission model, or it may end. The work is then done here.
     const answer = await askThread(name, args).catch(() => null);
     waitingBytes -= bytes.length;
-    if (answer?.problem !== undefined) throw errorOf(answer.problem);
-    if (answer !== null) return answer.result as ReturnType<Conversions[N]>;
+    if (answer !== null) return resultOf(answer) as ReturnType<Conversions[N]>;
   }
   return (conversions[name] as (...args: unknown[]) => ReturnType<Conversions[N]>)(...args);
 }
 
 async function askThread(
-  name: string,
+  name: keyof Conversions,
   [bytes, ...rest]: readonly [Uint8Array, ...unknown[]],
 ): Promise<JsonAnswer | null> {
   current ??= new JsonThread();
   // A copy is sent because the original is needed if the thread ends, and may be part of something larger.
-  const copy = copyOf(bytes);
-  return current.ask({ name, args: [copy, ...rest] }, copy.buffer);
+  return current.ask({ name, view: new DataView(copyOf(bytes).buffer), rest });
+}
+
+function resultOf(answer: JsonAnswer): ReadJson | Uint8Array {
+  if ('problem' in answer) throw errorOf(answer.problem);
+  const { view, depth } = answer;
+  const bytes = new Uint8Array(view.buffer as ArrayBuffer, view.byteOffset, view.byteLength);
+  return depth === undefined ? bytes : { bytes, depth };
 }
 
 class JsonThread {
@@ -88,8 +93,8 @@ class JsonThread {
   }
 
   /** Resolves to null if the thread ends first. */
-  ask(request: object, transferred: ArrayBuffer): Promise<JsonAnswer | null> {
-    this.#worker.postMessage(request, [transferred]);
+  ask(request: JsonRequest): Promise<JsonAnswer | null> {
+    this.#worker.postMessage(request, [request.view.buffer as ArrayBuffer]);
     clearTimeout(this.#idle);
     // The process stays alive for the result, and only for that.
     this.#worker.ref();

@@ -1,5 +1,5 @@
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads';
-import { jsonToMsgpack } from '../../../protocol/msgpack/json-reader.ts';
+import { jsonToMsgpack, type ReadJson } from '../../../protocol/msgpack/json-reader.ts';
 import { msgpackToJson } from '../../../protocol/msgpack/json-writer.ts';
 
 /*
@@ -18,15 +18,18 @@ export const conversions: {
   readonly recode: typeof recode;
 } = { read: jsonToMsgpack, write: msgpackToJson, recode };
 
-interface Request {
+/* Bytes travel as a `DataView`, see `PortBytes`: in a `Uint8Array`, each MB would block a node on Deno for a second. */
+
+export interface JsonRequest {
   readonly name: keyof typeof conversions;
-  readonly args: [Uint8Array, never];
+  readonly view: DataView;
+  readonly rest: readonly unknown[];
 }
 
-export interface JsonAnswer {
-  readonly result?: unknown;
-  readonly problem?: { readonly name: string; readonly message: string };
-}
+/** `depth` is set for a `read`. */
+export type JsonAnswer =
+  | { readonly view: DataView; readonly depth?: number }
+  | { readonly problem: { readonly name: string; readonly message: string } };
 
 /**
  * Converts text from the encoding that `label` names to UTF-8.
@@ -44,11 +47,16 @@ function recode(bytes: Uint8Array, label: string): Uint8Array {
 }
 
 function serve(port: MessagePort): void {
-  port.on('message', ({ name, args }: Request) => {
+  port.on('message', ({ name, view, rest }: JsonRequest) => {
     try {
-      const result = conversions[name](...args);
-      const { buffer } = 'bytes' in result ? result.bytes : result;
-      port.postMessage({ result }, buffer.byteLength > LARGE_BYTES ? [buffer as ArrayBuffer] : []);
+      const result = (conversions[name] as (...args: unknown[]) => ReadJson | Uint8Array)(
+        new Uint8Array(view.buffer),
+        ...rest,
+      );
+      const { bytes, ...more } = 'bytes' in result ? result : { bytes: result };
+      const { buffer, byteOffset, length } = bytes;
+      const answer = { view: new DataView(buffer, byteOffset, length), ...more };
+      port.postMessage(answer, buffer.byteLength > LARGE_BYTES ? [buffer as ArrayBuffer] : []);
     } catch (error) {
       const { name, message } = error as Error;
       port.postMessage({ problem: { name, message } });
