@@ -79,10 +79,6 @@ export class StoryFailure extends SafetyViolation {
   }
 }
 
-export function traceLine(nowMs: number, line: string): string {
-  return `${nowMs.toFixed(2).padStart(10)}  ${line}`;
-}
-
 /**
  * The faults of a story, one after another at random times. Each fault has random numbers of its own, so that leaving
  * one out does not change what the others do. This makes it possible to shrink failures.

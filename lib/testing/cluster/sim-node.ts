@@ -17,17 +17,16 @@ import { simIntroduce, SimTransport, type SimTransportParts } from './sim-transp
 import { decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
-import type { Random } from '../../core/random.ts';
 import type { Disk } from '../../log/disk/disk.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { nobody } from '../../node/options/options.ts';
 import type { PeerIdentity } from '../../transport/transport.ts';
 import { formatMessage } from '../cores/packet.ts';
-import type { EventQueue } from '../event-queue.ts';
 import { below } from '../story.ts';
 import { clientAddressOf, memberOf, peerOf, type SimNetwork } from './sim-network.ts';
 import { hasMergedStore, MERGED_DIRECTORY } from '../../log/directory-layout.ts';
+import type { World } from '../world.ts';
 
 /** How often a node checks its disk: the free space, and one piece of the data at rest. */
 const CARE_MS = 250;
@@ -49,23 +48,14 @@ export interface SimNodeOptions extends Omit<NodeOptions, 'runtime' | 'machine' 
 }
 
 /** @internal What a simulation provides to its nodes; `Simulation` implements it. */
-export interface SimWorld {
-  readonly events: EventQueue;
-  readonly random: Random;
+export interface SimWorld extends World<SimNode> {
   readonly network: SimNetwork;
-  readonly checker: CoreChecker;
-  readonly clockDrift: number;
-  /** Whether logs send acks by themselves. */
-  readonly logsAck: boolean;
-  readonly tracing: boolean;
-  node(id: NodeId): SimNode | undefined;
   /** Returns the process that answers at the addresses of node `id`. */
   processAt(id: NodeId): SimNode | undefined;
   makeMachine(id: NodeId): StateMachine;
   /** Returns how long a step of the disk takes. */
   diskMs(id: NodeId, step: DirectStep, bytes: number): number;
   count(what: string): void;
-  trace(line: string): void;
   /** Reports that a property did not hold. */
   fail(error: Error): void;
   /** Called when the process has ended, for any reason. */

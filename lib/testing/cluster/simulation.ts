@@ -1,5 +1,4 @@
 import { setImmediate } from 'node:timers';
-import { Random } from '../../core/random.ts';
 import type { NodeId } from '../../core/types.ts';
 import { Client } from '../../client/client.ts';
 import type { DirectStep } from '../../log/engine/direct-log-store.ts';
@@ -7,27 +6,19 @@ import { StackMachine } from '../../machine/stacks/stack-machine.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { givenOf } from '../../util/check-options.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
-import { CoreChecker } from '../checks/core-checker.ts';
-import { EventQueue } from '../event-queue.ts';
 import { SimChannel } from './sim-channel.ts';
 import { clientAddressOf, memberOf, SimNetwork } from './sim-network.ts';
 import { SimNode, type SimNodeOptions } from './sim-node.ts';
 import { SimRuntime } from './sim-runtime.ts';
-import { hasAckingLogs, traceLine } from '../story.ts';
-import { normalConditions, type Conditions } from '../faults.ts';
+import type { Conditions } from '../faults.ts';
+import { World, type WorldOptions } from '../world.ts';
 
-export interface SimulationOptions {
-  /** Seed for all random choices: the same seed gives the same run. */
-  readonly seed: number;
+export interface SimulationOptions extends WorldOptions {
   readonly nodes: number;
   /** Creates the state machine of one process; called again at each start. */
   readonly machine: (node: NodeId) => StateMachine;
   /** Node options that override the simulator's own defaults. */
   readonly options?: Partial<NodeOptions> | undefined;
-  /** Clocks run too fast or too slow by up to this share. Default 0. */
-  readonly clockDrift?: number | undefined;
-  /** Called with a line for every event. */
-  readonly trace?: ((line: string) => void) | undefined;
 }
 
 export interface SimClientOptions {
@@ -57,19 +48,10 @@ const MAX_EVENTS_AT_ONCE = 10_000;
  * await simulation.run(2000);
  * await pushed;
  */
-export class Simulation {
-  readonly events: EventQueue = new EventQueue();
-  readonly random: Random;
-  /** @internal */
-  readonly checker: CoreChecker = new CoreChecker();
-  readonly conditions: Conditions = { ...normalConditions };
-  readonly network: SimNetwork;
-  readonly nodes: SimNode[] = [];
+export class Simulation extends World<SimNode> {
+  readonly network: SimNetwork = new SimNetwork(this.events, this.random, this.conditions);
   /** The disks that are slower than `conditions`, with the longest duration of a sync. */
   readonly slowDisks: Map<NodeId, number> = new Map();
-  readonly clockDrift: number;
-  /** @internal */
-  readonly logsAck: boolean;
   readonly #options: SimulationOptions;
   /** Nodes of another cluster that answer at the addresses of nodes that are down. */
   readonly strangers: Map<NodeId, SimNode> = new Map();
@@ -85,11 +67,8 @@ export class Simulation {
   #steps = 0;
 
   constructor(options: SimulationOptions) {
+    super(options);
     this.#options = options;
-    this.random = new Random(options.seed);
-    this.logsAck = hasAckingLogs(options.seed);
-    this.clockDrift = options.clockDrift ?? 0;
-    this.network = new SimNetwork(this.events, this.random, this.conditions);
     const ids = Array.from({ length: options.nodes }, (_, i) => i + 1);
     this.#founders = ids.map((id) => memberOf(id).peerAddress);
     for (const id of ids) this.nodes.push(new SimNode(this, id, this.#optionsOf(id, this.#founders)));
@@ -142,18 +121,6 @@ export class Simulation {
   /** The former name of `conditions`. */
   get weather(): Conditions {
     return this.conditions;
-  }
-
-  get nowMs(): number {
-    return this.events.nowMs;
-  }
-
-  get tracing(): boolean {
-    return this.#options.trace !== undefined;
-  }
-
-  node(id: NodeId): SimNode | undefined {
-    return this.nodes[id - 1];
   }
 
   /** The node that leads in the highest term; undefined if there is no leader. */
@@ -212,10 +179,6 @@ export class Simulation {
 
   fail(error: Error): void {
     this.#failure ??= error;
-  }
-
-  trace(line: string): void {
-    this.#options.trace?.(traceLine(this.nowMs, line));
   }
 
   // --- asked by the nodes -------------------------------------------------------------------------------------------

@@ -1,26 +1,18 @@
-import { Random } from '../../core/random.ts';
 import type { CoreOptions } from '../../core/state.ts';
 import type { AckOffer } from '../../core/effects.ts';
 import { ackOf, type Config, type Member, type NodeId } from '../../core/types.ts';
-import { CoreChecker } from '../checks/core-checker.ts';
 import { CoreNode, type CoreWorld } from './core-node.ts';
-import { EventQueue } from '../event-queue.ts';
 import { describePacket, isLossReport, laneOf, type Packet } from './packet.ts';
-import { below, hasAckingLogs, hasQuorums, traceLine, zoneOf } from '../story.ts';
-import { normalConditions, type Conditions } from '../faults.ts';
+import { below, hasQuorums, zoneOf } from '../story.ts';
+import { World, type WorldOptions } from '../world.ts';
 
-export interface CoreClusterOptions {
-  readonly seed: number;
+export interface CoreClusterOptions extends WorldOptions {
   /** Number of nodes; the first `voters` of them form the initial configuration. */
   readonly nodes: number;
   readonly voters: number;
   /** The quorum settings of the initial configuration. Default: a majority. */
   readonly quorum?: Pick<Config, 'copies' | 'zones'> | undefined;
   readonly core: Omit<CoreOptions, 'id' | 'seed'>;
-  /** Clocks run too fast or too slow by up to this share. */
-  readonly clockDrift: number;
-  /** Called with a line for every event. */
-  readonly trace?: ((line: string) => void) | undefined;
 }
 
 /**
@@ -29,20 +21,13 @@ export interface CoreClusterOptions {
  * A `Simulation` with an empty machine cannot replace this. Here single messages are lost, doubled and reordered, which
  * connections do not allow, and runs are far cheaper: docs/internals/testing.md compares the bugs that each finds.
  */
-export class CoreCluster implements CoreWorld {
-  readonly events: EventQueue = new EventQueue();
-  readonly random: Random;
-  readonly checker: CoreChecker = new CoreChecker();
-  readonly conditions: Conditions = { ...normalConditions };
-  readonly nodes: CoreNode[] = [];
-  readonly clockDrift: number;
+export class CoreCluster extends World<CoreNode> implements CoreWorld {
   readonly #options: CoreClusterOptions;
   readonly #cut = new Set<string>();
   /** When the last message on each connection arrives, so that the next does not overtake it. */
   readonly #laneBusy = new Map<string, number>();
   /** Latest incarnation of the sender from which a message arrived on each lane. */
   readonly #newestLife = new Map<string, number>();
-  readonly #logsAck: boolean;
   /** Number of acks that logs sent without their node. */
   logAcks = 0;
   /** Number of heartbeats that announced hibernation. */
@@ -51,10 +36,8 @@ export class CoreCluster implements CoreWorld {
   #token = 0;
 
   constructor(options: CoreClusterOptions) {
+    super(options);
     this.#options = options;
-    this.#logsAck = hasAckingLogs(options.seed);
-    this.random = new Random(options.seed);
-    this.clockDrift = options.clockDrift;
     const ids = Array.from({ length: options.nodes }, (_, i) => i + 1);
     const bootstrap: Config = {
       voters: ids.slice(0, options.voters),
@@ -68,28 +51,12 @@ export class CoreCluster implements CoreWorld {
     for (const node of this.nodes) node.start(options.core);
   }
 
-  get nowMs(): number {
-    return this.events.nowMs;
-  }
-
-  node(id: NodeId): CoreNode | undefined {
-    return this.nodes[id - 1];
-  }
-
   nextEntryId(): number {
     return ++this.#entryId;
   }
 
   nextToken(): number {
     return ++this.#token;
-  }
-
-  trace(line: string): void {
-    this.#options.trace?.(traceLine(this.nowMs, line));
-  }
-
-  get tracing(): boolean {
-    return this.#options.trace !== undefined;
   }
 
   // --- network ------------------------------------------------------------------------------------------------------
@@ -172,7 +139,7 @@ export class CoreCluster implements CoreWorld {
   // --- disks and processes ------------------------------------------------------------------------------------------
 
   ackByLog(node: CoreNode, ack: AckOffer): boolean {
-    if (!this.#logsAck || !node.running || this.random.next() < 0.2) return false;
+    if (!this.logsAck || !node.running || this.random.next() < 0.2) return false;
     const { to } = ack;
     const message = ackOf(ack.term, ack.match);
     this.logAcks++;

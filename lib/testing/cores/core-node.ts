@@ -8,25 +8,17 @@ import {
   type SnapshotMeta,
   type Term,
 } from '../../core/types.ts';
-import { type CoreChecker, fail } from '../checks/core-checker.ts';
+import { fail } from '../checks/core-checker.ts';
 import { ModelLog, type ModelEntry } from '../checks/model-log.ts';
-import type { Random } from '../../core/random.ts';
-import type { EventQueue } from '../event-queue.ts';
 import { CoreDisk } from './core-disk.ts';
 import { metasOf, type Packet } from './packet.ts';
 import { below } from '../story.ts';
 import type { AckOffer, Effects } from '../../core/effects.ts';
-import type { Conditions } from '../faults.ts';
 import { SimClock } from '../sim-clock.ts';
+import type { World } from '../world.ts';
 
 /** What a cluster provides to its nodes; `CoreCluster` implements it. */
-export interface CoreWorld {
-  readonly checker: CoreChecker;
-  readonly clockDrift: number;
-  readonly conditions: Conditions;
-  readonly random: Random;
-  readonly events: EventQueue;
-  node(id: NodeId): CoreNode | undefined;
+export interface CoreWorld extends World<CoreNode> {
   nextEntryId(): number;
   nextToken(): number;
   send(from: CoreNode, to: NodeId, packet: Packet): void;
