@@ -207,6 +207,15 @@ class AdminRelay {
       if (leader === peer) this.#giveUp(token, 'the leader was lost before it answered');
   }
 
+  /**
+   * Called when answers of `peer` may have been lost. A client that has missed its call would wait until its time is
+   * over, beside a value that it could take, and loses nothing by asking again. Other requests may still be under way.
+   */
+  answersLost(peer: NodeId): void {
+    for (const [token, { leader, end }] of this.#passed)
+      if (leader === peer && end !== null) this.#giveUp(token, 'the answer of the leader may have been lost');
+  }
+
   /** Called when this node stops. */
   close(): void {
     for (const token of this.#passed.keys())

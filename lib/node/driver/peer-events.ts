@@ -95,11 +95,12 @@ export class PeerEvents implements TransportEvents {
   }
 
   /**
-   * The answer to a read may be lost although the question was not. Without this call, the read would wait until its
-   * deadline.
+   * The answer to a read or to a wait may be lost although the question was not. Without this call, the client would wait
+   * until its deadline.
    */
   onRedialled(peer: NodeId, lane: Lane): void {
     if (lane === Lane.control) this.#driver.core.answersLost(peer);
+    if (lane === Lane.data) this.#driver.admin.relay.answersLost(peer);
   }
 
   onRefused(peer: NodeId): void {

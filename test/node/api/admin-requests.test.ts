@@ -2,9 +2,10 @@ import { setImmediate } from 'node:timers/promises';
 import t from 'tap';
 import { Client } from '../../../lib/client/index.ts';
 import { encodeAdminRequest } from '../../../protocol/client/client-codec.ts';
-import { Status } from '../../../protocol/constants.ts';
+import { Lane, PeerKind, Status } from '../../../protocol/constants.ts';
 import { StackOp } from '../../../protocol/machines/stacks.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
 import { until } from '../../support/until.ts';
 import { type Answer, Caller } from '../support/caller.ts';
 import { MemoryCluster, replacing } from '../support/memory-cluster.ts';
@@ -117,4 +118,30 @@ t.test('a follower that has stopped passes no request on, because it would miss 
   const wait = waitToPop(new Caller(follower), 'a');
   await closed;
   t.match(await Promise.race([wait, setImmediate(null)]), { status: Status.noLeader });
+});
+
+t.test('a wait whose call was lost with a connection of the leader is repeated', async (t) => {
+  let losesCalls = true;
+  const cluster = await MemoryCluster.start(t, 3, {
+    electionTimeoutMs: 600_000,
+    through: (_id, transport) =>
+      replacing(transport, {
+        send(to, lane, parts) {
+          if (!losesCalls || peerFrameKind(parts[0]!, 0) !== PeerKind.adminReply)
+            return transport.send(to, lane, parts);
+          losesCalls = false;
+          return false;
+        },
+      }),
+  });
+  const leader = await cluster.leader();
+  const follower = [...cluster.nodes.values()].find((node) => node !== leader)!;
+  await follower.ready();
+  await using client = Client.local(follower);
+  const popped = client.stack('jobs').pop({ waitMs: 600_000 });
+  await until('it to wait', () => leader.metrics().takers === 1);
+  await new Caller(leader).command(StackOp.push, 'jobs', 1);
+  await until('the call to be lost', () => !losesCalls);
+  cluster.inboxes.get(follower.id)!.onRedialled!(leader.id, Lane.data);
+  t.equal(await popped, 1);
 });
