@@ -6,8 +6,8 @@ import { decodeValue, encodeValue } from '../msgpack/msgpack.ts';
 const MOST_MEMBERS = 1024;
 const LONGEST_ADDRESS = 1024;
 const MAX_INCARNATION_LENGTH = 128;
-/** Number of ids of former members: only a malicious sender exceeds it. */
-const MAX_RETIRED = 65_536;
+/** The most former members that a configuration may list. No version can read one with more. */
+export const MAX_RETIRED = 65_536;
 const MAX_ZONE_LENGTH = 64;
 /** Maximum number of decisions about merged data in a configuration, and maximum size of each. */
 const MAX_DECISIONS = 1024;

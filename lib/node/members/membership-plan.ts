@@ -2,6 +2,7 @@ import { normalAddress } from '../../../protocol/address.ts';
 import { MAX_ADDRESS_LENGTH, MAX_MEMBERS } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { isWellFormed } from '../../../protocol/msgpack/msgpack.ts';
+import { MAX_RETIRED } from '../../../protocol/peer/config-codec.ts';
 import { majority } from '../../core/quorum.ts';
 import type { Config, Member, NodeId } from '../../core/types.ts';
 import { checkOptions, required, type Rule, type Rules } from '../../util/check-options.ts';
@@ -103,6 +104,12 @@ export function planMembership(config: Config, target: MembershipTarget): Member
   const old = new Map(config.members.map((member) => [member.id, member]));
   const members = addressesOf(wanted, old, target.members ?? []);
   const newcomers = wanted.filter((id) => !old.has(id));
+  // Additions are refused, and not removals: a replica that loses its directory at each start keeps using up numbers,
+  // and the last one must still be removable.
+  if (newcomers.length > 0 && (config.retired?.length ?? 0) + old.size + newcomers.length > MAX_RETIRED)
+    throw badValue(
+      `a cluster has at most ${MAX_RETIRED} members in its life: restore a backup as a new cluster`,
+    );
   const moved = members.filter((m) => old.has(m.id) && old.get(m.id)!.peerAddress !== m.peerAddress);
   const promoted = voters.filter((id) => !config.voters.includes(id));
   const settings = settingsAfter(config, target, voters, members);
