@@ -208,12 +208,14 @@ class AdminRelay {
   }
 
   /**
-   * Called when answers of `peer` may have been lost. A client that has missed its call would wait until its time is
-   * over, beside a value that it could take, and loses nothing by asking again. Other requests may still be under way.
+   * Ends the waits that were passed to a node whose answers `mayBeLost`. A client that has missed its call would wait
+   * until its time is over, beside a value that it could take, and loses nothing by asking again. Other requests stay:
+   * they may still be under way, and a former leader answers the one that has deposed it.
    */
-  answersLost(peer: NodeId): void {
+  endWaits(mayBeLost: (leader: NodeId) => boolean): void {
     for (const [token, { leader, end }] of this.#passed)
-      if (leader === peer && end !== null) this.#giveUp(token, 'the answer of the leader may have been lost');
+      if (end !== null && mayBeLost(leader))
+        this.#giveUp(token, 'the answer of the leader may have been lost');
   }
 
   /** Called when this node stops. */

@@ -100,7 +100,7 @@ export class PeerEvents implements TransportEvents {
    */
   onRedialled(peer: NodeId, lane: Lane): void {
     if (lane === Lane.control) this.#driver.core.answersLost(peer);
-    if (lane === Lane.data) this.#driver.admin.relay.answersLost(peer);
+    if (lane === Lane.data) this.#driver.admin.relay.endWaits((leader) => leader === peer);
   }
 
   onRefused(peer: NodeId): void {

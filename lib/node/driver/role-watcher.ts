@@ -1,6 +1,7 @@
 import { Status } from '../../../protocol/constants.ts';
 import type { Config, NodeId, Role, Term } from '../../core/types.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
+import type { Admin } from '../api/admin.ts';
 import type { CommonParts } from '../common-parts.ts';
 import type { PeerSender } from '../loop/append-outbox.ts';
 import type { Pipeline } from '../loop/pipeline.ts';
@@ -20,6 +21,7 @@ export interface RoleWatcherParts extends Pick<
   CommonParts,
   'core' | 'replies' | 'registry' | 'options' | 'failed'
 > {
+  readonly admin: Admin;
   readonly admission: Admission;
   readonly pipeline: Pipeline;
   readonly forwarder: Forwarder;
@@ -48,7 +50,7 @@ export class RoleWatcher {
   }
 
   followRole(): void {
-    const { admission, catchUp, core, forwarder, leaderWatch, telemetry } = this.#parts;
+    const { admin, admission, catchUp, core, forwarder, leaderWatch, telemetry } = this.#parts;
     if (core.role === this.#role && core.term === this.#term && core.leader === this.#leader) return;
     const oldLeader = this.#leader;
     this.#role = core.role;
@@ -56,7 +58,11 @@ export class RoleWatcher {
     this.#leader = core.leader;
     if (core.role !== 'leader') this.#endLeading();
     if (oldLeader !== 0 && oldLeader !== core.leader) forwarder.lost(oldLeader);
-    if (core.leader !== 0) admission.passOnHeld();
+    if (core.leader !== 0) {
+      admission.passOnHeld();
+      // A leader that has frozen keeps its connections.
+      admin.relay.endWaits((leader) => leader !== core.leader);
+    }
     catchUp.doubt();
     leaderWatch.follow();
     telemetry.followLeader(core.leader);

@@ -75,6 +75,7 @@ t.test('a former leader does not send entries that it was still reading from dis
   const core = { role: 'leader', term: 1, leader: 1 };
   const pipeline = { abandon: () => undefined, reroute: () => undefined };
   const others = {
+    admin: { relay: { endWaits: () => undefined } },
     options: { id: 1 },
     admission: { passOnHeld: () => undefined },
     transfers: { stop: () => undefined },
