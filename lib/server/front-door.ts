@@ -13,6 +13,7 @@ import { listenPatiently } from '../transport/listen-patiently.ts';
 import type { Finding } from '../util/finding.ts';
 import { Access } from './access/access.ts';
 import { Arrivals } from './arrivals/arrivals.ts';
+import { withoutEmptyLine } from './arrivals/sniff.ts';
 import { BinaryConnection } from './connections/binary-connection.ts';
 import type { Connection } from './connections/connection.ts';
 import { DoorState } from './connections/door-state.ts';
@@ -85,9 +86,11 @@ class FrontDoor extends DoorState implements Server {
     http: (socket, head) => {
       // The client has sent a request, and a connection beyond the limit ends with the reply.
       this.places.watch(socket, () => true);
+      // At once: an empty socket whose client has finished sending would end while the modules are loaded.
+      socket.unshift(withoutEmptyLine(head));
       this.#whenLoaded(loadHttp, 'http', socket, ({ HttpGateway, page }) => {
         this.#gateway ??= new HttpGateway(this, page);
-        this.#gateway.open(socket, head);
+        this.#gateway.open(socket);
       });
     },
     resp: (socket, head) =>

@@ -19,8 +19,8 @@ const OF_CHANGES = { dryRun: flagOf, force: flagOf, expectedConfigIndex: optiona
 const idsOf = listOf(integerOf);
 
 /**
- * Management of the cluster, with JSON requests and replies, on any node. The node checks the same fields again, but as
- * it does for the client library; a mistake is refused here in the words of HTTP.
+ * Management of the cluster, with JSON requests and replies, on any node. `admin-ops.ts` checks the same fields, but only
+ * at the leader and with `BAD_OPTION`. HTTP refuses a wrong type at once, and with `MALFORMED`, as it does for data.
  */
 export function adminRoutes(admin: ClusterAdmin): Route[] {
   return [

@@ -2,7 +2,6 @@ import type { IncomingMessage, Server } from 'node:http';
 import type { Socket } from 'node:net';
 import { setImmediate } from 'node:timers/promises';
 import { Client } from '../../client/index.ts';
-import { withoutEmptyLine } from '../arrivals/sniff.ts';
 import type { DoorState } from '../connections/door-state.ts';
 import { dataRoutes, keepsMaps } from '../data-routes/data-routes.ts';
 import { OverviewFeed, overviewRoutes } from '../overview/overview-feed.ts';
@@ -74,10 +73,9 @@ export class HttpGateway {
     );
   }
 
-  /** Serves a paused connection, from which `head` has been read. */
-  open(socket: Socket, head: Buffer): void {
+  /** Serves a paused connection whose first bytes have been put back into the socket. */
+  open(socket: Socket): void {
     const door = this.#door;
-    socket.unshift(withoutEmptyLine(head));
     this.#server.emit('connection', socket);
     door.list(socket, new HttpConnection(door, socket, (exchange) => void this.#answerer.answer(exchange)));
     socket.resume();

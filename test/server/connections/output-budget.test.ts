@@ -188,7 +188,7 @@ t.test('replies that were all requested at once are counted before they are kept
   const gateway = new HttpGateway(door, new Map());
   node.holding = true;
   const connections = Array.from({ length: 30 }, () => new StuckConnection(GET));
-  for (const connection of connections) gateway.open(connection as unknown as Socket, Buffer.alloc(0));
+  for (const connection of connections) gateway.open(connection as unknown as Socket);
   await until('all requests', () => node.waiting === connections.length);
   node.holding = false;
   node.work();
