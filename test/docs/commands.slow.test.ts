@@ -3,7 +3,7 @@
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
-import { PROGRAM, run } from '../support/run-program.ts';
+import { CommandHost } from '../bin/support/run-command.ts';
 import { documents, fences, readDocument } from './support/fences.ts';
 import { shellCommands } from './support/shell-commands.ts';
 import { root } from '../support/root.ts';
@@ -26,9 +26,11 @@ interface Page {
   readonly options: ReadonlySet<string>;
 }
 
+const host = new CommandHost();
+
 /** The help of a command and of all below it. */
 async function pages(words: readonly string[] = []): Promise<Page[]> {
-  const { stdout, code, stderr } = await run(process.execPath, [PROGRAM, ...words, '--help']);
+  const { stdout, code, stderr } = await host.run([...words, '--help']);
   if (code !== 0) throw new Error(`cordwood ${words.join(' ')} --help: ${stderr}`);
   const help = stdout.trimEnd();
   const below = /\nCommands:\n((?: .*\n?)+)/.exec(`${help}\n`)?.[1] ?? '';
@@ -39,7 +41,7 @@ async function pages(words: readonly string[] = []): Promise<Page[]> {
   return [{ command: ['cordwood', ...words].join(' '), help, options }, ...children];
 }
 
-const all = await pages();
+const all = await pages().finally(() => host.close());
 
 t.test('the page has the help of every command', async (t) => {
   const sections = all.map(({ command, help }) => `## ${command}\n\n\`\`\`\n${help}\n\`\`\`\n`);
