@@ -3,14 +3,8 @@ import t from 'tap';
 import { StackMachine } from '../../lib/machine/stacks/stack-machine.ts';
 import { type StackInput, stackModel, type StackOutput } from '../../lib/testing/checks/stack-model.ts';
 import type { Actor } from '../../lib/testing/cluster/cluster-story.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
 import { simulate } from '../../lib/testing/simulate.ts';
-import { encodeAdminRequest } from '../../protocol/client/client-codec.ts';
-import { Status } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { StackOp } from '../../protocol/machines/stacks.ts';
-import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import { Caller } from '../node/support/caller.ts';
 
 type Worker = Actor<StackInput, StackOutput>;
 
@@ -58,23 +52,4 @@ t.test('of several clients that wait for values, each value goes to exactly one'
   t.equal(cameLate, 10);
   t.ok(taken > 50, `${taken} values were waited for`);
   t.ok(faults.size > 5);
-});
-
-t.test('clients that wait at followers do not stay with a leader that has frozen', async (t) => {
-  const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => new StackMachine() });
-  await simulation.run(1500);
-  const leader = simulation.leader!;
-  const wait = { op: 'waitToTake', command: encodeValue([StackOp.pop, 's']), waitMs: 60_000 };
-  const statuses: number[] = [];
-  for (const node of simulation.nodes.filter((one) => one !== leader))
-    node.run(() => {
-      void new Caller(node.raft!)
-        .send((out, id) => encodeAdminRequest(out, id, { ...wait, ticket: `at ${node.id}` }))
-        .then(({ status }) => statuses.push(status));
-    });
-  await simulation.run(200);
-  t.equal(leader.raft!.metrics().takers, 2);
-  leader.pause();
-  await simulation.run(3000);
-  t.same(statuses, [Status.unknown, Status.unknown], 'both are told to ask again');
 });

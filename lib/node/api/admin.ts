@@ -168,6 +168,8 @@ interface Passed {
   readonly respond: Respond;
   /** The frame that ends the request at the leader if its client disconnects; null if it is carried out anyway. */
   readonly end: Uint8Array | null;
+  /** Since when another node is known to lead. */
+  deposedMs: number;
 }
 
 /**
@@ -191,7 +193,7 @@ class AdminRelay {
     const token = this.#tokens.next();
     const requestId = frameRequestId(frame, 0);
     if (this.#send(leader, token, frame)) {
-      this.#passed.set(token, { leader, requestId, client, respond, end });
+      this.#passed.set(token, { leader, requestId, client, respond, end, deposedMs: Infinity });
       this.#byClient.set(client, (this.#byClient.get(client) ?? new Set<number>()).add(token));
     } else respond(errorResponse(requestId, new CordwoodError('NO_LEADER', 'the leader cannot be reached')));
   }
@@ -216,6 +218,16 @@ class AdminRelay {
     for (const [token, { leader, end }] of this.#passed)
       if (end !== null && mayBeLost(leader))
         this.#giveUp(token, 'the answer of the leader may have been lost');
+  }
+
+  /** Called periodically. Gives up the requests to a node that has not answered for `patienceMs` since it was deposed. */
+  expire(nowMs: number, patienceMs: number): void {
+    const { leader } = this.#parts.core;
+    for (const [token, passed] of this.#passed) {
+      if (leader === 0 || leader === passed.leader) passed.deposedMs = Infinity;
+      else passed.deposedMs = Math.min(passed.deposedMs, nowMs);
+      if (nowMs - passed.deposedMs > patienceMs) this.#giveUp(token, 'the former leader does not answer');
+    }
   }
 
   /** Called when this node stops. */

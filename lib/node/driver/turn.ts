@@ -149,13 +149,14 @@ export class Turn implements TurnSteps {
 
   /** Handles cases that no event reports: answers that were lost on the way, and transfers without progress. */
   #sweep(now: number): void {
-    const { admission, forwarder, options, reads, receiver, transfers } = this.#driver;
+    const { admin, admission, forwarder, options, reads, receiver, transfers } = this.#driver;
     const { deadConnections, records, reportSender, wallClocks } = this.#driver;
     const patienceMs = 5 * options.electionTimeoutMs;
     this.#sweepDueMs = now + options.electionTimeoutMs;
     admission.expire(now);
     forwarder.expire(now - patienceMs);
     reads.expire(now - patienceMs);
+    admin.relay.expire(now, patienceMs);
     transfers.sweep(patienceMs);
     receiver.sweep();
     reportSender.sendIfDue(now);
