@@ -3,13 +3,17 @@ import { Lane } from '../../../protocol/constants.ts';
 import type { Driver } from '../../../lib/node/driver/driver.ts';
 import { PeerEvents } from '../../../lib/node/driver/peer-events.ts';
 
-t.test('reads are repeated if their answers may be lost with a connection to the leader', async (t) => {
-  const lost: number[] = [];
+t.test('reads and waits are repeated if their answers may be lost with a connection', async (t) => {
+  const reads: number[] = [];
+  const waits: number[] = [];
+  const endWaits = (mayBeLost: (leader: number) => boolean): number =>
+    waits.push(...[1, 2].filter(mayBeLost));
   const lanes = new PeerEvents({
-    core: { answersLost: (peer: number) => lost.push(peer) },
+    core: { answersLost: (peer: number) => reads.push(peer) },
+    admin: { relay: { endWaits } },
   } as unknown as Driver);
   lanes.onRedialled(2, Lane.data);
-  t.same(lost, [], 'answers to reads come on the other lane');
+  t.same({ reads, waits }, { reads: [], waits: [2] }, 'answers to reads come on the other lane');
   lanes.onRedialled(2, Lane.control);
-  t.same(lost, [2]);
+  t.same({ reads, waits }, { reads: [2], waits: [2] });
 });
