@@ -5,6 +5,7 @@
 export { startTestNode, type TestNode, type TestNodeOptions } from './test-node.ts';
 export { simulate, type Replica, type SimulateOptions, type SimulateResult } from './simulate.ts';
 export { Simulation, type SimClientOptions, type SimulationOptions } from './cluster/simulation.ts';
+export type { World, WorldOptions } from './world.ts';
 export type { SimNode } from './cluster/sim-node.ts';
 export type { DiskFault } from './cluster/sim-storage.ts';
 export type { Place, SimNetwork } from './cluster/sim-network.ts';
