@@ -116,6 +116,7 @@ await t.test('a node that has stopped is not the leader while it is still being 
       replacing(transport, { close: () => released.then(() => transport.close()) }),
   });
   const node = await cluster.leader();
+  await until('the listeners to know the leader', () => node.leader);
   const told: unknown[] = [];
   node.onLeader((leader) => told.push(leader));
   const closed = node.close({ transfer: false });
@@ -123,5 +124,16 @@ await t.test('a node that has stopped is not the leader while it is still being 
   t.equal(node.leader, null);
   release();
   await closed;
+  t.same(told, [null]);
+});
+
+await t.test('a node without a leader tells its listeners when it has stopped', async (t) => {
+  const cluster = await MemoryCluster.start(t, 2);
+  await cluster.stop(2);
+  await cluster.stop(1);
+  const node = await cluster.boot(1);
+  const told: unknown[] = [];
+  node.onLeader((leader) => told.push(leader));
+  await node.close();
   t.same(told, [null]);
 });

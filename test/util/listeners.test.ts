@@ -3,6 +3,7 @@ import t from 'tap';
 import { Client } from '../../lib/client/client.ts';
 import { EventSource } from '../../lib/util/listeners.ts';
 import { MemoryCluster } from '../node/support/memory-cluster.ts';
+import { until } from '../support/until.ts';
 
 class News extends EventSource<{ news: number }> {
   publish(news: number): void {
@@ -43,6 +44,7 @@ t.test('a listener that is removed during an event is not called any more', asyn
 t.test('events.once waits for events of clients and nodes', async (t) => {
   const cluster = await MemoryCluster.start(t, 1);
   const node = await cluster.leader();
+  await until('the listeners to know the leader', () => node.leader);
   const client = Client.local(node);
   const unwanted = (): void => {
     t.fail('it was removed');

@@ -17,6 +17,7 @@ export class LeaderWatch {
   readonly #listeners = new Set<(leader: LeaderInfo | null) => void>();
   #leader: LeaderInfo | null = null;
   #changes = 0;
+  #hasEnded = false;
 
   constructor(parts: LeaderWatchParts) {
     this.#parts = parts;
@@ -55,9 +56,11 @@ export class LeaderWatch {
     if (this.#leader?.id === this.#parts.options.id) this.end();
   }
 
-  /** Called when the node has stopped and no longer knows of any leader. */
+  /** Called when the node has stopped. Listeners hear of that even if they knew of no leader: they may be waiting for one. */
   end(): void {
-    if (this.#leader !== null) this.#set(null);
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    this.#set(null);
   }
 
   #addressOf(leader: NodeId): string {
