@@ -32,6 +32,11 @@ export const PeerFeature = {
   closed: 'closed',
 } as const;
 
+/** The features that every node of this version announces. Only `tls` depends on its settings. */
+export const STANDARD_PEER_FEATURES: readonly string[] = Object.values(PeerFeature).filter(
+  (feature) => feature !== PeerFeature.tls,
+);
+
 /** How each side of a connection between nodes introduces itself. */
 export interface PeerIntroduction {
   readonly clusterId: string;

@@ -1,7 +1,7 @@
 import { formatAddress, isSameAddress, parseAddress } from '../../../protocol/address.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Introduction } from '../../../protocol/peer/introduction.ts';
-import { PeerFeature, type PeerRefusal } from '../../../protocol/peer/peer-handshake.ts';
+import { type PeerRefusal, STANDARD_PEER_FEATURES } from '../../../protocol/peer/peer-handshake.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { DataDirectory } from '../../log/directory/data-directory.ts';
 import { createTcpTransport, type TcpTransport } from '../../transport/tcp-transport.ts';
@@ -52,14 +52,7 @@ export async function connectPeers(
       clientAddress: resolved.clientAddress,
       peerAddress: resolved.peerAddress,
       priority: resolved.priority,
-      features: [
-        ...resolved.features,
-        PeerFeature.summaries,
-        PeerFeature.clocks,
-        PeerFeature.probes,
-        PeerFeature.memory,
-        PeerFeature.closed,
-      ],
+      features: [...resolved.features, ...STANDARD_PEER_FEATURES],
       leaseMs: resolved.leaseReads ? Math.floor(resolved.electionTimeoutMs) : 0,
     },
     events: {

@@ -16,7 +16,7 @@ import { DATA_PATH, SimStorage, type DiskFault } from './sim-storage.ts';
 import { simIntroduce, SimTransport, type SimTransportParts } from './sim-transport.ts';
 import { decodeMessage, isMessageKind } from '../../../protocol/peer/peer-codec.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
-import { PeerFeature } from '../../../protocol/peer/peer-handshake.ts';
+import { STANDARD_PEER_FEATURES } from '../../../protocol/peer/peer-handshake.ts';
 import type { Disk } from '../../log/disk/disk.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
@@ -32,13 +32,6 @@ import type { World } from '../world.ts';
 const CARE_MS = 250;
 /** Small sizes, so that segments fill up and are recycled within a story. */
 const SIZES = { minSegmentBytes: 8 << 10, maxSegmentBytes: 32 << 10, fillBytes: 2 << 10, spareSegments: 1 };
-const FEATURES = [
-  PeerFeature.summaries,
-  PeerFeature.clocks,
-  PeerFeature.probes,
-  PeerFeature.memory,
-  PeerFeature.closed,
-];
 const FRAME_NAMES = new Map<number, string>(Object.entries(PeerKind).map(([name, kind]) => [kind, name]));
 
 /** @internal */
@@ -290,7 +283,7 @@ export class SimNode {
       clientAddress: clientAddressOf(id),
       peerAddress: memberOf(id).peerAddress,
       leaseMs: leaseReads === true ? electionTimeoutMs! : 0,
-      features: [...features, ...FEATURES],
+      features: [...features, ...STANDARD_PEER_FEATURES],
     };
     const parts: Omit<SimTransportParts, 'events' | 'policy'> = {
       network: simulation.network,
