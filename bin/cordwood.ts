@@ -16,7 +16,7 @@ if (problem === null) {
 }
 
 async function run(): Promise<void> {
-  const { watchOutput } = await import('./terminal/print.ts');
+  const { watchOutput } = await import('../lib/command-line/print.ts');
   const { main, onlyReads } = await import('./main.ts');
   const args = process.argv.slice(2);
   watchOutput(await onlyReads(args));

@@ -1,7 +1,8 @@
 import { Command, CommanderError } from 'commander';
-import { EXIT_CODE_HELP, ExitCode, describeFailure } from './command-line/exit-codes.ts';
-import { readEnvironment } from './command-line/environment.ts';
-import { acceptQuotes, joinLists, readPaths, refuseEmpty } from './command-line/arguments.ts';
+import { EXIT_CODE_HELP, ExitCode, describeFailure } from '../lib/command-line/exit-codes.ts';
+import { readEnvironment } from './node/environment.ts';
+import { acceptQuotes, joinLists, readPaths, refuseEmpty } from '../lib/command-line/arguments.ts';
+import { COMMAND_IMPORTS } from '../lib/built-in/command-imports.ts';
 import { debugStack } from '../lib/util/logger.ts';
 import { VERSION } from '../lib/version.ts';
 import type { Operation } from '../protocol/operations/operation.ts';
@@ -23,14 +24,10 @@ const MODULES: readonly (readonly [
   [['local'], () => import('./commands/local.ts')],
   // Their words are in the tables, which are loaded only if no other module has the word.
   [[], loadDataCommands],
-  [['watch'], () => import('./commands/watch.ts')],
-  [['lock'], () => import('./commands/lock.ts')],
+  ...COMMAND_IMPORTS.filter(({ words }) => words.length === 1).map(
+    ({ words, load }) => [words, load] as const,
+  ),
   [['nc'], () => import('./commands/nc.ts')],
-  [
-    ['bullmq'],
-    async () =>
-      (await import('./commands/with-deps.ts')).withDeps(await import('../lib/data/bullmq/copy-command.ts')),
-  ],
   [['dapr'], () => import('./commands/dapr.ts')],
   [['status', 'members', 'explain'], () => import('./commands/status.ts')],
   [['member', 'transfer', 'activate'], () => import('./commands/member.ts')],
@@ -40,21 +37,18 @@ const MODULES: readonly (readonly [
   [['cert'], () => import('./commands/cert.ts')],
 ];
 
-/** Subcommands that no table can describe, because they run until they are stopped; by the word of their group. */
-const LASTING: Readonly<Record<string, () => Promise<CommandModule>>> = {
-  map: () => import('./commands/watch.ts'),
-  queue: () => import('./commands/work.ts'),
-};
-
 async function loadDataCommands(only?: string): Promise<CommandModule> {
-  const derived = await import('./commands/operations.ts');
-  const lasting = new Map<string, CommandModule>();
-  for (const [word, load] of Object.entries(LASTING))
-    if ((only ?? word) === word) lasting.set(word, await load());
+  const [{ registerOperations }, { VOCABULARY }] = await Promise.all([
+    import('../lib/command-line/operation-commands.ts'),
+    import('../lib/built-in/vocabulary.ts'),
+  ]);
+  const inGroups = new Map<string, CommandModule>();
+  for (const { words, load } of COMMAND_IMPORTS)
+    if (words.length === 2 && (only ?? words[0]) === words[0]) inGroups.set(words[0], await load());
   return {
     register(program) {
-      derived.register(program, only);
-      for (const group of program.commands) lasting.get(group.name())?.register(group);
+      registerOperations(program, VOCABULARY, only);
+      for (const group of program.commands) inGroups.get(group.name())?.register(group);
     },
   };
 }
@@ -101,17 +95,16 @@ export async function main(args: readonly string[]): Promise<number> {
   }
 }
 
-/** Commands that change nothing, besides those for data. */
+/** Commands that change nothing, besides those of the tables. */
 const READS = [
   'status',
   'members',
   'explain',
   'inspect',
   'help',
-  'watch',
-  'map watch',
   'cert show',
   'local status',
+  ...COMMAND_IMPORTS.filter(({ onlyReads }) => onlyReads).map(({ words }) => words.join(' ')),
 ];
 
 /** Whether a command line changes nothing. */
@@ -160,8 +153,8 @@ function newProgram(): Command {
       `
 Try it:
   cordwood local up                 run five nodes on this machine
-  cordwood push jobs "first one"    in another terminal
-  cordwood pop jobs
+  cordwood push notes "first one"   in another terminal
+  cordwood pop notes
   curl http://127.0.0.1:12380/      the same over HTTP
 
 Options without a command start a node:

@@ -3,7 +3,7 @@ import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Client, CordwoodError } from '../../lib/client/index.ts';
-import { SUPERVISED } from '../../bin/command-line/environment.ts';
+import { SUPERVISED } from '../../bin/node/environment.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { freePorts } from './free-ports.ts';

@@ -10,8 +10,8 @@ import { tlsError } from '../../lib/client/security/client-tls.ts';
 import { dial } from '../../lib/transport/sockets.ts';
 import { type Address, isLoopback, parseAddress } from '../../protocol/address.ts';
 import { CordwoodError, type ErrorCode, knownCode } from '../../protocol/errors.ts';
-import { withOwnOptions } from '../command-line/exit-codes.ts';
-import type { ConnectOptions } from './connect-options.ts';
+import { withOwnOptions } from '../../lib/command-line/exit-codes.ts';
+import type { ConnectOptions } from '../../lib/command-line/connect-options.ts';
 
 /** A request that has been sent, and its future response. */
 export interface AskedNode {

@@ -1,9 +1,9 @@
 import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { CordwoodError, type ErrorCode } from '../../protocol/errors.ts';
-import type { ConnectionOptions } from '../command-line/cluster-options.ts';
-import { isNamed } from './addresses.ts';
+import type { ConnectionOptions } from '../../lib/command-line/cluster-options.ts';
+import { isNamed } from '../../lib/command-line/addresses.ts';
 import { askNode, HttpAsker, NO_NODE } from './ask-node.ts';
-import { connectOptions } from './connect-options.ts';
+import { connectOptions } from '../../lib/command-line/connect-options.ts';
 
 /** The given nodes are asked, then those that they name, and then those that these name. */
 const MAX_ROUNDS = 3;

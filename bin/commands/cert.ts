@@ -30,10 +30,10 @@ import {
 } from '../../lib/transport/certificates/read-certificates.ts';
 import { counted, oneLine } from '../../lib/util/text.ts';
 import { parseAddress } from '../../protocol/address.ts';
-import { oneAddress } from '../cluster/addresses.ts';
-import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
-import { integer } from '../command-line/numbers.ts';
-import { printLine } from '../terminal/print.ts';
+import { oneAddress } from '../../lib/command-line/addresses.ts';
+import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
+import { integer } from '../../lib/command-line/numbers.ts';
+import { printLine } from '../../lib/command-line/print.ts';
 
 const MADE_DIRECTORY = 'directory that "cordwood cert new" has written';
 

@@ -6,15 +6,15 @@ import { Client } from '../../lib/client/index.ts';
 import { loadGrpc } from '../../lib/dapr/grpc.ts';
 import { type DaprServer, serveDapr } from '../../lib/dapr/serve-dapr.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { type ConnectOptions, connectOptions } from '../cluster/connect-options.ts';
+import { type ConnectOptions, connectOptions } from '../../lib/command-line/connect-options.ts';
 import {
   connectionOptions,
   namespaceOption,
   type ConnectionOptions,
-} from '../command-line/cluster-options.ts';
-import { describeFailure, UsageError } from '../command-line/exit-codes.ts';
-import { printError, printLine } from '../terminal/print.ts';
-import { StopSignals } from '../terminal/stop-signals.ts';
+} from '../../lib/command-line/cluster-options.ts';
+import { describeFailure, UsageError } from '../../lib/command-line/exit-codes.ts';
+import { printError, printLine } from '../../lib/command-line/print.ts';
+import { StopSignals } from '../../lib/command-line/stop-signals.ts';
 
 export function register(program: Command): void {
   const dapr = program

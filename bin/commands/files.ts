@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
-import { clusterOptions } from '../command-line/cluster-options.ts';
-import { integer } from '../command-line/numbers.ts';
+import { clusterOptions } from '../../lib/command-line/cluster-options.ts';
+import { integer } from '../../lib/command-line/numbers.ts';
 import type { BackupCommandOptions } from '../files/backup.ts';
 import type { InspectOptions } from '../files/inspect.ts';
 import type { RecoverOptions } from '../files/recover.ts';

@@ -6,11 +6,16 @@ import { makeDirectory } from '../../lib/log/disk/node-disk.ts';
 import { portHolder } from '../../lib/transport/listen-patiently.ts';
 import { counted, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { DEFAULT_LOCAL_DATA, localLayout, type LocalNode, MAX_LOCAL_NODES } from '../cluster/addresses.ts';
+import {
+  DEFAULT_LOCAL_DATA,
+  localLayout,
+  type LocalNode,
+  MAX_LOCAL_NODES,
+} from '../../lib/command-line/addresses.ts';
 import { nodeTable } from '../cluster/node-table.ts';
-import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
-import { integer } from '../command-line/numbers.ts';
-import { ownCommand } from '../command-line/own-command.ts';
+import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
+import { integer } from '../../lib/command-line/numbers.ts';
+import { ownCommand } from '../../lib/command-line/own-command.ts';
 import {
   type ControlRequest,
   controlSocketPath,
@@ -21,8 +26,8 @@ import {
 import { LocalCluster } from '../local/local-cluster.ts';
 import { LOG_LEVELS } from '../node/start-options.ts';
 import { readControlFile, writeControlFile } from '../node/supervisor.ts';
-import { printError, printLine } from '../terminal/print.ts';
-import { StopSignals } from '../terminal/stop-signals.ts';
+import { printError, printLine } from '../../lib/command-line/print.ts';
+import { StopSignals } from '../../lib/command-line/stop-signals.ts';
 
 /** The commands for a cluster that is running. */
 const CONTROLS = [

@@ -3,12 +3,12 @@ import type { ChangeCallOptions, ClusterAdmin, MemberPlace } from '../../lib/cli
 import type { ChangeResult } from '../../lib/node/members/membership-change.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';
-import { memberAddress, peerAddress } from '../cluster/addresses.ts';
-import { whileConnected } from '../cluster/with-client.ts';
-import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
-import { integer } from '../command-line/numbers.ts';
-import { printError, printLine } from '../terminal/print.ts';
+import { memberAddress, peerAddress } from '../../lib/command-line/addresses.ts';
+import { whileConnected } from '../../lib/command-line/with-client.ts';
+import { clusterOptions, type ClusterOptions } from '../../lib/command-line/cluster-options.ts';
+import { UsageError } from '../../lib/command-line/exit-codes.ts';
+import { integer } from '../../lib/command-line/numbers.ts';
+import { printError, printLine } from '../../lib/command-line/print.ts';
 
 /** Parses a list of node ids such as `1,2,4`, for commander. */
 const ids = (text: string): number[] => text.split(',').map((part) => nodeId(part.trim()));

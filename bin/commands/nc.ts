@@ -1,10 +1,14 @@
 import type { Command } from 'commander';
 import { Client } from '../../lib/client/index.ts';
-import { connectOptions } from '../cluster/connect-options.ts';
-import { untilStopped } from '../cluster/with-client.ts';
-import { type ConnectionOptions, namespaceOption, securityOptions } from '../command-line/cluster-options.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
-import { integer, time } from '../command-line/numbers.ts';
+import { connectOptions } from '../../lib/command-line/connect-options.ts';
+import { untilStopped } from '../../lib/command-line/with-client.ts';
+import {
+  type ConnectionOptions,
+  namespaceOption,
+  securityOptions,
+} from '../../lib/command-line/cluster-options.ts';
+import { UsageError } from '../../lib/command-line/exit-codes.ts';
+import { integer, time } from '../../lib/command-line/numbers.ts';
 import type { LineOptions } from '../nc/line-runner.ts';
 import { converse } from '../nc/converse.ts';
 import { TappedChannel } from '../nc/tapped-channel.ts';

@@ -2,13 +2,13 @@ import type { Command } from 'commander';
 import type { ReloadOutcome } from '../../lib/server/index.ts';
 import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { isNamed } from '../cluster/addresses.ts';
+import { isNamed } from '../../lib/command-line/addresses.ts';
 import { askNode, HttpAsker, type NodeAnswer } from '../cluster/ask-node.ts';
-import { connectOptions } from '../cluster/connect-options.ts';
-import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
-import { ExitCode } from '../command-line/exit-codes.ts';
-import { withOwnCommand } from '../command-line/own-command.ts';
-import { printLine } from '../terminal/print.ts';
+import { connectOptions } from '../../lib/command-line/connect-options.ts';
+import { clusterOptions, type ClusterOptions } from '../../lib/command-line/cluster-options.ts';
+import { ExitCode } from '../../lib/command-line/exit-codes.ts';
+import { withOwnCommand } from '../../lib/command-line/own-command.ts';
+import { printLine } from '../../lib/command-line/print.ts';
 
 export function register(program: Command): void {
   const reload = program

@@ -1,6 +1,6 @@
 import type { Command } from 'commander';
 import { startThreads } from '../../lib/log/thread/worker-thread.ts';
-import { showVariables, unusedVariables } from '../command-line/environment.ts';
+import { showVariables, unusedVariables } from '../node/environment.ts';
 import { dataDirOf, type StartOptions, startOptions } from '../node/start-options.ts';
 
 export function register(program: Command): void {

@@ -8,10 +8,10 @@ import { PeerFeature } from '../../protocol/peer/peer-handshake.ts';
 import { askNode } from '../cluster/ask-node.ts';
 import { advice, findCluster, type FoundNode, noAnswer } from '../cluster/find-nodes.ts';
 import { type NodeReport, nodeTable } from '../cluster/node-table.ts';
-import { clusterOptions, type ClusterOptions } from '../command-line/cluster-options.ts';
-import { ExitCode } from '../command-line/exit-codes.ts';
-import { withOwnCommand } from '../command-line/own-command.ts';
-import { printError, printLine } from '../terminal/print.ts';
+import { clusterOptions, type ClusterOptions } from '../../lib/command-line/cluster-options.ts';
+import { ExitCode } from '../../lib/command-line/exit-codes.ts';
+import { withOwnCommand } from '../../lib/command-line/own-command.ts';
+import { printError, printLine } from '../../lib/command-line/print.ts';
 
 /** Adds the commands that look at a running cluster. */
 export function register(program: Command): void {

@@ -10,8 +10,8 @@ import {
   readIdentities,
 } from '../../lib/server/access/identities.ts';
 import { type Right, Rights } from '../../protocol/constants.ts';
-import { asUsage, UsageError } from '../command-line/exit-codes.ts';
-import { printLine } from '../terminal/print.ts';
+import { asUsage, UsageError } from '../../lib/command-line/exit-codes.ts';
+import { printLine } from '../../lib/command-line/print.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 
 export function register(program: Command): void {

@@ -11,11 +11,11 @@ import { describeState, type StateDescription } from '../../lib/machine/sessions
 import { oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { errorIn, HttpAsker, readText } from '../cluster/ask-node.ts';
-import { connectOptions } from '../cluster/connect-options.ts';
-import type { ClusterOptions } from '../command-line/cluster-options.ts';
-import { ExitCode, isOfDisk, UsageError, describeFailure } from '../command-line/exit-codes.ts';
-import { isoTime, printLine } from '../terminal/print.ts';
-import { SIGNALS } from '../terminal/stop-signals.ts';
+import { connectOptions } from '../../lib/command-line/connect-options.ts';
+import type { ClusterOptions } from '../../lib/command-line/cluster-options.ts';
+import { ExitCode, isOfDisk, UsageError, describeFailure } from '../../lib/command-line/exit-codes.ts';
+import { isoTime, printLine } from '../../lib/command-line/print.ts';
+import { SIGNALS } from '../../lib/command-line/stop-signals.ts';
 import { firstConfig, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 
 export interface BackupCommandOptions extends ClusterOptions {

@@ -11,8 +11,8 @@ import {
 } from '../../lib/log/directory/inspect-directory.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
 import { oneLine } from '../../lib/util/text.ts';
-import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
-import { isoTime, printLine } from '../terminal/print.ts';
+import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
+import { isoTime, printLine } from '../../lib/command-line/print.ts';
 
 export interface InspectOptions {
   readonly json?: boolean;

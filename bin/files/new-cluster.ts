@@ -9,10 +9,10 @@ import type { Config, Member } from '../../lib/core/types.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
 import { counted, oneLine, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { clientPorts, peerList } from '../cluster/addresses.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
-import { ownCommand } from '../command-line/own-command.ts';
-import { printLine } from '../terminal/print.ts';
+import { clientPorts, peerList } from '../../lib/command-line/addresses.ts';
+import { UsageError } from '../../lib/command-line/exit-codes.ts';
+import { ownCommand } from '../../lib/command-line/own-command.ts';
+import { printLine } from '../../lib/command-line/print.ts';
 
 /** Options of the commands that write the data directories of a new cluster. */
 export interface NewClusterOptions {

@@ -16,8 +16,8 @@ import { SERVICES } from '../../lib/built-in/services.ts';
 import { namedNodes, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { encodeConfig } from '../../protocol/peer/config-codec.ts';
-import { ExitCode, UsageError } from '../command-line/exit-codes.ts';
-import { isoTime, printError, printLine } from '../terminal/print.ts';
+import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
+import { isoTime, printError, printLine } from '../../lib/command-line/print.ts';
 import {
   firstConfig,
   type NewCluster,

@@ -3,10 +3,10 @@ import { closeSync, mkdirSync, openSync, renameSync, statSync } from 'node:fs';
 import path from 'node:path';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { withHugePages } from '../node/huge-pages.ts';
-import type { LocalNode } from '../cluster/addresses.ts';
+import type { LocalNode } from '../../lib/command-line/addresses.ts';
 import type { NodeReport } from '../cluster/node-table.ts';
 import type { FromNode, ToNode } from '../node/supervisor.ts';
-import { SUPERVISED } from '../command-line/environment.ts';
+import { SUPERVISED } from '../node/environment.ts';
 
 export interface ChildEvents {
   /** Called when the node serves clients, or has learned of another leader. */

@@ -1,7 +1,7 @@
 import path from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { ChildNode } from './child-node.ts';
-import type { LocalNode } from '../cluster/addresses.ts';
+import type { LocalNode } from '../../lib/command-line/addresses.ts';
 import type { NodeReport } from '../cluster/node-table.ts';
 import type { ControlReply, ControlRequest } from './control.ts';
 

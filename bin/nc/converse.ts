@@ -3,9 +3,9 @@ import type { Readable, Writable } from 'node:stream';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { Client } from '../../lib/client/index.ts';
-import { GRACE_MS } from '../cluster/with-client.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
-import { inUtf8 } from '../terminal/input.ts';
+import { GRACE_MS } from '../../lib/command-line/with-client.ts';
+import { UsageError } from '../../lib/command-line/exit-codes.ts';
+import { inUtf8 } from '../../lib/command-line/input.ts';
 import { type LineOptions, LineRunner } from './line-runner.ts';
 
 /** The largest frame a node accepts, with some room for the command's words. */

@@ -10,9 +10,9 @@ import { malformed, type OperationRequest } from '../../lib/operations/operation
 import { emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
 import { firstWordOf, usageOf } from '../../lib/operations/words.ts';
 import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
-import { ExitCode, describeFailure } from '../command-line/exit-codes.ts';
-import { TO_UTF8 } from '../terminal/input.ts';
-import { printError, rescue, type Taken, visibleText } from '../terminal/print.ts';
+import { ExitCode, describeFailure } from '../../lib/command-line/exit-codes.ts';
+import { TO_UTF8 } from '../../lib/command-line/input.ts';
+import { printError, rescue, type Taken, visibleText } from '../../lib/command-line/print.ts';
 
 export interface LineOptions {
   readonly timeout: number;

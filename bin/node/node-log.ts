@@ -2,8 +2,8 @@ import { fstatSync, write, writeSync } from 'node:fs';
 import { styleText } from 'node:util';
 import { type Logger, pino } from 'pino';
 import { oneLine } from '../../lib/util/text.ts';
-import { withOwnCommand } from '../command-line/own-command.ts';
-import { visibleText } from '../terminal/print.ts';
+import { withOwnCommand } from '../../lib/command-line/own-command.ts';
+import { visibleText } from '../../lib/command-line/print.ts';
 import type { StartOptions } from './start-options.ts';
 
 export interface NodeLog {

@@ -11,8 +11,8 @@ import type {
 import { checkStatsd, STATSD_PORT } from '../../lib/server/metrics/statsd-settings.ts';
 import { counted } from '../../lib/util/text.ts';
 import { formatAddress, parseAddress } from '../../protocol/address.ts';
-import { oneAddress, peerAddress, peerList } from '../cluster/addresses.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
+import { oneAddress, peerAddress, peerList } from '../../lib/command-line/addresses.ts';
+import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { dataDirOf, type NumberedOptions, setByFlags, type StartOptions } from './start-options.ts';
 
 /* Converts flags to the options of the library where that takes more than their declarations say. */

@@ -6,13 +6,13 @@ import { RaftNode } from '../../lib/built-in/node.ts';
 import { shellCommand } from '../../lib/util/text.ts';
 import type { Server } from '../../lib/server/index.ts';
 import { dataDirOf, AUTO, type NumberedOptions, type StartOptions } from './start-options.ts';
-import { ExitCode, describeFailure } from '../command-line/exit-codes.ts';
+import { ExitCode, describeFailure } from '../../lib/command-line/exit-codes.ts';
 import { tuneV8 } from './tune-v8.ts';
 import { createLog, type NodeLog } from './node-log.ts';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { nodeSettings, serverSettings, withOwnNumber } from './node-settings.ts';
 import { RecoveryBar } from './recovery-bar.ts';
-import { StopSignals } from '../terminal/stop-signals.ts';
+import { StopSignals } from '../../lib/command-line/stop-signals.ts';
 import { Supervisor } from './supervisor.ts';
 
 const UNUSED = 'these environment variables are not settings of a node';

@@ -11,8 +11,8 @@ import type {
 import { networksOf } from '../../lib/server/proxies.ts';
 import { MAX_REST_MS } from '../../protocol/constants.ts';
 import { MAX_PRIORITY } from '../../protocol/peer/peer-handshake.ts';
-import { asUsage } from '../command-line/exit-codes.ts';
-import { integer, time } from '../command-line/numbers.ts';
+import { asUsage } from '../../lib/command-line/exit-codes.ts';
+import { integer, time } from '../../lib/command-line/numbers.ts';
 
 /** The value of `--id` for a node whose number is in its data directory, or is assigned if the directory is empty. */
 export const AUTO = 'auto';

@@ -2,7 +2,7 @@ import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { Requests } from '../../lib/node/api/requests.ts';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
-import { SUPERVISED } from '../command-line/environment.ts';
+import { SUPERVISED } from './environment.ts';
 
 /**
  * Connects a node to the `cordwood local up` that started it: reports events and receives commands. Without a

@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { Readable } from 'node:stream';
 import t from 'tap';
-import { addressList, clientPorts, clusterAddresses } from '../../bin/cluster/addresses.ts';
+import { addressList, clientPorts, clusterAddresses } from '../../lib/command-line/addresses.ts';
 import { type FoundNode, withoutGuesses } from '../../bin/cluster/find-nodes.ts';
 import {
   ExitCode,
@@ -10,14 +10,14 @@ import {
   systemError,
   UsageError,
   describeFailure,
-} from '../../bin/command-line/exit-codes.ts';
+} from '../../lib/command-line/exit-codes.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
 import { humanLine } from '../../bin/node/node-log.ts';
 import { onlyReads } from '../../bin/main.ts';
 import { splitLines } from '../../bin/nc/converse.ts';
 import { nodeSettings } from '../../bin/node/node-settings.ts';
 import { type NumberedOptions, proxyNetworks } from '../../bin/node/start-options.ts';
-import { joinLists } from '../../bin/command-line/arguments.ts';
+import { joinLists } from '../../lib/command-line/arguments.ts';
 import { oneLine, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import fc, { anyCharacter } from '../support/fast-check.ts';

@@ -7,7 +7,7 @@ import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import type { Test } from 'tap';
 import { controlSocketPath, sendControl, serveControl, type ControlReply } from '../../bin/local/control.ts';
-import { localLayout } from '../../bin/cluster/addresses.ts';
+import { localLayout } from '../../lib/command-line/addresses.ts';
 import { LocalCluster } from '../../bin/local/local-cluster.ts';
 import { checkPorts } from '../../bin/commands/local.ts';
 import { nodeTable } from '../../bin/cluster/node-table.ts';

@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import path from 'node:path';
 import t from 'tap';
-import { isShellOfNpm } from '../../bin/terminal/stop-signals.ts';
+import { isShellOfNpm } from '../../lib/command-line/stop-signals.ts';
 import { Client } from '../../lib/client/index.ts';
 import { startServer } from '../../lib/server/index.ts';
 import { freePortRange } from '../support/free-ports.ts';

@@ -6,7 +6,7 @@ import t from 'tap';
 import { parse, parseAllDocuments } from 'yaml';
 import { register as registerBackup } from '../../bin/commands/files.ts';
 import { register as registerStart } from '../../bin/commands/start.ts';
-import { readEnvironment, variableOf } from '../../bin/command-line/environment.ts';
+import { readEnvironment, variableOf } from '../../bin/node/environment.ts';
 import { root } from '../support/root.ts';
 
 const DEPLOY = path.join(root, 'deploy');

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
-import { ExitCode } from '../../bin/command-line/exit-codes.ts';
+import { ExitCode } from '../../lib/command-line/exit-codes.ts';
 import * as wire from '../../protocol/constants.ts';
 import * as published from '../../protocol/index.ts';
 import { ErrorCodes } from '../../protocol/errors.ts';

@@ -27,6 +27,7 @@ const LAYERS = [
   'lib/client',
   'lib/operations',
   'lib/server',
+  'lib/command-line',
   'lib/data',
   'lib/built-in',
   'lib/dapr',
@@ -49,7 +50,7 @@ const TYPE_NEEDS = new Map([
 ]);
 
 const LIBRARY_PACKAGES = new Set(['@msgpack/msgpack', 'piscina']);
-const ANY_PACKAGE = new Set(['bin', 'lib/server', 'lib/dapr']);
+const ANY_PACKAGE = new Set(['bin', 'lib/server', 'lib/command-line', 'lib/dapr']);
 const PURE = ['lib/bytes/', 'lib/data/crdts/state/'];
 const PURE_MODULES = new Set(['node:buffer']);
 const KNOW_THE_DRIVER = ['lib/node/node.ts', 'lib/node/driver/turn.ts', 'lib/node/driver/peer-events.ts'];
@@ -77,8 +78,8 @@ function checkPackage(file, specifier, typeOnly) {
   if (specifier.startsWith('node:')) return undefined;
   const name = packageOf(specifier);
   if (name === 'cordwood') return `import '${specifier}' by its relative path`;
-  // The types of an optional peer load nothing.
-  if (from === 'lib/data' && typeOnly) return undefined;
+  // Types load nothing.
+  if (['lib/data', 'lib/built-in'].includes(from) && typeOnly) return undefined;
   if (ANY_PACKAGE.has(from) || LIBRARY_PACKAGES.has(name)) return undefined;
   return `package '${name}' is only for ${[...ANY_PACKAGE].join(', ')}, not for ${from}`;
 }

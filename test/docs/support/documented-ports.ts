@@ -1,4 +1,4 @@
-import { localLayout } from '../../../bin/cluster/addresses.ts';
+import { localLayout } from '../../../lib/command-line/addresses.ts';
 import { freePortRange, freePorts } from '../../support/free-ports.ts';
 
 /** Where documents write a port: behind an address, an option, or a property. */

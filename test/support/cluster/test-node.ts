@@ -3,7 +3,7 @@ import { closeSync, existsSync, openSync, readFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { type ClientRequest, get } from 'node:http';
 import path from 'node:path';
-import { SUPERVISED } from '../../../bin/command-line/environment.ts';
+import { SUPERVISED } from '../../../bin/node/environment.ts';
 import { killAtExit, PROGRAM } from '../run-program.ts';
 import type { NodeStatus } from '../../../lib/node/status/status.ts';
 

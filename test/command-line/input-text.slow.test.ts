@@ -1,8 +1,8 @@
 import { PassThrough, Readable } from 'node:stream';
 import t from 'tap';
-import { foreignLine, inUtf8, looksLikeText, readValues, unmarked } from '../../../bin/terminal/input.ts';
-import { VOCABULARY } from '../../../lib/built-in/vocabulary.ts';
-import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { foreignLine, inUtf8, looksLikeText, readValues, unmarked } from '../../lib/command-line/input.ts';
+import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
+import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
 
 const utf16be = (text: string): Buffer => Buffer.from(text, 'utf16le').swap16();
 const marked = {

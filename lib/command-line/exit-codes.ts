@@ -1,6 +1,6 @@
-import { PATH_FAULTS } from '../../lib/log/disk/disk-error.ts';
-import { removedDirectory } from '../../lib/log/working-directory.ts';
-import { oneLine } from '../../lib/util/text.ts';
+import { PATH_FAULTS } from '../log/disk/disk-error.ts';
+import { removedDirectory } from '../log/working-directory.ts';
+import { oneLine } from '../util/text.ts';
 import { CordwoodError, type ErrorCode, messageOf, type Outcome } from '../../protocol/errors.ts';
 import { withOwnCommand } from './own-command.ts';
 

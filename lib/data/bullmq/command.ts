@@ -1,20 +1,17 @@
 import type { Command } from 'commander';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { Client } from '../../client/client.ts';
-import type { ClientOptions } from '../../client/options.ts';
+import {
+  type ConnectionOptions,
+  connectionOptions,
+  namespaceOption,
+} from '../../command-line/cluster-options.ts';
+import { connectOptions } from '../../command-line/connect-options.ts';
+import { printError, printLine } from '../../command-line/print.ts';
 import { copyFromRedis, describeCopy } from './copy-from-redis.ts';
 
-/** What all commands of `cordwood` share. */
-export interface CommandDeps<Options> {
-  /** Adds `--addr`, `--namespace` and the other options for reaching the data. */
-  connectionOptions(command: Command): Command;
-  connectOptions(options: Options): ClientOptions;
-  printLine(line: string): void;
-  printError(line: string): void;
-}
-
 /** Adds `cordwood bullmq copy`. */
-export function register<Options>(program: Command, deps: CommandDeps<Options>): void {
+export function register(program: Command): void {
   const copy = program
     .command('bullmq')
     .summary("move BullMQ's queues from Redis")
@@ -29,12 +26,10 @@ export function register<Options>(program: Command, deps: CommandDeps<Options>):
     .requiredOption('--redis <url>', 'the Redis that has them, such as redis://host:6379/0')
     .option('--prefix <prefix>', "BullMQ's prefix of the queues", 'bull')
     .option('--ids-only', 'copy and pause nothing: only let new ids begin above those of Redis');
-  deps
-    .connectionOptions(copy)
-    .action((names: string[], options: Options & CopyCommandOptions) => runCopy(names, options, deps));
+  connectionOptions(namespaceOption(copy)).action(runCopy);
 }
 
-interface CopyCommandOptions {
+interface CopyCommandOptions extends ConnectionOptions {
   readonly redis: string;
   readonly prefix: string;
   readonly idsOnly?: true;
@@ -43,11 +38,7 @@ interface CopyCommandOptions {
 /** Like a client of the cluster, the command does not wait for a Redis that cannot be reached. */
 const ONE_TRY = { retryStrategy: () => null, maxRetriesPerRequest: 0 };
 
-async function runCopy<Options>(
-  names: string[],
-  options: Options & CopyCommandOptions,
-  deps: CommandDeps<Options>,
-): Promise<void> {
+async function runCopy(names: string[], options: CopyCommandOptions): Promise<void> {
   const { redis: url, prefix, idsOnly } = options;
   // eslint-disable-next-line cordwood/layers -- an optional peer, loaded only when this command runs
   const { Queue } = await import('bullmq').catch((cause: unknown) => {
@@ -55,17 +46,17 @@ async function runCopy<Options>(
       cause,
     });
   });
-  const client = await Client.connect(deps.connectOptions(options));
+  const client = await Client.connect(connectOptions(options));
   const queues = names.map((name) =>
     new Queue(name, { connection: { url, ...ONE_TRY }, prefix, skipMetasUpdate: true }).on('error', (error) =>
-      deps.printError(`Redis: ${error.message}`),
+      printError(`Redis: ${error.message}`),
     ),
   );
   try {
     const onWait = (queue: string, ids: readonly string[]): void =>
-      deps.printError(`${queue}: waiting for the active jobs ${ids.slice(0, 10).join(', ')}`);
+      printError(`${queue}: waiting for the active jobs ${ids.slice(0, 10).join(', ')}`);
     const reports = await copyFromRedis(queues, client, { idsOnly, onWait });
-    for (const line of reports.flatMap(describeCopy)) deps.printLine(line);
+    for (const line of reports.flatMap(describeCopy)) printLine(line);
     if (reports.some(({ leftBehind, relatedQueues }) => leftBehind.length + relatedQueues.length > 0))
       process.exitCode = 1;
   } finally {

@@ -3,10 +3,10 @@ import { existsSync, mkdirSync } from 'node:fs';
 import { homedir } from 'node:os';
 import path from 'node:path';
 import t from 'tap';
-import { register } from '../../../bin/commands/start.ts';
-import { readEnvironment, unusedVariables } from '../../../bin/command-line/environment.ts';
-import { acceptQuotes, pathOf, readPaths } from '../../../bin/command-line/arguments.ts';
-import { testDir } from '../../support/test-dir.ts';
+import { register } from '../../bin/commands/start.ts';
+import { readEnvironment, unusedVariables } from '../../bin/node/environment.ts';
+import { acceptQuotes, pathOf, readPaths } from '../../lib/command-line/arguments.ts';
+import { testDir } from '../support/test-dir.ts';
 
 const PLAIN = { CORDWOOD_ID: '3', CORDWOOD_CLUSTER: 'a:1', CORDWOOD_PORT: '5' };
 

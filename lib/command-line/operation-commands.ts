@@ -1,36 +1,23 @@
 import { Argument, type Command, Option } from 'commander';
-import {
-  type OperationRequest,
-  parseField,
-  requestOf,
-  viewOf,
-} from '../../lib/operations/operation-request.ts';
-import { eachPage, emptyText, itemsOf, runWhole } from '../../lib/operations/run-operation.ts';
-import { bareValues, jsonText, shownOf, textLines } from '../../lib/operations/show-result.ts';
-import { addValues, flagOf, type Syntax, wordOf } from '../../lib/operations/words.ts';
-import { VOCABULARY } from '../../lib/built-in/vocabulary.ts';
-import { oneLine } from '../../lib/util/text.ts';
+import { type OperationRequest, parseField, requestOf, viewOf } from '../operations/operation-request.ts';
+import { eachPage, emptyText, itemsOf, runWhole } from '../operations/run-operation.ts';
+import { bareValues, jsonText, shownOf, textLines } from '../operations/show-result.ts';
+import { addValues, flagOf, type Syntax, type Vocabulary, wordOf } from '../operations/words.ts';
+import { oneLine } from '../util/text.ts';
 import type { Field } from '../../protocol/operations/fields.ts';
 import type { Fields, Operation, Result } from '../../protocol/operations/operation.ts';
-import { withClient } from '../cluster/with-client.ts';
-import {
-  clusterOptions,
-  namespaceOption,
-  type ClusterOptions,
-  idempotencyKey,
-} from '../command-line/cluster-options.ts';
-import { asUsage, ExitCode, NegativeAnswer } from '../command-line/exit-codes.ts';
-import { warnIfShort } from '../command-line/numbers.ts';
-import { readValues } from '../terminal/input.ts';
-import { printLine, printOn, printValues } from '../terminal/print.ts';
-import { dataTypeOf } from '../../lib/operations/data-type.ts';
+import { withClient } from './with-client.ts';
+import { clusterOptions, namespaceOption, type ClusterOptions, idempotencyKey } from './cluster-options.ts';
+import { asUsage, ExitCode, NegativeAnswer } from './exit-codes.ts';
+import { warnIfShort } from './numbers.ts';
+import { readValues } from './input.ts';
+import { printLine, printOn, printValues } from './print.ts';
+import { dataTypeOf } from '../operations/data-type.ts';
 
 /** Adds the commands of the tables of operations: all of them, or those that begin with the word `only`. */
-export function register(program: Command, only?: string): void {
-  for (const word of only === undefined
-    ? new Set(VOCABULARY.commands.map(({ words }) => words[0]!))
-    : [only]) {
-    const all = VOCABULARY.commands.filter(({ words }) => words[0] === word);
+export function registerOperations(program: Command, { commands }: Vocabulary, only?: string): void {
+  for (const word of only === undefined ? new Set(commands.map(({ words }) => words[0]!)) : [only]) {
+    const all = commands.filter(({ words }) => words[0] === word);
     const { group } = all[0]!.operation.table;
     const parent =
       group === undefined ? program : program.command(word).summary(group.summary).description(group.help);

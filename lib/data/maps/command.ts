@@ -1,12 +1,12 @@
 import type { Command } from 'commander';
-import { retry } from '../../lib/client/retry.ts';
-import { MapChanges, typeOf } from '../../lib/data/maps/map-changes.ts';
-import { cellOf, jsonText } from '../../lib/operations/show-result.ts';
-import { systemRuntime } from '../../lib/util/runtime.ts';
-import { withClient } from '../cluster/with-client.ts';
-import { clusterOptions, namespaceOption, type ClusterOptions } from '../command-line/cluster-options.ts';
-import { integer } from '../command-line/numbers.ts';
-import { printOn } from '../terminal/print.ts';
+import { retry } from '../../client/retry.ts';
+import { MapChanges, typeOf } from './map-changes.ts';
+import { cellOf, jsonText } from '../../operations/show-result.ts';
+import { systemRuntime } from '../../util/runtime.ts';
+import { withClient } from '../../command-line/with-client.ts';
+import { clusterOptions, namespaceOption, type ClusterOptions } from '../../command-line/cluster-options.ts';
+import { integer } from '../../command-line/numbers.ts';
+import { printOn } from '../../command-line/print.ts';
 
 interface WatchOptions extends ClusterOptions {
   readonly after?: number;

@@ -1,6 +1,6 @@
 import { once } from 'node:events';
 import t from 'tap';
-import { hasTerminal, StopSignals } from '../../../bin/terminal/stop-signals.ts';
+import { hasTerminal, StopSignals } from '../../lib/command-line/stop-signals.ts';
 
 function listen(hangsUp: boolean, copiesMs: number): { signals: StopSignals; heard: (string | number)[] } {
   const heard: (string | number)[] = [];

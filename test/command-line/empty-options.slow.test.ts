@@ -1,7 +1,7 @@
 import { Command } from 'commander';
 import t from 'tap';
-import { clusterAddresses } from '../../../bin/cluster/addresses.ts';
-import { main } from '../../../bin/main.ts';
+import { clusterAddresses } from '../../lib/command-line/addresses.ts';
+import { main } from '../../bin/main.ts';
 
 /** What the command says and ends with; nothing is sent, because all of it is refused before. */
 async function run(...args: string[]): Promise<{ code: number; said: string }> {
@@ -53,7 +53,7 @@ t.test('an empty option or argument is refused before anything is done', async (
 t.test('every option that takes a text is refused when it is empty', async (t) => {
   // Those that mean the same without it.
   const mayBeEmpty = ['--after', '--cluster-name'];
-  const { refuseEmpty } = await import('../../../bin/command-line/arguments.ts');
+  const { refuseEmpty } = await import('../../lib/command-line/arguments.ts');
   for (const flag of ['--anything', ...mayBeEmpty]) {
     const command = new Command('x').option(`${flag} <text>`).action(() => undefined);
     command.parse([flag, ''], { from: 'user' });

@@ -1,8 +1,9 @@
-import type { Client, ClientOptions } from '../../lib/client/index.ts';
+import type { Client } from '../client/client.ts';
+import type { ClientOptions } from '../client/options.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import type { ClusterOptions } from '../command-line/cluster-options.ts';
+import type { ClusterOptions } from './cluster-options.ts';
 import { connectOptions } from './connect-options.ts';
-import { StopSignals } from '../terminal/stop-signals.ts';
+import { StopSignals } from './stop-signals.ts';
 
 type Work<T = void> = (client: Client, call: { readonly timeoutMs: number }) => Promise<T>;
 
@@ -19,7 +20,7 @@ export async function whileConnected<T>(
 ): Promise<T> {
   const timeoutMs = options.timeout;
   // Loaded here, so that help and mistakes in a command line need not wait for it.
-  const { Client } = await import('../../lib/client/index.ts');
+  const { Client } = await import('../client/client.ts');
   const client = await Client.connect({
     ...connectOptions(options),
     timeoutMs,

@@ -1,9 +1,9 @@
 import { Command, type Option } from 'commander';
 import t from 'tap';
-import { register } from '../../../bin/commands/start.ts';
-import { readEnvironment, variableOf } from '../../../bin/command-line/environment.ts';
-import { refuseEmpty } from '../../../bin/command-line/arguments.ts';
-import { cordwood } from '../../support/run-program.ts';
+import { register } from '../../bin/commands/start.ts';
+import { readEnvironment, variableOf } from '../../bin/node/environment.ts';
+import { refuseEmpty } from '../../lib/command-line/arguments.ts';
+import { cordwood } from '../support/run-program.ts';
 
 const NEEDED = { CORDWOOD_ID: '1', CORDWOOD_CLUSTER: '127.0.0.1:1', CORDWOOD_PORT: '5' };
 

@@ -1,28 +1,24 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import type { Command } from 'commander';
-import type { Client, HeldLock } from '../../lib/client/index.ts';
-import { oneLine } from '../../lib/util/text.ts';
-import { CordwoodError } from '../../protocol/errors.ts';
-import {
-  DEFAULT_LEASE_MS,
-  Locks,
-  MAX_LEASE_MS,
-  MAX_LOCK_DELAY_MS,
-  MAX_PERMITS,
-} from '../../lib/data/locks/operations.ts';
-import { whileConnected, withClient } from '../cluster/with-client.ts';
+import type { Client } from '../../client/client.ts';
+import type { HeldLock } from './client/held-lock.ts';
+import { Lock } from './client/lock.ts';
+import { oneLine } from '../../util/text.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { DEFAULT_LEASE_MS, Locks, MAX_LEASE_MS, MAX_LOCK_DELAY_MS, MAX_PERMITS } from './operations.ts';
+import { whileConnected, withClient } from '../../command-line/with-client.ts';
 import {
   clusterOptions,
   namespaceOption,
   stayInNamespace,
   type ClusterOptions,
-} from '../command-line/cluster-options.ts';
-import { NegativeAnswer, UsageError } from '../command-line/exit-codes.ts';
-import { integer, time, toStderr } from '../command-line/numbers.ts';
-import { runCommand } from './operations.ts';
-import { printError, printLine } from '../terminal/print.ts';
-import { whenNpmStops } from '../terminal/stop-signals.ts';
+} from '../../command-line/cluster-options.ts';
+import { NegativeAnswer, UsageError } from '../../command-line/exit-codes.ts';
+import { integer, time, toStderr } from '../../command-line/numbers.ts';
+import { runCommand } from '../../command-line/operation-commands.ts';
+import { printError, printLine } from '../../command-line/print.ts';
+import { whenNpmStops } from '../../command-line/stop-signals.ts';
 
 const LONGEST_WAIT_MS = 0x7fffffff;
 /** How long a program has to end after the lock is lost. */
@@ -124,7 +120,7 @@ async function runProgram(
   let held: HeldLock | undefined;
   try {
     const options = { ttlMs: ttl, waitMs: wait, delayMs: delay, signal: stopping.signal };
-    held = await client.semaphore(name, permits).acquire(options);
+    held = await new Lock(client.partCalls, name, permits).acquire(options);
     stopping.signal.throwIfAborted();
     const env = { ...process.env, CORDWOOD_LOCK: `${name}:${held.token}` };
     child = spawn(file, args, { stdio: 'inherit', env });
@@ -165,7 +161,7 @@ async function endOf(child: ChildProcess, lost: AbortSignal): Promise<number> {
 }
 
 async function printHolders(client: Client, name: string, { json }: LockOptions): Promise<void> {
-  const state = await client.lock(name).state();
+  const state = await new Lock(client.partCalls, name, 1).state();
   if (json === true) printLine(JSON.stringify(state));
   else for (const { token, owner } of state.holders) printLine(`${token}\t${oneLine(owner)}`);
   if (state.holders.length === 0)

@@ -1,7 +1,7 @@
 import { type Command, Help, type Option } from 'commander';
 import { nearName, unquoted } from '../../lib/util/text.ts';
-import { MAY_BE_EMPTY } from './arguments.ts';
-import { UsageError } from './exit-codes.ts';
+import { MAY_BE_EMPTY } from '../../lib/command-line/arguments.ts';
+import { UsageError } from '../../lib/command-line/exit-codes.ts';
 
 /** Environment variable that tells a node's process that its parent is the supervisor of a local cluster. */
 export const SUPERVISED = 'CORDWOOD_SUPERVISED';

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { time } from '../../../bin/command-line/numbers.ts';
+import { time } from '../../lib/command-line/numbers.ts';
 
 t.test('a time may name its unit, and means what it did without one', async (t) => {
   const ms = time('--lease', { min: 1, max: 86_400_000 });

@@ -1,5 +1,5 @@
 import path from 'node:path';
-import { oneLine } from '../../lib/util/text.ts';
+import { oneLine } from '../util/text.ts';
 import {
   type AddressDefaults,
   DEFAULT_CLIENT_PORT,
@@ -8,7 +8,7 @@ import {
   parseAddress,
   splitAddresses,
 } from '../../protocol/address.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
+import { UsageError } from './exit-codes.ts';
 
 /** Addresses of the cluster: from `--addr`, else from CORDWOOD_ADDR, else the five nodes of `cordwood local up`. */
 export function clusterAddresses(given: string | undefined): string[] {

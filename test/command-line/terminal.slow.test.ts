@@ -2,12 +2,12 @@
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import t from 'tap';
-import { converse } from '../../../bin/nc/converse.ts';
-import { visibleText } from '../../../bin/terminal/print.ts';
-import { Client } from '../../../lib/client/index.ts';
-import { startServer } from '../../../lib/server/index.ts';
-import { FakeNode } from '../../server/support/fake-node.ts';
-import { CommandHost } from '../support/run-command.ts';
+import { converse } from '../../bin/nc/converse.ts';
+import { visibleText } from '../../lib/command-line/print.ts';
+import { Client } from '../../lib/client/index.ts';
+import { startServer } from '../../lib/server/index.ts';
+import { FakeNode } from '../server/support/fake-node.ts';
+import { CommandHost } from '../bin/support/run-command.ts';
 
 /** Clears the screen, in both ways to write that, sets a title, goes back in the line, and turns the rest round. */
 const HOSTILE = 'a\u001b[2J\u009b2J\u001b]0;title\u0007\r\u007f\u202eb';

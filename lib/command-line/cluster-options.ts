@@ -1,5 +1,5 @@
 import type { Command } from 'commander';
-import { parseKey } from '../../lib/operations/operation-request.ts';
+import { parseKey } from '../operations/operation-request.ts';
 import { asUsage } from './exit-codes.ts';
 import { time } from './numbers.ts';
 

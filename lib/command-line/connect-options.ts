@@ -1,11 +1,11 @@
-import type { ClientOptions } from '../../lib/client/index.ts';
+import type { ClientOptions } from '../client/options.ts';
 import { splitAddresses } from '../../protocol/address.ts';
-import { pathOf } from '../command-line/arguments.ts';
-import type { ConnectionOptions } from '../command-line/cluster-options.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
+import { pathOf } from './arguments.ts';
+import type { ConnectionOptions } from './cluster-options.ts';
+import { UsageError } from './exit-codes.ts';
 import { clientList, clusterAddresses } from './addresses.ts';
 import { isNamespace, NAMESPACE_FORM } from '../../protocol/namespaces.ts';
-import { givenOf } from '../../lib/util/check-options.ts';
+import { givenOf } from '../util/check-options.ts';
 
 /** The options that a client needs to connect: addresses, encryption and token. */
 export type ConnectOptions = Pick<ClientOptions, 'addresses' | 'tls' | 'token' | 'tokenFile' | 'namespace'>;

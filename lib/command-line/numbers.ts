@@ -1,4 +1,4 @@
-import { millisecondsOf } from '../../lib/operations/operation-request.ts';
+import { millisecondsOf } from '../operations/operation-request.ts';
 import { UsageError } from './exit-codes.ts';
 
 /**

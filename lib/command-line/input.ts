@@ -1,11 +1,11 @@
 import { isUtf8 } from 'node:buffer';
 import { TextDecoder } from 'node:util';
-import { hasUtf8Mark, markedUtf16, utf16Of } from '../../lib/bytes/marked-text.ts';
-import { textValue } from '../../lib/operations/encoded-value.ts';
-import { parseJson } from '../../lib/operations/operation-request.ts';
+import { hasUtf8Mark, markedUtf16, utf16Of } from '../bytes/marked-text.ts';
+import { textValue } from '../operations/encoded-value.ts';
+import { parseJson } from '../operations/operation-request.ts';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { asUsage, UsageError } from '../command-line/exit-codes.ts';
+import { asUsage, UsageError } from './exit-codes.ts';
 import { printError } from './print.ts';
 
 /**

@@ -1,5 +1,5 @@
 import t from 'tap';
-import { clientList } from '../../../bin/cluster/addresses.ts';
+import { clientList } from '../../lib/command-line/addresses.ts';
 
 t.test('a command says once that it has added the default port', async (t) => {
   const written = t.capture(process.stderr, 'write');

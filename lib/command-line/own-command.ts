@@ -1,5 +1,5 @@
 import path from 'node:path';
-import { shellCommand } from '../../lib/util/text.ts';
+import { shellCommand } from '../util/text.ts';
 
 /** Returns how this command was called, so that printed commands can be pasted. */
 export function ownCommand(): string {

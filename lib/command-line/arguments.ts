@@ -2,7 +2,7 @@ import { existsSync } from 'node:fs';
 import { homedir } from 'node:os';
 import path from 'node:path';
 import type { Command } from 'commander';
-import { unquoted } from '../../lib/util/text.ts';
+import { unquoted } from '../util/text.ts';
 import { UsageError } from './exit-codes.ts';
 
 /*

@@ -1,7 +1,7 @@
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs';
-import { valueBytes } from '../../lib/operations/encoded-value.ts';
-import { oneLine } from '../../lib/util/text.ts';
-import { ExitCode } from '../command-line/exit-codes.ts';
+import { valueBytes } from '../operations/encoded-value.ts';
+import { oneLine } from '../util/text.ts';
+import { ExitCode } from './exit-codes.ts';
 
 /**
  * Prints a line. Characters that a terminal would interpret are escaped. This does not change JSON, where only strings

@@ -1,23 +1,24 @@
 import { isUtf8 } from 'node:buffer';
 import { spawn } from 'node:child_process';
 import type { Command } from 'commander';
-import type { Client, Job } from '../../lib/client/index.ts';
-import { valueBytes } from '../../lib/operations/encoded-value.ts';
-import { wordOf } from '../../lib/operations/words.ts';
-import { CordwoodError } from '../../protocol/errors.ts';
-import { MAX_LEASE_MS, QUEUE_SETTINGS } from '../../lib/data/queues/operations.ts';
-import { encodeValue } from '../../protocol/msgpack/msgpack.ts';
-import { whileConnected } from '../cluster/with-client.ts';
+import type { Job } from './client/job.ts';
+import { JobQueue } from './client/job-queue.ts';
+import { valueBytes } from '../../operations/encoded-value.ts';
+import { wordOf } from '../../operations/words.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { MAX_LEASE_MS, QUEUE_SETTINGS } from './operations.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { whileConnected } from '../../command-line/with-client.ts';
 import {
   clusterOptions,
   namespaceOption,
   stayInNamespace,
   type ClusterOptions,
-} from '../command-line/cluster-options.ts';
-import { UsageError } from '../command-line/exit-codes.ts';
-import { integer, time, toStderr } from '../command-line/numbers.ts';
-import { printError } from '../terminal/print.ts';
-import { StopSignals } from '../terminal/stop-signals.ts';
+} from '../../command-line/cluster-options.ts';
+import { UsageError } from '../../command-line/exit-codes.ts';
+import { integer, time, toStderr } from '../../command-line/numbers.ts';
+import { printError } from '../../command-line/print.ts';
+import { StopSignals } from '../../command-line/stop-signals.ts';
 
 /** Adds `work` to the commands that derive from the table of the queues. */
 export function register(queue: Command): void {
@@ -99,12 +100,13 @@ async function runWork(
   signals.listen();
   try {
     await whileConnected(options, async (client) => {
+      const jobs = new JobQueue(client.partCalls, queue);
       const isLooking = options.untilEmpty === true;
       const looking = isLooking
-        ? setInterval(() => void isEmpty(client, queue).then((is) => is && stop(), fail), LOOK_MS)
+        ? setInterval(() => void isEmpty(jobs).then((is) => is && stop(), fail), LOOK_MS)
         : undefined;
       try {
-        await client.queue(queue).work(handle, {
+        await jobs.work(handle, {
           concurrency: options.concurrency,
           leaseMs: options.lease,
           signal: ending.signal,
@@ -121,9 +123,9 @@ async function runWork(
 }
 
 /** False if the cluster does not answer now. Rejects if the caller may not ask, because it would never find out. */
-async function isEmpty(client: Client, queue: string): Promise<boolean> {
+async function isEmpty(jobs: JobQueue): Promise<boolean> {
   try {
-    const { waiting = 0, delayed = 0, taken = 0 } = (await client.queue(queue).status()) ?? {};
+    const { waiting = 0, delayed = 0, taken = 0 } = (await jobs.status()) ?? {};
     return waiting + delayed + taken === 0;
   } catch (error) {
     if (CordwoodError.is(error) && error.code.startsWith('UNAUTH')) throw error;
