@@ -1,6 +1,7 @@
 import type { Client, JobQueue, ReplicatedMap } from '../../lib/client/index.ts';
 import { type LoadJob, stackNames } from './load-job.ts';
 import { keyOf, PREFILL_WORKER } from './verify-puts.ts';
+import { mergedCounter } from './verify-merged.ts';
 
 /** Makes the calls of a load. */
 export class LoadCalls {
@@ -63,7 +64,7 @@ export class LoadCalls {
       case 'job':
         return pushAndWork(this.#queues.get(client)!, value);
       case 'merged':
-        return client.merged.counter(stack).add();
+        return mergedCounter(client, stack).add();
       case 'top':
         return client.top(this.#next());
       default:

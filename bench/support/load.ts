@@ -4,6 +4,7 @@ import { LoadCalls } from './load-calls.ts';
 import { type Ledger, type LoadJob, type LoadResult, MANY } from './load-job.ts';
 import { NumberSet, numberOf, ValueMaker, workerOf } from './values.ts';
 import { KEYS } from './verify-puts.ts';
+import { mergedCounter } from './verify-merged.ts';
 
 export interface LoadEvents {
   /** Called when the measured time begins, and when it ends. */
@@ -33,7 +34,7 @@ export async function runLoad(
 ): Promise<LoadResult> {
   // A node creates its journal at the first change, which must not be measured.
   if (job.operation === 'merged')
-    await Promise.all(clients.map((client) => client.merged.counter('bench-warm').add(1)));
+    await Promise.all(clients.map((client) => mergedCounter(client, 'bench-warm').add(1)));
   const load = new Load(clients, worker, job);
   const watching = new AbortController();
   const watched = job.operation === 'watch' ? load.watch(watching.signal) : null;

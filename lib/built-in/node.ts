@@ -8,7 +8,7 @@ import { SERVICES } from './services.ts';
 
 /**
  * One member of a cluster: the replicated machine, its log and its connections to the other members. It is the engine's
- * node with the built-in services, such as CRDTs, and with a default machine for replicas. One process can run many
+ * node with the built-in services, such as CRDTs, and with `builtInMachine()` as its default machine. One process can run many
  * nodes. A node listens for peers only; `startServer` adds a port for clients, and `Client.local` makes a client in the
  * same process.
  *
@@ -17,7 +17,6 @@ import { SERVICES } from './services.ts';
  *   id: 1,
  *   cluster: ['127.0.0.1:12379', '127.0.0.1:22379', '127.0.0.1:32379'],
  *   dataDir: 'data/1',
- *   machine: new StackMachine(),
  * });
  */
 export class RaftNode extends EngineNode {
@@ -28,7 +27,9 @@ export class RaftNode extends EngineNode {
    * @throws CordwoodError `BAD_OPTION`, `DIRECTORY_LOCKED`, `WRONG_CLUSTER`, `WRONG_NODE`, `LOG_DAMAGED`,
    *   `LOG_FAILED`, `ADDRESS_IN_USE` …
    */
-  static override start(options: NodeOptions): Promise<RaftNode>;
+  static override start(
+    options: Omit<NodeOptions, 'machine'> & Partial<Pick<NodeOptions, 'machine'>>,
+  ): Promise<RaftNode>;
   /**
    * Starts one of several replicas that have the same settings. In a new cluster, it resolves when all voters have met.
    *
@@ -38,9 +39,12 @@ export class RaftNode extends EngineNode {
   static override start(options: ReplicaOptions | NodeOptions): Promise<RaftNode>;
   /** @internal For the simulator and tests: runs the node on other files and another network. */
   static override start(options: EngineOptions, open: OpenEnvironment): Promise<RaftNode>;
-  static override start(options: ReplicaOptions | EngineOptions, open?: OpenEnvironment): Promise<RaftNode> {
+  static override start(
+    options: ReplicaOptions | Partial<EngineOptions>,
+    open?: OpenEnvironment,
+  ): Promise<RaftNode> {
     const defaults = { services: SERVICES, machine: builtInMachine };
-    return startNode(options, (driver) => new RaftNode(driver), defaults, open);
+    return startNode(options as EngineOptions, (driver) => new RaftNode(driver), defaults, open);
   }
 
   /** The status of this node's CRDTs; null if it can have none. */

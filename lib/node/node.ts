@@ -385,7 +385,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
 /** What an entry point of the package adds to the options of its nodes. */
 interface NodeDefaults {
   readonly services: readonly ServiceDefinition[];
-  /** Makes the machine of a replica whose options name none. */
+  /** Makes the machine of a node whose options name none. */
   readonly machine?: () => StateMachine;
 }
 
@@ -400,7 +400,17 @@ export async function startNode<Node extends RaftNode>(
   const { services: own, ...rest } = (given as EngineOptions | undefined) ?? {};
   const options = (own === undefined ? given : rest) as NodeOptions | ReplicaOptions | undefined;
   const services = [...defaults.services, ...(own ?? [])];
-  if (!isReplica(options)) return startMember(options!, services, construct, open);
+  if (!isReplica(options)) {
+    // `machine: undefined` is refused: it is probably a wrong import, and a directory keeps the machine that it began with.
+    const needsMachine =
+      defaults.machine !== undefined && options instanceof Object && !('machine' in options);
+    return startMember(
+      needsMachine ? { ...(options as NodeOptions), machine: defaults.machine() } : options!,
+      services,
+      construct,
+      open,
+    );
+  }
   const replica = { ...options, machine: options.machine ?? defaults.machine?.() };
   return startReplica(replica, (member) => startMember(member, services, construct, open));
 }

@@ -119,7 +119,6 @@ t.test('a call refuses an option of another call without which it would do somet
     [(options) => client.push('others', 1, options), ofChanges],
     [(options) => client.pushMany('others', [1], options), ofChanges],
     [(options) => client.pushMany([['others', 1]], options), ofChanges],
-    [(options) => client.merged.map('others').put('a', 1, options), { ttlMs: 60_000 }],
     [(options) => client.admin.remove(7, options), { ifRevision: 1 }],
     [(options) => map.transact({ changes: [{ key: 'a', value: 1 }] }, options), { ttlMs: 60_000 }],
     [(options) => map.clear(undefined, options), { prefix: 'a', key: 'a' }],
@@ -168,11 +167,10 @@ t.test('calls may share their options where that does no harm', async (t) => {
   await map.transact({ changes: [{ key: 'c', value: 2, ttlMs: options.ttlMs }] }, options);
   t.equal(await map.count('', any({ after })), 2);
   t.equal(await map.count('b', options), 1);
-  t.equal(await client.merged.counter('shared').get(any({ level: 'bounded', maxStalenessMs: 5000 })), 0);
-  await until('the warnings', () => warnings.length >= 6);
+  await until('the warnings', () => warnings.length >= 5);
   t.strictSame(
     warnings.sort(),
-    ['after', 'delayMs', 'key', 'level', 'prefix', 'ttlMs'],
+    ['after', 'delayMs', 'key', 'prefix', 'ttlMs'],
     'each option that was ignored gives one warning',
   );
 });

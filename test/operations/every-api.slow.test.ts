@@ -1,10 +1,6 @@
 // Walks over the tables of operations, and holds every door to the same rules.
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
-import { Counters } from '../../lib/data/counters/operations.ts';
-import { Locks } from '../../lib/data/locks/operations.ts';
-import { Maps } from '../../lib/data/maps/operations.ts';
-import { Merged } from '../../lib/data/crdts/operations.ts';
 import type { Operation } from '../../protocol/operations/operation.ts';
 import { Queues } from '../../lib/data/queues/operations.ts';
 import { Stacks } from '../../lib/data/stacks/operations.ts';
@@ -25,16 +21,17 @@ import { encode, RespClient } from '../server/resp/support/resp-client.ts';
 import { ask, errorOf, type HttpAnswer } from '../server/support/http.ts';
 import { serveOneNode } from '../server/support/serve-one-node.ts';
 import {
-  CALL,
   extrasOf,
   type Given,
   OFFERED,
   pathOf,
   prepare,
   requestAt,
+  SAMPLES,
   stateOf,
   wordsOf,
 } from './support/samples.ts';
+import { CALL } from './support/type-samples.ts';
 import t from 'tap';
 
 const { commands: COMMANDS, shortLines: SHORT_LINES } = VOCABULARY;
@@ -194,7 +191,7 @@ t.test('a write that is repeated with its key runs once, and has its name in the
   for (const operation of OFFERED.filter(({ right, op }) => right === 'write' && op !== undefined)) {
     const [name, given] = await prepare(client, operation);
     const words = wordsOf(syntaxOf(COMMANDS, operation), given);
-    if (words === null || (operation.table === Merged.add.table && operation !== Merged.add)) continue;
+    if (words === null) continue;
     const first = await command([...words, '--key', name]);
     const state = await stateOf(client, operation, name);
     t.strictSame(await command([...words, '--key', name]), first, words.join(' '));
@@ -210,24 +207,9 @@ t.test('a write that is repeated with its key runs once, and has its name in the
 
 t.test('no list ends without a word', async (t) => {
   const all = Array.from({ length: 1001 }, (_, i) => `long-${String(i).padStart(4, '0')}`);
-  const lines = all.flatMap((name) => [
-    ...['create', 'add', 'merged add'].map((words) => `${words} ${name}`),
-    ...[`put ${name} k`, 'put long', 'merged put long'].map((words) => `${words} ${name} v`),
-    `lock ${name} me 10m\nenqueue ${name} v\nmerged insert long ${name}`,
-  ]);
-  t.equal((await nc(lines.join('\n'))).code, 0);
-  const lists = [
-    Stacks.list,
-    Maps.maps,
-    Maps.list,
-    Locks.locks,
-    Counters.counters,
-    Queues.queues,
-    Merged.names,
-    Merged.setValues,
-    Merged.mapEntries,
-  ];
-  for (const operation of lists) {
+  const lists = SAMPLES.flatMap(({ lists = [] }) => lists);
+  t.equal((await nc(all.flatMap((item) => lists.map(([, adds]) => adds(item))).join('\n'))).code, 0);
+  for (const [operation, , route = operation] of lists) {
     const given = { name: 'long', kind: 'counter', prefix: 'long-' };
     const words = wordsOf(syntaxOf(COMMANDS, operation), given)!;
     const printed = (await command(words)).stdout.trimEnd().split('\n');
@@ -237,12 +219,7 @@ t.test('no list ends without a word', async (t) => {
       `${printed[1]}\n${printed[2]}\n`,
     );
     t.equal((JSON.parse((await nc(words.join(' '))).replies) as unknown[]).length, all.length, 'also in nc');
-    const first = await askHttp(
-      operation === Merged.names ? Merged.counters : operation,
-      given,
-      false,
-      'limit=5000&format=text',
-    );
+    const first = await askHttp(route, given, false, 'limit=5000&format=text');
     t.equal(first!.text.trimEnd().split('\n').length, 1000, 'a page as text');
     const rest = await ask(port, /^<(.*)>; rel="next"$/.exec(String(first!.headers['link']))![1]!);
     t.match(
@@ -264,12 +241,11 @@ t.test('JSON without a content type is read alike, and a file is stored as it is
   const body = '{"value":{"id":7}}';
   await ask(port, '/v1/stacks/alike/push', { body });
   await ask(port, '/v1/maps/alike/k', { method: 'PUT', body });
-  await ask(port, '/v1/merged/maps/alike/k', { method: 'PUT', body });
   await ask(port, '/v1/queues/alike/push', { body });
-  const stored = [client.top('alike'), client.map('alike').get('k'), client.merged.map('alike').get('k')];
+  const stored = [client.top('alike'), client.map('alike').get('k')];
   t.strictSame(
     [...(await Promise.all(stored)), (await client.queue('alike').take())?.value],
-    Array(4).fill({ id: 7 }),
+    Array(3).fill({ id: 7 }),
   );
   for (const file of ['{"id":7}', '{"value":1,"unit":"kg"}', '{ no JSON']) {
     await ask(port, '/v1/maps/alike/k', { method: 'PUT', body: file });

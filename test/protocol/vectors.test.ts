@@ -18,7 +18,6 @@ import { CounterOp } from '../../lib/data/counters/operations.ts';
 import { LockOp } from '../../lib/data/locks/operations.ts';
 import { MapOp } from '../../lib/data/maps/operations.ts';
 import { QueueOp } from '../../lib/data/queues/operations.ts';
-import { MergedOp } from '../../lib/data/crdts/operations.ts';
 import { StackOp } from '../../lib/data/stacks/operations.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import * as codec from './support/vector-codec.ts';
@@ -247,11 +246,11 @@ golden(
       name: 'login',
       fields: { ...read('login'), body: { token: 'cw_ci_u7aEoQ9xkq0hXn3mYdV1sWzLr5Tt2BfC' } },
     },
-    { name: 'add to a counter', fields: read('mergedWrite', { body: [MergedOp.add, 'likes', 1] }) },
-    { name: 'value of a counter', fields: read('mergedRead', { body: [MergedOp.get, 'likes'] }) },
+    { name: 'add to a counter', fields: read('mergedWrite', { body: [100, 'likes', 1] }) },
+    { name: 'value of a counter', fields: read('mergedRead', { body: [101, 'likes'] }) },
     {
       name: 'add to a counter, once',
-      fields: read('keyedMergedWrite', { key: 'like-4711', body: [MergedOp.add, 'likes', 1] }),
+      fields: read('keyedMergedWrite', { key: 'like-4711', body: [100, 'likes', 1] }),
     },
     answer('12, possibly without changes of node 3', Status.ok, [12, [3]]),
     answer('logged in', Status.ok, { name: 'ci', rights: ['read', 'write'], leader }),

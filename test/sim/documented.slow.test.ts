@@ -5,7 +5,6 @@ import t from 'tap';
 import { faultNames } from '../../lib/testing/cluster/nemesis.ts';
 import { clusterBugs } from './known-bugs/cluster-bugs.ts';
 import { lockBugs } from './known-bugs/lock-bugs.ts';
-import { mergedBugs } from './known-bugs/merged-bugs.ts';
 import { pairBugs } from './known-bugs/pair-bugs.ts';
 import { queueBugs } from './known-bugs/queue-bugs.ts';
 import { coreBugs } from './known-bugs/core-bugs.ts';
@@ -13,19 +12,10 @@ import { replicaBugs } from './known-bugs/replica-bugs.ts';
 import { timeBugs } from './known-bugs/time-bugs.ts';
 import { waitingBugs } from './known-bugs/waiting-bugs.ts';
 import { events } from './pairs/events.ts';
+import { itemsUnder, readme as text } from './support/readme-items.ts';
 import { root } from '../support/root.ts';
 
-const text = readFileSync(path.join(root, 'test', 'sim', 'README.md'), 'utf8');
 const manual = readFileSync(path.join(root, 'docs', 'internals', 'testing.md'), 'utf8');
-
-/** The items of the list under a heading, each on one line. */
-function itemsUnder(heading: string): string[] {
-  const start = text.indexOf(`\n${heading}\n`);
-  if (start === -1) throw new Error(`README.md has no heading "${heading}"`);
-  const [section] = text.slice(start + 1 + heading.length).split(/\n#+ /);
-  const items = section!.split(/\n- /).slice(1);
-  return items.map((item) => item.split('\n\n')[0]!.trim().replace(/\s+/g, ' '));
-}
 
 t.test('the README lists every known bug', async (t) => {
   const lists = [
@@ -38,7 +28,6 @@ t.test('the README lists every known bug', async (t) => {
     { heading: '### In the simulator of replicas', bugs: replicaBugs },
 
     { heading: '### In pairs of workloads and events', bugs: pairBugs },
-    { heading: '### In runs of merged data', bugs: mergedBugs },
   ];
   for (const { heading, bugs } of lists) {
     const inCode = bugs.map(({ name, seenIn }) => `${name}: ${seenIn}`);

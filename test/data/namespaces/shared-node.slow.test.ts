@@ -144,7 +144,6 @@ t.test('who is not confined chooses, and who is cannot', async (t) => {
       t.equal((await user.http(route)).status, 403, route);
     t.equal((await user.http('/v1/members')).status, 200);
   }
-  t.equal(await (await old.connect()).merged.counter('likes').add(1), 1, 'default has CRDTs');
 });
 
 t.test('a node without namespaces is not taken for one that has them', async (t) => {

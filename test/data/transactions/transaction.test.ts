@@ -266,7 +266,6 @@ t.test('past a limit, the error is clear and nothing has changed', async (t) => 
       'CONFLICT',
       { maxAttempts: 3 },
     ],
-    [(tx) => (tx as unknown as Client).merged, 'UNSUPPORTED'],
     [() => 'x'.repeat(70_000), 'BAD_OPTION', { idempotencyKey: 'large' }],
     [() => 0, 'BAD_OPTION', { maxTries: 3 }],
   ];

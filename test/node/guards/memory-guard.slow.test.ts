@@ -2,9 +2,9 @@ import t from 'tap';
 import { Client } from '../../../lib/built-in/client.ts';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
-import { combine, defineMachine, StackMachine } from '../../../lib/index.ts';
+import { combine, defineMachine } from '../../../lib/index.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
-import { processMemory, type ProcessMemory } from '../../../lib/node/guards/memory-guard.ts';
+import { processMemory } from '../../../lib/node/guards/memory-guard.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { SimMemory } from '../../../lib/testing/cluster/sim-memory.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
@@ -12,38 +12,12 @@ import { encodeOpenSession } from '../../../protocol/client/client-codec.ts';
 import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
 import { MemoryCluster } from '../support/memory-cluster.ts';
+import { Pretended, Unpaged } from '../support/pretended-memory.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 const MIB = 1 << 20;
 const FULL = { code: 'MEMORY_FULL', outcome: 'not_applied' };
 const codesOf = (node: RaftNode): string[] => node.explain().findings.map(({ code }) => code);
-
-/** A process of 400 MiB whose figures a test sets. */
-class Pretended implements ProcessMemory {
-  readonly atStart = { heap: 0, buffers: 0 };
-  readonly heapLimitBytes = Infinity;
-  live = { heap: 0, buffers: 0 };
-  garbage = 0;
-  collections = 0;
-  limitBytes = (): number => 400 * MIB;
-  held = (): Pretended['live'] => ({ ...this.live, buffers: this.live.buffers + this.garbage });
-
-  collect(): void {
-    this.garbage = 0;
-    this.collections++;
-  }
-}
-
-/** Stacks in buffers that cannot be paged, like the data of a machine that manages its own. */
-class Unpaged extends StackMachine {
-  override get pools(): readonly object[] {
-    return [];
-  }
-
-  override get unpagedBytes(): number {
-    return Infinity;
-  }
-}
 
 t.test('one voter whose memory is full stops growth, and nothing else', async (t) => {
   const rams = [1, 2, 3].map(() => new Pretended());
@@ -56,7 +30,6 @@ t.test('one voter whose memory is full stops growth, and nothing else', async (t
   await using client = Client.local(leader);
   // So much that the memory of the process can be that of the data.
   for (let i = 0; i < 5; i++) await client.push('big', Buffer.alloc(MIB));
-  await client.merged.map('m').put('k', 1);
   const other = cluster.nodes.get((leader.id % 3) + 1)!;
   const ram = rams[other.id - 1]!;
   t.equal(ram.collections, 0, 'far from the limit, nothing is collected');
@@ -75,11 +48,8 @@ t.test('one voter whose memory is full stops growth, and nothing else', async (t
     ...FULL,
     message: new RegExp(`memory of node ${other.id} is full`),
   });
-  await t.rejects(client.merged.map('m').put('l', 1), FULL);
-  await t.rejects(client.merged.counter('c').add(1, { idempotencyKey: 'once' }), FULL);
   await using newcomer = Client.local(other);
   t.equal(await newcomer.pop('s'), 1);
-  await client.merged.map('m').delete('k');
 
   ram.live.buffers = 0;
   await until('room', () => !codesOf(leader).includes('MEMORY_FULL'));

@@ -2,49 +2,14 @@
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { Queue, QueueEvents, setDefaultBackendFactory, Worker } from 'bullmq';
-import t, { type Test } from 'tap';
+import t from 'tap';
 import { Client } from '../../../lib/built-in/client.ts';
-import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
-import { listAllQueues } from '../../../lib/data/queues/list-command.ts';
-import { Queues } from '../../../lib/data/queues/operations.ts';
-import { requestOf } from '../../../lib/operations/operation-request.ts';
-import { textLines } from '../../../lib/operations/show-result.ts';
-import { flagOf } from '../../../lib/operations/words.ts';
-import { startServer } from '../../../lib/server/index.ts';
-import { startTestNode, type TestNode } from '../../../lib/testing/test-node.ts';
 import { ask } from '../../server/support/http.ts';
+import { fail, MINUTE_MS, QUIET, start, troubles } from '../support/monitored-app.ts';
 import { root } from '../../support/root.ts';
 import { testDir } from '../../support/test-dir.ts';
 import { until } from '../../support/until.ts';
 import type { Overview } from '../../../lib/server/overview/overview.ts';
-
-const MINUTE_MS = 60_000;
-const QUIET = { onError: (): void => {} };
-
-async function start(
-  t: Test,
-): Promise<TestNode & { port: number; scrape: () => Promise<Map<string, string>> }> {
-  const started = await startTestNode({ after: (close) => t.teardown(close) });
-  const { port } = await startServer({ node: started.node, listen: { port: 0 } });
-  const scrape = async (): Promise<Map<string, string>> => {
-    const { text } = await ask(port, '/metrics');
-    const lines = text.matchAll(/^(cordwood_(?:queue|schedule|work|role)\w*(?:\{.*\})?) (\S+)$/gm);
-    return new Map([...lines].map(([, series, value]) => [series!, value!]));
-  };
-  return { ...started, port, scrape };
-}
-
-function fail(): never {
-  throw new Error('no such user');
-}
-
-function troubles({ node }: TestNode): string[] {
-  const { findings } = node.explain();
-  return findings
-    .filter(({ topic }) => topic === 'work')
-    .map(({ code, data }) => `${code} ${String(data!['queue'])}`);
-}
 
 t.test('a stopped worker, a handler that throws and a failing cron job', async (t) => {
   const app = await start(t);
@@ -122,71 +87,6 @@ t.test('a stopped worker, a handler that throws and a failing cron job', async (
       t.equal(status, 0, stdout + stderr);
     },
   );
-});
-
-t.test("BullMQ's queues", async (t) => {
-  const app = await start(t);
-  const { client, clock, port } = app;
-  setDefaultBackendFactory(createCordwoodBackend as never);
-  const options = { connection: client as never };
-  const [mail, idle] = [new Queue('mail', options), new Queue('idle', options)];
-  const events = new QueueEvents('mail', options);
-  const worker = new Worker('mail', async () => fail(), options);
-  t.teardown(() => Promise.all([worker, events, mail, idle].map((each) => each.close())));
-  await events.waitUntilReady();
-  await idle.add('a', 1);
-  await idle.add('later', 1, { delay: 3_600_000 });
-  await mail.add('b', 1, { attempts: 2 });
-  await mail.upsertJobScheduler('often', { every: 10, limit: 3 });
-  await until('four jobs have failed', async () => (await mail.getFailedCount()) === 4);
-  t.match((await client.admin.work({ search: 'mail' })).queues, [
-    {
-      type: 'bullmq',
-      workers: 1,
-      totals: { done: 0, failed: 4, failedTries: 5 },
-      schedules: [{ name: 'often', failures: 3 }],
-    },
-  ]);
-  await Promise.all([worker.close(), events.close()]);
-  await clock.advance(MINUTE_MS);
-  t.ok(troubles(app).includes('QUEUE_NO_WORKER bull:idle'));
-
-  await client.queue('c').push(1);
-  await client.queue('a').push(1);
-  const list = async (fields: Record<string, unknown>): Promise<string[]> => {
-    const request = requestOf(Queues.queues, fields, 'command', flagOf);
-    const lines = [];
-    for await (const page of listAllQueues(client, request, { timeoutMs: 60_000 }))
-      lines.push(...textLines(request, page));
-    return lines;
-  };
-  t.strictSame(await list({}), [
-    '1\t0\t0\t0\ta',
-    '1\t1\t0\t0\tbull:idle',
-    '0\t0\t0\t4\tbull:mail',
-    '1\t0\t0\t0\tc',
-  ]);
-  t.match(await list({ after: 'a', limit: 1, details: true }), [
-    /bull:idle\t\d+\tfalse\t0\tQUEUE_NO_WORKER$/,
-  ]);
-
-  const send = (method: string, part: string, body?: string): ReturnType<typeof ask> =>
-    ask(port, `/v1/bullmq/bull:mail/${part}`, { method, ...(body && { body }) });
-  const { jobs } = JSON.parse((await send('GET', 'failed?limit=2')).text) as {
-    jobs: { id: string; reason: string }[];
-  };
-  t.strictSame(
-    jobs.map(({ reason }) => reason),
-    ['no such user', 'no such user'],
-  );
-  await send('POST', 'pause');
-  await send('POST', 'failed/retry', JSON.stringify({ id: jobs[0]!.id }));
-  await send('DELETE', `jobs/${encodeURIComponent(jobs[1]!.id)}`);
-  t.strictSame(
-    [await mail.isPaused(), await mail.getFailedCount(), await mail.getWaitingCount()],
-    [true, 2, 1],
-  );
-  t.equal((await send('POST', 'failed/retry', '{"id":"none"}')).status, 404);
 });
 
 t.test('of many queues, the troubled ones have metrics', async (t) => {

@@ -1,23 +1,14 @@
-import { Counters } from '../../../lib/data/counters/operations.ts';
 import type { Field } from '../../../protocol/operations/fields.ts';
-import { Locks } from '../../../lib/data/locks/operations.ts';
-import { Maps } from '../../../lib/data/maps/operations.ts';
-import { Merged } from '../../../lib/data/crdts/operations.ts';
-import type { Fields, Operation, Result } from '../../../protocol/operations/operation.ts';
-import { Queues } from '../../../lib/data/queues/operations.ts';
-import { StackOp, Stacks } from '../../../lib/data/stacks/operations.ts';
+import type { Operation } from '../../../protocol/operations/operation.ts';
 import { OPERATIONS } from '../../../lib/built-in/tables.ts';
-import { Client } from '../../../lib/client/index.ts';
-import { textValue } from '../../../lib/operations/encoded-value.ts';
-import { requestOf } from '../../../lib/operations/operation-request.ts';
-import { runWhole } from '../../../lib/operations/run-operation.ts';
+import type { Client } from '../../../lib/client/index.ts';
 import { jsonText } from '../../../lib/operations/show-result.ts';
 import { type HttpAddress, addressesOf } from '../../../lib/server/http/operation-routes.ts';
 import { jsonName } from '../../../lib/server/http/request-fields.ts';
 import { ask, type HttpAnswer } from '../../server/support/http.ts';
-import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
-import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import type { Syntax } from '../../../lib/operations/words.ts';
+import { importAll } from '../../support/import-all.ts';
+import { run, type TypeSamples } from './type-samples.ts';
 
 /* Makes a valid request for any operation from its table, so that tests try a new operation without naming it. */
 
@@ -29,52 +20,11 @@ export const OFFERED: readonly Operation[] = OPERATIONS.filter(
   ({ http, command }) => (http ?? command) !== undefined,
 );
 
-export const CALL: { readonly timeoutMs: number } = { timeoutMs: 30_000 };
-const value = textValue(Buffer.from('old'));
+export const SAMPLES: readonly TypeSamples[] = (await importAll<{ samples: TypeSamples }>('samples')).map(
+  ({ samples }) => samples,
+);
 
-function run(client: Client, operation: Operation, fields: Fields): Promise<Result | null> {
-  return runWhole(client, requestOf(operation, fields), CALL);
-}
-
-/** For each kind of data: what makes something with this name, and what shows its state. */
-const KINDS: Readonly<
-  Record<string, { make(client: Client, name: string): Promise<unknown>; look: readonly Operation[] }>
-> = {
-  stacks: { make: (client, name) => client.pushMany(name, ['a', 'b', 'c']), look: [Stacks.size, Stacks.top] },
-  maps: {
-    make: (client, name) =>
-      client.map(name).transact({ changes: ['key', 'other'].map((key) => ({ key, value: 1 })) }),
-    look: [Maps.list],
-  },
-  locks: {
-    make: (client, name) => run(client, Locks.acquire, { name, owner: 'owner', ttlMs: 600_000 }),
-    look: [Locks.holders],
-  },
-  counters: { make: (client, name) => client.counter(name).add(5), look: [Counters.get] },
-  queues: {
-    make: async (client, name) => {
-      await Promise.all([1, 2].map(() => run(client, Queues.push, { name, value })));
-      const { id, token } = (await run(client, Queues.take, { name, leaseMs: 600_000 }))!;
-      return { id, token };
-    },
-    look: [Queues.info],
-  },
-  transactions: { make: (client, name) => client.counter(name).add(5), look: [Counters.get] },
-  namespaces: {
-    make: (client, name) =>
-      client.command(Buffer.concat([namespacePrefix(name), encodeValue([StackOp.create, name])])),
-    look: [],
-  },
-  crdts: {
-    make: (client, name) =>
-      Promise.all([
-        run(client, Merged.add, { name }),
-        run(client, Merged.setAdd, { name, member: 'member' }),
-        run(client, Merged.mapPut, { name, key: 'key', value }),
-      ]),
-    look: [Merged.get, Merged.setValues, Merged.mapEntries],
-  },
-};
+const samplesOf = ({ table }: Operation): TypeSamples => SAMPLES.find(({ of }) => of === table.keeps)!;
 
 function sampleOf({ name, type, choices, min }: Field, own: string): Given[string] {
   if (name === 'name') return own;
@@ -101,18 +51,18 @@ export async function prepare(
   more?: Field,
   name: string = `n${++names}`,
 ): Promise<[name: string, given: Given]> {
-  const made = (await KINDS[operation.table.keeps]!.make(client, name)) as Given;
+  const made = (await samplesOf(operation).make(client, name)) as Given;
   const fields = operation.takes.filter(
     (field) => field.isOptional !== true || field === more || field.name === 'changes',
   );
   const own = (field: Field): Given[string] | undefined =>
-    operation.table === Queues.push.table ? made[field.name] : undefined;
+    samplesOf(operation).makesFields === true ? made[field.name] : undefined;
   return [name, Object.fromEntries(fields.map((field) => [field.name, own(field) ?? sampleOf(field, name)]))];
 }
 
 /** Leaves out what differs from try to try. */
-export async function stateOf(client: Client, { table }: Operation, name: string): Promise<string> {
-  const results = KINDS[table.keeps]!.look.map((look) =>
+export async function stateOf(client: Client, operation: Operation, name: string): Promise<string> {
+  const results = samplesOf(operation).look.map((look) =>
     run(client, look, { name }).then(jsonText, () => 'none'),
   );
   return (await Promise.all(results)).join().replace(/"(revision|endMs|token|name|owner)":"?\w+"?/g, '$1');

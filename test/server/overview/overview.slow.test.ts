@@ -1,36 +1,16 @@
 // What GET /v1/overview says of whole clusters, also without a leader.
-import t, { type Test } from 'tap';
+import t from 'tap';
 import type { RaftNode } from '../../../lib/built-in/node.ts';
-import { startServer, type Server } from '../../../lib/server/index.ts';
 import { ClientTable } from '../../../lib/server/overview/client-table.ts';
 import { OverviewFeed } from '../../../lib/server/overview/overview-feed.ts';
 import type { Overview, OverviewHistory, OverviewNode } from '../../../lib/server/overview/overview.ts';
 import { PeerKind } from '../../../protocol/constants.ts';
 import { peerFrameKind } from '../../../protocol/peer/peer-frame.ts';
-import { until } from '../../support/until.ts';
-import { MergedCaller } from '../../data/crdts/service/support/merged-caller.ts';
 import { MemoryCluster, replacing } from '../../node/support/memory-cluster.ts';
 import { ask } from '../support/http.ts';
+import { open, untilOverview } from '../support/overview.ts';
 
 const ELECTION_TIMEOUT_MS = 1000;
-
-async function open(t: Test, node: RaftNode): Promise<Server> {
-  const server = await startServer({ node, listen: { port: 0 } });
-  t.teardown(() => server.close());
-  return server;
-}
-
-/** Waits until the overview of a server is as `isSo` wants it. */
-async function untilOverview(
-  { port }: Server,
-  what: string,
-  isSo: (overview: Overview) => boolean,
-): Promise<Overview> {
-  return until(what, async () => {
-    const overview = JSON.parse((await ask(port, '/v1/overview')).text) as Overview;
-    return isSo(overview) ? overview : null;
-  });
-}
 
 function nodeOf({ nodes }: Overview, id: number): OverviewNode {
   return nodes.find((node) => node.id === id)!;
@@ -146,21 +126,6 @@ t.test('a node that must not take part reports that in its overview', async (t) 
   );
   t.match(overview.health, { level: 'problem' });
   t.match(nodeOf(overview, 3).quarantine, /directory/);
-});
-
-t.test('a node that has heard of merged data says so before the data has arrived', async (t) => {
-  const cluster = await MemoryCluster.start(t, 2, {
-    through: (_id, transport) =>
-      replacing(transport, {
-        send: (peer, lane, parts) =>
-          peerFrameKind(parts[0]!, 0) === PeerKind.mergedChanges || transport.send(peer, lane, parts),
-      }),
-  });
-  const server = await open(t, cluster.nodes.get(2)!);
-  t.equal((await untilOverview(server, 'an overview', () => true)).merged, undefined);
-  await new MergedCaller(cluster.nodes.get(1)!).add('likes', 1);
-  const { merged } = await untilOverview(server, 'merged data', (overview) => overview.merged !== undefined);
-  t.strictSame(merged, { names: 0, bytes: 0, canWrite: true, apart: [1] });
 });
 
 t.test('two first overviews at once both wait for the summaries of the other nodes', async (t) => {

@@ -1,7 +1,6 @@
 import t from 'tap';
 import { findBugs } from './find-bugs.ts';
 import { lockBugs } from './lock-bugs.ts';
-import { mergedBugs } from './merged-bugs.ts';
 import { queueBugs } from './queue-bugs.ts';
 import { timeBugs } from './time-bugs.ts';
 import { waitingBugs } from './waiting-bugs.ts';
@@ -10,4 +9,3 @@ findBugs(t, { module: 'test/sim/support/queue-scenario', name: 'queueScenario' }
 findBugs(t, { module: 'test/sim/support/lock-chaos', name: 'lockChaos' }, lockBugs);
 findBugs(t, { module: 'test/sim/support/waiting-scenario', name: 'waitingScenario' }, waitingBugs);
 findBugs(t, { module: 'test/sim/support/time-scenario', name: 'timeScenario' }, timeBugs);
-findBugs(t, { module: 'test/data/crdts/state/support/merged-world', name: 'mergedChaos' }, mergedBugs);

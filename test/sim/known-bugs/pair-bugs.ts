@@ -1,3 +1,5 @@
+import { importAll } from '../../support/import-all.ts';
+
 /** A bug that shows when a workload meets an event. */
 export interface PairBug {
   readonly name: string;
@@ -13,9 +15,6 @@ export interface PairBug {
   /** The seed that found it last, with which the search begins. Default 1. */
   readonly foundBy?: number;
 }
-
-const BULLMQ = 'data/bullmq/bullmq.workload';
-const WORKER_CALLS = 'data/bullmq/client/worker-calls';
 
 export const pairBugs: readonly PairBug[] = [
   {
@@ -39,43 +38,6 @@ export const pairBugs: readonly PairBug[] = [
     event: 'memory full',
     failure: /acknowledged and lost/,
   },
-  {
-    name: "the calls of BullMQ's handlers time out in an outage",
-    seenIn: 'here',
-    change: [
-      [
-        'data/bullmq/client/queue-link',
-        "role === 'worker' ? FOREVER_MS : (connection.timeoutMs ?? FOREVER_MS)",
-        "role === 'worker' ? 5000 : FOREVER_MS",
-      ],
-      [WORKER_CALLS, '!isRetryable(error)', 'true'],
-    ],
-    file: BULLMQ,
-    workload: 'BullMQ: jobs that report progress',
-    event: 'no majority for a minute',
-    failure: /jobs have failed for good: \d+: no (leader|answer)/,
-  },
-  {
-    name: "a full memory refuses the progress of BullMQ's jobs",
-    seenIn: 'here',
-    change: [
-      ['data/bullmq/state/reserve', '!REPLACES.has(name) && !APPENDS.has(name)', 'true'],
-      ['data/bullmq/state/reserve', 'bytes <= SMALL_BYTES', "name !== 'setProgress'"],
-      [WORKER_CALLS, "name === 'take'", 'true'],
-    ],
-    file: BULLMQ,
-    workload: 'BullMQ: jobs that report progress',
-    event: 'memory full',
-    failure: /jobs have failed for good: \d+: the memory/,
-  },
-  {
-    name: 'a new leader revives the lock of a BullMQ job whose completion was refused',
-    seenIn: 'here',
-    change: [['data/bullmq/state/worker-commands', 'holder === null && job.token !== null', 'false']],
-    file: BULLMQ,
-    workload: 'BullMQ: jobs that outlast their locks',
-    event: 'leader killed',
-    failure: /jobs have failed for good: \d+: Missing lock/,
-    foundBy: 3,
-  },
+  // A file `test/…/x.pair-bugs.ts` adds its own.
+  ...(await importAll<{ bugs: readonly PairBug[] }>('pair-bugs')).flatMap(({ bugs }) => bugs),
 ];

@@ -4,7 +4,6 @@ import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { mapChaos } from '../support/map-chaos.ts';
 import { lockChaos } from '../support/lock-chaos.ts';
 import { queueScenario } from '../support/queue-scenario.ts';
-import { mergedChaos } from '../support/merged-chaos.ts';
 import { waitingScenario } from '../support/waiting-scenario.ts';
 
 t.setTimeout(480_000);
@@ -49,14 +48,6 @@ t.test(
     t.ok(Math.min(...Object.values(seen)) > 20, JSON.stringify(seen));
   },
 );
-
-t.test('each acknowledged increment counts exactly once, and no other more than once', async (t) => {
-  let answers = 0;
-  // In 98, clients also reach a node that waits to be added, which took what nobody ever got. In 4201398, they reach one
-  // that has lost its directory, and said that there are no likes.
-  for (const seed of [1, 2, 3, 4, 5, 6, 7, 8, 98, 4201398]) answers += (await mergedChaos(seed)).answers;
-  t.ok(answers > 100, `${answers} answers`);
-});
 
 t.test('callers that wait, give up and repeat elsewhere lose no value, no job and no lock', async (t) => {
   const results = [];

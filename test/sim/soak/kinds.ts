@@ -1,10 +1,10 @@
 import { coreChaos } from '../../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../../lib/testing/cluster/stack-chaos.ts';
 import { ScenarioFailure, type ScenarioOptions } from '../../../lib/testing/scenario.ts';
+import { importAll } from '../../support/import-all.ts';
 import type { Pair } from '../pairs/pair-run.ts';
 import { lockChaos } from '../support/lock-chaos.ts';
 import { mapChaos } from '../support/map-chaos.ts';
-import { mergedChaos } from '../support/merged-chaos.ts';
 import { queueScenario } from '../support/queue-scenario.ts';
 import { timeScenario } from '../support/time-scenario.ts';
 import { waitingScenario } from '../support/waiting-scenario.ts';
@@ -15,7 +15,7 @@ export interface PairFilter {
   readonly event?: string | undefined;
 }
 
-interface KindOfRun {
+export interface KindOfRun {
   /** Seeds given to a worker at a time: about as much work of each kind. */
   readonly chunk: number;
   /** Whether a run can be repeated with only some of its faults. */
@@ -24,7 +24,12 @@ interface KindOfRun {
   run(seed: number, options: ScenarioOptions & PairFilter): Promise<number>;
 }
 
-export const kinds: Readonly<Record<string, KindOfRun>> = {
+type Kinds = Readonly<Record<string, KindOfRun>>;
+
+/** A file `test/…/x.soak.ts` adds its own. */
+const added = (await importAll<{ kinds: Kinds }>('soak')).flatMap(({ kinds }) => Object.entries(kinds));
+
+export const kinds: Kinds = {
   core: { chunk: 40, shrinks: true, run: async (seed, options) => coreChaos(seed, options).virtualMs },
   cluster: {
     chunk: 4,
@@ -34,7 +39,7 @@ export const kinds: Readonly<Record<string, KindOfRun>> = {
   maps: { chunk: 4, run: async (seed, { trace }) => (await mapChaos(seed, trace)).simulatedMs },
   queues: { chunk: 4, run: async (seed, { trace }) => (await queueScenario(seed, trace)).simulatedMs },
   locks: { chunk: 4, run: async (seed, { trace }) => (await lockChaos(seed, trace)).simulatedMs },
-  merged: { chunk: 4, run: async (seed, { trace }) => (await mergedChaos(seed, trace)).simulatedMs },
+  ...Object.fromEntries(added),
   time: { chunk: 2, run: async (seed, { trace }) => (await timeScenario(seed, trace)).simulatedMs },
   waits: {
     chunk: 4,

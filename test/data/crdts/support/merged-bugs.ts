@@ -1,4 +1,4 @@
-import type { Bug } from './find-bugs.ts';
+import type { Bug } from '../../../sim/known-bugs/find-bugs.ts';
 
 /** Bugs of data that merges, found by `test/data/crdts/state/support/merged-world.ts`. `file` is in lib/, without its ending. */
 export const mergedBugs: readonly Bug[] = [

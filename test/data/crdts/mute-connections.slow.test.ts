@@ -1,8 +1,8 @@
 import t from 'tap';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { clientAddressOf } from '../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
-import { PeerKind } from '../../protocol/constants.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { PeerKind } from '../../../protocol/constants.ts';
 
 // After a partition, TCP may take minutes to send again, and no heartbeat passes between followers that would show it.
 t.test('merged data gets past connections between followers that carry nothing', async (t) => {

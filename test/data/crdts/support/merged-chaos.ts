@@ -1,8 +1,8 @@
-import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
-import { faultNames } from '../../../lib/testing/cluster/nemesis.ts';
-import { simulate, type SimulateResult } from '../../../lib/testing/simulate.ts';
-import { pause } from '../../../lib/util/runtime.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
+import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
+import { faultNames } from '../../../../lib/testing/cluster/nemesis.ts';
+import { simulate, type SimulateResult } from '../../../../lib/testing/simulate.ts';
+import { pause } from '../../../../lib/util/runtime.ts';
+import { CordwoodError } from '../../../../protocol/errors.ts';
 
 /** All that take no disk from the only node that has a change. */
 const HARMFUL = ['rot', 'lost sector', 'misdirected write', 'wiped directory'];

@@ -1,0 +1,46 @@
+import type { PairBug } from '../../sim/known-bugs/pair-bugs.ts';
+
+const BULLMQ = 'data/bullmq/bullmq.workload';
+const WORKER_CALLS = 'data/bullmq/client/worker-calls';
+
+export const bugs: readonly PairBug[] = [
+  {
+    name: "the calls of BullMQ's handlers time out in an outage",
+    seenIn: 'here',
+    change: [
+      [
+        'data/bullmq/client/queue-link',
+        "role === 'worker' ? FOREVER_MS : (connection.timeoutMs ?? FOREVER_MS)",
+        "role === 'worker' ? 5000 : FOREVER_MS",
+      ],
+      [WORKER_CALLS, '!isRetryable(error)', 'true'],
+    ],
+    file: BULLMQ,
+    workload: 'BullMQ: jobs that report progress',
+    event: 'no majority for a minute',
+    failure: /jobs have failed for good: \d+: no (leader|answer)/,
+  },
+  {
+    name: "a full memory refuses the progress of BullMQ's jobs",
+    seenIn: 'here',
+    change: [
+      ['data/bullmq/state/reserve', '!REPLACES.has(name) && !APPENDS.has(name)', 'true'],
+      ['data/bullmq/state/reserve', 'bytes <= SMALL_BYTES', "name !== 'setProgress'"],
+      [WORKER_CALLS, "name === 'take'", 'true'],
+    ],
+    file: BULLMQ,
+    workload: 'BullMQ: jobs that report progress',
+    event: 'memory full',
+    failure: /jobs have failed for good: \d+: the memory/,
+  },
+  {
+    name: 'a new leader revives the lock of a BullMQ job whose completion was refused',
+    seenIn: 'here',
+    change: [['data/bullmq/state/worker-commands', 'holder === null && job.token !== null', 'false']],
+    file: BULLMQ,
+    workload: 'BullMQ: jobs that outlast their locks',
+    event: 'leader killed',
+    failure: /jobs have failed for good: \d+: Missing lock/,
+    foundBy: 3,
+  },
+];

@@ -1,0 +1,22 @@
+import t from 'tap';
+import { findBugs } from '../../sim/known-bugs/find-bugs.ts';
+import { itemsUnder } from '../../sim/support/readme-items.ts';
+import { mergedBugs } from './support/merged-bugs.ts';
+import { mergedChaos } from './support/merged-chaos.ts';
+
+t.setTimeout(480_000);
+
+t.test('each acknowledged increment counts exactly once, and no other more than once', async (t) => {
+  let answers = 0;
+  // In 98, clients also reach a node that waits to be added, which took what nobody ever got. In 4201398, they reach one
+  // that has lost its directory, and said that there are no likes.
+  for (const seed of [1, 2, 3, 4, 5, 6, 7, 8, 98, 4201398]) answers += (await mergedChaos(seed)).answers;
+  t.ok(answers > 100, `${answers} answers`);
+});
+
+findBugs(t, { module: 'test/data/crdts/state/support/merged-world', name: 'mergedChaos' }, mergedBugs);
+
+t.test("the simulator's README lists these bugs", async (t) => {
+  const inCode = mergedBugs.map(({ name, seenIn }) => `${name}: ${seenIn}`);
+  t.strictSame(itemsUnder('### In runs of merged data').sort(), inCode.sort());
+});

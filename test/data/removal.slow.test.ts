@@ -1,0 +1,59 @@
+// A data type is its folder and its lines in the lists. So without these, the rest compiles and runs.
+import { spawnSync } from 'node:child_process';
+import { cpSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
+import path from 'node:path';
+import t from 'tap';
+import { root } from '../support/root.ts';
+import { testDir } from '../support/test-dir.ts';
+
+const DELETED = [
+  ...['lib/data/bullmq', 'test/data/bullmq', 'lib/built-in/bullmq.ts'],
+  ...['bench/bullmq.ts', 'bench/bullmq-apply.ts'],
+  ...['lib/data/crdts', 'test/data/crdts'],
+];
+const LISTS = [
+  ...['data-types', 'protocol-imports', 'command-imports', 'client'].map((name) => `lib/built-in/${name}.ts`),
+  ...['lib/client/index.ts', 'lib/primitives/index.ts'],
+];
+/** The getter `client.merged`, and each line that names one of the two. */
+const THEIR_LINES = /^ {2}get merged\(\): Merged(;| \{[^}]*\})\n|^(?!\s*\/?\*).*\b(bullmq|crdts)\b.*\n/gm;
+
+const PROGRAM = `
+import { startServer } from './build/lib/server/index.js';
+import { startTestNode } from './build/lib/testing/index.js';
+const { node, client, close } = await startTestNode();
+const server = await startServer({ node, listen: { port: 0 } });
+await client.transaction((tx) => tx.queue('mail').push('hello'));
+const statuses = [];
+for (const route of ['/v1/queues/mail', '/v1/overview', '/metrics', '/v1/merged/counters/likes'])
+  statuses.push((await fetch('http://' + server.address + route)).status);
+console.log((await client.queue('mail').take()).value, ...statuses);
+await server.close();
+await close();
+`;
+
+t.test('without BullMQ and CRDTs', async (t) => {
+  t.setTimeout(480_000);
+  const copy = testDir(t);
+  for (const name of ['lib', 'protocol', 'bin', 'bench', 'test', 'tools', 'package.json', 'tsconfig.json'])
+    cpSync(path.join(root, name), path.join(copy, name), {
+      recursive: true,
+      filter: (file) => path.basename(file) !== 'node_modules',
+    });
+  symlinkSync(path.join(root, 'node_modules'), path.join(copy, 'node_modules'), 'junction');
+  for (const name of DELETED) rmSync(path.join(copy, name), { recursive: true });
+  for (const file of LISTS.map((name) => path.join(copy, name)))
+    writeFileSync(file, readFileSync(file, 'utf8').replace(THEIR_LINES, ''));
+  writeFileSync(path.join(copy, 'program.js'), PROGRAM);
+
+  const run = (...args: string[]): string => {
+    const { status, stdout, stderr } = spawnSync(process.execPath, args, { cwd: copy, encoding: 'utf8' });
+    t.equal(status, 0, args.join(' '), { stdout, stderr });
+    return stdout;
+  };
+  run('node_modules/@typescript/native/bin/tsc', '--sourceMap', 'false', '--inlineSources', 'false');
+  t.equal(run('program.js'), 'hello 200 200 200 404\n');
+  const help = run('build/bin/cordwood.js', '--help');
+  t.match(help, /^ {2}queue /m);
+  t.notMatch(help, /bullmq|merged/);
+});

@@ -1,0 +1,9 @@
+import { Stacks } from '../../../lib/data/stacks/operations.ts';
+import { type TypeSamples } from '../../operations/support/type-samples.ts';
+
+export const samples: TypeSamples = {
+  of: 'stacks',
+  make: (client, name) => client.pushMany(name, ['a', 'b', 'c']),
+  look: [Stacks.size, Stacks.top],
+  lists: [[Stacks.list, (item) => `create ${item}`]],
+};
