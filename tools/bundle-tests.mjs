@@ -15,6 +15,8 @@ const root = fileURLToPath(new URL('..', import.meta.url));
 const at = (...names) => path.join(root, 'build', ...names);
 const relative = (from, to) => path.relative(from, to).replaceAll(path.sep, '/');
 const urlOf = (file) => JSON.stringify(pathToFileURL(file).href);
+/** What is written names no absolute path, because under Wine the same files have other paths. */
+const fromFile = (file, target) => JSON.stringify(`./${relative(path.dirname(file), target)}`);
 
 const IMPORT = /(^(?:import|export) (?:[^\n=]* from )?["']|\bimport\(["'])(tap|\.[^"'\n]+\.js)(?=["'])/gm;
 
@@ -36,17 +38,17 @@ function redirectImports() {
 }
 
 /** Lets each module believe that it is where it was. The log thread is taken from the command, which has it as one file. */
-const places = {
+const places = (script) => ({
   name: 'places',
   setup: (bundler) =>
     bundler.onLoad({ filter: /\.js$/ }, ({ path: file }) => {
       const place = path.dirname(file) === at('lib/log/thread') ? at('bin/parts', path.basename(file)) : file;
       const contents = readFileSync(file, 'utf8')
-        .replaceAll('import.meta.url', () => urlOf(place))
-        .replaceAll('import.meta.dirname', () => JSON.stringify(path.dirname(place)));
+        .replaceAll('import.meta.url', () => `__urlOf(${fromFile(script, place)})`)
+        .replaceAll('import.meta.dirname', () => `__pathOf(${fromFile(script, path.dirname(place))})`);
       return { contents };
     }),
-};
+});
 
 /** Writes a script that exports a function for each of `modules`, which runs that module and returns its exports. */
 async function writeScript(script, modules, packages) {
@@ -62,18 +64,18 @@ async function writeScript(script, modules, packages) {
     format: 'cjs',
     keepNames: true,
     supported: { 'dynamic-import': false },
-    plugins: [places],
+    plugins: [places(script)],
   });
   if (warnings.length > 0) throw new Error(`${script} would not do what its modules do`);
-  writeFileSync(script, asAscii(`(function (module, exports, require) {${readFileSync(script, 'utf8')}\n})`));
+  writeFileSync(script, asAscii(`(function (module, exports, require, __pathOf, __urlOf) {${readFileSync(script, 'utf8')}\n})`));
 }
 
 /** Writes a module that exports `names` of a module in the script. */
-function writeStandIn(script, module, names, { first = '', last = '' } = {}) {
+function writeStandIn(script, module, names, { preload = [], last = '' } = {}) {
   const file = at('bundled', module);
-  const opener = urlOf(path.join(root, 'tools/open-bundle.mjs'));
-  const code = `${first}import { openBundle } from ${opener};
-const all = openBundle(${JSON.stringify(script)}).modules[${JSON.stringify(module)}]();
+  const tool = (name) => fromFile(file, path.join(root, 'tools', name));
+  const code = `${preload.map((name) => `import ${tool(name)};\n`).join('')}import { openBundle } from ${tool('open-bundle.mjs')};
+const all = openBundle(${JSON.stringify(relative(root, script))}).modules[${JSON.stringify(module)}]();
 ${names.map((name, i) => `let _${i} = all.${name}; export { _${i} as ${name} };`).join('\n')}\n${last}`;
   mkdirSync(path.dirname(file), { recursive: true });
   writeFileSync(file, code);
@@ -94,7 +96,7 @@ openBundle(project).saveCode();
 const tap = at('bundled/node_modules/@tapjs/all.cjs');
 await writeScript(tap, [['tap.js', fileURLToPath(import.meta.resolve('tap'))]], 'bundle');
 writeStandIn(tap, 'tap.js', ['default'], {
-  first: `import ${urlOf(path.join(root, 'tools/without-async-hooks.mjs'))};\n`,
+  preload: ['without-async-hooks.mjs'],
   // For together.mjs.
   last: 'export function setRoot(t) { _0 = t; }\n',
 });

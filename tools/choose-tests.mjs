@@ -29,7 +29,7 @@ const isIn = (file, name) => file === name || file === `${name}.slow` || file.st
 const isQuick = (file) => !file.endsWith('.slow');
 
 /**
- * Returns the files of each process: the quick tests, all, the rest, or those that are named.
+ * Returns the files of each process: the quick tests (of some folders), all, the rest, or those that are named.
  *
  * @throws an error that says what is wrong with the arguments
  */
@@ -38,7 +38,7 @@ export function chooseTests(root, [mode, ...names]) {
   if (files.length === 0) throw new Error('the tests are not compiled yet: use npm test, which does that');
   const chosen = chosenOf(files, mode, names);
   const place = (file) => FIRST.findIndex((first) => isIn(file, first)) >>> 0;
-  const isNamed = ![undefined, '--all', '--rest'].includes(mode);
+  const isNamed = ![undefined, '--quick', '--all', '--rest'].includes(mode);
   const groups = isNamed ? chosen.map((file) => [file]) : grouped(root, chosen);
   return groups.sort((a, b) => place(a[0]) - place(b[0]) || b.length - a.length);
 }
@@ -68,6 +68,7 @@ function grouped(root, files) {
 
 function chosenOf(files, mode, names) {
   if (mode === undefined) return files.filter(isQuick);
+  if (mode === '--quick') return (names.length === 0 ? files : named(files, names)).filter(isQuick);
   if (mode === '--all') return files;
   if (mode === '--rest') return files.filter((file) => !isQuick(file));
   return named(files, mode === '--one' ? names : [mode, ...names]);

@@ -1,13 +1,17 @@
 // Loads a script of bundle-tests.mjs, with the code that V8 has compiled for it before.
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
+import path from 'node:path';
 import * as timers from 'node:timers';
+import { fileURLToPath, pathToFileURL } from 'node:url';
 import { Script } from 'node:vm';
 
+const root = fileURLToPath(new URL('..', import.meta.url));
 const opened = new Map();
 
 /** Returns the modules of a script, and `saveCode`, which keeps all that has been compiled so far for other processes. */
-export function openBundle(file) {
+export function openBundle(name) {
+  const file = path.resolve(root, name);
   if (!opened.has(file)) {
     const cache = `${file}.v8`;
     // The script is ASCII, and decoding it as UTF-8 would take a tenth of a test's start.
@@ -19,8 +23,10 @@ export function openBundle(file) {
     const module = { exports: {} };
     const require = createRequire(file);
     // Fake timers replace what `require` gives, and leave alone what a module has imported.
-    const load = (name) => (name === 'node:timers' ? timers : require(name));
-    script.runInThisContext()(module, module.exports, load);
+    const load = (id) => (id === 'node:timers' ? timers : require(id));
+    const pathOf = (relative) => path.resolve(file, '..', relative);
+    const urlOf = (relative) => pathToFileURL(pathOf(relative)).href;
+    script.runInThisContext()(module, module.exports, load, pathOf, urlOf);
     opened.set(file, {
       modules: module.exports,
       saveCode: () => writeFileSync(cache, script.createCachedData()),

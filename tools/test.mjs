@@ -1,6 +1,6 @@
 // Runs compiled tests, several files at a time. Without arguments the quick ones, which show within minutes whether a change
 // broke something; with `--all` every test; with `--rest` those that the first leaves out; with names only these:
-// `node tools/test.mjs core/quorum sim/lab`.
+// `node tools/test.mjs core/quorum sim/lab`, or after `--quick` the quick ones among them.
 //
 // Each file is a program that prints TAP, and is started as such: tap's own runner needs a second more for each file.
 // Quick ones share processes, unless they are named: see together.mjs.
