@@ -152,7 +152,7 @@ function newProgram(): Command {
       'after',
       `
 Try it:
-  cordwood local up                 run five nodes on this machine
+  cordwood local up                 run five nodes on this host
   cordwood push notes "first one"   in another terminal
   cordwood pop notes
   curl http://127.0.0.1:12380/      the same over HTTP

@@ -49,7 +49,7 @@ export function parseAddress(text: string, defaults: AddressDefaults = {}): Addr
 
 /**
  * Parses an IPv6 address without brackets. The part after the last colon may belong to the address or be a port:
- * `::1:80` is both an address and port 80 of `::1`, and a wrong guess would lead to another machine.
+ * `::1:80` is both an address and port 80 of `::1`, and a wrong guess would lead to another host.
  */
 function bareIPv6(text: string, authority: string): readonly (string | undefined)[] | null {
   const end = authority.lastIndexOf(':');
@@ -118,7 +118,7 @@ export function splitAddresses(text: string): string[] {
 }
 
 /**
- * Whether `host`, a name or an address without brackets, always means this machine. The only such names are `localhost`
+ * Whether `host`, a name or an address without brackets, always means this host. The only such names are `localhost`
  * and those below it (RFC 6761): `127.evil.example` is a name like any other, and its owner decides where it leads.
  */
 export function isLoopback(host: string): boolean {

@@ -63,9 +63,9 @@ export const Kind = {
   admin: 0x23,
   /** Identifies the client; body: msgpack {token}. It is never replicated or forwarded. */
   login: 0x24,
-  /** A change of merged data, which the receiving node carries out by itself; body: its command. */
+  /** A change of CRDTs, which the receiving node carries out by itself; body: its command. */
   mergedWrite: 0x25,
-  /** A query about merged data, answered from this node's own copy. */
+  /** A query about CRDTs, answered from this node's own copy. */
   mergedRead: 0x26,
   /** A `mergedWrite` that runs once per idempotency key; body: u16 key bytes, key, command. */
   keyedMergedWrite: 0x27,
@@ -79,15 +79,15 @@ export const Kind = {
 } as const;
 export type Kind = (typeof Kind)[keyof typeof Kind];
 
-/** The rights that a client can have. None of them includes another. */
+/** The permissions that a client can have. None of them includes another. */
 export const Rights = ['metrics', 'read', 'write', 'backup', 'admin'] as const;
 export type Right = (typeof Rights)[number];
 
 type AnswerName = 'welcome' | 'response' | 'leader' | 'error';
 
 /**
- * The rights that allow a client to send each kind of frame; any of them is enough, and an empty list means that none is
- * needed. A kind without an entry does not compile. For `admin`, the operation decides further.
+ * The permissions that allow a client to send each kind of frame; any of them is enough, and an empty list means that
+ * none is needed. A kind without an entry does not compile. For `admin`, the operation decides further.
  */
 export const RightsOfKind: {
   readonly [Name in Exclude<keyof typeof Kind, AnswerName>]: readonly Right[];
@@ -245,20 +245,20 @@ export const PeerKind = {
   snapshotBegin: 0x30,
   snapshotChunk: 0x31,
   snapshotAck: 0x32,
-  /** Describes the merged data that the sender has. The receiver replies with what is missing. */
+  /** Describes the CRDT data that the sender has. The receiver replies with what is missing. */
   mergedQuestion: 0x40,
-  /** Changes of merged data, either new ones or the answer to a question. */
+  /** Changes of CRDTs, either new ones or the answer to a question. */
   mergedChanges: 0x41,
   /**
-   * Asks a member that is about to be removed to accept no more changes of merged data, and to describe the data that
+   * Asks a member that is about to be removed to accept no more changes of CRDTs, and to describe the data that
    * it has.
    */
   mergedClose: 0x42,
-  /** Follows merged data on its lane, to find out whether the connection still carries anything. */
+  /** Follows CRDT data on its lane, to find out whether the connection still carries anything. */
   mergedProbe: 0x43,
-  /** Answers `mergedClose` with a question that covers all changes of the sender. Empty if it has no merged data. */
+  /** Answers `mergedClose` with a question that covers all changes of the sender. Empty if it has no CRDT data. */
   mergedClosed: 0x44,
-  /** Idempotency keys of changes of merged data, with their answers. Only for peers with level 3 of the engine. */
+  /** Idempotency keys of changes of CRDTs, with their answers. Only for peers with level 3 of the engine. */
   mergedKeys: 0x45,
 } as const;
 export type PeerKind = (typeof PeerKind)[keyof typeof PeerKind];

@@ -42,7 +42,7 @@ export function register(program: Command): void {
     .command('cert')
     .summary('make certificates for encrypted connections')
     .description(
-      'Makes a private authority and all certificates that nodes and clients need. Keep the directory on a machine ' +
+      'Makes a private CA and all certificates that nodes and clients need. Keep the directory on a host ' +
         'that runs no node, because its ca/ca.key can issue certificates for anybody. Nodes pick up new files automatically.',
     );
   const days = (): Option =>
@@ -51,9 +51,9 @@ export function register(program: Command): void {
       .default(365);
   cert
     .command('new')
-    .summary('make an authority, and a certificate for each node')
-    .description('Makes an authority, and a certificate for each node.')
-    .argument('<dir>', 'directory to write; it must not have an authority yet')
+    .summary('make a CA, and a certificate for each node')
+    .description('Makes a CA, and a certificate for each node.')
+    .argument('<dir>', 'directory to write; it must not have a CA yet')
     .requiredOption(
       '--nodes <list>',
       'hosts of nodes 1, 2, …: names or IP addresses, as in --cluster; several names of one node with + between them',
@@ -68,7 +68,7 @@ export function register(program: Command): void {
       'Makes the certificate of one more node, or another one for a node whose addresses have changed.',
     )
     .argument('<dir>', MADE_DIRECTORY)
-    .argument('<id>', 'number of the node', integer('a node id', 1, Number.MAX_SAFE_INTEGER))
+    .argument('<id>', 'id of the node', integer('a node id', 1, Number.MAX_SAFE_INTEGER))
     .argument('<host...>', 'names and IP addresses at which the node is reached')
     .addOption(days())
     .action(issueForNode);
@@ -91,29 +91,29 @@ export function register(program: Command): void {
     .action(renewAll);
   cert
     .command('replace-ca')
-    .summary('make a new authority beside the old one')
+    .summary('make a new CA beside the old one')
     .description(
-      'Makes a new authority beside the old one. Nodes and clients must trust both until all certificates are renewed.',
+      'Makes a new CA beside the old one. Nodes and clients must trust both until all certificates are renewed.',
     )
     .argument('<dir>', MADE_DIRECTORY)
     .action(beginReplacement);
   cert
     .command('retire-ca')
-    .summary('remove the old authority')
-    .description('Removes the old authority, once all certificates are from the new one.')
+    .summary('remove the old CA')
+    .description('Removes the old CA, once all certificates are from the new one.')
     .argument('<dir>', MADE_DIRECTORY)
     .action(endReplacement);
   cert
     .command('show')
     .summary('print whom a certificate names, and when it expires')
     .description(
-      'Prints whom a certificate names and when it expires. Exits with status 1 if it, or its key and authority in a directory, cannot be used.',
+      'Prints whom a certificate names and when it expires. Exits with status 1 if it, or its key and CA in a directory, cannot be used.',
     )
     .argument('<file>', 'a certificate, or a directory with tls.crt, tls.key and ca.crt')
     .action(showCertificate);
 }
 
-/** With these names, programs on the node's own machine can also verify the certificate. */
+/** With these names, programs on the node's own host can also verify the certificate. */
 const LOCAL = ['localhost', '127.0.0.1', '::1'];
 const DAY_MS = 86_400_000;
 const CLUSTER_NAME = /^[a-z\d][a-z\d.-]{0,39}$/i;
@@ -138,7 +138,7 @@ function newCluster(
   const authority = newAuthority(cluster);
   for (const [i, names] of hosts.entries()) writeForNode(dir, { cluster, authority }, i + 1, names, days);
   writeAuthority(dir, authority);
-  printLine(`${path.join(dir, 'ca')}: the authority of cluster ${cluster}. Keep ca.key away from the nodes.`);
+  printLine(`${path.join(dir, 'ca')}: the CA of cluster ${cluster}. Keep ca.key away from the nodes.`);
   const first = path.join(dir, 'node1');
   printLine(
     `Next: copy ${first} to node 1 and so on, and start each node with --certs and the path there. ` +
@@ -161,7 +161,7 @@ function issueForClient(dir: string, name: string, { days }: CertOptions): void 
   const own = openAuthority(dir);
   const place = path.join(dir, `client-${name}`);
   write(place, own, clientRequest(own.cluster, name, days));
-  printLine(`Next: give ${place} to the client, and name ${name} in the nodes' --auth file with its rights.`);
+  printLine(`Next: give ${place} to the client, and name ${name} in the nodes' --auth file with its permissions.`);
 }
 
 /** `cordwood cert renew` */
@@ -213,7 +213,7 @@ function write(place: string, { authority }: AuthorityDirectory, request: Certif
   const daysLeft = Math.floor((Date.parse(validTo) - Date.now()) / DAY_MS);
   if (request.days > daysLeft)
     throw new UsageError(
-      `--days ${request.days}: the authority itself is valid for ${counted(daysLeft, 'more day')}. Choose at most that, or replace it first: cordwood cert replace-ca ${path.dirname(place)}`,
+      `--days ${request.days}: the CA itself is valid for ${counted(daysLeft, 'more day')}. Choose at most that, or replace it first: cordwood cert replace-ca ${path.dirname(place)}`,
     );
   const issued = issueCertificate(authority, request);
   writeCertificate(place, issued, authority.certificate);
@@ -234,7 +234,7 @@ function hostOf(given: string): string {
 const COPY = 'copy the directories to their nodes, and ca/ca.crt to the clients';
 
 /**
- * `cordwood cert replace-ca`. The old authority stays in `ca.crt`, after the new one: nodes and clients must trust the
+ * `cordwood cert replace-ca`. The old CA stays in `ca.crt`, after the new one: nodes and clients must trust the
  * new one before they meet the first certificate from it.
  */
 function beginReplacement(dir: string): void {
@@ -242,26 +242,26 @@ function beginReplacement(dir: string): void {
   const [current, older] = authoritiesIn(authority);
   if (older !== undefined)
     throw new UsageError(
-      `${dir} has two authorities already: finish with "cordwood cert renew ${dir}" and "cordwood cert retire-ca ${dir}"`,
+      `${dir} has two CAs already: finish with "cordwood cert renew ${dir}" and "cordwood cert retire-ca ${dir}"`,
     );
   const next = newAuthority(cluster);
   trust(dir, next.certificate + String(current!), next.key);
-  printLine(`Next: ${COPY}. They then trust both authorities. After that, run "cordwood cert renew ${dir}".`);
+  printLine(`Next: ${COPY}. They then trust both CAs. After that, run "cordwood cert renew ${dir}".`);
 }
 
 /** `cordwood cert retire-ca` */
 function endReplacement(dir: string): void {
   const [current, older] = authoritiesIn(openAuthority(dir).authority);
-  if (older === undefined) throw new UsageError(`${dir} has only one authority: there is none to remove`);
+  if (older === undefined) throw new UsageError(`${dir} has only one CA: there is none to remove`);
   const outdated = certificateDirectories(dir).find(
     (place) => !certificateAt(place).verify(current!.publicKey),
   );
   if (outdated !== undefined)
     throw new UsageError(
-      `the certificate in ${outdated} is from the old authority: run "cordwood cert renew ${dir}", and copy the directories first`,
+      `the certificate in ${outdated} is from the old CA: run "cordwood cert renew ${dir}", and copy the directories first`,
     );
   trust(dir, String(current!));
-  printLine(`Next: ${COPY}. They then no longer trust the old authority.`);
+  printLine(`Next: ${COPY}. They then no longer trust the old CA.`);
 }
 
 function trust(dir: string, authorities: string, key?: string): void {
@@ -314,28 +314,28 @@ function faultIn(dir: string): string | null {
       key: source('tls.key'),
       ca: source('ca.crt'),
     });
-    return all.hasAuthority ? dateFault(all) : 'tls.crt was not issued by an authority in ca.crt';
+    return all.hasAuthority ? dateFault(all) : 'tls.crt was not issued by a CA in ca.crt';
   } catch (error) {
     return (error as Error).message;
   }
 }
 
-/** The name of the authority contains that of the cluster, so that later certificates get the same one. */
+/** The name of the CA contains that of the cluster, so that later certificates get the same one. */
 const AUTHORITY_NAME = 'Cordwood cluster ';
-/** Twice the longest `--days`: an authority has to outlive the certificates that replace the first ones. */
+/** Twice the longest `--days`: a CA has to outlive the certificates that replace the first ones. */
 const AUTHORITY_DAYS = 7_300;
 
 function newAuthority(cluster: string): KeyPair {
   return createAuthority(AUTHORITY_NAME + cluster, AUTHORITY_DAYS);
 }
 
-/** A directory with an authority in `ca`, and a directory next to it for each certificate. */
+/** A directory with a CA in `ca`, and a directory next to it for each certificate. */
 interface AuthorityDirectory {
   readonly cluster: string;
   readonly authority: KeyPair;
 }
 
-/** @throws UsageError if there is no authority that `cordwood cert new` made */
+/** @throws UsageError if there is no CA that `cordwood cert new` made */
 function openAuthority(dir: string): AuthorityDirectory {
   const [ca, caKey] = ['ca.crt', 'ca.key'].map((name) => {
     const file = path.join(dir, 'ca', name);
@@ -350,7 +350,7 @@ function openAuthority(dir: string): AuthorityDirectory {
   return { cluster: name.slice(AUTHORITY_NAME.length), authority: { certificate, key } };
 }
 
-/** The authorities in `ca.crt`, the current one first. While one replaces another, there are two. */
+/** The CAs in `ca.crt`, the current one first. While one replaces another, there are two. */
 function authoritiesIn({ certificate }: KeyPair): X509Certificate[] {
   return certificatesIn({ name: 'ca.crt', text: certificate });
 }
@@ -365,7 +365,7 @@ function certificateAt(place: string): X509Certificate {
   return certificatesIn(pemFile(path.join(place, 'tls.crt')))[0]!;
 }
 
-/** @throws UsageError if there already is an authority, because its certificates may be in use */
+/** @throws UsageError if there already is a CA, because its certificates may be in use */
 function refuseAuthority(dir: string): void {
   const place = path.join(dir, 'ca');
   if (existsSync(place))
@@ -374,7 +374,7 @@ function refuseAuthority(dir: string): void {
     );
 }
 
-/** Writes a new authority. Until this has succeeded, the directory has none, and `cordwood cert new` can be repeated. */
+/** Writes a new CA. Until this has succeeded, the directory has none, and `cordwood cert new` can be repeated. */
 function writeAuthority(dir: string, { certificate, key }: KeyPair): void {
   const place = path.join(dir, 'ca');
   rmSync(`${place}.new`, { recursive: true, force: true });

@@ -89,7 +89,7 @@ function registerRecover(program: Command): void {
 }
 
 /**
- * `source`: the data from which the new cluster is created. It must be the same on every machine where a part of the
+ * `source`: the data from which the new cluster is created. It must be the same on every host where a part of the
  * cluster is written.
  */
 function newClusterOptions(command: Command, source: string): Command {
@@ -105,8 +105,8 @@ function newClusterOptions(command: Command, source: string): Command {
     .addHelpText(
       'after',
       `
-Either write all directories on one machine, without --id, and copy each to its
-node, or run the command on every machine, each with its own --id and with the
+Either write all directories on one host, without --id, and copy each to its
+node, or run the command on every host, each with its own --id and with the
 same ${source}, --cluster and --new-id everywhere.`,
     );
 }

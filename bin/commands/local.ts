@@ -44,8 +44,8 @@ const dataOption = (): Option =>
 export function register(program: Command): void {
   const local = program
     .command('local')
-    .summary('run a whole cluster on this machine')
-    .description('Runs a whole cluster on this machine, to try Cordwood out or to develop with it.');
+    .summary('run a whole cluster on this host')
+    .description('Runs a whole cluster on this host, to try Cordwood out or to develop with it.');
   local
     .command('up')
     .summary('run a cluster in the foreground')
@@ -70,7 +70,7 @@ export function register(program: Command): void {
   for (const [name, summary, description] of CONTROLS) {
     const command = local.command(name).summary(summary).description(description);
     if (name !== 'status' && name !== 'down')
-      command.argument('<id>', 'number of the node', integer('the node', 1, MAX_LOCAL_NODES));
+      command.argument('<id>', 'id of the node', integer('the node', 1, MAX_LOCAL_NODES));
     command
       .addOption(dataOption())
       .option('--json', 'print the reply as JSON')

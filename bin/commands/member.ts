@@ -61,7 +61,7 @@ function registerMember(program: Command): void {
       .description(
         'Adds a node that was started with --join: first as a learner and, once it has caught up, as a voter.',
       )
-      .argument('<id>', 'number of the node; it must never have been used before', nodeId)
+      .argument('<id>', 'id of the node; it must never have been used before', nodeId)
       .argument('<host:port>', 'address where the other nodes reach it')
       .option('--learner', 'keep the node a learner: it stores all data but does not vote')
       .option('--zone <name>', 'place that may fail as a whole, such as a rack or a data center'),
@@ -75,7 +75,7 @@ function registerMember(program: Command): void {
       .command('promote')
       .summary('turn a learner into a voter')
       .description('Turns a learner into a voter once it has caught up.')
-      .argument('<id>', 'number of the node', nodeId),
+      .argument('<id>', 'id of the node', nodeId),
   ).action((id: number, options: ChangeCommandOptions) =>
     changeMembers(options, (admin, call) => admin.promote(id, call)),
   );
@@ -83,8 +83,8 @@ function registerMember(program: Command): void {
     member
       .command('remove')
       .summary('remove a member permanently')
-      .description('Removes a member permanently. Its number cannot be used again.')
-      .argument('<id>', 'number of the node', nodeId),
+      .description('Removes a member permanently. Its id cannot be used again.')
+      .argument('<id>', 'id of the node', nodeId),
   ).action((id: number, options: ChangeCommandOptions) =>
     changeMembers(options, (admin, call) => admin.remove(id, call), `node ${id} is not a member`),
   );
@@ -94,10 +94,10 @@ function registerMember(program: Command): void {
       .summary('replace a member with a new node')
       .description(
         'Puts a new node in the place of a member, such as one that has lost its data. The new node first catches up ' +
-          'as a learner. The old number cannot be used again.',
+          'as a learner. The old id cannot be used again.',
       )
-      .argument('<old>', 'number of the member to replace', nodeId)
-      .argument('[new]', 'number of the new node (default: the only one that waits to be added)', nodeId)
+      .argument('<old>', 'id of the member to replace', nodeId)
+      .argument('[new]', 'id of the new node (default: the only one that waits to be added)', nodeId)
       .argument('[host:port]', 'address where the other nodes reach it, if it does not wait'),
   ).action(
     async (old: number, by: number | undefined, at: string | undefined, options: ChangeCommandOptions) => {
@@ -114,8 +114,8 @@ function registerMember(program: Command): void {
           'listed are removed permanently.',
       )
       .argument('[id=host:port...]', 'addresses of nodes that are not yet members, or that have moved')
-      .option('--voters <ids>', 'numbers of the voters: 1,2,4', ids)
-      .option('--learners <ids>', 'numbers of the learners', ids)
+      .option('--voters <ids>', 'ids of the voters: 1,2,4', ids)
+      .option('--learners <ids>', 'ids of the learners', ids)
       .option('--copies <n>', 'how many voters must have a write on disk, or "majority"', copies)
       .option('--zones <n>', 'in how many zones these voters must be', integer('--zones', 1, MAX_MEMBERS))
       .option('--zone <id=name,...>', 'zones of members: 1=a,2=b', zonesOf),
@@ -155,7 +155,7 @@ function registerTransfer(program: Command): void {
     .description(
       'Transfers leadership to the given node, or to the most up-to-date one. Prints the new leader.',
     )
-    .argument('[id]', 'number of the new leader', nodeId);
+    .argument('[id]', 'id of the new leader', nodeId);
   clusterOptions(command).action(async (id: number | undefined, options: ClusterOptions) => {
     const leader = await withAdmin(options, (admin) =>
       admin.transferLeadershipTo(id, { timeoutMs: options.timeout }),

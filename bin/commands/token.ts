@@ -107,7 +107,7 @@ function printNewToken(name: string, options: TokenOptions): void {
   );
 }
 
-/** If `rights` is undefined, the rights of the name do not change; a new name gets `read`. */
+/** If `rights` is undefined, the permissions of the name do not change; a new name gets `read`. */
 function addToken(
   path: string,
   name: string,
@@ -177,7 +177,7 @@ function rightsOf(list: string): Right[] {
   const unknown = rights.find((right) => !Rights.includes(right as Right));
   if (unknown !== undefined)
     throw new UsageError(
-      `--rights ${unknown}: there is no such right; rights are ${Rights.join(', ')}, or none`,
+      `--rights ${unknown}: there is no such permission; permissions are ${Rights.join(', ')}, or none`,
     );
   return rights as Right[];
 }

@@ -33,7 +33,7 @@ export interface NewCluster {
 
 /**
  * Plans the directories. `source` identifies the data from which the cluster is created: with the same source,
- * addresses and `--new-id`, the cluster id is the same on every machine.
+ * addresses and `--new-id`, the cluster id is the same on every host.
  */
 export function planCluster(options: NewClusterOptions, source: readonly string[]): NewCluster {
   if (options.cluster === undefined || options.data === undefined)

@@ -22,7 +22,7 @@ export interface LocalClusterOptions {
 const FOLLOWERS_WAIT_MS = 2_000;
 const LOOK_MS = 10;
 
-/** A cluster on this machine: each node is a child process of this one. */
+/** A cluster on this host: each node is a child process of this one. */
 export class LocalCluster {
   readonly #nodes: readonly ChildNode[];
   readonly #say: (line: string) => void;

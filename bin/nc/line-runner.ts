@@ -82,7 +82,7 @@ export class LineRunner {
   #isStopped = false;
   #hasTaken = false;
   #hasWarned = false;
-  /** Called when replies have been written, the output has room again, or the runner is stopped. */
+  /** Called when replies have been written, the output has capacity again, or the runner is stopped. */
   #waiters: (() => void)[] = [];
 
   constructor(client: Client, output: Writable, options: LineOptions) {
@@ -97,7 +97,7 @@ export class LineRunner {
       });
   }
 
-  /** Starts each line as soon as there is room for it. Resolves after the last one, `quit` or `stop`. */
+  /** Starts each line as soon as there is capacity for it. Resolves after the last one, `quit` or `stop`. */
   async run(input: AsyncIterable<readonly Buffer[]>): Promise<void> {
     let number = 0;
     for await (const lines of input)

@@ -70,7 +70,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     required: true,
   },
   '--host <host>': {
-    help: 'address to listen on for clients; 0.0.0.0 means all addresses of this machine',
+    help: 'address to listen on for clients; 0.0.0.0 means all addresses of this host',
     default: '127.0.0.1',
   },
   '--data <dir>': { help: 'data directory (default: cordwood-data/<id>)' },
@@ -89,11 +89,11 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     help: 'address to listen on for other nodes, if it differs from the one in --cluster',
   },
   '--certs <dir>': {
-    help: "directory with this node's certificate (tls.crt), its key (tls.key) and the authority of all nodes (ca.crt)",
+    help: "directory with this node's certificate (tls.crt), its key (tls.key) and the CA of all nodes (ca.crt)",
     sets: 'tls.certs',
   },
   '--peer-tls <mode>': {
-    help: 'connections between nodes: "allow" encrypts those with nodes that also have --certs, "require" refuses others, "require-all" even on one machine (default: allow)',
+    help: 'connections between nodes: "allow" encrypts those with nodes that also have --certs, "require" refuses others, "require-all" even on one host (default: allow)',
     choices: TLS_MODES,
   },
   '--client-cert <file>': {
@@ -102,7 +102,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
   },
   '--client-key <file>': { help: 'the key of --client-cert', sets: 'tls.key' },
   '--tls <mode>': {
-    help: 'clients: "allow" serves plain and encrypted ones, "require" plain ones only on this machine, "require-all" none (default: allow)',
+    help: 'clients: "allow" serves plain and encrypted ones, "require" plain ones only on this host, "require-all" none (default: allow)',
     choices: TLS_MODES,
     sets: 'tls.clients',
   },
@@ -161,7 +161,7 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     sets: 'statsd.prefix',
   },
   '--statsd-tags': {
-    help: 'send labels and the number of the node as tags, not as parts of names',
+    help: 'send labels and the id of the node as tags, not as parts of names',
     sets: 'statsd.tags',
   },
   '--statsd-interval-ms <ms>': {
@@ -242,7 +242,7 @@ export interface StartOptions {
   readonly join?: boolean | undefined;
 }
 
-/** The options after the node's number is known. */
+/** The options after the node's id is known. */
 export type NumberedOptions = StartOptions & { readonly id: number };
 
 /** Returns the flags for commander. */

@@ -65,7 +65,7 @@ export class Client extends ClientCore {
     const local = {
       addresses: ['local:1'],
       preferLeader: false,
-      // A channel within a process cannot break. If the node is silent, it only has no room. If the client opened
+      // A channel within a process cannot break. If the node is silent, it only has no capacity. If the client opened
       // another connection to the same node, commands that the node has not read yet would end with an unknown outcome.
       stallMs: MAX_TIMER_MS,
     };

@@ -131,7 +131,7 @@ export class ClusterAdmin {
 
   /** Transfers leadership to `target`, or to the most up-to-date voter. Resolves to the id of the new leader. */
   async transferLeadershipTo(target?: number, options?: CommandOptions): Promise<number> {
-    // Without a target, a second try would move leadership on once more.
+    // Without a target, a second attempt would move leadership on once more.
     const route = target === undefined ? 'adminOnce' : 'adminChange';
     const answer = await this.#send({ op: 'transfer', target }, route, options);
     return (answer as { leader: number }).leader;
@@ -158,7 +158,7 @@ export class ClusterAdmin {
       // The node gives up a little earlier than the client, so that its answer can say how far the change got.
       timeoutMs: Math.min(MAX_ADMIN_WAIT_MS, Math.max(1, Math.floor(timeoutMs * 0.9))),
     };
-    // A change with `expectedConfigIndex` is sent once, because a second try would conflict with the first.
+    // A change with `expectedConfigIndex` is sent once, because a second attempt would conflict with the first.
     const route = expectedConfigIndex === undefined ? 'adminChange' : 'adminOnce';
     return this.#send(whole, route, { ...call, timeoutMs }) as Promise<Result>;
   }

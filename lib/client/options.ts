@@ -53,13 +53,13 @@ export interface ClientOptions {
   /** If a connection with open requests is silent for this long, the client tries another node. Default 500. */
   readonly stallMs?: number | undefined;
   /**
-   * Encrypts all connections. `true` and `https://` accept nodes whose certificate comes from a public authority; `ca` names
+   * Encrypts all connections. `true` and `https://` accept nodes whose certificate comes from a public CA; `ca` names
    * others.
    */
   readonly tls?: boolean | ClientTlsOptions | undefined;
   /**
    * Logs the client in: a token, or a function that returns one for each connection. It is sent only if the node asks for
-   * it, and only over TLS or within this machine.
+   * it, and only over TLS or within this host.
    */
   readonly token?: TokenOption | undefined;
   /** A file with the token, read again for each connection. */

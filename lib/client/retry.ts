@@ -11,7 +11,7 @@ const PAUSE_MS = 100;
  * - `OUTCOME_UNKNOWN`, `SESSION_EXPIRED`: a suspended machine woke up while the last acknowledgement was in flight.
  *   Sending it again shows whether it was carried out.
  * - `SESSION_FULL`: the answers to many calls were in flight at the same time.
- * - `DISK_FULL`: the leader transfers leadership to a node that has room.
+ * - `DISK_FULL`: the leader transfers leadership to a node that has space.
  * - `MEMORY_FULL`: other clients remove data, such as the workers of a queue.
  *
  * All others mean that the same request would fail again, or that the client is closed. After `UNAUTHENTICATED` or

@@ -70,7 +70,7 @@ export async function askIntroduction(address: string, options: AskOptions): Pro
   try {
     return await ask(address, options, isExempt ? null : tls);
   } catch (error) {
-    // The other node may require TLS although both are on one machine, or it may not have a certificate yet.
+    // The other node may require TLS although both are on one host, or it may not have a certificate yet.
     const isOther =
       CordwoodError.is(error) && (error.code === 'UNAUTHORIZED' || error.code === 'PROTOCOL_ERROR');
     if (!isOther || (tls.isRequired && !isExempt)) throw error;

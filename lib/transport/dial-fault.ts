@@ -66,7 +66,7 @@ export function unreachedText(peer: NodeId, fault: DialFault): string {
 
 /**
  * Returns the error code that says most about the peer. A name may stand for several addresses, and the error only
- * describes the first, which is usually an IPv6 address on a machine without IPv6. Addresses without a route say
+ * describes the first, which is usually an IPv6 address on a host without IPv6. Addresses without a route say
  * nothing about the peer; it is gone if all the others refuse.
  */
 export function faultCode(error: NodeJS.ErrnoException): string | undefined {

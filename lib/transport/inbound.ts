@@ -229,7 +229,7 @@ export class InboundConnection {
     return tls.mayBePlain(this.#socket, host) ? null : tls.plainRefusal;
   }
 
-  /** The number of the node that the other side's certificate names; 0 if there is none. */
+  /** The id of the node that the other side's certificate names; 0 if there is none. */
   get #certifiedPeer(): number {
     return this.#secured === null ? 0 : this.#context.tls!.nodeOf(this.#secured);
   }

@@ -168,7 +168,7 @@ export class OutgoingLane implements DialHost {
     this.#successor = { connection: this.#connect(true, true), welcome: null, onEncrypted };
   }
 
-  /** Closes the lane for good. Data that the kernel has not taken yet has `graceMs` to be sent. */
+  /** Closes the lane permanently. Data that the kernel has not taken yet has `graceMs` to be sent. */
   close(graceMs: number): Promise<void> {
     const socket = this.#connection?.socket ?? null;
     const wasUp = this.#state === 'up';

@@ -8,7 +8,7 @@ import { listen, type PortKind } from './sockets.ts';
 
 /** What to wait for if a port cannot be opened yet. If an outgoing connection holds it, the node always waits a while. */
 export interface ListenWait {
-  /** Wait without limit until this machine has the address, and its name resolves: both come late after a power cut. */
+  /** Wait without limit until this host has the address, and its name resolves: both come late after a power cut. */
   readonly forAddress?: boolean | undefined;
   /** How long to wait for a port on which another process listens. Default 0. */
   readonly inUseMs?: number | undefined;
@@ -26,7 +26,7 @@ const OPEN_CONNECTION_MS = 15_000;
 /** Linux keeps the port of a closed connection for 60 s. */
 const CLOSED_CONNECTION_MS = 90_000;
 
-/** The system's errors for an address that the machine may get later. */
+/** The system's errors for an address that the host may get later. */
 const LATE: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_AGAIN', 'EAI_FAIL']);
 
 /** Why a port cannot be opened yet. */
@@ -96,7 +96,7 @@ const LISTENING = '0A';
 const CLOSED: ReadonlySet<string> = new Set(['04', '05', '06', '09', '0B']);
 
 /**
- * Finds out what holds a TCP port of this machine: a listener, or a connection that is open or closed. Null if nothing
+ * Finds out what holds a TCP port of this host: a listener, or a connection that is open or closed. Null if nothing
  * does, or the system does not tell.
  */
 export async function portHolder(port: number): Promise<'listener' | 'open' | 'closed' | null> {

@@ -48,7 +48,7 @@ export class PeerDial {
   readonly target: DialTarget;
   /** The socket to write to: the encrypted one as soon as there is one. */
   socket: Socket;
-  /** Whether the peer's machine has accepted the connection. The peer itself may be frozen, or busy. */
+  /** Whether the peer's host has accepted the connection. The peer itself may be frozen, or busy. */
   isReached = false;
   readonly #context: TransportContext;
   readonly #answerMs: number;

@@ -37,7 +37,7 @@ export class RedialPace {
 
   /**
    * Called when a peer was reached but did not answer in time. It gets more time at the next attempt. Otherwise a
-   * process on a busy machine would start to work on each connection, and finish none before it is given up.
+   * process on a busy host would start to work on each connection, and finish none before it is given up.
    */
   unanswered(): void {
     this.#answerMs = Math.min(2 * this.#answerMs, MAX_PATIENCE * this.#limits.dialTimeoutMs);

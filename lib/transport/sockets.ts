@@ -33,7 +33,7 @@ const PORTS: Readonly<Record<PortKind, PortOptions>> = {
   },
   client: {
     dialled: { keepAliveMs: 10_000 },
-    // The kernel's default is two hours. A client whose machine or network has gone would count as a connection for
+    // The kernel's default is two hours. A client whose host or network has gone would count as a connection for
     // that long.
     accepted: { keepAliveMs: 60_000, allowHalfOpen: true, backlog: 1024 },
   },
@@ -115,7 +115,7 @@ export async function listen(kind: PortKind, { host, port }: Address): Promise<S
     }
     const why =
       code === 'EADDRNOTAVAIL'
-        ? 'this machine does not have that address'
+        ? 'this host does not have that address'
         : (NAME_FAULTS[code ?? ''] ?? message);
     const text = `cannot listen ${isPeer ? 'for peers ' : ''}on ${host}:${port}: ${why}`;
     throw new CordwoodError('BAD_OPTION', text, { cause });
@@ -124,7 +124,7 @@ export async function listen(kind: PortKind, { host, port }: Address): Promise<S
 }
 
 /**
- * Listens on a Unix socket, for processes of this machine, and calls `onConnection` for each connection. Rejects with
+ * Listens on a Unix socket, for processes of this host, and calls `onConnection` for each connection. Rejects with
  * Node's error.
  */
 export async function listenOnFile(file: string, onConnection: (socket: Socket) => void): Promise<Server> {

@@ -48,7 +48,7 @@ export function isReadKind(kind: number): boolean {
   return kind >= Kind.query && kind <= Kind.keyedMergedWrite;
 }
 
-/** Whether a frame kind is about merged data. */
+/** Whether a frame kind is about CRDTs. */
 export function isMergedKind(kind: number): boolean {
   return kind >= Kind.mergedWrite && kind <= Kind.keyedMergedWrite;
 }

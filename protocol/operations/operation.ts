@@ -141,12 +141,12 @@ export interface Table<Name extends string = string> extends TableHead {
   readonly operations: Readonly<Record<Name, Operation>>;
 }
 
-/** Declares a command, which needs the right `write`. */
+/** Declares a command, which needs the permission `write`. */
 export function write(sends: readonly Field[], declaration: Declaration): Declared {
   return { ...declaration, right: 'write', sends };
 }
 
-/** Declares a query, which needs the right `read`. */
+/** Declares a query, which needs the permission `read`. */
 export function read(sends: readonly Field[], declaration: Declaration): Declared {
   return { ...declaration, right: 'read', sends };
 }

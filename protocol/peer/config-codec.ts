@@ -9,7 +9,7 @@ const MAX_INCARNATION_LENGTH = 128;
 /** The most former members that a configuration may list. No version can read one with more. */
 export const MAX_RETIRED = 65_536;
 const MAX_ZONE_LENGTH = 64;
-/** Maximum number of decisions about merged data in a configuration, and maximum size of each. */
+/** Maximum number of decisions about CRDTs in a configuration, and maximum size of each. */
 const MAX_DECISIONS = 1024;
 const MAX_DECISION_BYTES = 4096;
 const MAX_FEATURES = 64;

@@ -26,7 +26,7 @@ export interface Introduction {
   readonly lastIndex?: number;
   /** Names of the features that it supports. Absent: none. */
   readonly features?: readonly string[];
-  /** The highest node number that this node knows of. Absent: unknown. */
+  /** The highest node id that this node knows of. Absent: unknown. */
   readonly highestId?: number;
   /** Whether this node knows of a node with the number `about` of the request. Absent: unknown. */
   readonly hasMet?: boolean;

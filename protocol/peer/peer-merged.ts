@@ -30,7 +30,7 @@ export function decodeMerged(bytes: Uint8Array, start: number, end: number): num
   return start + PEER_HEADER_BYTES;
 }
 
-/** Asks a member to accept no changes of merged data for `forMs`; 0: it may accept them again. */
+/** Asks a member to accept no changes of CRDTs for `forMs`; 0: it may accept them again. */
 export function encodeMergedClose(out: ByteWriter, forMs: number): void {
   sealPeerFrame(out, beginPeerFrame(out, PeerKind.mergedClose, 0, forMs));
 }
@@ -43,7 +43,7 @@ export function decodeMergedClose(bytes: Uint8Array, start: number, end: number)
   return forMs;
 }
 
-/** Follows merged data on a lane. The receiver confirms it on the control lane. */
+/** Follows CRDT data on a lane. The receiver confirms it on the control lane. */
 export interface MergedProbe {
   readonly lane: Lane;
   readonly confirms: boolean;

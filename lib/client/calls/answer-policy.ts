@@ -62,7 +62,8 @@ export const mayTellMore: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
 ]);
 
 /**
- * Returns the delay before the next try after refusal number `refusals` in a row, counted from 1. `random` is in [0, 1).
+ * Returns the delay before the next attempt after refusal number `refusals` in a row, counted from 1. `random` is in
+ * [0, 1).
  *
  * Without a leader, the delay grows from 10–20 ms to 500–1000 ms within four seconds. That costs a failover nothing,
  * because the node announces the next leader, which ends the delay. A node that refuses although it names a leader

@@ -4,9 +4,9 @@ import type { ClientSession } from './client-session.ts';
 
 /**
  * Maximum number of commands in one call. Their frames fit into one chunk if they are small, and the sender can hold
- * back the rest of a long list until there is room.
+ * back the rest of a long list until there is capacity.
  */
-export const MAX_BURST = 1024;
+export const MAX_BATCH_CALLS = 1024;
 
 /** Replaces the offset of a command that has been answered or has become a separate call. */
 const GONE = -1;

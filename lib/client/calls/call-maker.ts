@@ -3,7 +3,7 @@ import { beginFrame, beginWrite, endFrame, isWriteKind } from '../../../protocol
 import { type Kind, Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
-import { CallBatch, ManyResults, MAX_BURST, OwnResults } from './call-batch.ts';
+import { CallBatch, ManyResults, MAX_BATCH_CALLS, OwnResults } from './call-batch.ts';
 import { unwritable } from './call-errors.ts';
 import type { Chunk, FrameStore } from './call-queue.ts';
 import type { CallRegistry } from './call-registry.ts';
@@ -35,7 +35,7 @@ export class CallMaker {
     this.#calls = calls;
     this.#gathering = new Gathering(settings);
     this.#limits = {
-      frames: Math.min(MAX_BURST, settings.maxOutstanding),
+      frames: Math.min(MAX_BATCH_CALLS, settings.maxOutstanding),
       bytes: settings.maxOutstandingBytes,
     };
   }
@@ -281,7 +281,8 @@ class Gathering {
   #results: OwnResults | null = null;
 
   /**
-   * If little is allowed on the wire, batches are small, because a batch leaves only when there is room for all of it.
+   * If little is allowed on the wire, batches are small, because a batch leaves only when there is capacity for all of
+   * it.
    */
   constructor({ maxOutstanding, maxOutstandingBytes }: ClientSettings) {
     this.#maxCommands = Math.min(MAX_GATHERED, maxOutstanding / 4);

@@ -47,13 +47,13 @@ export class CallQueue<Item extends Queued<Item>> {
   /** The call that returned last. The calls of a lost connection return in order, so the next one belongs after it. */
   #lastReturned: Item | null = null;
 
-  /** Nothing of the queue is sent before this time, because the last try was refused. */
+  /** Nothing of the queue is sent before this time, because the last attempt was refused. */
   holdUntil = 0;
-  /** The last try was refused, and there has been no new leader since. */
+  /** The last attempt was refused, and there has been no new leader since. */
   probing = false;
   /** The one call on the wire while `probing`, if the queue `probes`. */
   probe: Item | null = null;
-  /** Why the last try was refused; null if it was not refused. */
+  /** Why the last attempt was refused; null if it was not refused. */
   lastRefusal: ErrorCode | null = null;
   #refusals = 0;
 
@@ -102,7 +102,7 @@ export class CallQueue<Item extends Queued<Item>> {
     this.length--;
   }
 
-  /** A call was refused: the queue waits before the next try. The refusals of one batch count as one. */
+  /** A call was refused: the queue waits before the next attempt. The refusals of one batch count as one. */
   refused(
     status: number,
     code: ErrorCode | null,

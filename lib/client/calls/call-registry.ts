@@ -84,7 +84,7 @@ export class CallRegistry {
   get saturated(): boolean {
     const { maxOutstanding, maxOutstandingBytes, maxQueuedBytes } = this.#settings;
     const { outstanding, queuedBytes } = this;
-    // A keep-alive that waits for a node is not a caller's call. Without callers' calls there is room; otherwise no
+    // A keep-alive that waits for a node is not a caller's call. Without callers' calls there is capacity; otherwise no
     // waiting caller would ever be woken.
     if (outstanding === 0) return false;
     if (outstanding >= maxOutstanding || queuedBytes >= maxOutstandingBytes) return true;
@@ -218,7 +218,7 @@ export class CallRegistry {
    * full.
    */
   ready(signal?: AbortSignal): Promise<void> {
-    // An aborted signal must end a producer's loop even if there is room.
+    // An aborted signal must end a producer's loop even if there is capacity.
     if (signal?.aborted === true) return Promise.reject(signal.reason as Error);
     return this.#backpressure.wait(signal);
   }

@@ -47,8 +47,8 @@ export function endOf(command: Uint8Array): Uint8Array {
 }
 
 /**
- * Takes one step of a request: sends `command`, or ends the request with `end` if it `gives up`. If another try of the
- * same request has already taken this step in the other way, that counts.
+ * Takes one step of a request: sends `command`, or ends the request with `end` if it `gives up`. If another attempt of
+ * the same request has already taken this step in the other way, that counts.
  *
  * @throws CordwoodError `KEY_REUSED` if the key belongs to another request
  */
@@ -142,7 +142,7 @@ export async function takeWhenReady<T>(
   }
 }
 
-/** What a client waits to take, and since when: it keeps its place at the leader through all its tries. */
+/** What a client waits to take, and since when: it keeps its place at the leader through all its attempts. */
 interface PlaceInLine {
   readonly command: Uint8Array;
   readonly sinceMs: number;
@@ -161,7 +161,7 @@ async function waitForCall(
   for (;;) {
     const nowMs = runtime.now();
     const waitMs = Math.max(0, Math.ceil(untilMs - nowMs));
-    // After the longest wait, a last try at another leader is later than a node accepts.
+    // After the longest wait, a last attempt at another leader is later than a node accepts.
     const waitedMs = Math.min(Math.floor(nowMs - sinceMs), MAX_ADMIN_WAIT_MS);
     try {
       const request = { op: 'waitToTake', command, waitMs, waitedMs, ticket, key };

@@ -42,7 +42,7 @@ export class Routes {
   readonly keyedCommand: CallRoute;
   readonly status: CallRoute = route(this.#localReads, Kind.status);
   readonly adminQuestion: CallRoute = route(this.#localReads, Kind.admin);
-  /** Admin changes that may be repeated whatever happened to the first try, and those that may not. */
+  /** Admin changes that may be repeated whatever happened to the first attempt, and those that may not. */
   readonly adminChange: CallRoute = route(this.#changes, Kind.admin, { isWrite: true });
   readonly adminOnce: CallRoute = route(this.#changes, Kind.admin, { isWrite: true, retry: Retry.never });
   /** Questions that wait at the leader until there is an answer. */

@@ -7,8 +7,8 @@ interface Waiter extends AbortListener {
 }
 
 /**
- * The callers that wait until there is room for a call. They are woken one after the other, each after the one before
- * has made its call. If three hundred were woken together, all would use the room of one call.
+ * The callers that wait until there is capacity for a call. They are woken one after the other, each after the one before
+ * has made its call. If three hundred were woken together, all would use the capacity of one call.
  */
 export class Backpressure {
   readonly #hasRoom: () => boolean;
@@ -40,7 +40,7 @@ export class Backpressure {
     });
   }
 
-  /** Wakes waiting callers if there is room now. */
+  /** Wakes waiting callers if there is capacity now. */
   look(): void {
     if (!this.#waking) this.#wakeNext();
   }

@@ -29,7 +29,7 @@ export interface CallCarriers {
 }
 
 /**
- * Decides what happens to a call that got no result. The call returns to its queue if another try may succeed and
+ * Decides what happens to a call that got no result. The call returns to its queue if another attempt may succeed and
  * cannot run a command twice. Otherwise it ends with an error that says correctly whether it may have run.
  */
 export class CallOutcomes {
@@ -50,7 +50,7 @@ export class CallOutcomes {
     queue.remove(call);
     calls.fail(call, error);
     if (connection !== null) link.settleAll();
-    // There is room now, or the call was blocking those after it.
+    // There is capacity now, or the call was blocking those after it.
     if (queue.head !== null) sender.flushSoon();
   }
 
@@ -111,7 +111,7 @@ export class CallOutcomes {
         if (code === 'NO_LEADER') link.whyNoLeader = `node ${connection.welcome?.nodeId} says: ${told}`;
         if (call.retry !== Retry.byCaller) this.#tryAgain(call, status);
         else {
-          // The caller's next try waits in the queue, like that of any other call.
+          // The caller's next attempt waits in the queue, like that of any other call.
           if (status === Status.noLeader) this.#hold(call, status);
           this.end(call, call.failure(code, told));
         }

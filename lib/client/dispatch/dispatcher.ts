@@ -28,7 +28,7 @@ export interface DispatcherEvents {
 /**
  * Sends calls to the cluster and settles them with its answers. A call waits in its queue and leaves together with all
  * others that were made in the same turn of the event loop. It returns to its queue if its answer is lost or asks for
- * another try. In the end it settles with its result, or with an error that says correctly whether it may have run.
+ * another attempt. In the end it settles with its result, or with an error that says correctly whether it may have run.
  */
 export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQueue {
   readonly settings: ClientSettings;
@@ -204,7 +204,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
       this.calls.finishCommand(call, batch, place, status, bytes, start, end);
       if (batch.left === 0) this.#dismiss(call);
     }
-    // There may be room now. Scheduling the flush lets all answers of this chunk make room first.
+    // There may be capacity now. Scheduling the flush lets all answers of this chunk make room first.
     if (queue.head !== null) this.sender.flushSoon();
   };
 
@@ -244,7 +244,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   }
 
   sessionRefused(error: CordwoodError): void {
-    // A client without the right to write needs that message, not one about opening a session.
+    // A client without permission to write needs that message, not one about opening a session.
     const isRight = error.code === 'UNAUTHORIZED' || error.code === 'UNAUTHENTICATED';
     const message = isRight ? error.message : `no session: ${error.message}`;
     for (const call of this.routes.writes) {

@@ -67,7 +67,7 @@ export class RequestWriter {
     const take: TakeCalls = {
       runtime,
       timeoutMs: settings.timeoutMs,
-      // A custom machine need not refuse what the parts refuse. It gets the command itself, as a last try.
+      // A custom machine need not refuse what the parts refuse. It gets the command itself, as a last attempt.
       end: holdings.keeps?.length === 0 ? command : endOf(command),
       ask: (request, how) => this.admin(request, 'adminWait', how),
       send: (body, how, read) => this.write(how, body.length, read, (out) => out.bytes(body)),

@@ -20,7 +20,7 @@ const EAGER_BYTES: number = 192 << 10;
 
 /**
  * Decides when waiting calls leave: all calls of one turn of the event loop leave together, and those of each queue in
- * order. No more are sent than fit on the wire, and after a refusal the next try waits until it has a chance.
+ * order. No more are sent than fit on the wire, and after a refusal the next attempt waits until it has a chance.
  */
 export class Sender {
   /** The connection that commands were last sent on. */

@@ -21,14 +21,14 @@ const DEFAULT_TTL_MS = 600_000;
 export const MAX_TTL_MS = 604_800_000;
 /**
  * Minimum timeout for opening a session. The commands that wait for it have their own timeouts, and the client's
- * default may be meant for reads. Where a commit takes longer than that default, every try would be given up before its
- * answer.
+ * default may be meant for reads. Where a commit takes longer than that default, every attempt would be given up before
+ * its answer.
  */
 const MIN_OPEN_MS = 5000;
 
 /**
- * Whether another try to open a session may succeed, while commands wait for it. `DISK_FULL` is temporary, too, but it also ends
- * a command that has its session: the caller decides whether to wait for room.
+ * Whether another attempt to open a session may succeed, while commands wait for it. `DISK_FULL` is temporary, too, but
+ * it also ends a command that has its session: the caller decides whether to wait for capacity.
  */
 function mayOpenLater(error: CordwoodError): boolean {
   return isRetryable(error) && error.code !== 'DISK_FULL';
@@ -42,7 +42,7 @@ export interface CommandQueue {
   readonly maker: CallMaker;
   readonly link: ClusterLink;
   readonly routes: Routes;
-  /** A session is open, or another try to open one is due: the sender checks the waiting commands again. */
+  /** A session is open, or another attempt to open one is due: the sender checks the waiting commands again. */
   sessionReady(): void;
   /** No session can be opened: commands that wait for one fail. */
   sessionRefused(error: CordwoodError): void;
@@ -56,7 +56,7 @@ export class SessionKeeper {
   readonly #ttlMs: number;
   #session: ClientSession | null = null;
   #opening = false;
-  /** The same in every try to open one session, so that the cluster opens only one. */
+  /** The same in every attempt to open one session, so that the cluster opens only one. */
   #nonce = '';
   #lastUsedMs = 0;
   #cancelTimer: (() => void) | null = null;

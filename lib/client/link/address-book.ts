@@ -29,7 +29,7 @@ interface Entry {
   readonly address: string;
   /** The node that last answered there; 0 if none has yet. */
   nodeId: number;
-  /** Number of failed tries in a row. */
+  /** Number of failed attempts in a row. */
   failures: number;
   /** The address is not tried again before this time. */
   retryAt: number;
@@ -38,7 +38,7 @@ interface Entry {
   detours: number;
   /** The client does not switch to it again before this time. */
   switchAt: number;
-  /** The error of the last try, if a retry would fail in the same way. */
+  /** The error of the last attempt, if a retry would fail in the same way. */
   lasting: ErrorCode | null;
 }
 
@@ -104,7 +104,7 @@ export class AddressBook {
     entry.retryAt = entry.switchAt = 0;
   }
 
-  /** `lasting`: the code of an error that another try would repeat. */
+  /** `lasting`: the code of an error that another attempt would repeat. */
   failed(address: string, nowMs: number, reason: string, lasting: ErrorCode | null = null): void {
     const entry = this.#entries.get(address);
     if (entry === undefined) return;
@@ -118,7 +118,7 @@ export class AddressBook {
     entry.retryAt = nowMs + backoffMs * (0.5 + this.#random() / 2);
   }
 
-  /** Number of failed tries in a row at this address. */
+  /** Number of failed attempts in a row at this address. */
   failuresAt(address: string): number {
     return this.#entries.get(address)?.failures ?? 0;
   }
@@ -174,7 +174,7 @@ export class AddressBook {
     return at;
   }
 
-  /** Whether every address has failed in a way that further tries would only repeat. */
+  /** Whether every address has failed in a way that further attempts would only repeat. */
   get hopeless(): boolean {
     for (const entry of this.#entries.values()) if (entry.lasting === null) return false;
     return true;

@@ -22,7 +22,7 @@ export interface Channel {
   readonly lookingUp?: boolean;
   /** Whether the connection is to be encrypted, and does not wait for the node to accept it. */
   readonly inHandshake?: boolean;
-  /** Whether nobody else can read the bytes, because they are encrypted or stay on this machine. */
+  /** Whether nobody else can read the bytes, because they are encrypted or stay on this host. */
   readonly isPrivate?: boolean;
   /** Bytes written that have not left this process yet. */
   readonly bufferedBytes: number;

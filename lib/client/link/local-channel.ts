@@ -17,7 +17,7 @@ import { type Channel, type ChannelEvents, HIGH_WATER_BYTES } from './channel.ts
 
 const KEPT_BUFFER_BYTES = 1 << 20;
 
-/** Returns a reader that passes all valid requests to `node`. Callers in the node's own process need no rights. */
+/** Returns a reader that passes all valid requests to `node`. Callers in the node's own process need no permissions. */
 export function readerInto(node: Requests, sink: Sink): RequestReader {
   return new RequestReader(
     {

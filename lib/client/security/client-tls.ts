@@ -21,8 +21,8 @@ import { sharedFiles } from './shared-files.ts';
 /** How a client encrypts its connections. `ca`, `cert` and `key` are paths, or contents in PEM. */
 export interface ClientTlsOptions {
   /**
-   * The authorities that issue the nodes' certificates, such as `ca.crt` of `cordwood cert new`. Default: `ca.crt` in
-   * `certs`; without either, the public authorities that Node.js trusts.
+   * The CAs that issue the nodes' certificates, such as `ca.crt` of `cordwood cert new`. Default: `ca.crt` in
+   * `certs`; without either, the public CAs that Node.js trusts.
    */
   readonly ca?: string | Buffer | undefined;
   /** A directory with the client's own certificate: `tls.crt` and `tls.key`. */
@@ -112,8 +112,8 @@ function faultOf(
   if (isFor(leaf, host)) return null;
   const { hosts, nodeId, cluster } = certificateNames(leaf.subjectAltName);
   // Nodes name each other by address, usually an IP, while people put names into certificates. So a certificate that
-  // names a node of the cluster is accepted for any host, but only with the client's own `ca`. A public authority
-  // would not issue such a certificate, but this client would also trust that authority for all other names.
+  // names a node of the cluster is accepted for any host, but only with the client's own `ca`. A public CA
+  // would not issue such a certificate, but this client would also trust that CA for all other names.
   if (hasAuthority && nodeId !== null && (own === null || cluster === own)) return null;
   const names = hosts.length === 0 ? 'no address' : hosts.join(', ');
   return `is for ${names}, not for ${host}: connect to an address in it, or issue one for this address`;
@@ -123,12 +123,12 @@ function invalidText(leaf: X509Certificate, code: string, hasAuthority: boolean)
   if (code === 'CERT_HAS_EXPIRED' || code === 'CERT_NOT_YET_VALID')
     return (
       dateFault({ validFrom: Date.parse(leaf.validFrom), validTo: Date.parse(leaf.validTo) }) ??
-      'comes from an authority that is not valid now: renew the authority, or correct the clock'
+      'comes from a CA that is not valid now: renew the CA, or correct the clock'
     );
   if (code === 'INVALID_PURPOSE') return 'is not a server certificate: give the node the one made for it';
   return hasAuthority
-    ? `does not come from an authority in tls.ca (${code}): use the ca.crt of this cluster`
-    : `does not come from a public authority (${code}): name the ca.crt of this cluster in tls.ca`;
+    ? `does not come from a CA in tls.ca (${code}): use the ca.crt of this cluster`
+    : `does not come from a public CA (${code}): name the ca.crt of this cluster in tls.ca`;
 }
 
 function isFor(leaf: X509Certificate, host: string): boolean {
@@ -148,7 +148,7 @@ interface ClientContext {
   readonly context: SecureContext;
   /** The cluster named in the client's own certificate, if there is one. */
   readonly cluster: string | null;
-  /** Whether the client names the authorities that it trusts. */
+  /** Whether the client names the CAs that it trusts. */
   readonly hasAuthority: boolean;
 }
 
@@ -174,7 +174,7 @@ function makeContext({ ca, cert, key }: ClientPems): ClientContext {
       ...secureOptions('client', { cert: '', key: '', ca: [] }),
       cert: own?.cert,
       key: own?.key,
-      // Undefined selects the public authorities.
+      // Undefined selects the public CAs.
       ca: authorities,
     });
     return { context, cluster: own?.names.cluster ?? null, hasAuthority: ca !== undefined };

@@ -23,13 +23,13 @@ export interface CertificateOptions {
   /** The holder's certificate, followed by the intermediate ones. Replaces `tls.crt`. */
   readonly cert?: string | Buffer | undefined;
   readonly key?: string | Buffer | undefined;
-  /** Certificates of the authorities that may have issued the other side's certificate. */
+  /** Certificates of the CAs that may have issued the other side's certificate. */
   readonly ca?: string | Buffer | undefined;
 }
 
 export interface StoreOptions {
   /**
-   * The port that uses the certificate. A peer's certificate must be issued by an authority in `ca`, and be valid for
+   * The port that uses the certificate. A peer's certificate must be issued by a CA in `ca`, and be valid for
    * both ends of a connection.
    */
   readonly port: 'peer' | 'client';
@@ -50,7 +50,7 @@ const NAMES = ['cert', 'key', 'ca'] as const;
 const IN_DIRECTORY = { cert: 'tls.crt', key: 'tls.key', ca: 'ca.crt' } as const;
 
 /**
- * The certificate, key and authorities of one port. Changed files are loaded without a restart, but only if they can be
+ * The certificate, key and CAs of one port. Changed files are loaded without a restart, but only if they can be
  * used.
  *
  * @example
@@ -77,7 +77,7 @@ export class CertificateStore {
     const { port, onChange, onFault, ...polling } = given;
     const { files, contents } = sourcesOf(options);
     const parse = (readings: Readings<FileName>, current: Certificates | null): Certificates => {
-      // Otherwise clients of every cluster with the same authority would be admitted.
+      // Otherwise clients of every cluster with the same CA would be admitted.
       if (files.own !== undefined && readings.own === undefined && typeof current?.cluster === 'string')
         throw badOption(files.own, "does not exist: put this node's certificate there again");
       const next = certificatesOf(port, contents, readings);
@@ -170,7 +170,7 @@ function certificatesOf(
     if (file === undefined) return contents[name];
     return { name: file.path, text: file.text, isPublic: file.isPublic };
   };
-  // Both files always exist: only the authorities may be missing.
+  // Both files always exist: only the CAs may be missing.
   const certificates = readCertificates({
     cert: source('cert')!,
     key: source('key')!,
@@ -189,11 +189,11 @@ function certificatesOf(
 
 function peerFault({ ca, hasAuthority, usages }: Certificates): string | null {
   if (ca.length === 0)
-    return 'has no authority beside it: nodes need a private one, whose certificate is in ca.crt (cordwood cert new makes all files)';
+    return 'has no CA beside it: nodes need a private one, whose certificate is in ca.crt (cordwood cert new makes all files)';
   if (!hasAuthority)
-    return 'does not come from an authority in ca.crt: add the certificate of its issuer there, or intermediate certificates to the file';
+    return 'does not come from a CA in ca.crt: add the certificate of its issuer there, or intermediate certificates to the file';
   if (usages.server && usages.client) return null;
-  return 'may not be used for both ends of a connection (serverAuth and clientAuth), as nodes need it: public authorities no longer issue such certificates, so use a private one (cordwood cert new)';
+  return 'may not be used for both ends of a connection (serverAuth and clientAuth), as nodes need it: public CAs no longer issue such certificates, so use a private one (cordwood cert new)';
 }
 
 function clientPortFault({ usages }: Certificates): string | null {
@@ -205,7 +205,7 @@ function checkReplacement(current: Certificates, next: Certificates): void {
   const dates = dateFault(next);
   if (dates !== null && dateFault(current) === null) throw unusable(next, dates);
   if (next.ca.length === 0 && current.ca.length > 0)
-    throw unusable(next, 'has lost the file ca.crt beside it: put the authorities there again');
+    throw unusable(next, 'has lost the file ca.crt beside it: put the CAs there again');
   if (current.hasIssuer && !next.hasIssuer)
     throw unusable(
       next,

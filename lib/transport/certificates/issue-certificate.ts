@@ -32,7 +32,7 @@ export interface CertificateRequest {
 const ECDSA_WITH_SHA256 = '1.2.840.10045.4.3.2';
 const USAGES = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.3.2' } as const;
 const DAY_MS = 86_400_000;
-/** Certificates begin in the past, because a machine whose clock is behind would refuse one that begins now. */
+/** Certificates begin in the past, because a host whose clock is behind would refuse one that begins now. */
 const BEGINS_EARLIER_MS = 3_600_000;
 /** Key usage bits in a byte with the highest bit first: 0 digitalSignature, 5 keyCertSign, 6 cRLSign. */
 const SIGNS_DATA = der.bitString(Buffer.of(0b1000_0000), 7);
@@ -49,7 +49,7 @@ export function createAuthority(commonName: string, days: number, now: Date = ne
 /**
  * Creates a key and a certificate for it, signed by `authority`, which `createAuthority` must have made.
  *
- * @throws RangeError if the authority expires before the certificate would
+ * @throws RangeError if the CA expires before the certificate would
  */
 export function issueCertificate(
   authority: KeyPair,
@@ -59,7 +59,7 @@ export function issueCertificate(
   const issuer = new X509Certificate(authority.certificate);
   if (Date.parse(issuer.validTo) < now.getTime() + days * DAY_MS)
     throw new RangeError(
-      `the authority is valid until ${issuer.validTo}, less than ${days} days from now: make a new one first`,
+      `the CA is valid until ${issuer.validTo}, less than ${days} days from now: make a new one first`,
     );
   const names = [...hosts.map(hostName), ...uris.map((uri) => der.tagged(0x86, Buffer.from(uri, 'latin1')))];
   const signer = {
@@ -132,7 +132,7 @@ function hostName(host: string): Uint8Array {
   return der.tagged(0x87, Buffer.from(bytes));
 }
 
-/** Identifies a key, so that programs find the issuer among several authorities with the same name. */
+/** Identifies a key, so that programs find the issuer among several CAs with the same name. */
 function keyIdOf(key: KeyObject): Uint8Array {
   return createHash('sha1')
     .update(key.export({ type: 'spki', format: 'der' }))

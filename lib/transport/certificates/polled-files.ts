@@ -214,6 +214,6 @@ export async function unlessMissing(reading: Promise<FileReading>): Promise<File
 const READ_FAULTS: Readonly<Record<string, string>> = {
   ENOENT: 'does not exist: create it, or correct the path',
   ENOTDIR: 'does not exist: create it, or correct the path',
-  EACCES: 'cannot be read: give the user that runs this process the right to read it',
-  EPERM: 'cannot be read: give the user that runs this process the right to read it',
+  EACCES: 'cannot be read: give the user that runs this process permission to read it',
+  EPERM: 'cannot be read: give the user that runs this process permission to read it',
 };

@@ -7,20 +7,20 @@ import { certificateNames, type CertificateNames } from './certificate-names.ts'
 export interface PemSource {
   readonly name: string;
   readonly text: string;
-  /** Whether every user of this machine can read it. */
+  /** Whether every user of this host can read it. */
   readonly isPublic?: boolean;
 }
 
 interface CertificateSources {
   readonly cert: PemSource;
   readonly key: PemSource;
-  /** Certificates of the authorities that are trusted to identify the other side. */
+  /** Certificates of the CAs that are trusted to identify the other side. */
   readonly ca?: PemSource | undefined;
   /** This node's own certificate, if `cert` is a separate one for clients. It determines the name of the cluster. */
   readonly own?: PemSource | undefined;
 }
 
-/** The time at which a certificate of the holder or of an authority expires. */
+/** The time at which a certificate of the holder or of a CA expires. */
 export interface Expiry {
   readonly name: string;
   readonly isAuthority: boolean;
@@ -31,7 +31,7 @@ export interface Expiry {
   readonly overdueAt: number;
 }
 
-/** A certificate with its key, and the trusted authorities. All PEM is in the form that OpenSSL accepts. */
+/** A certificate with its key, and the trusted CAs. All PEM is in the form that OpenSSL accepts. */
 export interface Certificates {
   /** The holder's certificate, followed by the intermediate ones. */
   readonly cert: string;
@@ -48,10 +48,10 @@ export interface Certificates {
   readonly validTo: number;
   /** When the first of them should have been renewed. */
   readonly overdueAt: number;
-  /** The expiry of each certificate: the holder's, those in its chain, and the other authorities in `ca`. */
+  /** The expiry of each certificate: the holder's, those in its chain, and the other CAs in `ca`. */
   readonly expiries: readonly Expiry[];
   /**
-   * Whether one of the authorities in `ca` issued the certificate, directly or through the intermediate certificates.
+   * Whether one of the CAs in `ca` issued the certificate, directly or through the intermediate certificates.
    */
   readonly hasAuthority: boolean;
   /** Whether the issuer's certificate is available. Otherwise other nodes may be unable to verify the certificate. */
@@ -103,7 +103,7 @@ export function readCertificates({ cert, key, ca, own }: CertificateSources): Ce
     hasIssuer: authority !== null || chain.length > 1 || leaf!.checkIssued(leaf!),
     origin: cert.name,
     warnings:
-      key.isPublic === true ? [`every user of this machine can read ${key.name}: chmod 600 ${key.name}`] : [],
+      key.isPublic === true ? [`every user of this host can read ${key.name}: chmod 600 ${key.name}`] : [],
   };
 }
 
@@ -121,7 +121,7 @@ function expiriesOf(
   origin: string,
 ): Expiry[] {
   const known = new Set(needed.map(({ fingerprint256 }) => fingerprint256));
-  // If an authority has renewed its own certificate with the same key, the old one is no longer needed.
+  // If a CA has renewed its own certificate with the same key, the old one is no longer needed.
   const isReplaced = (old: X509Certificate): boolean =>
     [...needed, ...trusted].some(
       (other) =>
@@ -158,7 +158,7 @@ export function dateFault(
   { validFrom, validTo }: Pick<Certificates, 'validFrom' | 'validTo'>,
   now: number = Date.now(),
 ): string | null {
-  const clock = `this machine's clock says ${timeText(now)}`;
+  const clock = `this host's clock says ${timeText(now)}`;
   if (now < validFrom)
     return `is valid only from ${timeText(validFrom)}, and ${clock}: correct the clock, or wait until then`;
   if (now >= validTo) return `expired on ${timeText(validTo)}, and ${clock}: renew the certificate`;
@@ -245,7 +245,7 @@ function issuerOf(
       authority.fingerprint256 === certificate.fingerprint256 ||
       (certificate.checkIssued(authority) && certificate.verify(authority.publicKey)),
   );
-  // An authority may have renewed its certificate with the same key. The other side accepts any of them that is valid.
+  // A CA may have renewed its certificate with the same key. The other side accepts any of them that is valid.
   return issuers.sort((a, b) => Date.parse(b.validTo) - Date.parse(a.validTo))[0] ?? null;
 }
 
@@ -261,14 +261,14 @@ export function secureOptions(
   return {
     cert,
     key,
-    // Without `ca`, Node would trust the public authorities, which issue certificates to anybody.
+    // Without `ca`, Node would trust the public CAs, which issue certificates to anybody.
     ca: [...ca],
     // Clients in other languages may not support version 1.3 yet. All nodes do.
     minVersion: port === 'peer' ? 'TLSv1.3' : 'TLSv1.2',
     // By default, OpenSSL may choose secp384r1, with which a handshake takes 2.5 times the CPU.
     ecdhCurve: 'X25519:prime256v1',
     // A resumed connection counts as authorized in Node even if it never showed a certificate, and it would outlive the
-    // removal of an authority. A resumption saves only an eighth of a handshake. With version 1.2, a client could also
+    // removal of a CA. A resumption saves only an eighth of a handshake. With version 1.2, a client could also
     // start another handshake on an open connection, which would bypass the queue for handshakes.
     secureOptions: constants.SSL_OP_NO_TICKET | constants.SSL_OP_NO_RENEGOTIATION,
   };

@@ -17,7 +17,7 @@ export interface PeerTlsOptions {
    */
   readonly mode: 'allow' | 'require';
   /**
-   * Whether to encrypt connections between two loopback addresses, which never leave the machine. Default false.
+   * Whether to encrypt connections between two loopback addresses, which never leave the host. Default false.
    */
   readonly loopback?: boolean;
 }
@@ -55,14 +55,14 @@ export class PeerTls {
     this.#context = createSecureContext(secureOptions);
   }
 
-  /** Whether connections with a node at `host` stay plain, because neither node can be reached from another machine. */
+  /** Whether connections with a node at `host` stay plain, because neither node can be reached from another host. */
   isExempt(host: string): boolean {
     return this.#isLocal && isLoopback(host);
   }
 
   /**
    * Whether an accepted connection may be plain. `host`: where peers reach the sender; null: it has not introduced
-   * itself yet. Only processes on this machine can connect from a loopback address.
+   * itself yet. Only processes on this host can connect from a loopback address.
    */
   mayBePlain(socket: Socket, host: string | null): boolean {
     return !this.isRequired || (isLoopback(socket.remoteAddress ?? '') && this.isExempt(host ?? 'localhost'));
@@ -109,7 +109,7 @@ export class PeerTls {
     return message === null ? null : { code: 'BAD_CERTIFICATE', message };
   }
 
-  /** The number of the node that the other side's certificate names; 0 if it names none. */
+  /** The id of the node that the other side's certificate names; 0 if it names none. */
   nodeOf(socket: TLSSocket): number {
     return certificateNames(this.#shown.get(socket)?.subjectAltName).nodeId ?? 0;
   }
@@ -206,16 +206,16 @@ function invalidText(leaf: X509Certificate, fault: string, judge: Judge, now: nu
     const [from, to] = [Date.parse(leaf.validFrom), Date.parse(leaf.validTo)];
     if (now >= to) return `expired on ${timeText(to)}, and ${clock}: renew it (cordwood cert renew)`;
     if (now < from) return `is valid only from ${timeText(from)}, and ${clock}: correct the clocks`;
-    return `comes from an authority that is not valid now (${clock}): renew the authority, or correct the clocks`;
+    return `comes from a CA that is not valid now (${clock}): renew the CA, or correct the clocks`;
   }
   if (fault === 'INVALID_PURPOSE')
     return (
-      'may not be used for connections between nodes (serverAuth and clientAuth), which public authorities no longer ' +
-      'allow: use a private authority (cordwood cert new)'
+      'may not be used for connections between nodes (serverAuth and clientAuth), which public CAs no longer ' +
+      'allow: use a private CA (cordwood cert new)'
     );
   return (
-    `does not come from an authority that node ${judge.id} trusts (${fault}): use certificates of one authority on ` +
-    "all nodes, or add the authority to that node's ca.crt"
+    `does not come from a CA that node ${judge.id} trusts (${fault}): use certificates of one CA on ` +
+    "all nodes, or add the CA to that node's ca.crt"
   );
 }
 
