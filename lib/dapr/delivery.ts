@@ -143,7 +143,7 @@ export class Delivery {
     this.#answers.delete(id);
     if (problem === null) return;
     if (problem === GONE) {
-      // If this fails, the message still goes back, but the failure counts as a try.
+      // If this fails, the message still goes back, but the failure counts as an attempt.
       await job.giveBack();
       return;
     }
@@ -161,7 +161,7 @@ export class Delivery {
 export interface DeliverySettings {
   /** Deliver one message at a time, for all instances of the app together. */
   readonly ordered: boolean;
-  /** Maximum number of tries before a message is put aside. */
+  /** Maximum number of attempts before a message is put aside. */
   readonly maxTries: number;
   /** Pause after the first failure. It doubles with each further one. */
   readonly backoffMs: number;

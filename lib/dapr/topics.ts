@@ -111,7 +111,7 @@ export class Publisher {
   readonly #subscriptions: Subscriptions;
   /** The waiting messages of each topic that is being published to. */
   readonly #topics = new Map<string, Waiting[]>();
-  /** Queues that were full at the last try. */
+  /** Queues that were full at the last attempt. */
   readonly #full = new Set<string>();
   #bytes = 0;
 
@@ -174,7 +174,7 @@ export class Publisher {
       this.#full.add(queue);
       throw new CallError(
         'RESOURCE_EXHAUSTED',
-        `a subscription does not keep up, and nothing is published until it has room: ${error.message} (${queue})`,
+        `a subscription does not keep up, and nothing is published until it has capacity: ${error.message} (${queue})`,
       );
     }
   }

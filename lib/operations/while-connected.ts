@@ -21,7 +21,7 @@ export const CALLER_LEFT: CordwoodError = new CordwoodError(
 /** The connection of a request that waits. */
 export interface Waiter {
   readonly socket: Socket;
-  /** Each of these ends the wait with its reason: the node stops, or the caller loses its right. */
+  /** Each of these ends the wait with its reason: the node stops, or the caller loses its permission. */
   readonly endings: readonly AbortSignal[];
   /** Returns the client for giving back what was taken, if the caller's own might not be allowed to. */
   readonly ownClient?: (() => Client) | undefined;
@@ -70,8 +70,9 @@ export async function runWhileConnected(
 const GIVE_BACK_PAUSE_MS = 250;
 
 /**
- * Returns what was taken while its caller left: a value exists nowhere else, and a job would lose a try. Resolves to false
- * if it stays with the caller. So it does with an idempotency key, because the caller gets it by repeating its request.
+ * Returns what was taken while its caller left: a value exists nowhere else, and a job would lose an attempt. Resolves
+ * to false if it stays with the caller. So it does with an idempotency key, because the caller gets it by repeating its
+ * request.
  *
  * This process has the only copy, so it tries until the cluster takes it or an ending aborts.
  */

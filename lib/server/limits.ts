@@ -8,7 +8,7 @@ import {
 } from '../util/check-options.ts';
 
 /**
- * What one server accepts from clients. Sizes in bytes, times in milliseconds. The defaults suit a machine with 1 GiB
+ * What one server accepts from clients. Sizes in bytes, times in milliseconds. The defaults suit a host with 1 GiB
  * of memory.
  */
 export interface ServerLimits {
@@ -61,7 +61,7 @@ export interface ServerLimits {
 
   /**
    * Time from the start of an HTTP request to the end of its headers. A large body that stops arriving for this long is
-   * abandoned if other requests are waiting for its room. Default 10,000.
+   * abandoned if other requests are waiting for its capacity. Default 10,000.
    */
   readonly headersTimeoutMs: number;
   /** Time from the start of an HTTP request to the end of its body. Default 60,000. */

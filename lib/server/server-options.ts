@@ -32,7 +32,7 @@ export interface ServerOptions {
     readonly host?: string | undefined;
     /** 0 picks any free port. */
     readonly port: number;
-    /** Wait until this machine has the address `host`, instead of failing with `BAD_OPTION`. */
+    /** Wait until this host has the address `host`, instead of failing with `BAD_OPTION`. */
     readonly waitForAddress?: boolean | undefined;
     /** How long to wait for the port if another process still listens there. Default 0. */
     readonly takeoverMs?: number | undefined;

@@ -35,7 +35,7 @@ export interface AccessOptions {
   readonly settleMs?: number;
 }
 
-const IS_PUBLIC = 'every user of this machine can read the names and rights of the clients: chmod o-r';
+const IS_PUBLIC = 'every user of this host can read the names and permissions of the clients: chmod o-r';
 
 /**
  * The identities and permissions of clients on the client port, from the `--auth` file, whose changes it follows. Every
@@ -43,7 +43,7 @@ const IS_PUBLIC = 'every user of this machine can read the names and rights of t
  */
 export class Access implements AuthContextDeps {
   readonly failures: FailedLogins = new FailedLogins();
-  /** Requests without a login since the start, by the right that they need. */
+  /** Requests without a login since the start, by the permission that they need. */
   readonly anonymousUse: Record<Right, number> = { metrics: 0, read: 0, write: 0, backup: 0, admin: 0 };
   readonly sessions: BrowserSessions = new BrowserSessions();
   audit: AuditLog | null = null;

@@ -11,8 +11,8 @@ import type { FailedLogins } from './failed-logins.ts';
 import { type Identities, isToken } from './identities.ts';
 
 /**
- * How long a caller that has lost a right can still receive the answers to its changes: a value that it has popped exists
- * nowhere else. The file is read every 5 s, and a change of permissions must take effect within 10 s.
+ * How long a caller that has lost a permission can still receive the answers to its changes: a value that it has popped
+ * exists nowhere else. The file is read every 5 s, and a change of permissions must take effect within 10 s.
  */
 export const LAST_ANSWERS_MS = 4_000;
 
@@ -21,7 +21,7 @@ export const LAST_ANSWERS_MS = 4_000;
  */
 const BETWEEN_REQUESTS = { onAbort: () => undefined };
 
-/** Tells the requests of a connection that its caller has lost a right. */
+/** Tells the requests of a connection that its caller has lost a permission. */
 export interface Loss {
   /** Aborts at once, for requests that wait and have changed nothing. */
   readonly now: AbortSignal;
@@ -204,7 +204,7 @@ export class AuthContext {
       const abort = (): void => {
         this.#losses.delete(right);
         forgetAbort(late.signal, BETWEEN_REQUESTS);
-        now.abort(new CordwoodError('ABORTED', `the right "${right}" was taken away`));
+        now.abort(new CordwoodError('ABORTED', `the permission "${right}" was taken away`));
         setTimeout(() => late.abort(), LAST_ANSWERS_MS).unref();
       };
       loss = { now: now.signal, late: late.signal, abort };
@@ -335,10 +335,10 @@ export function refusalOf({ name, via }: Caller, right: Right | null): Denial {
   if (via === 'none')
     return {
       code: 'UNAUTHENTICATED',
-      message: `this needs the right "${right}": log in with a token that has it`,
+      message: `this needs the permission "${right}": log in with a token that has it`,
     };
   return {
     code: 'UNAUTHORIZED',
-    message: `${name} does not have the right "${right}": it can be added in the --auth file`,
+    message: `${name} does not have the permission "${right}": it can be added in the --auth file`,
   };
 }

@@ -5,7 +5,7 @@ import { allowsAllOf, type Grant } from '../../operations/permissions.ts';
 export interface Caller {
   /** A name from the `--auth` file, or `anonymous`. */
   readonly name: string;
-  /** One bit for each right, in the order of `Rights`. */
+  /** One bit for each permission, in the order of `Rights`. */
   readonly rights: number;
   /** How the caller has proved its name. */
   readonly via: 'token' | 'certificate' | 'none';

@@ -37,7 +37,7 @@ export async function refuseRequest(
 
 /**
  * Returns the reply to a caller that may not make a request; null if it may. This is called again when the body has
- * arrived: that can take minutes, and the caller may have lost the right.
+ * arrived: that can take minutes, and the caller may have lost the permission.
  */
 export function refuseWithout(auth: AuthContext, right: Right | null, request: string): Reply | null {
   if (auth.may(right)) return null;

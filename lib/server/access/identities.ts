@@ -193,7 +193,7 @@ function readConfinement(
   const wide = (rights as Right[]).find((right) => right !== 'read' && right !== 'write');
   if (wide !== undefined)
     throw bad(
-      `${name} cannot have "namespace" or "only" together with the right "${wide}", which reaches all data`,
+      `${name} cannot have "namespace" or "only" together with the permission "${wide}", which reaches all data`,
     );
   if (only === undefined) return { namespace };
   if (!Array.isArray(only)) throw bad(`"only" of ${name} must be a list`);
@@ -244,7 +244,7 @@ function readRights(value: unknown, name: string): Right[] {
   const unknown = value.find((right) => !Rights.includes(right as Right)) as unknown;
   if (unknown !== undefined)
     throw bad(
-      `${name} has the unknown right ${JSON.stringify(unknown).slice(0, 40)}: rights are ${Rights.join(', ')}`,
+      `${name} has the unknown permission ${JSON.stringify(unknown).slice(0, 40)}: permissions are ${Rights.join(', ')}`,
     );
   return value as Right[];
 }

@@ -66,7 +66,7 @@ export class Scopes {
     });
     if (isConfinedInVain(identities))
       faults.push(
-        'clients without a token reach all namespaces: take the rights of "anonymous" away, or confine it',
+        'clients without a token reach all namespaces: take the permissions of "anonymous" away, or confine it',
       );
     return faults.map((message) => ({ topic: 'clients', code: 'AUTH_FILE', severity: 'warning', message }));
   }

@@ -22,7 +22,7 @@ export interface AuditOptions {
 
 /** Tells a client that `--audit-strict` refuses its request. */
 export const NOT_RECORDED =
-  'this request must be recorded, and the audit log cannot be written: make room on its disk';
+  'this request must be recorded, and the audit log cannot be written: free up space on its disk';
 
 /** Number of files that are kept besides the current one. */
 const KEPT = 10;

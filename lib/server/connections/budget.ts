@@ -99,7 +99,7 @@ abstract class Share {
     this.#budget.add(more);
   }
 
-  /** Gives the bytes back for good. Idempotent. */
+  /** Gives the bytes back permanently. Idempotent. */
   close(): void {
     this.set(0);
     this.#budget.shares.delete(this);

@@ -10,7 +10,7 @@ import { ReservedPlaces } from './reserved-places.ts';
 
 /** Connections accepted beyond the limit, so that an operator can still reach the node. */
 const RESERVED = 32;
-/** Share of the connections that is kept for clients with the right `admin`, where identities are checked. */
+/** Share of the connections that is kept for clients with the permission `admin`, where identities are checked. */
 const SHARE_FOR_ADMINS = 0.1;
 /** Number of files reserved for the node: its log, its peers, its threads, and other code in the process. */
 const KEPT_FOR_NODE = 256;
@@ -30,7 +30,7 @@ export class ClientSockets {
   /** Called whenever no connection is left. */
   #lastClosed: () => void = () => {};
 
-  /** @param knowsAdmins whether some connections are kept for clients that have the right `admin` */
+  /** @param knowsAdmins whether some connections are kept for clients that have the permission `admin` */
   constructor(limits: ServerLimits, log: ServerLog, knowsAdmins: boolean) {
     this.#limits = limits;
     this.#log = log;

@@ -27,7 +27,7 @@ export const Hold = {
 
 /**
  * Linux lets a connection's receive buffer grow to many megabytes once more than 64 KiB are read at a time. A thousand
- * such connections can use up the machine's whole memory for TCP. Messages between the nodes are then dropped and
+ * such connections can use up the host's whole memory for TCP. Messages between the nodes are then dropped and
  * resent only seconds later, and another node becomes leader.
  */
 const READ_BYTES = 32 << 10;
@@ -231,7 +231,7 @@ export class Flow {
     if (input.length > 0 && !this.has(Hold.ending)) this.#waiting = Buffer.from(input);
   }
 
-  /** Serves `chunk` if it is the connection's turn. All connections may send at once, so there must be room first. */
+  /** Serves `chunk` if it is the connection's turn. All connections may send at once, so there must be capacity first. */
   #offer(chunk: Buffer): void {
     if (this.has(Hold.ending)) return;
     const { turns } = this.#server;

@@ -55,7 +55,7 @@ const LOGIN_STATUS: Readonly<Record<string, Status>> = {
   UNAUTHORIZED: Status.unauthorized,
 };
 
-/** The right that each kind of frame needs, or null. For `admin` frames, their operation decides. */
+/** The permission that each kind of frame needs, or null. For `admin` frames, their operation decides. */
 const RIGHT_OF_KIND = new Map<number, Right | null>(
   Object.entries(RightsOfKind).map(([name, rights]) => [Kind[name as keyof typeof Kind], rights[0] ?? null]),
 );

@@ -122,7 +122,7 @@ export class ReadTurns {
 
   #awaitNode(): void {
     if (this.#stopAwaitingNode !== null) return;
-    // If there is room at once, the callback runs before `onRoom` has returned a function that ends the wait.
+    // If there is capacity at once, the callback runs before `onRoom` has returned a function that ends the wait.
     this.#stopAwaitingNode = nothing;
     const stop = this.#node.onRoom(() => {
       this.#stopAwaitingNode = null;

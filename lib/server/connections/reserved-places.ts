@@ -37,7 +37,7 @@ export class ReservedPlaces {
 
   /**
    * @param idleMs an overflow connection without requests must leave after this time
-   * @param placesForAdmins how many regular connections are reserved for clients with the right `admin`
+   * @param placesForAdmins how many regular connections are reserved for clients with the permission `admin`
    */
   constructor(places: number, idleMs: number, placesForAdmins = 0) {
     this.#places = places;
@@ -46,7 +46,7 @@ export class ReservedPlaces {
   }
 
   /**
-   * Makes an overflow connection a regular one because its client has the right `admin`, unless all places that are
+   * Makes an overflow connection a regular one because its client has the permission `admin`, unless all places that are
    * reserved for such clients are taken.
    */
   letAdminIn(socket: Socket): void {

@@ -111,7 +111,7 @@ export class ServerState {
     return this.tls?.mustEncrypt(socket) === true && !this.isProxy(socket);
   }
 
-  /** Whether a connection is plain and comes from another machine, although the port speaks TLS. */
+  /** Whether a connection is plain and comes from another host, although the port speaks TLS. */
   isExposed(socket: Socket): boolean {
     return this.tls?.isExposed(socket) === true && !this.isProxy(socket);
   }

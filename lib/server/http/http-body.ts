@@ -4,7 +4,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 
 interface BodyLimits {
   readonly maxBytes: number;
-  /** A request that has taken room and sends nothing for this long loses it as soon as others wait for room. */
+  /** A request that has taken capacity and sends nothing for this long loses it as soon as others wait for capacity. */
   readonly silenceMs: number;
 }
 
@@ -26,8 +26,8 @@ export class ArrivingRequest extends IncomingMessage {
 }
 
 /**
- * Reads a request's body, as far as there is room for it. Throws or rejects with `CordwoodError`: `TOO_LARGE`, `BUSY`,
- * `CONNECTION_LOST`, `MALFORMED`; the rest of the body is then not read.
+ * Reads a request's body, as far as there is capacity for it. Throws or rejects with `CordwoodError`: `TOO_LARGE`,
+ * `BUSY`, `CONNECTION_LOST`, `MALFORMED`; the rest of the body is then not read.
  */
 export function readBody(
   incoming: ArrivingRequest,
@@ -84,7 +84,7 @@ function streamBody(
     };
     const listen = (): void => {
       clearTimeout(silence);
-      // The body may have ended while its last piece waited for room.
+      // The body may have ended while its last piece waited for capacity.
       if (reservation.held > 0 && !isWhole) silence = setTimeout(silent, silenceMs);
     };
     incoming.on('data', (chunk: Buffer) => {
@@ -140,11 +140,12 @@ interface Waiter {
 }
 
 /**
- * Limits the memory for the bodies of all HTTP requests together, whatever the number of clients. Room is taken as the
- * bytes arrive: a client that only announces a body takes none from others.
+ * Limits the memory for the bodies of all HTTP requests together, whatever the number of clients. Capacity is taken as
+ * the bytes arrive: a client that only announces a body takes none from others.
  *
- * Several uploads that each have a part of their room could all wait forever for the rest. So the room for one whole
- * body is set aside for the first upload that finds no other room, until its reply is finished; then for the next.
+ * Several uploads that each have a part of their capacity could all wait forever for the rest. So the capacity for one
+ * whole body is set aside for the first upload that finds no other capacity, until its reply is finished; then for the
+ * next.
  */
 export class BodyBudget {
   readonly #sharedBytes: number;
@@ -161,17 +162,17 @@ export class BodyBudget {
     return this.#held + (this.#favourite?.held ?? 0);
   }
 
-  /** Whether a request is waiting for room. */
+  /** Whether a request is waiting for capacity. */
   get isShort(): boolean {
     return this.#waiting.size > 0;
   }
 
-  /** Creates the room for the body of one request. It is released when the reply is finished, if not before. */
+  /** Creates the capacity for the body of one request. It is released when the reply is finished, if not before. */
   open(outgoing: ServerResponse, patienceMs: number): BodyReservation {
     return new BodyReservation(this, outgoing, patienceMs);
   }
 
-  /** Takes room if there is some at once; returns whether there was. */
+  /** Takes capacity if there is some at once; returns whether there was. */
   reserve(reservation: BodyReservation, bytes: number): boolean {
     if (reservation !== this.#favourite) {
       if (this.#waiting.size > 0 || this.#held + bytes > this.#sharedBytes) return false;
@@ -181,7 +182,7 @@ export class BodyBudget {
     return true;
   }
 
-  /** Waits for room, and resolves once it has been taken. */
+  /** Waits for capacity, and resolves once it has been taken. */
   wait(reservation: BodyReservation, bytes: number): Promise<void> {
     return new Promise((resolve, reject) => {
       const leave = (): void => {
@@ -243,21 +244,22 @@ export class BodyReservation {
     this.patienceMs = patienceMs;
   }
 
-  /** Whether other requests are waiting for room. */
+  /** Whether other requests are waiting for capacity. */
   get isWanted(): boolean {
     return this.#budget.isShort;
   }
 
   /**
-   * Takes room for `bytes` more. Returns null if there was room. Otherwise read no further until the promise resolves;
-   * it rejects with `BUSY` if there is no room in time, and with `CONNECTION_LOST` if the client has disconnected.
+   * Takes capacity for `bytes` more. Returns null if there was capacity. Otherwise read no further until the promise
+   * resolves; it rejects with `BUSY` if there is no capacity in time, and with `CONNECTION_LOST` if the client has
+   * disconnected.
    */
   reserve(bytes: number): Promise<void> | null {
     const before = Math.max(this.#arrived, FREE_BYTES);
     this.#arrived += bytes;
     const more = this.#arrived - before;
     if (more <= 0) return null;
-    // A body may still be decompressed after its client has gone, and nothing would give that room back.
+    // A body may still be decompressed after its client has gone, and nothing would give that capacity back.
     if (this.outgoing.destroyed) return Promise.reject(clientGone());
     if (before === FREE_BYTES) this.outgoing.once('close', () => this.giveBack());
     return this.#budget.reserve(this, more) ? null : this.#budget.wait(this, more);

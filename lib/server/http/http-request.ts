@@ -32,7 +32,7 @@ export class Request {
   readonly call: RequestCallOptions;
   /** Aborts when the node stops: a request that only waits is then answered with the reason. */
   readonly closing: AbortSignal;
-  /** Aborts when the caller loses the right to the request; null if permissions are not checked. */
+  /** Aborts when the caller loses the permission to the request; null if permissions are not checked. */
   loss: AbortSignal | null = null;
   /** Whether the caller may see the state of the cluster. Pages that are open to everybody show less otherwise. */
   mayRead = true;

@@ -6,15 +6,16 @@ import type { Request } from './http-request.ts';
 export interface Route {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
   readonly path: string;
-  /** The right that a caller needs; null if the route is open to everybody. */
+  /** The permission that a caller needs; null if the route is open to everybody. */
   readonly right: Right | null;
   /**
-   * Set if a reply may take so long that its caller can lose the right in the meantime. The connection is then closed.
+   * Set if a reply may take so long that its caller can lose the permission in the meantime. The connection is then
+   * closed.
    */
   readonly lasts?: boolean;
   /**
    * What it reaches, if confined users may ask for it: `data`, only through `Request.client`, or the `members` of the
-   * cluster, which users without `only` may see. They are refused all other routes that need a right.
+   * cluster, which users without `only` may see. They are refused all other routes that need a permission.
    */
   readonly reaches?: 'data' | 'members';
   handle(request: Request): Reply | Promise<Reply>;

@@ -61,7 +61,7 @@ export function describeNode(
   to.gauge('cordwood_log_segments', 'Segment files.', metrics.segments);
   to.gauge('cordwood_snapshot_bytes', 'The newest snapshot on disk.', metrics.snapshotBytes);
   to.gauge('cordwood_disk_free_bytes', 'Free space on the disk; 0: not known.', status.diskFreeBytes);
-  to.gauge('cordwood_disk_low', '1: too little room to take writes.', Number(status.diskLow));
+  to.gauge('cordwood_disk_low', '1: too little space to take writes.', Number(status.diskLow));
   if (metrics.memory !== undefined) describeMemory(to, metrics.memory);
   if (metrics.paging !== undefined) describePaging(to, metrics.paging);
   to.gauge('cordwood_quarantined', '1: neither votes nor serves.', Number(status.quarantine !== null));
@@ -189,11 +189,11 @@ export function describeServer(to: MetricSink, server: ServerCounts): void {
   if (server.access && !server.access.identities.isOpen)
     to.counter(
       'cordwood_anonymous_total',
-      'Requests without a login, by the right that they need.',
+      'Requests without a login, by the permission that they need.',
       Object.entries(server.access.anonymousUse).map(([right, count]) => [{ right }, count]),
     );
   if (server.certificateValidTo !== undefined)
-    to.counter('cordwood_plain_total', 'Requests from other machines without TLS.', [
+    to.counter('cordwood_plain_total', 'Requests from other hosts without TLS.', [
       [{ protocol: 'binary' }, totals.plain],
       [{ protocol: 'http' }, httpTotals.plain],
     ]);

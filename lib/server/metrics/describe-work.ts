@@ -65,7 +65,7 @@ const COUNTERS = [
   ['pushed', 'pushed', 'Jobs that were added.'],
   ['done', 'done', 'Jobs that were completed.'],
   ['failed_attempts', 'failedTries', 'Attempts that failed.'],
-  ['failed', 'failed', 'Jobs that failed for good.'],
+  ['failed', 'failed', 'Jobs that failed permanently.'],
 ] as const;
 
 const OF_SCHEDULES: readonly [string, string, (schedule: ScheduleReport) => number | undefined][] = [

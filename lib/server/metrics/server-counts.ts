@@ -35,7 +35,7 @@ export class FrameTotals {
 }
 
 /**
- * Statuses for which alarms are usually defined. Their counters exist from the start, because a counter that first
+ * Statuses for which alerts are usually defined. Their counters exist from the start, because a counter that first
  * appears with the value 1 has no rate.
  */
 const EXPECTED = [200, 500, 503, 504];

@@ -38,31 +38,31 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   STOPPED: ({ node }) => [`Read the log of node ${node}.`, 'Start it again.'],
   INCARNATION_CHANGED: ({ node }) => [
     `Start node ${node} with its old data directory.`,
-    'If that is lost, remove the node and add the machine under a new number.',
+    'If that is lost, remove the node and add the host under a new id.',
   ],
   NODE_REMOVED: () => [
     'Stop this node: it is no longer a member.',
-    'To use its machine, add it under a new number.',
+    'To use its host, add it under a new id.',
   ],
   PROCESS_STALLS: ({ node }) => [
-    `Give the machine of node ${node} more memory or processor time.`,
+    `Give the host of node ${node} more memory or processor time.`,
     'Look for swapping and for virtual machines that are suspended.',
   ],
   MEMORY_LOW: FREE_MEMORY,
   MEMORY_FULL: FREE_MEMORY,
   CATCHING_UP: WAIT,
-  SNAPSHOT_FAILED: ({ node }) => [`Make room on the disk of node ${node}, or do what the message says.`],
+  SNAPSHOT_FAILED: ({ node }) => [`Free up space on the disk of node ${node}, or do what the message says.`],
   SNAPSHOT_SLOW: ({ node }) => [`Look for a slow disk on node ${node}, or send less.`],
   ANSWERS_DIFFER: ({ node, about }) => [
     `Start all nodes: a majority finds out whether node ${node} or node ${about} is faulty, and that node stops.`,
-    'Check the memory of both machines, and that a machine of your own is deterministic.',
+    'Check the memory of both hosts, and that a machine of your own is deterministic.',
   ],
   SETUP: ({ node }) => [`Change the setup of node ${node} as the message says, and restart it.`],
   LEADER_UNREACHABLE: ({ about }) => [
     'Wait a few seconds for an election.',
     `If this lasts, check node ${about} and the network to it.`,
   ],
-  NOT_ADDED: () => ['Run the command, on a machine that reaches the cluster.'],
+  NOT_ADDED: () => ['Run the command, on a host that reaches the cluster.'],
   MERGED_DAMAGED: ({ node }) => [
     'Start all nodes: they send what they have of it.',
     `Check the disk of node ${node}.`,
@@ -70,7 +70,7 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   MERGED_OLDER: () => ['Nothing has to be done: the other nodes send the later changes.'],
   MERGED_DIFFERS: ({ node, about }) => [
     `Restart node ${node} and node ${about}, one after the other.`,
-    'If this comes back, check the memory of both machines.',
+    'If this comes back, check the memory of both hosts.',
   ],
   WAITS_TO_JOIN: () => ['Run the command to let the node in, or stop the node.'],
   REPLICAS: () => ['The replicas cannot fix this by themselves. Do what the message says.'],
@@ -87,8 +87,8 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     'Wait a few seconds.',
     'If this lasts, look for slow disks and frozen processes on all nodes.',
   ],
-  DISK_LOW: ({ node }) => [`Make room on the disk of node ${node}, or remove data.`],
-  DISK_FULL: ({ node }) => [`Make room on the disk of node ${node} now.`],
+  DISK_LOW: ({ node }) => [`Free up space on the disk of node ${node}, or remove data.`],
+  DISK_FULL: ({ node }) => [`Free up space on the disk of node ${node} now.`],
   DISK_STALLED: ({ node }) => [`Check the disk of node ${node}, and replace it if this lasts.`],
   SATURATED: () => ['Look for a slow disk or a missing majority.', 'If there is neither, send less.'],
   NO_SUCCESSOR: START_VOTERS,
@@ -133,8 +133,8 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   QUEUE_BACKLOG: () => ["Add workers, or raise their concurrency or the queue's limits."],
   QUEUE_FAILED_JOBS: () => ['Look at the reasons, then retry or discard the jobs.'],
   QUEUE_PAUSED: () => ['Resume the queue when its jobs should run again.'],
-  AUDIT_FAILED: ({ node }) => [`Make room on the disk of the audit log of node ${node}.`],
-  AUDIT_LOST: ({ node }) => [`Put the audit log of node ${node} on a disk that is faster or has more room.`],
+  AUDIT_FAILED: ({ node }) => [`Free up space on the disk of the audit log of node ${node}.`],
+  AUDIT_LOST: ({ node }) => [`Put the audit log of node ${node} on a disk that is faster or has more space.`],
 };
 
 const COMMANDS: Readonly<Record<string, string>> = {
@@ -152,9 +152,9 @@ export function adviceFor(finding: AdvisedFinding): Advice {
 
 /** Returns a command that works as it is pasted: in any directory, and whatever ports the cluster has. */
 function commandFor({ about, addresses, code, localData, message }: AdvisedFinding): string | null {
-  // Some messages end with the exact command that solves the problem.
+  // Some messages end with the exact command that solves the problem. Nodes of version 0.1.0 say "machine".
   const [inMessage] =
-    /\bcordwood (?:member replace \d+|(?:member add|member set|cert node) [^;]*?(?=$| on the machine of ))/.exec(
+    /\bcordwood (?:member replace \d+|(?:member add|member set|cert node) [^;]*?(?=$| on the (?:host|machine) of ))/.exec(
       message,
     ) ?? [];
   const command = inMessage ?? COMMANDS[code];

@@ -179,7 +179,7 @@ const REFUSED = /ALERT_(BAD_CERTIFICATE|CERTIFICATE_UNKNOWN|UNKNOWN_CA)$/;
 
 function reasonOf({ code = '', message }: NodeJS.ErrnoException): string {
   if (REFUSED.test(code))
-    return "the client does not accept this node's certificate: give it the authority's certificate (ca.crt)";
+    return "the client does not accept this node's certificate: give it the CA's certificate (ca.crt)";
   if (code.endsWith('ALERT_CERTIFICATE_EXPIRED'))
     return "the client considers this node's certificate expired";
   if (code === 'ECONNRESET') return 'the client left';

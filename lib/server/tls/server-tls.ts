@@ -14,7 +14,7 @@ export type ClientsWithTls = 'allow' | 'require' | 'require-all';
 /** TLS on the client port. */
 export interface ServerTlsOptions extends CertificateOptions {
   /**
-   * `allow` (the default) serves plain and encrypted clients. `require` serves plain ones only on this machine, and
+   * `allow` (the default) serves plain and encrypted clients. `require` serves plain ones only on this host, and
    * `require-all` none. `/healthz` and `/readyz` are always answered.
    */
   readonly clients?: ClientsWithTls | undefined;
@@ -89,7 +89,7 @@ export class ServerTls {
     return new ServerTls(store, options, handshakes, log);
   }
 
-  /** Whether this connection is plain and comes from another machine. */
+  /** Whether this connection is plain and comes from another host. */
   isExposed(socket: Socket): boolean {
     return !isEncrypted(socket) && !isLoopback(socket.remoteAddress ?? '');
   }
@@ -101,7 +101,7 @@ export class ServerTls {
   }
 
   /**
-   * Returns the name in a client's certificate, if it was issued for this cluster. One authority may serve several
+   * Returns the name in a client's certificate, if it was issued for this cluster. One CA may serve several
    * clusters, so a node that does not know its own takes no name from a certificate.
    */
   certificateUser(socket: Socket): string | null {

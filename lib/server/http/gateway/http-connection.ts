@@ -85,7 +85,7 @@ export class HttpConnection implements ListedConnection {
     socket.on('resume', () => {
       if (this.#held) socket.pause();
     });
-    // Once a CONNECT has arrived, Node no longer tells any answer when there is room again, and a backup before it
+    // Once a CONNECT has arrived, Node no longer tells any answer when there is capacity again, and a backup before it
     // would wait forever.
     socket.on('drain', () => this.#unanswered[0]?.outgoing.emit('drain'));
     socket.once('close', () => {

@@ -28,12 +28,12 @@ export function defencePolicy(listenHost = '127.0.0.1', allowedHosts: readonly s
 
 /**
  * Returns why a request is refused, or null. A page of any site can make its visitor's browser send requests to the
- * visitor's own machine, or to a node where the visitor has logged in. This function blocks two kinds of attack:
+ * visitor's own host, or to a node where the visitor has logged in. This function blocks two kinds of attack:
  *
  * - A page of another origin: browsers report it in `Origin` or `Sec-Fetch-Site`. A form or a `fetch` without CORS is
  *   sent without asking the server first, so the request must be refused; it is not enough that the page cannot read
  *   the reply.
- * - DNS rebinding: if a name that belongs to the attacker resolves to this machine, the page counts as same-origin. A
+ * - DNS rebinding: if a name that belongs to the attacker resolves to this host, the page counts as same-origin. A
  *   server that only listens on loopback knows all names by which it can rightly be called. Any other server may have
  *   names it does not know. Programs may use them; pages, which send `Origin` with every change, may only use names
  *   that were configured.
@@ -62,7 +62,7 @@ export function refusalOf(headers: IncomingHttpHeaders, policy: DefencePolicy): 
  */
 function isOwnPage(origin: string, host: string, site: unknown, { named }: DefencePolicy): boolean {
   if (origin === `http://${host}` || origin === `https://${host}`) return true;
-  // Only browsers send this header, and only for pages over HTTPS or on this machine. A false name cannot lead to
+  // Only browsers send this header, and only for pages over HTTPS or on this host. A false name cannot lead to
   // those.
   if (site === 'same-origin') return true;
   if (site !== undefined || !/^https?:\/\//.test(origin) || !URL.canParse(origin)) return false;

@@ -181,7 +181,7 @@ export class LiveStream {
       watcher.close(GOING_AWAY, 'the node is stopping');
       return;
     }
-    // The right may have been lost since the request was allowed.
+    // The permission may have been lost since the request was allowed.
     if (auth !== null && !(auth.may('read') && reachesAllOf(auth.caller, allowed!))) {
       watcher.close(NOT_ALLOWED, 'no longer allowed');
       return;

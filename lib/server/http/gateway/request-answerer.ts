@@ -131,7 +131,7 @@ export class RequestAnswerer {
     const body = await readBody(incoming, bodyLimits, reservation);
     const { headers } = incoming;
     request.body = isPlain(headers, body) ? body : await plainBody(headers, body, maxBodyBytes, reservation);
-    // A body can take minutes, and the caller may have lost the right in the meantime.
+    // A body can take minutes, and the caller may have lost the permission in the meantime.
     if (auth?.may(route.right) === false) return refuseWithout(auth, route.right, titleOf(route))!;
     if (route.right !== null && auth !== null && !reachesAllOf(auth.caller, caller!))
       return errorReply(403, SHRUNK.code, SHRUNK.message);
@@ -176,8 +176,8 @@ export class RequestAnswerer {
   }
 
   /**
-   * Returns the reply, or a refusal if there is no room for it: hundreds of replies may have been requested before any
-   * could be counted. A request that only reads can be repeated.
+   * Returns the reply, or a refusal if there is no capacity for it: hundreds of replies may have been requested before
+   * any could be counted. A request that only reads can be repeated.
    */
   #ifItFits({ method }: Route, reply: Reply): Reply {
     if (method !== 'GET' || this.#server.output.hasCapacityFor(reply.body?.length ?? 0)) return reply;
@@ -215,7 +215,7 @@ export class RequestAnswerer {
   }
 }
 
-/** Closes the connection if its caller loses the right to a reply that lasts. */
+/** Closes the connection if its caller loses the permission to a reply that lasts. */
 function endWithRight({ incoming, outgoing }: Exchange, { lasts, right }: Route, auth: AuthContext): void {
   if (lasts !== true || right === null) return;
   const stopWatching = auth.whileAllowed(right, () => incoming.socket.destroy());
@@ -273,9 +273,10 @@ async function handleRecorded(
 }
 
 /**
- * Carries out an HTTP request for as long as its caller has the right to it. If the caller loses the right in the
- * meantime, it still gets the answer to a change that has begun, because a value that it has popped exists nowhere else.
- * A request that waits is given up, and data that was read is not sent. Either answer is the last one of the connection.
+ * Carries out an HTTP request for as long as its caller has the permission to it. If the caller loses the permission in
+ * the meantime, it still gets the answer to a change that has begun, because a value that it has popped exists nowhere
+ * else. A request that waits is given up, and data that was read is not sent. Either answer is the last one of the
+ * connection.
  */
 async function handleWhileAllowed(route: Route, request: Request, auth: AuthContext): Promise<Reply> {
   const { right } = route;
@@ -295,7 +296,7 @@ async function handleWhileAllowed(route: Route, request: Request, auth: AuthCont
   } catch (error) {
     if (!now.aborted || !CordwoodError.is(error) || error.code !== 'ABORTED') throw error;
     if (error.outcome === 'not_applied') throw new RefusedRequest(asLast(refusal()));
-    const message = `the right "${right}" was taken away before the answer came`;
+    const message = `the permission "${right}" was taken away before the answer came`;
     throw new CordwoodError('OUTCOME_UNKNOWN', message);
   }
   if (!now.aborted) return reply;

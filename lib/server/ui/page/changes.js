@@ -130,7 +130,7 @@ function openPlan(change, steps, warnings) {
     h('ol', { class: 'plan' }, items),
     warnings.map((warning) => h('p', { class: 'fault' }, h('strong', null, 'Warning: '), warning)),
   ];
-  const texts = { expected: String(id), label: `Type ${id}, the number of the node, to continue`, action };
+  const texts = { expected: String(id), label: `Type ${id}, the id of the node, to continue`, action };
   openConfirmation(action, consequences, texts, () =>
     send(change, {}).then(
       () => openEnd(action, 'Done.'),

@@ -33,7 +33,7 @@ export function loginView(fault, isBusy, onToken, onCancel) {
         'p',
         null,
         h('a', { href: location.href.replace(/^http:/, 'https:') }, 'Open it with https'),
-        ', or through a tunnel to this machine.',
+        ', or through a tunnel to this host.',
       ),
     ];
   return [

@@ -83,7 +83,7 @@ async function begin() {
   work.stop();
   login.isOpen = !session.rights.includes('read');
   if (session.login === 'done' && login.isOpen)
-    login.fault = `${session.name ?? ''} does not have the right "read".`;
+    login.fault = `${session.name ?? ''} does not have the permission "read".`;
   if (!login.isOpen) void work.load();
   // The overview is about the whole cluster.
   if (!login.isOpen && session.namespace === undefined) feed.start();
