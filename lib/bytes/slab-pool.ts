@@ -219,7 +219,7 @@ export class SlabPool implements PagedPool {
 
   /**
    * Reclaims the slabs of all closed views in this process. This is for a node whose memory is full: it refuses the
-   * commands that would reclaim them in passing, so what was removed during a snapshot would stay for good.
+   * commands that would reclaim them in passing, so what was removed during a snapshot would stay forever.
    */
   static settleAll(): void {
     for (const weakly of unsettled) {

@@ -47,7 +47,7 @@ export function connectionOptions(command: Command): Command {
 /** Adds the options for encrypted connections and logins. */
 export function securityOptions(command: Command): Command {
   return command
-    .option('--ca <file>', 'connect with TLS, to nodes with a certificate of this authority ($CORDWOOD_CA)')
+    .option('--ca <file>', 'connect with TLS, to nodes with a certificate of this CA ($CORDWOOD_CA)')
     .option('--certs <dir>', 'the same, with the certificate in this directory ($CORDWOOD_CERTS)')
     .option('--token-file <file>', 'log in with the token in this file ($CORDWOOD_TOKEN_FILE)');
 }

@@ -27,7 +27,7 @@ export class Progress {
   snapshotIndex: Index = 0;
   /** When the follower last sent anything in this term. */
   lastActiveMs: number;
-  /** Until when the follower was silent only because it was not asked anything (hibernation.ts). */
+  /** Until when the follower was silent only because it was not asked anything (quiescence.ts). */
   excusedMs: number = -Infinity;
   /** When the newest heartbeat that the follower has acknowledged was sent, by the leader's clock. */
   ackedSentMs: number = -Infinity;

@@ -100,7 +100,7 @@ export class RaftCore extends CoreView {
     return proposeConfig(this.state, target, expectedIndex);
   }
 
-  /** Activates features for good. Returns the index of the entry; they are in force once it is appended. */
+  /** Activates features permanently. Returns the index of the entry; they are in force once it is appended. */
   proposeFeatures(features: readonly string[]): Index | ConfigRefusal {
     return proposeFeatures(this.state, features);
   }

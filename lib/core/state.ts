@@ -24,7 +24,7 @@ export interface CoreOptions {
   /** Time between heartbeats of a leader that has been idle for a while. Default `heartbeatMs`. */
   readonly idleHeartbeatMs?: number;
   /**
-   * Pause between the heartbeats of a leader that has been idle for as long (hibernation.ts). Default 0: it never
+   * Pause between the heartbeats of a leader that has been idle for as long (quiescence.ts). Default 0: it never
    * quiesces.
    */
   readonly restMs?: number;
@@ -123,7 +123,7 @@ export class CoreState {
   /** A stall of this node has already postponed the current deadline of its election or its quorum. */
   stallGraceUsed = false;
   lastLeaderContactMs: number = -Infinity;
-  /** How much longer than usual the leader may be silent, as it has announced (hibernation.ts). */
+  /** How much longer than usual the leader may be silent, as it has announced (quiescence.ts). */
   quiescenceMs = 0;
   /** There is no leader: its host refuses connections, or a majority missed it and then split its votes. */
   leaderLost = false;

@@ -5,7 +5,7 @@
  * so the core never meets a value that would lose precision.
  */
 
-/** A node's number in its cluster: a positive integer, never reused for another data directory. */
+/** A node's id in its cluster: a positive integer, never reused for another data directory. */
 export type NodeId = number;
 /** A Raft term. 0 means "no term yet". */
 export type Term = number;
@@ -146,7 +146,7 @@ export interface Heartbeat {
   readonly readSeq: number;
   /** The leader's clock when the heartbeat was sent. The follower returns it unchanged in the ack. */
   readonly sentAtMs: number;
-  /** How long the leader will be silent now; 0 if no longer than usual (hibernation.ts). At most `MAX_REST_MS`. */
+  /** How long the leader will be silent now; 0 if no longer than usual (quiescence.ts). At most `MAX_REST_MS`. */
   readonly restMs: number;
 }
 
@@ -159,7 +159,7 @@ export interface HeartbeatAck {
 
 /**
  * Sent to all members when a leader is needed. A quiescent leader speaks up, or is missed if it does not
- * (hibernation.ts).
+ * (quiescence.ts).
  */
 export interface Rouse {
   readonly kind: 'rouse';

@@ -33,8 +33,8 @@ export const TIMERS = 'timers';
 export const QUORUMS = 'quorums';
 
 /**
- * The members' configuration can contain decisions about merged data. Nodes that announce this feature in their
- * handshake accept merged data from others, whether or not it is active.
+ * The members' configuration can contain decisions about CRDTs. Nodes that announce this feature in their
+ * handshake accept CRDT data from others, whether or not it is active.
  */
 export const MERGED = 'merged-data';
 

@@ -253,7 +253,7 @@ export interface StateMachine {
   /**
    * Names of the features that this machine has in addition to its first version, at most 32 characters each. Nodes
    * announce their features to each other, and a feature is activated once all members have it. It then stays active
-   * for good, and nodes without it are refused.
+   * permanently, and nodes without it are refused.
    */
   readonly features?: readonly string[];
 

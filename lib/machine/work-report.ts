@@ -18,7 +18,7 @@ export interface QueueReport {
   readonly workers?: number | undefined;
   /** When a worker last took a job. */
   readonly lastTakenMs?: number | undefined;
-  /** When a job last failed for good. Only for data types in which failed jobs normally stay for ever. */
+  /** When a job last failed permanently. Only for data types in which failed jobs normally stay for ever. */
   readonly lastFailedMs?: number | undefined;
   /** They only grow, but may begin again at 0. */
   readonly totals: Readonly<Record<'pushed' | 'done' | 'failedTries' | 'failed', number>>;
@@ -38,7 +38,7 @@ export interface ScheduleReport {
 }
 
 /** Clients that wait at the leader until `command` has something to take. */
-export interface WaitingTakers {
+export interface CommandWaiters {
   readonly command: Uint8Array;
   readonly count: number;
 }
@@ -48,5 +48,5 @@ export interface WorkContext {
   /** The cluster's clock. */
   readonly timeMs: number;
   /** Null unless the node leads. */
-  readonly takers: readonly WaitingTakers[] | null;
+  readonly waiters: readonly CommandWaiters[] | null;
 }

@@ -8,7 +8,7 @@ export type { Backup, BackupOptions } from './api/backup.ts';
 export type { DiagnosticEvents } from '../util/diagnostics.ts';
 export type { EventSource } from '../util/listeners.ts';
 export type { Explanation } from './status/explain.ts';
-export type { QueueReport, ScheduleReport, WaitingTakers, WorkContext } from '../machine/work-report.ts';
+export type { QueueReport, ScheduleReport, CommandWaiters, WorkContext } from '../machine/work-report.ts';
 export type { QueueHealth, Trouble } from './queue-health/troubles.ts';
 export type { WorkFilter, WorkList, WorkSurvey } from './queue-health/work-monitor.ts';
 export type { Finding, FindingCode, FindingCodes } from '../util/finding.ts';

@@ -1,7 +1,7 @@
 import type { Random } from '../core/random.ts';
 import type { EventQueue } from './event-queue.ts';
 
-/** A machine's monotonic clock: it starts anywhere, runs at its own speed, and stops while the machine is suspended. */
+/** A host's monotonic clock: it starts anywhere, runs at its own speed, and stops while the host is suspended. */
 export class SimClock {
   /** Its time at the start. */
   readonly offsetMs: number;

@@ -110,9 +110,9 @@ export class MovableClock implements TestClock {
 
   /** A queue whose worker is about to take a job counts as one more that is running. */
   #countJobs(): { running: number; ended: number } {
-    const { state, takers } = this.#node;
+    const { state, waiters } = this.#node;
     let [running, ended] = [0, 0];
-    for (const queue of state.machine.work?.({ timeMs: this.now(), takers: takers.waiting() }) ?? []) {
+    for (const queue of state.machine.work?.({ timeMs: this.now(), waiters: waiters.waiting() }) ?? []) {
       const { namespace, type, name, jobs, totals, workers = 0 } = queue;
       const key = `${namespace}/${type}/${name}`;
       if (workers > jobs.taken) this.#served.add(key);

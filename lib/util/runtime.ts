@@ -6,7 +6,7 @@ import { clearTimeout, setImmediate, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../protocol/errors.ts';
 
 /**
- * Clock, timers and random numbers of a node, so that the same node runs on the machine's clock and on a simulated one.
+ * Clock, timers and random numbers of a node, so that the same node runs on the host's clock and on a simulated one.
  */
 export interface Runtime {
   /** Monotonic milliseconds, with fractions. */
@@ -14,7 +14,7 @@ export interface Runtime {
   /** Wall clock, milliseconds since 1970; may be set while the node runs. */
   wallNow(): number;
   /**
-   * Milliseconds that include the time in which the machine slept, which `now` leaves out. May be slow and coarse.
+   * Milliseconds that include the time in which the host slept, which `now` leaves out. May be slow and coarse.
    * Without it, a sleep looks like a wall clock that was set.
    */
   uptimeMs?(): number;
@@ -57,7 +57,7 @@ function uptimeMs(): number {
 }
 
 /**
- * The machine's own clock and event loop. Its functions are taken when this module is loaded: the fake timers of test
+ * The host's own clock and event loop. Its functions are taken when this module is loaded: the fake timers of test
  * runners replace the global ones, and a turn that waits for a fake `setImmediate` never comes.
  */
 export const systemRuntime: Runtime = {

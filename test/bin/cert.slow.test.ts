@@ -105,14 +105,14 @@ t.test('the authority is replaced in steps, in which all certificates stay trust
   const isUsable = async (): Promise<void> => {
     for (const node of ['node1', 'node2']) t.equal((await cert('show', path.join(dir, node))).code, 0);
   };
-  t.match(await cert('retire-ca', dir), { code: 2, stderr: /only one authority/ });
+  t.match(await cert('retire-ca', dir), { code: 2, stderr: /only one CA/ });
   const old = readFileSync(path.join(dir, 'node1', 'tls.crt'), 'utf8');
   t.match(await cert('replace-ca', dir), { code: 0, stdout: /cert renew/ });
   t.equal(readFileSync(path.join(dir, 'node1', 'tls.crt'), 'utf8'), old, 'certificates stay for now');
   t.strictSame(['ca', 'node1', 'node2'].map(authorities), [2, 2, 2]);
   await isUsable();
-  t.match(await cert('replace-ca', dir), { code: 2, stderr: /two authorities already/ });
-  t.match(await cert('retire-ca', dir), { code: 2, stderr: /node1 is from the old authority/ });
+  t.match(await cert('replace-ca', dir), { code: 2, stderr: /two CAs already/ });
+  t.match(await cert('retire-ca', dir), { code: 2, stderr: /node1 is from the old CA/ });
   t.equal((await cert('renew', dir)).code, 0);
   t.strictSame(['ca', 'node1', 'node2'].map(authorities), [2, 2, 2]);
   await isUsable();

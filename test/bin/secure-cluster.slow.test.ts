@@ -120,7 +120,7 @@ t.test('errors name the next step in one line', async (t) => {
     [
       'too few rights',
       ['--addr', address, '--ca', ca, '--token-file', readerFile],
-      /UNAUTHORIZED reader does not have the right "write"/,
+      /UNAUTHORIZED reader does not have the permission "write"/,
     ],
     ['TLS to a plain port', ['--addr', plain, '--ca', ca], /does not speak TLS/],
     ['--ca and http://', ['--addr', `http://${plain}`, '--ca', ca], /write https/],

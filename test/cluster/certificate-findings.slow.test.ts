@@ -84,6 +84,6 @@ t.test('a certificate as public authorities issue them is refused at the start',
   const serverOnly = nodeCertificate(1, { usages: ['server'] });
   await t.rejects(start(writeCertificates(path.join(dir, 'b'), serverOnly)), {
     code: 'BAD_OPTION',
-    message: /public authorities no longer issue/,
+    message: /public CAs no longer issue/,
   });
 });

@@ -249,13 +249,13 @@ t.test('a full subscription refuses messages before others get them', async (t) 
   const refused = (): Promise<unknown> => publish('full', '4').catch((error: unknown) => error);
   await refused();
   const copies = quick.got.length;
-  for (let i = 0; i < 5; i++) t.match(await refused(), { code: 8, details: /has room.*limit of 3 jobs/ });
+  for (let i = 0; i < 5; i++) t.match(await refused(), { code: 8, details: /has capacity.*limit of 3 jobs/ });
   t.ok(quick.got.length <= copies + 1, 'not a copy for each attempt');
   const { failedEntries } = await publisher.call('PubSub/BulkPublish', {
     topic: 'full',
     entries: [{ entryId: 'x', event: Buffer.from('4') }],
   });
-  t.match(failedEntries, [{ entryId: 'x', error: /has room/ }]);
+  t.match(failedEntries, [{ entryId: 'x', error: /has capacity/ }]);
   await slow.subscribe('full');
   await until('there is room', () => slow.got.length === 3);
   await publish('full', '4');

@@ -76,7 +76,7 @@ t.test('an address that this machine lacks is waited for until the start is give
   const stop = new AbortController();
   const opening = listenPatiently('peer', address, { ...wait, forAddress: true, signal: stop.signal });
   await until('the node has repeated it', () => wait.said.length > 2);
-  t.match(wait.said[2], /^waiting for the peer address: .*this machine does not have that address/);
+  t.match(wait.said[2], /^waiting for the peer address: .*this host does not have that address/);
   stop.abort();
   await t.rejects(opening, { code: 'ABORTED' });
 });

@@ -36,7 +36,7 @@ for (const kind of ['peer', 'client'] as const) {
     });
     await t.rejects(listen(kind, { host: '192.0.2.1', port: 0 }), {
       code: 'BAD_OPTION',
-      message: /this machine does not have that address/,
+      message: /this host does not have that address/,
     });
   });
 }

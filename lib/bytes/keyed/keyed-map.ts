@@ -14,7 +14,7 @@ import {
 } from './page.ts';
 import { PageTree } from './page-tree.ts';
 
-/** Keys of this length still leave room for a few others in a page. */
+/** Keys of this length still leave space for a few others in a page. */
 export const MAX_KEY_BYTES = 1024;
 /** Longer values are stored outside the pages, so that a page holds enough entries. */
 const MAX_VALUE_BYTES_IN_PAGE = 512;

@@ -25,7 +25,7 @@ import {
   usedBytes,
 } from './page.ts';
 
-/** Pages with fewer bytes in use are merged with a neighbour, if the result leaves some room for new entries. */
+/** Pages with fewer bytes in use are merged with a neighbour, if the result leaves some space for new entries. */
 const SPARSE_BYTES: number = Math.floor(ROOM_BYTES / 3);
 const JOINED_BYTES: number = Math.floor((ROOM_BYTES * 3) / 4);
 
@@ -134,7 +134,7 @@ export class PageTree implements TreeRoot {
   }
 
   /**
-   * Splits the leaf that `open` found because it has no room for a cell at `index`. Inserts the cell into the correct
+   * Splits the leaf that `open` found because it has no space for a cell at `index`. Inserts the cell into the correct
    * half. Returns the cell's offset in `page`.
    */
   splitLeaf(index: number, key: DataView, start: number, end: number, tailBytes: number): number {
@@ -233,7 +233,7 @@ export class PageTree implements TreeRoot {
       index <= middle
         ? writeChild(page, base, index, separator, child)
         : writeChild(rightPage, rightBase, index - middle - 1, separator, child);
-    if (!isDone) throw new Error(`half a page has no room for a key of ${keyBytes} bytes`);
+    if (!isDone) throw new Error(`half a page has no space for a key of ${keyBytes} bytes`);
   }
 
   /** Restores the balance of the path's page at `level` after a removal. */
@@ -344,7 +344,7 @@ const CHILD_BYTES = 4;
 /** Size of a child in an inner page, without its key. */
 const CHILD_CELL_BYTES: number = CELL_HEADER_BYTES + CHILD_BYTES + SLOT_BYTES;
 
-/** Adds a child, which has the keys from `key` on, to an inner page. Returns false if there is no room. */
+/** Adds a child, which has the keys from `key` on, to an inner page. Returns false if there is no space. */
 function writeChild(page: DataView, base: number, index: number, key: DataView, child: Slab): boolean {
   const cell = insertCell(page, base, index, key, 0, key.byteLength, CHILD_BYTES);
   if (cell >= 0) setChild(page, base, index, child);

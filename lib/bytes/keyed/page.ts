@@ -33,7 +33,7 @@ export const SLOT_BYTES = 4;
 /** Flag in the length of a tail. */
 const MARK = 0x8000;
 
-/** Maximum size of a cell. Three such cells always fit into a page, so half a page has room for one more. */
+/** Maximum size of a cell. Three such cells always fit into a page, so half a page has space for one more. */
 export const MAX_CELL_BYTES: number = Math.floor((PAGE_BYTES - SLOTS) / 3) - SLOT_BYTES;
 /** Maximum size of all cells of a page with their slots. */
 export const ROOM_BYTES: number = PAGE_BYTES - SLOTS;
@@ -204,7 +204,7 @@ function compare(key: DataView, start: number, end: number, page: DataView, cell
 
 /**
  * Inserts a cell at `index` with the key `key[start, end)`. Returns its offset in the buffer, or −1 if there is no
- * room. The caller must write the tail.
+ * space. The caller must write the tail.
  */
 export function insertCell(
   page: DataView,
@@ -270,7 +270,7 @@ export function removeCell(page: DataView, base: number, index: number): void {
 }
 
 /**
- * Returns the index of the first cell to move to a new page when there is no room for a cell of `bytes` at `index`. If
+ * Returns the index of the first cell to move to a new page when there is no space for a cell of `bytes` at `index`. If
  * the result is the end of the page, only the new cell goes to the new page.
  *
  * If keys are inserted in ascending order, such as 'job 101' and 'job 102' before 'job 2', the page is split after the
@@ -309,7 +309,7 @@ function bytesOf(page: DataView, base: number): Uint8Array {
   return new Uint8Array(page.buffer, page.byteOffset + base, PAGE_BYTES);
 }
 
-/** Appends the cells `[first, end)` of another page, whose keys are higher. There must be room for them. */
+/** Appends the cells `[first, end)` of another page, whose keys are higher. There must be space for them. */
 export function appendCells(
   page: DataView,
   base: number,

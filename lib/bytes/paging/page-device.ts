@@ -6,7 +6,7 @@ export interface PageJob {
   readonly bytes: Uint8Array | null;
 }
 
-/** `full`: the disk had no room, and the job can be repeated. */
+/** `full`: the disk had no space, and the job can be repeated. */
 export type JobState = 'running' | 'done' | 'full';
 
 /** The most that is read or written at once. */

@@ -24,7 +24,7 @@ const MAX_FILE_BYTES: number = UNIT_BYTES << POSITION_BITS;
 const SLOTS: number = 2 ** (32 - POSITION_BITS);
 /** Slots for what has been accepted, and for the cleaner, when the others are used up. */
 const RESERVED_SLOTS = 64;
-/** A file has at most this share of the data, so that the cleaner needs little room on a small disk. */
+/** A file has at most this share of the data, so that the cleaner needs little space on a small disk. */
 const FILE_SHARE = 1 / 16;
 
 export interface PageFileSizes {
@@ -74,7 +74,7 @@ export class PageFiles {
   /** Totals since the start. */
   writtenBytes = 0;
   cleanedBytes = 0;
-  /** Whether the last job found no room. Nothing is written until `retry` is called or a file was removed. */
+  /** Whether the last job found no space. Nothing is written until `retry` is called or a file was removed. */
   isFull = false;
   readonly sizes: PageFileSizes;
   readonly readAhead: ReadAhead;
@@ -164,7 +164,7 @@ export class PageFiles {
     return state === 'done';
   }
 
-  /** Tries again to write what found no room. */
+  /** Tries again to write what found no space. */
   retry(): void {
     if (this.isFull) this.#startNext(true);
   }

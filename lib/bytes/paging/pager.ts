@@ -141,7 +141,7 @@ export class Pager {
     return bytes;
   }
 
-  /** Whether the data cannot grow, because the files have found no room. */
+  /** Whether the data cannot grow, because the files have found no space. */
   get isFull(): boolean {
     return this.#files !== null && (this.#files.isFull || this.#files.isExhausted);
   }
@@ -217,7 +217,7 @@ export class Pager {
     }
   }
 
-  /** Called now and then: tries again to write what found no room. */
+  /** Called now and then: tries again to write what found no space. */
   retry(): void {
     this.#files?.retry();
   }
@@ -364,7 +364,7 @@ export class Pager {
 
 function noRoomToLoad(): CordwoodError {
   const message =
-    'The data does not fit into memory, and the disk has no room for the rest. Make room on the disk or ' +
+    'The data does not fit into memory, and the disk has no space for the rest. Free up space on the disk or ' +
     'give the node more memory, then start it again.';
   return new CordwoodError('DISK_FULL', message);
 }

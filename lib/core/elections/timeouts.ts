@@ -1,7 +1,7 @@
 /**
  * Everything that happens because time passes: a leader sends heartbeats and checks whether it still has a quorum, and
  * the other nodes notice a missing leader. The deadlines are set where their reasons are (election.ts, replication.ts,
- * hibernation.ts).
+ * quiescence.ts).
  */
 import { checkQuorum, mayCampaign, renewQuorum, forgetLeader } from './election.ts';
 import { boundByPromise, dropLease } from './lease.ts';

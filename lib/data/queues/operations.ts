@@ -83,7 +83,7 @@ const MAX_JOB_RATE = 1_000_000_000;
 export const DEFAULT_KEEP_RESULT_MS = 3_600_000;
 /** The states of a job. It is `done` only as long as its result is kept. */
 export const JOB_STATES = ['waiting', 'delayed', 'taken', 'failed', 'done'] as const;
-/** How the last try of a schedule's job has ended. */
+/** How the last attempt of a schedule's job has ended. */
 export const RUN_OUTCOMES = ['done', 'failed', 'cancelled'] as const;
 /** Maximum number of jobs that one command pushes, takes, retries or discards. */
 export const MAX_JOBS_AT_ONCE = 10_000;
@@ -96,8 +96,8 @@ export const MAX_TRIES = 0x7fff;
 export const MOVED_AT_ONCE = 1000;
 
 const name = text('name', { max: MAX_QUEUE_NAME_BYTES, word: 'queue', help: 'name of the queue' });
-const id = integer('id', { min: 1, help: 'number of the job' });
-const token = integer('token', { help: 'what take printed after the number' });
+const id = integer('id', { min: 1, help: 'id of the job' });
+const token = integer('token', { help: 'what take printed after the id' });
 const key = text('key', { max: MAX_JOB_KEY_BYTES, help: 'key of the job' });
 const group = text('group', { max: MAX_JOB_KEY_BYTES, help: 'name of the group' });
 const scheduleName = text('schedule', { max: MAX_JOB_KEY_BYTES, word: 'name', help: 'name of the schedule' });
@@ -148,11 +148,11 @@ const backoffMs = span('backoffMs', 0, 'pause after the first failure; it double
 const waitMs = optional(
   time('waitMs', { max: MAX_ADMIN_WAIT_MS, unit: 's', help: 'how long to wait for a job' }),
 );
-const patience = { ...waitMs, help: 'how long to wait until the job is done or has failed for good' };
+const patience = { ...waitMs, help: 'how long to wait until the job is done or has failed permanently' };
 const limit = optional(integer('limit', { min: 1, max: MAX_JOBS_AT_ONCE }));
 const [prefix, after, pageLimit] = pageFields('name', MAX_QUEUE_NAME_BYTES);
 const jobPage = [
-  optional(integer('after', { help: 'list only jobs after this number' })),
+  optional(integer('after', { help: 'list only jobs after this id' })),
   { ...pageLimit, help: 'list at most this many jobs' },
 ];
 const state = text('state', { max: 16, choices: JOB_STATES, help: JOB_STATES.join(', ') });
@@ -169,7 +169,7 @@ const JOB_OPTIONS: readonly Field[] = [
   ),
   maxTries,
   backoffMs,
-  span('timeLimitMs', 1, 'a try that takes longer has failed'),
+  span('timeLimitMs', 1, 'an attempt that takes longer has failed'),
   span('keepResultMs', 1, 'keep the result of the job for this time'),
 ].map((field) => ({ ...field, since: 2 }));
 
@@ -181,10 +181,10 @@ export const QUEUE_SETTINGS: readonly Field[] = [
   span('maxBackoffMs', 0, 'the longest pause'),
   most('maxJobs', 0xffffffff, 'the most jobs that the queue keeps'),
   most('maxTaken', 0xffff, 'the most jobs that workers have at a time'),
-  most('perMinute', MAX_JOB_RATE, 'the most tries that begin in any minute'),
+  most('perMinute', MAX_JOB_RATE, 'the most attempts that begin in any minute'),
   most('groupMaxTaken', MAX_JOB_RATE, 'like --max-taken, for each group'),
   most('groupPerMinute', MAX_JOB_RATE, 'like --per-minute, for each group'),
-  span('timeLimitMs', 0, 'a try that takes longer has failed; 0: no limit'),
+  span('timeLimitMs', 0, 'an attempt that takes longer has failed; 0: no limit'),
   span('keepResultMs', 0, 'keep the result of every job for this time'),
 ];
 /** Number of settings in the first version. */
@@ -248,7 +248,7 @@ const queueDetails = [
 ].map((field) => optional(field));
 const forAllFailed = inPieces((_, moved) => moved < MOVED_AT_ONCE);
 const notFound = 'there is no queue {name}';
-/** Doors differ in what version 0.1.0 answered about a worker's job. */
+/** APIs differ in what version 0.1.0 answered about a worker's job. */
 const AT_WORKERS = { http: { isJson: true }, line: { shows: 'id', text: 'ok' } } as const;
 const AS_JSON = { http: { isJson: true } } as const;
 
@@ -275,7 +275,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     push: write([name, value(), delayMs, optional(key), ...JOB_OPTIONS, runAtMs, debounce, traceparent], {
       inTransactions: true,
       summary: 'add jobs',
-      help: 'Adds jobs at the end, all or none, and prints their numbers. Creates the queue if there is none.',
+      help: 'Adds jobs at the end, all or none, and prints their ids. Creates the queue if there is none.',
       takes: [
         name,
         value(),
@@ -316,7 +316,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     ),
     take: write([name, takenFor], {
       summary: 'take the next job',
-      help: 'Takes the next job, and prints its number, token, tries and value.',
+      help: 'Takes the next job, and prints its id, token, attempts and value.',
       makesRoom: true,
       takes: [name, waitMs, takenFor, optional(count)],
       variants: { takeMany: (fields) => 'count' in fields },
@@ -411,7 +411,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
         makesRoom: true,
         answers: time('retryMs', { isNullable: true }),
         shows: 'id retryMs',
-        text: ({ retryMs }) => (retryMs === null ? 'failed for good' : `again in ${retryMs as number} ms`),
+        text: ({ retryMs }) => (retryMs === null ? 'failed permanently' : `again in ${retryMs as number} ms`),
         http: 'POST /v1/queues/:name/jobs/:id/:action=fail',
         command: 'queue fail <name> <id> <token>',
         line: 'fail <name> <id> <token> [reason...]',
@@ -420,7 +420,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     ),
     cancel: write([name, optional(key), optional(id)], {
       summary: 'cancel a job',
-      help: 'Cancels the job with a key or a number, and prints its number. A worker that has it is told to stop.',
+      help: 'Cancels the job with a key or an id, and prints its id. A worker that has it is told to stop.',
       since: 2,
       makesRoom: true,
       answers: id,
@@ -454,7 +454,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     }),
     job: read([name, id, patience, optional(integer('seen'))], {
       summary: 'print a job',
-      help: 'Prints number, state, tries and value of a job; with --json also its progress, result and last failure.',
+      help: 'Prints id, state, attempts and value of a job; with --json also its progress, result and last failure.',
       takes: [name, id, patience],
       answers: job,
       text: '{id}\t{state}\t{tries}\t{value}',
@@ -529,7 +529,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
         name,
         group,
         most('maxTaken', MAX_JOB_RATE, 'the most jobs of the group that workers have at a time'),
-        most('perMinute', MAX_JOB_RATE, 'the most tries of the group that begin in any minute'),
+        most('perMinute', MAX_JOB_RATE, 'the most attempts of the group that begin in any minute'),
       ],
       {
         summary: 'give a group limits of its own',
@@ -556,7 +556,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       command: 'queue groups <name> [prefix]',
     }),
     failed: read([name, ...jobPage], {
-      summary: 'list the jobs that failed for good',
+      summary: 'list the jobs that failed permanently',
       answers: [flag('more'), list('jobs', [id, integer('tries'), integer('failedMs'), reason, value()])],
       text: '{id}\t{tries}\t{reason}\t{value}',
       http: 'GET /v1/queues/:name/failed',
@@ -564,7 +564,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     }),
     retry: write([name, optional(id), limit], {
       summary: 'retry failed jobs',
-      help: 'Retries a job that failed for good, or all of them. Prints how many.',
+      help: 'Retries a job that failed permanently, or all of them. Prints how many.',
       makesRoom: true,
       takes: [name, optional(id)],
       answers: integer('retried'),
@@ -575,7 +575,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
     }),
     discard: write([name, optional(id), limit], {
       summary: 'remove jobs',
-      help: 'Removes a job that failed, waits or is delayed; without a number, all that failed. Prints how many.',
+      help: 'Removes a job that failed, waits or is delayed; without an id, all that failed. Prints how many.',
       makesRoom: true,
       takes: [name, optional(id)],
       answers: integer('discarded'),
@@ -669,7 +669,7 @@ function countOf(array: Uint8Array): number {
   return array[0]! < 0xa0 ? array[0]! & 0x0f : array[0] === 0xdc ? view.getUint16(1) : view.getUint32(1);
 }
 
-/** Returns the error for those who wait for the result of a job that has failed for good. */
+/** Returns the error for those who wait for the result of a job that has failed permanently. */
 export function jobFailed(job: { readonly id?: unknown; readonly reason?: unknown }): CordwoodError {
   return new CordwoodError(
     'JOB_FAILED',

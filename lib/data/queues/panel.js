@@ -36,7 +36,7 @@ const STATES = [
   ['waiting', 'Waiting for a worker', 'Waiting jobs'],
   ['delayed', 'Waiting for their time', 'Delayed jobs'],
   ['taken', 'Being worked on', 'Taken jobs'],
-  ['failed', 'Failed for good', 'Failed jobs'],
+  ['failed', 'Failed permanently', 'Failed jobs'],
 ];
 const PAGE = 20;
 const MAX_PROGRESS_SHOWN = 80;
@@ -110,7 +110,7 @@ function openQueue({ name, failed }, rights, onNews) {
       return action(verb, async () => void (doomed = id), { 'aria-label': `${verb} job ${id}` });
     const remove = () =>
       state === 'taken' ? change('/cancel', 'POST', { id }) : change(`/jobs/${id}`, 'DELETE');
-    return action(`${verb} job ${id} for good`, remove, { class: 'danger' });
+    return action(`${verb} job ${id} permanently`, remove, { class: 'danger' });
   };
 
   const jobView = (/** @type {Job} */ job) => {
@@ -217,11 +217,11 @@ function ago(ms, now) {
  * @param {number} now
  */
 function factsOf({ state, tries, pushedMs, untilMs, failedMs, group, priority, key, progress }, now) {
-  const triesText = tries === 1 ? '1 try' : `${tries} tries`;
+  const triesText = tries === 1 ? '1 attempt' : `${tries} attempts`;
   return [
     failedMs !== undefined && `failed ${ago(failedMs, now)} after ${triesText}`,
     state === 'delayed' && untilMs !== undefined && `due ${moment(untilMs, now)}`,
-    state === 'taken' ? `try ${tries}` : failedMs === undefined && tries > 0 && `${triesText} so far`,
+    state === 'taken' ? `attempt ${tries}` : failedMs === undefined && tries > 0 && `${triesText} so far`,
     pushedMs !== undefined && `pushed ${ago(pushedMs, now)}`,
     group !== undefined && `group ${group}`,
     priority !== 0 && `priority ${priority}`,

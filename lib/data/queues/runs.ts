@@ -8,7 +8,7 @@ import { systemRuntime } from '../../util/runtime.ts';
 import { jobFailed, Queues, resultLost } from './operations.ts';
 import { nextTimeOf, ruleOf, type SentRule, warningOf } from './state/schedules/recurrence.ts';
 
-/** With `waitMs`, the answer waits until the job is done or has failed for good. */
+/** With `waitMs`, the answer waits until the job is done or has failed permanently. */
 export async function job(
   client: Client,
   { waitMs = 0, ...fields }: Fields,

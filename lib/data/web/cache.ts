@@ -79,7 +79,7 @@ export class Cache<Value = unknown> {
   async fetch(key: string, load: (key: string) => Value | Promise<Value>): Promise<Value> {
     let isReachable = true as boolean;
     const found = await this.#map.get(key, BRIEFLY).catch((error: unknown) => {
-      unlessPassing(error);
+      unlessRetryable(error);
       isReachable = false;
       return this.#getLocal(key);
     });
@@ -107,7 +107,7 @@ export class Cache<Value = unknown> {
 
   /** Nothing expires while there is no leader, so this process's clock must tell whether the copy is still good. */
   async #getLocal(key: string): Promise<Value | undefined> {
-    const entry = await this.#map.entry(key, { ...BRIEFLY, level: 'local' }).catch(unlessPassing);
+    const entry = await this.#map.entry(key, { ...BRIEFLY, level: 'local' }).catch(unlessRetryable);
     return (entry?.endMs ?? Infinity) > this.#runtime.wallNow() ? entry?.value : undefined;
   }
 
@@ -153,7 +153,7 @@ function hasCode(error: unknown, code: string): boolean {
   return CordwoodError.is(error) && error.code === code;
 }
 
-function unlessPassing(error: unknown): undefined {
+function unlessRetryable(error: unknown): undefined {
   if (!isRetryable(error)) throw error;
 }
 

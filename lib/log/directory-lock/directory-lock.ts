@@ -22,17 +22,17 @@ const REMARKS: Readonly<Record<ClaimKind | 'none', LockRemark | null>> = {
   socket: null,
   flock: {
     level: 'info',
-    text: 'the data directory is locked with flock: other machines may see it, or it cannot hold sockets',
+    text: 'the data directory is locked with flock: other hosts may see it, or it cannot hold sockets',
   },
   process: {
     level: 'warn',
     text:
       'the data directory can hold neither sockets nor locks: after a crash, a start in another container or on ' +
-      'another machine is refused until LOCK.* is removed',
+      'another host is refused until LOCK.* is removed',
   },
   none: {
     level: 'warn',
-    text: 'the disk has no room for the lock: other containers do not see that the data directory is in use',
+    text: 'the disk has no space for the lock: other containers do not see that the data directory is in use',
   },
 };
 
@@ -55,7 +55,7 @@ export interface DirectoryLock {
 /**
  * Locks a directory, or fails with `DIRECTORY_LOCKED`.
  *
- * The lock is a socket in the directory, which all processes of the machine can see: in every container, by every path,
+ * The lock is a socket in the directory, which all processes of the host can see: in every container, by every path,
  * with every version of Node. The file `LOCK` names the process for people. docs/internals/storage.md explains the
  * details.
  *

@@ -12,11 +12,11 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 
 /**
  * How a claim shows that its process is alive. `socket`: the process listens on it; `flock`: the process holds a lock
- * on the file; `process`: the file contains the process id, which only processes in the same machine and container can
+ * on the file; `process`: the file contains the process id, which only processes in the same host and container can
  * check.
  *
  * None can replace another: only a socket needs no other program and is seen from every container, only `flock` is seen
- * from other machines, and the process id works where neither does.
+ * from other hosts, and the process id works where neither does.
  */
 export type ClaimKind = 'socket' | 'flock' | 'process';
 
@@ -91,7 +91,7 @@ interface Proof {
 }
 
 function kindsFor(directory: string): readonly ClaimKind[] {
-  // Other machines that see the directory cannot see which process listens on this one.
+  // Other hosts that see the directory cannot see which process listens on this one.
   return isShared(directory) ? ['flock', 'socket', 'process'] : ['socket', 'flock', 'process'];
 }
 
@@ -221,10 +221,10 @@ function remove(file: string): void {
 
 /**
  * Locks an open file with `flock`, for which Node has no call. The lock belongs to the open file, not to the `flock`
- * command that requests it here, and ends when this process does. Other machines that mount the same file system see it
+ * command that requests it here, and ends when this process does. Other hosts that mount the same file system see it
  * if the file system passes locks on.
  *
- * `busy`: another process holds the lock; `unsupported`: the file system or the machine has no such locks.
+ * `busy`: another process holds the lock; `unsupported`: the file system or the host has no such locks.
  */
 function lockOpenFile(fd: number, mode: 'exclusive' | 'shared'): 'locked' | 'busy' | 'unsupported' {
   if (process.platform === 'win32') return 'unsupported';

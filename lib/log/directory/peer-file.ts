@@ -25,9 +25,9 @@ interface Stored {
 const NOTHING: Remembered = { peers: new Map(), given: new Map() };
 
 /**
- * Remembers for good which incarnation a node has met under each node id, and which numbers were assigned to new nodes.
- * Stored in the file `peers` of its data directory: one line of JSON and the CRC-32 of that line in hex, replaced as a
- * whole.
+ * Remembers permanently which incarnation a node has met under each node id, and which numbers were assigned to new
+ * nodes. Stored in the file `peers` of its data directory: one line of JSON and the CRC-32 of that line in hex,
+ * replaced as a whole.
  *
  * The file is written only once for each peer in a node's life, so the calling thread writes it itself. The peer is
  * durably remembered when `remember` returns, and only then may it be trusted.

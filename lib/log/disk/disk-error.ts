@@ -23,7 +23,7 @@ export function withPath(error: unknown, path: string): unknown {
   return error;
 }
 
-/** Converts a disk's error to one of this package: `DISK_FULL` if there is no room, otherwise `LOG_FAILED`. */
+/** Converts a disk's error to one of this package: `DISK_FULL` if there is no space, otherwise `LOG_FAILED`. */
 export function diskError(error: unknown): CordwoodError {
   if (CordwoodError.is(error)) return error;
   const code = diskErrorCode(error);
@@ -34,12 +34,12 @@ export function diskError(error: unknown): CordwoodError {
   });
 }
 
-/** Whether an operation failed for lack of room: on the disk, or within its owner's quota. */
+/** Whether an operation failed for lack of space: on the disk, or within its owner's quota. */
 export function isDiskFull(error: unknown): boolean {
   return diskError(error).code === 'DISK_FULL';
 }
 
-/** Whether all files that the process (EMFILE) or the machine (ENFILE) may have open are in use. */
+/** Whether all files that the process (EMFILE) or the host (ENFILE) may have open are in use. */
 export function isOutOfFiles(error: unknown): boolean {
   const code = diskErrorCode(error);
   return code === 'EMFILE' || code === 'ENFILE';

@@ -28,7 +28,7 @@ export function honoursOpenFlags(directory: string): boolean {
     return DIRECT_SYNC.has(fs.statfsSync(upper).type);
   } catch {
     // Cannot be determined in a container, which does not see the directories that make up its own file system.
-    // Container engines keep them on a disk of the machine.
+    // Container engines keep them on a disk of the host.
     return true;
   }
 }
@@ -80,7 +80,7 @@ function unescapeOctal(text: string): string {
   );
 }
 
-/** `f_type` of the file systems that several machines can mount at once, from Linux's magic.h and their own sources. */
+/** `f_type` of the file systems that several hosts can mount at once, from Linux's magic.h and their own sources. */
 const SHARED: ReadonlySet<number> = new Set([
   0x6969, // NFS
   0xff534d42, // CIFS
@@ -101,7 +101,7 @@ const SHARED: ReadonlySet<number> = new Set([
   0x19830326, // BeeGFS
 ]);
 
-/** Whether processes on other machines may use this directory too. Known on Linux only. */
+/** Whether processes on other hosts may use this directory too. Known on Linux only. */
 export function isShared(directory: string): boolean {
   if (process.platform !== 'linux') return false;
   return SHARED.has(fs.statfsSync(directory).type >>> 0);

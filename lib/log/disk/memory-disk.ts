@@ -68,7 +68,7 @@ export class MemoryDisk implements Disk {
     if (mode === 'create') {
       if (file !== undefined) throw failure('EEXIST', path);
       if (!this.#directories.has(parent(path))) throw failure('ENOENT', path);
-      // A name takes room too: many file systems cannot create one once they are full.
+      // A name takes space too: many file systems cannot create one once they are full.
       if (this.space().freeBytes === 0) throw failure('ENOSPC', path);
       file = new MemoryFile();
       this.#names.set(path, file);
@@ -181,7 +181,7 @@ export class MemoryDisk implements Disk {
   }
 
   /**
-   * Stops the machine and starts it again. `choose(n)` picks a number below `n`, which decides what happens to data
+   * Stops the host and starts it again. `choose(n)` picks a number below `n`, which decides what happens to data
    * that was not synced. Open files are closed.
    */
   crash(choose: (below: number) => number): void {

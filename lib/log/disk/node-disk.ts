@@ -5,7 +5,7 @@ import { diskErrorCode, isOutOfFiles, systemError, withPath } from './disk-error
 import { honoursOpenFlags, spaceOf, syncNames } from './file-system.ts';
 import { type Disk, type DiskSpace, type OpenMode, withFile } from './disk.ts';
 
-/** The machine's file system. Files are readable and writable by their owner only. */
+/** The host's file system. Files are readable and writable by their owner only. */
 export class NodeDisk implements Disk {
   /**
    * Whether the disk waits for a while if the process has no file descriptor left. Set this only on a thread that has

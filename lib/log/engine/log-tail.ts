@@ -64,7 +64,7 @@ export class LogTail {
     return this.#nextBlock - 1;
   }
 
-  /** Whether the next write begins a new segment, however much room this one has. */
+  /** Whether the next write begins a new segment, however much space this one has. */
   get rollsFirst(): boolean {
     return this.#rollFirst;
   }

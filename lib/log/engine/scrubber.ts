@@ -124,7 +124,7 @@ export class Scrubber {
 
   #report(found: LogDamage): void {
     const damage = this.#engine.leave(found);
-    // Damage is reported again once its segment can be removed: at first there may have been no room for that.
+    // Damage is reported again once its segment can be removed: at first there may have been no space for that.
     const key = `${damage.file} ${damage.offset} ${damage.coveredBy === undefined}`;
     if (this.#reported.has(key)) return;
     this.#reported.add(key);

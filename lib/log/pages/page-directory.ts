@@ -26,7 +26,7 @@ export class PageDirectory {
     this.#path = `${dataPath}/${PAGE_DIRECTORY}`;
   }
 
-  /** Returns false if the disk has no room. */
+  /** Returns false if the disk has no space. */
   perform({ file, position, bytes }: PageJob): boolean {
     const disk = this.#disk;
     const path = this.#pathOf(file);

@@ -66,7 +66,7 @@ export class VoteFile {
   #fd = -1;
   /**
    * Called when the disk is full; returns whether to try again. The file never grows, but on a copy-on-write file
-   * system even overwriting it takes room.
+   * system even overwriting it takes space.
    */
   makeRoom: () => boolean = () => false;
 
@@ -75,7 +75,7 @@ export class VoteFile {
     const path = `${directory}/${VOTE_FILE}`;
     if (disk.exists(path)) disk.unlink(path);
     const fd = disk.open(path, 'create');
-    // This allocates room for everything that is ever written here, so that later writes also succeed on a full disk.
+    // This allocates space for everything that is ever written here, so that later writes also succeed on a full disk.
     writeFully(disk, fd, [new Uint8Array(REACH_OFFSET + COPY_BYTES)], 0);
     disk.close(fd);
     const file = new VoteFile(disk, path, owner, 0, state);
@@ -131,7 +131,7 @@ export class VoteFile {
   /**
    * Records that block `lastBlock` is durable, without waiting for the disk: the kernel has the record, even if the
    * process dies, and writes it at some point. The record reveals that a log has been cut short at rest. Without it,
-   * several missing blocks would look like a single one that was never finished. If there is no room for the record,
+   * several missing blocks would look like a single one that was never finished. If there is no space for the record,
    * the next one makes up for it.
    */
   noteReach(lastBlock: number): void {

@@ -102,7 +102,7 @@ export class SegmentWriter {
   }
 
   /**
-   * Writes `wanted`, or on a full disk only the part of it that is `needed`, and retries until there is room. A write
+   * Writes `wanted`, or on a full disk only the part of it that is `needed`, and retries until there is space. A write
    * that was cut short starts again in the same place, which is safe because it has not been reported to anyone.
    */
   #write(

@@ -217,7 +217,7 @@ export class SnapshotFiles {
     }
   }
 
-  /** Removes old snapshots. If one cannot be removed now, the next snapshot tries again: it only takes up room. */
+  /** Removes old snapshots. If one cannot be removed now, the next snapshot tries again: it only takes up space. */
   #removeOld(): void {
     if (this.latest === null) return;
     const keep = new Set([...this.#readers.values()].map((reader) => reader.path));

@@ -58,7 +58,7 @@ const recording = new ShortCopy();
 
 /** Returned by `Session.find` for a sequence number that has no record. */
 export const ABSENT = -1;
-/** Returned by `Session.find` for a sequence number that was refused for good. */
+/** Returned by `Session.find` for a sequence number that was refused permanently. */
 export const REFUSED = -2;
 
 /**
@@ -102,7 +102,7 @@ export class Session implements Tracked {
   #end = 0;
   /** Where the first `#end` bytes of the buffer are while it is parked. Nearly always null. */
   #parked: { readonly values: LongValues; readonly slab: Slab } | null = null;
-  /** Sequence numbers refused for good that have no slot in the ring. Nearly always null. */
+  /** Sequence numbers refused permanently that have no slot in the ring. Nearly always null. */
   #refused: Set<number> | null = null;
 
   constructor(id: number, ttlMs: number, nonce: string, mark: number) {

@@ -16,7 +16,7 @@ import { decodeOrKeep } from './answer-value.ts';
 
 /* Writes the request of any operation, and reads its answer, as its table says. */
 
-/** What becomes of the values that users store. Programs want objects; doors pass the bytes on unread. */
+/** What becomes of the values that users store. Programs want objects; servers pass the bytes on unread. */
 export interface ValueCodec {
   write(out: ByteWriter, value: unknown): void;
   writeAll(out: ByteWriter, values: unknown): void;

@@ -38,7 +38,7 @@ const GIVE_PART =
   'CounterPart for counters and rate limiters, LockPart for locks';
 
 /**
- * Sentences that version 0.1.0 answered with. Its replicas compare every letter, so `apply` writes them for good, and
+ * Sentences that version 0.1.0 answered with. Its replicas compare every letter, so `apply` writes them permanently, and
  * what is on the right is shown instead.
  */
 const CORRECTED: readonly (readonly [RegExp, string])[] = [

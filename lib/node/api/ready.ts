@@ -21,7 +21,7 @@ export interface ReadyDeps extends BarrierDeps, Pick<CommonDeps, 'core' | 'regis
 }
 
 const RULES: Rules<ReadyOptions> = { timeoutMs: timeMs, signal };
-/** Pause before the next try, because a leader may be lost just when it is asked. */
+/** Pause before the next attempt, because a leader may be lost just when it is asked. */
 const RETRY_MS = 20;
 const AGAIN: ReadonlySet<string> = new Set(['NO_LEADER', 'BUSY', 'TIMEOUT']);
 

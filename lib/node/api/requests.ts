@@ -34,8 +34,8 @@ export interface Requests {
   /** Whether too much is in flight: read no more requests until `onRoom` calls. */
   readonly saturated: boolean;
   /**
-   * Calls `callback` once, when there is room again (at once if there is). An error that it throws later is reported as
-   * uncaught. Returns a function that ends the wait.
+   * Calls `callback` once, when there is capacity again (at once if there is). An error that it throws later is
+   * reported as uncaught. Returns a function that ends the wait.
    */
   onRoom(callback: () => void): () => void;
   /** Calls `listener` whenever the leader changes (also with null). Returns a function that removes it. */

@@ -36,7 +36,7 @@ export const ownHost: OwnHost = {
 };
 
 const REMEDY = 'name this node’s address with --peer-address';
-const WAITING = 'waiting for the address of this machine';
+const WAITING = 'waiting for the address of this host';
 
 /**
  * Returns the one peer address in `list` at which this host can be reached. Returns a text that says why
@@ -50,12 +50,12 @@ export async function findOwnAddress(
 ): Promise<{ readonly address: string } | string> {
   const { found, unknown } = await lookFor(list, own);
   if (found.length > 1)
-    throw new CordwoodError('BAD_OPTION', `${found.join(' and ')} are both on this machine: ${REMEDY}`);
+    throw new CordwoodError('BAD_OPTION', `${found.join(' and ')} are both on this host: ${REMEDY}`);
   // Names that cannot be resolved yet are those of other hosts, because a host always knows its own.
   if (found.length === 1) return { address: found[0]! };
   if (unknown.length > 0) return `${WAITING}: ${unknown.join('; ')}`;
   // The address may still come, by DHCP or as a floating one.
-  return `${WAITING}: none of ${list.join(', ')} is this machine: if that is final, ${REMEDY}`;
+  return `${WAITING}: none of ${list.join(', ')} is this host: if that is final, ${REMEDY}`;
 }
 
 /**
@@ -81,7 +81,7 @@ export async function findReplicaAddresses(
   const continued = labelOf(name) + first.slice(labelOf(first).length);
   if (named.length === 0 && stemOf(name) !== undefined && stemOf(name) === stemOf(first) && fits(continued))
     return [formatAddress(continued, parseAddress(list[0]!).port)];
-  const none = `${WAITING}: none of ${list.join(', ')} is this machine: if that is final, set peerAddress`;
+  const none = `${WAITING}: none of ${list.join(', ')} is this host: if that is final, set peerAddress`;
   return [none, ...unknown].join('; ');
 }
 

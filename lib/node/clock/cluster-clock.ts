@@ -5,14 +5,14 @@ import type { Runtime } from '../../util/runtime.ts';
  * for the drift of any quartz, and changes a delay of an hour by less than four seconds.
  */
 const SLEW = 0.001;
-/** If the wall clock gains or loses this much against the monotonic clock, it was set, or the machine has slept. */
+/** If the wall clock gains or loses this much against the monotonic clock, it was set, or the host has slept. */
 const STEP_MS = 250;
-/** A wall clock that shows an earlier time has not been set since its machine was switched on. */
+/** A wall clock that shows an earlier time has not been set since its host was switched on. */
 const UNSET_BEFORE_MS: number = Date.UTC(2020, 0, 1);
 
 /**
  * The time that a leader stamps into entries. Delays, leases, sessions and idempotency keys end by it, so it runs by
- * elapsed time, which includes the time in which the machine slept. If it followed a wall clock that is set forward by
+ * elapsed time, which includes the time in which the host slept. If it followed a wall clock that is set forward by
  * a day (by NTP, by hand), all of them would end at once, and a command that is sent again would run twice.
  *
  * The next leader continues from that time, however wrong its own wall clock is. It has that time from entries, which were
@@ -24,7 +24,7 @@ const UNSET_BEFORE_MS: number = Date.UTC(2020, 0, 1);
  * of all members that it has met, including its own.
  */
 export class ClusterClock {
-  /** How often this machine's wall clock was set or the machine has slept, as of the last reading. */
+  /** How often this host's wall clock was set or the host has slept, as of the last reading. */
   steps = 0;
   readonly #runtime: Runtime;
   #timeMs: number;
@@ -36,7 +36,7 @@ export class ClusterClock {
   #behindMs = 0;
   /** How far the clocks of other members are ahead of the elapsed time; null once the cluster's time is known. */
   #others: Map<number, number> | null = new Map();
-  /** How far the wall clock and the machine's uptime were ahead of the monotonic clock after the last step. */
+  /** How far the wall clock and the host's uptime were ahead of the monotonic clock after the last step. */
   #wallAheadMs: number;
   #uptimeAheadMs: number;
   #sleptMs = 0;
@@ -58,7 +58,7 @@ export class ClusterClock {
   }
 
   /**
-   * Returns the monotonic clock plus the time in which the machine slept. The uptime tells a sleep from a wall clock
+   * Returns the monotonic clock plus the time in which the host slept. The uptime tells a sleep from a wall clock
    * that was set; it costs a system call, so it is read only after a step.
    */
   elapsedMs(): number {
@@ -138,7 +138,7 @@ export class ClusterClock {
     this.#timeMs += passedMs + slewMs;
     this.#behindMs -= slewMs;
     this.#atMs = atMs;
-    // Jump if the clock was never set, or every date that the cluster reports would be half a century old for good.
+    // Jump if the clock was never set, or every date that the cluster reports would be half a century old forever.
     if (this.#timeMs < UNSET_BEFORE_MS) this.#timeMs = Math.max(this.#timeMs, this.#runtime.wallNow());
   }
 }

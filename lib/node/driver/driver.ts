@@ -154,7 +154,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly reads: PendingReads = new PendingReads(this);
   readonly levels: ReadLevels = new ReadLevels(this);
   readonly waiting: WaitingQueries = new WaitingQueries(this);
-  readonly takers: Waiters = new Waiters(this);
+  readonly waiters: Waiters = new Waiters(this);
   readonly activation: Activation = new Activation(this);
   readonly admission: Admission = new Admission(this);
   readonly machineTimer: MachineTimer = new MachineTimer(this);
@@ -220,7 +220,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   onSpace(space: DiskSpace): void {
     if (!this.space.record(space)) return;
     this.reportSender.send();
-    const state = this.space.low ? 'is nearly full' : 'has room again';
+    const state = this.space.low ? 'is nearly full' : 'has space again';
     this.telemetry.events.add('node', `the disk of node ${this.id} ${state}`);
     this.loop.wake();
   }
@@ -307,7 +307,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       this.admission.passOnHeld(refuse);
       this.reads.refuseAll(Status.shuttingDown, STOPPING);
       this.waiting.refuseAll(Status.shuttingDown, STOPPING);
-      this.takers.refuseAll(new CordwoodError('SHUTTING_DOWN', STOPPING));
+      this.waiters.refuseAll(new CordwoodError('SHUTTING_DOWN', STOPPING));
       if (this.core.leader !== 0) this.forwarder.lost(this.core.leader);
       this.admin.relay.close();
       this.replies.flush();

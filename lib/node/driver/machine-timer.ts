@@ -15,7 +15,9 @@ export interface MachineTimerDeps extends Pick<
   readonly space: SpaceGuard;
 }
 
-/** Longest wait between two checks of the clocks, because they may be set, and timers stand still while the machine sleeps. */
+/**
+ * Longest wait between two checks of the clocks, because they may be set, and timers stand still while the host sleeps.
+ */
 const LONGEST_MS = 5_000;
 
 /**

@@ -79,7 +79,7 @@ export class Turn implements TurnSteps {
     // No turn is needed for the sweep alone: heartbeats cause turns, and without heartbeats, the election timeout does.
     driver.log.announce(core.awaitsDisk || driver.admission.awaited);
     const machineDueMs = driver.machineTimer.nextTurnMs(now);
-    const waitersDueMs = Math.min(driver.waiting.nextMs, driver.takers.nextMs);
+    const waitersDueMs = Math.min(driver.waiting.nextMs, driver.waiters.nextMs);
     this.#timer.arm(
       Math.min(
         effects.nextDeadlineMs,
@@ -152,14 +152,14 @@ export class Turn implements TurnSteps {
 
   /** Applies what is committed, and answers the reads that waited for it. */
   #apply(): Unserved {
-    const { core, applier, giveWay, loop, reads, state, takers, waiting } = this.#driver;
+    const { core, applier, giveWay, loop, reads, state, waiters, waiting } = this.#driver;
     const { answers } = this.#driver;
     if (core.installing || answers.holdsState) return 'nothing';
     if (!giveWay.pauses(applier.applied, core.commitIndex, loop.now)) applier.advance(core.commitIndex);
     // The entries just applied may have shown a difference.
     if (answers.holdsState as boolean) return 'nothing';
     waiting.turn(loop.now);
-    takers.turn(loop.now);
+    waiters.turn(loop.now);
     return reads.serve(state, applier.applied);
   }
 

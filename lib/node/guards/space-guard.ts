@@ -11,9 +11,9 @@ export type SpaceGuardDeps = Pick<CommonDeps, 'core' | 'options' | 'reports' | '
 
 /**
  * Protects a node whose disk fills up. Below the first mark, a leader accepts no more data and makes way for a node
- * that has space (`HandOver`). There is still room for votes, configurations, compaction and commands that free space. Below
- * the second mark, a follower accepts no more batches either, and the leader continues with the others. When there is
- * space again, the node accepts everything again.
+ * that has space (`HandOver`). There is still space for votes, configurations, compaction and commands that free space.
+ * Below the second mark, a follower accepts no more batches either, and the leader continues with the others. When
+ * there is space again, the node accepts everything again.
  */
 export class SpaceGuard {
   readonly #deps: SpaceGuardDeps;
@@ -72,14 +72,14 @@ export class SpaceGuard {
   /** Why a leader accepts no writes now; null if it accepts them. */
   get refusal(): string | null {
     if (this.#low) return 'the disk of the leader is nearly full';
-    if (this.#deps.state.pager.isFull) return 'the leader has no room for its page files';
+    if (this.#deps.state.pager.isFull) return 'the leader has no space for its page files';
     if (!this.#enoughHaveRoom()) return 'the disks of too many nodes are nearly full';
     this.#detector = null;
     return null;
   }
 
   /**
-   * Whether there is still room for commands that add no data, while others are refused. The space above the second
+   * Whether there is still space for commands that add no data, while others are refused. The space above the second
    * mark is reserved for them. This node's second mark is also used for the other nodes, because their reports do not
    * include one.
    */

@@ -5,7 +5,7 @@ import type { Runtime } from '../../util/runtime.ts';
 const PAUSE_MS = 50;
 /** After this much time in pauses, the node applies the rest without them. */
 const MAX_PAUSED_MS = 1_000;
-/** The machine counts as crowded if this thread had to wait for a core during this share of the time. */
+/** The host counts as crowded if this thread had to wait for a core during this share of the time. */
 const CROWDED_SHARE = 0.03;
 /** New records stay in memory until they are applied, so the pauses end when there are this many bytes of records. */
 const MAX_RECORD_BYTES = 1 << 20;
@@ -20,7 +20,7 @@ export interface GiveWayDeps {
 
 /**
  * Leaves the processor to others while a starting node applies its log and no client needs the node's state yet. If all
- * nodes of a machine start together, they share its cores, and the one that a client asks would be ready no sooner than
+ * nodes of a host start together, they share its cores, and the one that a client asks would be ready no sooner than
  * the last. If cores are free, the node makes no pauses.
  */
 export class GiveWay {
@@ -28,7 +28,7 @@ export class GiveWay {
   /** The last entry that the node found in its log when it started. */
   readonly #lastIndex: Index;
   #isOver: boolean;
-  /** When the last look at the machine was taken, and how long this thread had waited for a core by then. */
+  /** When the last look at the host was taken, and how long this thread had waited for a core by then. */
   #lookedMs: number;
   #waitedMs: number;
   #pausedUntilMs = -Infinity;

@@ -58,7 +58,7 @@ export class Pipeline {
     return this.batcher.queuedBytes > 0 && this.#hasRoom(now);
   }
 
-  /** Proposes the waiting batches, as far as there is room. */
+  /** Proposes the waiting batches, as far as there is capacity. */
   propose(now: number): void {
     const { core, records } = this.#deps;
     while (this.isReady(now)) {

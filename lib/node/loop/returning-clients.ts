@@ -60,7 +60,7 @@ export class ReturningClients {
     const { queuedBytes, queuedCommands } = this.#batcher;
     const isComplete = queuedCommands >= this.#complete || queuedBytes >= LARGE_BYTES;
     if (!isComplete && now < this.#untilMs) return true;
-    // A few clients may be late because their machine is busy. They are back for the next batch.
+    // A few clients may be late because their host is busy. They are back for the next batch.
     if (!isComplete && 4 * queuedCommands < 3 * this.#complete) this.#inVain();
     this.#complete = 0;
     return false;

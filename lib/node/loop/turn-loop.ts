@@ -164,7 +164,7 @@ export class TurnTimer {
     });
   }
 
-  /** Ends the timer for good, even if the turn in which the node stops goes on to set it. */
+  /** Ends the timer permanently, even if the turn in which the node stops goes on to set it. */
   cancel(): void {
     this.#cancelTimer?.();
     this.#firesAtMs = -Infinity;

@@ -8,7 +8,7 @@ import { waitUntil } from '../loop/turn-loop.ts';
 
 type LeadershipDeps = Pick<CommonDeps, 'core' | 'options' | 'loop' | 'liveness' | 'quiescence' | 'connected'>;
 
-/** Writes wait during each try, so a cluster in which no voter can take over is not held up for long. */
+/** Writes wait during each attempt, so a cluster in which no voter can take over is not held up for long. */
 const MAKE_WAY_TRIES = 5;
 
 /** Transfers leadership from this node to another. */
@@ -89,7 +89,7 @@ export class Leadership {
   }
 
   /**
-   * Like `resign`, for a node whose successor waits, and so has time for further tries. The successor asks only once,
+   * Like `resign`, for a node whose successor waits, and so has time for further attempts. The successor asks only once,
    * and any transfer fails if the disk or the process of its target stalls for an election timeout.
    */
   async makeWay(): Promise<void> {

@@ -341,7 +341,7 @@ function checkRoom(plan: MembershipPlan, config: Config, hasRoom: (id: NodeId) =
   const disks = `the disk${full.length === 1 ? '' : 's'} of ${namedNodes(full)} ${full.length === 1 ? 'is' : 'are'}`;
   throw new CordwoodError(
     'WOULD_LOSE_QUORUM',
-    `${quorumOf(next).copies} of the ${plan.voters.length} voters must have room, but ${disks} nearly full: ` +
+    `${quorumOf(next).copies} of the ${plan.voters.length} voters must have space, but ${disks} nearly full: ` +
       'all writes would be refused',
   );
 }

@@ -46,7 +46,7 @@ export class Membership {
   /**
    * Like `reconfigure`, for a target that depends on the present members. It is worked out again when no other change
    * is in progress. A joint configuration does not list the voters that are becoming learners, so a target that was
-   * derived from it would remove them for good.
+   * derived from it would remove them permanently.
    */
   change(targetOf: (config: Config) => MembershipTarget, options: ChangeOptions): Promise<ChangeResult> {
     const target = targetOf(this.#deps.core.config);
@@ -84,7 +84,8 @@ export class Membership {
       throw changePending();
     }
     const end = new MembershipChange(this.#deps, options).run(targetOf);
-    // A dry run is in nobody's way. If it were, a client that repeats it would be refused because of its own first try.
+    // A dry run is in nobody's way. If it were, a client that repeats it would be refused because of its own first
+    // attempt.
     if (dryRun === true) return end;
     this.#running = { target: text, end };
     try {

@@ -19,7 +19,7 @@ export class JoinAdvice {
     return this.#member !== null;
   }
 
-  /** Records the client address of a member. A member that clients on other machines can reach is preferred. */
+  /** Records the client address of a member. A member that clients on other hosts can reach is preferred. */
   met(member: Introduction): void {
     if (member.clientAddress === '' || member.config.voters.length === 0) return;
     if (this.#member === null || servesItsMachineOnly(this.#member)) this.#member = member;
@@ -33,7 +33,7 @@ export class JoinAdvice {
       '--addr',
       member.clientAddress,
     );
-    return servesItsMachineOnly(member) ? `${command} on the machine of node ${member.nodeId}` : command;
+    return servesItsMachineOnly(member) ? `${command} on the host of node ${member.nodeId}` : command;
   }
 }
 

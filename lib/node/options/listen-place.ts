@@ -6,7 +6,7 @@ import { type Address, isLoopback, parseAddress } from '../../../protocol/addres
 /** Longest wait for a name server. A server that does not answer must not prevent a node from starting. */
 const LOOKUP_MS = 3_000;
 
-/** Returns the addresses that a name stands for on this machine. */
+/** Returns the addresses that a name stands for on this host. */
 export type AddressesOf = (name: string) => Promise<readonly string[]>;
 
 const systemAddresses: AddressesOf = async (name) =>
@@ -14,10 +14,10 @@ const systemAddresses: AddressesOf = async (name) =>
 
 /**
  * Returns the address at which a node should listen if its peers know it by a name. If the name stands for the loopback
- * on this machine while the peers are on others, that is all addresses of the machine. Null if the name itself is
+ * on this host while the peers are on others, that is all addresses of the host. Null if the name itself is
  * right.
  *
- * Debian and Ubuntu write a machine's own name into its `/etc/hosts` as 127.0.1.1. The others know the name by another
+ * Debian and Ubuntu write a host's own name into its `/etc/hosts` as 127.0.1.1. The others know the name by another
  * address, so they could never reach a node that listened there.
  */
 export async function listenEverywhere(
@@ -34,7 +34,7 @@ export async function listenEverywhere(
 
 /**
  * Whether `host` stands for loopback addresses only. A name that cannot be resolved yet is probably not one of this
- * machine.
+ * host.
  */
 async function isHere(host: string, addressesOf: AddressesOf): Promise<boolean> {
   if (isLoopback(host)) return true;

@@ -234,7 +234,7 @@ export class PeerRegistry {
   }
 
   /**
-   * Records that another directory belongs to this node's number, because the node may not learn that in time at its
+   * Records that another directory belongs to this node's id, because the node may not learn that in time at its
    * next start. A node that had begun its cluster alone would then elect itself again and serve clients, as a second
    * cluster beside the first.
    */
@@ -262,7 +262,7 @@ export class PeerRegistry {
   /** Returns why a node must not be added under `id` with this incarnation; null if there is no objection. */
   objectionTo(id: NodeId, incarnation: string): CordwoodError | null {
     if (this.config.retired?.includes(id) === true) {
-      return new CordwoodError('ID_RETIRED', `node ${id} was removed from the cluster: use a new number`);
+      return new CordwoodError('ID_RETIRED', `node ${id} was removed from the cluster: use a new id`);
     }
     const known = this.#knownIncarnation(id);
     if (known === undefined || known === incarnation) return null;
@@ -437,7 +437,7 @@ function firstSentence(why: string): string {
 /** Returns the message of a removed node about itself. */
 function removedMessage(id: NodeId): string {
   return (
-    `node ${id} was removed from the cluster and takes no part any more. Stop it; to use the machine again, start it ` +
+    `node ${id} was removed from the cluster and takes no part any more. Stop it; to use the host again, start it ` +
     'with an empty directory, a number never used before, and --join'
   );
 }

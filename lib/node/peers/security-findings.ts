@@ -49,7 +49,7 @@ export function aboutCertificates(
     if (now <= overdueAt) continue;
     const daysLeft = Math.floor((validTo - now) / DAY_MS);
     const isUrgent = validTo - now < PROBLEM_SHARE * (validTo - overdueAt);
-    const what = isAuthority ? `the authority ${name}, which is trusted` : `the certificate`;
+    const what = isAuthority ? `the CA ${name}, which is trusted` : `the certificate`;
     findings.push({
       topic,
       code: 'CERT_EXPIRES',
@@ -65,11 +65,11 @@ function endText({ isAuthority, isNeeded, validTo }: Expiry, daysLeft: number, n
   const isOver = now >= validTo;
   const left = daysLeft === 0 ? 'in less than a day' : `in ${daysLeft} day${daysLeft === 1 ? '' : 's'}`;
   const when = isOver
-    ? `expired on ${timeText(validTo)}, and this machine's clock says ${timeText(now)}`
+    ? `expired on ${timeText(validTo)}, and this host's clock says ${timeText(now)}`
     : `expires on ${timeText(validTo)}, ${left}`;
   if (!isAuthority) return `${when}: renew it (cordwood cert renew)`;
   if (isOver && !isNeeded) return `${when}: remove it from ca.crt`;
-  return `${when}: add a new authority to ca.crt on all nodes, then issue new certificates from it`;
+  return `${when}: add a new CA to ca.crt on all nodes, then issue new certificates from it`;
 }
 
 /**
@@ -102,7 +102,7 @@ export function aboutNodeName({ leaf, names, origin }: Named, id: number, peerAd
   if (isFor(leaf, host)) return [];
   const text = `${origin} does not name ${host}, where the other nodes reach this one`;
   return names.nodeId === id
-    ? [misfit('peer', 'info', `${text}; they accept it for its node number. To add it: ${remedy}`, host)]
+    ? [misfit('peer', 'info', `${text}; they accept it for its node id. To add it: ${remedy}`, host)]
     : [misfit('peer', 'warning', `${text}: they refuse it. Make one that does: ${remedy}`, host)];
 }
 
@@ -156,7 +156,7 @@ export interface ListeningPort {
   readonly port: number;
 }
 
-/** Reports a port for other nodes that has no TLS and can be reached from other machines. */
+/** Reports a port for other nodes that has no TLS and can be reached from other hosts. */
 export function aboutOpenPeerPort({ host, port }: ListeningPort): Finding[] {
   if (isLoopback(host)) return [];
   const text =

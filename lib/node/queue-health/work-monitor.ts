@@ -43,7 +43,7 @@ export interface WorkList extends WorkSurvey {
 }
 
 type WorkMonitorDeps = Pick<CommonDeps, 'core' | 'state' | 'clock' | 'loop' | 'runtime'> & {
-  readonly takers: Waiters;
+  readonly waiters: Waiters;
 };
 
 /** Finds out whether jobs are being done. It reads this node's replica, and only when somebody asks. */
@@ -70,9 +70,9 @@ export class WorkMonitor {
   }
 
   async #check(): Promise<void> {
-    const { core, state, clock, loop, runtime, takers } = this.#node;
+    const { core, state, clock, loop, runtime, waiters } = this.#node;
     const timeMs = Math.max(clock.read(), state.timeMs);
-    const context = { timeMs, takers: core.role === 'leader' ? takers.waiting() : null };
+    const context = { timeMs, waiters: core.role === 'leader' ? waiters.waiting() : null };
     const queues: QueueHealth[] = [];
     let partial = false;
     this.#currentUntilMs = Infinity;

@@ -84,7 +84,9 @@ export class SystemVolumeFiles implements VolumeFiles {
     }
   }
 
-  /** The data is kept until this happens in the same slot again, and for good if no successor has merged its journal. */
+  /**
+   * The data is kept until this happens in the same slot again, and permanently if no successor has merged its journal.
+   */
   async setAside(slot: number): Promise<string> {
     const directory = this.directoryOf(slot);
     const aside = directory + REMOVED_SUFFIX;

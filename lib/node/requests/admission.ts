@@ -286,7 +286,7 @@ interface HeldRun {
 
 /**
  * Holds writes that arrive while there is no leader. An election usually takes no longer than a client would wait
- * before its next try. If the writes were refused, a thousand clients would send them again a hundred times a second,
+ * before its next attempt. If the writes were refused, a thousand clients would send them again a hundred times a second,
  * just when the nodes have the least time.
  */
 class HeldWrites {

@@ -16,13 +16,13 @@ const MAX_COMMAND_BYTES = 4096;
 const MAX_TICKET_LENGTH = 64;
 
 export interface WaitOpsDeps extends Pick<CommonDeps, 'core' | 'loop' | 'replies'> {
-  readonly takers: Waiters;
+  readonly waiters: Waiters;
 }
 
 /** Resolves when there is something for the request's command to take, or its time is over. */
 export function waitToTake(
   request: DecodedMap,
-  { core, loop, replies, takers }: WaitOpsDeps,
+  { core, loop, replies, waiters }: WaitOpsDeps,
   { isGone }: { readonly isGone: () => boolean },
 ): Promise<object> {
   const ticket = request.string('ticket', MAX_TICKET_LENGTH);
@@ -39,7 +39,7 @@ export function waitToTake(
   };
   const why = core.leader === 0 ? replies.reason() : null;
   if (why !== null) throw new CordwoodError('NOT_LEADER', why);
-  return takers.wait(wait, loop.now).then((ready) => ({ ready }));
+  return waiters.wait(wait, loop.now).then((ready) => ({ ready }));
 }
 
 /** Returns the request that ends the wait which `request` has begun. */
@@ -47,7 +47,7 @@ export function endOfWait(request: DecodedMap): { op: string; ticket: string } {
   return { op: 'stopWaiting', ticket: request.string('ticket') };
 }
 
-export function stopWaiting(request: DecodedMap, { takers }: WaitOpsDeps): object {
-  takers.leave(request.string('ticket', MAX_TICKET_LENGTH));
+export function stopWaiting(request: DecodedMap, { waiters }: WaitOpsDeps): object {
+  waiters.leave(request.string('ticket', MAX_TICKET_LENGTH));
   return {};
 }

@@ -1,7 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { WaitingTakers } from '../../machine/work-report.ts';
+import type { CommandWaiters } from '../../machine/work-report.ts';
 
 /** Most memory for clients that wait. Further clients are told to try again. */
 const MAX_BYTES = 16 << 20;
@@ -38,7 +38,7 @@ export class Waiters {
   }
 
   /** Returns how many clients wait with each command. */
-  waiting(): WaitingTakers[] {
+  waiting(): CommandWaiters[] {
     return Array.from(this.#lines.values(), (line) => line.waiting());
   }
 
@@ -143,7 +143,7 @@ class WaiterLine {
   readonly name: string;
   readonly #command: Uint8Array;
   readonly #left: (waiter: Waiter) => void;
-  #takers: Waiter[] = [];
+  #waiters: Waiter[] = [];
   /** The clients that were called and have not taken anything yet: the times after which they count as gone. */
   #called: number[] = [];
   /**
@@ -152,7 +152,7 @@ class WaiterLine {
    */
   #missed = 0;
   #taken: number;
-  /** Number of clients in `#takers` that have cancelled their wait. */
+  /** Number of clients in `#waiters` that have cancelled their wait. */
   #leavers = 0;
   /** The number of things to take at the last check, and when the next check is due even if nothing has changed. */
   #ready = 0;
@@ -167,19 +167,19 @@ class WaiterLine {
   }
 
   get isEmpty(): boolean {
-    return this.#takers.length === 0 && this.#called.length === 0;
+    return this.#waiters.length === 0 && this.#called.length === 0;
   }
 
-  waiting(): WaitingTakers {
-    const count = this.#takers.filter((waiter) => !waiter.isOver && !waiter.isGone()).length;
+  waiting(): CommandWaiters {
+    const count = this.#waiters.filter((waiter) => !waiter.isOver && !waiter.isGone()).length;
     return { command: this.#command, count: count + this.#called.length };
   }
 
   /** Adds a client after those that have waited longer. */
   add(waiter: Waiter): void {
-    let place = this.#takers.length;
-    while (place > 0 && this.#takers[place - 1]!.sinceMs > waiter.sinceMs) place--;
-    this.#takers.splice(place, 0, waiter);
+    let place = this.#waiters.length;
+    while (place > 0 && this.#waiters[place - 1]!.sinceMs > waiter.sinceMs) place--;
+    this.#waiters.splice(place, 0, waiter);
     this.#nextMs = -Infinity;
   }
 
@@ -187,16 +187,16 @@ class WaiterLine {
     this.#end(waiter);
     waiter.settle(false);
     // Ten thousand clients can leave at once, and a search for each would take too long.
-    if (++this.#leavers * 2 > this.#takers.length) this.#forgetLeavers();
+    if (++this.#leavers * 2 > this.#waiters.length) this.#forgetLeavers();
   }
 
   refuseAll(error: CordwoodError): void {
     this.#forgetLeavers();
-    for (const waiter of this.#takers) {
+    for (const waiter of this.#waiters) {
       this.#end(waiter);
       waiter.fail(error);
     }
-    this.#takers = [];
+    this.#waiters = [];
     this.#called = [];
   }
 
@@ -219,13 +219,13 @@ class WaiterLine {
     this.#forgetLeavers();
     this.#call(state, nowMs);
     const calledMs = this.#called[0] ?? Infinity;
-    this.#nextMs = this.#takers.reduce((next, { dueMs }) => Math.min(next, dueMs), calledMs);
+    this.#nextMs = this.#waiters.reduce((next, { dueMs }) => Math.min(next, dueMs), calledMs);
     return this.#nextMs;
   }
 
   #call(state: Pick<ReplicatedState, 'knowsKey'>, nowMs: number): void {
     let free = this.#ready === 0 ? 0 : this.#ready - this.#called.length + this.#missed;
-    this.#takers = this.#takers.filter((waiter) => {
+    this.#waiters = this.#waiters.filter((waiter) => {
       let isReady = !waiter.isGone() && waiter.key !== '' && state.knowsKey(waiter.key);
       if (!isReady && free > 0 && !waiter.isGone()) {
         free--;
@@ -240,7 +240,7 @@ class WaiterLine {
   }
 
   #forgetLeavers(): void {
-    if (this.#leavers > 0) this.#takers = this.#takers.filter(({ isOver }) => !isOver);
+    if (this.#leavers > 0) this.#waiters = this.#waiters.filter(({ isOver }) => !isOver);
     this.#leavers = 0;
   }
 

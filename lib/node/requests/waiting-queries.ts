@@ -103,7 +103,7 @@ export class WaitingQueries {
     const { sink } = recipient;
     if (sink === null) return 0;
     if (sink.mayRead?.(frame) === false) {
-      const message = 'the right to read was taken away while this query waited';
+      const message = 'permission to read was taken away while this query waited';
       replies.refuseRun(frame, 0, frame.length, sink, Status.unauthorized, message);
       return 0;
     }

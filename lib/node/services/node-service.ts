@@ -46,7 +46,7 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
   readonly membership: Membership;
   readonly joiningNodes: JoiningNodes;
   readonly space: SpaceGuard;
-  readonly takers: Pick<Waiters, 'waiting'>;
+  readonly waiters: Pick<Waiters, 'waiting'>;
   readonly memory: MemoryGuard;
   /** Absent if the node's environment has no place for a journal. */
   readonly journalFiles: JournalFiles | undefined;

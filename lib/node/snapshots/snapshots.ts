@@ -85,7 +85,7 @@ export class Snapshots {
 
   /**
    * Attempts to make room since the last success. Snapshots that failed while the disk was being filled do not count:
-   * they say nothing about the room that clients have made since.
+   * they say nothing about the space that clients have made since.
    */
   #triesForRoom = 0;
   #cancelForRoom: (() => void) | null = null;
@@ -217,7 +217,7 @@ export class Snapshots {
    * only after the next snapshot, and their few short commands would never make the log long enough for one.
    */
   #mayMakeRoom(index: Index): boolean {
-    // Without new commands, the same snapshot would find no room again.
+    // Without new commands, the same snapshot would find no space again.
     if (this.#deps.space.low) return this.#isNew(index);
     return this.#failure !== null && codeOf(this.#failure.error) === 'DISK_FULL';
   }
@@ -375,7 +375,7 @@ function isScattered(log: LogStore, snapshotLogBytes: number): boolean {
 
 /** The next step after a failed snapshot, by the code of the error. */
 const NEXT_STEPS: ReadonlyMap<ErrorCode, string> = new Map<ErrorCode, string>([
-  ['DISK_FULL', 'make room on the disk of this node'],
+  ['DISK_FULL', 'free up space on the disk of this node'],
   ['LOG_FAILED', 'look at the disk of this node, then restart it'],
   ['SNAPSHOT_DAMAGED', 'look at the disk of this node: what it reads back differs from what it wrote'],
   ['MACHINE_FAILED', 'change the state machine so that its state can be saved'],

@@ -138,7 +138,7 @@ async function listenByName(
     );
     return transport;
   } catch (error) {
-    // Another node on this machine may use the port on one of its addresses.
+    // Another node on this host may use the port on one of its addresses.
     if (CordwoodError.is(error) && error.code === 'ADDRESS_IN_USE') return null;
     throw error;
   }

@@ -11,7 +11,7 @@ import { mustKnowFeatures } from '../peers/peer-registry.ts';
  * The node cannot calculate the id by itself, because it is a hash of the members with which the cluster began.
  *
  * @throws CordwoodError `UNREACHABLE` if no member answers in time, `WRONG_CLUSTER` if they are of different clusters,
- * `ID_RETIRED` or `INCARNATION_CHANGED` if the node's number is taken
+ * `ID_RETIRED` or `INCARNATION_CHANGED` if the node's id is taken
  */
 export async function joinCluster(
   options: ResolvedOptions,

@@ -36,7 +36,7 @@ export interface DescribedNode extends CommonDeps {
   readonly forwarder: Forwarder;
   readonly applier: Applier;
   readonly reads: PendingReads;
-  readonly takers: Waiters;
+  readonly waiters: Waiters;
   readonly snapshots: Snapshots;
   readonly services: Pick<Services, 'findings' | 'metrics'>;
   readonly leaderWatch: LeaderWatch;

@@ -238,7 +238,7 @@ function* aboutDiskAndProcess({ health, snapshots, space }: DescribedNode): Gene
   if (space.low) {
     const data = { freeBytes: space.freeBytes };
     const low = `the disk of this node is nearly full, ${data.freeBytes} bytes are left`;
-    const takesNothing = 'it takes no more entries, and requests to it may wait until there is room';
+    const takesNothing = 'it takes no more entries, and requests to it may wait until there is capacity';
     if (space.full) yield problem('disk', 'DISK_FULL', `${low}: ${takesNothing}`, { data });
     else yield warning('disk', 'DISK_LOW', `${low}: it takes no writes as a leader`, { data });
   }

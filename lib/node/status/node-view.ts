@@ -76,7 +76,7 @@ export class NodeView {
 
   /** Collects the figures that the parts of a node count anyway. Collecting takes some time, counting hardly any. */
   metrics(): NodeMetrics {
-    const { log, state, admission, reads, pipeline, snapshots, health, takers, wallClocks, memory } =
+    const { log, state, admission, reads, pipeline, snapshots, health, waiters, wallClocks, memory } =
       this.#node;
     const certificate = this.#node.environment.certificates?.current;
     const { segments, snapshotBytes } = log.stats;
@@ -84,7 +84,7 @@ export class NodeView {
       status: this.status(),
       queuedBytes: admission.uncommittedBytes + reads.asideBytes,
       saturated: admission.saturated,
-      takers: takers.count,
+      takers: waiters.count,
       leaderChanges: this.#node.leaderWatch.changes,
       segments,
       snapshotBytes,

@@ -103,7 +103,7 @@ export interface NodeMetrics {
   /** Why the machine's `counts` failed; absent if it did not. */
   readonly machineError?: string;
   /**
-   * When the certificate for other nodes, or one of the authorities that signed it, expires, in milliseconds since
+   * When the certificate for other nodes, or one of the CAs that signed it, expires, in milliseconds since
    * 1970. Absent without TLS.
    */
   readonly certificateValidTo?: number;
@@ -143,7 +143,7 @@ export interface MembersView {
   readonly waiting: readonly { readonly id: NodeId; readonly peerAddress: string }[];
   /** Ids of former members. */
   readonly retired: readonly NodeId[];
-  /** Features that are active for good: only nodes that support them can be members. */
+  /** Features that are active permanently: only nodes that support them can be members. */
   readonly features: readonly string[];
   /** How many voters a write, an election and a read need. */
   readonly quorum: QuorumView;

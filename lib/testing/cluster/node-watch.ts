@@ -76,7 +76,7 @@ export class NodeWatch {
 
   /**
    * Returns what is wrong with a leader's clock, or null. It must keep pace with time, whatever the wall clock does and
-   * however long the machine sleeps.
+   * however long the host sleeps.
    */
   clockFault(now: ClockSample, drift: number): string | null {
     const before = this.#lastClock;

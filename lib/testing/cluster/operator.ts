@@ -7,7 +7,7 @@ import type { SimNode } from './sim-node.ts';
 import type { Simulation } from './simulation.ts';
 import { drawQuorum, type FaultPlan, pick, zoneOf } from '../scenario.ts';
 
-/** The most machines in one run. */
+/** The most hosts in one run. */
 const MAX_NODES = 8;
 
 /** Simulates an operator, who changes members, replaces lost ones, moves leadership and frees disk space. */
@@ -112,11 +112,11 @@ export class Operator {
     const members = config.members.map(({ id, peerAddress }) => ({ id, peerAddress }));
     const lost = [...voters, ...learners].find((id) => this.#simulation.node(id)?.lost);
     const kind = rng.next();
-    const newcomer = kind < 0.45 || lost !== undefined ? this.#newcomer(config, rng) : null;
-    if (newcomer !== null) {
-      members.push(memberOf(newcomer.id));
-      if (kind < 0.15) learners.push(newcomer.id);
-      else voters.push(newcomer.id);
+    const joining = kind < 0.45 || lost !== undefined ? this.#joiningNode(config, rng) : null;
+    if (joining !== null) {
+      members.push(memberOf(joining.id));
+      if (kind < 0.15) learners.push(joining.id);
+      else voters.push(joining.id);
     }
     if (lost !== undefined) drop(voters, learners, lost);
     else if (kind > 0.3 && kind < 0.7) drop(voters, learners, pick(rng, [...voters, ...learners]));
@@ -133,8 +133,8 @@ export class Operator {
     return { voters, learners, members };
   }
 
-  /** Returns a machine that is already waiting to be added, or a new one. */
-  #newcomer(config: Config, rng: Random): SimNode | null {
+  /** Returns a host that is already waiting to be added, or a new one. */
+  #joiningNode(config: Config, rng: Random): SimNode | null {
     const simulation = this.#simulation;
     const waiting = simulation.nodes.find(
       (n) => n.joins && n.raft?.core.config.members.length === 0 && !n.lost && !isKnown(config, n.id),

@@ -64,7 +64,7 @@ export interface SimWorld extends World<SimNode> {
   onDown(node: SimNode): void;
 }
 
-/** A machine with a disk, on which one node is started, killed and started again. */
+/** A host with a disk, on which one node is started, killed and started again. */
 export class SimNode {
   readonly id: NodeId;
   /** @internal */
@@ -222,7 +222,7 @@ export class SimNode {
     );
   }
 
-  /** Kills the process. With `machine` the whole machine stops, and data that was not synced may be lost. */
+  /** Kills the process. With `machine` the whole host stops, and data that was not synced may be lost. */
   crash(machine: boolean): void {
     if (!this.up) return;
     const simulation = this.#simulation;
@@ -234,7 +234,7 @@ export class SimNode {
     if (this.#options.stranger === undefined) simulation.onDown(this);
   }
 
-  /** Pauses the process. With `suspend` the whole machine is suspended, and its monotonic clock stops too. */
+  /** Pauses the process. With `suspend` the whole host is suspended, and its monotonic clock stops too. */
   pause(suspend = false): void {
     if (!this.up || this.paused) return;
     this.#simulation.trace(`${this.id} ${suspend ? 'is suspended' : 'stands still'}`);
@@ -247,7 +247,7 @@ export class SimNode {
     this.#runtime!.resume();
   }
 
-  /** Moves the machine's wall clock, as an operator or NTP would. The change outlasts restarts of the process. */
+  /** Moves the host's wall clock, as an operator or NTP would. The change outlasts restarts of the process. */
   jumpWallClock(byMs: number): void {
     this.#wallOffsetMs += byMs;
     if (this.#runtime) this.#runtime.wallOffsetMs = this.#wallOffsetMs;

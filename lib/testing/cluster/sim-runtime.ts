@@ -42,7 +42,7 @@ export class SimRuntime implements Runtime {
     return this.#clock.now();
   }
 
-  /** The wall clock has the same drift as the monotonic clock, but continues while the machine is suspended. */
+  /** The wall clock has the same drift as the monotonic clock, but continues while the host is suspended. */
   wallNow(): number {
     return (
       EPOCH_MS + this.wallOffsetMs + this.#startMs + (this.#events.nowMs - this.#startMs) * this.#clock.rate
@@ -53,12 +53,12 @@ export class SimRuntime implements Runtime {
     return this.#clock.offsetMs + (this.#events.nowMs - this.#startMs) * this.#clock.rate;
   }
 
-  /** Some machines are busy all the time, the others are idle. */
+  /** Some hosts are busy all the time, the others are idle. */
   busyMs(): number {
     return this.#clock.offsetMs % 3 < 1 ? this.now() : 0;
   }
 
-  /** Some machines are overloaded: each thread waits for a core half of the time. */
+  /** Some hosts are overloaded: each thread waits for a core half of the time. */
   waitedMs(): number {
     return this.#clock.offsetMs % 3 > 2 ? this.now() / 2 : 0;
   }
@@ -72,7 +72,7 @@ export class SimRuntime implements Runtime {
     const dueMs = this.now() + delayMs;
     const run = (): void => {
       if (cancelled) return;
-      // If the machine was suspended meanwhile, its clock has not reached the time yet.
+      // If the host was suspended meanwhile, its clock has not reached the time yet.
       if (dueMs - this.now() > 0.001) arm();
       else callback();
     };
@@ -96,7 +96,7 @@ export class SimRuntime implements Runtime {
     this.#enter(action, false);
   }
 
-  /** Pauses the process. With `suspend` the whole machine is suspended, and its monotonic clock stops too. */
+  /** Pauses the process. With `suspend` the whole host is suspended, and its monotonic clock stops too. */
   pause(suspend = false): void {
     if (this.#state !== 'runs') return;
     this.#state = 'paused';

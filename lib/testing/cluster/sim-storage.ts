@@ -25,7 +25,7 @@ interface Place {
   readonly endOffset: number;
 }
 
-/** The disk of one simulated machine and its faults. All faults are drawn from `random`. */
+/** The disk of one simulated host and its faults. All faults are drawn from `random`. */
 export class SimStorage {
   /** The content of the disk, for checks from outside. Processes use the disk that `powerOn` returns. */
   disk!: MemoryDisk;
@@ -61,7 +61,7 @@ export class SimStorage {
     if (fault === 'EIO' || fault === 'ENOSPC') this.faulty = true;
   }
 
-  /** Called when a process starts on this machine; cancels faults planned for the last one. Returns its disk. */
+  /** Called when a process starts on this host; cancels faults planned for the last one. Returns its disk. */
   powerOn(): Disk {
     this.#callsToFault = Infinity;
     this.faulty = this.#full;
@@ -83,7 +83,7 @@ export class SimStorage {
     this.disk.crash((limit) => below(this.#random, limit));
   }
 
-  /** Ends the process only; the machine keeps running. */
+  /** Ends the process only; the host keeps running. */
   kill(): void {
     this.#lent = null;
     this.disk.kill();
@@ -110,7 +110,7 @@ export class SimStorage {
     this.#renew();
   }
 
-  /** Whether this machine would still recognise the data directory of node `id`, even after a crash. */
+  /** Whether this host would still recognise the data directory of node `id`, even after a crash. */
   hasMet(id: NodeId): boolean {
     return typeof attempt(() => new PeerFile(this.#afterCrash(), DATA_PATH).incarnationOf(id)) === 'string';
   }

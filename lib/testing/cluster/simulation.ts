@@ -23,7 +23,7 @@ export interface SimulationOptions extends WorldOptions {
   readonly options?: Partial<NodeOptions> | undefined;
   /** @internal Returns the features of an earlier release that a node is to start with; undefined for this one. */
   readonly features?: ((node: NodeId) => readonly string[] | undefined) | undefined;
-  /** @internal The memory of each machine. Default: a node's own data never fills it. */
+  /** @internal The memory of each host. Default: a node's own data never fills it. */
   readonly memoryBytes?: number | undefined;
   /** @internal Awaited after each event; it must let the real event loop turn. Default: until short chains of promises have run. */
   readonly settle?: (() => Promise<void>) | undefined;
@@ -73,7 +73,7 @@ export class Simulation extends World<SimNode> {
   onUp: (node: SimNode) => void = () => undefined;
   /** Called when a process has ended, for any reason. */
   onDown: (node: SimNode) => void = () => undefined;
-  readonly #founders: readonly string[];
+  readonly #initialMembers: readonly string[];
   #failure: Error | null = null;
   #clients = 0;
   #steps = 0;
@@ -82,12 +82,12 @@ export class Simulation extends World<SimNode> {
     super(options);
     this.#options = options;
     const ids = Array.from({ length: options.nodes }, (_, i) => i + 1);
-    this.#founders = ids.map((id) => memberOf(id).peerAddress);
-    for (const id of ids) this.nodes.push(new SimNode(this, id, this.#optionsOf(id, this.#founders)));
+    this.#initialMembers = ids.map((id) => memberOf(id).peerAddress);
+    for (const id of ids) this.nodes.push(new SimNode(this, id, this.#optionsOf(id, this.#initialMembers)));
     for (const node of this.nodes) node.start();
   }
 
-  /** Adds a machine with a node that waits to join the cluster under the next number. */
+  /** Adds a host with a node that waits to join the cluster under the next number. */
   add(): SimNode {
     const id = this.nodes.length + 1;
     const cluster = [...this.nodes.map((n) => memberOf(n.id).peerAddress), memberOf(id).peerAddress];
@@ -106,8 +106,8 @@ export class Simulation extends World<SimNode> {
     this.clusterId += '+';
     this.checker = new CoreChecker();
     this.nodes.length = 0;
-    for (let id = 1; id <= this.#founders.length; id++) {
-      const node = new SimNode(this, id, this.#optionsOf(id, this.#founders));
+    for (let id = 1; id <= this.#initialMembers.length; id++) {
+      const node = new SimNode(this, id, this.#optionsOf(id, this.#initialMembers));
       prepare(node.storage.disk);
       this.nodes.push(node);
     }
@@ -120,10 +120,10 @@ export class Simulation extends World<SimNode> {
    */
   admitStranger(id: NodeId): void {
     const strange = [...this.clients].some((client) => !client.isBound);
-    if (id > this.#founders.length || strange) return;
+    if (id > this.#initialMembers.length || strange) return;
     const stranger = new SimNode(this, id, {
       // The first node forms a cluster alone, so that it serves every client that asks.
-      ...this.#optionsOf(id, id === 1 ? [memberOf(1).peerAddress] : this.#founders),
+      ...this.#optionsOf(id, id === 1 ? [memberOf(1).peerAddress] : this.#initialMembers),
       stranger: { clusterId: 'another', machine: new StackMachine() },
     });
     this.strangers.set(id, stranger);
@@ -166,7 +166,7 @@ export class Simulation extends World<SimNode> {
     const place = 1000 + ++this.#clients;
     const runtime = new SimRuntime(this.events, this.random, 0);
     const client = new SimClient(
-      { ...options, addresses: options.addresses ?? this.#founders.map((_, i) => clientAddressOf(i + 1)) },
+      { ...options, addresses: options.addresses ?? this.#initialMembers.map((_, i) => clientAddressOf(i + 1)) },
       (address) => new SimChannel(this.network, place, address, (id) => this.processAt(id)),
       runtime,
     );

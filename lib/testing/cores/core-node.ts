@@ -267,7 +267,7 @@ export class CoreNode {
     this.#cluster.checker.checkLeader(this);
     this.#cluster.checker.checkFollower(this);
     this.#cluster.checker.checkLease(this, this.#clock.now());
-    this.#forgiveAlarm();
+    this.#clearFalseAlarm();
     this.#heal();
   }
 
@@ -276,7 +276,7 @@ export class CoreNode {
    * time. Lanes keep their order, so real nodes never see this. Packets here do not keep it, and disks here only go
    * back if `damage` is set. A node that kept the alarm would neither vote nor campaign for the rest of the run.
    */
-  #forgiveAlarm(): void {
+  #clearFalseAlarm(): void {
     const { core, disk } = this;
     if (core.lossNoticed === 0 || disk.damage !== null) return;
     core.enterQuarantine(1, false);

@@ -246,5 +246,5 @@ t.test('a snapshot that fits neither into memory nor onto the disk is refused', 
   const restored = stateOf(builtInMachine(), { disk, budgetBytes: 0 }).restore(
     chunked(collect(source.snapshot())),
   );
-  await t.rejects(disk.during(restored), { code: 'DISK_FULL', message: /Make room on the disk/ });
+  await t.rejects(disk.during(restored), { code: 'DISK_FULL', message: /Free up space on the disk/ });
 });

@@ -37,7 +37,7 @@ t.test('if the own address is ambiguous, the error explains how to set it', asyn
   const one = ['127.0.0.1:1', '127.0.0.1:2'];
   await t.rejects(findOwnAddress(one, machine({})), {
     code: 'BAD_OPTION',
-    message: /both on this machine.*--peer-address/,
+    message: /both on this host.*--peer-address/,
   });
   t.match(await findOwnAddress(['10.0.0.1:1'], machine({}, '10.0.0.9')), /^waiting .*--peer-address/);
 });

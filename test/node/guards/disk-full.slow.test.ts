@@ -195,7 +195,7 @@ t.test('a voter cannot be removed if writes depend on its disk space', async (t)
   await t.rejects(leader.reconfigure({ voters: [leader.id, low].sort() }), {
     code: 'WOULD_LOSE_QUORUM',
     outcome: 'not_applied',
-    message: `2 of the 2 voters must have room, but the disk of node ${low} is nearly full: all writes would be refused`,
+    message: `2 of the 2 voters must have space, but the disk of node ${low} is nearly full: all writes would be refused`,
   });
   t.match(await leader.reconfigure({ voters: [leader.id, other].sort() }), { done: true });
 });

@@ -15,7 +15,7 @@ t.test('the suggested command names a member that can be reached', async (t) => 
   advice.met(member(9, 'x:1', nobody));
   t.notOk(advice.isComplete, 'one that waits itself is no member');
   advice.met(member(1, '127.0.0.1:2'));
-  t.equal(advice.text, 'cordwood member add 4 10.0.0.4:1 --addr 127.0.0.1:2 on the machine of node 1');
+  t.equal(advice.text, 'cordwood member add 4 10.0.0.4:1 --addr 127.0.0.1:2 on the host of node 1');
   advice.met(member(2, '10.0.0.2:2'));
   advice.met(member(3, '10.0.0.3:2'));
   t.equal(advice.text, 'cordwood member add 4 10.0.0.4:1 --addr 10.0.0.2:2');

@@ -64,7 +64,7 @@ t.test('an authority that ends soon is reported', (t) => {
   const about = (current: Certificates, time = now): string[][] =>
     aboutCertificates('client', { current, filesFault: null }, time).map(short);
   const issue = (from: KeyPair, days = 365): KeyPair => nodeCertificate(1, { days }, from, new Date(START));
-  const text = /the authority .*20 days.* expires on .*: add a new authority/;
+  const text = /the CA .*20 days.* expires on .*: add a new CA/;
   t.match(about(read(issue(old!, 20), old!, next!)), [
     ['CERT_EXPIRES', 'problem', /the certificate for clients/],
     ['CERT_EXPIRES', 'problem', text],

@@ -4,28 +4,28 @@ import { Waiters } from '../../../lib/node/requests/waiters.ts';
 /** A leader on which there is nothing to take. */
 function leader() {
   const state = { appliedIndex: 1, stock: () => ({ ready: 0, taken: 0 }), knowsKey: () => false };
-  const takers = new Waiters({
+  const waiters = new Waiters({
     core: { role: 'leader', termCommitted: true },
     state,
     wake: () => undefined,
   } as never);
   const wait = (ticket: string, waitMs: number): Promise<boolean> =>
-    takers.wait({ command: Uint8Array.of(1), waitMs, waitedMs: 0, ticket, key: '', isGone: () => false }, 0);
-  return { state, takers, wait };
+    waiters.wait({ command: Uint8Array.of(1), waitMs, waitedMs: 0, ticket, key: '', isGone: () => false }, 0);
+  return { state, waiters, wait };
 }
 
 t.test('a wait that was cancelled asks for no turn after its time', async (t) => {
-  const { state, takers, wait } = leader();
+  const { state, waiters, wait } = leader();
   const waiting = wait('a', 1000);
-  takers.turn(0);
-  t.equal(takers.nextMs, 1000);
-  takers.leave('a');
+  waiters.turn(0);
+  t.equal(waiters.nextMs, 1000);
+  waiters.leave('a');
   t.equal(await waiting, false);
   state.appliedIndex++;
-  takers.turn(10);
-  takers.turn(1000);
+  waiters.turn(10);
+  waiters.turn(1000);
   t.equal(
-    takers.nextMs,
+    waiters.nextMs,
     Infinity,
     'a time in the past would cause turn after turn, each of which looks like a stall',
   );

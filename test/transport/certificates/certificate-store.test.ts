@@ -103,7 +103,7 @@ t.test('an invalid pair never replaces a valid one', async (t) => {
   const nextYear = nodeCertificate(1, { days: 30 }, authority, new Date(Date.now() + 365 * DAY_MS));
   const clientOnly = nodeCertificate(1, { usages: ['client'] });
   const serverOnly = nodeCertificate(1, { usages: ['server'] });
-  const clocks = /20\d\d-\d\d-\d\dT\d\d:\d\d:\d\dZ, and this machine's clock says 20\d\d-/;
+  const clocks = /20\d\d-\d\d-\d\dT\d\d:\d\d:\d\dZ, and this host's clock says 20\d\d-/;
   const cases: [what: string, spoil: () => void, fault: RegExp][] = [
     [
       'the key comes first',
@@ -122,7 +122,7 @@ t.test('an invalid pair never replaces a valid one', async (t) => {
     [
       'another authority',
       () => writeCertificates(certs, stranger),
-      /does not come from an authority in ca\.crt/,
+      /does not come from a CA in ca\.crt/,
     ],
     ['without authority', () => rmSync(file('ca.crt')), /ca\.crt/],
     ['expired', () => writeCertificates(certs, lastYear), new RegExp(`expired on ${clocks.source}`)],
@@ -132,7 +132,7 @@ t.test('an invalid pair never replaces a valid one', async (t) => {
       new RegExp(`valid only from ${clocks.source}`),
     ],
     ['for clients only', () => writeCertificates(certs, clientOnly), /both ends/],
-    ['for servers only', () => writeCertificates(certs, serverOnly), /public authorities/],
+    ['for servers only', () => writeCertificates(certs, serverOnly), /public CAs/],
   ];
   for (const [what, spoil, fault] of cases) {
     spoil();
@@ -202,6 +202,6 @@ t.test(
     const certs = writeCertificates(testDir(t), first);
     chmodSync(path.join(certs, 'tls.key'), 0o644);
     const store = await open(t, { certs });
-    t.match(store.current.warnings, [/every user of this machine can read .*tls\.key: chmod 600/]);
+    t.match(store.current.warnings, [/every user of this host can read .*tls\.key: chmod 600/]);
   },
 );

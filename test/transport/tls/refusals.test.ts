@@ -39,7 +39,7 @@ const refused: readonly (readonly [string, PeerTlsOptions, RegExp])[] = [
   [
     'another authority',
     other.options(other.node(2)),
-    /does not come from an authority that node \d trusts .*: use certificates of one authority/,
+    /does not come from a CA that node \d trusts .*: use certificates of one CA/,
   ],
   [
     "a client's certificate",
@@ -49,7 +49,7 @@ const refused: readonly (readonly [string, PeerTlsOptions, RegExp])[] = [
   [
     'a certificate that is only for servers, as public authorities issue them',
     authority.options(authority.host('127.0.0.1', ['server'])),
-    /may not be used for connections between nodes .*: use a private authority/,
+    /may not be used for connections between nodes .*: use a private CA/,
   ],
   [
     'an expired certificate',

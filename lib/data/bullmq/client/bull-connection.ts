@@ -204,7 +204,7 @@ export class BullConnection {
     }
   }
 
-  /** Resolves when the client has room for another call. */
+  /** Resolves when the client has capacity for another call. */
   async whenWritable(signal: AbortSignal | undefined): Promise<void> {
     await this.#client?.whenWritable(signal);
   }

@@ -168,7 +168,7 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
     })());
   }
 
-  /** Ends all waiting for good. */
+  /** Ends all waiting permanently. */
   async disconnect(): Promise<void> {
     if (this.#isDisconnected || this.role === 'flow') return;
     this.#isDisconnected = true;

@@ -61,7 +61,7 @@ export function complete(
   return takeNext(store, queue, endMs, taker);
 }
 
-/** Fails a job for good. `attempts` is the number that its options allow. */
+/** Fails a job permanently. `attempts` is the number that its options allow. */
 export function fail(
   store: Store,
   queue: QueueRecord,

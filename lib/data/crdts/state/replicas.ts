@@ -5,7 +5,7 @@ export const REPLICA_BYTES = 16;
 const RANDOM_BYTES = 12;
 
 /**
- * Creates the id of the replica that one run of a node writes as: the node's number and 12 random bytes. Generate new
+ * Creates the id of the replica that one run of a node writes as: the node's id and 12 random bytes. Generate new
  * ones at every start, and never read them from the disk: otherwise a copied or restored directory would reuse change
  * numbers of the original.
  */
@@ -17,7 +17,7 @@ export function replicaId(node: number, random: Uint8Array): Uint8Array {
   return id;
 }
 
-/** Returns the number of the node that a replica belongs to. */
+/** Returns the id of the node that a replica belongs to. */
 export function nodeOfReplica(id: Uint8Array): number {
   return readU32(id, 0);
 }

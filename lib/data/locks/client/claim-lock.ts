@@ -122,7 +122,7 @@ async function persevere(
         }
       }
       askedMs = runtime.now();
-      claim = await ask(calls, request, waitMs > 0, options).catch(unlessPassing);
+      claim = await ask(calls, request, waitMs > 0, options).catch(unlessRetryable);
       if (claim === null && waitMs === 0) return null;
       const granted = grantedOf(claim, askedMs, request.ttlMs, runtime.now());
       if (granted !== null) return granted;
@@ -159,7 +159,7 @@ export async function follow(
     const patiently = { level: 'local', signal, timeoutMs: waitMs + PATIENCE_MS } as const;
     const found = await call<ClaimState | undefined>(calls, Locks.claim, fields, patiently).then(
       (still) => still ?? null,
-      unlessPassing,
+      unlessRetryable,
     );
     if (found === undefined) await pause(runtime, PAUSE_MS);
     else latest = found;
@@ -168,7 +168,7 @@ export async function follow(
 }
 
 /** For `catch`: lets a call resolve to undefined if it may be repeated after its error. */
-function unlessPassing(error: unknown): undefined {
+function unlessRetryable(error: unknown): undefined {
   if (!isRetryable(error)) throw error;
 }
 

@@ -29,7 +29,7 @@ import {
 } from '../../../machine/state-machine.ts';
 import { NamespaceOp, Namespaces } from '../operations.ts';
 import { Tenant, Tenants } from './tenants.ts';
-import type { QueueReport, WaitingTakers, WorkContext } from '../../../machine/work-report.ts';
+import type { QueueReport, CommandWaiters, WorkContext } from '../../../machine/work-report.ts';
 
 /** The objects of an empty machine. */
 const HEAP_BYTES_PER_MACHINE = 256 << 10;
@@ -123,8 +123,8 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
     return { namespaces: this.#tenants.byName.size };
   }
 
-  *work({ timeMs, takers: all }: WorkContext): Generator<QueueReport> {
-    const byName = new Map<string, WaitingTakers[]>();
+  *work({ timeMs, waiters: all }: WorkContext): Generator<QueueReport> {
+    const byName = new Map<string, CommandWaiters[]>();
     for (const { command, count } of all ?? []) {
       const inner = this.#wrapper.read(command, 0, command.length);
       if (inner < 0) continue;
@@ -133,8 +133,8 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
       byName.get(name)!.push({ command: command.subarray(inner), count });
     }
     for (const { name: namespace, machine } of this.#tenants.byName.values()) {
-      const takers = all && (byName.get(namespace) ?? []);
-      for (const queue of machine.work?.({ timeMs, takers }) ?? []) yield { ...queue, namespace };
+      const waiters = all && (byName.get(namespace) ?? []);
+      for (const queue of machine.work?.({ timeMs, waiters }) ?? []) yield { ...queue, namespace };
     }
   }
 

@@ -2,7 +2,7 @@ import { inspect } from 'node:util';
 import { MAX_REASON_BYTES } from '../operations.ts';
 
 /**
- * Throw this in a handler to fail its job for good, whatever tries it has left.
+ * Throw this in a handler to fail its job permanently, whatever attempts it has left.
  *
  * @example
  * if (user === undefined) throw new UnrecoverableError('the user was deleted');

@@ -167,7 +167,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * Waits until a job is done, and resolves to its result. Any program can do that, also while nodes fail. The job or
    * the queue must have `keepResultMs`.
    *
-   * @throws CordwoodError `JOB_FAILED` after its last try; `NOT_FOUND` if it was cancelled, or no result is kept
+   * @throws CordwoodError `JOB_FAILED` after its last attempt; `NOT_FOUND` if it was cancelled, or no result is kept
    */
   async result(id: number, options: ResultOptions = {}): Promise<Result> {
     checkOptions(options, RESULT_RULES);

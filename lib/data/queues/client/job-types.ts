@@ -19,7 +19,7 @@ export interface JobOptions {
   readonly maxTries?: number | undefined;
   /** Pause after the first failure. It doubles with each further one. Default: the queue's setting. */
   readonly backoffMs?: number | undefined;
-  /** A try that takes longer has failed, even if its worker renews the lease. Default: the queue's setting. */
+  /** An attempt that takes longer has failed, even if its worker renews the lease. Default: the queue's setting. */
   readonly timeLimitMs?: number | undefined;
   /** Keeps what the handler returns for this time, at most a week. Default: the queue's setting. */
   readonly keepResultMs?: number | undefined;
@@ -91,7 +91,7 @@ export interface GroupInfo {
   readonly taken: number;
   /** Its jobs in all states. */
   readonly jobs: number;
-  /** Tries that count towards `perMinute` now. */
+  /** Attempts that count towards `perMinute` now. */
   readonly started: number;
   readonly maxTaken: number;
   readonly perMinute: number;
@@ -105,18 +105,18 @@ export interface JobInfo<Value = unknown, Result = unknown> {
   readonly id: number;
   readonly state: JobState;
   readonly tries: number;
-  /** Changes with the state, the tries and the progress. */
+  /** Changes with the state, the attempts and the progress. */
   readonly version: number;
   /** When it was pushed, to within a second or a few percent of its age. Unknown for jobs of version 0.1.0. */
   readonly pushedMs?: number;
   /** When its delay or its lease ends, or its result is removed. */
   readonly untilMs?: number;
-  /** When it failed for good. */
+  /** When it failed permanently. */
   readonly failedMs?: number;
   readonly key?: string;
   readonly group?: string;
   readonly priority: number;
-  /** Why its last try failed, and where. For a job that is done: why its result could not be kept. */
+  /** Why its last attempt failed, and where. For a job that is done: why its result could not be kept. */
   readonly reason?: string;
   readonly stack?: string;
   /** What was reported last, or null. */
@@ -136,7 +136,7 @@ export interface QueueInfo {
   readonly delayed: number;
   /** Jobs that workers have. */
   readonly taken: number;
-  /** Jobs that have failed for good. */
+  /** Jobs that have failed permanently. */
   readonly failed: number;
 }
 
@@ -147,7 +147,7 @@ export interface QueueStats extends QueueInfo {
   readonly oldestWaitingMs: number;
   /** When a worker last took a job. */
   readonly lastTakenMs?: number;
-  /** Counted since the queue was created, and equal on all nodes. `failed` counts jobs that failed for good. */
+  /** Counted since the queue was created, and equal on all nodes. `failed` counts jobs that failed permanently. */
   readonly totals: Readonly<Record<'pushed' | 'done' | 'failedTries' | 'failed' | 'cancelled', number>>;
   readonly schedules: readonly ScheduleStats[];
 }
@@ -159,10 +159,10 @@ export interface ScheduleStats {
   readonly nextMs: number;
   /** The time for which it last added a job. */
   readonly lastDueMs?: number;
-  /** When the last try of its jobs ended, and how. */
+  /** When the last attempt of its jobs ended, and how. */
   readonly lastEndedMs?: number;
   readonly lastOutcome?: 'done' | 'failed' | 'cancelled';
-  /** Tries that have failed since the last one that succeeded. */
+  /** Attempts that have failed since the last one that succeeded. */
   readonly failures: number;
 }
 
@@ -183,16 +183,16 @@ export interface QueueSettings {
   readonly maxJobs?: number | undefined;
   /**
    * Maximum number of jobs that all workers together have at a time. With 1 and `backoffMs: 0`, a job is taken only
-   * when the one before it is done or has failed for good. Default 0: no limit.
+   * when the one before it is done or has failed permanently. Default 0: no limit.
    */
   readonly maxTaken?: number | undefined;
-  /** Maximum number of tries that begin in any minute. Default 0: no limit. */
+  /** Maximum number of attempts that begin in any minute. Default 0: no limit. */
   readonly perMinute?: number | undefined;
   /** Like `maxTaken`, for each group. */
   readonly groupMaxTaken?: number | undefined;
   /** Like `perMinute`, for each group. */
   readonly groupPerMinute?: number | undefined;
-  /** A try that takes longer has failed, even if its worker renews the lease. Default 0: no limit. */
+  /** An attempt that takes longer has failed, even if its worker renews the lease. Default 0: no limit. */
   readonly timeLimitMs?: number | undefined;
   /** How long the result of each job is kept. Default 0: only for jobs that ask for it. */
   readonly keepResultMs?: number | undefined;

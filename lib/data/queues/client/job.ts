@@ -123,7 +123,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
     this.#endMs = leaseMs === timeLimitMs ? Infinity : sentMs + leaseMs * (1 - SAFETY);
   }
 
-  /** Whether the job fails for good if this try fails. */
+  /** Whether the job fails permanently if this attempt fails. */
   get isLastTry(): boolean {
     return this.tries >= (this.maxTries ?? Infinity);
   }
@@ -187,7 +187,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
     await this.#settle(options, QueueOp.ack, fieldsOf(result));
   }
 
-  /** Returns the job without counting a try. Another worker gets it after `delayMs`. */
+  /** Returns the job without counting an attempt. Another worker gets it after `delayMs`. */
   async giveBack(delayMs?: number, options?: CommandOptions): Promise<void> {
     const refusal = delayMs === undefined ? refusalOf(options, ['delayMs']) : null;
     if (refusal !== null) throw refusal;
@@ -195,7 +195,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Reports that the job has failed. It is retried after a pause; after the last try, with `final`, or for an
+   * Reports that the job has failed. It is retried after a pause; after the last attempt, with `final`, or for an
    * `UnrecoverableError`, it joins the failed jobs. Of an error, the message, the causes and a short stack are kept.
    * Resolves to the pause in milliseconds, or to null.
    */
@@ -223,8 +223,8 @@ export class Job<Value = unknown> implements AsyncDisposable {
   }
 
   /**
-   * @internal Like `finish`, but sends the result only if somebody waits for it. That may have begun during this try, which
-   * only the cluster knows.
+   * @internal Like `finish`, but sends the result only if somebody waits for it. That may have begun during this
+   * attempt, which only the cluster knows.
    */
   async finishIfWanted(result: unknown): Promise<void> {
     const mayAsk = result !== undefined && this.maxTries !== undefined;

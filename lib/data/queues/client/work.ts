@@ -146,7 +146,7 @@ function inCleanContext<Argument>(handle: (argument: Argument) => unknown, argum
   return own.runInAsyncScope(handle, undefined, argument);
 }
 
-/** Nothing can stop a handler, so one that is past its time limit is left behind: it must not keep its slot for good. */
+/** Nothing can stop a handler, so one that is past its time limit is left behind: it must not keep its slot forever. */
 function withinTimeLimit(jobs: readonly Job[], running: unknown): unknown {
   const limitMs = jobs.reduce((first, job) => Math.min(first, job.limitMs), Infinity);
   if (limitMs === Infinity) return running;
@@ -253,7 +253,7 @@ async function fail<Value>(job: Job<Value>, error: unknown, onError: OnError<Val
 }
 
 function warn(error: unknown, { id, tries }: Job): void {
-  process.emitWarning(`try ${tries} of job ${id} has failed: ${describeFailure(error)}`, {
+  process.emitWarning(`attempt ${tries} of job ${id} has failed: ${describeFailure(error)}`, {
     code: 'CORDWOOD_JOB_FAILED',
     detail: 'Give work() an onError to handle such errors yourself.',
   });
@@ -261,7 +261,8 @@ function warn(error: unknown, { id, tries }: Job): void {
 
 /**
  * Settles a job that its handler has not settled itself. It tries again as long as this worker has the job. `settled` is
- * the error for a job that is already settled. After a try with an unknown outcome, it shows that the try was carried out.
+ * the error for a job that is already settled. After an attempt with an unknown outcome, it shows that the try was
+ * carried out.
  */
 async function settle(
   job: Job,

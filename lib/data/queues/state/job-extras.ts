@@ -12,7 +12,7 @@ const HAS_TRACE = 0x8000;
 type Notes = Readonly<Record<'trace' | 'reason' | 'progress', Uint8Array>>;
 
 /**
- * What only some jobs have: options of their own, and notes about their tries. It is kept beside the jobs, so that a
+ * What only some jobs have: options of their own, and notes about their attempts. It is kept beside the jobs, so that a
  * plain job costs no memory for it. The fields describe the job of a `JobCursor`, and `write` stores them:
  * ```
  * head:  | group u48 | deadlineMs u48 | priority i16 | maxTries u16 | backoffMs i32 | timeLimitMs u32 |
@@ -37,7 +37,7 @@ export class JobExtras {
   lateToken = 0;
   /** How often progress was reported, modulo 2^16. */
   reports = 0;
-  /** The job was cancelled while a worker had it, and is removed when this try ends. */
+  /** The job was cancelled while a worker had it, and is removed when this attempt ends. */
   isCancelled = false;
   /** The notes with which `write` creates an entry. */
   #first: Uint8Array = NO_NOTES;

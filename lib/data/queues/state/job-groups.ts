@@ -14,7 +14,7 @@ export const Rule = {
   groupPerMinute: 2,
   timeLimitMs: 3,
   keepResultMs: 4,
-  /** Tries that began within the last minute, while there was a rate. */
+  /** Attempts that began within the last minute, while there was a rate. */
   started: 5,
   /** The sum of `ready` of all groups. */
   ready: 6,
@@ -45,7 +45,7 @@ const MINUTE_MS = 60_000;
  * running a thousandth faster, so its minute may be 60 ms short. The rest is for drift, and for a job's way to its worker.
  */
 const MINUTE_MARGIN_MS = 200;
-/** Tries that begin within this time share one timer, which ends with the last of them. */
+/** Attempts that begin within this time share one timer, which ends with the last of them. */
 const RATE_STEP_MS = 100;
 /** How many groups are looked at in one step, so that the node can do other work in between. */
 const REVIEWED_AT_ONCE = 1000;
@@ -61,7 +61,7 @@ const TOP_RANK = 0x8000;
  * take costs the same however many jobs and groups there are. Jobs without a group form the group `UNGROUPED`, to which
  * the limits for groups do not apply.
  *
- * A group exists while it has jobs, limits of its own, or tries that count towards its rate.
+ * A group exists while it has jobs, limits of its own, or attempts that count towards its rate.
  */
 export class JobGroups {
   /** The last group number that was assigned. */
@@ -158,7 +158,7 @@ export class JobGroups {
     else if (state === State.taken) this.group.add(Group.taken, change);
   }
 
-  /** Counts jobs that the open group gains or loses for good. */
+  /** Counts jobs that the open group gains or loses permanently. */
   countJobs(change: number): void {
     if (this.#key.id !== UNGROUPED) this.group.add(Group.jobs, change);
   }
@@ -194,7 +194,7 @@ export class JobGroups {
     group.map.delete(key.bytes, JOB_AT, KEY_END);
   }
 
-  /** Opens the group whose turn it is, and counts a try that begins now. Returns false if no group is ready. */
+  /** Opens the group whose turn it is, and counts an attempt that begins now. Returns false if no group is ready. */
   beginTurn(nowMs: number, level: number): boolean {
     const turns = this.#turns;
     const key = this.#key;
@@ -237,7 +237,7 @@ export class JobGroups {
     return isAfterPlain ? 0 : get48(page, keyAt + RANKED_ID_AT);
   }
 
-  /** Handles the timer `key` of the open queue: the tries that it stands for no longer count towards a rate. */
+  /** Handles the timer `key` of the open queue: the attempts that it stands for no longer count towards a rate. */
   endRate(kind: Timer, key: JobKey, dueMs: number): void {
     const count = this.#timers.countOf(key, dueMs);
     this.#timers.delete(key, dueMs);

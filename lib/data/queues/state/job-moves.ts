@@ -136,15 +136,15 @@ export class JobMoves {
     this.totals.queue_ack_total++;
   }
 
-  /** Returns a taken job to its queue. This does not count as a try. */
+  /** Returns a taken job to its queue. This does not count as an attempt. */
   giveBack(job: JobCursor, nowMs: number, delayMs: number): void {
     job.tries--;
     this.#requeue(job, nowMs, delayMs);
   }
 
   /**
-   * Handles a failed try: the job is tried again after a pause, or moved to the failed jobs. Returns the length of the
-   * pause, or null.
+   * Handles a failed attempt: the job is tried again after a pause, or moved to the failed jobs. Returns the length of
+   * the pause, or null.
    */
   fail(job: JobCursor, nowMs: number, reason: Uint8Array, isFinal = false): number | null {
     const { extras, queue, tries } = job;
@@ -175,7 +175,7 @@ export class JobMoves {
     }
   }
 
-  /** Moves a failed job back to the waiting ones, with its count of tries reset. */
+  /** Moves a failed job back to the waiting ones, with its count of attempts reset. */
   retry(job: JobCursor, nowMs: number): void {
     job.tries = 0;
     this.#jobs.move(job, State.waiting, nowMs);
@@ -225,14 +225,14 @@ export class JobMoves {
     return !isOver;
   }
 
-  /** Records why a try has failed. Returns whether another one follows after `delayMs`; null allows none. */
+  /** Records why an attempt has failed. Returns whether another one follows after `delayMs`; null allows none. */
   #endTry(job: JobCursor, nowMs: number, reason: Uint8Array, delayMs: number | null): boolean {
     const jobs = this.#jobs;
     const { extras, queue } = job;
     const hasAnother = delayMs !== null && job.tries < maxTriesOf(job);
     queue.increment(Stat.failedTries);
     this.#recordEnd(job, 'failed', nowMs);
-    // A job that has failed for good has its reason in its body.
+    // A job that has failed permanently has its reason in its body.
     if (jobs.level >= 2 && (hasAnother || extras.isStored || extras.lateToken > 0))
       extras.note({ reason: hasAnother ? reason : NO_REASON });
     if (hasAnother) return this.#requeue(job, nowMs, delayMs);

@@ -205,7 +205,7 @@ export class JobStore {
     return queue.hasRules ? Math.min(queue.ready, this.groups.ready) : queue.ready;
   }
 
-  /** Returns the time limit of each try of a job; 0: none. */
+  /** Returns the time limit of each attempt of a job; 0: none. */
   timeLimitMsOf({ extras, queue }: JobCursor): number {
     return extras.timeLimitMs || (queue.hasRules ? this.groups.rules.get(Rule.timeLimitMs) : 0);
   }

@@ -39,7 +39,7 @@ export const Stat = {
   pushed: 0,
   done: 8,
   failedTries: 16,
-  /** Jobs that failed for good. */
+  /** Jobs that failed permanently. */
   failed: 24,
   cancelled: 32,
   /** When a job last began to wait while no other did. */

@@ -93,7 +93,7 @@ export class QueueQueries {
   }
 
   /**
-   * The answer about a job can wait until it is done or has failed for good, or until its version is no longer `seen`.
+   * The answer about a job can wait until it is done or has failed permanently, or until its version is no longer `seen`.
    * That about cancelled jobs can wait until there are others.
    */
   waitMs(op: number, { id, name, seen, waitMs }: QueueCommand): number {
@@ -272,7 +272,7 @@ function indexOfState({ state }: JobCursor): number {
   return state === null ? STATES.length : STATES.indexOf(state);
 }
 
-/** Returns a number that changes with the state, the tries and the progress of a job. */
+/** Returns a number that changes with the state, the attempts and the progress of a job. */
 function versionOf(job: JobCursor): number {
   return (job.extras.reports * 2 ** 16 + job.tries) * 8 + indexOfState(job);
 }

@@ -19,10 +19,10 @@ interface Asked {
 export function* reportQueues(
   part: Asked,
   reader: QueueCommand,
-  { timeMs, takers }: WorkContext,
+  { timeMs, waiters }: WorkContext,
 ): Generator<QueueReport> {
   const idle = new Map<string, number>();
-  for (const { command, count } of takers ?? []) {
+  for (const { command, count } of waiters ?? []) {
     const op = reader.command(command, 0, command.length);
     if (op !== QueueOp.take && op !== QueueOp.takeMany) continue;
     const name = reader.name.text.toString();
@@ -41,7 +41,7 @@ export function* reportQueues(
       paused,
       limited: waiting > 0 && !paused && isLimited(name),
       oldestWaitingMs: stats.oldestWaitingMs,
-      workers: takers === null ? undefined : taken + (idle.get(name) ?? 0),
+      workers: waiters === null ? undefined : taken + (idle.get(name) ?? 0),
       lastTakenMs: stats.lastTakenMs,
       totals,
       schedules: stats.schedules,

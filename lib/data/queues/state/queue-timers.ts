@@ -12,7 +12,7 @@ export const Timer = {
   result: 2,
   /** A schedule adds its next job. */
   schedule: 3,
-  /** Tries no longer count towards the rate of their queue. */
+  /** Attempts no longer count towards the rate of their queue. */
   queueRate: 4,
   /** The same for a group. */
   groupRate: 5,

@@ -156,7 +156,7 @@ t.test('without onError, the errors of a handler are warnings of the process', a
     throw new Error('boom');
   };
   await queue.work(handler, { signal: stopping.signal });
-  t.strictSame(warnings, [`try 1 of job ${id} has failed: boom`]);
+  t.strictSame(warnings, [`attempt 1 of job ${id} has failed: boom`]);
   t.match(await queue.job(id), { tries: 1, reason: /^boom$/, stack: /at handler/ });
 });
 

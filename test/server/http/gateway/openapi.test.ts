@@ -93,7 +93,7 @@ t.test('openapi.json has exactly the routes of a node, with their rights', async
   for (const [route, { security }] of operations) {
     const [method = '', path = ''] = route.split(' ');
     const answer = await ask(server.port, path.replace(/[{}]/g, ''), { method });
-    const right = answer.status === 401 ? /the right "(\w+)"/.exec(errorOf(answer).message)?.[1] : null;
+    const right = answer.status === 401 ? /the permission "(\w+)"/.exec(errorOf(answer).message)?.[1] : null;
     t.strictSame(security, right === null ? [] : [{ bearer: [right] }, { basic: [right] }], route);
   }
 });

@@ -32,7 +32,7 @@ t.test('a token', { skip: browser === null && 'there is no browser' }, async (t)
   await page.getByRole('alert').filter({ hasText: 'the token is not valid' }).waitFor();
   t.ok(await page.getByLabel('Token').isVisible(), 'the form stays open');
   await logIn(page, writer);
-  await page.getByRole('alert').filter({ hasText: 'does not have the right "read"' }).waitFor();
+  await page.getByRole('alert').filter({ hasText: 'does not have the permission "read"' }).waitFor();
   await logIn(page, reader);
   await page.getByRole('heading', { name: 'Nodes' }).waitFor();
   t.equal(page.url(), url);

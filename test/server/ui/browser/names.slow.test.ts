@@ -149,7 +149,7 @@ t.test(
     await click('Being worked on');
     t.match(
       await dialog.getByRole('list', { name: 'Taken jobs' }).textContent(),
-      /try 1.*progress \{"value":5\}/,
+      /attempt 1.*progress \{"value":5\}/,
     );
     await click(`Show job ${running}`);
     t.equal(await dialog.getByLabel('Value').textContent(), '"first"');
@@ -158,9 +158,9 @@ t.test(
     await click('Waiting for a worker');
     await click(`Discard job ${waiting}`);
     t.match(await queue.status(), { waiting: 1 }, 'one click removes nothing');
-    await click(`Discard job ${waiting} for good`);
+    await click(`Discard job ${waiting} permanently`);
     await dialog.getByRole('list', { name: 'Waiting jobs' }).waitFor({ state: 'detached' });
-    await click('Failed for good');
+    await click('Failed permanently');
     await click('Discard all that failed …');
     await confirm(dialog, 'imports', 'Discard them');
     await dialog.getByText('The failed jobs are gone.').waitFor();
@@ -196,7 +196,7 @@ t.test('a user with the right to read sees everything but cannot change it', { s
     const dialog = await look(page, title, name);
     await dialog.getByText(fact).waitFor();
     const buttons = (await dialog.getByRole('button').allTextContents()).filter(
-      (text) => !/^(Show|Waiting for|Being worked on|Failed for good)/.test(text),
+      (text) => !/^(Show|Waiting for|Being worked on|Failed permanently)/.test(text),
     );
     t.strictSame(buttons, title === 'Counters' ? ['Close'] : ['Look again', 'Close'], title);
     await page.keyboard.press('Escape');

@@ -16,10 +16,10 @@ export const Run = {
   /** The last job that it added, and the time for which it did. */
   jobId: 2,
   dueMs: 3,
-  /** When the last try of its jobs ended, and how: an index in `RUN_OUTCOMES` plus 1. */
+  /** When the last attempt of its jobs ended, and how: an index in `RUN_OUTCOMES` plus 1. */
   endedMs: 4,
   outcome: 5,
-  /** Tries that have failed since the last one that succeeded. */
+  /** Attempts that have failed since the last one that succeeded. */
   failures: 6,
 } as const;
 
@@ -54,7 +54,7 @@ export class ScheduleRuns extends NumberRows {
     return this.#findFor(job) ? this.get(Run.dueMs) : null;
   }
 
-  /** Records the end of a try, if a schedule has added the job. */
+  /** Records the end of an attempt, if a schedule has added the job. */
   recordEnd(job: JobCursor, outcome: (typeof RUN_OUTCOMES)[number], nowMs: number): void {
     if (!this.#findFor(job)) return;
     this.open(this.#key).set(Run.endedMs, nowMs);
