@@ -67,7 +67,10 @@ async function writeScript(script, modules, packages) {
     plugins: [places(script)],
   });
   if (warnings.length > 0) throw new Error(`${script} would not do what its modules do`);
-  writeFileSync(script, asAscii(`(function (module, exports, require, __pathOf, __urlOf) {${readFileSync(script, 'utf8')}\n})`));
+  writeFileSync(
+    script,
+    asAscii(`(function (module, exports, require, __pathOf, __urlOf) {${readFileSync(script, 'utf8')}\n})`),
+  );
 }
 
 /** Writes a module that exports `names` of a module in the script. */

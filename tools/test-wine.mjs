@@ -46,7 +46,10 @@ try {
   // Node refuses to start on the older Windows that Wine reports by default.
   spawnSync('wine', ['winecfg', '-v', 'win10'], { env, stdio: 'ignore' });
   const args = [node, 'tools/test.mjs', '--quick', ...process.argv.slice(2)];
-  const [status] = await once(spawn('wine', args, { cwd: root, env, stdio: ['ignore', output, output] }), 'exit');
+  const [status] = await once(
+    spawn('wine', args, { cwd: root, env, stdio: ['ignore', output, output] }),
+    'exit',
+  );
   process.exitCode = status ?? 1;
 } finally {
   clearInterval(showing);

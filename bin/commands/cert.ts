@@ -161,7 +161,9 @@ function issueForClient(dir: string, name: string, { days }: CertOptions): void 
   const own = openAuthority(dir);
   const place = path.join(dir, `client-${name}`);
   write(place, own, clientRequest(own.cluster, name, days));
-  printLine(`Next: give ${place} to the client, and name ${name} in the nodes' --auth file with its permissions.`);
+  printLine(
+    `Next: give ${place} to the client, and name ${name} in the nodes' --auth file with its permissions.`,
+  );
 }
 
 /** `cordwood cert renew` */

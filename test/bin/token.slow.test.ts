@@ -35,7 +35,11 @@ t.test('cordwood token new prints only the token on stdout, and its entry on std
 
 t.test('impossible requests are refused in one line', async (t) => {
   t.match(await run('token', 'new', 'a b'), { code: 2, out: '', err: /^cordwood: a name has .*\n$/ });
-  t.match(await run('token', 'new', 'a', '--rights', 'all'), { code: 2, out: '', err: /permissions are metrics/ });
+  t.match(await run('token', 'new', 'a', '--rights', 'all'), {
+    code: 2,
+    out: '',
+    err: /permissions are metrics/,
+  });
 });
 
 t.test('commands change the --auth file, and keep its other content', async (t) => {

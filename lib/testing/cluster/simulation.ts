@@ -166,7 +166,10 @@ export class Simulation extends World<SimNode> {
     const place = 1000 + ++this.#clients;
     const runtime = new SimRuntime(this.events, this.random, 0);
     const client = new SimClient(
-      { ...options, addresses: options.addresses ?? this.#initialMembers.map((_, i) => clientAddressOf(i + 1)) },
+      {
+        ...options,
+        addresses: options.addresses ?? this.#initialMembers.map((_, i) => clientAddressOf(i + 1)),
+      },
       (address) => new SimChannel(this.network, place, address, (id) => this.processAt(id)),
       runtime,
     );

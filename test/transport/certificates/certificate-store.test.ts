@@ -119,11 +119,7 @@ t.test('an invalid pair never replaces a valid one', async (t) => {
       /cannot be read/,
     ],
     ['missing', () => rmSync(file('tls.key')), /tls\.key does not exist/],
-    [
-      'another authority',
-      () => writeCertificates(certs, stranger),
-      /does not come from a CA in ca\.crt/,
-    ],
+    ['another authority', () => writeCertificates(certs, stranger), /does not come from a CA in ca\.crt/],
     ['without authority', () => rmSync(file('ca.crt')), /ca\.crt/],
     ['expired', () => writeCertificates(certs, lastYear), new RegExp(`expired on ${clocks.source}`)],
     [

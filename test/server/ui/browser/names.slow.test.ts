@@ -95,7 +95,7 @@ t.test('a queue shows jobs by state, and failed ones can be retried', { skip }, 
     ['1', '1', '0', '2'],
   );
   const failed = dialog.getByRole('list', { name: 'Failed jobs' }).getByRole('listitem');
-  t.match(await failed.first().textContent(), /no such host: "value":<img.*after 1 try/);
+  t.match(await failed.first().textContent(), /no such host: "value":<img.*after 1 attempt/);
   t.equal(await dialog.getByLabel('Value').count(), 0, 'no value is shown by itself');
   await failed
     .first()
