@@ -166,6 +166,24 @@ t.test('a bulk may be larger than a request, and a job or a result may not', asy
   t.equal(failed!.attemptsMade, 1, 'a handler that has succeeded does not run again');
 });
 
+t.test('the failure that follows a refused completion is refused, whatever renews the lock', async (t) => {
+  const { connection, using } = await start(t);
+  const queue = using(new Queue('q', { connection }));
+  const worker = using(new Worker('q', null, { connection }));
+  for (const options of [{}, { attempts: 2 }, { attempts: 2, backoff: 5 }]) {
+    await queue.add('job', {}, options);
+    const job = await worker.getNextJob('token');
+    await job.extendLock('token', 0);
+    const refusal = await job.moveToCompleted('done', 'token').catch((error: unknown) => error);
+    t.match(refusal, { message: /^Missing lock/ });
+    // The same token holds the job again, as after a change of leader under rules 1.
+    await job.moveToWait('0');
+    await worker.getNextJob('token');
+    await t.rejects(job.moveToFailed(refusal as Error, 'token'), /^Missing lock/);
+    t.equal(await job.getState(), 'active');
+  }
+});
+
 t.test('more jobs than one command handles are drained', async (t) => {
   const { connection, using } = await start(t);
   const queue = using(new Queue('q', { connection }));

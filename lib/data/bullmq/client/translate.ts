@@ -304,7 +304,7 @@ function toError(code: number, command: string, { jobId, parentKey, state }: Sub
   return Object.assign(error, { code });
 }
 
-type Accepted<T> = T extends number ? (`${T}` extends `-${string}` ? never : T) : T;
+export type Accepted<T> = T extends number ? (`${T}` extends `-${string}` ? never : T) : T;
 
 /** Returns the result of a command, or throws BullMQ's error if it is a `Refusal`. */
 export function accepted<T>(result: T, command: string, subject: Subject): Accepted<T> {

@@ -13,12 +13,12 @@ import { pause, systemRuntime } from '../../../util/runtime.ts';
 import type { Commands } from '../state/bull-part.ts';
 import type { JobTaker } from '../state/calls.ts';
 import { type BullConnection, connectionClosed, type InputsOf, isClosed } from './bull-connection.ts';
+import { LostLocks } from './lost-locks.ts';
 import type { Role } from './queue-link.ts';
 import { QueueReads } from './queue-reads.ts';
 import {
   accepted,
   named,
-  type Subject,
   toAnyNumber,
   toBoolean,
   toFailure,
@@ -72,6 +72,7 @@ type Inputs<Name extends keyof Commands> = (errorBytes?: number) => InputsOf<Com
 /** The third layer of the backend: what workers and their handlers call. */
 export class WorkerCalls extends QueueReads {
   protected readonly options: BackendOptions;
+  readonly #lostLocks = new LostLocks();
   #dropping: Promise<unknown> | null = null;
 
   constructor(connection: BullConnection, name: string, options: BackendOptions, role: Role) {
@@ -113,7 +114,7 @@ export class WorkerCalls extends QueueReads {
       if (isOfJob(error)) error.name = 'UnrecoverableError';
       throw named(error, 'the return value of the job');
     }
-    return { result: toNext(accepted(next, 'moveToFinished', active(job.id))), finishedOn };
+    return { result: toNext(this.#lostLocks.accepted(next, 'moveToFinished', job.id)), finishedOn };
   }
 
   async moveToFailed(
@@ -124,6 +125,7 @@ export class WorkerCalls extends QueueReads {
     fetchNext: boolean,
     fields?: Record<string, unknown>,
   ): Promise<Finished> {
+    this.#lostLocks.check('moveToFinished', job.id, token, reason);
     const finishedOn = Date.now();
     const next = await this.#work('fail', (errorBytes) => [
       toText(job.id),
@@ -135,7 +137,7 @@ export class WorkerCalls extends QueueReads {
       this.#metricPoints,
       this.#nextTaker(token, fetchNext),
     ]);
-    return { result: toNext(accepted(next, 'moveToFinished', active(job.id))), finishedOn };
+    return { result: toNext(this.#lostLocks.accepted(next, 'moveToFinished', job.id)), finishedOn };
   }
 
   async moveToDelayed(
@@ -145,6 +147,7 @@ export class WorkerCalls extends QueueReads {
     token = '0',
     { skipAttempt, fieldsToUpdate, fetchNext = false }: MoveToDelayedOpts = {},
   ): Promise<unknown[]> {
+    this.#lostLocks.check('moveToDelayed', jobId, token, fieldsToUpdate?.['failedReason']);
     const next = await this.#work('postpone', (errorBytes) => [
       toText(jobId),
       toText(token),
@@ -153,7 +156,7 @@ export class WorkerCalls extends QueueReads {
       skipAttempt ? null : toFailure(fieldsToUpdate, errorBytes),
       this.#nextTaker(token, fetchNext),
     ]);
-    return toNext(accepted(next, 'moveToDelayed', active(jobId)));
+    return toNext(this.#lostLocks.accepted(next, 'moveToDelayed', jobId));
   }
 
   async retryJob(
@@ -162,6 +165,7 @@ export class WorkerCalls extends QueueReads {
     token = '0',
     { fieldsToUpdate }: RetryJobOpts = {},
   ): Promise<void> {
+    this.#lostLocks.check('retryJob', jobId, token, fieldsToUpdate?.['failedReason']);
     const code = await this.#work('retry', (errorBytes) => [
       toText(jobId),
       toText(token),
@@ -169,7 +173,7 @@ export class WorkerCalls extends QueueReads {
       toBoolean(lifo),
       toFailure(fieldsToUpdate, errorBytes),
     ]);
-    accepted(code, 'retryJob', active(jobId));
+    this.#lostLocks.accepted(code, 'retryJob', jobId);
   }
 
   async moveToWaitingChildren(
@@ -184,12 +188,12 @@ export class WorkerCalls extends QueueReads {
       Date.now(),
       childKey,
     ]);
-    return accepted(code, 'moveToWaitingChildren', active(jobId)) === 1;
+    return this.#lostLocks.accepted(code, 'moveToWaitingChildren', jobId) === 1;
   }
 
   async moveJobFromActiveToWait(jobId: string, token = '0'): Promise<number> {
     const code = await this.#work('giveBack', () => [toText(jobId), toText(token)]);
-    return accepted(code, 'moveJobFromActiveToWait', active(jobId));
+    return this.#lostLocks.accepted(code, 'moveJobFromActiveToWait', jobId);
   }
 
   async extendLock(jobId: string, token: string, duration: number): Promise<number> {
@@ -358,8 +362,4 @@ function naming(what: string): (error: unknown) => never {
   return (error) => {
     throw named(error, what);
   };
-}
-
-function active(jobId: string | undefined): Subject {
-  return { jobId, state: 'active' };
 }
