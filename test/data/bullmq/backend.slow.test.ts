@@ -147,7 +147,7 @@ t.test('a bulk may be larger than a request, and a job or a result may not', asy
   );
   t.equal((await queue.getJob('12'))!.data, many[11]!.data);
 
-  await t.rejects(queue.add('job', 'x'.repeat(5 << 20)), {
+  await t.rejects(queue.add('job', 'x'.repeat(13 << 20)), {
     code: 'TOO_LARGE',
     outcome: 'not_applied',
     message: /its name, data and options/,
@@ -156,14 +156,11 @@ t.test('a bulk may be larger than a request, and a job or a result may not', asy
   await queue.drain();
 
   await queue.add('job', {}, { attempts: 3 });
-  const worker = using(new Worker('q', async () => 'x'.repeat(5 << 20), { connection }));
-  worker.on('error', () => undefined);
-  const [failed] = await until(
-    'a failure',
-    async () => (await queue.getFailedCount()) > 0 && queue.getFailed(),
-  );
-  t.match(failed!.failedReason, /return value .* accepts at most 4194304/);
-  t.equal(failed!.attemptsMade, 1, 'a handler that has succeeded does not run again');
+  const worker = using(new Worker('q', async () => 'x'.repeat(13 << 20), { connection }));
+  const [error] = (await once(worker, 'error')) as [Error];
+  t.match(error, { code: 'TOO_LARGE', message: /the return value of job 13 .* at most 12582912/ });
+  await until('the job', async () => (await queue.getCompletedCount()) > 0);
+  t.match(await queue.getJob('13'), { returnvalue: `not stored: ${error.message}`, attemptsStarted: 1 });
 });
 
 t.test('the failure that follows a refused completion is refused, whatever renews the lock', async (t) => {

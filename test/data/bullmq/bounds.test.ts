@@ -9,6 +9,7 @@ import {
   STILL_REMOVING,
 } from '../../../lib/data/bullmq/state/calls.ts';
 import { MAX_EVENT_SIZE } from '../../../lib/data/bullmq/state/store.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { DrivenPart, newJob, QUEUE } from './support/driven-part.ts';
 
 const TAKER: JobTaker = ['token', 30_000, null, null, null];
@@ -179,4 +180,23 @@ t.test('a full leader admits what workers send, until they have added its reserv
   part.send('remove', 'j1', true);
   t.ok(part.admits(...complete(done)), 'what is removed makes room');
   t.notOk(part.admits(...complete(done)), 'commands in flight count');
+});
+
+t.test('a call in pieces runs whole or not at all, and leaves no piece', async (t) => {
+  const part = new DrivenPart();
+  const bytes = encodeValue(['add', [[newJob('j')]]]);
+  const stage = (callId: string, ...numbers: (0 | 1)[]): void => {
+    for (const at of numbers) part.send('stageCall', callId, at, at ? bytes.subarray(9) : bytes.subarray(0, 9));
+  };
+  stage('short', 0);
+  t.equal(part.send('runStaged', 'short', 2), null);
+  stage('late', 0, 1);
+  t.equal(part.send('addStagedFlow', 'late', 1), null, 'it is no flow');
+  part.pass(100_000);
+  t.equal(part.send('runStaged', 'late', 2), null);
+  t.equal(part.keys, 0);
+  t.throws(() => part.send('stageCall', 'long', 12, bytes), /no piece/);
+  stage('whole', 0, 1);
+  t.strictSame(part.send('runStaged', 'whole', 2), [['j']]);
+  t.equal(part.send('runStaged', 'whole', 2), null);
 });

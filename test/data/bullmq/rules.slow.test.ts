@@ -32,6 +32,10 @@ const COMMANDS = Object.assign({}, ...COMMANDS_BY_RULES) as Commands;
 
 const logFile = (rules: number): string => path.join(root, `test/fixtures/bullmq-rules-${rules}.json.gz`);
 
+function withBuffers(_key: string, value: { type?: string; data: number[] } | null): unknown {
+  return value?.type === 'Buffer' ? Buffer.from(value.data) : value;
+}
+
 function run(part: MachinePart, command: unknown, timeMs: number, revision = 1, ticks = false): unknown {
   const bytes = encodeValue(command);
   const out = new ByteWriter();
@@ -97,6 +101,7 @@ async function record(): Promise<[unknown, number][]> {
   const child = (id: string): unknown => ['b:q', job(id, { parent: { id: 'p', queueKey: 'b:q' } })];
   const children = Array.from({ length: 1100 }, (_, n) => child(`c${n}`));
   const stored = ['old', 'job', '{}', '{}', 5, 0, 0, 1, 1, 6, 7, '1', { deduplicationId: 'd' }];
+  const staged = Buffer.from(encodeValue(['add', [[job('staged')]]]));
   const rare: [keyof Commands, ...unknown[]][] = [
     [
       'batch',
@@ -116,6 +121,9 @@ async function record(): Promise<[unknown, number][]> {
     ['importChildren', 'old', [['p', 'b:q:child', '1']]],
     ['importScheduler', 's', { name: 's', every: 5, data: '{}', options: '{}', next: 9, iterations: 2 }],
     ['dropOldEvents'],
+    ['stageCall', 'c', 0, staged.subarray(0, 9)],
+    ['stageUpdate', 'c', 1, staged.subarray(9)],
+    ['runStaged', 'c', 2],
   ];
   for (const [at, [name, ...inputs]] of rare.entries())
     commands.push([[BULL_OP, name, ['b:q', ...inputs]], lastMs + at]);
@@ -130,7 +138,7 @@ t.test(
       writeFileSync(logFile(NEWEST_RULES), gzipSync(JSON.stringify(replay(NEWEST_RULES, await record()))));
     const used = new Set<unknown>();
     for (let rules = 1; rules <= NEWEST_RULES; rules++) {
-      const log = JSON.parse(gunzipSync(readFileSync(logFile(rules))).toString()) as Log;
+      const log = JSON.parse(gunzipSync(readFileSync(logFile(rules))).toString(), withBuffers) as Log;
       const { commands, state } = replay(rules, log.commands);
       const at = commands.findIndex((one, at) => JSON.stringify(one) !== JSON.stringify(log.commands[at]));
       t.strictSame(commands[at], log.commands[at], `the answers of rules ${rules}`);

@@ -3,6 +3,7 @@ import { FlowProducer, type Job, Queue, QueueEvents, Worker, type WorkerOptions 
 import t from 'tap';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
+import { crc32 } from '../../../protocol/crc.ts';
 import { EmbeddedCluster } from '../../support/cluster/embedded-cluster.ts';
 import { pause, until } from '../../support/until.ts';
 import { hasRedis, type Restartable, startRedis } from './support/redis.ts';
@@ -153,6 +154,16 @@ const ODD_INPUT: Record<string, (program: Program) => Promise<unknown>> = {
   async 'an error that is larger than a request'(program) {
     await program.queue.add('job', {}, { attempts: 2 });
     return program.work(1, () => Promise.reject(new Error('x'.repeat(4_300_000))));
+  },
+  async 'data, progress and a result that are larger than a request'(program) {
+    const large = 'ü'.repeat(2_200_000);
+    const { queue } = program;
+    const added = await Promise.all([queue.add('large', large), queue.add('small', 'x')]);
+    const jobs = await program.work(2, async (job) => {
+      await job.updateProgress(job.data as string);
+      return [job.data as string];
+    });
+    return [added.map(({ id }) => id), crc32(JSON.stringify(jobs))];
   },
   async 'a flow that is larger than a request, while a worker runs'(program) {
     const queueName = program.queue.name;

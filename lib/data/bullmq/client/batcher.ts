@@ -2,11 +2,14 @@ import { CordwoodError, type ErrorCode } from '../../../../protocol/errors.ts';
 import type { CallOptions } from '../../../client/options.ts';
 import { systemRuntime } from '../../../util/runtime.ts';
 import { BATCHED_NAMES } from '../state/calls.ts';
+import { largeCall, sendInPieces } from './large-call.ts';
 
 const BATCHED: ReadonlySet<string> = new Set(BATCHED_NAMES);
 const MAX_CALLS = 64;
 /** A larger call goes alone, so that a batch fits into a request. */
 const MAX_CALL_SIZE = 8192;
+/** What a list or an object counts besides its texts. A list of many jobs is large, whatever they are. */
+const OBJECT_SIZE = 128;
 /** After these, nothing of a batch has run, and its calls may fare differently one by one. */
 const OF_SOME_CALLS: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'BAD_COMMAND',
@@ -59,11 +62,17 @@ export class Batcher {
     options: CallOptions,
     mayBatch: boolean,
   ): Promise<unknown> {
-    const isBatched = mayBatch && this.#underWay > 0 && BATCHED.has(name) && sizeOf(inputs) <= MAX_CALL_SIZE;
+    const size = sizeOf(inputs);
+    const isBatched = mayBatch && this.#underWay > 0 && BATCHED.has(name) && size <= MAX_CALL_SIZE;
     const open = this.#open;
     if (!isBatched || open?.options !== options || open.queue !== queue || open.calls.length >= MAX_CALLS)
       this.flush();
-    if (!isBatched) return this.#sendNow(name, queue, inputs, options);
+    if (!isBatched) {
+      const large = largeCall(name, inputs, size);
+      return large === null
+        ? this.#sendNow(name, queue, inputs, options)
+        : sendInPieces(name, large, (command, piece) => this.#sendNow(command, queue, piece, options));
+    }
     if (this.#open === null) {
       this.#open = { queue, options, calls: [] };
       if (open === null) systemRuntime.defer(this.flush);
@@ -110,12 +119,11 @@ export class Batcher {
   }
 }
 
-/** Returns about how many characters a value has. A list of many jobs counts as large, whatever they are. */
+/** Returns about how many characters a value has. */
 function sizeOf(value: unknown): number {
   if (typeof value === 'string') return value.length;
   if (typeof value !== 'object' || value === null) return 0;
-  let size = MAX_CALL_SIZE / 16;
-  for (const item of Array.isArray(value) ? value : Object.values(value))
-    if ((size += sizeOf(item)) > MAX_CALL_SIZE) break;
+  let size = OBJECT_SIZE;
+  for (const item of Array.isArray(value) ? value : Object.values(value)) size += sizeOf(item);
   return size;
 }

@@ -10,6 +10,7 @@ import { systemRuntime } from '../../../util/runtime.ts';
 import type { Commands, Queries } from '../state/bull-part.ts';
 import { BULL_OP } from '../state/calls.ts';
 import { Batcher } from './batcher.ts';
+import { isUnknownCommand } from './large-call.ts';
 
 /**
  * BullMQ's `connection` option: a client, which its owner closes, or the options of one. All queues and workers that get
@@ -221,7 +222,7 @@ export class BullConnection {
     const isRefusal = (given: unknown): boolean => (given as CordwoodError | null)?.code === 'BAD_COMMAND';
     if (!isRefusal(error)) return error;
     if (isRefusal(await this.#askRules().catch((other: unknown) => other))) return noPart();
-    if (!(error as Error).message.includes('There is no command')) return error;
+    if (!isUnknownCommand(error as Error)) return error;
     return new CordwoodError('UNSUPPORTED', 'This call needs a newer release: upgrade all nodes first.', {
       cause: error,
     });

@@ -312,9 +312,12 @@ export function accepted<T>(result: T, command: string, subject: Subject): Accep
   return result as Accepted<T>;
 }
 
+export function isTooLarge(error: unknown): boolean {
+  return CordwoodError.is(error) && error.code === 'TOO_LARGE' && error.outcome !== 'unknown';
+}
+
 /** Returns `error`, which says what was too large if that is its reason. */
 export function named(error: unknown, what: string): unknown {
-  if (CordwoodError.is(error) && error.code === 'TOO_LARGE')
-    error.message = `${what} is too large: ${error.message}`;
+  if (isTooLarge(error)) (error as Error).message = `${what} is too large: ${(error as Error).message}`;
   return error;
 }

@@ -18,6 +18,7 @@ import type { Role } from './queue-link.ts';
 import { QueueReads } from './queue-reads.ts';
 import {
   accepted,
+  isTooLarge,
   named,
   toAnyNumber,
   toBoolean,
@@ -98,21 +99,26 @@ export class WorkerCalls extends QueueReads {
     const finishedOn = Date.now();
     const result = (JSON.stringify(value) as string | undefined) ?? 'null';
     const retention = toRetention(keep ?? this.options.removeOnComplete);
-    let next;
-    try {
-      next = await this.#work('complete', () => [
+    const complete = (json: string): Promise<ReturnType<Commands['complete']>> =>
+      this.#work('complete', () => [
         toText(job.id),
         toText(token),
         finishedOn,
-        result,
+        json,
         retention,
         this.#metricPoints,
         this.#nextTaker(token, fetchNext),
       ]);
+    let next;
+    try {
+      next = await complete(result);
     } catch (error) {
+      if (!isOfJob(error)) throw error;
       // BullMQ fails the job with this error. By this name it knows that the handler, which has succeeded, must not run again.
-      if (isOfJob(error)) error.name = 'UnrecoverableError';
-      throw named(error, 'the return value of the job');
+      if (!isTooLarge(error)) throw Object.assign(error, { name: 'UnrecoverableError' });
+      // The work is done, so the job completes, with the reason in place of its value.
+      this.report(named(error, `the return value of job ${job.id}`));
+      next = await complete(JSON.stringify(`not stored: ${error.message}`));
     }
     return { result: toNext(this.#lostLocks.accepted(next, 'moveToFinished', job.id)), finishedOn };
   }

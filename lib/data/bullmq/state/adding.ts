@@ -11,8 +11,11 @@ import { Lease, type Store } from './store.ts';
  * by ticks if that has gone. So a flow is added whole or not at all.
  */
 
-/** The texts of the lease of a flow. */
-export const FlowPhase = { staging: 'staging', adding: 'adding', dropping: 'dropping' } as const;
+/** The texts of the lease of a flow. `call`: the pieces are those of a large call. */
+export const FlowPhase = { staging: 'staging', adding: 'adding', dropping: 'dropping', call: 'call' } as const;
+
+/** How long the cluster waits for the next piece. */
+export const STAGING_MS = 60_000;
 
 export function piecePrefix(flowId: string): string {
   return `\0${flowId}\0`;

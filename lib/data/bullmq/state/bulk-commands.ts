@@ -1,5 +1,5 @@
 import { CommandError } from '../../../machine/defined/command-error.ts';
-import { addNextPiece, checkedPiece, FlowPhase, piecePrefix } from './adding.ts';
+import { addNextPiece, checkedPiece, FlowPhase, piecePrefix, STAGING_MS } from './adding.ts';
 import {
   type Batched,
   type FlowPiece,
@@ -22,8 +22,7 @@ import { complete, fail, postpone, retry } from './worker-commands.ts';
 
 /* Commands for many calls at once, large flows, and queues from another store. Every export is a command since rules 2. */
 
-/** How long the cluster waits for the next piece of a flow, and for the command that adds the next. */
-const STAGING_MS = 60_000;
+/** How long the cluster waits for the command that adds the next piece of a flow. */
 const ADDING_MS = 5000;
 /** Far below where adding 1 no longer changes a number, and the search for a free id would not end. */
 const MAX_RESERVED_ID = 2 ** 48;
@@ -91,7 +90,7 @@ export function addStagedFlow(
 ): [number: number, ids: (string | Refusal)[]] | null {
   const key = Lease.flow + keyPart(flowId);
   const phase = store.tables.leases.get(key)?.[0];
-  if (phase === undefined || phase === FlowPhase.dropping) return null;
+  if (phase !== FlowPhase.staging && phase !== FlowPhase.adding) return null;
   store.setLease(key, FlowPhase.adding, store.nowMs + ADDING_MS);
   return addNextPiece(store, flowId, atMs);
 }

@@ -10,6 +10,7 @@ import * as bulkCommands from './bulk-commands.ts';
 import { BULL_OP, type EventId, type Outlook } from './calls.ts';
 import { IdleWorkers } from './idle-workers.ts';
 import * as jobCommands from './job-commands.ts';
+import * as largeCalls from './large-calls.ts';
 import * as queries from './queries.ts';
 import * as queueCommands from './queue-commands.ts';
 import { keyPart, type QueueRecord } from './records.ts';
@@ -31,14 +32,15 @@ import { QueueReports } from './queue-reports.ts';
 /** The commands that each version of the rules has added, from version 1 on. */
 export const COMMANDS_BY_RULES: readonly Rules[] = [
   { ...jobCommands, ...queueCommands, ...workerCommands },
-  bulkCommands,
+  { ...bulkCommands, ...largeCalls },
 ];
 
 /** Functions of a store and a queue, and of what the client sends after the queue's name. */
 export type Commands = typeof jobCommands &
   typeof queueCommands &
   typeof workerCommands &
-  typeof bulkCommands;
+  typeof bulkCommands &
+  typeof largeCalls;
 export type Queries = typeof queries;
 type Rule = (store: Store, queue: QueueRecord, ...inputs: never[]) => unknown;
 type Rules = Readonly<Record<string, Rule>>;

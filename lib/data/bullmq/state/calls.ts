@@ -240,3 +240,15 @@ export type ImportedJob = readonly [job: StoredJob, list: List, sortMs: number, 
 /** The commands that can be in a `batch`. */
 export const BATCHED_NAMES = ['add', 'complete', 'fail', 'log', 'postpone', 'retry', 'setProgress'] as const;
 export type Batched = (typeof BATCHED_NAMES)[number];
+
+/** The commands that can be larger than a request, and then come in pieces. */
+// prettier-ignore
+export const STAGED_NAMES = [
+  'add', 'addFlow', 'complete', 'importChildren', 'importJobs', 'importLogs', 'importScheduler', 'publish', 'setData',
+  'setProgress', 'setScheduler', 'stageFlow',
+] as const;
+export type Staged = (typeof STAGED_NAMES)[number];
+
+export const CALL_PIECE_BYTES: number = 1 << 20;
+/** A node does nothing else while it runs such a call, and a job with its errors must fit into a frame between nodes. */
+export const MAX_CALL_BYTES: number = 12 << 20;

@@ -20,6 +20,7 @@ const ADDS_NOTHING: ReadonlySet<string | null> = new Set([
   'requeue',
   'rerun',
   'rescueStalled',
+  'runStaged',
   'setDelay',
   'setPriority',
   'take',
@@ -35,7 +36,7 @@ const REPLACES: ReadonlySet<string | null> = new Set([
   'setData',
   'setProgress',
 ]);
-const APPENDS: ReadonlySet<string | null> = new Set(['advanceScheduler', 'log']);
+const APPENDS: ReadonlySet<string | null> = new Set(['advanceScheduler', 'log', 'stageUpdate']);
 
 const SMALL_BYTES = 512;
 /** Enough for the largest request. */

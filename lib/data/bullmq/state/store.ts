@@ -53,9 +53,9 @@ export interface Tables {
   readonly schedulers: Collection<Scheduler>;
   /**
    * What is to be added later. queue · deduplication id: the job that follows when the active one ends. · flow · number:
-   * a piece of a large flow
+   * a piece of a large flow or call
    */
-  readonly successors: Collection<NewJob | FlowPiece>;
+  readonly successors: Collection<NewJob | FlowPiece | Uint8Array>;
   /** kind queue · name: a text that may end by itself, at `endMs` unless that is 0 */
   readonly leases: Collection<readonly [text: string, endMs: number]>;
   /** endMs lease */
@@ -77,7 +77,7 @@ export const Lease = {
   sweep: 's',
   /** A queue whose events are too large. */
   events: 'e',
-  /** A flow that comes in pieces. */
+  /** A flow or a call that comes in pieces. */
   flow: 'f',
 } as const;
 
