@@ -74,6 +74,16 @@ for (const [version, library] of Object.entries({ newest, oldest: oldest as unkn
     t.equal(await queue.getJobCountByTypes(), 0);
   });
 
+t.test('a delayed job of a paused queue begins to wait when it is due', async (t) => {
+  const { connection, using } = await start(t);
+  const queue = using(new Queue('q', { connection }));
+  await queue.pause();
+  await once(using(new Worker('q', async () => 0, { connection, drainDelay: 3600 })), 'drained');
+  await queue.add('job', {}, { delay: 50 });
+  await until('the job to wait', async () => (await queue.getDelayedCount()) === 0);
+  t.equal(await queue.count(), 1);
+});
+
 t.test('a job wakes one of many idle workers', async (t) => {
   const { connection, node, using } = await start(t);
   const queue = using(new Queue('q', { connection }));

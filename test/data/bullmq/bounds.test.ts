@@ -186,7 +186,8 @@ t.test('a call in pieces runs whole or not at all, and leaves no piece', async (
   const part = new DrivenPart();
   const bytes = encodeValue(['add', [[newJob('j')]]]);
   const stage = (callId: string, ...numbers: (0 | 1)[]): void => {
-    for (const at of numbers) part.send('stageCall', callId, at, at ? bytes.subarray(9) : bytes.subarray(0, 9));
+    for (const at of numbers)
+      part.send('stageCall', callId, at, at ? bytes.subarray(9) : bytes.subarray(0, 9));
   };
   stage('short', 0);
   t.equal(part.send('runStaged', 'short', 2), null);

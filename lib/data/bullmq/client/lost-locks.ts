@@ -17,13 +17,15 @@ export class LostLocks {
   /** Returns the result of a command that needs the lock of an active job, or throws BullMQ's error. */
   accepted<T>(result: T, command: string, jobId: string | undefined): Accepted<T> {
     const ids = this.#ids;
-    if (result === Refusal.noLock && ids.add(String(jobId)).size > MAX_JOBS) ids.delete(ids.keys().next().value!);
+    if (result === Refusal.noLock && ids.add(String(jobId)).size > MAX_JOBS)
+      ids.delete(ids.keys().next().value!);
     return accepted(result, command, { jobId, state: 'active' });
   }
 
   /** Throws BullMQ's error if the reason for which an attempt fails is that its lock was lost. */
   check(command: string, jobId: string | undefined, token: string, reason: unknown): void {
-    const isLost = this.#ids.delete(String(jobId)) && String(reason).startsWith(`Missing lock for job ${jobId}. `);
+    const isLost =
+      this.#ids.delete(String(jobId)) && String(reason).startsWith(`Missing lock for job ${jobId}. `);
     if (isLost && token !== '0') accepted(Refusal.noLock, command, { jobId });
   }
 }

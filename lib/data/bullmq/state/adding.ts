@@ -12,7 +12,12 @@ import { Lease, type Store } from './store.ts';
  */
 
 /** The texts of the lease of a flow. `call`: the pieces are those of a large call. */
-export const FlowPhase = { staging: 'staging', adding: 'adding', dropping: 'dropping', call: 'call' } as const;
+export const FlowPhase = {
+  staging: 'staging',
+  adding: 'adding',
+  dropping: 'dropping',
+  call: 'call',
+} as const;
 
 /** How long the cluster waits for the next piece. */
 export const STAGING_MS = 60_000;

@@ -25,12 +25,15 @@ export class IdleWorkers {
       if (this.#queues.size >= MAX_QUEUES) this.#queues.clear();
       this.#queues.set(queue.name, (watched = { takes: 0, knownDueMs: 0 }));
     }
-    if (queue.isPaused || queue.isMaxed) return { ready: 0, taken: watched.takes };
-    const dueMs = store.firstMs(queue, List.delayed);
-    const waiting = queue.count(List.wait) + queue.count(List.prioritized);
-    const wanted = waiting > 0 || dueMs === null || dueMs === watched.knownDueMs ? waiting : 1;
-    const slots = queue.concurrency < 0 ? Infinity : queue.concurrency - queue.count(List.active);
-    return { ready: Math.min(wanted, slots), taken: watched.takes };
+    const isStopped = queue.isPaused || queue.isMaxed;
+    if (!isStopped && queue.hasWaiting) {
+      const slots = queue.concurrency < 0 ? Infinity : queue.concurrency - queue.count(List.active);
+      const waiting = queue.count(List.wait) + queue.count(List.prioritized);
+      return { ready: Math.min(waiting, slots), taken: watched.takes };
+    }
+    // Under rules 1, a queue that is stopped does not tell its workers when a job is due.
+    const dueMs = isStopped && store.rules < 2 ? null : store.firstMs(queue, List.delayed);
+    return { ready: dueMs === null || dueMs === watched.knownDueMs ? 0 : 1, taken: watched.takes };
   }
 
   /** Call it with the queues of each command. */

@@ -31,8 +31,12 @@ const MAX_POINTS = 527_040;
 
 export function take(store: Store, queue: QueueRecord, atMs: number, taker: JobTaker): StoredJob | NoJob {
   const taken = moves.take(store, queue, whole(atMs), taker) ?? [0, 0];
-  if (taken.length === 2) queue.knownDueMs = taken[1];
-  return taken;
+  if (taken.length > 2) return taken;
+  // Delayed jobs begin to wait when they are due, also while none can start. Some worker has to come back for that.
+  const isStopped = store.rules >= 2 && taken[0] === 0 && (queue.isPaused || queue.isMaxed);
+  const none: NoJob = isStopped ? [0, store.firstMs(queue, List.delayed) ?? 0] : (taken as NoJob);
+  queue.knownDueMs = none[1];
+  return none;
 }
 
 /** `result` is JSON. `points`: how many minutes of metrics are kept; 0 for none. */
