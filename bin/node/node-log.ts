@@ -44,7 +44,8 @@ export function createLog({ logLevel: level, logFormat: format }: StartOptions):
 
 /**
  * If the reader of a pipe has stopped reading, writing to the pipe blocks forever. That would block a thread of the
- * pool, and with it the end of the process, which waits for its threads. Node's own stderr does not block on pipes.
+ * pool, and with it the end of the process, which waits for its threads. Node's own stderr does not block on pipes,
+ * except on Windows. There Node reports no file as a pipe, so a stuck reader holds up only the end of the process.
  */
 function pipeDestination(): Destination {
   const { stderr } = process;

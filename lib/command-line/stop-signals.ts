@@ -1,4 +1,5 @@
 import { closeSync, openSync, readFileSync } from 'node:fs';
+import { constants } from 'node:os';
 import path from 'node:path';
 
 export interface StopSignalEvents {
@@ -66,7 +67,7 @@ export class StopSignals {
       this.stopping();
       this.#events.onStop(signal);
     } else if (this.#copiesOver && signal !== 'SIGHUP')
-      (this.#events.onForce ?? process.exit)(signal === 'SIGINT' ? 130 : 143);
+      (this.#events.onForce ?? process.exit)(exitStatusOf(signal));
   }
 
   /** Called when the process is stopping for any reason: the next signal is a copy or a second request. */
@@ -77,6 +78,20 @@ export class StopSignals {
     // runs.
     setTimeout(() => setImmediate(() => (this.#copiesOver = true)), this.#copiesMs).unref();
   }
+}
+
+/** Returns the exit status with which a shell reports a program that a signal has ended. */
+export function exitStatusOf(signal: NodeJS.Signals): number {
+  return 128 + constants.signals[signal];
+}
+
+/**
+ * Ends this process as a signal without a handler does. On Windows, a process cannot send itself SIGHUP, and the other
+ * signals end it with status 1, which would say that the answer is no.
+ */
+export function endBySignal(signal: NodeJS.Signals): void {
+  if (process.platform === 'win32') process.exit(exitStatusOf(signal));
+  else process.kill(process.pid, signal);
 }
 
 /**

@@ -3,7 +3,7 @@ import type { ClientOptions } from '../client/options.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { ClusterOptions } from './cluster-options.ts';
 import { connectOptions } from './connect-options.ts';
-import { StopSignals } from './stop-signals.ts';
+import { endBySignal, StopSignals } from './stop-signals.ts';
 
 type Work<T = void> = (client: Client, call: { readonly timeoutMs: number }) => Promise<T>;
 
@@ -65,7 +65,7 @@ export async function untilStopped<T>(
   );
   const end = (signal: NodeJS.Signals): void => {
     signals.close();
-    process.kill(process.pid, signal);
+    endBySignal(signal);
   };
   signals.listen();
   try {

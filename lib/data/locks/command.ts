@@ -1,5 +1,4 @@
-import { type ChildProcess, spawn } from 'node:child_process';
-import { constants } from 'node:os';
+import type { ChildProcess } from 'node:child_process';
 import type { Command } from 'commander';
 import type { Client } from '../../client/client.ts';
 import type { HeldLock } from './client/held-lock.ts';
@@ -18,7 +17,8 @@ import { NegativeAnswer, UsageError } from '../../command-line/exit-codes.ts';
 import { integer, time, toStderr } from '../../command-line/numbers.ts';
 import { runCommand } from '../../command-line/operation-commands.ts';
 import { printError, printLine } from '../../command-line/print.ts';
-import { whenNpmStops } from '../../command-line/stop-signals.ts';
+import { hasNotStarted, signalProgram, startProgram } from '../../command-line/child-program.ts';
+import { exitStatusOf, whenNpmStops } from '../../command-line/stop-signals.ts';
 
 const LONGEST_WAIT_MS = 0x7fffffff;
 /** How long a program has to end after the lock is lost. */
@@ -34,7 +34,7 @@ export function register(program: Command): void {
     .summary('run a program while holding a lock')
     .description(
       'Runs a program while holding a lock, and exits with its status. Waits for the lock if another client holds it. ' +
-        'If the lock is lost, the program gets SIGTERM, and SIGKILL five seconds later.\n\n' +
+        'If the lock is lost, the program gets SIGTERM, and SIGKILL five seconds later. On Windows it is ended at once.\n\n' +
         'Without a program: prints who holds the lock (token, tab, owner), with exit status 1 if nobody does. Without a ' +
         'name: prints all locks (holders, tab, clients that wait, tab, name).',
     )
@@ -110,8 +110,9 @@ async function runProgram(
   const onSignal = (signal: NodeJS.Signals): void => {
     // If the signal has ended npm's shell, too, that is no second request.
     if (signal !== 'SIGUSR2') leaveNpm();
-    // A terminal sends these to all processes in the foreground.
-    const hasReachedChild = (signal === 'SIGINT' || signal === 'SIGQUIT') && process.stdin.isTTY;
+    // A terminal sends these to all processes in the foreground. On Windows, only the console sends any.
+    const hasReachedChild =
+      process.platform === 'win32' || ((signal === 'SIGINT' || signal === 'SIGQUIT') && process.stdin.isTTY);
     if (child === null) stopping.abort(signal);
     else if (!hasReachedChild) child.kill(signal);
   };
@@ -123,11 +124,11 @@ async function runProgram(
     held = await new Lock(client.partCalls, name, permits).acquire(options);
     stopping.signal.throwIfAborted();
     const env = { ...process.env, CORDWOOD_LOCK: `${name}:${held.token}` };
-    child = spawn(file, args, { stdio: 'inherit', env });
-    return await endOf(child, held.signal);
+    child = startProgram(file, args, { stdio: 'inherit', env });
+    return await endOf(child, file, held.signal);
   } catch (error) {
     if (!stopping.signal.aborted) throw error;
-    return statusOf(stopping.signal.reason as NodeJS.Signals);
+    return exitStatusOf(stopping.signal.reason as NodeJS.Signals);
   } finally {
     await held?.[Symbol.asyncDispose]();
     for (const signal of SIGNALS) process.off(signal, onSignal);
@@ -136,20 +137,20 @@ async function runProgram(
 }
 
 /** Resolves to the exit status of a program. If the lock is lost, ends the program and rejects. */
-async function endOf(child: ChildProcess, lost: AbortSignal): Promise<number> {
+async function endOf(child: ChildProcess, file: string, lost: AbortSignal): Promise<number> {
   let killer: NodeJS.Timeout | undefined;
   const onLost = (): void => {
-    child.kill('SIGTERM');
-    killer = setTimeout(() => child.kill('SIGKILL'), GRACE_MS);
+    signalProgram(child, 'SIGTERM');
+    killer = setTimeout(() => signalProgram(child, 'SIGKILL'), GRACE_MS);
   };
   const status = await new Promise<number>((resolve) => {
     child.on('error', (error: NodeJS.ErrnoException) => {
       // A program that may not be sent signals, as under sudo, keeps running and must keep the lock.
-      const isRunning = child.pid !== undefined;
-      printError(`cannot ${isRunning ? 'stop' : 'run'} ${JSON.stringify(child.spawnfile)}: ${error.message}`);
+      const isRunning = !hasNotStarted(child, error);
+      printError(`cannot ${isRunning ? 'stop' : 'run'} ${JSON.stringify(file)}: ${error.message}`);
       if (!isRunning) resolve(error.code === 'ENOENT' ? NOT_FOUND : NOT_EXECUTABLE);
     });
-    child.once('exit', (code, signal) => resolve(code ?? statusOf(signal!)));
+    child.once('exit', (code, signal) => resolve(code ?? exitStatusOf(signal!)));
     lost.addEventListener('abort', onLost);
     if (lost.aborted) onLost();
   });
@@ -166,9 +167,4 @@ async function printHolders(client: Client, name: string, { json }: LockOptions)
   else for (const { token, owner } of state.holders) printLine(`${token}\t${oneLine(owner)}`);
   if (state.holders.length === 0)
     throw new NegativeAnswer('NOT_FOUND', oneLine(`nobody holds the lock ${JSON.stringify(name)}`));
-}
-
-/** Returns the exit status with which a shell reports a program that a signal has ended. */
-function statusOf(signal: NodeJS.Signals): number {
-  return 128 + constants.signals[signal];
 }

@@ -1,5 +1,4 @@
 import { isUtf8 } from 'node:buffer';
-import { spawn } from 'node:child_process';
 import type { Command } from 'commander';
 import type { Job } from './client/job.ts';
 import { JobQueue } from './client/job-queue.ts';
@@ -15,6 +14,12 @@ import {
   stayInNamespace,
   type ClusterOptions,
 } from '../../command-line/cluster-options.ts';
+import {
+  endingSignal,
+  hasNotStarted,
+  signalProgram,
+  startProgram,
+} from '../../command-line/child-program.ts';
 import { UsageError } from '../../command-line/exit-codes.ts';
 import { integer, time, toStderr } from '../../command-line/numbers.ts';
 import { printError } from '../../command-line/print.ts';
@@ -147,7 +152,7 @@ interface Ended {
 /** Runs the program with the value as its stdin. Rejects if it fails. */
 function run(program: string, args: readonly string[], job: Job): Promise<Ended> {
   return new Promise((resolve, reject) => {
-    const child = spawn(program, args, {
+    const child = startProgram(program, args, {
       stdio: ['pipe', job.keepsResult ? 'pipe' : 'inherit', 'pipe'],
       env: {
         ...process.env,
@@ -163,7 +168,7 @@ function run(program: string, args: readonly string[], job: Job): Promise<Ended>
     let said = '';
     const { signal } = job;
     // Another worker may have the job now.
-    const onLost = (): void => void child.kill();
+    const onLost = (): void => signalProgram(child, 'SIGTERM');
     signal.addEventListener('abort', onLost, { once: true });
     const printed: Buffer[] = [];
     let printedBytes = 0;
@@ -180,11 +185,12 @@ function run(program: string, args: readonly string[], job: Job): Promise<Ended>
     child.stdin!.end(valueBytes(encodeValue(job.value)));
     child.on('error', (error: NodeJS.ErrnoException) => {
       // A program that may not be sent signals keeps running, and 'close' follows.
-      if (child.pid !== undefined) return;
+      if (!hasNotStarted(child, error)) return;
       const why = error.code === 'ENOENT' ? 'there is no such program' : error.message;
       reject(new UsageError(`${program}: ${why}`));
     });
-    child.on('close', (code, killedBy) => {
+    child.on('close', (code, endedBy) => {
+      const killedBy = endingSignal(code, endedBy);
       signal.removeEventListener('abort', onLost);
       if (code === 0 && printedBytes > MAX_RESULT_BYTES) reject(failure('the result has more than 1 MiB'));
       else if (code === 0 || killedBy !== null) resolve({ killedBy, printed: Buffer.concat(printed) });
