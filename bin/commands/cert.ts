@@ -12,6 +12,7 @@ import {
 import { isIP } from 'node:net';
 import path from 'node:path';
 import { type Command, Option } from 'commander';
+import { whenUnshared } from '../../lib/log/disk/sharing.ts';
 import { textOf } from '../../lib/bytes/marked-text.ts';
 import { isUserName, USER_NAME_FORM } from '../../lib/server/access/identities.ts';
 import { certificateNames, nodeUri, userUri } from '../../lib/transport/certificates/certificate-names.ts';
@@ -383,7 +384,7 @@ function writeAuthority(dir: string, { certificate, key }: KeyPair): void {
   mkdirSync(`${place}.new`, { recursive: true, mode: 0o700 });
   writeFileSync(path.join(`${place}.new`, 'ca.key'), key, { mode: 0o600, flag: 'wx' });
   writeFileSync(path.join(`${place}.new`, 'ca.crt'), certificate);
-  renameSync(`${place}.new`, place);
+  whenUnshared(() => renameSync(`${place}.new`, place));
 }
 
 /**
@@ -399,7 +400,7 @@ function writeCertificate(place: string, { certificate, key }: KeyPair, authorit
 function replaceFile(file: string, text: string, mode: number): void {
   rmSync(`${file}.new`, { force: true });
   writeFileSync(`${file}.new`, text, { mode, flag: 'wx' });
-  renameSync(`${file}.new`, file);
+  whenUnshared(() => renameSync(`${file}.new`, file));
 }
 
 function certificateDirectories(dir: string): string[] {

@@ -15,7 +15,8 @@ import { connectOptions } from '../../lib/command-line/connect-options.ts';
 import type { ClusterOptions } from '../../lib/command-line/cluster-options.ts';
 import { ExitCode, isOfDisk, UsageError, describeFailure } from '../../lib/command-line/exit-codes.ts';
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
-import { SIGNALS } from '../../lib/command-line/stop-signals.ts';
+import { renameWhenUnshared } from '../../lib/log/disk/sharing.ts';
+import { endBySignal, SIGNALS } from '../../lib/command-line/stop-signals.ts';
 import { firstConfig, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 
 export interface BackupCommandOptions extends ClusterOptions {
@@ -37,7 +38,7 @@ export async function backup(given: string, options: BackupCommandOptions): Prom
     fs.closeSync(fs.openSync(unfinished, 'w', 0o600));
     await fetchBackup(unfinished, options);
     const checked = await checkBackup(unfinished);
-    fs.renameSync(unfinished, file);
+    await renameWhenUnshared(unfinished, file);
     new NodeDisk().syncDirectory(path.dirname(file));
     if (keep !== undefined) pruneSeries(file, keep);
     printFacts(file, checked, options.json === true);
@@ -67,7 +68,7 @@ function removeOnSignal(file: string): () => void {
   const onSignal = (signal: NodeJS.Signals): void => {
     fs.rmSync(file, { force: true });
     forget();
-    process.kill(process.pid, signal);
+    endBySignal(signal);
   };
   const forget = (): void => {
     for (const signal of SIGNALS) process.off(signal, onSignal);

@@ -1,5 +1,6 @@
 import { readFileSync, renameSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
+import { whenUnshared } from '../../lib/log/disk/sharing.ts';
 import type { Requests } from '../../lib/node/api/requests.ts';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { SUPERVISED } from './environment.ts';
@@ -117,5 +118,5 @@ export function writeControlFile(dataDir: string, content: ControlFile): void {
   const file = path.join(dataDir, 'cluster.json');
   // The file is renamed into place, so that a reader finds the old or the new one, never a part of one.
   writeFileSync(`${file}.new`, `${JSON.stringify(content, null, 2)}\n`, { mode: 0o600 });
-  renameSync(`${file}.new`, file);
+  whenUnshared(() => renameSync(`${file}.new`, file));
 }

@@ -6,6 +6,7 @@ import { performance } from 'node:perf_hooks';
 import { setTimeout as pause } from 'node:timers/promises';
 import { attempt, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
 import { isShared } from '../disk/file-system.ts';
+import { whenUnshared } from '../disk/sharing.ts';
 import { isListening, listenAlone, type LiveSocket, shortPathTo } from './live-socket.ts';
 import { hasRunSince, isAlive, markOf, type ProcessMark } from './process-mark.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
@@ -74,7 +75,7 @@ async function makeClaim(
     await end();
   };
   try {
-    fs.renameSync(hidden, file);
+    whenUnshared(() => fs.renameSync(hidden, file));
   } catch (error) {
     remove(hidden);
     await end();
@@ -239,7 +240,10 @@ function lockOpenFile(fd: number, mode: 'exclusive' | 'shared'): 'locked' | 'bus
 /** How long a process that wants the directory waits for rivals that neither take it nor give up. */
 const PATIENCE_MS = 5_000;
 
-/** Mode bit set on a claim whose process has the directory; without it, the process is still checking for others. */
+/**
+ * Mode bit set on a claim whose process has the directory; without it, the process is still checking for others. Windows
+ * stores only whether a file is read-only, so there that is the mark.
+ */
 const HOLDS = 0o100;
 
 /**
@@ -316,12 +320,13 @@ function rankOf(name: string): string {
 
 function markHeld(file: string): void {
   // On a file system without modes, rivals wait for the full time before they are refused.
-  attempt(() => fs.chmodSync(file, fs.statSync(file).mode | HOLDS));
+  attempt(() => fs.chmodSync(file, onWindows ? 0o444 : fs.statSync(file).mode | HOLDS));
 }
 
 function isHeld(file: string): boolean {
   const status = fs.lstatSync(file, { throwIfNoEntry: false });
-  return status !== undefined && (status.mode & HOLDS) !== 0;
+  if (status === undefined) return false;
+  return onWindows ? (status.mode & 0o200) === 0 : (status.mode & HOLDS) !== 0;
 }
 
 async function inUse(directory: string, name: string): Promise<CordwoodError> {

@@ -4,6 +4,7 @@ import path from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { HardState, SnapshotMeta } from '../../core/types.ts';
 import type { Disk } from '../disk/disk.ts';
+import type { NodeDisk } from '../disk/node-disk.ts';
 import { type Identity, IDENTITY_FILE, writeIdentity } from './identity.ts';
 import { isLockFile } from '../directory-lock/lock-claim.ts';
 import { LogEngine } from '../engine/log-engine.ts';
@@ -41,7 +42,11 @@ const HARMLESS_NAMES: ReadonlySet<string> = new Set([
   '.fseventsd',
   'System Volume Information',
   '$RECYCLE.BIN',
+  'desktop.ini',
+  'Thumbs.db',
 ]);
+/** NFS keeps a removed file that is still open as `.nfs…`. On shares, macOS keeps a file's attributes in `._NAME`. */
+const HARMLESS_PREFIX = /^\.(nfs|_)/;
 
 /**
  * Writes a data directory that begins with a given state instead of an empty one. It is written in its final place,
@@ -51,7 +56,7 @@ const HARMLESS_NAMES: ReadonlySet<string> = new Set([
  * @throws CordwoodError `NOT_EMPTY` if `target` already holds something
  */
 export function writeNewDirectory(
-  disk: Disk,
+  disk: NodeDisk,
   target: string,
   whose: Omit<Identity, 'incarnation' | 'createdMs'>,
   beginning: Beginning,
@@ -75,6 +80,7 @@ export function writeNewDirectory(
     }
     disk.syncDirectory(directory);
   } catch (error) {
+    disk.closeBelow(directory);
     clear(directory);
     if (isNew) fs.rmSync(directory, { recursive: true, force: true });
     throw error;
@@ -121,6 +127,7 @@ export function checkEmpty(directory: string): void {
   const strange = names.find(
     (name) =>
       !HARMLESS_NAMES.has(name) &&
+      !HARMLESS_PREFIX.test(name) &&
       !isLockFile(name) &&
       !(isUnfinished && [UNFINISHED, ...PARTS].includes(name)),
   );

@@ -4,6 +4,7 @@ import { DirectFile, DirectStage } from './direct-file.ts';
 import { diskErrorCode, isOutOfFiles, systemError, withPath } from './disk-error.ts';
 import { honoursOpenFlags, spaceOf, syncNames } from './file-system.ts';
 import { type Disk, type DiskSpace, type OpenMode, withFile } from './disk.ts';
+import { whenUnshared } from './sharing.ts';
 
 /** The host's file system. Files are readable and writable by their owner only. */
 export class NodeDisk implements Disk {
@@ -49,6 +50,11 @@ export class NodeDisk implements Disk {
     this.#files.delete(fd);
     if (fallback !== null) this.close(fallback);
     fs.closeSync(fd);
+  }
+
+  /** Closes what a failed operation has left open in a directory: Windows, SMB and NFS cannot remove it until then. */
+  closeBelow(directory: string): void {
+    for (const [fd, { path }] of this.#files) if (path.startsWith(`${directory}/`)) this.close(fd);
   }
 
   size(fd: number): number {
@@ -105,11 +111,11 @@ export class NodeDisk implements Disk {
   }
 
   rename(from: string, to: string): void {
-    this.#whenUnshared(() => fs.renameSync(from, to));
+    whenUnshared(() => fs.renameSync(from, to), this.patient ? FILES_PATIENCE_MS : undefined);
   }
 
   unlink(path: string): void {
-    this.#whenUnshared(() => fs.unlinkSync(path));
+    whenUnshared(() => fs.unlinkSync(path), this.patient ? FILES_PATIENCE_MS : undefined);
   }
 
   readdir(path: string): string[] {
@@ -184,24 +190,6 @@ export class NodeDisk implements Disk {
     }
   }
 
-  /**
-   * Retries what Windows refuses while another program has the file open. Virus scanners and the search index open each
-   * new file for a moment, and the node would take that for a failed disk.
-   */
-  #whenUnshared(change: () => void): void {
-    const patienceMs =
-      process.platform !== 'win32' ? 0 : this.patient ? FILES_PATIENCE_MS : SHARING_PATIENCE_MS;
-    for (let waitedMs = 0; ; waitedMs += FILES_INTERVAL_MS) {
-      try {
-        change();
-        return;
-      } catch (error) {
-        if (!SHARING_VIOLATIONS.has(diskErrorCode(error)) || waitedMs >= patienceMs) throw error;
-      }
-      Atomics.wait(sleeper, 0, 0, FILES_INTERVAL_MS);
-    }
-  }
-
   /** Some file systems let a file be opened for direct writes and then refuse them, or require larger pages. */
   #fallBack(file: OpenFile): void {
     this.#takesDirect.set(dirname(file.path), false);
@@ -229,10 +217,6 @@ function isRefusal(error: unknown): boolean {
 /** How often, and for how long, a patient disk retries to open a file while the process has no descriptor left. */
 const FILES_INTERVAL_MS = 20;
 const FILES_PATIENCE_MS = 30_000;
-
-/** The same for a file that another program has open, on a thread that has other work. */
-const SHARING_PATIENCE_MS = 500;
-const SHARING_VIOLATIONS: ReadonlySet<string | undefined> = new Set(['EPERM', 'EACCES', 'EBUSY']);
 
 const sleeper = new Int32Array(new SharedArrayBuffer(4));
 

@@ -1,14 +1,16 @@
 import { randomUUID } from 'node:crypto';
 import fs from 'node:fs/promises';
 import path from 'node:path';
+import { setTimeout as pause } from 'node:timers/promises';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { lockDirectory } from '../../log/directory-lock/directory-lock.ts';
-import { claimedSinceMs } from '../../log/directory-lock/lock-claim.ts';
+import { claimAlone, claimedSinceMs } from '../../log/directory-lock/lock-claim.ts';
 import { identityIn, refuseForeign } from '../../log/directory/data-directory.ts';
 import type { Identity } from '../../log/directory/identity.ts';
 import { inheritedJournal, REMOVED_SUFFIX } from '../../log/directory/journal-files.ts';
 import { diskErrorCode, readError } from '../../log/disk/disk-error.ts';
 import { makeDirectory, NodeDisk } from '../../log/disk/node-disk.ts';
+import { renameWhenUnshared } from '../../log/disk/sharing.ts';
 import { badOption } from '../../util/check-options.ts';
 
 export interface SlotLock {
@@ -92,9 +94,9 @@ export class SystemVolumeFiles implements VolumeFiles {
     const aside = directory + REMOVED_SUFFIX;
     const { clusterId, nodeId } = identityIn(directory)!;
     if (inheritedJournal(new NodeDisk(), directory, clusterId) !== null)
-      await fs.rename(aside, `${aside}-before-${nodeId}`);
+      await renameWhenUnshared(aside, `${aside}-before-${nodeId}`);
     await fs.rm(aside, { recursive: true, force: true });
-    await fs.rename(directory, aside);
+    await renameWhenUnshared(directory, aside);
     return aside;
   }
 
@@ -126,7 +128,7 @@ export class SystemVolumeFiles implements VolumeFiles {
     const sinceMs = this.#lockedSinceMs.get(slot) ?? 0;
     // The clock may have been set back since.
     if ((await fs.stat(draft)).mtimeMs < sinceMs) await fs.utimes(draft, sinceMs / 1000, sinceMs / 1000 + 1);
-    await fs.rename(draft, this.#file(slot, 'note'));
+    await renameWhenUnshared(draft, this.#file(slot, 'note'));
   }
 
   async agreeOn(proposal: string): Promise<string> {
@@ -140,15 +142,31 @@ export class SystemVolumeFiles implements VolumeFiles {
       // Unlike a rename, this fails if another replica was first.
       await fs.link(draft, file);
     } catch (error) {
-      if (diskErrorCode(error) !== 'EEXIST') throw error;
+      if (diskErrorCode(error) !== 'EEXIST') await renameIfFirst(draft, file);
     } finally {
-      await fs.unlink(draft);
+      await fs.rm(draft, { force: true });
     }
     return fs.readFile(file, 'utf8');
   }
 
   #file(...names: readonly (string | number)[]): string {
     return path.join(this.path, 'places', ...names.map(String));
+  }
+}
+
+/** Does under a lock what a hard link does in one step: exFAT and many SMB shares have no such links. */
+async function renameIfFirst(draft: string, file: string): Promise<void> {
+  while (!new NodeDisk().exists(file)) {
+    const claim = await claimAlone(path.dirname(file)).catch((error: unknown) => {
+      if (CordwoodError.is(error) && error.code === 'DIRECTORY_LOCKED') return pause(20, null);
+      throw error;
+    });
+    if (claim === null) continue;
+    try {
+      if (!new NodeDisk().exists(file)) await renameWhenUnshared(draft, file);
+    } finally {
+      await claim.withdraw();
+    }
   }
 }
 

@@ -14,7 +14,9 @@ const moduleOf = (name: string): string =>
 
 const WINDOWS = `
   Object.defineProperty(process, 'platform', { value: 'win32' });
-  fs.symlinkSync = () => { throw failure('EPERM'); };`;
+  fs.symlinkSync = () => { throw failure('EPERM'); };
+  const { chmodSync } = fs;
+  fs.chmodSync = (file, mode) => chmodSync(file, mode & 0o200 ? 0o666 : 0o444);`;
 const MACOS = `
   Object.defineProperty(process, 'platform', { value: 'darwin' });
   const { listen } = net.Server.prototype;
@@ -88,4 +90,37 @@ t.test('on Windows, a file that a virus scanner has open is renamed a moment lat
     new NodeDisk().rename('new', 'final');
     console.log(fs.readdirSync('.').join());`;
   t.equal((await run(t, testDir(t), WINDOWS, code).finished).stdout, 'final\n');
+});
+
+t.test('on Windows, a directory that has a holder is refused without waiting', { skip }, async (t) => {
+  // Each further replica on a host asks for the slots of all earlier ones.
+  const code = `
+    await lock('.');
+    const { readdirSync } = fs;
+    let looks = 0;
+    fs.readdirSync = (...args) => (looks++, readdirSync(...args));
+    console.log(await lock('.'), looks);`;
+  t.equal((await run(t, testDir(t), WINDOWS, code).finished).stdout, 'DIRECTORY_LOCKED 1\n');
+});
+
+const VOLUME = `const { SystemVolumeFiles } = await import(${moduleOf('../node/replicas/volume-files.js')});`;
+
+t.test('on Windows, a replica replaces its note while another one reads it', { skip }, async (t) => {
+  const code = `${VOLUME}
+    const files = new SystemVolumeFiles('.');
+    await files.lock(1);
+    const { rename } = fs.promises;
+    let refusals = 3;
+    fs.promises.rename = (from, to) => refusals-- > 0 ? Promise.reject(failure('EPERM')) : rename(from, to);
+    await files.writeNote(1, 'here');
+    console.log((await files.readNote(1)).text);`;
+  t.equal((await run(t, testDir(t), WINDOWS, code).finished).stdout, 'here\n');
+});
+
+t.test('on a share without hard links, replicas agree on one list', { skip }, async (t) => {
+  const code = `${VOLUME}
+    fs.promises.link = () => Promise.reject(failure('ENOTSUP'));
+    const lists = await Promise.all(['a', 'b', 'c'].map((list) => new SystemVolumeFiles('.').agreeOn(list)));
+    console.log(new Set(lists).size, fs.readdirSync('places').join());`;
+  t.equal((await run(t, testDir(t), SMB, code).finished).stdout, '1 list\n');
 });

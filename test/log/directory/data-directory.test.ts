@@ -1,6 +1,7 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import fs from 'node:fs';
+import { resolve } from 'node:path';
 import t from 'tap';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
 import { openLogStore } from '../../../lib/log/thread/thread-log-store.ts';
@@ -155,7 +156,7 @@ t.test('with the identity of an earlier directory, the node cannot start', async
 t.test('a path that cannot be a data directory fails with BAD_OPTION', async (t) => {
   const path = testDir(t, { file: 'in the way' });
   for (const wrong of [`${path}/file`, `${path}/file/below`, `${path}/${'long'.repeat(100)}`]) {
-    await t.rejects(DataDirectory.open(options(wrong)), { code: 'BAD_OPTION', message: wrong });
+    await t.rejects(DataDirectory.open(options(wrong)), { code: 'BAD_OPTION', message: resolve(wrong) });
   }
 });
 

@@ -24,6 +24,12 @@ const CHANGES = [
 /** A disk on which the nth change fails. */
 class FailingDisk extends NodeDisk {
   calls = 0;
+  readonly openFiles = new Set<number>();
+
+  override close(fd: number): void {
+    this.openFiles.delete(fd);
+    super.close(fd);
+  }
 
   constructor(failAt: number) {
     super();
@@ -32,7 +38,9 @@ class FailingDisk extends NodeDisk {
       Object.defineProperty(this, name, {
         value: (...args: unknown[]) => {
           if (++this.calls === failAt) throw Object.assign(new Error('no more'), { code: 'EIO' });
-          return original(...args);
+          const result = original(...args);
+          if (name === 'open') this.openFiles.add(result as number);
+          return result;
         },
       });
     }
@@ -62,6 +70,7 @@ t.test('whichever step fails, the target is either empty or complete', async (t)
       failed = true;
       t.match((error as Error).message, /no more/);
     }
+    t.equal(disk.openFiles.size, 0, 'Windows and NFS cannot remove a directory with open files');
     if (fs.existsSync(target)) {
       t.strictSame(inspectDirectory(new NodeDisk(), target).problems, []);
       t.equal(inspectDirectory(new NodeDisk(), target).log.lastIndex, 12);
@@ -78,7 +87,7 @@ t.test('whichever step fails, the target is either empty or complete', async (t)
 t.test('an interrupted creation can be repeated, and existing content is not touched', async (t) => {
   const base = testDir(t, {
     'a.unfinished': { identity: 'half' },
-    b: { LOCK: '1' },
+    b: { LOCK: '1', '.nfs0001': '', '._LOCK': '' },
     c: { mine: 'kept' },
     d: 'a file',
   });

@@ -40,7 +40,9 @@ t.test('a file at the path or above it is an error', (t) => {
   const file = path.join(testDir(t), 'file');
   writeFileSync(file, '');
   t.throws(() => makeDirectory(file), { code: 'EEXIST' });
-  t.throws(() => makeDirectory(path.join(file, 'below')), { code: 'ENOTDIR' });
+  t.throws(() => makeDirectory(path.join(file, 'below')), {
+    code: process.platform === 'win32' ? 'ENOENT' : 'ENOTDIR',
+  });
   t.end();
 });
 

@@ -7,9 +7,11 @@ import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { VoteFile } from '../../../lib/log/recovery/vote-file.ts';
 import { testDir } from '../../support/test-dir.ts';
 
+const WITH_LINKS = { skip: process.platform === 'win32' && 'needs symbolic links' };
+
 // Where an inode has rotted, the disk fails before it is known whether there is a file.
 
-t.test('a file that cannot be looked up does not count as missing', (t) => {
+t.test('a file that cannot be looked up does not count as missing', WITH_LINKS, (t) => {
   const directory = testDir(t);
   const disk = new NodeDisk();
   const at = (name: string): string => join(directory, name);
