@@ -26,7 +26,7 @@ const env = {
   WINEDEBUG: '-all',
   // Otherwise Wine offers to download these.
   WINEDLLOVERRIDES: 'mscoree,mshtml=',
-  UNDER_WINE: '1',
+  NODE_OPTIONS: `--require ${JSON.stringify(`Z:${path.join(root, 'tools/wine-gaps.cjs')}`)}`,
 };
 const endAll = () => spawnSync('wineserver', ['--kill'], { env });
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, endAll);

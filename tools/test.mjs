@@ -23,6 +23,8 @@ const LOOK_MS = 200;
 const TIMEOUT_S = Number(process.env.TAP_TIMEOUT || 480);
 /** Time for a file to say what it was waiting for, after its timeout. */
 const REPORT_GRACE_MS = 10_000;
+/** tap answers SIGALRM with a list of what is still open. Windows has no such signal. */
+const REPORT_SIGNAL = process.platform === 'win32' ? 'SIGKILL' : 'SIGALRM';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
 const tapFile = process.env.TAP_FILE;
@@ -55,8 +57,7 @@ function run(files) {
     child.stdout.on('data', (chunk) => output.push(chunk));
     child.stderr.on('data', (chunk) => errors.push(chunk));
     const timers = [
-      // tap answers this signal with a list of what is still open.
-      setTimeout(() => child.kill('SIGALRM'), TIMEOUT_S * 1_000 + REPORT_GRACE_MS),
+      setTimeout(() => child.kill(REPORT_SIGNAL), TIMEOUT_S * 1_000 + REPORT_GRACE_MS),
       setTimeout(() => child.kill('SIGKILL'), TIMEOUT_S * 1_000 + 2 * REPORT_GRACE_MS),
     ];
     child.on('exit', (status, signal) => {
@@ -91,7 +92,7 @@ async function report(files) {
   if (hasCrashed || (failed === 0 && (ending !== 0 || !/^1\.\.\d/m.test(tap)))) {
     failed++;
     // tap's last line. If something is still open, tap has reported that before.
-    const isStuck = ending === 'SIGALRM' && /^# time=/m.test(tap);
+    const isStuck = ending === REPORT_SIGNAL && /^# time=/m.test(tap);
     whole += isStuck
       ? '\nnot ok - all tests passed, but Node did not exit: see docs/internals/troubleshooting.md\n'
       : `\nnot ok - the file ended early, with ${ending}\n`;

@@ -26,6 +26,7 @@ export const TRANSIENT_FAULTS: ReadonlySet<string> = new Set([
   'ETIMEDOUT',
 ]);
 
+const NOT_ENCRYPTED = 'it does not encrypt: start that node with --certs, too';
 const MEANINGS: Readonly<Record<string, string>> = {
   ECONNREFUSED: 'nothing listens there',
   ETIMEDOUT: 'no answer',
@@ -34,7 +35,9 @@ const MEANINGS: Readonly<Record<string, string>> = {
   EHOSTUNREACH: 'no such host in that network',
   ENETUNREACH: 'no route to that network',
   ECONNRESET: 'it ended the connection',
-  ERR_SSL_WRONG_VERSION_NUMBER: 'it does not encrypt: start that node with --certs, too',
+  // Which of the two it is depends on the version of OpenSSL.
+  ERR_SSL_WRONG_VERSION_NUMBER: NOT_ENCRYPTED,
+  ERR_SSL_PACKET_LENGTH_TOO_LONG: NOT_ENCRYPTED,
 };
 
 type SystemError = NodeJS.ErrnoException & { readonly address?: string };

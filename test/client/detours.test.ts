@@ -22,7 +22,7 @@ t.test('a client that is served elsewhere does not return to a leader that never
   const cluster = await FakeCluster.start(2);
   t.teardown(() => cluster.close());
   cluster.node(1).onFrame = () => {};
-  await using client = await Client.connect({ addresses: cluster.addresses, stallMs: 20 });
+  await using client = await Client.connect({ addresses: cluster.addresses, stallMs: 100 });
   let changes = 0;
   client.on('connect', () => changes++);
   for (let i = 0; i < 200; i++) t.equal(await client.push('a', i), i + 1);

@@ -14,10 +14,10 @@ function detailsOf({ events }: Node): string {
 }
 
 /** Waits until both nodes have reported what `pattern` describes, and checks that they did not connect. */
-async function bothTell(t: Test, nodes: readonly Node[], pattern: RegExp): Promise<void> {
+async function bothTell(t: Test, nodes: readonly Node[], pattern: RegExp, isOneWay = false): Promise<void> {
   for (const node of nodes) await node.events.until(() => pattern.test(detailsOf(node)));
   t.strictSame(
-    nodes.flatMap(({ events }) => events.of('up')),
+    nodes.slice(isOneWay ? 1 : 0).flatMap(({ events }) => events.of('up')),
     [],
   );
 }
@@ -25,7 +25,7 @@ async function bothTell(t: Test, nodes: readonly Node[], pattern: RegExp): Promi
 const other = new TestAuthority('stone');
 const past = new Date(Date.now() - 3 * DAY_MS);
 const future = new Date(Date.now() + 2 * DAY_MS);
-const refused: readonly (readonly [string, PeerTlsOptions, RegExp])[] = [
+const refused: readonly (readonly [string, PeerTlsOptions, RegExp, isOneWay?: true])[] = [
   [
     "another node's certificate",
     authority.options(authority.node(3)),
@@ -50,6 +50,8 @@ const refused: readonly (readonly [string, PeerTlsOptions, RegExp])[] = [
     'a certificate that is only for servers, as public authorities issue them',
     authority.options(authority.host('127.0.0.1', ['server'])),
     /may not be used for connections between nodes .*: use a private CA/,
+    // It is valid for a server, so node 1 can dial node 2.
+    true,
   ],
   [
     'an expired certificate',
@@ -68,9 +70,9 @@ const refused: readonly (readonly [string, PeerTlsOptions, RegExp])[] = [
   ],
 ];
 
-for (const [name, tls, pattern] of refused) {
+for (const [name, tls, pattern, isOneWay] of refused) {
   t.test(`${name} is refused, and both nodes report what to do`, async (t) => {
-    await bothTell(t, await pair(t, { tls: good }, { tls }), pattern);
+    await bothTell(t, await pair(t, { tls: good }, { tls }), pattern, isOneWay);
   });
 }
 
