@@ -32,6 +32,7 @@ import type {
   ReadonlyCollections,
   WaitFunctions,
 } from './machine-types.ts';
+import { writePlain } from './plain-values.ts';
 import { readInput } from './read-input.ts';
 
 /** The definition of a machine whose state is collections, for `defineMachine`. */
@@ -186,9 +187,8 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       effects?.name(this.#interned.get(name)!);
       this.assertActive(name);
       const run = this.#commands[name]!;
-      out.bytes(
-        encodeResult(synchronous('a command', run(this.#state, input, new this.inForce.Facts(meta)))),
-      );
+      const result = synchronous('a command', run(this.#state, input, new this.inForce.Facts(meta)));
+      if (!writePlain(out, result)) out.bytes(encodeResult(result));
       store.commit();
       this.changed();
       return Status.ok;
@@ -218,7 +218,8 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       const [name, input] = this.#callIn(bytes, start, end);
       assertCall(this.#queries, 'query', name);
       const run = this.#queries[name]!;
-      out.bytes(encodeAnswer(synchronous('a query', run(this.#state, input, meta))));
+      const answer = synchronous('a query', run(this.#state, input, meta));
+      if (!writePlain(out, answer)) out.bytes(encodeAnswer(answer));
       return Status.ok;
     } catch (error) {
       if (!CommandError.is(error)) throw error;
@@ -344,6 +345,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   }
 
   #callOf(decoded: unknown): readonly unknown[] {
+    if (this.#isPart && Array.isArray(decoded) && decoded.length === 3) return [decoded[1], decoded[2]];
     const call = this.#isPart ? (decoded as unknown[]).slice(1) : decoded;
     return Array.isArray(call) && call.length <= 2 ? call : [call];
   }

@@ -1,4 +1,4 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { ByteWriter, viewOf } from '../../../protocol/byte-writer.ts';
 import { isPlainObject, isWellFormed } from '../../../protocol/msgpack/encodable.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { ValueWriter } from '../../../protocol/msgpack/value-writer.ts';
@@ -7,10 +7,11 @@ import { crc32, crcOf } from '../../../protocol/crc.ts';
 import { type KeyedMap, MAX_KEY_BYTES } from '../../bytes/keyed/keyed-map.ts';
 import type { KeyedCursor, KeyRange } from '../../bytes/keyed/keyed-cursor.ts';
 import { headerBytes, mapLength, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
+import { copyWords } from '../../bytes/short-copy.ts';
 import type { Effects } from '../effects.ts';
 import { CommandError } from './command-error.ts';
 import { CommandFacts } from './command-facts.ts';
-import { readPlain } from './read-input.ts';
+import { readPlain, writePlain } from './plain-values.ts';
 
 /** The entries to visit. All limits are optional, and an entry must satisfy all that are given. */
 export interface EntryRange {
@@ -66,6 +67,24 @@ export interface Collection<Value> extends ReadonlyCollection<Value> {
   delete(key: string): boolean;
 }
 
+/** @internal A key as UTF-8. Joining strings for each key takes as long as finding it. */
+export class KeyBytes extends ByteWriter {}
+
+/** @internal A collection for the parts of this package, which may encode their keys and values themselves. */
+export interface ByteCollection<Value> extends Collection<Value> {
+  get(key: string | KeyBytes): Value | undefined;
+  set(key: string | KeyBytes, value: Value): this;
+  delete(key: string | KeyBytes): boolean;
+  /** Returns the msgpack of a value, which is valid until any collection is used. */
+  getEncoded(key: string | KeyBytes): ByteWriter | undefined;
+  /** Stores the msgpack value that `value` has from `start` on. */
+  setEncoded(key: string | KeyBytes, value: ByteWriter, start: number): void;
+  /** Returns the first key that begins with `prefix`, which is valid until the next call. */
+  firstKey(prefix: string | KeyBytes): KeyBytes | undefined;
+  /** Returns the value of that key. */
+  firstValue(prefix: string | KeyBytes): Value | undefined;
+}
+
 /** What the machine is doing, which determines what is allowed on its collections. */
 export interface CollectionAccess {
   mode: 'none' | 'read' | 'write';
@@ -78,11 +97,13 @@ export interface CollectionAccess {
 /** A larger buffer is released after use. */
 const KEPT_BYTES = 1 << 20;
 const keyBytes = Buffer.allocUnsafeSlow(MAX_KEY_BYTES + 4);
+const keyView = viewOf(keyBytes);
+const foundKey = new KeyBytes(MAX_KEY_BYTES);
 /** The buffer for values; null while a value is encoded in it. */
 let spare: ByteWriter | null = null;
 
 /** A collection whose entries are stored as bytes in a map. */
-export class KeyedCollection implements Collection<unknown> {
+export class KeyedCollection implements ByteCollection<unknown> {
   readonly #map: KeyedMap;
   readonly #access: CollectionAccess;
   readonly #seed: number;
@@ -100,12 +121,17 @@ export class KeyedCollection implements Collection<unknown> {
     return this.#map.count;
   }
 
-  get(key: string): unknown {
+  get(key: string | KeyBytes): unknown {
+    const out = this.getEncoded(key);
+    return out === undefined ? undefined : readStored(out);
+  }
+
+  getEncoded(key: string | KeyBytes): ByteWriter | undefined {
     this.#mayRead();
     if (!this.#map.find(keyBytes, 0, writeKey(key))) return undefined;
     const out = emptied();
     this.#map.entry.copyValue(out);
-    return readStored(out, 0);
+    return out;
   }
 
   has(key: string): boolean {
@@ -113,16 +139,21 @@ export class KeyedCollection implements Collection<unknown> {
     return this.#map.find(keyBytes, 0, writeKey(key));
   }
 
-  set(key: string, item: unknown): this {
+  set(key: string | KeyBytes, item: unknown): this {
     if (this.#access.mode !== 'write') throw this.#refusal();
     if (item === undefined) throw new TypeError('undefined is not a value: use delete');
     // The value may have a getter that uses a collection. So it is encoded before the key, in a buffer of its own.
     const out = emptied();
     spare = null;
-    items.write(out, item);
+    if (!writePlain(out, item)) items.write(out, item);
     spare = out;
     this.#store(writeKey(key), out, 0);
     return this;
+  }
+
+  setEncoded(key: string | KeyBytes, value: ByteWriter, start: number): void {
+    if (this.#access.mode !== 'write') throw this.#refusal();
+    this.#store(writeKey(key), value, start);
   }
 
   update(key: string, changes: unknown): boolean {
@@ -141,7 +172,7 @@ export class KeyedCollection implements Collection<unknown> {
     return true;
   }
 
-  delete(key: string): boolean {
+  delete(key: string | KeyBytes): boolean {
     if (this.#access.mode !== 'write') throw this.#refusal();
     const keyEnd = writeKey(key);
     if (!this.#map.delete(keyBytes, 0, keyEnd)) return false;
@@ -156,7 +187,7 @@ export class KeyedCollection implements Collection<unknown> {
       const out = emptied();
       cursor.entry.copyValue(out);
       const { buffer, position } = cursor.key;
-      yield [buffer.toString('utf8', 0, position), readStored(out, 0)];
+      yield [buffer.toString('utf8', 0, position), readStored(out)];
       this.#mayRead();
     }
   }
@@ -165,15 +196,26 @@ export class KeyedCollection implements Collection<unknown> {
     const { prefix = '', from, after, before, reverse, offset } = range;
     if ((from ?? after ?? before ?? offset) !== undefined || reverse === true)
       return this.entries(range).next().value ?? undefined;
-    this.#mayRead();
-    if (!this.#map.seek(keyBytes, 0, writeKey(prefix))) return undefined;
+    const value = this.firstValue(prefix);
+    return value === undefined ? undefined : [foundKey.buffer.toString('utf8', 0, foundKey.position), value];
+  }
+
+  firstValue(prefix: string | KeyBytes): unknown {
+    if (this.firstKey(prefix) === undefined) return undefined;
     const out = emptied();
-    this.#map.entry.copyKey(out);
-    const keyEnd = out.position;
-    const key = out.buffer.toString('utf8', 0, keyEnd);
-    if (!key.startsWith(prefix)) return undefined;
     this.#map.entry.copyValue(out);
-    return [key, readStored(out, keyEnd)];
+    return readStored(out);
+  }
+
+  firstKey(prefix: string | KeyBytes): KeyBytes | undefined {
+    this.#mayRead();
+    const length = writeKey(prefix);
+    if (!this.#map.seek(keyBytes, 0, length)) return undefined;
+    foundKey.clear();
+    this.#map.entry.copyKey(foundKey);
+    const { buffer, position } = foundKey;
+    for (let at = 0; at < length; at++) if (buffer[at] !== keyBytes[at]) return undefined;
+    return position < length ? undefined : foundKey;
   }
 
   *keys(range?: EntryRange): Generator<string, void, undefined> {
@@ -219,9 +261,9 @@ export class KeyedCollection implements Collection<unknown> {
   }
 }
 
-function readStored({ buffer, position }: ByteWriter, start: number): unknown {
-  const plain = readPlain(buffer, start, position);
-  return plain === undefined ? decodeValue(buffer, start, position) : plain;
+function readStored({ buffer, position }: ByteWriter): unknown {
+  const plain = readPlain(buffer, 0, position);
+  return plain === undefined ? decodeValue(buffer, 0, position) : plain;
 }
 
 function emptied(): ByteWriter {
@@ -232,6 +274,10 @@ function emptied(): ByteWriter {
 
 /** Writes a key to `keyBytes` and returns its length. */
 function writeKey(key: unknown): number {
+  if (key instanceof KeyBytes && key.position <= MAX_KEY_BYTES) {
+    copyWords(key.view, 0, key.position, keyView, 0);
+    return key.position;
+  }
   if (typeof key === 'string' && key.length <= MAX_KEY_BYTES) {
     const { length } = key;
     let at = 0;

@@ -20,9 +20,15 @@ export class CommandFacts implements ApplyMeta {
   }
 }
 
+/** Machines share these classes. With one for each, as in a hundred namespaces, V8 would look up each property by its name. */
+const classes = new Map<number, typeof CommandFacts>();
+
 /** Returns the class of the facts that have this `version`. */
 export function factsWith(version: number): typeof CommandFacts {
+  const known = classes.get(version);
+  if (known !== undefined) return known;
   class Facts extends CommandFacts {}
   Object.defineProperty(Facts.prototype, 'version', { value: version });
+  classes.set(version, Facts);
   return Facts;
 }

@@ -83,7 +83,8 @@ function checkedTime(dueMs: number | null = null): number | null {
 
 /** Refuses a promise, and handles its rejection: an unhandled one would end the process. */
 export function synchronous<T>(what: string, result: T): T {
-  if (!types.isPromise(result)) return result;
+  // The last test is a call into the runtime.
+  if (typeof result !== 'object' || Array.isArray(result) || !types.isPromise(result)) return result;
   result.catch(() => undefined);
   throw new TypeError(`${what} must answer at once, and not with a promise`);
 }

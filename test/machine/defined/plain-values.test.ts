@@ -1,7 +1,9 @@
 import assert from 'node:assert';
 import { decode } from '@msgpack/msgpack';
 import t from 'tap';
-import { readPlain } from '../../../lib/machine/defined/read-input.ts';
+import { encodeAnswer, encodeResult } from '../../../lib/machine/defined/machine-answers.ts';
+import { readPlain, writePlain } from '../../../lib/machine/defined/plain-values.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import fc, { anyCharacter } from '../../support/fast-check.ts';
 
@@ -54,4 +56,37 @@ t.test('what needs care is left to them', async (t) => {
     new Date(0),
   ])
     t.equal(read(encodeValue(value)), undefined);
+});
+
+t.test('strings that share a slot of the cache are told apart', async (t) => {
+  const alike = ['a1-m-zz', 'a2-m-zz', 'a1-m+zz', 'a1-m-zz', 'a2-m+zz', 'a2-m+zz'];
+  t.strictSame(read(encodeValue(alike)), alike);
+  t.equal(read(encodeValue('aé-m-zz'.replace('-', ''))), undefined);
+  t.strictSame(read(encodeValue(alike)), alike);
+});
+
+t.test('whatever is written is what the general encoders write', async (t) => {
+  const kinds = {
+    withDate: true,
+    withTypedArray: true,
+    withMap: true,
+    withBigInt: true,
+    withSparseArray: true,
+  };
+  const values = fc.anything({ ...kinds, stringUnit: anyCharacter, maxDepth: 2, maxKeys: 18 });
+  let written = 0;
+  const property = fc.property(fc.oneof(values, plain), (value) => {
+    const out = new ByteWriter(1).u8(7);
+    const isPlain = writePlain(out, value);
+    written += Number(isPlain);
+    for (const encode of [encodeValue, encodeResult, encodeAnswer])
+      assert.deepStrictEqual([...out.buffer.subarray(1, out.position)], isPlain ? [...encode(value)] : []);
+  });
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 400 }));
+  t.ok(written > 200);
+  const nested = (depth: number): unknown => (depth === 0 ? 1 : [nested(depth - 1)]);
+  const sixteen = Object.fromEntries(Array.from({ length: 16 }, (_, n) => [`k${n}`, n || undefined]));
+  t.ok(writePlain(new ByteWriter(), nested(64)));
+  for (const value of [nested(65), -0, '\ud800', sixteen, new Date(NaN), new Error('lost')])
+    t.notOk(writePlain(new ByteWriter(), value));
 });
