@@ -122,7 +122,7 @@ function importJob(store: Store, queue: QueueRecord, [stored, list, sortMs, clai
     returnValue, details,
   ] = stored;
   const optional = (given: unknown): string | undefined => (given === undefined ? undefined : text(given));
-  const job = store.create(queue, id, `${queue.name}:${id}`, [text(name), text(data), text(options)]);
+  const job = store.create(queue, id, name, data, options);
   job.timestamp = whole(timestamp);
   job.delay = whole(delay);
   job.priority = whole(priority);

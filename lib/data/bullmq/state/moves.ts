@@ -19,11 +19,7 @@ export function create(
   timestamp: number,
 ): JobRecord {
   const [, name, data, options, , placement] = given;
-  const job = store.create(queue, id, store.checked(`${queue.name}:${id}`), [
-    text(name),
-    text(data),
-    text(options),
-  ]);
+  const job = store.create(queue, id, name, data, options);
   job.timestamp = timestamp;
   if (placement !== null) {
     const { delay = 0, priority = 0, scheduler, deduplication } = placement;

@@ -11,11 +11,12 @@ import {
   type StoredJob,
 } from './calls.ts';
 import { claimKey } from './deduplication.ts';
+import { listPrefix } from './encoding.ts';
 import { childPrefix } from './flows.ts';
 import { type Page, readPage, readRange, spanOf } from './ranges.ts';
 import { numberAt, type QueueRecord, sortable, SORTABLE_LENGTH, whole } from './records.ts';
 import { schedulerOf } from './scheduling.ts';
-import { Lease, listPrefix, type Metrics, type Store } from './store.ts';
+import { Lease, type Metrics, type Store } from './store.ts';
 
 /*
  * Every export is a query. Ranges include both ends, and negative positions count from the end, as in Redis. A client that

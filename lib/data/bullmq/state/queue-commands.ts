@@ -7,10 +7,11 @@ import {
   type Progress,
   type QueueEvent,
 } from './calls.ts';
+import { listPrefix } from './encoding.ts';
 import { purge, reopen } from './flows.ts';
 import { DEFAULT_MAX_EVENTS, type JobRecord, keyPart, type QueueRecord, text, whole } from './records.ts';
 import { deleteScheduler, isNextOfScheduler } from './scheduling.ts';
-import { firstOf, Lease, listPrefix, type Store } from './store.ts';
+import { firstOf, Lease, type Store } from './store.ts';
 
 /* Commands about a whole queue. Every export is a command. Those that visit jobs take a limit, and clients repeat them. */
 

@@ -1,8 +1,9 @@
 import type { QueueReport, ScheduleReport } from '../../../machine/work-report.ts';
 import { List } from './calls.ts';
+import { listPrefix } from './encoding.ts';
 import { clients } from './queries.ts';
 import { numberAt, type QueueRecord, sortable } from './records.ts';
-import { firstOf, listPrefix, type Store } from './store.ts';
+import { firstOf, type Store } from './store.ts';
 
 /** If more queues than this have been used, or more schedulers in one, their numbers begin again. */
 const MAX_TALLIES = 20_000;

@@ -1,5 +1,5 @@
 import { CommandError } from '../../../machine/defined/command-error.ts';
-import { type JobDetails, List, LISTS, MAX_JOB_KEY_BYTES, type QueueEvent } from './calls.ts';
+import { type JobDetails, List, MAX_JOB_KEY_BYTES, type QueueEvent } from './calls.ts';
 
 /* Queues and jobs while a command works on them, and the rows in which they are stored. */
 
@@ -9,85 +9,44 @@ export const DEFAULT_MAX_EVENTS = 10_000;
 /** Places in a list are counted from here, in both directions. */
 const MIDDLE = 2 ** 48;
 
-export type QueueRow = readonly number[];
-
 export class QueueRecord {
   /** `<prefix>:<queue>`. */
   readonly name: string;
   /** The events of this command. */
-  readonly news: QueueEvent[] = [];
+  news: QueueEvent[] = [];
   isChanged = false;
   /** For `IdleWorkers`: this command's attempts to take a job, and what it has changed about who knows of delayed jobs. */
   takes = 0;
   knownDueMs: number | null = null;
   /** For `QueueReports`: the attempts that this command has ended, and whether jobs waited before it. */
   attempts: [outcome: 'done' | 'retried' | 'failed', scheduler: string | undefined][] | null = null;
-  readonly hadWaiting: boolean;
+  hadWaiting = false;
 
   /** The length of each of `LISTS`. */
-  readonly counts: number[];
-  revision: number;
-  lastId: number;
+  readonly counts: number[] = [0, 0, 0, 0, 0, 0, 0, 0];
+  revision = 0;
+  lastId = 0;
   /** How many places in its lists were given out. */
-  places: number;
+  places = 0;
   /** The id of the last event, and how many events before it were trimmed. */
-  eventMs: number;
-  events: number;
-  trimmedEvents: number;
+  eventMs = 0;
+  events = 0;
+  trimmedEvents = 0;
   /** How many jobs were started in the window of the rate limit, and when it ends. */
-  started: number;
-  windowEndMs: number;
-  nextStalledCheckMs: number;
+  started = 0;
+  windowEndMs = 0;
+  nextStalledCheckMs = 0;
   /** Copies of the settings that the rules look at. A negative number: not set. */
-  isPaused: boolean;
-  concurrency: number;
-  limitMax: number;
-  limitMs: number;
-  maxEvents: number;
+  isPaused = false;
+  concurrency = -1;
+  limitMax = -1;
+  limitMs = -1;
+  maxEvents: number = DEFAULT_MAX_EVENTS;
   /** The size of its events since rules 2, see `sizeOfRun`. */
-  eventSize: number;
+  eventSize = 0;
 
-  constructor(name: string, row: QueueRow) {
+  constructor(name: string) {
     this.name = name;
-    this.revision = row[0] ?? 0;
-    this.lastId = row[1] ?? 0;
-    this.places = row[2] ?? 0;
-    this.eventMs = row[3] ?? 0;
-    this.events = row[4] ?? 0;
-    this.trimmedEvents = row[5] ?? 0;
-    this.started = row[6] ?? 0;
-    this.windowEndMs = row[7] ?? 0;
-    this.nextStalledCheckMs = row[8] ?? 0;
-    this.isPaused = row[9] === 1;
-    this.concurrency = row[10] ?? -1;
-    this.limitMax = row[11] ?? -1;
-    this.limitMs = row[12] ?? -1;
-    this.maxEvents = row[13] ?? DEFAULT_MAX_EVENTS;
-    this.counts = row.length > 0 ? row.slice(14, 22) : LISTS.map(() => 0);
-    this.eventSize = row[22] ?? 0;
-    this.hadWaiting = this.hasWaiting;
-  }
-
-  toRow(): QueueRow {
-    const row = [
-      this.revision,
-      this.lastId,
-      this.places,
-      this.eventMs,
-      this.events,
-      this.trimmedEvents,
-      this.started,
-      this.windowEndMs,
-      this.nextStalledCheckMs,
-      this.isPaused ? 1 : 0,
-      this.concurrency,
-      this.limitMax,
-      this.limitMs,
-      this.maxEvents,
-    ];
-    for (const count of this.counts) row.push(count);
-    if (this.eventSize > 0) row.push(this.eventSize);
-    return row;
   }
 
   count(list: List): number {
@@ -173,8 +132,8 @@ export class JobRecord {
     this.slot = slot;
   }
 
-  static fromRow(queue: QueueRecord, key: string, slot: string, row: JobRow): JobRecord {
-    const job = new JobRecord(queue, key.slice(row[0] + 1), key, slot);
+  static fromRow(queue: QueueRecord, id: string, key: string, slot: string, row: JobRow): JobRecord {
+    const job = new JobRecord(queue, id, key, slot);
     job.state = row[1];
     job.place = row[2];
     job.timestamp = row[3];

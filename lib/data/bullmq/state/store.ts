@@ -1,5 +1,10 @@
 import { createHash } from 'node:crypto';
-import type { Collection, EntryRange } from '../../../machine/defined/collection.ts';
+import type {
+  ByteCollection,
+  Collection,
+  EntryRange,
+  KeyBytes,
+} from '../../../machine/defined/collection.ts';
 import type { ApplyMeta } from '../../../machine/state-machine.ts';
 import {
   type FlowPiece,
@@ -11,14 +16,24 @@ import {
   type StoredJob,
 } from './calls.ts';
 import {
+  decodeQueue,
+  encodeQueue,
+  eventPrefix,
+  jobKey,
+  lastEventKey,
+  listKey,
+  listPrefix,
+  numberIn,
+  queueKey,
+  storeRun,
+} from './encoding.ts';
+import {
   isKeyPart,
   JobRecord,
   type JobContent,
   type JobRow,
   keyPart,
-  numberAt,
   QueueRecord,
-  type QueueRow,
   sortable,
   SORTABLE_LENGTH,
   text,
@@ -29,22 +44,22 @@ export type Metrics = readonly [count: number, pointMs: number, pointCount: numb
 
 /** The collections, and their keys. `·` is a zero byte, and numbers are `sortable`. */
 export interface Tables {
-  /** queue */
-  readonly queues: Collection<QueueRow>;
+  /** queue: see `encodeQueue` */
+  readonly queues: ByteCollection<readonly number[]>;
   /** queue */
   readonly settings: Collection<readonly (readonly [name: string, value: string])[]>;
   /** job */
-  readonly jobs: Collection<JobRow>;
+  readonly jobs: ByteCollection<JobRow>;
   /** job */
-  readonly contents: Collection<JobContent>;
+  readonly contents: ByteCollection<JobContent>;
   /** list queue · place: the id of a job or scheduler */
-  readonly lists: Collection<string>;
+  readonly lists: ByteCollection<string>;
   /** shelf standing child: the child's result, why it failed, or when */
   readonly children: Collection<string>;
   /** shelf number */
   readonly logs: Collection<string>;
   /** queue · ms number: the JSON of an `EventRun` */
-  readonly events: Collection<string>;
+  readonly events: ByteCollection<string>;
   /** queue · list */
   readonly metrics: Collection<Metrics>;
   /** queue · list: jobs that ended in each minute, newest first */
@@ -88,8 +103,8 @@ export type Sweep = 'none' | 'unprocessed' | 'all';
 export const MAX_EVENT_SIZE: number = 8 << 20;
 
 /** Returns what an entry of events counts towards that size. Small ones are bounded by their number, and trimmed unread. */
-export function sizeOfRun(json: string): number {
-  return json.length > 256 ? json.length : 0;
+export function sizeOfRun(characters: number): number {
+  return characters > 256 ? characters : 0;
 }
 
 /** Events in one entry. Each entry is read and trimmed whole. */
@@ -110,8 +125,13 @@ export class Store {
   /** How many more entries this command may delete. What is left over is for later ticks. */
   budget: number;
   readonly #revision: number;
-  readonly #queues = new Map<string, QueueRecord>();
+  /** The queues that were looked at. */
+  readonly queues: QueueRecord[] = [];
+  /** The same by name, without the first. Most commands have no other. */
+  #otherQueues: Map<string, QueueRecord> | null = null;
+  /** The jobs whose keys begin with the name of the first queue, by the rest of the key; and the others, by key. */
   readonly #jobs = new Map<string, JobRecord>();
+  #otherJobs: Map<string, JobRecord> | null = null;
 
   constructor(tables: Tables, { timeMs, revision = 0 }: ApplyMeta, rules: number) {
     this.tables = tables;
@@ -132,49 +152,77 @@ export class Store {
     return this.rules < 2 ? keyPart(given) : text(given);
   }
 
-  /** The queues that were looked at. */
-  get queues(): Iterable<QueueRecord> {
-    return this.#queues.values();
-  }
-
   /** Whether as many jobs were looked at as one command should. */
   get isPageFull(): boolean {
-    return this.#jobs.size >= PAGE_JOBS;
+    return this.#jobs.size + (this.#otherJobs?.size ?? 0) >= PAGE_JOBS;
   }
 
   /** Returns a queue; an empty one if there is none. */
   queue(name: string): QueueRecord {
-    const known = this.#queues.get(name);
+    const { queues } = this;
+    const known = queues.length > 0 && queues[0]!.name === name ? queues[0] : this.#otherQueues?.get(name);
     if (known !== undefined) return known;
-    const row = this.tables.queues.get(name);
-    const queue = new QueueRecord(name, row ?? []);
+    const queue = this.#readQueue(name);
+    if (queues.push(queue) > 1) (this.#otherQueues ??= new Map()).set(name, queue);
+    return queue;
+  }
+
+  #readQueue(name: string): QueueRecord {
+    const queue = new QueueRecord(name);
+    const row = this.tables.queues.getEncoded(queueKey(name));
+    if (row !== undefined) decodeQueue(row, queue);
     // Readers of an obliterated queue continue after the last id that they saw, also within the same millisecond.
-    if (row === undefined) queue.eventMs = this.tables.general.get('eventMs') ?? 0;
-    this.#queues.set(name, queue);
+    else queue.eventMs = this.tables.general.get('eventMs') ?? 0;
     return queue;
   }
 
   job(queue: QueueRecord, id: string): JobRecord | undefined {
-    return this.jobAt(`${queue.name}:${id}`);
+    const bytes = queue === this.queues[0] ? jobKey(queue, id) : null;
+    if (bytes === null) return this.jobAt(`${queue.name}:${id}`);
+    const known = this.#jobs.get(id);
+    if (known !== undefined) return known.state === null ? undefined : known;
+    const row = this.tables.jobs.get(bytes);
+    if (row === undefined) return undefined;
+    const key = `${queue.name}:${id}`;
+    // The job `b:c` of the queue `a` has the same key as the job `c` of the queue `a:b`.
+    if (row[0] !== queue.name.length) return this.jobAt(key);
+    const job = JobRecord.fromRow(queue, id, key, key, row);
+    this.#jobs.set(id, job);
+    return job;
   }
 
   jobAt(key: string | null): JobRecord | undefined {
     if (key === null) return undefined;
-    const known = this.#jobs.get(key);
+    const [jobs, name] = this.#placeOf(key);
+    const known = jobs.get(name);
     if (known !== undefined) return known.state === null ? undefined : known;
     const slot = this.slotOf(key);
     const row = this.tables.jobs.get(slot);
     if (row === undefined) return undefined;
-    const job = JobRecord.fromRow(this.queue(key.slice(0, row[0])), key, slot, row);
-    this.#jobs.set(key, job);
+    const job = JobRecord.fromRow(this.queue(key.slice(0, row[0])), key.slice(row[0] + 1), key, slot, row);
+    this.#keep(job);
     return job;
   }
 
+  #placeOf(key: string): [jobs: Map<string, JobRecord>, name: string] {
+    const first = this.queues[0]?.name;
+    return first !== undefined && key[first.length] === ':' && key.startsWith(first)
+      ? [this.#jobs, key.slice(first.length + 1)]
+      : [(this.#otherJobs ??= new Map()), key];
+  }
+
+  #keep(job: JobRecord): void {
+    const [jobs, name] = job.queue === this.queues[0] ? [this.#jobs, job.id] : this.#placeOf(job.key);
+    jobs.set(name, job);
+  }
+
   /** Makes a job, which the caller must `put` into a list. */
-  create(queue: QueueRecord, id: string, key: string, content: JobContent): JobRecord {
-    const job = new JobRecord(queue, id, key, this.slotOf(key));
-    this.#jobs.set(key, job);
-    this.tables.contents.set(job.slot, content);
+  create(queue: QueueRecord, id: string, name: unknown, data: unknown, options: unknown): JobRecord {
+    const key = `${queue.name}:${id}`;
+    const bytes = jobKey(queue, id);
+    const job = new JobRecord(queue, id, key, bytes === null ? this.slotOf(this.checked(key)) : key);
+    this.#keep(job);
+    this.tables.contents.set(bytes ?? job.slot, [text(name), text(data), text(options)]);
     return job;
   }
 
@@ -194,8 +242,9 @@ export class Store {
   erase(job: JobRecord, sweep: Sweep = 'none'): void {
     const { jobs, contents, logs, children } = this.tables;
     this.#unlist(job);
-    jobs.delete(job.slot);
-    contents.delete(job.slot);
+    const slot = slotKey(job);
+    jobs.delete(slot);
+    contents.delete(slot);
     const { isParent, logs: lines } = job.details ?? {};
     if (!isParent && lines === undefined) return;
     const range = { prefix: job.shelf };
@@ -247,13 +296,13 @@ export class Store {
   }
 
   list(queue: QueueRecord, list: List, place: string, id: string): void {
-    this.tables.lists.set(listPrefix(queue, list) + place, id);
+    this.tables.lists.set(listKey(queue, list, place), id);
     queue.counts[list]!++;
     queue.isChanged = true;
   }
 
   unlist(queue: QueueRecord, list: List, place: string): void {
-    this.tables.lists.delete(listPrefix(queue, list) + place);
+    this.tables.lists.delete(listKey(queue, list, place));
     queue.counts[list]!--;
     queue.isChanged = true;
   }
@@ -261,14 +310,14 @@ export class Store {
   /** Returns the first job of a list. */
   first(queue: QueueRecord, list: List): JobRecord | undefined {
     if (queue.count(list) === 0) return undefined;
-    return this.job(queue, this.tables.lists.first({ prefix: listPrefix(queue, list) })![1]);
+    return this.job(queue, this.tables.lists.firstValue(listKey(queue, list, ''))!);
   }
 
   /** Returns the time by which the first job of a list is sorted; null if there is none. */
   firstMs(queue: QueueRecord, list: List): number | null {
     if (queue.count(list) === 0) return null;
-    const prefix = listPrefix(queue, list);
-    return numberAt(this.tables.lists.first({ prefix })![0], prefix.length);
+    const prefix = listKey(queue, list, '');
+    return numberIn(this.tables.lists.firstKey(prefix)!, prefix);
   }
 
   /** Returns up to `limit` jobs of a list. `untilMs` leaves out those that are sorted by a later time. */
@@ -296,7 +345,7 @@ export class Store {
 
   /** Returns a job as clients get it. */
   show(job: JobRecord): StoredJob {
-    const [name, data, options] = this.tables.contents.get(job.slot)!;
+    const [name, data, options] = this.tables.contents.get(slotKey(job))!;
     const { id, timestamp, delay, priority, attemptsStarted, attemptsMade, processedOn, finishedOn } = job;
     // prettier-ignore
     return [
@@ -330,15 +379,12 @@ export class Store {
     const trimmed = Math.min(Math.max(queue.events - keep - queue.trimmedEvents, 0), most);
     queue.trimmedEvents += trimmed;
     queue.isChanged = true;
-    const prefix = `${queue.name}\0`;
-    const old: string[] = [];
-    for (const key of events.keys({ prefix })) {
-      if (numberAt(key, prefix.length + SORTABLE_LENGTH) > queue.trimmedEvents) break;
-      old.push(key);
-      if (queue.eventSize > 0) queue.eventSize = Math.max(queue.eventSize - sizeOfRun(events.get(key)!), 0);
+    const prefix = eventPrefix(queue);
+    for (let key; (key = events.firstKey(prefix)) !== undefined; events.delete(key)) {
+      if (numberIn(key, prefix, SORTABLE_LENGTH) > queue.trimmedEvents) break;
+      if (queue.eventSize > 0)
+        queue.eventSize = Math.max(queue.eventSize - sizeOfRun(events.get(key)!.length), 0);
     }
-    // Afterwards, because a visit has to find its place again after each change.
-    for (const key of old) events.delete(key);
     return trimmed;
   }
 
@@ -347,16 +393,14 @@ export class Store {
     const { news } = queue;
     if (news.length === 0) return;
     queue.eventMs = Math.max(queue.eventMs, this.nowMs);
-    const prefix = `${queue.name}\0${sortable(queue.eventMs)}`;
     for (let at = 0; at < news.length; at += MAX_RUN) {
       const run = news.length > MAX_RUN ? news.slice(at, at + MAX_RUN) : news;
       queue.events += run.length;
-      const json = JSON.stringify(run);
-      this.tables.events.set(prefix + sortable(queue.events), json);
-      if (this.rules >= 2) queue.eventSize += sizeOfRun(json);
+      const characters = storeRun(this.tables.events, lastEventKey(queue), run);
+      if (this.rules >= 2) queue.eventSize += sizeOfRun(characters);
     }
     const most = this.rules >= 2 ? news.length + PAGE_ENTRIES : Infinity;
-    news.length = 0;
+    queue.news = [];
     if (queue.events - queue.trimmedEvents >= keep + 2 * SPARE_EVENTS)
       this.trimEvents(queue, keep + SPARE_EVENTS, most);
     if (queue.eventSize > MAX_EVENT_SIZE && !this.tables.leases.has(Lease.events + queue.name))
@@ -372,24 +416,32 @@ export class Store {
     settings.delete(queue.name);
     queues.delete(queue.name);
     general.set('eventMs', Math.max(general.get('eventMs') ?? 0, queue.eventMs + 1));
-    this.#queues.delete(queue.name);
-    const rest = this.queue(queue.name);
+    const rest = (this.queues[this.queues.indexOf(queue)] = this.#readQueue(queue.name));
+    this.#otherQueues?.set(queue.name, rest);
     rest.counts.splice(0, Infinity, ...queue.counts);
     rest.isChanged = rest.counts.some((count) => count > 0);
   }
 
   /** Stores all that has changed. */
   save(): void {
-    const { jobs, queues } = this.tables;
-    for (const job of this.#jobs.values())
-      if (job.isChanged && job.state !== null) jobs.set(job.slot, job.toRow(job.state));
-    for (const queue of this.#queues.values()) {
+    this.#saveJobs(this.#jobs);
+    if (this.#otherJobs !== null) this.#saveJobs(this.#otherJobs);
+    for (const queue of this.queues) {
       if (!queue.isChanged) continue;
       this.saveEvents(queue, queue.maxEvents);
       queue.revision = this.#revision;
-      queues.set(queue.name, queue.toRow());
+      this.tables.queues.setEncoded(queueKey(queue.name), encodeQueue(queue), 0);
     }
   }
+
+  #saveJobs(jobs: Map<string, JobRecord>): void {
+    for (const job of jobs.values())
+      if (job.isChanged && job.state !== null) this.tables.jobs.set(slotKey(job), job.toRow(job.state));
+  }
+}
+
+function slotKey(job: JobRecord): KeyBytes | string {
+  return jobKey(job.queue, job.id) ?? job.slot;
 }
 
 interface JobRange {
@@ -397,10 +449,6 @@ interface JobRange {
   /** A place in the list. */
   readonly after?: string | undefined;
   readonly reverse?: boolean | undefined;
-}
-
-export function listPrefix(queue: QueueRecord, list: List): string {
-  return `${list}${queue.name}\0`;
 }
 
 /** Returns what the leases for sweeping the shelves of a job begin with. */

@@ -60,7 +60,7 @@ export function shrinkEvents(store: Store, queue: QueueRecord, maxSize: number, 
       break;
     }
     store.budget -= 1 + (run.length >> 12);
-    size -= sizeOfRun(run);
+    size -= sizeOfRun(run.length);
     last = numberAt(key, prefix.length + SORTABLE_LENGTH);
   }
   if (last > queue.trimmedEvents) store.trimEvents(queue, queue.events - last, Infinity);

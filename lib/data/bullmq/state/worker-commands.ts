@@ -12,11 +12,12 @@ import {
   type JobTaker,
 } from './calls.ts';
 import { endClaim } from './deduplication.ts';
+import { listPrefix } from './encoding.ts';
 import { hasChild, isLinked, reportCompletion, reportFailure, retire } from './flows.ts';
 import * as moves from './moves.ts';
 import { JobRecord, type QueueRecord, text, whole } from './records.ts';
 import { schedulerOf } from './scheduling.ts';
-import { firstOf, listPrefix, type Store } from './store.ts';
+import { firstOf, type Store } from './store.ts';
 
 /*
  * Commands of workers. Every export is a command. `atMs` is the time on the worker's clock. With a `taker`, a command that
