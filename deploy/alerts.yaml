@@ -41,7 +41,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: The disk of {{ $labels.instance }} is nearly full
-          description: Make room, or the cluster will take no writes.
+          description: Free up space, or the cluster will take no writes.
       - alert: CordwoodMemoryLow
         expr: cordwood_memory_fill_ratio > 0.8
         for: 5m
@@ -108,7 +108,7 @@ groups:
           and on (job, instance) cordwood_role{role="leader"} == 1)
         labels: { severity: warning }
         annotations:
-          summary: 'Jobs of the queue {{ $labels.queue }} have failed for good'
+          summary: 'Jobs of the queue {{ $labels.queue }} have failed permanently'
           description: Look at the reasons in the dashboard, then retry or discard the jobs.
       - alert: CordwoodAttemptsFail
         expr: >-

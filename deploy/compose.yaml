@@ -1,7 +1,7 @@
-# Three nodes on one machine, to try Cordwood or to test against it. Build the image first: see Dockerfile.
+# Three nodes on one host, to try Cordwood or to test against it. Build the image first: see Dockerfile.
 #
 #   docker compose -f deploy/compose.yaml up
-#   curl http://127.0.0.1:12380/sPush -d jobs,hello
+#   curl http://127.0.0.1:12380/sPush -d woodpile,hello
 name: cordwood
 
 x-node: &node

@@ -1,4 +1,4 @@
-// One node with a port for clients. Try it: curl http://127.0.0.1:7180/sPush -d jobs,hello
+// One node with a port for clients. Try it: curl http://127.0.0.1:7180/sPush -d woodpile,hello
 import path from 'node:path';
 import { RaftNode, StackMachine } from 'cordwood';
 import { startServer } from 'cordwood/server';

@@ -171,9 +171,9 @@ async function introduction(
   const [first, second = first, third = second] = addresses;
   const self = ownCommand();
   const examples: [string, string][] = [
-    [`curl http://${first}/sPush -d jobs,hello`, 'push "hello" onto the stack "jobs"'],
-    [`curl http://${second}/sPop -d jobs`, 'pop it, from another node'],
-    [`${self} push jobs one two three`, 'the same from a shell'],
+    [`curl http://${first}/sPush -d woodpile,hello`, 'push "hello" onto the stack "woodpile"'],
+    [`curl http://${second}/sPop -d woodpile`, 'pop it, from another node'],
+    [`${self} push woodpile one two three`, 'the same from a shell'],
     [`seq 1000 | sed 's/^/push 1 /' | ${self} nc${standard ? '' : ` ${third}`}`, 'a line in, a line out'],
     [
       localCommand(`stop ${Math.min(3, reports.length)}`, options.data),

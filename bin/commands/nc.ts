@@ -37,7 +37,7 @@ export function register(program: Command): void {
       'after',
       `
 A line has the words and options of any command for data:
-  pop jobs --wait 30
+  pop woodpile --wait 30
   map put users ann "born in May" --ttl 1h
   merged add likes
 Write a word with spaces as a JSON string. In the short forms below, a value is

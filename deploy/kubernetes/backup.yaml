@@ -28,7 +28,7 @@ spec:
               args: [backup, /backups, --keep, '14', --timeout, '60000']
               env:
                 - { name: CORDWOOD_ADDR, value: 'cordwood:12380' }
-                # With --auth, a token with the right "backup":
+                # With --auth, a token with the permission "backup":
                 # - { name: CORDWOOD_TOKEN_FILE, value: /etc/cordwood/token/token }
               resources:
                 requests: { cpu: 100m, memory: 512Mi }

@@ -28,7 +28,7 @@ function print(text: string | Uint8Array, what: Taken | undefined): void {
 
 /**
  * Prints lines of an output that may never end. Resolves to true when they are written, and to false if the reader has
- * closed the output: `cordwood watch jobs | head -1`. `watchOutput` reports any other error.
+ * closed the output: `cordwood watch config | head -1`. `watchOutput` reports any other error.
  */
 export function printOn(lines: readonly string[]): Promise<boolean> {
   if (lines.length === 0) return Promise.resolve(true);

@@ -46,10 +46,10 @@ const METHOD_LIST = /^(?:- `\w+\(.*\)`: .*\n(?: {2}.*\n)*)+/m;
 const METHOD =
   /^ {2}\/\*\*((?:(?!\*\/)[^])*)\*\/\n {2}(?!constructor)(?:async )?\*?(\w+)(?:<\w+>)?\(([^]*?)\): /gm;
 
-/** Returns an item for each public method: its parameters, and the first sentence of its docstring. */
+/** Returns an item for each public method that is not deprecated: its parameters, and the first sentence of its docstring. */
 function methodItems(source: string): string[] {
   return [...source.matchAll(METHOD)]
-    .filter(([, docstring]) => !docstring!.includes('@internal'))
+    .filter(([, docstring]) => !/@internal|@deprecated/.test(docstring!))
     .map(([, docstring, name, parameters]) => {
       const names = [...parameters!.matchAll(/(?:^|,)\s*(\w+)(?:\??:| =)/g)].map(([, one]) => one!);
       const [first = ''] = docstring!

@@ -77,7 +77,7 @@ async function checkServer(t: Test, code: string): Promise<void> {
   const server = place.startModule(program);
   const answer = await until('the server to answer', async () => {
     if (server.child.exitCode !== null) throw new Error(`it ended: ${server.stderr()}`);
-    const tried = await http(url, 'jobs,hello');
+    const tried = await http(url, 'woodpile,hello');
     return tried.status === 200 ? tried : null;
   });
   t.equal(answer.body.toString(), '1\n');

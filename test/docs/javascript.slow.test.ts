@@ -105,7 +105,8 @@ const FRAGMENTS = new Map([
         import { Client, CordwoodError } from 'cordwood';
         const real = await Client.connect({ addresses: ['127.0.0.1:12380'] });
         await real.close();
-        const timeout = { push: () => { throw new CordwoodError('TIMEOUT', 'late', { outcome: 'unknown' }) } };
+        const push = () => { throw new CordwoodError('TIMEOUT', 'late', { outcome: 'unknown' }) };
+        const timeout = { queue: () => ({ push }) };
         const checkBeforeRetrying = () => console.log('check');
         const retryLater = () => console.log('later');
         const job = {};

@@ -108,7 +108,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   }
 
   /**
-   * Adds a job at the end, and resolves to its number. If a job has the same key, it resolves to the number of that one.
+   * Adds a job at the end, and resolves to its id. If a job has the same key, it resolves to the number of that one.
    *
    * @throws CordwoodError `LIMIT` if the queue is full
    */
@@ -130,7 +130,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     });
   }
 
-  /** Adds up to 10,000 jobs, or none. Resolves to their numbers. */
+  /** Adds up to 10,000 jobs, or none. Resolves to their ids. */
   async pushMany(values: readonly Input[], options?: CommandOptions & JobOptions): Promise<number[]> {
     const { key, debounce = false } = (options ?? NO_OPTIONS) as PushOptions;
     if (key !== undefined || debounce)
@@ -209,7 +209,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   }
 
   /**
-   * Cancels the job with a key, or with a number. If a worker has it, its signal aborts at once, and that is no
+   * Cancels the job with a key, or with an id. If a worker has it, its signal aborts at once, and that is no
    * failure. Resolves to false if there is no such job.
    */
   async cancel(keyOrId: string | number, options?: CommandOptions): Promise<boolean> {

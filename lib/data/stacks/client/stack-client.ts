@@ -96,7 +96,7 @@ export class StackClient extends Client {
    * sizes. Each push succeeds or fails by itself: see `sendMany`.
    *
    * @example
-   * const sizes = await client.pushMany([['jobs', { id: 1 }], ['log', 'job 1 was added']]);
+   * const sizes = await client.pushMany([['woodpile', 'birch'], ['log', 'birch was added']]);
    */
   pushMany(
     pushes: readonly (readonly [name: string, value: unknown])[],
@@ -127,7 +127,7 @@ export class StackClient extends Client {
    *
    * @throws CordwoodError `NOT_FOUND` if the stack does not exist
    * @example
-   * const job = await client.pop('jobs', { waitMs: 30_000 }); // undefined if none came
+   * const wood = await client.pop('woodpile', { waitMs: 30_000 }); // undefined if none came
    */
   pop(name: string, options?: TakeOptions): Promise<unknown> {
     return this.#writeStack(StackOp.pop, name, options, decodeTaken);

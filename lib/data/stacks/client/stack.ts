@@ -19,9 +19,9 @@ export interface StackCalls {
  * `T` is the type of the values; it is not checked at run time.
  *
  * @example
- * const jobs = client.stack<Job>('jobs');
- * await jobs.push({ id: 1 });
- * const job = await jobs.pop(); // Job | undefined
+ * const pile = client.stack<string>('woodpile');
+ * await pile.push('birch');
+ * const wood = await pile.pop(); // string | undefined
  */
 export class Stack<T = unknown> {
   readonly name: string;
