@@ -29,6 +29,7 @@ npm run bench:compare -- REV [options]
   --secs=2 --warm=1    seconds measured, and before that
   --rounds=6           turns; the table shows medians
   --clusters=3         pairs of clusters that share the rounds: one lasts, and two of the same code differ by 8 %
+  --log-ahead=256      MiB of room that the nodes make ready ahead of their logs
   --whole              REV's own benchmark and client library measure it
   --data=DIR           where the nodes' data goes
   --json               a line of JSON for each point in place of the table
@@ -49,6 +50,7 @@ const args = new Arguments(USAGE, {
   warm: '1',
   rounds: '6',
   clusters: '3',
+  'log-ahead': '256',
   whole: '',
   data: '',
   json: '',
@@ -83,6 +85,7 @@ const loads = (args.list('ops') as Operation[]).flatMap((operation) =>
 );
 const warmS = args.number('warm');
 const measureS = args.number('secs', 0.01);
+const logAheadMb = args.number('log-ahead');
 const rounds = args.number('rounds', 1);
 const pairs = Math.min(rounds, args.number('clusters', 1));
 const progress = new Progress(30 + pairs * 2 * HEAT_S + rounds * loads.length * 2 * (warmS + measureS));
@@ -131,13 +134,21 @@ async function runPair(name: string, loaders: Loaders, from: number, to: number)
     nodes: 3,
     directory: path.join(directory, name, 'theirs'),
     command: path.join(tree, 'dist', 'bin', 'cordwood.js'),
+    logAheadMb,
   });
   await using ours = await Cluster.start({
     nodes: 3,
     directory: path.join(directory, name, 'ours'),
     command: COMMAND,
+    logAheadMb,
   });
-  for (const cluster of [theirs, ours]) await heat(cluster, loaders, HEAT_S);
+  for (const cluster of [theirs, ours]) {
+    await heat(cluster, loaders, HEAT_S);
+    // Each operation has code of its own, which V8 would otherwise compile during the first round.
+    for (const [operation, load] of new Map(loads.map((one) => [one.operation, one])))
+      if (operation !== 'push')
+        await measure(cluster, loaders, disk, `heat-${operation}`, { ...load, ratePerS: 0, warmS, measureS: warmS });
+  }
   const sides = [
     [commit, theirs],
     [OURS, ours],
@@ -148,6 +159,7 @@ async function runPair(name: string, loaders: Loaders, from: number, to: number)
       // The order changes from round to round.
       for (const [peer, cluster] of round % 2 === 0 ? sides : sides.toReversed()) {
         progress.step(`${peer}, ${load.outstanding} outstanding`, warmS + measureS);
+        await disk.settled();
         add({ ...(await measure(cluster, loaders, disk, `compare-${round}-${i}`, spec)), peer });
       }
     }

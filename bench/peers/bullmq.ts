@@ -1,10 +1,8 @@
-import { mkdirSync } from 'node:fs';
 import { createRequire } from 'node:module';
-import { freePorts } from '../support/free-ports.ts';
 import type { Absent } from './contestant.ts';
 import { NOT_INSTALLED, npmPeer } from './npm-peer.ts';
 import type { JobSystem } from './job-system.ts';
-import { installed, PeerProcess } from './peer-process.ts';
+import { NO_REDIS, startSyncedRedis } from './redis-server.ts';
 
 const LOCK_MS = 3_600_000;
 
@@ -34,22 +32,12 @@ interface TakenJob {
 /** BullMQ on a Redis with an append-only file and fsync always. There is only one copy, on one disk. */
 export async function startBullMq(directory: string): Promise<JobSystem | Absent> {
   const name = 'BullMQ, one Redis';
-  const program = installed('redis-server');
-  if (program === null) return { name, why: 'no redis-server on the PATH (Debian: redis-server)' };
   const file = npmPeer('bullmq/package.json');
   if (file === null) return { name, why: NOT_INSTALLED };
+  const started = await startSyncedRedis(directory);
+  if (started === null) return { name, why: NO_REDIS };
+  const { server, port } = started;
   const { Queue, Worker } = createRequire(file)('bullmq') as BullMq;
-  const [port] = await freePorts(1);
-  mkdirSync(directory, { recursive: true });
-  const server = new PeerProcess(
-    program,
-    [
-      ...['--port', String(port), '--bind', '127.0.0.1', '--dir', directory, '--save', ''],
-      ...['--appendonly', 'yes', '--appendfsync', 'always'],
-    ],
-    directory,
-  );
-  await server.listens(port!);
   const connection = { host: '127.0.0.1', port, maxRetriesPerRequest: null };
   const queue = new Queue('bench', { connection });
   const worker = new Worker('bench', null, { connection, autorun: false, lockDuration: LOCK_MS });

@@ -1,8 +1,6 @@
-import { mkdirSync } from 'node:fs';
 import { connect, type Socket } from 'node:net';
-import { freePorts } from '../support/free-ports.ts';
 import type { Absent } from './contestant.ts';
-import { installed, PeerProcess } from './peer-process.ts';
+import { NO_REDIS, startSyncedRedis } from './redis-server.ts';
 
 /** A store of values by key. */
 export interface StateSystem {
@@ -25,18 +23,10 @@ return redis.call('HINCRBY', KEYS[1], 'version', 1)`;
  */
 export async function startRedisState(directory: string): Promise<StateSystem | Absent> {
   const name = 'Redis, one server';
-  const program = installed('redis-server');
-  if (program === null) return { name, why: 'no redis-server on the PATH (Debian: redis-server)' };
-  const [port] = await freePorts(1);
-  mkdirSync(directory, { recursive: true });
-  const args = ['--port', String(port), '--bind', '127.0.0.1', '--dir', directory, '--save', ''];
-  const server = new PeerProcess(
-    program,
-    [...args, '--appendonly', 'yes', '--appendfsync', 'always'],
-    directory,
-  );
-  await server.listens(port!);
-  const socket = connect(port!, '127.0.0.1').setNoDelay();
+  const started = await startSyncedRedis(directory);
+  if (started === null) return { name, why: NO_REDIS };
+  const { server, port } = started;
+  const socket = connect(port, '127.0.0.1').setNoDelay();
   const call = callsOn(socket);
   return {
     name,

@@ -1,12 +1,11 @@
-import { mkdirSync } from 'node:fs';
 import { connect } from 'node:net';
 import path from 'node:path';
 import type { DiskCounters } from '../support/disk-counters.ts';
-import { freePorts } from '../support/free-ports.ts';
 import type { Point, PointSpec } from '../support/measure.ts';
 import { until } from '../support/until.ts';
 import { type Absent, type Contestant, Meter } from './contestant.ts';
-import { installed, PeerProcess } from './peer-process.ts';
+import type { PeerProcess } from './peer-process.ts';
+import { NO_REDIS, startSyncedRedis } from './redis-server.ts';
 import { type PipelineProtocol, runPipelineLoad } from './pipeline-load.ts';
 
 const MINUS = 0x2d;
@@ -26,21 +25,16 @@ export async function startRedis(
   replicas: boolean,
 ): Promise<Contestant | Absent> {
   const name = replicas ? 'redis+wait' : 'redis';
-  const program = installed('redis-server');
-  if (program === null) return { name, why: 'no redis-server on the PATH (Debian: redis-server)' };
-  const ports = await freePorts(replicas ? 3 : 1);
+  const ports: number[] = [];
   const servers: PeerProcess[] = [];
-  for (const [i, port] of ports.entries()) {
-    const data = path.join(directory, `${name}-${i + 1}`);
-    mkdirSync(data, { recursive: true });
-    const args = [
-      ...['--port', String(port), '--bind', '127.0.0.1', '--dir', data, '--save', ''],
-      ...['--appendonly', 'yes', '--appendfsync', 'always', '--repl-diskless-sync-delay', '0'],
+  for (let i = 0; i < (replicas ? 3 : 1); i++) {
+    const started = await startSyncedRedis(path.join(directory, `${name}-${i + 1}`), [
+      ...['--repl-diskless-sync-delay', '0'],
       ...(i === 0 ? [] : ['--replicaof', `127.0.0.1 ${ports[0]!}`]),
-    ];
-    const server = new PeerProcess(program, args, data);
-    servers.push(server);
-    await server.listens(port);
+    ]);
+    if (started === null) return { name, why: NO_REDIS };
+    ports.push(started.port);
+    servers.push(started.server);
   }
   if (replicas) await replicated(ports[0]!);
   return {

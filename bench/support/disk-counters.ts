@@ -1,4 +1,5 @@
 import { readFileSync, statSync } from 'node:fs';
+import { setTimeout as delay } from 'node:timers/promises';
 
 export interface DiskCount {
   readonly writtenBytes: number;
@@ -6,6 +7,10 @@ export interface DiskCount {
 }
 
 const SECTOR_BYTES = 512;
+/** A device has settled if it gets less than `CALM_BYTES` within `CALM_MS`. One that others use may never do so. */
+const CALM_BYTES = 1 << 20;
+const CALM_MS = 100;
+const SETTLE_TIMEOUT_MS = 5000;
 
 /**
  * The kernel's counters for the device of a directory. They show what really reached the disk, including journals and
@@ -38,6 +43,19 @@ export class DiskCounters {
     const fields = this.#fields();
     if (fields === null) return null;
     return { writtenBytes: Number(fields[9]) * SECTOR_BYTES, flushes: Number(fields[18] ?? 0) };
+  }
+
+  /**
+   * Waits until the device is calm. After a load, a node fills the next files of its log with zeros, and Redis rewrites
+   * its own. That would slow down the system that is measured next, and be counted as its bytes.
+   */
+  async settled(): Promise<void> {
+    for (let waitedMs = 0, before = this.read(); before !== null && waitedMs < SETTLE_TIMEOUT_MS; waitedMs += CALM_MS) {
+      await delay(CALM_MS);
+      const { writtenBytes } = before;
+      before = this.read();
+      if (before !== null && before.writtenBytes - writtenBytes < CALM_BYTES) return;
+    }
   }
 
   #fields(): string[] | null {

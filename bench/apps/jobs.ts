@@ -1,0 +1,194 @@
+/**
+ * `npm run bench:jobs`: jobs that are pushed, delivered to a worker and acknowledged, beside three nodes of RabbitMQ with a
+ * quorum queue. All systems are up, and are measured in turn. Latency runs from the push to the start of the handler.
+ */
+import { writeFileSync } from 'node:fs';
+import path from 'node:path';
+import { setTimeout as delay } from 'node:timers/promises';
+import { pathToFileURL } from 'node:url';
+import { Client } from '../../lib/client/index.ts';
+import { Meter, present } from '../peers/contestant.ts';
+import type { JobBroker } from '../peers/job-system.ts';
+import { startRabbitMq } from '../peers/rabbitmq.ts';
+import { Arguments } from '../support/arguments.ts';
+import { throughputChart } from '../support/chart.ts';
+import { Cluster } from '../support/cluster.ts';
+import { DiskCounters } from '../support/disk-counters.ts';
+import { Histogram } from '../support/histogram.ts';
+import type { Point } from '../support/measure.ts';
+import { medians } from '../support/medians.ts';
+import { hardware, ratioTable, throughputTable } from '../support/report.ts';
+import { scratchDirectory } from '../support/scratch-directory.ts';
+import { until } from '../support/until.ts';
+import { paced } from './paced.ts';
+
+const USAGE = `
+npm run bench:jobs -- [options]
+
+  --conc=1,100,1000    jobs between push and handler: each handler pushes the next job
+  --rates=200          jobs a second for a worker with 100 slots, which is idle in between
+  --conns=1            1: producer and worker share a client; 2: each has its own, as with RabbitMQ
+  --value=200          bytes of a job
+  --secs=2 --warm=0.5  seconds measured, and before that
+  --heat=5             seconds under load before all that
+  --rounds=5           turns; the table shows medians
+  --beside=rabbitmq    who takes turns with it: rabbitmq, the directory of a built checkout, or none
+  --log-ahead=512      MiB of room that the nodes make ready ahead of their logs
+  --chart=FILE         draw throughput and latency as SVG
+  --profile=DIR        write CPU profiles of the nodes
+  --data=DIR           where all data goes
+  --json               a line of JSON for each point in place of the table
+
+RabbitMQ takes part if it is installed (Debian: rabbitmq-server), and its client: npm ci --prefix bench/peers
+`;
+
+const args = new Arguments(USAGE, {
+  conc: '1,100,1000',
+  rates: '200',
+  conns: '1',
+  value: '200',
+  secs: '2',
+  warm: '0.5',
+  heat: '5',
+  rounds: '5',
+  beside: 'rabbitmq',
+  'log-ahead': '512',
+  chart: '',
+  profile: '',
+  data: '',
+  json: '',
+});
+const OURS = 'Cordwood';
+const PACED_SLOTS = 100;
+const DRAIN_TIMEOUT_MS = 60_000;
+
+interface Load {
+  readonly outstanding: number;
+  /** 0: a closed loop. */
+  readonly ratePerS: number;
+}
+
+const directory = scratchDirectory(args.text('data'));
+const disk = new DiskCounters(directory);
+const valueBytes = args.number('value', 8);
+const connections = args.number('conns', 1);
+const loads: Load[] = [
+  ...args.numbers('conc', 1).map((outstanding) => ({ outstanding, ratePerS: 0 })),
+  ...args.numbers('rates', 1).map((ratePerS) => ({ outstanding: PACED_SLOTS, ratePerS })),
+];
+const brokers: JobBroker[] = [];
+const points: Point[] = [];
+try {
+  brokers.push(await startCordwood(OURS, null));
+  for (const name of args.list('beside').filter((one) => one !== 'none')) {
+    const other =
+      name === 'rabbitmq'
+        ? present(await startRabbitMq(path.join(directory, name)))
+        : await startCordwood(path.basename(path.resolve(name)), name);
+    if (other !== null) brokers.push(other);
+  }
+  for (const broker of brokers)
+    for (const load of loads) await measure(broker, load, 0, args.number('heat') / loads.length);
+  for (let round = 0; round < args.number('rounds', 1); round++)
+    for (const load of loads)
+      for (const broker of round % 2 === 0 ? brokers : brokers.toReversed()) {
+        await disk.settled();
+        points.push(await measure(broker, load, args.number('warm'), args.number('secs', 0.01)));
+        if (args.flag('json')) process.stdout.write(`${JSON.stringify(points.at(-1))}\n`);
+      }
+} finally {
+  for (const broker of brokers) await broker.stop();
+}
+const shown = medians(points);
+if (!args.flag('json'))
+  process.stdout.write(`${throughputTable(shown)}\n\n${ratioTable(shown, OURS)}\n\n${hardware()}\n`);
+if (args.text('chart') !== '') writeFileSync(args.text('chart'), throughputChart(shown));
+for (const { peer, faults } of shown) for (const fault of faults) process.stderr.write(`${peer}: ${fault}\n`);
+if (shown.some(({ faults }) => faults.length > 0)) process.exitCode = 1;
+
+/** Starts three nodes, and connects to them with the client of the same checkout; null: this one. */
+async function startCordwood(name: string, checkout: string | null): Promise<JobBroker> {
+  const built = (file: string): string => path.resolve(checkout!, 'dist', file);
+  const cluster = await Cluster.start({
+    nodes: 3,
+    directory: path.join(directory, name),
+    command: checkout === null ? undefined : built('bin/cordwood.js'),
+    logAheadMb: args.number('log-ahead'),
+    profileDirectory: (checkout === null && args.text('profile')) || undefined,
+  });
+  const library =
+    checkout === null
+      ? { Client }
+      : ((await import(pathToFileURL(built('lib/client/index.js')).href)) as { Client: typeof Client });
+  const connect = (): Promise<Client> =>
+    library.Client.connect({ addresses: cluster.addresses, timeoutMs: 30_000 });
+  const producer = await connect();
+  const worker = connections === 1 ? producer : await connect();
+  const queue = producer.queue('bench');
+  return {
+    name,
+    pids: cluster.pids,
+    push: (value, onError) => void queue.push(value).catch(onError),
+    work: (concurrency, handler) => {
+      const stop = new AbortController();
+      const working = worker
+        .queue<Uint8Array>('bench')
+        .work(({ value }) => handler(value), { concurrency, signal: stop.signal });
+      return Promise.resolve(() => (stop.abort(), working));
+    },
+    stop: async () => {
+      await Promise.all([producer.close(), worker.close()]);
+      await cluster.stop();
+    },
+  };
+}
+
+async function measure(broker: JobBroker, load: Load, warmS: number, measureS: number): Promise<Point> {
+  const { outstanding, ratePerS } = load;
+  const latencies = new Histogram();
+  const meter = new Meter(disk, broker.pids);
+  const faults = new Set<string>();
+  const onError = (error: unknown): void => void faults.add(`a push failed: ${String(error)}`);
+  const jobs = { pushed: 0, handled: 0, isMeasured: false, goOn: ratePerS === 0 };
+  /** When each job that is under way was pushed, by its number. */
+  const pushedMs = new Map<number, number>();
+  const push = (nowMs: number): void => {
+    const value = Buffer.allocUnsafe(valueBytes).fill('x');
+    value.writeUInt32BE(jobs.pushed, 0);
+    pushedMs.set(jobs.pushed++, nowMs);
+    broker.push(value, onError);
+  };
+  const stop = await broker.work(outstanding, (value) => {
+    const nowMs = performance.now();
+    const number = value[0]! * 2 ** 24 + (value[1]! << 16) + (value[2]! << 8) + value[3]!;
+    if (jobs.isMeasured) latencies.record(nowMs - pushedMs.get(number)!);
+    if (pushedMs.delete(number)) jobs.handled++;
+    else faults.add('a job was delivered twice');
+    if (jobs.goOn) push(nowMs);
+  });
+  // The time of the push itself: the timer's millisecond would be as long as what is measured.
+  const pushing = paced(ratePerS, warmS + measureS, () => push(performance.now()));
+  if (jobs.goOn) for (let i = 0; i < outstanding; i++) push(performance.now());
+  await delay(warmS * 1000);
+  meter.begin();
+  const [cpu, beganMs] = [process.cpuUsage(), performance.now()];
+  jobs.isMeasured = true;
+  await delay(measureS * 1000);
+  jobs.isMeasured = jobs.goOn = false;
+  const [{ user, system }, elapsedMs] = [process.cpuUsage(cpu), performance.now() - beganMs];
+  meter.end();
+  await pushing;
+  await until(() => pushedMs.size === 0 || undefined, DRAIN_TIMEOUT_MS, `${broker.name} has lost jobs`);
+  await stop();
+  const spec = { operation: 'job', ...load, connections, valueBytes, warmS, measureS } as const;
+  const point = meter.point(broker.name, spec, {
+    operations: latencies.count,
+    elapsedMs,
+    cpuMs: (user + system) / 1000,
+    p50Ms: latencies.percentile(0.5),
+    p99Ms: latencies.percentile(0.99),
+    p999Ms: latencies.percentile(0.999),
+    maxMs: latencies.maxMs,
+  });
+  return { ...point, ...(ratePerS > 0 && { rate: ratePerS }), verified: jobs.handled, faults: [...faults] };
+}

@@ -1,0 +1,167 @@
+/**
+ * `npm run bench:latency`: the tail of the latency of puts at a fixed rate, timed from when each was due. Cordwood runs
+ * with snapshots and without, beside one Redis that syncs its log. All are up, and are measured in turn.
+ */
+import { createRequire } from 'node:module';
+import path from 'node:path';
+import { Client } from '../../lib/client/index.ts';
+import { type Absent, present } from '../peers/contestant.ts';
+import { NOT_INSTALLED, npmPeer } from '../peers/npm-peer.ts';
+import { NO_REDIS, startSyncedRedis } from '../peers/redis-server.ts';
+import { Arguments } from '../support/arguments.ts';
+import { Cluster } from '../support/cluster.ts';
+import { DiskCounters } from '../support/disk-counters.ts';
+import { Histogram } from '../support/histogram.ts';
+import { median } from '../support/medians.ts';
+import { grouped, hardware, table } from '../support/report.ts';
+import { scratchDirectory } from '../support/scratch-directory.ts';
+import { until } from '../support/until.ts';
+import { paced } from './paced.ts';
+
+const USAGE = `
+npm run bench:latency -- [options]
+
+  --rate=10000         puts a second
+  --keys=200000        keys that they go round; all are written once before
+  --value=1000         bytes of a value
+  --secs=45            seconds of a turn
+  --rounds=5           turns; the table shows medians, and the range of the 99th percentile
+  --systems=cordwood,no-snapshots,redis   who takes part
+  --data=DIR           where all data goes
+  --json               a line of JSON for each turn, with the longest latency of each second
+
+Redis takes part if it is installed (Debian: redis-server), and its client: npm ci --prefix bench/peers
+`;
+
+const args = new Arguments(USAGE, {
+  rate: '10000',
+  keys: '200000',
+  value: '1000',
+  secs: '45',
+  rounds: '5',
+  systems: 'cordwood,no-snapshots,redis',
+  data: '',
+  json: '',
+});
+const SHARES = [0.5, 0.99, 0.999, 1];
+/** A prime, so that consecutive puts go to distant keys, and all keys have their turn. */
+const STRIDE = 7919;
+const FILL_AT_ONCE = 100;
+const WARM_S = 2;
+const DRAIN_TIMEOUT_MS = 60_000;
+/** More log than any run writes. */
+const NEVER_MB = 1_000_000;
+
+interface Store {
+  readonly name: string;
+  put(key: string, value: Buffer): Promise<unknown>;
+  stop(): Promise<void>;
+}
+
+/** The part of ioredis that is used. */
+type Redis = new (
+  port: number,
+  host: string,
+  options: object,
+) => { set(key: string, value: Buffer): Promise<unknown>; disconnect(): void };
+
+const directory = scratchDirectory(args.text('data'));
+const disk = new DiskCounters(directory);
+const rate = args.number('rate', 1);
+const keys = args.number('keys', 1);
+const value = Buffer.alloc(args.number('value'), 'x');
+const starters: Readonly<Record<string, (name: string) => Promise<Store | Absent>>> = {
+  cordwood: (name) => startCordwood(name, []),
+  'no-snapshots': (name) => startCordwood(name, ['--snapshot-log-mb', String(NEVER_MB)]),
+  redis: startRedis,
+};
+/** For each system and turn, the latencies at `SHARES`. */
+const turns = new Map<Store, number[][]>();
+let puts = 0;
+try {
+  for (const name of args.list('systems')) {
+    if (!(name in starters)) throw new RangeError(`--systems names ${name}, which is unknown`);
+    const store = present(await starters[name]!(name));
+    if (store === null) continue;
+    turns.set(store, []);
+    for (let done = 0; done < keys; done += FILL_AT_ONCE)
+      await Promise.all(Array.from({ length: FILL_AT_ONCE }, () => put(store)));
+    await measure(store, Math.min(WARM_S, args.number('secs')));
+  }
+  for (let round = 0; round < args.number('rounds', 1); round++)
+    for (const [store, own] of round % 2 === 0 ? turns : [...turns].toReversed()) {
+      await disk.settled();
+      const { figures, longestMs } = await measure(store, args.number('secs', 0.01));
+      own.push(figures);
+      if (args.flag('json')) process.stdout.write(`${JSON.stringify({ peer: store.name, figures, longestMs })}\n`);
+    }
+} finally {
+  for (const store of turns.keys()) await store.stop();
+}
+if (!args.flag('json')) {
+  const rows = [...turns].map(([{ name }, own]) => {
+    const p99 = own.map((figures) => figures[1]!);
+    return [
+      name,
+      ...SHARES.map((_, i) => median(own.map((figures) => figures[i]!)).toFixed(1)),
+      `${Math.min(...p99).toFixed(1)} to ${Math.max(...p99).toFixed(1)}`,
+    ];
+  });
+  const head = [`${grouped(rate)} puts/s`, 'p50 ms', 'p99', 'p99.9', 'longest', 'range of p99'];
+  process.stdout.write(`${table(head, rows)}\n\n${hardware()}\n`);
+}
+
+function put(store: Store): Promise<unknown> {
+  return store.put(`key-${(puts++ * STRIDE) % keys}`, value);
+}
+
+async function measure(store: Store, seconds: number): Promise<{ figures: number[]; longestMs: number[] }> {
+  const latencies = new Histogram();
+  const longestMs = Array.from({ length: Math.ceil(seconds) }, () => 0);
+  let underWay = 0;
+  await paced(rate, seconds, (dueMs, number) => {
+    underWay++;
+    // A put that fails ends the benchmark.
+    void put(store).then(() => {
+      const tookMs = performance.now() - dueMs;
+      const second = Math.floor(number / rate);
+      latencies.record(tookMs);
+      longestMs[second] = Math.max(longestMs[second]!, Math.round(tookMs));
+      underWay--;
+    });
+  });
+  await until(() => underWay === 0 || undefined, DRAIN_TIMEOUT_MS, `${store.name} does not answer`);
+  return { figures: SHARES.map((share) => latencies.percentile(share)), longestMs };
+}
+
+async function startCordwood(name: string, flags: readonly string[]): Promise<Store> {
+  const cluster = await Cluster.start({ nodes: 3, directory: path.join(directory, name), args: flags });
+  const client = await Client.connect({ addresses: cluster.addresses, timeoutMs: 30_000 });
+  const map = client.map('bench');
+  return {
+    name,
+    put: (key, bytes) => map.put(key, bytes),
+    stop: async () => {
+      await client.close();
+      await cluster.stop();
+    },
+  };
+}
+
+/** One server with an append-only file and fsync always, which it rewrites when it has doubled. */
+async function startRedis(name: string): Promise<Store | Absent> {
+  const file = npmPeer('ioredis/package.json');
+  if (file === null) return { name, why: NOT_INSTALLED };
+  const started = await startSyncedRedis(path.join(directory, name));
+  if (started === null) return { name, why: NO_REDIS };
+  const { server, port } = started;
+  const redis = new (createRequire(file)('ioredis') as Redis)(port, '127.0.0.1', { enableAutoPipelining: true });
+  return {
+    name,
+    put: (key, bytes) => redis.set(key, bytes),
+    stop: async () => {
+      redis.disconnect();
+      await server.kill();
+    },
+  };
+}
