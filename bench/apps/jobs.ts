@@ -20,6 +20,7 @@ import { medians } from '../support/medians.ts';
 import { hardware, ratioTable, throughputTable } from '../support/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 import { until } from '../support/until.ts';
+import { NumberSet } from '../support/values.ts';
 import { paced } from './paced.ts';
 
 const USAGE = `
@@ -70,7 +71,7 @@ interface Load {
 
 const directory = scratchDirectory(args.text('data'));
 const disk = new DiskCounters(directory);
-const valueBytes = args.number('value', 8);
+const valueBytes = args.number('value', 12);
 const connections = args.number('conns', 1);
 const loads: Load[] = [
   ...args.numbers('conc', 1).map((outstanding) => ({ outstanding, ratePerS: 0 })),
@@ -132,7 +133,7 @@ async function startCordwood(name: string, checkout: string | null): Promise<Job
     work: (concurrency, handler) => {
       const stop = new AbortController();
       const working = worker
-        .queue<Uint8Array>('bench')
+        .queue<Buffer>('bench')
         .work(({ value }) => handler(value), { concurrency, signal: stop.signal });
       return Promise.resolve(() => (stop.abort(), working));
     },
@@ -149,21 +150,18 @@ async function measure(broker: JobBroker, load: Load, warmS: number, measureS: n
   const meter = new Meter(disk, broker.pids);
   const faults = new Set<string>();
   const onError = (error: unknown): void => void faults.add(`a push failed: ${String(error)}`);
-  const jobs = { pushed: 0, handled: 0, isMeasured: false, goOn: ratePerS === 0 };
-  /** When each job that is under way was pushed, by its number. */
-  const pushedMs = new Map<number, number>();
+  const jobs = { pushed: 0, isMeasured: false, goOn: ratePerS === 0 };
+  const handled = new NumberSet();
   const push = (nowMs: number): void => {
-    const value = Buffer.allocUnsafe(valueBytes).fill('x');
-    value.writeUInt32BE(jobs.pushed, 0);
-    pushedMs.set(jobs.pushed++, nowMs);
+    const value = Buffer.allocUnsafe(valueBytes).fill(0x78);
+    value.writeDoubleLE(nowMs, 0);
+    value.writeUInt32LE(jobs.pushed++, 8);
     broker.push(value, onError);
   };
   const stop = await broker.work(outstanding, (value) => {
     const nowMs = performance.now();
-    const number = value[0]! * 2 ** 24 + (value[1]! << 16) + (value[2]! << 8) + value[3]!;
-    if (jobs.isMeasured) latencies.record(nowMs - pushedMs.get(number)!);
-    if (pushedMs.delete(number)) jobs.handled++;
-    else faults.add('a job was delivered twice');
+    if (jobs.isMeasured) latencies.record(nowMs - value.readDoubleLE(0));
+    if (!handled.add(value.readUInt32LE(8))) faults.add('a job was delivered twice');
     if (jobs.goOn) push(nowMs);
   });
   // The time of the push itself: the timer's millisecond would be as long as what is measured.
@@ -178,7 +176,11 @@ async function measure(broker: JobBroker, load: Load, warmS: number, measureS: n
   const [{ user, system }, elapsedMs] = [process.cpuUsage(cpu), performance.now() - beganMs];
   meter.end();
   await pushing;
-  await until(() => pushedMs.size === 0 || undefined, DRAIN_TIMEOUT_MS, `${broker.name} has lost jobs`);
+  await until(
+    () => handled.size === jobs.pushed || undefined,
+    DRAIN_TIMEOUT_MS,
+    `${broker.name} has lost jobs`,
+  );
   await stop();
   const spec = { operation: 'job', ...load, connections, valueBytes, warmS, measureS } as const;
   const point = meter.point(broker.name, spec, {
@@ -190,5 +192,5 @@ async function measure(broker: JobBroker, load: Load, warmS: number, measureS: n
     p999Ms: latencies.percentile(0.999),
     maxMs: latencies.maxMs,
   });
-  return { ...point, ...(ratePerS > 0 && { rate: ratePerS }), verified: jobs.handled, faults: [...faults] };
+  return { ...point, ...(ratePerS > 0 && { rate: ratePerS }), verified: handled.size, faults: [...faults] };
 }

@@ -15,6 +15,6 @@ export interface JobBroker {
   /** Sends a job, and asks for a confirmation. It must copy the value or keep it unchanged. */
   push(value: Buffer, onError: (error: unknown) => void): void;
   /** Starts a worker that acknowledges each job after its handler. Resolves to a function that stops it. */
-  work(concurrency: number, handler: (value: Uint8Array) => void): Promise<() => Promise<unknown>>;
+  work(concurrency: number, handler: (value: Buffer) => void): Promise<() => Promise<unknown>>;
   stop(): Promise<void>;
 }

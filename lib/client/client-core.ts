@@ -255,6 +255,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       answeredMs: () => this.#dispatcher.answeredMs,
       write: (options, decode, writeBody) =>
         refusal() ?? this.#requests.write(options, 64, decode, writeBody),
+      waitToTake: (options, sinceMs, writeBody) => this.#requests.waitToTake(options, sinceMs, writeBody),
       read: (options, decode, writeBody) => refusal() ?? this.#requests.read(options, 64, decode, writeBody),
     };
   }

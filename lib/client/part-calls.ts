@@ -32,6 +32,15 @@ export interface PartCalls {
     decode: Decode<T>,
     writeBody: (out: ByteWriter) => void,
   ) => Promise<T>;
+  /**
+   * Waits at the leader until a command has something to take, and does not send it. Resolves to false if `waitMs` is over.
+   * `sinceMs`, on the clock of `runtime`, gives the caller its place in the line.
+   */
+  readonly waitToTake: (
+    options: TakeOptions & { readonly waitMs: number },
+    sinceMs: number,
+    writeBody: (out: ByteWriter) => void,
+  ) => Promise<boolean>;
   readonly read: <T>(
     options: QueryOptions | undefined,
     decode: Decode<T>,

@@ -1,6 +1,6 @@
 import { clearInterval, setInterval } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { MAX_LEASE_MS } from '../data/queues/operations.ts';
+import { MAX_LEASE_MS } from '../data/queues/limits.ts';
 import type { Client, Job } from '../client/index.ts';
 import { CallError } from './call-error.ts';
 import { fromStored, type DaprMessage, type Metadata } from './messages.ts';

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { MAX_QUEUE_NAME_BYTES } from '../data/queues/operations.ts';
+import { MAX_QUEUE_NAME_BYTES } from '../data/queues/limits.ts';
 import type { Client, ReplicatedMap } from '../client/index.ts';
 import { CallError } from './call-error.ts';
 import { type DaprMessage, type Metadata, toStored } from './messages.ts';

@@ -47,6 +47,7 @@ function jobWith(answers: readonly (CordwoodError | null)[]): Settled {
     finishIfWanted: send('ack'),
     fail: send('fail'),
     keep,
+    renewalInMs: () => 10_000,
     lose,
   });
   return { job: job as unknown as Job, sent };
@@ -62,17 +63,17 @@ async function workOn(
   const errors: unknown[] = [];
   let error = first;
   let isTaken = false;
-  const take = (): Promise<Job | undefined> => {
+  const take = (): Promise<Job[]> => {
     const thrown = error;
     error = null;
     if (thrown !== null) return Promise.reject(thrown);
     if (isTaken) stopping.abort();
-    const taken = isTaken ? undefined : job;
+    const taken = isTaken ? [] : [job];
     isTaken = true;
     return Promise.resolve(taken);
   };
   const onError = (cause: unknown): void => void errors.push(cause);
-  await work({ take, takeMany: () => Promise.resolve([]) }, handler, { signal: stopping.signal, onError });
+  await work({ take, mostAtOnce: 1 } as never, handler, { signal: stopping.signal, onError });
   return errors;
 }
 

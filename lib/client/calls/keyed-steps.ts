@@ -143,15 +143,15 @@ export async function takeWhenReady<T>(
 }
 
 /** What a client waits to take, and since when: it keeps its place at the leader through all its attempts. */
-interface PlaceInLine {
+export interface PlaceInLine {
   readonly command: Uint8Array;
   readonly sinceMs: number;
   readonly untilMs: number;
 }
 
 /** Resolves to true when the leader calls this client, or to false when the time is over. */
-async function waitForCall(
-  calls: TakeCalls,
+export async function waitForCall(
+  calls: Pick<TakeCalls, 'runtime' | 'timeoutMs' | 'ask'>,
   { command, sinceMs, untilMs }: PlaceInLine,
   key: string,
   { signal, timeoutMs = calls.timeoutMs }: CallOptions,

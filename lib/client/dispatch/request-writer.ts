@@ -6,7 +6,7 @@ import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { decodeAnswerValue } from '../../machine/shared/answer-value.ts';
 import type { Decode } from '../calls/call.ts';
 import { faultOfCall, warnIgnored } from '../calls/check-call.ts';
-import { endOf, type TakeCalls, takeWhenReady } from '../calls/keyed-steps.ts';
+import { endOf, type TakeCalls, takeWhenReady, waitForCall } from '../calls/keyed-steps.ts';
 import { encodeBody, writeKey } from '../calls/request-body.ts';
 import type { AdminRoute } from '../calls/routes.ts';
 import type { CallOptions, CommandOptions, QueryOptions, TakeOptions } from '../options.ts';
@@ -69,11 +69,24 @@ export class RequestWriter {
       timeoutMs: settings.timeoutMs,
       // A custom machine need not refuse what the parts refuse. It gets the command itself, as a last attempt.
       end: holdings.keeps?.length === 0 ? command : endOf(command),
-      ask: (request, how) => this.admin(request, 'adminWait', how),
+      ask: this.#askLeader,
       send: (body, how, read) => this.write(how, body.length, read, (out) => out.bytes(body)),
     };
     return takeWhenReady(take, command, decode, options);
   }
+
+  /** See `PartCalls.waitToTake`. */
+  async waitToTake(
+    options: TakeOptions & { readonly waitMs: number },
+    sinceMs: number,
+    writeBody: WriteBody,
+  ): Promise<boolean> {
+    const { runtime, settings } = this.#dispatcher;
+    const place = { command: encodeBody(writeBody), sinceMs, untilMs: runtime.now() + options.waitMs };
+    return waitForCall({ runtime, timeoutMs: settings.timeoutMs, ask: this.#askLeader }, place, '', options);
+  }
+
+  readonly #askLeader: TakeCalls['ask'] = (request, options) => this.admin(request, 'adminWait', options);
 
   /** Makes a query, as `write` makes a command. */
   read<T>(

@@ -44,6 +44,8 @@ export class Sender {
   #flushScheduled = false;
   /** Bytes queued since the last flush. */
   #freshBytes = 0;
+  /** Whether the request that was sent last was the only one on the wire. */
+  #wasAlone = true;
   #wakeAt = Infinity;
   #cancelWake: (() => void) | null = null;
   #closed = false;
@@ -91,7 +93,9 @@ export class Sender {
     }
     this.#flushScheduled = true;
     this.#now = this.#runtime.now();
-    if (this.inFlight === 0) soon(this.#flushNow);
+    // Requests that have left together are answered together. What their callers send next should not be split, or it needs
+    // two commits: a worker's ack would miss the entry of the push that its handler has made.
+    if (this.inFlight === 0 && this.#wasAlone) soon(this.#flushNow);
     else this.#runtime.defer(this.#flushNow);
   }
 
@@ -119,6 +123,7 @@ export class Sender {
     if (this.#closed || connection === null || connection.channel.bufferedBytes > HIGH_WATER_BYTES) return;
     this.#now = this.#runtime.now();
     const { control, ofCallers: queues } = this.#routes;
+    const { inFlight } = this;
     let complete = this.#sendQueue(control, connection);
     for (let i = 0; i < queues.length; i++) {
       const queue = queues[(this.#firstQueue + i) % queues.length]!;
@@ -126,6 +131,7 @@ export class Sender {
     }
     // If there is more to send than fits, the queues take turns, so that no kind of call blocks the others.
     if (!complete) this.#firstQueue = (this.#firstQueue + 1) % queues.length;
+    if (this.inFlight > inFlight) this.#wasAlone = this.inFlight === 1;
     connection.flush();
   }
 

@@ -5,7 +5,8 @@ import { JobQueue } from './client/job-queue.ts';
 import { valueBytes } from '../../operations/encoded-value.ts';
 import { wordOf } from '../../operations/words.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { MAX_LEASE_MS, QUEUE_SETTINGS } from './operations.ts';
+import { MAX_LEASE_MS } from './limits.ts';
+import { QUEUE_SETTINGS } from './operations.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { whileConnected } from '../../command-line/with-client.ts';
 import {

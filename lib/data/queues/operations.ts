@@ -22,6 +22,21 @@ import {
   type Result,
   write,
 } from '../../../protocol/operations/operation.ts';
+import { AS_JSON, details, name } from './common-fields.ts';
+import {
+  MAX_DELAY_MS,
+  MAX_JOB_KEY_BYTES,
+  MAX_JOB_RATE,
+  MAX_JOBS_AT_ONCE,
+  MAX_LEASE_MS,
+  MAX_PRIORITY,
+  MAX_PROGRESS_BYTES,
+  MAX_QUEUE_NAME_BYTES,
+  MAX_REASON_BYTES,
+  MAX_TRIES,
+  MOVED_AT_ONCE,
+} from './limits.ts';
+import { lastRun, scheduleOperations } from './schedule-operations.ts';
 
 /** Operations on queues. The body of a command or query is a msgpack array that begins with one of these. */
 export const QueueOp = {
@@ -46,6 +61,7 @@ export const QueueOp = {
   pause: 87,
   resume: 88,
   takeMany: 89,
+  ackMany: 90,
   info: 91,
   queues: 92,
   failed: 93,
@@ -68,40 +84,13 @@ export const DETAILED_TAKE = 0xdc;
 /** All ops from 70 to 99 belong to the queues. */
 export const QUEUE_OPS = [70, 99] as const;
 
-export const MAX_QUEUE_NAME_BYTES = 255;
-/** Maximum length of a job's key and of the name of a group or schedule. */
-export const MAX_JOB_KEY_BYTES = 255;
-/** Maximum length of the stored reason for a job's failure. The rest is cut off. */
-export const MAX_REASON_BYTES = 4096;
-/** Maximum size of a job's progress, as msgpack. */
-const MAX_PROGRESS_BYTES = 4096;
-/** Priorities range from minus this number to this number. */
-const MAX_PRIORITY = 1000;
-/** Maximum of the limits for jobs at a time and for jobs a minute. */
-const MAX_JOB_RATE = 1_000_000_000;
-/** How long a result is kept if neither its job nor the queue says so: an hour. */
-export const DEFAULT_KEEP_RESULT_MS = 3_600_000;
 /** The states of a job. It is `done` only as long as its result is kept. */
 export const JOB_STATES = ['waiting', 'delayed', 'taken', 'failed', 'done'] as const;
-/** How the last attempt of a schedule's job has ended. */
-export const RUN_OUTCOMES = ['done', 'failed', 'cancelled'] as const;
-/** Maximum number of jobs that one command pushes, takes, retries or discards. */
-export const MAX_JOBS_AT_ONCE = 10_000;
-/** The longest delay of a job, in milliseconds: some 35 years. */
-export const MAX_DELAY_MS: number = 2 ** 40;
-/** The longest lease, in milliseconds: a week. */
-export const MAX_LEASE_MS: number = 7 * 24 * 60 * 60 * 1000;
-export const MAX_TRIES = 0x7fff;
-/** How many failed jobs a command retries or discards if it names no limit. */
-export const MOVED_AT_ONCE = 1000;
 
-const name = text('name', { max: MAX_QUEUE_NAME_BYTES, word: 'queue', help: 'name of the queue' });
 const id = integer('id', { min: 1, help: 'id of the job' });
 const token = integer('token', { help: 'what take printed after the id' });
 const key = text('key', { max: MAX_JOB_KEY_BYTES, help: 'key of the job' });
 const group = text('group', { max: MAX_JOB_KEY_BYTES, help: 'name of the group' });
-const scheduleName = text('schedule', { max: MAX_JOB_KEY_BYTES, word: 'name', help: 'name of the schedule' });
-const rule = data('rule', { names: 'none' });
 const delayMs = optional(
   time('delayMs', { max: MAX_DELAY_MS, isRounded: true, help: 'the job can be taken after this time' }),
 );
@@ -128,15 +117,6 @@ const traceparent = optional(
     help: 'the W3C trace context that workers get with the job',
   }),
 );
-const maxIdleMs = optional(
-  time('maxIdleMs', {
-    min: 1,
-    max: MAX_DELAY_MS,
-    since: 3,
-    help: 'if no worker takes its job for this long, remove the schedule, and the queue if that has no other work',
-  }),
-);
-const details = optional(flag('details', { help: 'add what monitoring needs' }));
 const lease = (help: string): Field => optional(time('leaseMs', { min: 1, max: MAX_LEASE_MS, help }));
 const takenFor = lease("the job is yours for this time; default: the queue's setting");
 const span = (field: string, min: number, help: string): Field =>
@@ -228,13 +208,6 @@ const takenJob = [
 ];
 const result = optional(value({ since: 2, word: 'result', json: 'result', help: 'the result of the job' }));
 const count = integer('count', { min: 1, max: MAX_JOBS_AT_ONCE, help: 'take up to this many jobs' });
-/** What `details` adds to a schedule. */
-const lastRun = [
-  optional(integer('lastDueMs')),
-  optional(integer('lastEndedMs')),
-  optional(text('lastOutcome', { choices: RUN_OUTCOMES })),
-  optional(integer('failures')),
-];
 /** What `details` adds to a queue. */
 const queueDetails = [
   flag('paused'),
@@ -250,7 +223,6 @@ const forAllFailed = inPieces((_, moved) => moved < MOVED_AT_ONCE);
 const notFound = 'there is no queue {name}';
 /** APIs differ in what version 0.1.0 answered about a worker's job. */
 const AT_WORKERS = { http: { isJson: true }, line: { shows: 'id', text: 'ok' } } as const;
-const AS_JSON = { http: { isJson: true } } as const;
 
 export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
   {
@@ -354,6 +326,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
         inTransactions: true,
         summary: 'say that a job is done',
         takes: [name, id, token, result],
+        includes: ['ackMany'],
         help: 'Says that a job is done, so that it is not taken again. Its result is kept for those who wait for it.',
         makesRoom: true,
         shows: 'id',
@@ -364,6 +337,12 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
         at: AT_WORKERS,
       },
     ),
+    ackMany: write([name, values({ min: 2, max: 2 * MAX_JOBS_AT_ONCE })], {
+      summary: 'acknowledge several jobs without results, each by its id and token; sent by workers',
+      since: 3,
+      makesRoom: true,
+      answers: list('left', integer('place')),
+    }),
     extend: write([name, id, token, lease('for this time from now; default: as long as before')], {
       summary: 'keep a job for longer',
       makesRoom: true,
@@ -595,71 +574,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       command: 'queue drop <name>',
       at: AS_JSON,
     }),
-    schedule: write([name, scheduleName, rule, value(), maxIdleMs], {
-      summary: 'add a job at regular times',
-      help: 'Adds a job at regular times. Prints when the next one is due.',
-      takes: [
-        name,
-        scheduleName,
-        value(),
-        optional(time('everyMs', { min: 1, max: MAX_DELAY_MS, help: 'at this interval' })),
-        optional(text('cron', { help: "minute, hour, day, month, day of the week, as '0 6 * * mon'" })),
-        optional(text('tz', { help: 'time zone of --cron, such as Europe/Berlin; default: UTC' })),
-        maxIdleMs,
-      ],
-      answers: integer('nextMs', { isNullable: true }),
-      yields: [integer('nextMs'), optional(text('warning'))],
-      shows: 'name=schedule nextMs warning',
-      text: ({ nextMs, warning }) =>
-        new Date(nextMs as number).toISOString() + (warning === undefined ? '' : `\t${warning as string}`),
-      http: 'PUT /v1/queues/:name/schedules/:schedule',
-      command: 'queue schedule <name> <schedule> <value>',
-      at: AS_JSON,
-    }),
-    unschedule: write([name, scheduleName], {
-      summary: 'end a schedule',
-      makesRoom: true,
-      confirms: 'deleted',
-      notFound: 'there is no schedule {schedule}',
-      shows: 'name=schedule deleted',
-      http: 'DELETE /v1/queues/:name/schedules/:schedule',
-      command: 'queue unschedule <name> <schedule>',
-      at: AS_JSON,
-    }),
-    schedules: read([name, details], {
-      summary: 'list the schedules',
-      help: 'Lists the schedules. The last column needs --details.',
-      answers: list('schedules', [text('name'), integer('nextMs'), data('rule'), value(), ...lastRun]),
-      run: async (operation, fields, send) => {
-        const { schedules } = (await send(operation, fields))!;
-        return { schedules: (schedules as Result[]).map(shownSchedule) };
-      },
-      yields: list('schedules', [
-        text('name'),
-        integer('nextMs'),
-        ...[time('everyMs'), text('cron'), text('tz')].map((field) => optional(field)),
-        text('due'),
-        text('rule'),
-        value(),
-        ...lastRun,
-      ]),
-      lists: 'schedules',
-      text: '{due}\t{rule}\t{name}\t{value}\t{lastOutcome}',
-      http: 'GET /v1/queues/:name/schedules',
-      command: 'queue schedules <name>',
-    }),
-    advance: write(
-      [
-        name,
-        scheduleName,
-        rule,
-        ...['lastMs', 'nextMs'].map((field) => integer(field, { max: 2 ** 48 - 1 })),
-      ],
-      {
-        summary: 'move a cron schedule on to its next time; sent by the leader',
-        since: 2,
-      },
-    ),
+    ...scheduleOperations,
   },
 );
 
@@ -681,27 +596,4 @@ export function jobFailed(job: { readonly id?: unknown; readonly reason?: unknow
 export function resultLost(job: { readonly id?: unknown; readonly reason?: unknown }): CordwoodError {
   const message = `job ${job.id as number} is done, but its result could not be kept: ${job.reason as string}`;
   return new CordwoodError('NOT_FOUND', message);
-}
-
-/** Returns the rule of a schedule, as it is sent, in the form in which it was given. */
-export function recurrenceOf(rule: unknown): Result {
-  if (typeof rule === 'number') return { everyMs: rule };
-  const [cron, tz] = [rule].flat() as string[];
-  return tz === undefined ? { cron } : { cron, tz };
-}
-
-/** Returns the rule of a schedule, as it is sent, as a text for people. */
-export function describeRule(rule: unknown): string {
-  return typeof rule === 'number' ? `${rule} ms` : ([rule].flat() as string[]).join(' ');
-}
-
-/** `due` and `rule` are texts for people. */
-function shownSchedule({ rule, value: stored, ...schedule }: Result): Result {
-  return {
-    ...schedule,
-    ...recurrenceOf(rule),
-    due: new Date(schedule['nextMs'] as number).toISOString(),
-    rule: describeRule(rule),
-    value: stored,
-  };
 }

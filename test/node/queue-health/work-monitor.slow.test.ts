@@ -51,7 +51,7 @@ t.test('a stopped worker, a handler that throws and a failing cron job', async (
       valueOf('workers', 'stopped'),
       valueOf('workers', 'good'),
     ],
-    [12, 0, 3],
+    [12, 0, 1],
   );
   t.strictSame([valueOf('done_total', 'good'), valueOf('failed_attempts_total', 'throws')], [12, 24]);
   t.ok(valueOf('oldest_waiting_seconds', 'stopped') >= 719);

@@ -1,5 +1,6 @@
 import { leavable } from '../../../client/leavable.ts';
-import { JobFeed, type JobSource } from './job-feed.ts';
+import { JobFeed } from './job-feed.ts';
+import type { JobSource } from './job-source.ts';
 import type { JobsOptions } from './job-types.ts';
 import type { Job } from './job.ts';
 
@@ -17,7 +18,12 @@ async function* jobsUntilLeft<Value>(
   options: JobsOptions,
   left: AbortSignal,
 ): AsyncGenerator<Job<Value>, void, undefined> {
-  const feed = new JobFeed(source, options);
+  let next: { resolve(job?: Job<Value>): void; reject(error: unknown): void };
+  const feed = new JobFeed(source, options, {
+    onJobs: ([job]) => next.resolve(job),
+    onStopped: () => next.resolve(),
+    onError: (error) => next.reject(error),
+  });
   const { concurrency, stopped } = feed;
   left.addEventListener('abort', () => feed.stop());
   stopped.addEventListener('abort', () => feed.onOver?.());
@@ -25,7 +31,10 @@ async function* jobsUntilLeft<Value>(
     for (;;) {
       while (feed.held >= concurrency && !stopped.aborted)
         await new Promise<void>((resolve) => (feed.onOver = resolve));
-      const [job] = await feed.next();
+      const job = await new Promise<Job<Value> | undefined>((resolve, reject) => {
+        next = { resolve, reject };
+        feed.fill(1);
+      });
       if (job === undefined) return;
       // The program that left while this job was on its way would never settle it.
       if (left.aborted) {

@@ -1,5 +1,5 @@
 import { inspect } from 'node:util';
-import { MAX_REASON_BYTES } from '../operations.ts';
+import { MAX_REASON_BYTES } from '../limits.ts';
 
 /**
  * Throw this in a handler to fail its job permanently, whatever attempts it has left.

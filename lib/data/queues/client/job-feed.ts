@@ -1,23 +1,13 @@
+import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
-import { MAX_JOBS_AT_ONCE } from '../operations.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
-import type { PartCalls } from '../../../client/part-calls.ts';
-import { isRetryable } from '../../../client/retry.ts';
 import { MAX_TIMER_MS } from '../../../util/check-options.ts';
-import { soon } from '../../../util/runtime.ts';
-import type { JobsOptions, TakeJobOptions } from './job-types.ts';
+import { FreeSlots, type SlotListener } from './free-slots.ts';
+import type { JobSource } from './job-source.ts';
+import type { JobsOptions } from './job-types.ts';
 import type { Job } from './job.ts';
 
-/** The parts of a queue and of its client that workers use. */
-export interface JobSource<Value> extends Pick<PartCalls, 'beforeClose'> {
-  take(options: TakeJobOptions): Promise<Job<Value> | undefined>;
-  takeMany(count: number, options: TakeJobOptions): Promise<Job<Value>[]>;
-}
-
-const WAIT_MS = 60_000;
-export const PAUSE_MS = 200;
 const CLOSE_GRACE_MS = 3000;
 /** How long `close` waits for jobs to be given back. Without a majority, they stay taken until their leases end. */
 const GIVE_BACK_MS = 2000;
@@ -32,38 +22,37 @@ export class JobFeed<Value> {
   readonly stopped: AbortSignal;
   /** Called whenever a job is over. */
   onOver: (() => void) | undefined;
-  readonly #source: JobSource<Value>;
-  readonly #options: TakeJobOptions;
+  /** Number of jobs that are not over. */
+  held = 0;
+  readonly #slots: FreeSlots<Value>;
+  readonly #listener: SlotListener<Value>;
   readonly #graceMs: number;
   readonly #stop = new AbortController();
-  readonly #held = new Set<Job<Value>>();
-  /** Calls of `next` and `nextBatch` that have not ended. */
-  #requests = 0;
-  /** The requests that the next command will serve together; null: each sends its own. */
-  #group: { count: number; readonly jobs: Promise<Job<Value>[]> } | null = null;
-  /** Whether the cluster is known to have `takeMany`. */
-  #canTakeMany = false;
+  /** The jobs of each answer, as long as one of them is not over. */
+  readonly #answers = new Set<{ jobs: readonly Job[] }>();
   #isClosing = false;
   #isDone = false;
   #onIdle: (() => void) | undefined;
   readonly #leaveClient: (() => void) | undefined;
 
-  constructor(source: JobSource<Value>, options: JobsOptions) {
+  constructor(source: JobSource<Value>, options: JobsOptions, listener: SlotListener<Value>) {
     assertOptions(options);
     const { concurrency = 1, closeGraceMs = CLOSE_GRACE_MS, signal, ...others } = options;
     checkWhole('concurrency', concurrency, 1);
     checkWhole('closeGraceMs', closeGraceMs, 0, MAX_TIMER_MS);
     this.concurrency = concurrency;
     this.stopped = signal === undefined ? this.#stop.signal : AbortSignal.any([signal, this.#stop.signal]);
-    this.#source = source;
-    this.#options = others;
+    this.#slots = new FreeSlots({
+      ...listener,
+      source,
+      options: others,
+      stopped: this.stopped,
+      onJobs: (jobs, slots) => this.#accept(jobs, slots),
+      onAnswer: () => this.#checkIdle(),
+    });
+    this.#listener = listener;
     this.#graceMs = closeGraceMs;
     this.#leaveClient = source.beforeClose?.(() => this.#close());
-  }
-
-  /** Number of jobs that are not over. */
-  get held(): number {
-    return this.#held.size;
   }
 
   /** Takes no more jobs. Those that it has are still renewed, and still handled at a close. */
@@ -73,88 +62,58 @@ export class JobFeed<Value> {
     this.#checkIdle();
   }
 
-  /**
-   * Takes a job, however long that takes. Resolves to none once the worker has stopped. The command is written in a
-   * microtask, so it follows an ack that the caller sends next, and shares its log entry.
-   */
-  next(): Promise<Job<Value>[]> {
-    return this.#request(
-      () => this.#takeTogether(),
-      async (options) => listOf(await this.#source.take(options)),
-    );
+  /** See `FreeSlots.fill`. */
+  fill(slots: number): void {
+    this.#slots.fill(slots);
   }
 
-  /** Like `next`, for up to `count` jobs. */
-  nextBatch(count: number): Promise<Job<Value>[]> {
-    const takeMany = (options: TakeJobOptions): Promise<Job<Value>[]> =>
-      this.#source.takeMany(count, options);
-    return this.#request(() => Promise.resolve(this.#options).then(takeMany), takeMany);
+  #accept(jobs: Job<Value>[], slots: number): void {
+    this.#hold(jobs);
+    if (!this.#isClosing) this.#listener.onJobs(jobs, slots);
+    else void giveBack(jobs).then(() => this.#listener.onStopped(slots));
   }
 
-  async #request(
-    takeNow: () => Promise<Job<Value>[]>,
-    takeLater: (options: TakeJobOptions) => Promise<Job<Value>[]>,
-  ): Promise<Job<Value>[]> {
-    const signal = this.stopped;
-    const isStopped = (): boolean => signal.aborted;
-    this.#requests++;
-    try {
-      while (!isStopped()) {
-        try {
-          // Tried first without waiting: under load there is a job.
-          let jobs = await takeNow();
-          if (jobs.length === 0) jobs = await takeLater({ ...this.#options, waitMs: WAIT_MS, signal });
-          for (const job of jobs) this.#hold(job);
-          if (this.#isClosing) await giveBack(jobs);
-          else if (jobs.length > 0) return jobs;
-        } catch (error) {
-          if (isStopped()) break;
-          if (!isRetryable(error)) throw error;
-          await sleep(PAUSE_MS, undefined, { signal }).catch(() => undefined);
-        }
+  /** The jobs of one answer share the timer for their first renewal. */
+  #hold(all: readonly Job[]): void {
+    // The renewal after a late answer may have found a job cancelled.
+    const answer = { jobs: all.filter(isOpen) };
+    let left = answer.jobs.length;
+    if (left === 0) return;
+    const onOver = (): void => {
+      this.held--;
+      if (--left === 0) {
+        clearTimeout(timer);
+        this.#answers.delete(answer);
       }
-      return [];
-    } finally {
-      this.#requests--;
-      this.#checkIdle();
-    }
-  }
-
-  /** Takes a job without waiting. Requests that are made at the same moment share one command. */
-  async #takeTogether(): Promise<Job<Value>[]> {
-    let group = this.#group;
-    if (group === null || group.count === MAX_JOBS_AT_ONCE) {
-      const jobs = new Promise<Job<Value>[]>((resolve) =>
-        soon(() => {
-          const { count } = group!;
-          if (this.#group === group) this.#group = null;
-          const source = this.#source;
-          resolve(
-            count > 1 ? source.takeMany(count, this.#options) : source.take(this.#options).then(listOf),
-          );
-        }),
-      );
-      group = { count: 0, jobs };
-      if (this.#canTakeMany) this.#group = group;
-    }
-    const place = group.count++;
-    return listOf((await group.jobs)[place]);
-  }
-
-  #hold(job: Job<Value>): void {
-    this.#canTakeMany = job.maxTries !== undefined;
-    // The renewal after a late answer may have found the job cancelled.
-    if (job.end !== null) return;
-    this.#held.add(job);
-    job.keep(() => {
-      this.#held.delete(job);
       this.onOver?.();
       this.#checkIdle();
-    });
+    };
+    const nowMs = performance.now();
+    let delayMs = Infinity;
+    for (const job of answer.jobs) {
+      job.keep(onOver);
+      delayMs = Math.min(delayMs, job.renewalInMs(nowMs));
+    }
+    const renew = (): void => {
+      // One long job must not keep the values of all others in memory.
+      answer.jobs = answer.jobs.filter(isOpen);
+      for (const job of answer.jobs) job.renew();
+    };
+    const timer = setTimeout(renew, Math.max(0, Math.floor(delayMs))).unref();
+    this.held += left;
+    this.#answers.add(answer);
+  }
+
+  #openJobs(): Job[] {
+    return [...this.#answers].flatMap(({ jobs }) => jobs.filter(isOpen));
+  }
+
+  get #isIdle(): boolean {
+    return this.held + this.#slots.takes === 0;
   }
 
   #checkIdle(): void {
-    if (this.#held.size + this.#requests > 0) return;
+    if (!this.#isIdle) return;
     this.#onIdle?.();
     if (this.#isDone) this.#leaveClient?.();
   }
@@ -166,14 +125,14 @@ export class JobFeed<Value> {
       'CLOSED',
       'the worker is closing: finish the job soon, or throw to give it back',
     );
-    for (const job of this.#held) job.interrupt(reason);
-    await this.#idleWithin(this.#held.size > 0 ? this.#graceMs : 0);
-    void giveBack([...this.#held]);
+    for (const job of this.#openJobs()) job.interrupt(reason);
+    await this.#idleWithin(this.held > 0 ? this.#graceMs : 0);
+    void giveBack(this.#openJobs());
     await this.#idleWithin(GIVE_BACK_MS);
   }
 
   async #idleWithin(ms: number): Promise<void> {
-    if (this.#held.size + this.#requests === 0 || ms === 0) return;
+    if (this.#isIdle || ms === 0) return;
     let timer: NodeJS.Timeout | undefined;
     await new Promise<void>((resolve) => {
       this.#onIdle = resolve;
@@ -189,8 +148,8 @@ export async function giveBack(jobs: readonly Job[]): Promise<void> {
   await Promise.all(open.map((job) => job.giveBack().catch(() => job.lose())));
 }
 
-function listOf<Value>(job: Job<Value> | undefined): Job<Value>[] {
-  return job === undefined ? [] : [job];
+function isOpen(job: Job): boolean {
+  return job.end === null;
 }
 
 export function checkWhole(name: string, given: number, min: number, max: number = Infinity): void {

@@ -1,23 +1,11 @@
-import { performance } from 'node:perf_hooks';
 import { isDeepStrictEqual } from 'node:util';
-import { Status } from '../../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import type { Fields, Operation, Result as Row } from '../../../../protocol/operations/operation.ts';
-import {
-  DEFAULT_KEEP_RESULT_MS,
-  jobFailed,
-  MAX_JOBS_AT_ONCE,
-  QUEUE_SETTINGS,
-  DETAILED_TAKE,
-  QueueOp,
-  Queues,
-  recurrenceOf,
-  resultLost,
-} from '../operations.ts';
+import { DEFAULT_KEEP_RESULT_MS, MAX_JOBS_AT_ONCE } from '../limits.ts';
+import { jobFailed, QUEUE_SETTINGS, QueueOp, Queues, resultLost } from '../operations.ts';
+import { recurrenceOf } from '../schedule-operations.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { nextTimeOf, type Recurrence, ruleOf, warningOf } from '../state/schedules/recurrence.ts';
-import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
-import { eachElement } from '../../../machine/shared/operation-codec.ts';
 import {
   assertKnown,
   callback,
@@ -27,7 +15,6 @@ import {
   signal as abortSignal,
 } from '../../../util/check-options.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
-import { assertOptions } from '../../../client/calls/check-call.ts';
 import { refusalOf } from '../../../client/calls/check-call.ts';
 import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
 import {
@@ -43,10 +30,10 @@ import {
 } from '../../../client/part-calls.ts';
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import { retry } from '../../../client/retry.ts';
-import { Cancellations } from './cancellations.ts';
 import { consume } from './consume.ts';
-import { checkWhole, type JobSource } from './job-feed.ts';
-import { Job, type TakenJob } from './job.ts';
+import { checkWhole } from './job-feed.ts';
+import { JobSource } from './job-source.ts';
+import type { Job } from './job.ts';
 import { hasRules, PUSH_OPTIONS, pushFields, wholeMs } from './push-options.ts';
 import type {
   FailedJob,
@@ -72,10 +59,9 @@ import { isTracing } from '../../../util/open-telemetry.ts';
 /** How long one question for news about a job waits. */
 const NEWS_MS = 30_000;
 const decodeId = decoderOf<number>(Queues.push);
-/** The options that are fields of a push or a take. */
+/** The options that are fields of a push. */
 const OF_PUSH = new Set(PUSH_OPTIONS);
 const OF_SCHEDULE = new Set(['maxIdleMs']);
-const OF_TAKE = new Set(['leaseMs']);
 const NO_OPTIONS: PushOptions = {};
 const JOB_IS_OVER = new Set(['JOB_FAILED', 'NOT_FOUND']);
 const RESULT_RULES: Rules<ResultOptions> = {
@@ -99,7 +85,7 @@ const RESULT_RULES: Rules<ResultOptions> = {
 export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   readonly name: string;
   readonly #calls: PartCalls;
-  #cancellations: Cancellations | undefined;
+  #taker: JobSource<Value> | undefined;
 
   /** @internal Use `client.queue`. */
   constructor(calls: PartCalls, name: string) {
@@ -229,13 +215,13 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
    * queue does not exist yet.
    */
   async take(options?: TakeJobOptions): Promise<Job<Value> | undefined> {
-    return (await this.#lease(undefined, options))[0];
+    return (await this.#source.take(undefined, options))[0];
   }
 
   /** Like `take`, for up to `count` jobs with one command. Large jobs come in smaller numbers. */
   async takeMany(count: number, options?: TakeJobOptions): Promise<Job<Value>[]> {
     checkWhole('count', count, 1, MAX_JOBS_AT_ONCE);
-    return this.#lease(count, options);
+    return this.#source.take(count, options);
   }
 
   /**
@@ -410,50 +396,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   }
 
   get #source(): JobSource<Value> {
-    return {
-      take: (options) => this.take(options),
-      takeMany: (count, options) => this.takeMany(count, options),
-      beforeClose: this.#calls.beforeClose,
-    };
-  }
-
-  /** Sends `take`, or with a count `takeMany`. They are written by hand, because every job takes this path. */
-  async #lease(count: number | undefined, options: TakeJobOptions | undefined): Promise<Job<Value>[]> {
-    assertOptions(options);
-    const leaseMs = options?.leaseMs;
-    let sentMs = performance.now();
-    const taken = await this.#calls.write(
-      withoutFields(options, OF_TAKE),
-      (status, bytes, start, end, ageMs) => {
-        // The lease begins neither before the wait nor with the answer, but when the command runs.
-        if (ageMs !== undefined) sentMs = performance.now() - ageMs;
-        if (status === Status.empty) return [];
-        if (status !== Status.ok) throw machineError(status, bytes, start, end);
-        if (count === undefined) return [decodeOrKeep(bytes, start, end) as TakenJob];
-        // One by one, so that the deepest value that can be pushed can also be taken.
-        const all: TakenJob[] = [];
-        eachElement(bytes, start, end, (from, to) => all.push(decodeOrKeep(bytes, from, to) as TakenJob));
-        return all;
-      },
-      (out) => {
-        if (typeof this.name !== 'string') throw new TypeError('the name of a queue must be a string');
-        const length = 2 + Number(count !== undefined) + Number(leaseMs !== undefined);
-        // A repeat is recognized by its bytes, so with a key they stay those of earlier versions and of other APIs.
-        if (count !== undefined || (options as CommandOptions | undefined)?.idempotencyKey !== undefined)
-          out.u8(0x90 | length);
-        else out.u8(DETAILED_TAKE).u8(0).u8(length);
-        writeValue(out.u8(count === undefined ? QueueOp.take : QueueOp.takeMany), this.name);
-        if (count !== undefined) writeValue(out, count);
-        if (leaseMs !== undefined) writeValue(out, leaseMs);
-      },
-    );
-    const cancellations = (this.#cancellations ??= new Cancellations(this.#calls, this.name));
-    const jobs = taken.map((one) => new Job<Value>(this.#calls, this.name, one, sentMs, cancellations));
-    // A late answer, as after a failover, does not show how much of the lease is left. If this fails, the signal of the
-    // job aborts in time.
-    if (options?.waitMs !== undefined && jobs.some((job) => job.isRenewalDue))
-      await Promise.allSettled(jobs.map((job) => job.extend()));
-    return jobs;
+    return (this.#taker ??= new JobSource(this.#calls, this.name));
   }
 
   #push(

@@ -165,7 +165,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
     this.#endMs = reachesLimit ? Infinity : sentMs + extendedMs * (1 - SAFETY);
     if (this.#endMs >= earlierEndMs) return;
     // The timers of the longer lease would fire when another worker has the job already.
-    if (this.#renewal !== undefined) this.#renewLater();
+    if (this.#onOver !== undefined) this.#renewLater();
     if (this.#timer === undefined) return;
     clearTimeout(this.#timer);
     this.#timer = undefined;
@@ -217,7 +217,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
     return this.#queue;
   }
 
-  /** @internal A transaction has acknowledged the job. */
+  /** @internal A transaction, or a command for several jobs, has acknowledged the job. */
   markSettled(): void {
     this.#end('settled');
   }
@@ -264,18 +264,27 @@ export class Job<Value = unknown> implements AsyncDisposable {
     return this.#wasAsked;
   }
 
-  /** @internal Whether the answer to the take came so late that the first renewal is due. */
-  get isRenewalDue(): boolean {
-    return this.#leftMs() < this.#leaseMs * (1 - SAFETY - 1 / RENEWALS);
+  /** @internal How long until a third of the lease is over; negative if the answer to the take came later than that. */
+  renewalInMs(nowMs: number): number {
+    const leftMs = Math.min(this.#endMs, this.#limitMs) - nowMs;
+    return Math.min(this.#leaseMs / RENEWALS, leftMs - this.#leaseMs * (1 - SAFETY - 1 / RENEWALS));
   }
 
-  /** @internal Renews the lease until the job is over, also if its lease ends anyway. Then it calls `onOver`. */
-  keep(onOver?: () => void): void {
+  /**
+   * @internal Calls `onOver` when the job is over. The caller must call `renew` after `renewalInMs`: most jobs are over before that, and need no timer of their own.
+   */
+  keep(onOver: () => void): void {
     this.#onOver = onOver;
-    const isLate = this.isRenewalDue;
-    this.#renewLater(isLate ? 0 : undefined);
-    // Most jobs are over before their first renewal, and need no timer for their end.
-    if (isLate) this.#watch();
+  }
+
+  /** @internal Renews the lease now, and from then on until the job is over, also if its lease ends anyway. */
+  renew(): void {
+    if (this.#state !== null) return;
+    clearTimeout(this.#renewal);
+    const again = (): void => this.#renewLater();
+    // If this fails, the signal of the job aborts in time.
+    this.extend().then(again, again);
+    this.#watch();
   }
 
   /** @internal Ends the job for this worker, and aborts its signal. */
@@ -323,15 +332,10 @@ export class Job<Value = unknown> implements AsyncDisposable {
     }
   }
 
-  #renewLater(delayMs = this.#leaseMs / RENEWALS): void {
+  #renewLater(): void {
     if (this.#state !== null) return;
-    const again = (): void => this.#renewLater();
     clearTimeout(this.#renewal);
-    this.#renewal = setTimeout(() => {
-      // If this fails, the signal of the job aborts in time.
-      this.extend().then(again, again);
-      this.#watch();
-    }, delayMs).unref();
+    this.#renewal = setTimeout(() => this.renew(), this.#leaseMs / RENEWALS).unref();
   }
 
   #leftMs(): number {

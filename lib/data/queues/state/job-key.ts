@@ -1,5 +1,5 @@
 import { viewOf } from '../../../../protocol/byte-writer.ts';
-import { MAX_JOB_KEY_BYTES } from '../operations.ts';
+import { MAX_JOB_KEY_BYTES } from '../limits.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { get48, set48 } from '../../../machine/shared/due-times.ts';
 

@@ -1,4 +1,4 @@
-import type { RUN_OUTCOMES } from '../operations.ts';
+import type { RUN_OUTCOMES } from '../schedule-operations.ts';
 import type { JobCursor } from './job-cursor.ts';
 import { JOB_AT, KEY_END, type Text } from './job-key.ts';
 import type { JobStore } from './job-store.ts';

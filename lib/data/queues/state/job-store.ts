@@ -1,5 +1,5 @@
 import { ByteWriter, getU64, setU64 } from '../../../../protocol/byte-writer.ts';
-import { MAX_TRIES } from '../operations.ts';
+import { MAX_TRIES } from '../limits.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { cleared, JobCursor } from './job-cursor.ts';

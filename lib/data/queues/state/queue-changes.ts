@@ -1,6 +1,7 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import { MOVED_AT_ONCE, QueueOp } from '../operations.ts';
+import { MOVED_AT_ONCE } from '../limits.ts';
+import { QueueOp } from '../operations.ts';
 import { writeNil, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
 import type { ChangeMeta, TickMeta } from '../../../machine/state-machine.ts';
@@ -89,6 +90,9 @@ export class QueueChanges {
       case QueueOp.drop:
         this.#jobs.dropQueue(job);
         break;
+      case QueueOp.ackMany:
+        if (command.values.number % 2 === 1) return command.refuse(out, 'Each job needs an id and a token.');
+        return this.#workers.ackMany(job, command, bytes, out, meta.timeMs);
       case QueueOp.ack:
       case QueueOp.extend:
       case QueueOp.progress:

@@ -14,7 +14,7 @@ interface Asked {
 
 /**
  * Describes the queues for monitoring, with the query that clients use. A worker is known only while it waits for a job or
- * has one, so `workers` counts each slot of its `concurrency`.
+ * has one, so `workers` counts it once for its wait and once for each job.
  */
 export function* reportQueues(
   part: Asked,

@@ -1,8 +1,11 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
-import { Status } from '../../../../protocol/constants.ts';
-import { DEFAULT_KEEP_RESULT_MS, QueueOp } from '../operations.ts';
+import { Limits, Status } from '../../../../protocol/constants.ts';
+import { DEFAULT_KEEP_RESULT_MS, MAX_BATCH_BYTES } from '../limits.ts';
+import { QueueOp } from '../operations.ts';
 import {
+  msgpackEnd,
   patchWideArrayHeader,
+  readUint,
   writeArrayHeader,
   writeNil,
   writeUint,
@@ -11,7 +14,7 @@ import {
 import { refuseWith } from '../../../machine/shared/refusals.ts';
 import type { ChangeMeta } from '../../../machine/state-machine.ts';
 import type { JobCursor } from './job-cursor.ts';
-import { UNGROUPED } from './job-key.ts';
+import { JOB_IDS_END, UNGROUPED } from './job-key.ts';
 import { type JobMoves, maxTriesOf } from './job-moves.ts';
 import type { JobStore } from './job-store.ts';
 import { FULL, refuse, writeTextOrNil, writeUintOrNil } from './queue-answers.ts';
@@ -20,8 +23,6 @@ import { Head, State } from './queue-head.ts';
 
 const NO_TRACE = new Uint8Array(0);
 const NIL = Uint8Array.of(0xc0);
-/** `takeMany` adds no further job to an answer of this size. It affects results, so it must never change. */
-const MAX_BATCH_BYTES = 256 * 1024;
 
 /** Carries out the commands of workers. Each method takes a cursor that points to the queue. */
 export class WorkerCommands {
@@ -111,6 +112,38 @@ export class WorkerCommands {
       extras.note({ progress: bytes.subarray(command.value.start, command.value.end) });
     }
     writeUintOrNil(out, nextMs);
+    return Status.ok;
+  }
+
+  /**
+   * Acknowledges each of the jobs that the worker still has, and whose result nobody wants. Writes the places of the others,
+   * for which `ack` has more to do or to say.
+   */
+  ackMany(
+    job: JobCursor,
+    { values }: QueueCommand,
+    bytes: Uint8Array,
+    out: ByteWriter,
+    nowMs: number,
+  ): number {
+    const jobs = this.#jobs;
+    const start = out.position;
+    writeWideArrayHeader(out, 0);
+    let left = 0;
+    for (let place = 0, at = values.start; 2 * place + 1 < values.number; place++) {
+      const id = readUint(bytes, at, values.end);
+      at = msgpackEnd(bytes, at, values.end, Limits.maxValueDepth);
+      const token = readUint(bytes, at, values.end);
+      at = msgpackEnd(bytes, at, values.end, Limits.maxValueDepth);
+      job.key.id = id > 0 && id < JOB_IDS_END ? id : 0;
+      if (jobs.read(job, State.taken) && job.token === token && jobs.keepResultMsOf(job) === 0)
+        this.#moves.finish(job, nowMs);
+      else {
+        writeUint(out, place);
+        left++;
+      }
+    }
+    patchWideArrayHeader(out, start, left);
     return Status.ok;
   }
 

@@ -19,6 +19,7 @@ const calls: PartCalls = {
   runtime: systemRuntime,
   turnNow: () => systemRuntime.now(),
   answeredMs: () => systemRuntime.now(),
+  waitToTake: () => Promise.resolve(false),
   write: async (options, decode, write) => {
     const { status, body } = await client.command(bodyOf(write), options);
     return decode(status, body, 0, body.length);

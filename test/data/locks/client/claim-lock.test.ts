@@ -18,6 +18,7 @@ async function claim(waitMs: number, answerMs: number[] = []): Promise<[GrantedC
     runtime: { ...systemRuntime, now: () => nowMs },
     turnNow: () => TURN_BEGAN_MS,
     answeredMs: () => nowMs,
+    waitToTake: () => Promise.resolve(false),
     write: async (_options, decode, writeBody) => {
       writeBody(new ByteWriter());
       nowMs += answerMs[asked++] ?? 0;
@@ -49,6 +50,7 @@ t.test('a wait without a limit lasts for months', async (t) => {
     runtime: { ...systemRuntime, now: () => nowMs },
     turnNow: () => nowMs,
     answeredMs: () => nowMs,
+    waitToTake: () => Promise.resolve(false),
     write: async (_options, decode) => {
       const isFree = nowMs >= 100 * DAY_MS;
       if (!isFree) nowMs += DAY_MS;

@@ -4,10 +4,13 @@ import t, { type Test } from 'tap';
 import type { PartCalls } from '../../../../lib/client/part-calls.ts';
 import { Job } from '../../../../lib/data/queues/client/job.ts';
 import { consume } from '../../../../lib/data/queues/client/consume.ts';
+import type { JobSource } from '../../../../lib/data/queues/client/job-source.ts';
 import { work } from '../../../../lib/data/queues/client/work.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 
-const takeMany = (): Promise<never> => Promise.reject(new Error('jobs of level 2 are taken one by one'));
+/** A queue that always has the job which `next` makes. */
+const sourceOf = (next: () => Job): JobSource<unknown> =>
+  ({ take: async () => [next()], mostAtOnce: 1 }) as unknown as JobSource<unknown>;
 
 type Timer = { readonly run: () => void; readonly ms: number; unref(): Timer };
 
@@ -47,9 +50,7 @@ t.test('jobs that were handed on are renewed after their loop is left', async (t
   const callsOf = (id: number): PartCalls =>
     ({ write: async () => written.push(id) && 30_000 }) as unknown as PartCalls;
   let id = 0;
-  const queue = {
-    take: async () => new Job(callsOf(++id), 'mail', [id, 2, 1, 30_000, 'a'], performance.now()),
-  };
+  const queue = sourceOf(() => new Job(callsOf(++id), 'mail', [id, 2, 1, 30_000, 'a'], performance.now()));
   const renewed = async (): Promise<number[]> => {
     written.length = 0;
     fire(timers, 10_000);
@@ -57,8 +58,7 @@ t.test('jobs that were handed on are renewed after their loop is left', async (t
     return written.toSorted((a, b) => a - b);
   };
   const handedOn: Job[] = [];
-  for await (const job of consume({ ...queue, takeMany }, { concurrency: 2 }))
-    if (handedOn.push(job) === 2) break;
+  for await (const job of consume(queue, { concurrency: 2 })) if (handedOn.push(job) === 2) break;
   t.strictSame(await renewed(), [1, 2]);
   t.strictSame(await renewed(), [1, 2]);
 });
@@ -72,9 +72,9 @@ t.test('a lease that is renewed while its job is acknowledged is not renewed aga
     });
   const calls = { write } as unknown as PartCalls;
   const taken = [1, 2, 1, 30_000, 'a'] as const;
-  const queue = { take: async () => new Job(calls, 'mail', taken, performance.now()) };
+  const queue = sourceOf(() => new Job(calls, 'mail', taken, performance.now()));
   const stop = new AbortController();
-  for await (const job of consume({ ...queue, takeMany }, stop)) {
+  for await (const job of consume(queue, stop)) {
     const acknowledged = job.ack();
     fire(timers, 10_000);
     t.equal(sent.length, 2);
@@ -96,7 +96,11 @@ t.test('a job whose worker has lost its right is not kept', async (t) => {
   const stop = new AbortController();
   const errors: unknown[] = [];
   const onError = (error: unknown): void => void errors.push(error);
-  await work({ take: async () => job, takeMany }, () => stop.abort(), { signal: stop.signal, onError });
+  await work(
+    sourceOf(() => job),
+    () => stop.abort(),
+    { signal: stop.signal, onError },
+  );
   t.match(errors, [{ code: 'UNAUTHORIZED' }, { code: 'UNAUTHORIZED' }]);
   t.equal(job.isOver, true);
 });
@@ -105,7 +109,10 @@ t.test('a job that cannot be failed at the end of its block is not renewed eithe
   const timers = fakeTimers(t);
   const write = (): Promise<never> => Promise.reject(new CordwoodError('TIMEOUT', 'no answer'));
   const job = new Job({ write } as unknown as PartCalls, 'mail', [1, 2, 1, 30_000, 'a'], performance.now());
-  job.keep();
+  await consume(
+    sourceOf(() => job),
+    {},
+  ).next();
   await job[Symbol.asyncDispose]();
   t.strictSame([job.isOver, timers.size], [true, 0]);
 });
@@ -114,7 +121,11 @@ t.test('a job whose answer came late is renewed at once', async (t) => {
   const timers = fakeTimers(t);
   let renewals = 0;
   const calls = { write: async () => ++renewals && 30_000 } as unknown as PartCalls;
-  new Job(calls, 'mail', [1, 2, 1, 30_000, 'a'], performance.now() - 18_000).keep();
+  const job = new Job(calls, 'mail', [1, 2, 1, 30_000, 'a'], performance.now() - 18_000);
+  await consume(
+    sourceOf(() => job),
+    {},
+  ).next();
   fire(timers, 0);
   t.equal(renewals, 1);
   await new Promise(setImmediate);

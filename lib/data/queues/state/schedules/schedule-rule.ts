@@ -1,4 +1,4 @@
-import { MAX_DELAY_MS } from '../../operations.ts';
+import { MAX_DELAY_MS } from '../../limits.ts';
 import { decodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import { Cron } from './cron.ts';
 

@@ -1,5 +1,5 @@
 import type { ByteWriter } from '../../../../../protocol/byte-writer.ts';
-import { RUN_OUTCOMES } from '../../operations.ts';
+import { RUN_OUTCOMES } from '../../schedule-operations.ts';
 import type { KeyedStore } from '../../../../bytes/keyed/keyed-store.ts';
 import { writeNil, writeText, writeUint } from '../../../../bytes/msgpack-in-place.ts';
 import type { JobCursor } from '../job-cursor.ts';

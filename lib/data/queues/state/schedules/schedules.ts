@@ -1,6 +1,6 @@
 import { ByteWriter, getU64, setU64 } from '../../../../../protocol/byte-writer.ts';
 import { Limits } from '../../../../../protocol/constants.ts';
-import { describeRule } from '../../operations.ts';
+import { describeRule } from '../../schedule-operations.ts';
 import { decodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import {
   msgpackEnd,

@@ -1,0 +1,130 @@
+import { setTimeout as sleep } from 'node:timers/promises';
+import { isRetryable } from '../../../client/retry.ts';
+import { soon } from '../../../util/runtime.ts';
+import type { JobSource } from './job-source.ts';
+import type { TakeJobOptions } from './job-types.ts';
+import type { Job } from './job.ts';
+
+export const PAUSE_MS = 200;
+
+/** Is told what has become of free slots. Each slot is in one call of `onJobs`, `onStopped` or `onError`. */
+export interface SlotListener<Value> {
+  /** Each slot gets up to this many jobs. Default: one. */
+  readonly batchSize?: number | undefined;
+  /** Commands that it sends come before the next take, in the same entry of the log. */
+  readonly beforeTake?: () => void;
+  readonly onJobs: (jobs: Job<Value>[], slots: number) => void;
+  readonly onStopped: (slots: number) => void;
+  /** Another attempt would not help. */
+  readonly onError: (error: unknown, slots: number) => void;
+}
+
+export interface FreeSlotsDeps<Value> extends SlotListener<Value> {
+  readonly source: JobSource<Value>;
+  readonly options: TakeJobOptions;
+  /** Aborts when no more jobs are taken. */
+  readonly stopped: AbortSignal;
+  /** Called whenever `takes` has dropped. */
+  readonly onAnswer: () => void;
+}
+
+/**
+ * Fills the free slots of one worker. Those that become free together share a command. Those that find no job share one
+ * wait at the leader, so an idle worker costs the same whatever its concurrency is.
+ */
+export class FreeSlots<Value> {
+  /** Commands that have no answer yet. */
+  takes = 0;
+  readonly #deps: FreeSlotsDeps<Value>;
+  /** Slots that have just become free. */
+  #fresh = 0;
+  /** Slots that have found no job. As long as there are any, the worker waits at the leader. */
+  #idle = 0;
+  #isWaiting = false;
+  /** Since when the worker has waited without getting a job; null: it has not. So it keeps its place in the line. */
+  #sinceMs: number | null = null;
+
+  constructor(deps: FreeSlotsDeps<Value>) {
+    this.#deps = deps;
+  }
+
+  /** Takes jobs for these slots, however long that takes. The command is written in a microtask. */
+  fill(slots: number): void {
+    if (this.#fresh === 0) soon(this.#fillFresh);
+    this.#fresh += slots;
+  }
+
+  readonly #fillFresh = (): void => {
+    const { source, beforeTake } = this.#deps;
+    // One idle slot stays, so that the worker has room if the leader calls it. Otherwise the job would lie there until the
+    // leader gives up on this worker.
+    const joining = source.mostAtOnce > 1 ? Math.max(0, this.#idle - 1) : 0;
+    const slots = this.#fresh + joining;
+    this.#idle -= joining;
+    this.#fresh = 0;
+    beforeTake?.();
+    this.#takeFor(slots);
+  };
+
+  /** Sends as few commands as can fill these slots. */
+  #takeFor(slots: number): void {
+    const { source, batchSize = 1, stopped, onStopped } = this.#deps;
+    const share = Math.max(1, Math.floor(source.mostAtOnce / batchSize));
+    if (stopped.aborted) onStopped(slots);
+    else for (let left = slots; left > 0; left -= share) void this.#take(Math.min(left, share));
+  }
+
+  async #take(slots: number): Promise<void> {
+    const { source, options, batchSize, onJobs, onAnswer } = this.#deps;
+    const count = batchSize === undefined && slots === 1 ? undefined : slots * (batchSize ?? 1);
+    let jobs: Job<Value>[];
+    this.takes++;
+    try {
+      jobs = await source.take(count, options, true);
+    } catch (error) {
+      this.takes--;
+      onAnswer();
+      return this.#recover(slots, error);
+    }
+    const filled = Math.ceil(jobs.length / (batchSize ?? 1));
+    this.#idle += slots - filled;
+    if (filled > 0) {
+      this.#sinceMs = null;
+      onJobs(jobs, filled);
+    }
+    this.takes--;
+    onAnswer();
+    if (this.#idle > 0 && !this.#isWaiting) void this.#wait();
+  }
+
+  async #wait(): Promise<void> {
+    const { source, options, stopped } = this.#deps;
+    const sinceMs = (this.#sinceMs ??= source.nowMs);
+    this.#isWaiting = true;
+    try {
+      for (let isCalled = false; !isCalled && !stopped.aborted;)
+        isCalled = await source.waitForJob({ ...options, signal: stopped }, sinceMs);
+    } catch (error) {
+      return this.#recover(this.#endWait(Infinity), error);
+    }
+    // If each slot needs a command of its own, most of them would be sent in vain. The others are called next.
+    this.#takeFor(this.#endWait(stopped.aborted ? Infinity : source.mostAtOnce));
+  }
+
+  /** Returns how many slots are no longer idle. */
+  #endWait(most: number): number {
+    const slots = Math.min(this.#idle, most);
+    this.#idle -= slots;
+    this.#isWaiting = false;
+    return slots;
+  }
+
+  async #recover(slots: number, error: unknown): Promise<void> {
+    const { stopped, onError } = this.#deps;
+    // Idle slots whose turn was to follow this command have no wait that would end for them.
+    if (!this.#isWaiting) slots += this.#endWait(Infinity);
+    if (!stopped.aborted && !isRetryable(error)) return onError(error, slots);
+    await sleep(PAUSE_MS, undefined, { signal: stopped }).catch(() => undefined);
+    this.#takeFor(slots);
+  }
+}

@@ -1,0 +1,123 @@
+import { performance } from 'node:perf_hooks';
+import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { Status } from '../../../../protocol/constants.ts';
+import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import type { Decode } from '../../../client/calls/call.ts';
+import { assertOptions } from '../../../client/calls/check-call.ts';
+import type { CommandOptions } from '../../../client/options.ts';
+import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
+import { decodeAnswerValue, decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
+import { eachElement } from '../../../machine/shared/operation-codec.ts';
+import { MAX_BATCH_BYTES, MAX_JOBS_AT_ONCE } from '../limits.ts';
+import { DETAILED_TAKE, QueueOp } from '../operations.ts';
+import { Cancellations } from './cancellations.ts';
+import type { TakeJobOptions } from './job-types.ts';
+import { Job, type TakenJob } from './job.ts';
+
+const OF_TAKE = new Set(['leaseMs']);
+const WAIT_MS = 60_000;
+const decodePlaces = decodeAnswerValue as Decode<number[]>;
+
+/** Takes and acknowledges the jobs of one queue. Its commands are written by hand, because every job takes this path. */
+export class JobSource<Value> {
+  /**
+   * How many jobs one command can bring, judged by the size of the last ones. It is 1 until the cluster is known to have
+   * `takeMany`.
+   */
+  mostAtOnce = 1;
+  readonly beforeClose: PartCalls['beforeClose'];
+  readonly #calls: PartCalls;
+  readonly #queue: string;
+  readonly #cancellations: Cancellations;
+
+  constructor(calls: PartCalls, queue: string) {
+    this.beforeClose = calls.beforeClose;
+    this.#calls = calls;
+    this.#queue = queue;
+    this.#cancellations = new Cancellations(calls, queue);
+  }
+
+  /** The clock of `waitForJob`. */
+  get nowMs(): number {
+    return this.#calls.runtime.now();
+  }
+
+  /**
+   * Sends `take`, or with a count `takeMany`.
+   *
+   * @param renewsLate whether leases are renewed first if the answer comes late, as after a failover. It then does not
+   *   show how much of them is left.
+   */
+  async take(
+    count: number | undefined,
+    options: TakeJobOptions | undefined,
+    renewsLate: boolean = options?.waitMs !== undefined,
+  ): Promise<Job<Value>[]> {
+    assertOptions(options);
+    let sentMs = performance.now();
+    const jobs = await this.#calls.write(
+      withoutFields(options, OF_TAKE),
+      (status, bytes, start, end, ageMs) => {
+        // The lease begins neither before the wait nor with the answer, but when the command runs.
+        if (ageMs !== undefined) sentMs = performance.now() - ageMs;
+        if (status === Status.empty) return [];
+        if (status !== Status.ok) throw machineError(status, bytes, start, end);
+        const all: Job<Value>[] = [];
+        // One by one, so that the deepest value that can be pushed can also be taken.
+        if (count === undefined) all.push(this.#jobOf(bytes, start, end, sentMs));
+        else eachElement(bytes, start, end, (from, to) => all.push(this.#jobOf(bytes, from, to, sentMs)));
+        const fitting = Math.floor((MAX_BATCH_BYTES * all.length) / (end - start));
+        this.mostAtOnce =
+          all[0]!.maxTries === undefined ? 1 : Math.max(1, Math.min(fitting, MAX_JOBS_AT_ONCE));
+        return all;
+      },
+      (out) => this.#writeTake(out, count, options),
+    );
+    if (!renewsLate) return jobs;
+    const nowMs = performance.now();
+    // If this fails, the signal of the job aborts in time.
+    if (jobs.some((job) => job.renewalInMs(nowMs) < 0))
+      await Promise.allSettled(jobs.map((job) => job.extend()));
+    return jobs;
+  }
+
+  /** Waits until the leader says that there is a job, and takes none. Resolves to false after a minute without one. */
+  waitForJob(options: TakeJobOptions, sinceMs: number): Promise<boolean> {
+    const { signal, timeoutMs } = options;
+    // Whatever their leases are, all workers of a queue send the same command, and so stand in one line.
+    return this.#calls.waitToTake({ signal, timeoutMs, waitMs: WAIT_MS }, sinceMs, (out) =>
+      this.#writeTake(out, undefined, undefined),
+    );
+  }
+
+  /** Acknowledges jobs without results. Resolves to the places of those that need an `ack` of their own. */
+  ackMany(jobs: readonly Job<Value>[]): Promise<number[]> {
+    return this.#calls.write(undefined, decodePlaces, (out) => {
+      writeValue(out.u8(0x93).u8(QueueOp.ackMany), this.#queue);
+      writeArrayHeader(out, 2 * jobs.length);
+      for (const { id, token } of jobs) {
+        writeUint(out, id);
+        writeUint(out, token);
+      }
+    });
+  }
+
+  #jobOf(bytes: Uint8Array, start: number, end: number, sentMs: number): Job<Value> {
+    const taken = decodeOrKeep(bytes, start, end) as TakenJob;
+    return new Job(this.#calls, this.#queue, taken, sentMs, this.#cancellations);
+  }
+
+  #writeTake(out: ByteWriter, count: number | undefined, options: TakeJobOptions | undefined): void {
+    if (typeof this.#queue !== 'string') throw new TypeError('the name of a queue must be a string');
+    const leaseMs = options?.leaseMs;
+    const length = 2 + Number(count !== undefined) + Number(leaseMs !== undefined);
+    // A repeat is recognized by its bytes, so with a key they stay those of earlier versions and of other APIs.
+    if (count !== undefined || (options as CommandOptions | undefined)?.idempotencyKey !== undefined)
+      out.u8(0x90 | length);
+    else out.u8(DETAILED_TAKE).u8(0).u8(length);
+    writeValue(out.u8(count === undefined ? QueueOp.take : QueueOp.takeMany), this.#queue);
+    if (count !== undefined) writeValue(out, count);
+    if (leaseMs !== undefined) writeValue(out, leaseMs);
+  }
+}
