@@ -147,7 +147,12 @@ async function runPair(name: string, loaders: Loaders, from: number, to: number)
     // Each operation has code of its own, which V8 would otherwise compile during the first round.
     for (const [operation, load] of new Map(loads.map((one) => [one.operation, one])))
       if (operation !== 'push')
-        await measure(cluster, loaders, disk, `heat-${operation}`, { ...load, ratePerS: 0, warmS, measureS: warmS });
+        await measure(cluster, loaders, disk, `heat-${operation}`, {
+          ...load,
+          ratePerS: 0,
+          warmS,
+          measureS: warmS,
+        });
   }
   const sides = [
     [commit, theirs],

@@ -93,7 +93,8 @@ try {
       await disk.settled();
       const { figures, longestMs } = await measure(store, args.number('secs', 0.01));
       own.push(figures);
-      if (args.flag('json')) process.stdout.write(`${JSON.stringify({ peer: store.name, figures, longestMs })}\n`);
+      if (args.flag('json'))
+        process.stdout.write(`${JSON.stringify({ peer: store.name, figures, longestMs })}\n`);
     }
 } finally {
   for (const store of turns.keys()) await store.stop();
@@ -155,7 +156,9 @@ async function startRedis(name: string): Promise<Store | Absent> {
   const started = await startSyncedRedis(path.join(directory, name));
   if (started === null) return { name, why: NO_REDIS };
   const { server, port } = started;
-  const redis = new (createRequire(file)('ioredis') as Redis)(port, '127.0.0.1', { enableAutoPipelining: true });
+  const redis = new (createRequire(file)('ioredis') as Redis)(port, '127.0.0.1', {
+    enableAutoPipelining: true,
+  });
   return {
     name,
     put: (key, bytes) => redis.set(key, bytes),

@@ -38,7 +38,8 @@ interface Channel {
 /** Three nodes with one quorum queue, and a port mapper of their own. Everything listens on loopback only. */
 export async function startRabbitMq(directory: string): Promise<JobBroker | Absent> {
   const epmd = installed('epmd');
-  if (epmd === null || !existsSync(SERVER)) return { name: NAME, why: 'not installed (Debian: rabbitmq-server)' };
+  if (epmd === null || !existsSync(SERVER))
+    return { name: NAME, why: 'not installed (Debian: rabbitmq-server)' };
   const file = npmPeer('amqplib/package.json');
   if (file === null) return { name: NAME, why: NOT_INSTALLED };
   const amqp = createRequire(file)('amqplib') as Amqp;
@@ -87,7 +88,13 @@ export async function startRabbitMq(directory: string): Promise<JobBroker | Abse
   };
 }
 
-function startNode(home: string, node: number, port: number, peerPort: number, mapperPort: number): PeerProcess {
+function startNode(
+  home: string,
+  node: number,
+  port: number,
+  peerPort: number,
+  mapperPort: number,
+): PeerProcess {
   const file = (name: string, lines: readonly string[]): string => {
     writeFileSync(path.join(home, name), lines.join('\n'), { mode: 0o600 });
     return path.join(home, name);
@@ -109,7 +116,8 @@ function startNode(home: string, node: number, port: number, peerPort: number, m
     ]),
     // With this, the script replaces itself with Erlang, so that its process is the server's.
     RABBITMQ_ALLOW_INPUT: '1',
-    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS: '-noinput -start_epmd false -kernel inet_dist_use_interface {127,0,0,1}',
+    RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS:
+      '-noinput -start_epmd false -kernel inet_dist_use_interface {127,0,0,1}',
     ERL_EPMD_ADDRESS: '127.0.0.1',
   });
 }

@@ -50,7 +50,11 @@ export class DiskCounters {
    * its own. That would slow down the system that is measured next, and be counted as its bytes.
    */
   async settled(): Promise<void> {
-    for (let waitedMs = 0, before = this.read(); before !== null && waitedMs < SETTLE_TIMEOUT_MS; waitedMs += CALM_MS) {
+    for (
+      let waitedMs = 0, before = this.read();
+      before !== null && waitedMs < SETTLE_TIMEOUT_MS;
+      waitedMs += CALM_MS
+    ) {
       await delay(CALM_MS);
       const { writtenBytes } = before;
       before = this.read();

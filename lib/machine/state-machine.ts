@@ -1,5 +1,6 @@
 import type { ByteWriter } from '../../protocol/byte-writer.ts';
 import type { Effects } from './effects.ts';
+import type { Topics } from './topics.ts';
 import type { QueueReport, WorkContext } from './work-report.ts';
 
 /** Facts about the command that is being applied. They are the same on every replica. */
@@ -94,6 +95,8 @@ export interface MachineContext {
   readonly features: readonly string[];
   /** Null if the machine `isStable`. */
   readonly effects: Effects | null;
+  /** @internal See `StateMachine.topicOf`. */
+  readonly topics: Topics;
 }
 
 /** What one namespace holds and has served. */
@@ -208,6 +211,18 @@ export interface StateMachine {
    * leader calls this for clients that wait until there is something to take (`waitMs` of a call), so it must be cheap.
    */
   stock?(bytes: Uint8Array, start: number, end: number): Stock | null;
+
+  /**
+   * @internal Returns the topic of a command or query; null if it has none. `stock` and `waitMs` are then called again only
+   * after the machine has touched that topic (`MachineContext.topics`), and not after each entry.
+   */
+  topicOf?(bytes: Uint8Array, start: number, end: number): number | null;
+
+  /**
+   * @internal Returns how much a command would probably add to the stock of its topic. The leader calls that many waiting
+   * clients before the command is committed. A wrong guess costs a command in vain.
+   */
+  supplies?(bytes: Uint8Array, start: number, end: number): number;
 
   /**
    * Whether the command in `bytes[start, end)` adds no data, but only removes or changes some. When disks or memory

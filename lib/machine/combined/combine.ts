@@ -224,6 +224,14 @@ class CombinedMachine implements StateMachine {
     return machine?.stock?.(bytes, start, end) ?? null;
   }
 
+  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+    return (this.#partFor(bytes, start, end) ?? this.#base)?.topicOf?.(bytes, start, end) ?? null;
+  }
+
+  supplies(bytes: Uint8Array, start: number, end: number): number {
+    return (this.#partFor(bytes, start, end) ?? this.#base)?.supplies?.(bytes, start, end) ?? 0;
+  }
+
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
     const machine = this.#partFor(bytes, start, end) ?? this.#base;
     return machine?.makesRoom?.(bytes, start, end) ?? false;

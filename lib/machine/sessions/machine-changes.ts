@@ -15,6 +15,7 @@ import {
   TIMERS,
 } from '../features.ts';
 import { type ApplyMeta, type MachineContext, type StateMachine, thrownText } from '../state-machine.ts';
+import { Topics } from '../topics.ts';
 import { checksumOf, isMachineStatus } from './response-frame.ts';
 
 /** Makes all calls that change the machine. Numbers the changes once the cluster has activated that feature. */
@@ -26,6 +27,7 @@ export class MachineChanges implements MachineContext {
   /** Index of the last entry at which a new version of a defined machine began; 0 if none has been applied here. */
   versionIndex = 0;
   readonly effects: Effects | null;
+  readonly topics: Topics = new Topics();
   readonly #machine: StateMachine;
   readonly #failure: StateFailure;
   #features: readonly string[] = [];
@@ -162,6 +164,7 @@ export class MachineChanges implements MachineContext {
 
   #follow(features: readonly string[]): void {
     this.#features = features;
+    this.topics.touchAll();
     this.#dueRevision = -1;
     this.#countsChanges = features.includes(REVISIONS);
     this.#hasTimers = features.includes(TIMERS) && this.#machine.tick !== undefined;

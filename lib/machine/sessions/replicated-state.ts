@@ -26,6 +26,7 @@ import {
   type ReplyRun,
   writeTooLarge,
 } from './response-frame.ts';
+import type { Topics } from '../topics.ts';
 import { CommandRunner } from './command-runner.ts';
 import { MachineChanges, StateFailure } from './machine-changes.ts';
 import { defaultSessionLimits, type SessionLimits } from './session-table.ts';
@@ -322,6 +323,26 @@ export class ReplicatedState {
     } catch (error) {
       if (this.pager.failure === null) throw error;
       return null;
+    }
+  }
+
+  /** @internal See `StateMachine.topicOf`. */
+  get topics(): Topics {
+    return this.#changes.topics;
+  }
+
+  /** @internal */
+  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+    return this.#failure.isSet ? null : (this.machine.topicOf?.(bytes, start, end) ?? null);
+  }
+
+  /** @internal See `StateMachine.supplies`. */
+  supplies(command: Uint8Array): number {
+    try {
+      return this.machine.supplies?.(command, 0, command.length) ?? 0;
+    } catch (error) {
+      if (this.pager.failure === null) throw error;
+      return 0;
     }
   }
 

@@ -52,6 +52,7 @@ import { EffectsExchange } from '../guards/effects-exchange.ts';
 import { StateRepair } from '../snapshots/state-repair.ts';
 import { Admission } from '../requests/admission.ts';
 import { CatchUp } from '../requests/catch-up.ts';
+import { EarlyCalls } from '../requests/early-calls.ts';
 import { Forwarder } from '../requests/forwarder.ts';
 import { PendingReads } from '../requests/pending-reads.ts';
 import { ReadLevels } from '../requests/read-levels.ts';
@@ -155,6 +156,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly levels: ReadLevels = new ReadLevels(this);
   readonly waiting: WaitingQueries = new WaitingQueries(this);
   readonly waiters: Waiters = new Waiters(this);
+  readonly earlyCalls: EarlyCalls = new EarlyCalls(this);
   readonly activation: Activation = new Activation(this);
   readonly admission: Admission = new Admission(this);
   readonly machineTimer: MachineTimer = new MachineTimer(this);

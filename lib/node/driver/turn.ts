@@ -88,7 +88,7 @@ export class Turn implements TurnSteps {
         machineDueMs,
         driver.wallTimer.nextTurnMs,
         waitersDueMs,
-        pipeline.dueMs,
+        pipeline.dueMs(now),
         driver.services.nextTurnMs(),
       ),
     );
@@ -110,9 +110,10 @@ export class Turn implements TurnSteps {
   }
 
   #askAndPropose(now: number): void {
-    const { activation, core, machineTimer, pipeline, reads } = this.#driver;
+    const { activation, core, earlyCalls, machineTimer, pipeline, reads } = this.#driver;
     if (core.role === 'leader') {
       activation.turn();
+      earlyCalls.turn(now);
       pipeline.propose(now);
     }
     machineTimer.turn();

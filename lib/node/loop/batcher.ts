@@ -63,6 +63,11 @@ export class Batcher {
     return this.#queuedCommands;
   }
 
+  /** The batch that is still growing. Its `runs` stay the same array, even if it moves to another slab. */
+  get open(): Batch | null {
+    return this.#open;
+  }
+
   /** Whether a full batch is waiting, besides the one that is still growing. */
   get hasFull(): boolean {
     return this.#full.length > 0;

@@ -30,6 +30,10 @@ export type Submit = (bytes: Uint8Array, start: number, end: number, sink: Sink)
 export class Pipeline {
   readonly batcher: Batcher;
   readonly proposals: Proposals = new Proposals();
+  /** Until then, a batch that is not full waits for further commands; 0: it does not. See `EarlyCalls`. */
+  holdUntilMs = 0;
+  /** How long the last batch took from its proposal to its commit. */
+  lastCommitMs = 0;
   readonly #deps: PipelineDeps;
   readonly #load: LoopLoad;
   readonly #returning: ReturningClients;
@@ -81,15 +85,15 @@ export class Pipeline {
   committed(index: Index, now: number): void {
     const { oldestMs } = this.proposals;
     const commands = this.proposals.committed(index, now);
-    if (commands > 0 && this.proposals.inFlight === 0)
-      this.#returning.committed(commands, now - oldestMs, now);
+    if (commands === 0) return;
+    this.lastCommitMs = now - oldestMs;
+    if (this.proposals.inFlight === 0) this.#returning.committed(commands, this.lastCommitMs, now);
   }
 
   /** When a waiting batch is proposed if nothing happens before. */
-  get dueMs(): number {
-    return this.batcher.queuedBytes === 0 || this.#deps.core.transferring
-      ? Infinity
-      : this.#returning.untilMs;
+  dueMs(now: number): number {
+    if (this.batcher.queuedBytes === 0 || this.#deps.core.transferring) return Infinity;
+    return now < this.holdUntilMs ? this.holdUntilMs : this.#returning.untilMs;
   }
 
   /** Proposes an entry without commands. Returns its index, or 0 if this node cannot propose now. */
@@ -134,6 +138,7 @@ export class Pipeline {
     // Propose nothing during a leadership transfer: waking up for it would keep the loop spinning until the transfer
     // ends.
     if (this.#deps.core.transferring || inFlight >= MAX_PIPELINE) return false;
+    if (now < this.holdUntilMs && !this.batcher.hasFull) return false;
     if (inFlight === 0) return !this.#returning.areAwaited(now);
     if (this.batcher.hasFull) return true;
     const waitedMs = now - this.proposals.oldestMs;

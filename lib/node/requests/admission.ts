@@ -270,7 +270,7 @@ function keyOf(bytes: Uint8Array, at: number): Uint8Array | null {
 }
 
 /** Returns where the machine's command begins in the write frame at `at`; −1 if the frame has none. */
-function commandStart(bytes: Uint8Array, at: number, next: number): number {
+export function commandStart(bytes: Uint8Array, at: number, next: number): number {
   const kind = bytes[at + 4]!;
   let command = at + WRITE_HEADER_BYTES;
   if (kind === Kind.keyedCommand) command += 2 + readU16(bytes, command);

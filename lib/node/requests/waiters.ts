@@ -1,7 +1,8 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { CommandWaiters } from '../../machine/work-report.ts';
+import { type TakeRequest, type Waiter, WaiterLine } from './waiter-line.ts';
+import { type Watch, Watchlist } from './watchlist.ts';
 
 /** Most memory for clients that wait. Further clients are told to try again. */
 const MAX_BYTES = 16 << 20;
@@ -20,16 +21,15 @@ type WaitersDeps = Pick<CommonDeps, 'core' | 'state' | 'wake'>;
  */
 export class Waiters {
   readonly #deps: WaitersDeps;
-  readonly #lines = new Map<string, WaiterLine>();
+  readonly #lines = new Map<string, Watch<WaiterLine>>();
+  readonly #byTopic = new Map<number | null, Set<WaiterLine>>();
+  readonly #watchlist: Watchlist<WaiterLine>;
   readonly #byTicket = new Map<string, { readonly waiter: Waiter; readonly line: WaiterLine }>();
-  /** Lines that have not been checked yet. */
-  #unseen: WaiterLine[] = [];
-  #seenIndex = -1;
-  #dueMs = Infinity;
   #bytes = 0;
 
   constructor(deps: WaitersDeps) {
     this.#deps = deps;
+    this.#watchlist = new Watchlist(deps.state);
   }
 
   /** Number of waiting clients. */
@@ -39,12 +39,12 @@ export class Waiters {
 
   /** Returns how many clients wait with each command. */
   waiting(): CommandWaiters[] {
-    return Array.from(this.#lines.values(), (line) => line.waiting());
+    return Array.from(this.#lines.values(), ({ item }) => item.waiting());
   }
 
   /** When a waiting client needs the next turn. */
   get nextMs(): number {
-    return this.#deps.core.termCommitted ? this.#dueMs : Infinity;
+    return this.#deps.core.termCommitted ? this.#watchlist.nextMs : Infinity;
   }
 
   /** Resolves to true when the client can take something, or to false when its time is over. */
@@ -61,14 +61,15 @@ export class Waiters {
     if (this.#bytes > MAX_BYTES)
       return Promise.reject(new CordwoodError('BUSY', 'too many clients wait for something to take'));
     return new Promise((resolve, reject) => {
-      const line = this.#lineOf(request.command);
+      const watch = this.#lineOf(request.command);
+      const line = watch.item;
       const sinceMs = nowMs - request.waitedMs;
       const dueMs = nowMs + request.waitMs;
       const waiter = { ...request, sinceMs, dueMs, settle: resolve, fail: reject, isOver: false };
       line.add(waiter);
       this.#byTicket.set(request.ticket, { waiter, line });
       this.#bytes += bytesOf(request);
-      this.#seenIndex = -1;
+      watch.onChange();
       wake();
     });
   }
@@ -76,7 +77,27 @@ export class Waiters {
   /** Ends the wait of a client that has cancelled it. */
   leave(ticket: string): void {
     const found = this.#byTicket.get(ticket);
-    found?.line.leave(found.waiter);
+    if (found === undefined) return;
+    found.line.leave(found.waiter);
+    // It may be empty now.
+    this.#lines.get(found.line.name)!.onChange();
+  }
+
+  /** Whether there is a line for this topic. */
+  has(topic: number): boolean {
+    return this.#byTopic.has(topic);
+  }
+
+  /** Calls up to `count` clients for things that are not committed yet. Returns how many. */
+  callEarly(topic: number, count: number, nowMs: number): number {
+    if (!this.#deps.core.termCommitted) return 0;
+    let called = 0;
+    for (const line of this.#byTopic.get(topic) ?? []) {
+      if (called === count) break;
+      called += line.callEarly(count - called, nowMs);
+      this.#lines.get(line.name)!.onChange();
+    }
+    return called;
   }
 
   /** Calls the clients that can take something now. Called in each turn, after entries were applied. */
@@ -89,40 +110,42 @@ export class Waiters {
     }
     // Before that, this node may not know of everything that was taken.
     if (!core.termCommitted) return;
-    if (this.#unseen.length === 0 && (state.appliedIndex !== this.#seenIndex || nowMs >= this.#dueMs)) {
-      this.#seenIndex = state.appliedIndex;
-      this.#dueMs = Infinity;
-      this.#unseen = [...this.#lines.values()];
-    }
-    for (const line of this.#unseen.splice(-LINES_PER_TURN)) {
+    this.#watchlist.review(nowMs, LINES_PER_TURN, (line) => {
       const dueMs = line.look(state, nowMs);
-      // Without any line, no later turn would clear the due time.
-      if (line.isEmpty) this.#lines.delete(line.name);
-      else this.#dueMs = Math.min(this.#dueMs, dueMs);
-    }
-    if (this.#unseen.length > 0 || state.appliedIndex !== this.#seenIndex) wake();
+      if (!line.isEmpty) return dueMs;
+      this.#forget(line);
+      return null;
+    });
+    if (this.#watchlist.isBehind) wake();
   }
 
   /** Ends the wait of all clients with this error. */
   refuseAll(error: CordwoodError): void {
-    for (const line of this.#lines.values()) line.refuseAll(error);
+    for (const line of this.#watchlist.clear()) line.refuseAll(error);
     this.#lines.clear();
-    this.#unseen = [];
-    this.#dueMs = Infinity;
+    this.#byTopic.clear();
   }
 
-  #lineOf(command: Uint8Array): WaiterLine {
+  #lineOf(command: Uint8Array): Watch<WaiterLine> {
+    const { state } = this.#deps;
     const name = Buffer.from(command).toString('latin1');
-    let line = this.#lines.get(name);
-    if (line === undefined) {
-      const taken = this.#deps.state.stock(command)?.taken ?? 0;
-      line = new WaiterLine(name, command, taken, (waiter) => {
-        this.#byTicket.delete(waiter.ticket);
-        this.#bytes -= bytesOf(waiter);
-      });
-      this.#lines.set(name, line);
-    }
-    return line;
+    let watch = this.#lines.get(name);
+    if (watch !== undefined) return watch;
+    const line = new WaiterLine(name, command, state.stock(command)?.taken ?? 0, (waiter) => {
+      this.#byTicket.delete(waiter.ticket);
+      this.#bytes -= bytesOf(waiter);
+    });
+    const topic = state.topicOf(command, 0, command.length);
+    this.#lines.set(name, (watch = this.#watchlist.add(line, topic, Infinity)));
+    this.#byTopic.set(topic, (this.#byTopic.get(topic) ?? new Set<WaiterLine>()).add(line));
+    return watch;
+  }
+
+  #forget(line: WaiterLine): void {
+    const { topic } = this.#lines.get(line.name)!;
+    const lines = this.#byTopic.get(topic)!;
+    this.#lines.delete(line.name);
+    if (lines.delete(line) && lines.size === 0) this.#byTopic.delete(topic);
   }
 }
 
@@ -132,151 +155,4 @@ function bytesOf({ command, key, ticket }: TakeRequest): number {
 
 function notLeader(): CordwoodError {
   return new CordwoodError('NOT_LEADER', 'this node does not lead');
-}
-
-/** How long a client that was called may take to send its command before the next one is called, too. */
-const CALL_MS = 500;
-
-/** The clients that wait for something that one command can take, in the order in which they came. */
-class WaiterLine {
-  /** The command's bytes as latin1. */
-  readonly name: string;
-  readonly #command: Uint8Array;
-  readonly #left: (waiter: Waiter) => void;
-  #waiters: Waiter[] = [];
-  /** The clients that were called and have not taken anything yet: the times after which they count as gone. */
-  #called: number[] = [];
-  /**
-   * Number of called clients in a row that did not take anything. This many additional clients are called at a time.
-   * Otherwise, a value would stay untaken for a long time while many clients that have vanished are called one by one.
-   */
-  #missed = 0;
-  #taken: number;
-  /** Number of clients in `#waiters` that have cancelled their wait. */
-  #leavers = 0;
-  /** The number of things to take at the last check, and when the next check is due even if nothing has changed. */
-  #ready = 0;
-  #nextMs = -Infinity;
-
-  /** `left` is called with each client that does not wait any more. */
-  constructor(name: string, command: Uint8Array, taken: number, left: (waiter: Waiter) => void) {
-    this.name = name;
-    this.#command = command;
-    this.#taken = taken;
-    this.#left = left;
-  }
-
-  get isEmpty(): boolean {
-    return this.#waiters.length === 0 && this.#called.length === 0;
-  }
-
-  waiting(): CommandWaiters {
-    const count = this.#waiters.filter((waiter) => !waiter.isOver && !waiter.isGone()).length;
-    return { command: this.#command, count: count + this.#called.length };
-  }
-
-  /** Adds a client after those that have waited longer. */
-  add(waiter: Waiter): void {
-    let place = this.#waiters.length;
-    while (place > 0 && this.#waiters[place - 1]!.sinceMs > waiter.sinceMs) place--;
-    this.#waiters.splice(place, 0, waiter);
-    this.#nextMs = -Infinity;
-  }
-
-  leave(waiter: Waiter): void {
-    this.#end(waiter);
-    waiter.settle(false);
-    // Ten thousand clients can leave at once, and a search for each would take too long.
-    if (++this.#leavers * 2 > this.#waiters.length) this.#forgetLeavers();
-  }
-
-  refuseAll(error: CordwoodError): void {
-    this.#forgetLeavers();
-    for (const waiter of this.#waiters) {
-      this.#end(waiter);
-      waiter.fail(error);
-    }
-    this.#waiters = [];
-    this.#called = [];
-  }
-
-  /** Calls as many clients as there are things to take. Returns when to check again even if nothing has changed. */
-  look(state: Pick<ReplicatedState, 'stock' | 'knowsKey'>, nowMs: number): number {
-    const { ready, taken } = state.stock(this.#command) ?? { ready: 0, taken: 0 };
-    const came = taken - this.#taken;
-    if (came === 0 && ready === this.#ready && nowMs < this.#nextMs) return this.#nextMs;
-    this.#ready = ready;
-    this.#taken = taken;
-    if (came !== 0) {
-      // If fewer were taken than before, everything was deleted and created again.
-      this.#called.splice(0, came < 0 ? Infinity : came);
-      this.#missed = 0;
-    }
-    while (this.#called.length > 0 && this.#called[0]! <= nowMs) {
-      this.#called.shift();
-      this.#missed++;
-    }
-    this.#forgetLeavers();
-    this.#call(state, nowMs);
-    const calledMs = this.#called[0] ?? Infinity;
-    this.#nextMs = this.#waiters.reduce((next, { dueMs }) => Math.min(next, dueMs), calledMs);
-    return this.#nextMs;
-  }
-
-  #call(state: Pick<ReplicatedState, 'knowsKey'>, nowMs: number): void {
-    let free = this.#ready === 0 ? 0 : this.#ready - this.#called.length + this.#missed;
-    this.#waiters = this.#waiters.filter((waiter) => {
-      let isReady = !waiter.isGone() && waiter.key !== '' && state.knowsKey(waiter.key);
-      if (!isReady && free > 0 && !waiter.isGone()) {
-        free--;
-        this.#called.push(nowMs + CALL_MS);
-        isReady = true;
-      }
-      if (!isReady && !waiter.isGone() && waiter.dueMs > nowMs) return true;
-      this.#end(waiter);
-      waiter.settle(isReady);
-      return false;
-    });
-  }
-
-  #forgetLeavers(): void {
-    if (this.#leavers > 0) this.#waiters = this.#waiters.filter(({ isOver }) => !isOver);
-    this.#leavers = 0;
-  }
-
-  #end(waiter: Waiter): void {
-    waiter.isOver = true;
-    this.#left(waiter);
-  }
-}
-
-/** A client's request to be called when there is something for it to take. */
-export interface TakeRequest {
-  /** The command that the client will send then. */
-  readonly command: Uint8Array;
-  readonly waitMs: number;
-  /**
-   * How long the client has waited before, at another leader or for something that others took. This determines its
-   * place in the line.
-   */
-  readonly waitedMs: number;
-  /** A random text by which the client can end the wait. */
-  readonly ticket: string;
-  /**
-   * The idempotency key of the command; empty if it has none. If an answer for the key exists, the client is called at
-   * once.
-   */
-  readonly key: string;
-  /** Whether the client has disconnected. */
-  readonly isGone: () => boolean;
-}
-
-/** A client in a line. */
-interface Waiter extends TakeRequest {
-  readonly sinceMs: number;
-  readonly dueMs: number;
-  /** Tells the client whether it can take something now, or that its time is over. */
-  readonly settle: (isReady: boolean) => void;
-  readonly fail: (error: CordwoodError) => void;
-  isOver: boolean;
 }

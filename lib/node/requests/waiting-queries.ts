@@ -1,9 +1,10 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { frameFlags } from '../../../protocol/client/client-codec.ts';
-import { ReadLevel, Status } from '../../../protocol/constants.ts';
+import { FRAME_HEADER_BYTES, ReadLevel, Status } from '../../../protocol/constants.ts';
 import type { Clock } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
+import { Watchlist } from './watchlist.ts';
 
 /** Most bytes of waiting queries. Each is small. Further clients are told to try again. */
 const MAX_BYTES = 16 << 20;
@@ -11,6 +12,7 @@ const MAX_BYTES = 16 << 20;
 const OVERHEAD_BYTES = 256;
 /** Pause between two checks of clients that do not read their answers. */
 const FULL_MS = 20;
+const SWEEP_MS = 1000;
 
 export type WaitingDeps = Pick<CommonDeps, 'core' | 'state' | 'replies'>;
 
@@ -28,14 +30,13 @@ interface WaitingQuery {
  */
 export class WaitingQueries {
   readonly #deps: WaitingDeps;
-  #queries: WaitingQuery[] = [];
+  readonly #queries: Watchlist<WaitingQuery>;
   #bytes = 0;
-  #nextMs = Infinity;
-  #revision = -1;
-  #appliedIndex = -1;
+  #sweptMs = -Infinity;
 
   constructor(deps: WaitingDeps) {
     this.#deps = deps;
+    this.#queries = new Watchlist(deps.state);
   }
 
   /**
@@ -43,7 +44,7 @@ export class WaitingQueries {
    * would cause turn after turn, and each would look like a stall. A turn follows the installation anyway.
    */
   get nextMs(): number {
-    return this.#deps.core.installing ? Infinity : this.#nextMs;
+    return this.#deps.core.installing ? Infinity : this.#queries.nextMs;
   }
 
   /** Accepts a query if its answer should wait. Returns whether it was accepted. */
@@ -58,42 +59,36 @@ export class WaitingQueries {
     }
     const dueMs = clock.now + waitMs;
     const frame = copyOf(bytes, start, end);
-    this.#queries.push({ frame, recipient: recipientOf(sink), dueMs, checked: state.revision });
+    const query = { frame, recipient: recipientOf(sink), dueMs, checked: state.revision };
+    this.#queries.add(query, state.topicOf(frame, FRAME_HEADER_BYTES, frame.length), dueMs);
     this.#bytes += end - start + OVERHEAD_BYTES;
-    this.#nextMs = Math.min(this.#nextMs, dueMs);
     return true;
   }
 
   /** Answers the queries that are due. Called in each turn, after entries were applied. */
   turn(nowMs: number): void {
-    if (this.#queries.length === 0) return;
-    const { revision, appliedIndex } = this.#deps.state;
-    // The revision alone would not do: it stays 0 for a machine that has neither features nor timers.
-    if (revision === this.#revision && appliedIndex === this.#appliedIndex && nowMs < this.#nextMs) return;
-    this.#revision = revision;
-    this.#appliedIndex = appliedIndex;
-    this.#nextMs = Infinity;
-    const waiting: WaitingQuery[] = [];
-    for (const query of this.#queries) {
-      const wakeMs = this.#serve(query, revision, nowMs);
-      if (wakeMs === 0) this.#bytes -= query.frame.length + OVERHEAD_BYTES;
-      else {
-        waiting.push(query);
-        this.#nextMs = Math.min(this.#nextMs, wakeMs);
-      }
+    if (this.#queries.size === 0) return;
+    const { revision } = this.#deps.state;
+    // A query whose topic does not change would stay until its time is over, even if its client is gone.
+    if (this.#bytes > MAX_BYTES / 2 && nowMs >= this.#sweptMs + SWEEP_MS) {
+      this.#sweptMs = nowMs;
+      this.#queries.markAll();
     }
-    this.#queries = waiting;
+    this.#queries.review(nowMs, Infinity, (query) => {
+      const wakeMs = this.#serve(query, revision, nowMs);
+      if (wakeMs > 0) return wakeMs;
+      this.#bytes -= query.frame.length + OVERHEAD_BYTES;
+      return null;
+    });
   }
 
   /** Refuses all queries, because the node stops. */
   refuseAll(status: Status, message: string): void {
-    for (const { frame, recipient } of this.#queries) {
+    for (const { frame, recipient } of this.#queries.clear()) {
       if (recipient.sink !== null)
         this.#deps.replies.refuseRun(frame, 0, frame.length, recipient.sink, status, message);
     }
-    this.#queries = [];
     this.#bytes = 0;
-    this.#nextMs = Infinity;
   }
 
   /** Answers a query if it is due. Returns when to check it again; 0 if it is done. */

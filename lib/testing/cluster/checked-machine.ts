@@ -23,6 +23,8 @@ const PASSED_ON = [
   'dueMs',
   'waitMs',
   'stock',
+  'topicOf',
+  'supplies',
 ] as const;
 const NO_CHANGE: ChangeMeta = { index: 0, timeMs: 0, revision: 0 };
 

@@ -1,9 +1,16 @@
 import t from 'tap';
+import { Topics } from '../../../lib/machine/topics.ts';
 import { Waiters } from '../../../lib/node/requests/waiters.ts';
 
 /** A leader on which there is nothing to take. */
 function leader() {
-  const state = { appliedIndex: 1, stock: () => ({ ready: 0, taken: 0 }), knowsKey: () => false };
+  const state = {
+    appliedIndex: 1,
+    stock: () => ({ ready: 0, taken: 0 }),
+    knowsKey: () => false,
+    topics: new Topics(),
+    topicOf: () => null,
+  };
   const waiters = new Waiters({
     core: { role: 'leader', termCommitted: true },
     state,

@@ -27,6 +27,7 @@ import {
   type TickMeta,
   unpagedBytesOf,
 } from '../../../machine/state-machine.ts';
+import { inScope, topicOf, Topics } from '../../../machine/topics.ts';
 import { NamespaceOp, Namespaces } from '../operations.ts';
 import { Tenant, Tenants } from './tenants.ts';
 import type { QueueReport, CommandWaiters, WorkContext } from '../../../machine/work-report.ts';
@@ -57,6 +58,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
   #features: readonly string[] = [];
   /** It answers for namespaces that do not exist, and is never changed. */
   #empty: StateMachine | null = null;
+  #topics = new Topics();
   #starts = new Int32Array(64);
   /** It stays empty. Through it, machines that are made later find the node's pager. */
   readonly #pool = new SlabPool({ lastId: 0, anyOpen: () => false });
@@ -73,6 +75,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
         return inner < 0 ? null : (this.#machineAt(bytes, inner).featureOf?.(bytes, inner, end) ?? null);
       },
       attach: (context, prefix) => {
+        this.#topics = context.topics;
         this.#empty = null;
         this.#newMachine = () => {
           const machine = newMachine();
@@ -158,7 +161,10 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
     }
     tenants.touch(tenant);
     tenant.commands++;
-    return tenant.machine.apply(bytes, inner, end, out, meta);
+    this.#topics.scope = tenant.scope;
+    const status = tenant.machine.apply(bytes, inner, end, out, meta);
+    this.#topics.scope = 0;
+    return status;
   }
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
@@ -180,6 +186,19 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
   stock(bytes: Uint8Array, start: number, end: number): Stock | null {
     const inner = this.#wrapper.read(bytes, start, end);
     return inner < 0 ? null : (this.#machineAt(bytes, inner).stock?.(bytes, inner, end) ?? null);
+  }
+
+  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+    const inner = this.#wrapper.read(bytes, start, end);
+    if (inner < 0) return null;
+    const scope = topicOf(bytes, this.#wrapper.nameAt, inner);
+    const topic = this.#machineAt(bytes, inner).topicOf?.(bytes, inner, end) ?? null;
+    return topic === null ? null : inScope(scope, topic);
+  }
+
+  supplies(bytes: Uint8Array, start: number, end: number): number {
+    const inner = this.#wrapper.read(bytes, start, end);
+    return inner < 0 ? 0 : (this.#machineAt(bytes, inner).supplies?.(bytes, inner, end) ?? 0);
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
@@ -222,7 +241,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
   }
 
   tick(meta: TickMeta): void {
-    this.#tenants.tick(meta);
+    this.#tenants.tick(meta, this.#topics);
   }
 
   snapshot(): SnapshotView {
@@ -289,6 +308,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
     writeNil(out);
     if (tenant === undefined) return Status.notFound;
     this.#tenants.delete(tenant);
+    this.#topics.touchAll();
     for (const pool of poolsOf(tenant.machine)) pool.retire();
     this.#drops.set(tenant.name, revision);
     if (this.#drops.size > MAX_NAMESPACES) this.#drops.delete(this.#drops.keys().next().value!);

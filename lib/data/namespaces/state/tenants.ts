@@ -1,5 +1,6 @@
 import { namespacePrefix } from '../../../../protocol/namespaces.ts';
 import type { Calendar, StateMachine, TickMeta } from '../../../machine/state-machine.ts';
+import { topicOf, type Topics } from '../../../machine/topics.ts';
 
 /** A namespace with its machine, and what that machine has said since its last change. */
 export class Tenant {
@@ -15,6 +16,8 @@ export class Tenant {
   /** −1: not known. */
   bytes = -1;
   readonly nameBytes: Uint8Array;
+  /** See `Topics.scope`. */
+  readonly scope: number;
   /** The next one whose name has the same hash. */
   next: Tenant | undefined;
 
@@ -22,6 +25,7 @@ export class Tenant {
     this.name = name;
     this.machine = machine;
     this.nameBytes = Buffer.from(name, 'latin1');
+    this.scope = topicOf(this.nameBytes, 0, this.nameBytes.length);
   }
 }
 
@@ -87,13 +91,15 @@ export class Tenants implements Calendar {
     return this.#first?.dueMs ?? null;
   }
 
-  tick(meta: TickMeta): void {
+  tick(meta: TickMeta, topics: Topics): void {
     this.#settle();
     for (const tenant of this.byName.values()) {
       if (!meta.newLeader && tenant.dueMs > meta.timeMs) continue;
       this.touch(tenant);
+      topics.scope = tenant.scope;
       tenant.machine.tick?.(meta);
     }
+    topics.scope = 0;
   }
 
   get isEmpty(): boolean {

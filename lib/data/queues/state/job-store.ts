@@ -2,6 +2,7 @@ import { ByteWriter, getU64, setU64 } from '../../../../protocol/byte-writer.ts'
 import { MAX_TRIES } from '../limits.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
+import type { Topics } from '../../../machine/topics.ts';
 import { cleared, JobCursor } from './job-cursor.ts';
 import { EXTRAS_HEAD_BYTES } from './job-extras.ts';
 import { JobGroups, Rule } from './job-groups.ts';
@@ -52,6 +53,8 @@ export class JobStore {
   level = 1;
   /** The last queue number that was assigned. */
   lastQueue = 0;
+  /** Is told of each queue that is opened to be changed; null without a node. */
+  topics: Topics | null = null;
 
   /** Snapshots contain the maps in the order in which they are created here. */
   readonly store: KeyedStore = new KeyedStore();
@@ -115,6 +118,7 @@ export class JobStore {
 
   /** Points the cursor to the queue with a name, to change it. Returns false if there is none. */
   openQueue({ key, queue }: JobCursor, { bytes, start, end }: Text): boolean {
+    this.topics?.touch(bytes, start, end);
     if (!this.queues.touch(bytes, start, end)) return false;
     key.queue = queue.open(this.queues.entry).get(Head.number);
     if (!queue.hasStats && this.level >= 3) {

@@ -100,10 +100,14 @@ export class QueueHead {
 
   /** Number of jobs that `maxTaken` and a pause allow workers to take now. */
   get ready(): number {
+    return Math.min(this.count(State.waiting), this.freeSlots);
+  }
+
+  /** The same if there were enough jobs. */
+  get freeSlots(): number {
     if (this.stat(Stat.isPaused) === 1) return 0;
-    const waiting = this.count(State.waiting);
     const maxTaken = this.get(Head.maxTaken);
-    return maxTaken === 0 ? waiting : Math.max(0, Math.min(waiting, maxTaken - this.count(State.taken)));
+    return maxTaken === 0 ? Infinity : Math.max(0, maxTaken - this.count(State.taken));
   }
 
   get hasRules(): boolean {

@@ -1,6 +1,6 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { DETAILED_TAKE, QUEUE_OPS, QueueOp } from '../operations.ts';
-import { arrayLength, opOf } from '../../../bytes/msgpack-in-place.ts';
+import { arrayLength, headerBytes, msgpackEnd, opOf, strLength } from '../../../bytes/msgpack-in-place.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -8,11 +8,14 @@ import type {
   Calendar,
   ChangeMeta,
   DryRun,
+  MachineContext,
   SnapshotView,
   Stock,
   TickMeta,
 } from '../../../machine/state-machine.ts';
 import { readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
+import { topicOf } from '../../../machine/topics.ts';
+import { MAX_QUEUE_NAME_BYTES } from '../limits.ts';
 import { CronCalendar } from './schedules/cron-calendar.ts';
 import { JobStore } from './job-store.ts';
 import { QueueChanges } from './queue-changes.ts';
@@ -140,6 +143,27 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     return op === QueueOp.take || op === QueueOp.takeMany ? this.#queries.stock(command) : null;
   }
 
+  attach({ topics }: MachineContext): void {
+    this.#jobs.topics = topics;
+  }
+
+  /** It is the name of the queue. That is read in place, because a value after it may be large. */
+  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+    if (this.#jobs.topics === null || opOf(bytes, start, end) < 0) return null;
+    const nameAt = msgpackEnd(bytes, start + headerBytes(bytes[start]!), end, 0);
+    const length = strLength(bytes, nameAt, end);
+    if (length < 0 || length > MAX_QUEUE_NAME_BYTES) return null;
+    const from = nameAt + headerBytes(bytes[nameAt]!);
+    return from + length > end ? null : topicOf(bytes, from, from + length);
+  }
+
+  supplies(bytes: Uint8Array, start: number, end: number): number {
+    const op = opOf(bytes, start, end);
+    const isPush =
+      (op === QueueOp.push || op === QueueOp.pushMany) && this.#command.command(bytes, start, end) >= 0;
+    return isPush ? this.#queries.supplies(op, this.#command) : 0;
+  }
+
   dueMs(): number | null {
     return this.#jobs.dropped.count > 0 ? 0 : this.#jobs.timers.firstMs;
   }
@@ -167,6 +191,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const jobs = new JobStore();
     jobs.store.pageLike(this.#jobs.store);
+    jobs.topics = this.#jobs.topics;
     const changes = new QueueChanges(jobs);
     await readSnapshot(chunks, 'queues', this.level.newest, async (reader, format) => {
       changes.moves.lastId = await reader.u64();

@@ -117,6 +117,18 @@ export class QueueQueries {
     return { ready: this.#jobs.available(job), taken: job.queue.get(Head.takes) };
   }
 
+  /** Returns how many jobs of a push workers could probably take at once. */
+  supplies(op: number, { delayMs, key, name, runAtMs, values }: QueueCommand): number {
+    const job = this.#cursor;
+    const { queue } = job;
+    const count = op === QueueOp.push ? 1 : values.number;
+    if (delayMs.number > 0 || runAtMs.isGiven) return 0;
+    if (!this.#jobs.findQueue(job, name)) return count;
+    if (op === QueueOp.push && key.isGiven && this.#jobs.keys.idOf(job.key.queue, key) > 0) return 0;
+    // If jobs wait although workers do, a limit of the queue or of a group holds them back.
+    return queue.count(State.waiting) > 0 ? 0 : Math.min(count, queue.freeSlots);
+  }
+
   #writeInfo({ queue }: JobCursor, out: ByteWriter): void {
     writeArrayHeader(out, 2);
     writeArrayHeader(out, STATES.length);

@@ -1,0 +1,104 @@
+import { readU32 } from '../../../protocol/byte-writer.ts';
+import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { Batch } from '../loop/batcher.ts';
+import type { Pipeline } from '../loop/pipeline.ts';
+import { commandStart } from './admission.ts';
+import type { Waiters } from './waiters.ts';
+
+/** A larger batch means a busy cluster, whose commands should neither be read twice nor wait for a worker. */
+const MAX_COMMANDS = 32;
+/** A batch waits for as long as the last commit took, within these bounds. After that, a second commit is as fast. */
+const MIN_PATIENCE_MS = 1;
+const MAX_PATIENCE_MS = 5;
+/** After waits in vain, up to this many batches do not wait. */
+const MAX_SKIPPED = 255;
+
+export interface EarlyCallsDeps extends Pick<CommonDeps, 'state'> {
+  readonly pipeline: Pick<Pipeline, 'batcher' | 'holdUntilMs' | 'lastCommitMs'>;
+  readonly waiters: Pick<Waiters, 'count' | 'callEarly' | 'has'>;
+}
+
+/**
+ * Lets a waiting worker get its job from the entry that adds it. The leader calls the worker as soon as the push arrives,
+ * and holds the batch back for a moment, so that the take joins it. That saves one of two commits.
+ *
+ * The worker sends the take itself, like any other. If the leader held takes in advance, as a broker holds the credit of its
+ * consumers, a frozen worker would get a job, keep it for a whole lease, and use up one of its attempts.
+ */
+export class EarlyCalls {
+  readonly #deps: EarlyCallsDeps;
+  /** The open batch, and how much of its body has been read. */
+  #batch: Batch['runs'] | null = null;
+  #readBytes = 0;
+  /** The topics of the clients that were called for this batch, and whose commands are not in it yet. */
+  readonly #awaited: number[] = [];
+  #hasCome = false;
+  /** Batches that are still to go without waiting, and how many will after the next wait in vain. */
+  #skipped = 0;
+  #backoff = 0;
+
+  constructor(deps: EarlyCallsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Called in each turn of a leader, before it proposes. */
+  turn(nowMs: number): void {
+    const { pipeline, waiters } = this.#deps;
+    if (waiters.count === 0 && this.#batch === null) return;
+    const { open } = pipeline.batcher;
+    if (open?.runs !== this.#batch) this.#begin(open);
+    if (open === null) return;
+    if (pipeline.batcher.queuedCommands > MAX_COMMANDS) this.#awaited.length = 0;
+    else this.#read(open, nowMs);
+    if (this.#awaited.length === 0) pipeline.holdUntilMs = 0;
+  }
+
+  #begin(batch: Batch | null): void {
+    const { pipeline } = this.#deps;
+    // Workers that are far away, or busy, would otherwise delay each push, and gain nothing.
+    if (this.#hasCome) this.#backoff = 0;
+    else if (pipeline.holdUntilMs > 0) {
+      this.#skipped = this.#backoff;
+      this.#backoff = Math.min(2 * this.#backoff + 1, MAX_SKIPPED);
+    }
+    this.#batch = batch?.runs ?? null;
+    this.#readBytes = this.#awaited.length = pipeline.holdUntilMs = 0;
+    this.#hasCome = false;
+  }
+
+  /** Reads the commands that have joined the batch, and calls a client for each thing that none of them takes. */
+  #read({ slab: { bytes }, offset, bodyBytes }: Batch, nowMs: number): void {
+    const { pipeline, state, waiters } = this.#deps;
+    const body = offset + RECORD_HEADER_BYTES;
+    const supplied = new Map<number, number>();
+    for (let at = body + this.#readBytes, next: number; at < body + bodyBytes; at = next) {
+      next = at + 4 + readU32(bytes, at);
+      const start = commandStart(bytes, at, next);
+      const topic = start < 0 ? null : state.topicOf(bytes, start, next);
+      if (topic === null || !waiters.has(topic)) continue;
+      const command = bytes.subarray(start, next);
+      if (state.stock(command) === null)
+        supplied.set(topic, (supplied.get(topic) ?? 0) + state.supplies(command));
+      else if (!this.#arrives(topic)) supplied.delete(topic);
+    }
+    this.#readBytes = bodyBytes;
+    const wasWaiting = this.#awaited.length > 0 || this.#hasCome;
+    for (const [topic, count] of supplied)
+      for (let called = waiters.callEarly(topic, Math.min(count, MAX_COMMANDS), nowMs); called > 0; called--)
+        this.#awaited.push(topic);
+    if (wasWaiting || this.#awaited.length === 0) return;
+    if (this.#skipped > 0) this.#skipped--;
+    else
+      pipeline.holdUntilMs =
+        nowMs + Math.min(Math.max(pipeline.lastCommitMs, MIN_PATIENCE_MS), MAX_PATIENCE_MS);
+  }
+
+  /** Returns whether a take was awaited. */
+  #arrives(topic: number): boolean {
+    const place = this.#awaited.indexOf(topic);
+    if (place < 0) return false;
+    this.#awaited.splice(place, 1);
+    return (this.#hasCome = true);
+  }
+}
