@@ -74,6 +74,43 @@ const workers: Workload = {
   },
 };
 
+/** Bursts of short jobs for idle workers with many slots: they are called early, and share their takes and acks. */
+const bursts: Workload = {
+  name: 'queues: bursts for idle workers, in groups',
+  isNew: true,
+  create() {
+    const ledger = new Ledger();
+    /** By group: the id of the job that began last. */
+    const lastIds = new Map<string | undefined, number>();
+    const begin = (program: Program, job: Job<string>): void => {
+      ledger.receive(program, job.value, program.costs.endsLeases);
+      if (program.costs.endsLeases === true) return;
+      if (job.tries > 1) program.fail(new Error(`${job.value} has lost an attempt`));
+      if (job.group !== undefined && job.id < (lastIds.get(job.group) ?? 0))
+        program.fail(new Error(`${job.value} has left the order of its group`));
+      lastIds.set(job.group, job.id);
+    };
+    return {
+      async main(program) {
+        const queue = (await program.connect()).queue<string>('q');
+        const { stopping: signal, rng } = program;
+        const limit = (): Promise<true | undefined> => unless('BAD_COMMAND', queue.set({ groupMaxTaken: 1 }).then(() => true as const));
+        // A leader of an earlier release may not know the setting.
+        while ((await program.insist(limit)) === undefined) await sleep(200);
+        const onError = (error: unknown): void => program.trace(`worker: ${String(error)}`);
+        const send = (group?: string): Promise<unknown> =>
+          ledger.send(program, (value) => queue.push(value, { group }));
+        const burst = (): Promise<unknown> => Promise.all([undefined, undefined, 'a', 'b', 'b', 'c'].map(send));
+        await Promise.all([
+          queue.work((job) => begin(program, job), { concurrency: rng.between(4, 20) | 0, signal, onError }),
+          program.repeat(() => send(), burst),
+        ]);
+      },
+      verify: (program) => drain(program, ledger, (job) => begin(program, job)),
+    };
+  },
+};
+
 /** Each replica keeps saving a document of its own. Its runs never overlap, and the last version is always processed. */
 const debounced: Workload = {
   name: 'queues: debouncing, batches and pauses',
@@ -257,4 +294,4 @@ const intervals = scheduled('queues: schedules', 500, async (program, client, wo
   await queue.work(work, { onError, signal: program.stopping });
 });
 
-export const workloads: readonly Workload[] = [workers, debounced, ...rawApiNames.map(raw), cron, intervals];
+export const workloads: readonly Workload[] = [workers, bursts, debounced, ...rawApiNames.map(raw), cron, intervals];

@@ -166,6 +166,51 @@ t.test('an ack shares its entry with the next take, and free slots share one com
   }
 });
 
+t.test('acks share a command, and a job that needs more than that still gets it', async (t) => {
+  const queue = client.queue('shared acks');
+  const ids = await queue.pushMany(Array.from({ length: 30 }, (_, i) => i));
+  const wanted = await queue.push('wanted', { key: 'k' });
+  let release = (): void => undefined;
+  const released = new Promise<void>((resolve) => (release = resolve));
+  let running = 0;
+  const errors = working(t, queue, ({ value }) => (running++, released.then(() => value)), { concurrency: 31 });
+  await until('all to run', () => running === 31);
+  await queue.cancel(ids[3]!);
+  await queue.push('joins', { key: 'k', keepResultMs: 600_000 });
+  const { revision } = node.replica!;
+  release();
+  t.equal(await queue.result(wanted), 'wanted');
+  await until('all to be over', () => isIdle(queue));
+  t.ok(node.replica!.revision - revision <= 4, `${node.replica!.revision - revision} commands`);
+  t.hasStrict(await queue.stats(), { totals: { done: 30, cancelled: 1, failedTries: 0 } });
+  t.strictSame(errors, []);
+});
+
+t.test('large jobs fill all slots, although one answer holds only a few', async (t) => {
+  const queue = client.queue('large');
+  let running = 0;
+  const started = (): Promise<void> => until('all to run', () => running === 12);
+  working(t, queue, ({ value }) => value === 0 || (running++, started()), { concurrency: 12 });
+  await queue.run(0);
+  await queue.pushMany(Array.from({ length: 12 }, () => Buffer.alloc(200_000)));
+  await until('all to be done', () => isIdle(queue));
+  t.hasStrict(await queue.stats(), { totals: { done: 13, failedTries: 0 } });
+});
+
+t.test('an onError that throws ends the worker, after its other jobs', async (t) => {
+  const queue = client.queue('fatal');
+  await queue.pushMany(['throws', 'slow'], { maxTries: 1 });
+  const handler = async ({ value }: Job): Promise<void> => {
+    if (value === 'throws') throw new Error('of the handler');
+    await until('the failure', async () => (await queue.status())!.failed === 1);
+  };
+  const onError = (): never => {
+    throw new Error('fatal');
+  };
+  await t.rejects(queue.work(handler, { concurrency: 5, onError }), { message: 'fatal' });
+  t.hasStrict(await queue.status(), { waiting: 0, taken: 0, failed: 1 });
+});
+
 for (const closed of ['client', 'node'])
   t.test(`when the ${closed} closes, jobs are finished or given back, and cost no try`, async (t) => {
     const cluster = await MemoryCluster.start(t, 3, { machineOf: () => builtInMachine() });
