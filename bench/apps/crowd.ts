@@ -24,7 +24,8 @@ const ignore = (): void => undefined;
 /** Each adds the idle thing number `n`. */
 const KINDS: Readonly<Record<string, (crowd: Crowd, n: number) => unknown>> = {
   queues: ({ client }, n) => client.queue(`idle-${n}`).push(n, { delayMs: DAY_MS }),
-  workers: ({ client, signal }, n) => void client.queue(`idle-${n}`).work(ignore, { concurrency: 10, signal }),
+  workers: ({ client, signal }, n) =>
+    void client.queue(`idle-${n}`).work(ignore, { concurrency: 10, signal }),
   'workers-of-the-queue': ({ client, signal }) => void client.queue('busy').work(ignore, { signal }),
   results: async ({ client, signal }, n) => {
     const queue = client.queue(`idle-${n}`);
@@ -34,7 +35,8 @@ const KINDS: Readonly<Record<string, (crowd: Crowd, n: number) => unknown>> = {
     client.queue(`idle-${n}`).schedule('s', n % 2 === 0 ? { cron: '0 0 29 2 *' } : { everyMs: DAY_MS }, n),
   connections: async ({ connect }, n) => (await connect()).counter(`idle-${n}`).add(1),
   pops: ({ client, signal }, n) => void client.pop(`idle-${n}`, { waitMs: DAY_MS, signal }).catch(ignore),
-  watchers: ({ client, signal }, n) => void client.map(`idle-${n}`).watch('', { signal }).next().catch(ignore),
+  watchers: ({ client, signal }, n) =>
+    void client.map(`idle-${n}`).watch('', { signal }).next().catch(ignore),
 };
 
 const USAGE = `
@@ -64,7 +66,9 @@ for (const kind of args.list('kinds')) {
   if (!(kind in KINDS)) throw new RangeError(`--kinds names ${kind}, which is unknown`);
   rows.push([kind, ...(await measure(kind)).map(grouped)]);
 }
-process.stdout.write(`${table(['µs of CPU for a job beside', ...counts.map(grouped)], rows)}\n\n${hardware()}\n`);
+process.stdout.write(
+  `${table(['µs of CPU for a job beside', ...counts.map(grouped)], rows)}\n\n${hardware()}\n`,
+);
 
 /** Returns the node's CPU time for a job, in microseconds, at each of `counts`. */
 async function measure(kind: string): Promise<number[]> {

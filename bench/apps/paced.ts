@@ -12,7 +12,9 @@ export async function paced(
   const count = Math.round(ratePerS * seconds);
   const beganMs = performance.now();
   const dueMsOf = (number: number): number => beganMs + (number * 1000) / ratePerS;
-  for (let sent = 0; sent < count; await delay(1))
+  for (let sent = 0; sent < count;) {
     for (const nowMs = performance.now(); sent < count && dueMsOf(sent) <= nowMs; sent++)
       send(dueMsOf(sent), sent);
+    await delay(1);
+  }
 }

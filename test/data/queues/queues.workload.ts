@@ -94,13 +94,18 @@ const bursts: Workload = {
       async main(program) {
         const queue = (await program.connect()).queue<string>('q');
         const { stopping: signal, rng } = program;
-        const limit = (): Promise<true | undefined> => unless('BAD_COMMAND', queue.set({ groupMaxTaken: 1 }).then(() => true as const));
+        const limit = (): Promise<true | undefined> =>
+          unless(
+            'BAD_COMMAND',
+            queue.set({ groupMaxTaken: 1 }).then(() => true as const),
+          );
         // A leader of an earlier release may not know the setting.
         while ((await program.insist(limit)) === undefined) await sleep(200);
         const onError = (error: unknown): void => program.trace(`worker: ${String(error)}`);
         const send = (group?: string): Promise<unknown> =>
           ledger.send(program, (value) => queue.push(value, { group }));
-        const burst = (): Promise<unknown> => Promise.all([undefined, undefined, 'a', 'b', 'b', 'c'].map(send));
+        const burst = (): Promise<unknown> =>
+          Promise.all([undefined, undefined, 'a', 'b', 'b', 'c'].map(send));
         await Promise.all([
           queue.work((job) => begin(program, job), { concurrency: rng.between(4, 20) | 0, signal, onError }),
           program.repeat(() => send(), burst),
@@ -294,4 +299,11 @@ const intervals = scheduled('queues: schedules', 500, async (program, client, wo
   await queue.work(work, { onError, signal: program.stopping });
 });
 
-export const workloads: readonly Workload[] = [workers, bursts, debounced, ...rawApiNames.map(raw), cron, intervals];
+export const workloads: readonly Workload[] = [
+  workers,
+  bursts,
+  debounced,
+  ...rawApiNames.map(raw),
+  cron,
+  intervals,
+];

@@ -1,25 +1,35 @@
 // A waiting worker gets its job from the entry of the push, and nothing else changes for it.
 import t, { type Test } from 'tap';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { opOf } from '../../../lib/bytes/msgpack-in-place.ts';
 import type { Job, JobQueue, WorkOptions } from '../../../lib/client/index.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
+import { EarlyCalls } from '../../../lib/node/requests/early-calls.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
-import { encodeAdminRequest } from '../../../protocol/client/client-codec.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { encodeAdminRequest, encodeCommand } from '../../../protocol/client/client-codec.ts';
+import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
 import { Caller } from '../support/caller.ts';
 
 /** Three nodes whose disks are slower than their network, as real ones are. */
 async function start(t: Test) {
-  const calls = { stock: 0, waitMs: 0 };
-  const counted = (): ReturnType<typeof builtInMachine> => {
+  const calls = { stock: 0, waitMs: 0, takes: 0 };
+  const counted = (id: number): ReturnType<typeof builtInMachine> => {
     const machine = builtInMachine();
     const [stock, waitMs] = [machine.stock!.bind(machine), machine.waitMs!.bind(machine)];
     machine.stock = (...command) => (calls.stock++, stock(...command));
     machine.waitMs = (...query) => (calls.waitMs++, waitMs(...query));
+    const apply = machine.apply.bind(machine);
+    machine.apply = (bytes, start, end, ...rest) => {
+      const op = opOf(bytes, start, end);
+      if (id === simulation.leader?.id && (op === QueueOp.take || op === QueueOp.takeMany)) calls.takes++;
+      return apply(bytes, start, end, ...rest);
+    };
     return machine;
   };
-  const simulation = new Simulation({ seed: 1, nodes: 3, machine: counted });
+  const simulation: Simulation = new Simulation({ seed: 1, nodes: 3, machine: counted });
   Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDelayMs: 0.2, minDiskMs: 2, maxDiskMs: 3 });
   await simulation.until('a leader', () => simulation.leader !== undefined, 10_000);
   const leader = simulation.leader!;
@@ -49,9 +59,9 @@ async function start(t: Test) {
       void own.work((job) => new Promise(() => started.push(job)), { ...options, signal: stop.signal });
       await simulation.run(100);
     },
-    /** Returns how many entries and how many commands follow from a call. */
+    /** Returns how many entries and how many takes follow from a call. */
     async costOf(call: () => Promise<unknown>): Promise<[number, number]> {
-      const read = (): number[] => [leader.core.commitIndex, leader.raft!.replica!.revision];
+      const read = (): number[] => [leader.core.commitIndex, calls.takes];
       const before = read();
       await done(call());
       return read().map((now, i) => now - before[i]!) as [number, number];
@@ -59,7 +69,12 @@ async function start(t: Test) {
     /** Begins a wait whose client never takes anything. Returns whether it was called. */
     async frozen(command: unknown[]): Promise<() => boolean> {
       let isCalled = false;
-      const wait = { op: 'waitToTake', command: encodeValue(command), waitMs: 60_000, ticket: `${simulation.nowMs}` };
+      const wait = {
+        op: 'waitToTake',
+        command: encodeValue(command),
+        waitMs: 60_000,
+        ticket: `${simulation.nowMs}`,
+      };
       leader.run(() => {
         const answer = new Caller(leader.raft!).send((out, id) => encodeAdminRequest(out, id, wait));
         void answer.then(() => (isCalled = true));
@@ -78,7 +93,7 @@ t.test('push and take share an entry, and workers have their turns in order', as
     await work(own, { leaseMs: name === 'a' ? 40_000 : 50_000, concurrency: 2 });
   }
   for (let i = 0; i < 4; i++) {
-    t.strictSame(await costOf(() => queue.push(i)), [1, 2]);
+    t.strictSame(await costOf(() => queue.push(i)), [1, 1]);
     order.push(`${String(started[i]!.value)} ${started[i]!.leaseMs}`);
   }
   t.strictSame(order, ['0 40000', '1 50000', '2 40000', '3 50000']);
@@ -89,7 +104,7 @@ t.test('an idle worker fills all its slots with one command', async (t) => {
   await costOf(() => queue.push(0));
   await work(simulation.client().queue('q'), { concurrency: 50 });
   t.equal(leader.raft!.metrics().takers, 1);
-  t.strictSame(await costOf(() => queue.pushMany(Array.from({ length: 60 }, (_, i) => i + 1))), [1, 2]);
+  t.strictSame(await costOf(() => queue.pushMany(Array.from({ length: 60 }, (_, i) => i + 1))), [1, 1]);
   t.strictSame(
     started.map(({ value }) => value),
     Array.from({ length: 50 }, (_, i) => i),
@@ -109,14 +124,17 @@ t.test('a frozen worker gets nothing, and costs the job no attempt', async (t) =
 t.test('nobody is called for a job that cannot be taken', async (t) => {
   const { simulation, queue, work, done, costOf, started } = await start(t);
   await work(simulation.client().queue('q'), { concurrency: 5 });
-  t.strictSame(await costOf(() => queue.push('later', { delayMs: 600_000, key: 'k' })), [1, 1]);
-  t.strictSame(await costOf(() => queue.push('same key', { key: 'k' })), [1, 1]);
+  t.strictSame(await costOf(() => queue.push('later', { delayMs: 600_000, key: 'k' })), [1, 0]);
+  t.strictSame(await costOf(() => queue.push('same key', { key: 'k' })), [1, 0]);
   await done(queue.pause());
-  t.strictSame(await costOf(() => queue.push('paused')), [1, 1]);
+  t.strictSame(await costOf(() => queue.push('paused')), [1, 0]);
   await done(queue.set({ maxTaken: 1 }));
   await done(queue.resume());
-  t.strictSame(await costOf(() => queue.push('over the limit')), [1, 1]);
-  t.hasStrict(started, { length: 1, 0: { value: 'paused' } });
+  t.strictSame(await costOf(() => queue.push('over the limit')), [1, 0]);
+  t.strictSame(
+    started.map(({ value }) => value),
+    ['paused'],
+  );
 });
 
 t.test('a call in vain breaks no limit, and the next job comes at once', async (t) => {
@@ -146,18 +164,23 @@ t.test('a push calls no worker of another namespace', async (t) => {
   t.strictSame([isA(), isB()], [false, true]);
 });
 
-t.test('pushes stop waiting for workers that never come in time', async (t) => {
-  const { simulation, queue, frozen, done } = await start(t);
-  const tookMs: number[] = [];
-  Object.assign(simulation.conditions, { minDelayMs: 0.1, maxDelayMs: 0.1, minDiskMs: 4, maxDiskMs: 4 });
+t.test('batches wait ever more rarely for workers that never come in time', async (t) => {
+  const out = new ByteWriter(128).bytes(new Uint8Array(RECORD_HEADER_BYTES));
+  encodeCommand(out, 1, 0, 0, 0, encodeValue([QueueOp.push, 'q', 1]));
+  const batch = { slab: { bytes: out.buffer }, offset: 0, bodyBytes: out.position - RECORD_HEADER_BYTES };
+  const pipeline = { batcher: { open: {}, queuedCommands: 1 }, holdUntilMs: 0, lastCommitMs: 2 };
+  const earlyCalls = new EarlyCalls({
+    pipeline,
+    state: { topicOf: () => 1, stock: () => null, supplies: () => 1 },
+    waiters: { count: 1, has: () => true, callEarly: () => 1 },
+  } as never);
+  const held: number[] = [];
   for (let i = 0; i < 40; i++) {
-    await frozen([QueueOp.take, 'q']);
-    const beganMs = simulation.nowMs;
-    await done(queue.push(i).then(() => tookMs.push(simulation.nowMs - beganMs)));
-    await done(queue.take());
+    pipeline.batcher.open = { ...batch, runs: [] };
+    earlyCalls.turn(100 * i);
+    if (pipeline.holdUntilMs > 0) held.push(pipeline.holdUntilMs);
   }
-  const held = tookMs.filter((ms) => ms > 1.5 * Math.min(...tookMs)).length;
-  t.ok(held >= 1 && held <= 8, `${held} were held back`);
+  t.strictSame(held, [2, 102, 302, 702, 1502, 3102]);
 });
 
 t.test('idle workers and waits for results are not checked when another queue changes', async (t) => {
@@ -170,7 +193,7 @@ t.test('idle workers and waits for results are not checked when another queue ch
   await simulation.run(200);
   calls.stock = calls.waitMs = 0;
   for (let i = 0; i < 5; i++) await done(queue.push(i));
-  t.strictSame(calls, { stock: 0, waitMs: 0 });
+  t.hasStrict(calls, { stock: 0, waitMs: 0 });
   await done((await done(slow.take()))!.finish('done'));
   t.strictSame(new Set(await done(Promise.all(results))), new Set(['done']));
 });

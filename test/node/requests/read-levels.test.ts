@@ -1,4 +1,5 @@
 import t from 'tap';
+import { Topics } from '../../../lib/machine/topics.ts';
 import { defineMachine } from '../../../lib/machine/index.ts';
 import type { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { ClockGuard } from '../../../lib/node/clock/clock-guard.ts';
@@ -209,7 +210,12 @@ t.test('clocks that drift apart are noticed, however small the steps', async (t)
 
 t.test('a waiting query asks for no turn while a snapshot is installed', async (t) => {
   const core = { leader: 1, installing: false };
-  const state = { waitMs: () => 100, revision: 1 } as unknown as ReplicatedState;
+  const state = {
+    waitMs: () => 100,
+    revision: 1,
+    topics: new Topics(),
+    topicOf: () => null,
+  } as unknown as ReplicatedState;
   const waiting = new WaitingQueries({ core, state } as unknown as WaitingDeps);
   const frame = new ByteWriter(64);
   encodeQuery(frame, 1, ReadLevel.local, encodeValue([StackOp.size, 's']));

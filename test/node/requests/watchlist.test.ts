@@ -31,16 +31,18 @@ t.test('a review checks exactly the items whose topic has changed or whose time 
         }
         nowMs += passedMs;
         const expected = new Set(
-          [...items].filter(({ name, dueMs }) => dueMs <= nowMs || (touched && (name?.equals(touched) ?? true))),
+          [...items].filter(
+            ({ name, dueMs }) => dueMs <= nowMs || (touched && (name?.equals(touched) ?? true)),
+          ),
         );
-        let isRight = true;
+        let unexpected = 0;
         list.review(nowMs, Infinity, (item) => {
-          isRight &&= expected.delete(item);
+          if (!expected.delete(item)) unexpected++;
           if (nextInMs === null) items.delete(item);
           return nextInMs && (item.dueMs = nowMs + nextInMs);
         });
         const nextMs = Math.min(...[...items].map(({ dueMs }) => dueMs));
-        return isRight && expected.size === 0 && list.size === items.size && list.nextMs === nextMs;
+        return unexpected + expected.size === 0 && list.size === items.size && list.nextMs === nextMs;
       });
     }),
   );

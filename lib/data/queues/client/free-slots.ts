@@ -123,7 +123,10 @@ export class FreeSlots<Value> {
     const { stopped, onError } = this.#deps;
     // Idle slots whose turn was to follow this command have no wait that would end for them.
     if (!this.#isWaiting) slots += this.#endWait(Infinity);
-    if (!stopped.aborted && !isRetryable(error)) return onError(error, slots);
+    if (!stopped.aborted && !isRetryable(error)) {
+      onError(error, slots);
+      return;
+    }
     await sleep(PAUSE_MS, undefined, { signal: stopped }).catch(() => undefined);
     this.#takeFor(slots);
   }

@@ -10,6 +10,7 @@ import {
   UnrecoverableError,
   type WorkOptions,
 } from '../../../../lib/client/index.ts';
+import { JobSource } from '../../../../lib/data/queues/client/job-source.ts';
 import { collection, defineMachine, type StateMachine } from '../../../../lib/index.ts';
 import { combine, MapPart } from '../../../../lib/primitives/index.ts';
 import { MemoryCluster } from '../../../node/support/memory-cluster.ts';
@@ -173,15 +174,20 @@ t.test('acks share a command, and a job that needs more than that still gets it'
   let release = (): void => undefined;
   const released = new Promise<void>((resolve) => (release = resolve));
   let running = 0;
-  const errors = working(t, queue, ({ value }) => (running++, released.then(() => value)), { concurrency: 31 });
+  const errors = working(t, queue, ({ value }) => (running++, released.then(() => value)), {
+    concurrency: 31,
+  });
   await until('all to run', () => running === 31);
   await queue.cancel(ids[3]!);
   await queue.push('joins', { key: 'k', keepResultMs: 600_000 });
-  const { revision } = node.replica!;
+  const write = t.capture(JobSource.prototype, 'ackMany', JobSource.prototype.ackMany);
   release();
   t.equal(await queue.result(wanted), 'wanted');
   await until('all to be over', () => isIdle(queue));
-  t.ok(node.replica!.revision - revision <= 4, `${node.replica!.revision - revision} commands`);
+  t.strictSame(
+    write().map(({ args }) => args[0].length),
+    [31],
+  );
   t.hasStrict(await queue.stats(), { totals: { done: 30, cancelled: 1, failedTries: 0 } });
   t.strictSame(errors, []);
 });
@@ -189,7 +195,7 @@ t.test('acks share a command, and a job that needs more than that still gets it'
 t.test('large jobs fill all slots, although one answer holds only a few', async (t) => {
   const queue = client.queue('large');
   let running = 0;
-  const started = (): Promise<void> => until('all to run', () => running === 12);
+  const started = (): Promise<unknown> => until('all to run', () => running === 12);
   working(t, queue, ({ value }) => value === 0 || (running++, started()), { concurrency: 12 });
   await queue.run(0);
   await queue.pushMany(Array.from({ length: 12 }, () => Buffer.alloc(200_000)));
