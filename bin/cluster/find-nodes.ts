@@ -88,7 +88,9 @@ async function findNodes(
 
 /** Returns what the nodes that have answered say about the others. */
 function peersIn(found: readonly FoundNode[]): NodeStatus['peers'] {
-  return found.flatMap(({ status }) => status?.peers ?? []);
+  const peers = found.flatMap(({ status }) => status?.peers ?? []);
+  // An embedded node without the option `clientAddress` announces an empty one.
+  return peers.map((peer) => ({ ...peer, clientAddress: peer.clientAddress || null }));
 }
 
 /** Returns an address for each node that others name and that has not answered. */

@@ -99,8 +99,10 @@ function memberLine({ id, kind, peerAddress, clientAddress, leader, zone }: Memb
 }
 
 function reportsOf(found: readonly FoundNode[]): NodeReport[] {
+  // The configuration may have only a replica's name. Its peers report its address, and so come last.
   const members = found.flatMap(({ status }) => status?.config.members ?? []);
-  const peerAddresses = new Map(members.map(({ id, peerAddress }) => [id, peerAddress]));
+  const peers = found.flatMap(({ status }) => status?.peers ?? []);
+  const peerAddresses = new Map([...members, ...peers].map(({ id, peerAddress }) => [id, peerAddress]));
   return found.map(({ address, id, status, problem, refusal }) => ({
     id: id ?? 0,
     state: status !== null ? 'up' : refusal === undefined ? 'down' : 'closed',

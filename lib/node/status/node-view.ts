@@ -29,6 +29,11 @@ export class NodeView {
     this.work = new WorkMonitor(node);
   }
 
+  /** Replicas that share a directory have names in the configuration. People need their addresses. */
+  #shown(address: string): string {
+    return this.#node.options.slot?.names?.describe(address) ?? address;
+  }
+
   status(): NodeStatus {
     const { applier, core, log, loop, options, quarantine, snapshots, space, state, transport } = this.#node;
     const { eviction } = this.#node.registry;
@@ -55,7 +60,7 @@ export class NodeView {
         .filter((m) => m.id !== options.id)
         .map((m) => ({
           id: m.id,
-          peerAddress: m.peerAddress,
+          peerAddress: this.#shown(m.peerAddress),
           clientAddress: transport.clientAddress(m.id) ?? null,
           connected: this.#node.connected.has(m.id),
           match: core.progressOf(m.id)?.match ?? null,
@@ -108,7 +113,6 @@ export class NodeView {
     const { clusterId, core, liveness, loop, joiningNodes, options, registry, transport } = this.#node;
     loop.pollLog();
     const { config } = core;
-    const shown = (address: string): string => options.slot?.names?.describe(address) ?? address;
     return {
       clusterId,
       leader: core.leader === 0 ? null : core.leader,
@@ -119,7 +123,7 @@ export class NodeView {
         return {
           id,
           kind: isVoter(config, id) ? 'voter' : 'learner',
-          peerAddress: shown(peerAddress),
+          peerAddress: this.#shown(peerAddress),
           clientAddress: own ? options.clientAddress || null : (transport.clientAddress(id) ?? null),
           incarnation: incarnation ?? null,
           zone: zone ?? null,
@@ -129,7 +133,10 @@ export class NodeView {
           match: own ? core.durableIndex : (core.progressOf(id)?.match ?? null),
         };
       }),
-      waiting: joiningNodes.waiting.map(({ id, peerAddress }) => ({ id, peerAddress: shown(peerAddress) })),
+      waiting: joiningNodes.waiting.map(({ id, peerAddress }) => ({
+        id,
+        peerAddress: this.#shown(peerAddress),
+      })),
       retired: config.retired ?? [],
       features: (config.features ?? []).filter((feature) => !isCommandList(feature)),
       quorum: quorumOf(config, { leader: core.leader, isUp: (id) => liveness.canVote(id) }),

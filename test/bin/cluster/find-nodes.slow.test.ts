@@ -75,3 +75,18 @@ t.test('a server that answers with other JSON is not taken for a node', async (t
   const { found } = await findCluster({ addr: `127.0.0.1:${(server.address() as AddressInfo).port}` }, 5000);
   t.match(found, [{ status: null, problem: /not a Cordwood node/ }]);
 });
+
+t.test('embedded nodes that announce no client address are listed once', async (t) => {
+  const first = await serveStatus(1, { 2: '', 3: '' });
+  const third = await serveStatus(3, { 1: '', 2: '' });
+  const { found } = await findCluster({ addr: `${first.address},${third.address}` }, 5000);
+  t.strictSame(
+    found.map(({ id, problem }) => [id, problem]),
+    [
+      [1, ''],
+      [2, 'its address is not known'],
+      [3, ''],
+    ],
+  );
+  for (const server of [first, third]) server.close();
+});
