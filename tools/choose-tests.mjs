@@ -11,6 +11,12 @@ const MAX_TOGETHER = 16;
 const USES_PROCESS =
   /\bprocess\.(?!execPath|pid|platform|nextTick)|globalThis|node:(v8|test|module|diagnostics_channel)/;
 
+/** What cannot run here. Dapr needs Unix sockets, and under Wine the installed linter is the one for Linux. */
+const UNSUPPORTED = [
+  ...(process.platform === 'win32' ? ['dapr/lost-right', 'dapr/state-store'] : []),
+  ...(process.env.WINEPREFIX && process.platform === 'win32' ? ['tools/layers'] : []),
+];
+
 /** Returns the names of all compiled tests, for example `core/log-view`. */
 function allTests(root) {
   const folder = path.join(root, 'build/test');
@@ -21,6 +27,7 @@ function allTests(root) {
       .map((file) => file.replaceAll(path.sep, '/').replace(/\.test\.js$/, ''))
       // What was compiled before its source was moved or deleted is still there.
       .filter((file) => existsSync(path.join(root, `test/${file}.test.ts`)))
+      .filter((file) => !UNSUPPORTED.includes(file))
       .sort()
   );
 }

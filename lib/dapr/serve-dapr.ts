@@ -93,6 +93,11 @@ async function listenOnSocket(
   mode: number,
   onConnection: (socket: Socket) => void,
 ): Promise<Server> {
+  if (process.platform === 'win32')
+    throw new CordwoodError(
+      'BAD_OPTION',
+      'Dapr needs a Unix socket, which Node lacks on Windows: run this in WSL',
+    );
   try {
     await mkdir(path.dirname(file), { recursive: true });
     await removeStale(file);

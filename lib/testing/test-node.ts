@@ -56,7 +56,8 @@ export async function startTestNode(options: TestNodeOptions = {}): Promise<Test
   const close = async (): Promise<void> => {
     await client?.close();
     await node?.close();
-    rmSync(dataDir, { recursive: true, force: true });
+    // On Windows, a virus scanner may still have a file open.
+    rmSync(dataDir, { recursive: true, force: true, maxRetries: 5 });
   };
   try {
     const withClock = { runtime: clock.runtime, services: [clock.service] };

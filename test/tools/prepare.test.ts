@@ -46,7 +46,8 @@ t.test('a build replaces dist/ as a whole, when it is complete', async (t) => {
     readdirSync(directory).filter((name) => name.startsWith('dist')),
     ['dist'],
   );
-  t.equal(statSync(command(directory)).mode & 0o111, 0o111, 'npx can run it');
+  if (process.platform !== 'win32')
+    t.equal(statSync(command(directory)).mode & 0o111, 0o111, 'npx can run it');
 });
 
 t.test('a build that fails leaves dist/ as it was', async (t) => {

@@ -156,10 +156,14 @@ t.test('close() sends what was flushed, can be called twice, and leaves nothing 
   await two.transport.close();
 });
 
-t.test('the log may send acks on an idle data lane', async (t) => {
-  const [one, two] = await joined(t);
-  const channel = one.transport.ackChannel!(2);
-  t.ok(channel?.send(frame('ack')));
-  await two.events.until(() => two.events.of('frame').length === 1);
-  t.match(two.events.of('frame'), [{ lane: Lane.data, detail: 'ack' }]);
-});
+t.test(
+  'the log may send acks on an idle data lane',
+  { skip: process.platform === 'win32' && 'sockets have no file descriptor' },
+  async (t) => {
+    const [one, two] = await joined(t);
+    const channel = one.transport.ackChannel!(2);
+    t.ok(channel?.send(frame('ack')));
+    await two.events.until(() => two.events.of('frame').length === 1);
+    t.match(two.events.of('frame'), [{ lane: Lane.data, detail: 'ack' }]);
+  },
+);

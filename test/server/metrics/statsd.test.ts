@@ -85,7 +85,9 @@ t.test('metrics are sent once the network is up, if it was down at the start', a
   t.ok(await until('a flush', () => daemon.counters.has('cordwood.up')));
 });
 
-t.test('without a daemon, the server works and logs one warning', async (t) => {
+const HEARS_REFUSALS = { skip: process.platform === 'win32' && 'libuv hides refused datagrams' };
+
+t.test('without a daemon, the server works and logs one warning', HEARS_REFUSALS, async (t) => {
   // The port is free: its socket has just been closed.
   const gone = createSocket('udp4').bind(0, '127.0.0.1');
   await once(gone, 'listening');

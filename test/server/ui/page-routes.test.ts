@@ -51,11 +51,8 @@ t.test('each file is served as it is in the package', async (t) => {
   );
   t.ok(names.includes('index.html'));
   t.ok(names.includes(path.join('names', 'names.js')));
-  for (const name of names) {
-    const { status, headers, body } = await ask(
-      port,
-      `/ui/${name === 'index.html' ? '' : name.replaceAll(path.sep, '/')}`,
-    );
+  for (const name of names.map((one) => one.replaceAll(path.sep, '/'))) {
+    const { status, headers, body } = await ask(port, `/ui/${name === 'index.html' ? '' : name}`);
     t.equal(status, 200, name);
     t.strictSame(body, readFileSync(path.join(folder, name)));
     t.match(headers['content-type'], /^(text\/(html|css|javascript); charset=utf-8|image\/svg\+xml)$/);

@@ -1,4 +1,5 @@
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, writeFileSync } from 'node:fs';
+import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { Right } from '../../../../protocol/constants.ts';
@@ -27,7 +28,8 @@ export class AuthFile {
 
   constructor(t: Ending) {
     const directory = mkdtempSync(path.join(tmpdir(), 'cordwood-auth-'));
-    t.teardown(() => rmSync(directory, { recursive: true, force: true }));
+    // On Windows, this fails while a server is reading the file.
+    t.teardown(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }));
     this.path = path.join(directory, 'auth.json');
   }
 

@@ -58,7 +58,8 @@ t.test('errors of the thread are those of the reader', async (t) => {
 t.test('other work continues while the thread converts JSON', async (t) => {
   const text = Buffer.from(`[${'[],'.repeat(500_000)}1]`);
   const turns = await turnsDuring(readJson(text, MAX_DEPTH));
-  t.ok(turns > 10, `${turns} turns`);
+  // How many more there are depends on the scheduler. Work on this thread would allow none.
+  t.ok(turns > 1, `${turns} turns`);
 });
 
 t.test('a push of two million numbers needs little more memory than the numbers', async (t) => {
