@@ -64,6 +64,7 @@ export const ErrorCodes = [
   'MACHINE_FAILED',
   'STATE_DIVERGED',
 ] as const;
+/** The `code` of a `CordwoodError`. docs/errors.md says what to do about each. */
 export type ErrorCode = (typeof ErrorCodes)[number];
 
 /** Returns a code that came from another process or thread, if this version knows it. */
@@ -95,6 +96,7 @@ export interface CordwoodErrorOptions extends ErrorOptions {
  */
 export class CordwoodError extends Error {
   override readonly name = 'CordwoodError';
+  /** Stays the same in later versions, unlike the message. docs/errors.md lists all codes. */
   readonly code: ErrorCode;
   /** `unknown` only if the command may have been applied. */
   readonly outcome: Outcome;

@@ -1,5 +1,5 @@
 // Writes docs/api from the docstrings of the entry points, with TypeDoc. With --check, fails if docs/api is out of date.
-import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { cpSync, existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -124,6 +124,18 @@ async function generate(out) {
     throw new Error('TypeDoc found faults in the docstrings: see above');
 }
 
+/** Docstrings name pages of the manual by their paths, which editors show as text. Here they become links. */
+function linkManual(directory) {
+  for (const [name, text] of pagesIn(directory)) {
+    const up = '../'.repeat(name.split(path.sep).length);
+    const linked = text.replace(
+      /(?<![\w`/[]|\]\()docs\/([\w/-]+\.md)/g,
+      (whole, page) => `[${whole}](${up}${page})`,
+    );
+    writeFileSync(path.join(directory, name), linked);
+  }
+}
+
 function pagesIn(directory) {
   const names = existsSync(directory) ? readdirSync(directory, { recursive: true }) : [];
   return new Map(
@@ -136,6 +148,7 @@ function pagesIn(directory) {
 const fresh = mkdtempSync(path.join(tmpdir(), 'cordwood-api-'));
 try {
   await generate(fresh);
+  linkManual(fresh);
   if (process.argv.includes('--check')) {
     const [before, now] = [at('docs/api'), fresh].map(pagesIn);
     const stale = [...new Set([...before.keys(), ...now.keys()])].filter(

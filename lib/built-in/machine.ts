@@ -5,6 +5,7 @@ import { type DataType, machineOf } from '../operations/data-type.ts';
 import { checkOptions } from '../util/check-options.ts';
 import { BUILT_IN } from './data-types.ts';
 
+/** Options of `builtInMachine`. */
 export interface BuiltInMachineOptions {
   /** Further data types (`defineDataType`). Later versions of a program may add some at the end, but never remove one. */
   readonly dataTypes?: readonly DataType[] | undefined;

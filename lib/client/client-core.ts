@@ -52,6 +52,7 @@ export interface ConnectedNode {
   readonly address: string;
 }
 
+/** The events of `client.on`, with the arguments of their listeners. */
 export interface ClientEvents {
   /** The client has connected to this node and sends its requests there. */
   connect: ConnectedNode;

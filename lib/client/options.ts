@@ -20,6 +20,7 @@ import {
 import { ClientTls, type ClientTlsOptions } from './security/client-tls.ts';
 import { type TokenOption, type TokenSource, tokenSource } from './security/token-source.ts';
 
+/** Options of `Client.connect`. */
 export interface ClientOptions {
   /**
    * Client addresses (`host:port`) of some nodes. The client learns the others from them. `https://` before one means that
@@ -81,6 +82,7 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
 }
 
+/** Options of every call that changes data. */
 export interface CommandOptions extends CallOptions {
   /**
    * All calls with the same key, from any client, run the command only once. The cluster remembers a key for 24 hours, and
@@ -89,6 +91,7 @@ export interface CommandOptions extends CallOptions {
   readonly idempotencyKey?: string | undefined;
 }
 
+/** Options of a `pop`. */
 export interface TakeOptions extends CommandOptions {
   /**
    * How long to wait until there is something to take, in milliseconds, at most a day. Clients that wait are served in
@@ -104,6 +107,7 @@ export interface TakeOptions extends CommandOptions {
 /** How fresh the answer to a query must be: see `ReadLevel` in PROTOCOL.md. */
 export type ReadLevelName = keyof typeof ReadLevel;
 
+/** Options of every call that only reads. */
 export interface QueryOptions extends CallOptions {
   /** Default `linearizable`: the answer reflects every command that completed before the query began. */
   readonly level?: ReadLevelName | undefined;

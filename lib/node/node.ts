@@ -36,6 +36,7 @@ import type { MembersView, NodeMetrics, NodeStatus } from './status/status.ts';
 import type { Telemetry } from './telemetry/telemetry.ts';
 import type { WorkSurvey } from './queue-health/work-monitor.ts';
 
+/** The events of a node, with the arguments of their listeners. */
 export interface NodeEvents {
   /** Emitted when this node learns of a new leader, or that there is none (null). `onLeader` reports the same. */
   leader: LeaderInfo | null;
@@ -43,12 +44,14 @@ export interface NodeEvents {
   failure: NodeFailure;
 }
 
+/** Options of `node.transferLeadershipTo`. */
 export interface TransferOptions {
   /** How long to wait for the new leader. Default: three election timeouts. */
   readonly timeoutMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
 }
 
+/** Options of `node.close`. */
 export interface CloseOptions {
   /** Transfer leadership to another node first, as `resign()` does. Default true. */
   readonly transfer?: boolean | undefined;

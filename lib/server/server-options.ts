@@ -27,6 +27,7 @@ export interface ServerOptions {
    * server, then close the node. If the node stops by itself, the server closes.
    */
   readonly node: Requests;
+  /** The address and port for clients. */
   readonly listen: {
     /** Default 127.0.0.1. */
     readonly host?: string | undefined;
@@ -39,7 +40,9 @@ export interface ServerOptions {
     /** Ends the wait for the address or the port with `ABORTED`. */
     readonly signal?: AbortSignal | undefined;
   };
+  /** Default: no logging. */
   readonly logger?: Logger | undefined;
+  /** Limits of connections, sizes and times. Each has a default. */
   readonly limits?: GivenLimits | undefined;
   /** Host names (without port) that HTTP requests may use in addition to the loopback names; see `http-defence.ts`. */
   readonly allowedHosts?: readonly string[] | undefined;

@@ -30,6 +30,7 @@ export type RedisQueue = Pick<
   'name' | 'qualifiedName' | 'toKey' | 'getBackend' | 'getRanges' | 'isPaused' | 'pause'
 >;
 
+/** Options of `copyFromRedis`. */
 export interface CopyOptions {
   /** Copy nothing and pause nothing: only let the ids of new jobs begin above those of Redis. Default: false. */
   readonly idsOnly?: boolean | undefined;

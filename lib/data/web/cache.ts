@@ -8,6 +8,7 @@ import type { PartCalls } from '../../client/part-calls.ts';
 import { isRetryable } from '../../client/retry.ts';
 import { warnOnce } from '../../util/warn-once.ts';
 
+/** Options of `client.cache`. */
 export interface CacheOptions {
   /** How long a value is kept. */
   readonly ttlMs: number;

@@ -8,6 +8,7 @@ import { ReplicatedMap } from '../maps/client/replicated-map.ts';
 import type { CommandOptions } from '../../client/options.ts';
 import type { PartCalls } from '../../client/part-calls.ts';
 
+/** Options of `client.rateLimiter`. */
 export interface RateLimit {
   /** How many calls each key may make in a window. */
   readonly limit: number;
@@ -17,6 +18,7 @@ export interface RateLimit {
 
 /** The answer of a rate limiter to one call. */
 export interface Allowance {
+  /** Whether this call is within the limit. */
   readonly allowed: boolean;
   /** How many more calls this window allows. */
   readonly remaining: number;

@@ -13,6 +13,7 @@ import type { CommandOptions } from '../../client/options.ts';
 import type { PartCalls } from '../../client/part-calls.ts';
 import { retry } from '../../client/retry.ts';
 
+/** Options of `topic.subscribe`. */
 export interface SubscribeOptions {
   /**
    * Called if messages were skipped, because the subscriber was away or slow for longer than nodes keep changes. The

@@ -14,6 +14,7 @@ import { STOPPING } from '../loop/turn-loop.ts';
 import { type BarrierDeps, readBarrier } from '../requests/catch-up.ts';
 import type { Services } from '../services/services.ts';
 
+/** Options of `node.backup`. */
 export interface BackupOptions {
   /**
    * How long to wait until a leader has confirmed a position in the log and this node has reached it. Default 5,000.

@@ -7,6 +7,7 @@ import { type BarrierDeps, type CatchUp, readBarrier } from '../requests/catch-u
 import type { Services } from '../services/services.ts';
 import type { NodeView } from '../status/node-view.ts';
 
+/** Options of `node.ready`. */
 export interface ReadyOptions {
   /** How long to wait. Default 30,000. */
   readonly timeoutMs?: number | undefined;

@@ -8,8 +8,8 @@ const MAX_JOBS = 10_000;
  * The jobs that a worker could not move, because their locks had ended.
  *
  * BullMQ follows such a refusal with a failure of the job, which Redis refuses too: the job then stalls, and runs again. Under
- * rules 1, a leader that begins between the two calls renews the lock, and a job that has succeeded would fail for good.
- * Those rules are in force during an upgrade, so the failure is refused here.
+ * rules 1, a leader that begins between the two calls renews the lock, and a job that has succeeded would fail
+ * permanently. Those rules are in force during an upgrade, so the failure is refused here.
  */
 export class LostLocks {
   readonly #ids = new Set<string>();

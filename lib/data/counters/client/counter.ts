@@ -2,11 +2,13 @@ import { Counters } from '../operations.ts';
 import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
 import { call, type PartCalls, TTL, withoutFields } from '../../../client/part-calls.ts';
 
+/** A counter, as `client.counters` lists it. */
 export interface CounterInfo {
   readonly name: string;
   readonly value: number;
 }
 
+/** Options of `counter.add`. */
 export interface AddOptions extends CommandOptions {
   /** The counter is deleted after this time, unless it has a time to live already. Default: it stays. */
   readonly ttlMs?: number | undefined;

@@ -37,7 +37,9 @@ export interface ClaimState {
 
 /** A client that holds a lock. */
 export interface LockHolder<Value = unknown> {
+  /** The name under which the client holds the lock. */
   readonly owner: string;
+  /** The fencing token: it grows with each new holder. */
   readonly token: number;
   /** When it loses the lock unless it renews it, on the cluster's clock, in milliseconds since 1970. */
   readonly endMs: number;
@@ -60,6 +62,7 @@ export interface LockState<Value = unknown> {
   readonly holders: readonly LockHolder<Value>[];
 }
 
+/** A lock, as `client.locks` lists it. */
 export interface LockInfo {
   readonly name: string;
   /** How many clients hold the lock. */

@@ -11,6 +11,7 @@ import { HeldLock } from './held-lock.ts';
 /** A shorter lease would end while it is being renewed. */
 const MIN_TTL_MS = 100;
 
+/** Options of `lock.acquire`, `lock.run` and `election.campaign`. */
 export interface AcquireOptions {
   /** If the cluster does not hear from this client for this long, it gives the lock to the next one. Default 30 s. */
   readonly ttlMs?: number | undefined;

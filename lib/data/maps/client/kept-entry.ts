@@ -5,6 +5,7 @@ import { assertLastOptions, cannotObey } from '../../../client/calls/check-call.
 import type { CallOptions } from '../../../client/options.ts';
 import { isRetryable } from '../../../client/retry.ts';
 
+/** Options of `map.keep`. */
 export interface KeepOptions extends CallOptions {
   /** How long the entry is kept after the last contact with this program. Default 30 s. */
   readonly ttlMs?: number | undefined;

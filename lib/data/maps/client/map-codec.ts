@@ -23,6 +23,7 @@ export interface MapEntry<Value = unknown> {
   readonly endMs?: number;
 }
 
+/** A map, as `client.maps` lists it. */
 export interface MapInfo {
   readonly name: string;
   /** Number of keys. */
@@ -61,6 +62,7 @@ export interface MapTransaction {
   readonly ifLock?: LockCondition | undefined;
 }
 
+/** One page of `map.pages`. */
 export interface MapPage<Value = unknown> {
   /** Revision of the state from which the page was read. A watch that begins after it misses nothing. */
   readonly revision: number;

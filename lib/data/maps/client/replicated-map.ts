@@ -28,6 +28,7 @@ import {
 import { type KeepOptions, KeptEntry } from './kept-entry.ts';
 import { watchMap, type WatchOptions } from './watch-map.ts';
 
+/** Options of `map.delete`. */
 export interface DeleteOptions extends CommandOptions {
   /** Delete only if the entry still has this revision. Otherwise the call fails with `CONFLICT`. */
   readonly ifRevision?: number | undefined;
@@ -35,6 +36,7 @@ export interface DeleteOptions extends CommandOptions {
   readonly ifLock?: LockCondition | undefined;
 }
 
+/** Options of `map.put`. */
 export interface PutOptions extends CommandOptions {
   /** Put only if the entry still has this revision, or with 0 if the key is new. Otherwise `CONFLICT`. */
   readonly ifRevision?: number | undefined;
@@ -44,6 +46,7 @@ export interface PutOptions extends CommandOptions {
   readonly ifLock?: LockCondition | undefined;
 }
 
+/** Options of `map.list` and `map.pages`. */
 export interface MapListOptions extends QueryOptions {
   /** Begin after this key. */
   readonly after?: string | undefined;

@@ -7,6 +7,7 @@ import { call, type Calls, listPages, type PartCalls, whileWaiting } from '../..
 import { leavable, untilLeft } from '../../../client/leavable.ts';
 import { retry } from '../../../client/retry.ts';
 
+/** Options of `map.watch`. */
 export interface WatchOptions {
   /** Begin with the first change after this revision. Default: with the next one. */
   readonly after?: number | undefined;

@@ -13,6 +13,7 @@ const LONGEST_CHECK_MS = 3_600_000;
 /** What a cron job does. `job.dueMs` is the time that it runs for. The `signal` of `job` aborts if another program may have taken over. */
 export type CronWork = (job: Job<null>) => unknown;
 
+/** Options of `client.cron`. */
 export interface CronOptions {
   /** The time zone, such as `Europe/Berlin`. Default: UTC. */
   readonly tz?: string | undefined;

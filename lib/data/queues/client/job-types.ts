@@ -25,21 +25,24 @@ export interface JobOptions {
   readonly keepResultMs?: number | undefined;
 }
 
+/** Options of `queue.push`. */
 export interface PushOptions extends CommandOptions, JobOptions {
   /** As long as a job with this key is waiting, delayed or taken, no other one is added. 1 to 255 bytes. */
   readonly key?: string | undefined;
   /**
    * If a job with the `key` waits or is delayed, this push replaces its value, options and delay. If a worker has it, the
-   * new job runs after that try.
+   * new job runs after that attempt.
    */
   readonly debounce?: boolean | undefined;
 }
 
+/** Options of `job.fail`. */
 export interface FailOptions extends CommandOptions {
   /** The job is not tried again. Default: only for an `UnrecoverableError`. */
   readonly final?: boolean | undefined;
 }
 
+/** Options of `queue.consume`. */
 export interface JobsOptions {
   /** How many jobs this worker has at a time. Default 1. */
   readonly concurrency?: number | undefined;
@@ -51,6 +54,7 @@ export interface JobsOptions {
   readonly closeGraceMs?: number | undefined;
 }
 
+/** Options of `queue.schedule`. */
 export interface ScheduleOptions extends CommandOptions {
   /**
    * If no worker takes a job of the queue for this long while the schedule's job waits, the schedule is removed when it is
@@ -59,6 +63,7 @@ export interface ScheduleOptions extends CommandOptions {
   readonly maxIdleMs?: number | undefined;
 }
 
+/** Options of `queue.take` and `queue.takeMany`. */
 export interface TakeJobOptions extends CallOptions {
   /**
    * How long to wait for a job, in milliseconds, at most a day. Workers that wait get jobs in the order in which they
@@ -69,6 +74,7 @@ export interface TakeJobOptions extends CallOptions {
   readonly leaseMs?: number | undefined;
 }
 
+/** Options of `queue.result` and `queue.run`. */
 export interface ResultOptions {
   /** Ends the wait, and not the job. */
   readonly signal?: AbortSignal | undefined;
@@ -104,6 +110,7 @@ export type JobState = 'waiting' | 'delayed' | 'taken' | 'failed' | 'done';
 export interface JobInfo<Value = unknown, Result = unknown> {
   readonly id: number;
   readonly state: JobState;
+  /** How many attempts have begun. */
   readonly tries: number;
   /** Changes with the state, the attempts and the progress. */
   readonly version: number;
@@ -118,6 +125,7 @@ export interface JobInfo<Value = unknown, Result = unknown> {
   readonly priority: number;
   /** Why its last attempt failed, and where. For a job that is done: why its result could not be kept. */
   readonly reason?: string;
+  /** The first lines of the stack trace of its last failure. */
   readonly stack?: string;
   /** What was reported last, or null. */
   readonly progress: unknown;
@@ -152,6 +160,7 @@ export interface QueueStats extends QueueInfo {
   readonly schedules: readonly ScheduleStats[];
 }
 
+/** The last and the next run of a schedule. */
 export interface ScheduleStats {
   readonly name: string;
   /** For people, such as `0 6 * * mon Europe/Berlin` or `5000 ms`. */
@@ -210,6 +219,7 @@ export type QueueStatus = QueueInfo & {
 export interface FailedJob<Value = unknown> {
   readonly id: number;
   readonly value: Value;
+  /** How many attempts it has had. */
   readonly tries: number;
   /** The error that the last worker reported, with its causes, or a note that its lease ended. */
   readonly reason: string;
@@ -219,6 +229,7 @@ export interface FailedJob<Value = unknown> {
   readonly failedMs: number;
 }
 
+/** A schedule, as `queue.schedules` returns it. */
 export type Schedule<Value = unknown> = Recurrence & {
   readonly name: string;
   readonly value: Value;

@@ -49,6 +49,7 @@ export type TakenJob = readonly [
  */
 export class Job<Value = unknown> implements AsyncDisposable {
   readonly value: Value;
+  /** Stays the same in every attempt, so it can serve as an idempotency key in other systems. */
   readonly id: number;
   /**
    * Grows with each take in the cluster. Systems that the job changes can remember the highest token and refuse lower

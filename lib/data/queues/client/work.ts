@@ -8,11 +8,13 @@ import type { JobsOptions } from './job-types.ts';
 import type { Job } from './job.ts';
 import { Worker } from './worker.ts';
 
+/** Options of `queue.work`. */
 export interface WorkOptions<Value = unknown> extends JobsOptions {
   /** Called with errors that handlers throw, and with errors of the queue. Default: a warning of the process. */
   readonly onError?: ((error: unknown, job: Job<Value>) => void) | undefined;
 }
 
+/** Options of `queue.workInBatches`. */
 export interface BatchWorkOptions<Value = unknown> extends WorkOptions<Value> {
   /** The most jobs in one batch. Default 100. `concurrency` counts batches. */
   readonly batchSize?: number | undefined;

@@ -21,6 +21,7 @@ import { MAX_RESULT_BYTES, TransactionOp } from '../operations.ts';
 import { Attempt } from './attempt.ts';
 import { assertWhole, describe, readRefusal, type Refusal, type Step, writeSteps } from './steps.ts';
 
+/** Options of `client.transaction`. */
 export interface TransactionOptions {
   /**
    * Time for all attempts. Once it has passed, no further commit is sent, and the call fails with `TIMEOUT` and nothing
