@@ -1,4 +1,6 @@
 import type { ByteWriter } from '../../protocol/byte-writer.ts';
+import type { ChunkReader } from './chunk-reader.ts';
+import type { SlabTable } from './paging/slab-table.ts';
 import { copyWords } from './short-copy.ts';
 import { MAX_SLAB_BYTES, type Slab, type SlabPool } from './slab-pool.ts';
 
@@ -55,6 +57,20 @@ export class LongValues {
     for (; bytes > MAX_SLAB_BYTES; bytes -= MAX_SLAB_BYTES, slab = this.#next.get(slab)!)
       this.#pool.lend(slab);
     this.#pool.lend(slab);
+  }
+
+  /** Writes `| links u32 |` and `| slab u32 | next u32 |` for each, as far as the slabs are in `table`. */
+  writeLinks(out: ByteWriter, table: SlabTable): void {
+    const links = [...this.#next].filter(
+      ([slab]) => table.has(slab) && this.#pool.bytes(slab) === MAX_SLAB_BYTES,
+    );
+    out.u32(links.length);
+    for (const [slab, next] of links) out.u32(slab).u32(next);
+  }
+
+  async readLinks(reader: ChunkReader): Promise<void> {
+    for (let left = await reader.u32(); left > 0; left--)
+      this.#next.set(await reader.u32(), await reader.u32());
   }
 
   #writePiece(source: DataView, start: number, end: number): Slab {

@@ -1,9 +1,18 @@
 import { copyBytes } from '../../protocol/byte-writer.ts';
 import { allocate, Chunk, chunkBytesOf, NO_SLAB, OpenChunks, type SlabHolder } from './paging/chunk.ts';
 import { Loans } from './paging/loans.ts';
-import type { Address } from './paging/page-files.ts';
+import type { Checkpoint } from './paging/checkpoint.ts';
+import { type Address, recordBytes, UNIT_BYTES } from './paging/page-record.ts';
 import type { PagedPool, Pager } from './paging/pager.ts';
-import { MAX_SLAB_BYTES, MIN_SLAB_BYTES, sizeClassOf, type Slab, SLAB_BYTES } from './paging/slab-sizes.ts';
+import {
+  MAX_SLAB_BYTES,
+  MIN_SLAB_BYTES,
+  sizeClassOf,
+  type Slab,
+  SLAB_BYTES,
+  UNUSED_NUMBER,
+} from './paging/slab-sizes.ts';
+import { SlabTable } from './paging/slab-table.ts';
 
 export { MAX_SLAB_BYTES, MIN_SLAB_BYTES, type Slab, type SlabHolder };
 
@@ -23,8 +32,6 @@ const CHUNK_SHIFT = 9;
 const PLACE_MASK = 0xff;
 /** Size of a slab's frame, address and size class. */
 const TABLE_ENTRY_BYTES = 9;
-/** The size class of a number that stands for no slab. Its address is the next such number plus one. */
-const UNUSED_NUMBER = 0xff;
 
 /** The pools without a pager that may have slabs to reclaim. */
 const unsettled = new Set<WeakRef<SlabPool>>();
@@ -52,7 +59,7 @@ export class SlabPool implements PagedPool {
   allocatedBytes = 0;
   /** Whether any slab has ever been written to disk. */
   hasSpilled = false;
-  // The table, by slab.
+  // The table, by slab. The address of a number that is not in use is the next such number plus one.
   #frames = new Int32Array(0);
   #addresses = new Uint32Array(0);
   #sizeClasses = new Uint8Array(0);
@@ -76,7 +83,6 @@ export class SlabPool implements PagedPool {
   readonly #due: Loans[] = [];
   #weakly: WeakRef<SlabPool> | undefined;
   #pager: Pager | null = null;
-  /** This pool's number in the pager's files. */
   #number = 0;
   #isRetired = false;
 
@@ -86,6 +92,11 @@ export class SlabPool implements PagedPool {
 
   get pager(): Pager | null {
     return this.#pager;
+  }
+
+  /** This pool's number in the pager's files. */
+  get number(): number {
+    return this.#number;
   }
 
   get usedTableBytes(): number {
@@ -98,12 +109,14 @@ export class SlabPool implements PagedPool {
     this.#pager = pager;
     this.#number = pager.addPool(this);
     pager.tableBytes += TABLE_ENTRY_BYTES * this.#frames.length;
+    pager.slabBytes += this.#slabBytes();
     for (const chunk of this.#chunks) if (chunk !== undefined) pager.addChunk(chunk, this);
   }
 
   leavePager(): void {
     if (this.#pager === null) return;
-    this.#pager.removePool(this.#number);
+    this.#pager.removePool(this);
+    this.#pager.slabBytes -= this.#slabBytes();
     this.#pager.tableBytes -= TABLE_ENTRY_BYTES * this.#frames.length;
     this.#pager = null;
   }
@@ -167,11 +180,12 @@ export class SlabPool implements PagedPool {
     this.settle();
     let slab = this.#freeNumber;
     if (slab >= 0) this.#freeNumber = this.#addresses[slab]! - 1;
-    else if ((slab = this.#numbers++) === this.#frames.length) this.#growTable();
+    else if ((slab = this.#numbers++) === this.#frames.length) this.#growTable(64 + Math.ceil(1.25 * slab));
     this.#slabCount++;
     this.#addresses[slab] = 0;
     this.#sizeClasses[slab] = sizeClassOf(bytes);
     this.#frames[slab] = this.#place(slab, this.#views.lastId) | USED;
+    if (this.#pager !== null) this.#pager.slabBytes += this.bytes(slab);
     return slab;
   }
 
@@ -181,10 +195,9 @@ export class SlabPool implements PagedPool {
     if (frame === 0) this.allocatedBytes -= this.bytes(slab);
     else this.#vacate(this.#chunks[frame >>> CHUNK_SHIFT]!, placeOf(frame));
     if (this.#addresses[slab] !== 0) this.#freeCopy(slab);
+    if (this.#pager !== null) this.#pager.slabBytes -= this.bytes(slab);
     this.#frames[slab] = 0;
-    this.#sizeClasses[slab] = UNUSED_NUMBER;
-    this.#addresses[slab] = this.#freeNumber + 1;
-    this.#freeNumber = slab;
+    this.#releaseNumber(slab);
     this.#slabCount--;
   }
 
@@ -275,10 +288,7 @@ export class SlabPool implements PagedPool {
       const start = place * slabBytes;
       if (wasUsed) this.#fill((frames[slab] = this.#place(slab, chunk.takenAt[place]!)), memory, start);
       else {
-        if (this.#addresses[slab] === 0) {
-          this.#addresses[slab] = this.#pager!.write(this.#number, slab, memory, start, slabBytes);
-          this.hasSpilled = true;
-        }
+        if (this.#addresses[slab] === 0) this.#write(slab, memory, start);
         frames[slab] = 0;
         this.allocatedBytes += slabBytes;
         if (stays) this.#vacate(chunk, place);
@@ -287,14 +297,77 @@ export class SlabPool implements PagedPool {
     if (!isHot && !stays) this.#release(chunk);
   }
 
-  bytesAt(slab: Slab, address: Address): number {
-    return this.#addresses[slab] === address && this.#sizeClasses[slab] !== UNUSED_NUMBER
-      ? this.bytes(slab)
-      : 0;
+  isAt(slab: Slab, address: Address): boolean {
+    return this.#addresses[slab] === address && this.#sizeClasses[slab] !== UNUSED_NUMBER;
   }
 
-  moved(slab: Slab, address: Address): void {
-    this.#addresses[slab] = address;
+  leaveFile(slab: Slab, bytes: Uint8Array): void {
+    // A slab in memory may change again before it has to be written.
+    if (this.isInMemory(slab)) this.#freeCopy(slab);
+    else this.#write(slab, bytes, 0);
+  }
+
+  load(slab: Slab, bytes: Uint8Array): void {
+    this.#fill((this.#frames[slab] = this.#place(slab, 0)), bytes, 0);
+    this.allocatedBytes -= bytes.length;
+  }
+
+  /**
+   * Call this when a view has just been opened. Returns the view's slabs if it is for a snapshot by reference, and
+   * otherwise null. It copies one byte for each slab.
+   */
+  capture(): SlabTable | null {
+    const checkpoint = this.#pager?.capturing ?? null;
+    if (checkpoint === null) return null;
+    const table = new SlabTable(this, checkpoint, this.#sizeClasses.slice(0, this.#numbers));
+    for (const loans of [this.#lent, ...this.#due]) loans.forEach((slab) => table.omit(slab));
+    return table;
+  }
+
+  /** @internal Returns the address of a slab of `bytes` in a file that a snapshot may name. Writes it there if need be. */
+  save(slab: Slab, bytes: number, checkpoint: Checkpoint): Address {
+    if (this.bytes(slab) !== bytes) throw new Error(`slab ${slab} was reused while a view referred to it`);
+    const address = this.#addresses[slab]!;
+    if (address !== 0 && !checkpoint.files.fileOf(address).isDamaged) return address;
+    const frame = this.#frames[slab]!;
+    if (frame === 0) this.#write(slab, this.#pager!.read(address, bytes), 0);
+    else {
+      const chunk = this.#chunks[frame >>> CHUNK_SHIFT]!;
+      // Otherwise the holder would go on changing the slab, and its copy on disk would count as current.
+      chunk.holders?.[placeOf(frame)]?.slabMoved(slab);
+      this.#write(slab, chunk.memory, placeOf(frame) * bytes);
+    }
+    checkpoint.savedBytes += bytes;
+    return this.#addresses[slab]!;
+  }
+
+  /** @internal Lets this empty pool take the place of the pool `number` of a snapshot, whose table has `count` entries. */
+  beginTable(number: number, count: number): void {
+    if (this.#slabCount > 0) throw new Error('a table can be loaded only into an empty pool');
+    this.#pager!.removePool(this);
+    this.#number = this.#pager!.addPool(this, number);
+    this.#numbers = 0;
+    this.#freeNumber = -1;
+    this.hasSpilled = true;
+    this.#growTable(Math.max(this.#frames.length, 64 + Math.ceil(1.05 * count)));
+  }
+
+  /** @internal Continues that table with `count` numbers that are not in use. */
+  addUnused(count: number): void {
+    for (; count > 0; count--) this.#releaseNumber(this.#numbers++);
+  }
+
+  /** @internal Continues that table with `count` slabs, whose records follow each other from `address` on. */
+  addRun(sizeClass: number, count: number, address: Address): void {
+    const bytes = SLAB_BYTES[sizeClass]!;
+    const units = recordBytes(bytes) / UNIT_BYTES;
+    this.#pager!.claim(address, bytes, count);
+    this.allocatedBytes += count * bytes;
+    this.#slabCount += count;
+    for (; count > 0; count--, address += units) {
+      this.#sizeClasses[this.#numbers] = sizeClass;
+      this.#addresses[this.#numbers++] = address;
+    }
   }
 
   #frameOf(slab: Slab): Frame {
@@ -303,13 +376,8 @@ export class SlabPool implements PagedPool {
   }
 
   #use(slab: Slab, frame: Frame): Frame {
-    if (frame === 0) {
-      const bytes = this.#pager!.read(this.#addresses[slab]!, this.bytes(slab));
-      frame = this.#place(slab, 0);
-      this.#fill(frame, bytes, 0);
-      this.allocatedBytes -= bytes.length;
-    }
-    return (this.#frames[slab] = frame | USED);
+    if (frame === 0) this.load(slab, this.#pager!.read(this.#addresses[slab]!, this.bytes(slab)));
+    return (this.#frames[slab]! |= USED);
   }
 
   #fill(frame: Frame, source: Uint8Array, start: number): void {
@@ -360,9 +428,29 @@ export class SlabPool implements PagedPool {
     this.#addresses[slab] = 0;
   }
 
-  /** By a quarter, because the old table and the new one are in memory together. */
-  #growTable(): void {
-    const length = 64 + Math.ceil(1.25 * this.#frames.length);
+  /** Replaces the copy on disk, if there is one. */
+  #write(slab: Slab, source: Uint8Array, start: number): void {
+    const address = this.#pager!.write(this.#number, slab, source, start, this.bytes(slab));
+    if (this.#addresses[slab] !== 0) this.#freeCopy(slab);
+    this.#addresses[slab] = address;
+    this.hasSpilled = true;
+  }
+
+  #releaseNumber(slab: Slab): void {
+    this.#sizeClasses[slab] = UNUSED_NUMBER;
+    this.#addresses[slab] = this.#freeNumber + 1;
+    this.#freeNumber = slab;
+  }
+
+  #slabBytes(): number {
+    let bytes = 0;
+    for (let slab = 0; slab < this.#numbers; slab++)
+      if (this.#sizeClasses[slab] !== UNUSED_NUMBER) bytes += this.bytes(slab);
+    return bytes;
+  }
+
+  /** The table grows in small steps, because the old one and the new one are in memory together. */
+  #growTable(length: number): void {
     if (this.#pager !== null) this.#pager.tableBytes += TABLE_ENTRY_BYTES * (length - this.#frames.length);
     this.#frames = copied(this.#frames, new Int32Array(length));
     this.#addresses = copied(this.#addresses, new Uint32Array(length));

@@ -5,7 +5,7 @@ import type { Disk } from './disk/disk.ts';
 /** The subdirectories of a node's data directory. docs/internals/storage.md shows all of its files. */
 export const LOG_DIRECTORY = 'log';
 export const SNAPSHOT_DIRECTORY = 'snapshots';
-/** What does not fit into memory. A node whose data has always fitted has no such directory. */
+/** What does not fit into memory, and the data of large snapshots. A node that never had much data has no such directory. */
 export const PAGE_DIRECTORY = 'pages';
 /** The journal has a log and snapshots of its own. It exists once a service has written to it. */
 export const JOURNAL_DIRECTORY = 'merged';

@@ -1,3 +1,4 @@
+import type { NamedPageFile } from '../bytes/paging/page-record.ts';
 import type { DiskSpace } from './disk/disk.ts';
 import type { Config, HardState, Index, SnapshotMeta, Term } from '../core/types.ts';
 
@@ -47,7 +48,7 @@ export interface LogStore {
    */
   setQuarantine(reason: string | null): Promise<void>;
 
-  readonly snapshots: SnapshotStore;
+  readonly snapshots: PagedSnapshotStore;
 
   /** Size of what this log keeps in the directory. */
   readonly stats: LogStats;
@@ -116,7 +117,7 @@ export interface LogEvents {
    * The snapshots are known and can be read although the log itself is still being recovered. Only a store opened in a
    * thread calls this: the newest snapshot can be read in the time that reading the log takes.
    */
-  onSnapshots?(snapshots: SnapshotStore): void;
+  onSnapshots?(snapshots: PagedSnapshotStore): void;
   /** Free space on the disk: reported now and then, and at once when a write found none. */
   onSpace?(space: DiskSpace): void;
   /** The file system cannot make names durable. Called once. */
@@ -208,6 +209,8 @@ export interface Recovery {
   readonly configs: readonly { readonly index: Index; readonly config: Config }[];
   /** Highest `timeMs` of any kept entry. */
   readonly lastTimeMs: number;
+  /** @internal Page files that a snapshot may name which cannot be read. They are kept until there is a new one. */
+  readonly doubtfulPages?: readonly number[];
 }
 
 export interface LogDamage {
@@ -230,9 +233,25 @@ export interface SnapshotStore {
   /** The newest durable snapshot. */
   readonly latest: StoredSnapshot | null;
   /** Starts writing a snapshot; it counts only after `commit()`. */
-  create(meta: SnapshotMeta): Promise<SnapshotWriter>;
+  create(meta: SnapshotMeta, incoming?: IncomingPages): Promise<SnapshotWriter>;
   /** Opens a durable snapshot. It is kept until the returned reader is closed, even when newer ones arrive. */
   open(snapshot: StoredSnapshot): Promise<SnapshotReader>;
+}
+
+/** The page files that follow the content of another node's snapshot, with the numbers that they are to have here. */
+export interface IncomingPages {
+  readonly afterBytes: number;
+  readonly pages: readonly NamedPageFile[];
+}
+
+/** What a node with page files needs of its snapshots besides. */
+export interface PagedSnapshotStore extends SnapshotStore {
+  /** From now on, pins the page files of every snapshot that is being read or written, or that a start might choose. */
+  pinWith(pin: (numbers: readonly number[]) => () => void): void;
+  /** Pins page files until the next snapshot is complete. */
+  pinUntilNext(numbers: readonly number[]): void;
+  /** See `SyncPages`. */
+  syncPages(file: NamedPageFile, from: number): Promise<void>;
 }
 
 export interface StoredSnapshot {
@@ -241,6 +260,8 @@ export interface StoredSnapshot {
   readonly sizeBytes: number;
   /** Identifies the content: SHA-256 over the file's chunk headers, in hex. `sha256sum` prints another value. */
   readonly digest: string;
+  /** The files to which the content refers. Absent if it holds all data itself. */
+  readonly pages?: readonly NamedPageFile[];
 }
 
 export interface SnapshotWriter {
@@ -249,15 +270,19 @@ export interface SnapshotWriter {
   /**
    * Syncs, verifies and renames the file, then syncs the directory: when this resolves, the snapshot is durable and
    * `latest`. If `expectedDigest` is given and the content has another digest, it rejects with `SNAPSHOT_DAMAGED`.
+   * `pages` are the node's own page files that the content refers to, which must have been synced.
    */
-  commit(expectedDigest?: string): Promise<StoredSnapshot>;
+  commit(expectedDigest?: string, pages?: readonly NamedPageFile[]): Promise<StoredSnapshot>;
   /** Discards what was written. */
   abort(): Promise<void>;
 }
 
 export interface SnapshotReader {
   readonly snapshot: StoredSnapshot;
-  /** Reads `maxBytes` of the content from `offset`, fewer only at the end. Checksums are verified. */
+  /**
+   * Reads `maxBytes` from `offset` of the content, which is followed by the page files. It reads fewer only at the end of
+   * a file. Checksums are verified.
+   */
   read(offset: number, maxBytes: number): Promise<Uint8Array>;
   close(): Promise<void>;
 }

@@ -164,7 +164,8 @@ export interface StateMachine {
   readonly nested?: NestedMachines | undefined;
   /**
    * The memory of this package's data types and collections, which a node moves to disk when it does not fit. A machine
-   * that wraps another passes this on with a getter, because `restore` replaces the pools.
+   * that wraps another passes this on with a getter, because `restore` replaces the pools. It must then restore into that
+   * same machine, whose snapshots may refer to files of the node.
    */
   readonly pools?: readonly object[] | undefined;
   /** At most how many bytes of its state are in buffers other than `pools`. Default: 0 with pools, otherwise unknown. */
@@ -386,7 +387,10 @@ export interface SnapshotView {
   readonly bytesAtOnce?: number;
   /** Format of this snapshot, if it is older than the machine's `version`. Default: that version. */
   readonly version?: number;
-  /** Yields the bytes of the snapshot in chunks of any size. Each chunk is valid until the next one is requested. */
+  /**
+   * Yields the bytes of the snapshot in chunks of any size. Each chunk is valid until the next one is requested. An empty
+   * one lets the node do other work first.
+   */
   chunks(): Iterable<Uint8Array>;
   /** Releases the view. Called exactly once, whether or not all chunks were read. */
   release(): void;

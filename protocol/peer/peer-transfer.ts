@@ -1,5 +1,5 @@
 import type { SnapshotMeta } from '../../lib/core/types.ts';
-import { type ByteWriter, readU32 } from '../byte-writer.ts';
+import { type ByteWriter, copyOf, readU32 } from '../byte-writer.ts';
 import { decodeConfig, encodeConfig } from './config-codec.ts';
 import { PEER_HEADER_BYTES, PeerKind, SnapshotStatus } from '../constants.ts';
 import { decodeFields } from '../msgpack/msgpack.ts';
@@ -104,6 +104,8 @@ export interface SnapshotManifest {
   readonly sizeBytes: number;
   /** Identifies the content: SHA-256 over the file's chunk headers, in hex. `sha256sum` prints another value. */
   readonly digest: string;
+  /** The list of the page files that follow the content. Absent if there are none, as before the engine's level 3. */
+  readonly pageList?: Uint8Array;
 }
 
 export function encodeSnapshotBegin(out: ByteWriter, manifest: SnapshotManifest): void {
@@ -116,6 +118,7 @@ export function encodeSnapshotBegin(out: ByteWriter, manifest: SnapshotManifest)
     configIndex: meta.configIndex,
     sizeBytes: manifest.sizeBytes,
     digest: manifest.digest,
+    ...(manifest.pageList === undefined ? {} : { pages: manifest.pageList }),
   });
 }
 
@@ -135,7 +138,16 @@ export function decodeSnapshotBegin(bytes: Uint8Array, start: number, end: numbe
     configIndex: fields.integer('configIndex'),
   };
   if (meta.index === 0 || meta.configIndex > meta.index) throw peerError('snapshotBegin: indexes are wrong');
-  return { leaderTerm: fields.integer('leaderTerm'), meta, sizeBytes: fields.integer('sizeBytes'), digest };
+  const manifest = {
+    leaderTerm: fields.integer('leaderTerm'),
+    meta,
+    sizeBytes: fields.integer('sizeBytes'),
+    digest,
+  };
+  if (!fields.has('pages')) return manifest;
+  const pages = fields.get('pages');
+  if (!(pages instanceof Uint8Array)) throw peerError('snapshotBegin: the page files are no list');
+  return { ...manifest, pageList: copyOf(pages) };
 }
 
 /** Fields of a snapshotChunk. Its content is in `bytes[start + CHUNK_HEADER_BYTES, end)` of the frame. */
@@ -144,7 +156,7 @@ export interface SnapshotChunk {
   /** Index and term of the snapshot. */
   readonly index: number;
   readonly term: number;
-  /** Offset of the chunk in the snapshot's content. */
+  /** Offset of the chunk in the snapshot's content, which its page files continue. */
   readonly offset: number;
 }
 

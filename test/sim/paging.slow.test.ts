@@ -2,8 +2,10 @@
 import assert from 'node:assert/strict';
 import t from 'tap';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
+import { inspectSnapshots } from '../../lib/log/snapshots/snapshot-files.ts';
+import { engineFeature, ENGINE_LEVEL, supportedFeatures } from '../../lib/machine/features.ts';
 import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { Simulation, type SimulationOptions } from '../../lib/testing/cluster/simulation.ts';
 import { cacheBytesOf } from '../../lib/testing/scenario.ts';
 import type { CordwoodError } from '../../protocol/errors.ts';
 
@@ -11,13 +13,30 @@ const SEED = 500_000_001;
 assert.equal(cacheBytesOf(SEED), 0);
 const valueOf = (n: number): Buffer => Buffer.alloc(3000, `${n} `);
 
+const BEFORE_THE_LEVEL = supportedFeatures(builtInMachine());
+
+const pageFilesOf = ({ storage }: SimNode): string[] =>
+  storage.disk.files().filter((path) => path.endsWith('.pages'));
+const pageBytesOf = (node: SimNode): number =>
+  pageFilesOf(node).reduce((sum, path) => sum + node.storage.disk.content(path).length, 0);
+
+function damageAll({ storage }: SimNode, paths: readonly string[]): void {
+  for (const path of paths)
+    for (let at = 0; at < storage.disk.content(path).length; at += 1000) storage.disk.corrupt(path, at, 4);
+  storage.tainted = true;
+  storage.damages++;
+}
+
 class PagedCluster {
   readonly simulation: Simulation;
   readonly #map;
   #count = 0;
 
-  constructor(nodes: number) {
-    this.simulation = new Simulation({ seed: SEED, nodes, machine: () => builtInMachine() });
+  /** The numbers below this one have been removed. */
+  #first = 0;
+
+  constructor(nodes: number, more: Partial<SimulationOptions> = {}) {
+    this.simulation = new Simulation({ seed: SEED, nodes, machine: () => builtInMachine(), ...more });
     this.#map = this.simulation.client({ timeoutMs: 60_000 }).map('m');
   }
 
@@ -48,13 +67,42 @@ class PagedCluster {
     await this.done(numbers.map(put), restarts);
   }
 
+  async remove(count: number): Promise<void> {
+    await this.done(Array.from({ length: count }, () => this.#map.delete(`${this.#first++}`)));
+  }
+
+  /** Makes the log longer by so many blocks of 30 kB, and the data no larger. Starts no node. */
+  async churn(count: number): Promise<void> {
+    for (let i = 0; i < count; i++) await this.done([this.#map.put('churn', Buffer.alloc(30_000, i))], false);
+  }
+
+  /** Resolves to the page files that a node's snapshot names, once that holds everything. */
+  async save(node: SimNode): Promise<string[]> {
+    await this.simulation.run(500);
+    node.run(() => node.raft!.snapshot());
+    await this.simulation.until(
+      'the snapshot',
+      () => node.raft!.status().snapshotIndex === node.core.lastIndex,
+      5000,
+    );
+    await this.simulation.run(100);
+    const [newest] = inspectSnapshots(node.storage.disk, 'data/snapshots', 0);
+    return (newest!.snapshot!.pages ?? []).map(({ number }) => `data/pages/${number}.pages`);
+  }
+
   /** Checks every value, and that all nodes come to the same state. */
   async verify(): Promise<void> {
     const values = await this.done(Array.from({ length: this.#count }, (_, n) => this.#map.get(`${n}`)));
-    for (const [n, value] of values.entries()) assert.ok(valueOf(n).equals(value as Buffer), `value ${n}`);
+    for (const [n, value] of values.entries())
+      assert.ok(n < this.#first ? value === undefined : valueOf(n).equals(value as Buffer), `value ${n}`);
     const { nodes } = this.simulation;
     const areEqual = (): boolean =>
-      nodes.every(({ raft }) => raft?.state.appliedIndex === this.simulation.leader?.core.lastIndex);
+      nodes.every(
+        ({ raft }) =>
+          raft?.core.installing === false &&
+          raft.state.pager.lost === null &&
+          raft.state.appliedIndex === this.simulation.leader?.core.lastIndex,
+      );
     await this.simulation.until('all nodes to apply everything', areEqual, 60_000);
     assert.equal(new Set(nodes.map(({ raft }) => raft!.state.hash())).size, 1);
   }
@@ -64,9 +112,10 @@ t.test('a single node loses nothing, at whichever call its disk or its power fai
   const cluster = new PagedCluster(1);
   await cluster.put(10);
   const node = cluster.simulation.node(1)!;
-  for (let calls = 1; calls <= 24; calls++) {
+  for (let calls = 1; calls <= 60; calls++) {
     node.failDisk(calls, (['power', 'EIO', 'power', 'short', 'ENOSPC'] as const)[calls % 5]!);
     await cluster.put(3);
+    if (calls % 2 === 0) await cluster.remove(5);
   }
   node.failDisk(Infinity, 'short');
   await cluster.verify();
@@ -74,26 +123,174 @@ t.test('a single node loses nothing, at whichever call its disk or its power fai
   t.ok(node.raft!.state.pager.status.misses > 50);
 });
 
-t.test('a leader with damaged pages stops without serving them, and is whole after a restart', async (t) => {
-  const cluster = new PagedCluster(3);
+t.test(
+  'a snapshot writes what has changed, and a start reads neither the pages nor the old log',
+  async (t) => {
+    const cluster = new PagedCluster(1, { options: { snapshotLogBytes: 1 << 30 } });
+    for (let i = 0; i < 20; i++) await cluster.put(10);
+    const node = cluster.leader;
+    await cluster.save(node);
+    await cluster.put(1);
+    const moved = { read: 0, write: 0 };
+    node.storage.disk.onCall = ({ operation, bytes, path }) => {
+      if (operation === 'write' || (operation === 'read' && path.endsWith('.pages')))
+        moved[operation] += bytes;
+      return undefined;
+    };
+    await cluster.done([node.raft!.close()]);
+    t.ok(moved.write < 30_000, `${moved.write} bytes written at the stop`);
+    const { lastIndex } = node.core;
+    const { segments } = node.raft!.metrics();
+    node.crash(true);
+    moved.read = 0;
+    node.start();
+    await cluster.simulation.until('the start', () => node.raft !== null, 60_000);
+    t.equal(node.raft!.status().snapshotIndex, lastIndex);
+    t.ok(moved.read < 60_000, `${moved.read} bytes read`);
+    t.ok(segments > 10 && node.raft!.metrics().segments <= 3, `${segments} segments before`);
+    await cluster.verify();
+  },
+);
+
+t.test('snapshots hold all data themselves until the level is in force', async (t) => {
+  let features: readonly string[] | undefined = BEFORE_THE_LEVEL;
+  const cluster = new PagedCluster(1, { features: () => features });
   await cluster.put(30);
-  await cluster.simulation.run(1000);
-  const { storage, raft } = cluster.leader;
-  for (const path of storage.disk.files().filter((name) => name.endsWith('.pages')))
-    for (let at = 0; at < storage.disk.content(path).length; at += 1000) storage.disk.corrupt(path, at, 4);
-  storage.faulty = true;
+  const node = cluster.leader;
+  t.strictSame(await cluster.save(node), []);
+  node.crash(true);
+  features = undefined;
+  await cluster.put(1);
+  t.strictSame(await cluster.save(node), [], 'the way back is open');
+  await cluster.done([node.raft!.activateFeatures()]);
+  t.ok(node.core.config.features!.includes(engineFeature(ENGINE_LEVEL)));
+  t.ok((await cluster.save(node)).length > 0);
+  node.crash(true);
   await cluster.verify();
-  t.match(raft!.failure, { code: 'LOG_FAILED', message: /Page file \d+ is damaged/ });
 });
 
-t.test('a follower that was away gets a snapshot, from page files into page files', async (t) => {
+for (const who of ['leader', 'follower'])
+  t.test(`a ${who} with damaged pages serves none of them, and is repaired without a restart`, async (t) => {
+    const cluster = new PagedCluster(3);
+    await cluster.put(30);
+    const node = who === 'leader' ? cluster.leader : cluster.simulation.node((cluster.leader.id % 3) + 1)!;
+    const damaged = await cluster.save(node);
+    damageAll(node, damaged);
+    if (who === 'leader') await cluster.verify();
+    // No command reads a follower's pages here, so it is the scrubber that finds them.
+    await cluster.simulation.until('the repair', () => !node.storage.hasDamagedPages(), 30_000);
+    await cluster.verify();
+    t.equal(cluster.simulation.counts.get('starts'), 3);
+    t.equal(cluster.simulation.counts.get('snapshots installed'), 1);
+    t.strictSame(
+      pageFilesOf(node).filter((path) => damaged.includes(path)),
+      [],
+    );
+  });
+
+t.test('two nodes with different damage are repaired by the third', async (t) => {
   const cluster = new PagedCluster(3);
+  await cluster.put(30);
+  const nodes = [cluster.leader, cluster.simulation.node((cluster.leader.id % 3) + 1)!];
+  for (const [i, node] of nodes.entries()) damageAll(node, (await cluster.save(node)).slice(i, i + 2));
   await cluster.put(5);
+  await cluster.simulation.until(
+    'the repair',
+    () => !nodes.some(({ storage }) => storage.hasDamagedPages()),
+    30_000,
+  );
+  await cluster.verify();
+  t.equal(cluster.simulation.counts.get('starts'), 3);
+});
+
+t.test(
+  'a single node names the backup that it needs, unless the damaged pages are in its memory',
+  async (t) => {
+    const cluster = new PagedCluster(1);
+    await cluster.put(30);
+    const node = cluster.leader;
+    const named = await cluster.save(node);
+    node.crash(false);
+    node.memory.imposedCacheBytes = 1 << 20;
+    await cluster.put(1);
+    await cluster.simulation.run(100);
+    await cluster.verify();
+    t.ok(node.raft!.state.pager.status.misses < 10, 'the cache was filled in the background');
+    damageAll(node, named);
+    await cluster.simulation.until('new files', () => !node.storage.hasDamagedPages(), 30_000);
+    await cluster.save(node);
+
+    node.crash(true);
+    node.memory.imposedCacheBytes = 0;
+    await cluster.verify();
+    const { raft } = node;
+    damageAll(node, await cluster.save(node));
+    await cluster.simulation.until('the stop', () => !node.up, 30_000);
+    t.match(raft!.failure, {
+      code: 'LOG_DAMAGED',
+      message: /pages\/\d+\.pages is damaged.*Restore the newest backup of cluster simulation.*entry \d+/,
+    });
+  },
+);
+
+t.test('a follower gets the log after a short absence, and the page files after a long one', async (t) => {
+  const cluster = new PagedCluster(3);
+  await cluster.put(100);
   const away = cluster.simulation.node((cluster.leader.id % 3) + 1)!;
   away.crash(true);
-  for (let round = 0; round < 20; round++) await cluster.put(3, false);
-  t.ok(cluster.leader.core.prevIndex > away.log.lastIndex);
+  await cluster.churn(5);
+  t.ok(cluster.leader.raft!.status().snapshotIndex > away.log.lastIndex + 2);
   await cluster.verify();
+  t.equal(cluster.simulation.counts.get('snapshots installed'), undefined);
+  await cluster.simulation.run(200);
+  t.ok(cluster.leader.core.lastIndex - cluster.leader.core.prevIndex < 4, 'then that log is removed');
+  away.crash(true);
+  await cluster.churn(20);
+  await cluster.verify();
+  t.equal(cluster.simulation.counts.get('snapshots installed'), 1);
+});
+
+t.test('a follower loses nothing and keeps no stray file, at whichever call a transfer fails', async (t) => {
+  const cluster = new PagedCluster(3);
+  await cluster.put(1);
+  const away = cluster.simulation.node((cluster.leader.id % 3) + 1)!;
+  for (let calls = 1; calls <= 80; calls += 5) {
+    away.crash(true);
+    await cluster.put(1, false);
+    await cluster.churn(8);
+    await cluster.save(cluster.leader);
+    away.start();
+    await cluster.simulation.until('the start', () => away.raft !== null, 60_000);
+    away.failDisk(calls, (['power', 'ENOSPC', 'power', 'EIO'] as const)[calls % 4]!);
+    await cluster.simulation.run(300);
+    away.failDisk(Infinity, 'short');
+    await cluster.verify();
+  }
+  const installed = cluster.simulation.counts.get('snapshots installed')!;
+  t.ok(installed >= 12, `${installed} snapshots installed`);
+  await cluster.put(1);
+  const named = await cluster.save(away);
+  const { fileBytes } = away.raft!.state.pager.status;
+  t.ok(named.length > 0 && pageBytesOf(away) < fileBytes + 512 * named.length, `${pageBytesOf(away)} bytes`);
+});
+
+t.test('space comes back by itself, and a full disk refuses growth and can be emptied', async (t) => {
+  const cluster = new PagedCluster(1, { options: { minFreeBytes: 400_000 } });
+  await cluster.put(200);
+  const node = cluster.leader;
+  await cluster.save(node);
+  // The cleaner and compaction make room first.
+  for (let i = 0; i < 3; i++) {
+    node.storage.fill(390_000);
+    await cluster.simulation.run(3000);
+  }
+  const client = cluster.simulation.client();
+  await t.rejects(cluster.done([client.map('m').put('more', valueOf(0))]), { code: 'DISK_FULL' });
+  await cluster.remove(190);
+  await cluster.simulation.until('room', () => pageBytesOf(node) < 400_000, 10_000);
+  await cluster.put(50);
+  await cluster.verify();
+  t.equal(cluster.simulation.counts.get('starts'), 1);
 });
 
 t.test('a leader whose page files are not written applies nothing, and hands over', async (t) => {
@@ -111,7 +308,7 @@ t.test('a leader whose page files are not written applies nothing, and hands ove
 t.test(
   'a snapshot that cannot fit is not begun, because it would use up the room for removals',
   async (t) => {
-    const cluster = new PagedCluster(1);
+    const cluster = new PagedCluster(1, { features: () => BEFORE_THE_LEVEL });
     await cluster.put(100);
     const node = cluster.leader;
     await cluster.simulation.run(2000);

@@ -39,17 +39,19 @@ export class KeyedMap {
   readonly headBytes: number;
   /** The entry that was found or set last. */
   readonly entry: KeyedEntry;
-  readonly #memory: KeyedMemory;
+  /** @internal */
+  readonly memory: KeyedMemory;
   readonly #journal: UndoLog;
   /** @internal */
   readonly tree: PageTree;
 
   /** @internal Use `KeyedStore.map`. */
   constructor(memory: KeyedMemory, journal: UndoLog, headBytes: number) {
-    this.#memory = memory;
+    this.memory = memory;
     this.#journal = journal;
     this.headBytes = headBytes;
     this.tree = new PageTree(memory.pool, memory.views);
+    memory.trees.push(this.tree);
     this.entry = new KeyedEntry(headBytes, memory.longValues);
   }
 
@@ -131,7 +133,7 @@ export class KeyedMap {
     }
     if (isLong) {
       page.setUint32(at, end - start, true);
-      page.setUint32(at + 4, this.#memory.longValues.write(valueView, start, end), true);
+      page.setUint32(at + 4, this.memory.longValues.write(valueView, start, end), true);
       markCell(page, cell);
     } else copyWords(valueView, start, end, page, at);
     entry.moveTo(page, cell);
@@ -161,7 +163,7 @@ export class KeyedMap {
 
   /** Returns a cursor before the first entry of `range`. The map may change while the cursor is in use. */
   cursor(range: KeyRange = {}): KeyedCursor {
-    return new KeyedCursor(this.#memory, this.tree, this.headBytes, range);
+    return new KeyedCursor(this.memory, this.tree, this.headBytes, range);
   }
 }
 

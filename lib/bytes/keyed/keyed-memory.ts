@@ -1,11 +1,36 @@
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import type { ChunkReader } from '../chunk-reader.ts';
 import { LongValues } from '../long-values.ts';
+import { readSlabTable, type SlabTable } from '../paging/slab-table.ts';
 import { SlabPool, type SlabViews } from '../slab-pool.ts';
+import type { PageTree } from './page-tree.ts';
 
 /** The memory of a store's maps, and the views that may refer to it. */
 export class KeyedMemory {
   readonly views: OpenViews = new OpenViews();
   readonly pool: SlabPool = new SlabPool(this.views);
   readonly longValues: LongValues = new LongValues(this.pool);
+  readonly trees: PageTree[] = [];
+
+  /**
+   * Yields where the slabs of the view `viewId` are: `| table | viewId u32 | links |`. Its pages are stamped with the
+   * numbers of earlier views, so later ones must continue from there, or they would not cause copies.
+   */
+  *writePages(table: SlabTable, viewId: number): Generator<Uint8Array, void, undefined> {
+    yield* table.chunks();
+    const out = new ByteWriter(64).u32(viewId);
+    this.longValues.writeLinks(out, table);
+    yield out.take();
+  }
+
+  /** Reads the output of `writePages`. All trees must be empty, and stay so. */
+  async readPages(reader: ChunkReader): Promise<void> {
+    for (const tree of this.trees) tree.uproot();
+    await readSlabTable(reader, this.pool);
+    this.views.lastId = await reader.u32();
+    await this.longValues.readLinks(reader);
+    for (const tree of this.trees) tree.replant();
+  }
 }
 
 /** The open views of a store, by number. */

@@ -9,7 +9,14 @@ import type { KeyedMapView } from './keyed-store.ts';
  * | headBytes u32 | entries u64 | then for each entry
  * | keyBytes u32 | valueBytes u32 | key … | head … | value … |
  * ```
+ * In a snapshot by reference, a map that is not empty has flags in its first field, and no entries. The first such map of
+ * a store says where the pages of all its maps are (`KeyedMemory.writePages`):
+ * ```
+ * | headBytes + flags u32 | entries u64 | pages, or nothing | bytes u64 | root u32 | height u32 |
+ * ```
  */
+const BY_REFERENCE = 0x1_0000;
+const WITH_PAGES = 0x2_0000;
 const CHUNK_BYTES = 256 * 1024;
 const MAP_HEADER_BYTES = 12;
 const ENTRY_HEADER_BYTES = 8;
@@ -18,6 +25,14 @@ const ENTRY_HEADER_BYTES = 8;
 export function* writeMap(map: KeyedMapView): Generator<Uint8Array, void, undefined> {
   // The buffer begins small: a machine has dozens of maps, most of them empty, and a whole chunk for each would be slow.
   const out = new ByteWriter(256);
+  if (map.reference !== null) {
+    const { root, height } = map.reference.tree;
+    const pages = map.reference.takePages();
+    yield* flush(out.u32(map.headBytes | BY_REFERENCE | (pages === null ? 0 : WITH_PAGES)).u64(map.count));
+    yield* pages ?? [];
+    yield* flush(out.u64(map.bytes).u32(root).u32(height));
+    return;
+  }
   out.u32(map.headBytes).u64(map.count);
   const cursor = map.cursor();
   const { entry, key } = cursor;
@@ -44,8 +59,18 @@ function* flush(out: ByteWriter): Generator<Uint8Array, void, undefined> {
 /** Reads the output of `writeMap` into an empty map, one chunk at a time. Rejects with `SNAPSHOT_DAMAGED`. */
 export async function readMap(reader: ChunkReader, map: KeyedMap): Promise<void> {
   await reader.fill(MAP_HEADER_BYTES);
-  if ((await reader.u32()) !== map.headBytes) throw damaged('the heads of a map have another length');
+  const first = await reader.u32();
+  if ((first & ~(BY_REFERENCE | WITH_PAGES)) !== map.headBytes)
+    throw damaged('the heads of a map have another length');
   const count = await reader.u64();
+  if (first & WITH_PAGES) await map.memory.readPages(reader);
+  if (first & BY_REFERENCE) {
+    map.bytes = await reader.u64();
+    const [root, height] = [await reader.u32(), await reader.u32()];
+    map.tree.uproot();
+    map.tree.replant(root, height);
+    map.count = count;
+  }
   while (map.count < count) {
     const missing = readEntries(reader, map, count);
     if (missing > 0) await reader.fill(missing);

@@ -83,6 +83,8 @@ export interface KeyedMapView {
   readonly count: number;
   readonly bytes: number;
   readonly headBytes: number;
+  /** @internal For a snapshot by reference: the map's root, and the store's pages unless another map has taken them. */
+  readonly reference: { readonly tree: TreeRoot; takePages(): Iterable<Uint8Array> | null } | null;
   /** Returns a cursor before the first entry of `range`. It must not be used after the view is released. */
   cursor(range?: KeyRange): KeyedCursor;
 }
@@ -100,12 +102,22 @@ export class KeyedView {
   constructor(memory: KeyedMemory, maps: readonly KeyedMap[]) {
     this.#memory = memory;
     this.#id = memory.views.open();
+    const table = memory.pool.capture();
+    let pages = table && memory.writePages(table, this.#id);
+    const takePages = (): typeof pages => {
+      const taken = pages;
+      pages = null;
+      return taken;
+    };
     this.maps = maps.map(({ count, bytes, headBytes, tree: { root, height } }) => {
       const tree: TreeRoot = { root, height, changes: 0 };
+      // Snapshots leave out empty maps, and their pages would never be freed.
+      if (count === 0) table?.omit(root);
       return {
         count,
         bytes,
         headBytes,
+        reference: table === null || count === 0 ? null : { tree, takePages },
         cursor: (range = {}) => {
           if (!memory.views.isOpen(this.#id)) throw new TypeError('The view was released.');
           return new KeyedCursor(memory, tree, headBytes, range);

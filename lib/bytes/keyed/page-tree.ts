@@ -80,6 +80,19 @@ export class PageTree implements TreeRoot {
     this.base = baseOf(pool, this.root);
   }
 
+  /** Frees the page of this empty tree. Call `replant` before anything else. */
+  uproot(): void {
+    this.#pool.give(this.root);
+  }
+
+  /** Continues with the pages of a snapshot, or as an empty tree. */
+  replant(root: Slab = this.#newPage(), height = 0): void {
+    this.root = root;
+    this.height = height;
+    this.changes++;
+    this.#pathAt = -1;
+  }
+
   /** Finds a key. Returns its index in the leaf, or the complement of the index at which it would be inserted. */
   find(key: DataView, start: number, end: number): number {
     return this.#find(key, start, end, false);

@@ -25,9 +25,9 @@ export function chunkBytesOf(sizeClass: number): number {
   return Math.max(2 ** (32 - Math.clz32(bytes * MIN_SLABS - 1)), MIN_CHUNK_BYTES);
 }
 
-/** Returns memory that is not cleared, while a new `ArrayBuffer` would be filled with zeros. */
+/** Returns cleared memory. The unused part of a slab reaches disks and other nodes, so it must not hold old secrets. */
 export function allocate(bytes: number): Uint8Array {
-  return new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer);
+  return new Uint8Array(bytes);
 }
 
 /** One allocation, with up to 256 places for slabs of one size. */

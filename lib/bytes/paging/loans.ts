@@ -30,6 +30,10 @@ export class Loans {
     this.#numbers[at + 1] = lastView;
   }
 
+  forEach(visit: (slab: Slab) => void): void {
+    for (let i = 0; i < this.count; i++) visit(this.#numbers[2 * i]!);
+  }
+
   pop(): void {
     if (--this.count === 0) this.#numbers = NONE;
   }

@@ -13,14 +13,20 @@ export type JobState = 'running' | 'done' | 'full';
 export const MAX_TRANSFER_BYTES: number = 512 * 1024;
 
 /**
- * The numbered files in which a pager keeps what does not fit into memory. They need not survive the process. The calls
- * that wait do so for a bounded time, and all calls throw if the disk fails or has not answered by then.
+ * The numbered files in which a pager keeps its slabs. The device never syncs them: snapshots do. The calls that wait do
+ * so for a bounded time, and all calls throw if the disk fails or has not answered by then.
  */
 export interface PageDevice {
+  /** The highest number among the files that were there at the start; 0 if there were none. */
+  readonly lastFile: number;
+  /** Returns a random u32. */
+  newSeed(): number;
+  /** Resolves when `read` can be called, even if nothing has been written. */
+  open(): Promise<void>;
   /** Starts a job; only one runs at a time. `onEnd` is called in a later turn, even if `state` has told of the end. */
   start(job: PageJob, onEnd: () => void): void;
   /** Returns the state of the last job. With `wait`, it is `running` only while the device itself is still starting. */
   state(wait: boolean): JobState;
-  /** Waits for bytes that have been written. They are valid until the next read, and fewer if the file is too short. */
+  /** Waits for bytes that have been written. They are valid until the next read, and fewer if they are lost. */
   read(file: number, position: number, length: number): Uint8Array;
 }

@@ -1,27 +1,24 @@
-import { copyBytes, readU32, writeU32 } from '../../../protocol/byte-writer.ts';
-import { crcOf } from '../../../protocol/crc.ts';
+import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { allocate } from './chunk.ts';
 import { MAX_TRANSFER_BYTES, type PageDevice } from './page-device.ts';
+import {
+  type Address,
+  addressOf,
+  isIntact,
+  MAX_FILE_BYTES,
+  type NamedPageFile,
+  positionOf,
+  RECORD_HEADER_BYTES,
+  recordBytes,
+  sealRecord,
+  seedAt,
+  slotOf,
+  SLOTS,
+} from './page-record.ts';
 import { ReadAhead } from './read-ahead.ts';
 import type { Slab } from './slab-sizes.ts';
 
-/**
- * A file is a sequence of records, each of which begins at a multiple of `UNIT_BYTES`:
- * ```
- * | crc u32 | pool u32 | slab u32 | bytes u32 | the slab … |
- * ```
- * The CRC-32 covers the rest of the record. It is seeded with the file's number and the position, so that a whole record
- * in the wrong place is damage, too.
- */
-const HEADER_BYTES = 16;
-const UNIT_BYTES = 32;
-
-/** Where a record is: the file's slot and the position in units, in 32 bits. 0 is no address. */
-export type Address = number;
-const POSITION_BITS = 20;
-const MAX_FILE_BYTES: number = UNIT_BYTES << POSITION_BITS;
-const SLOTS: number = 2 ** (32 - POSITION_BITS);
 /** Slots for what has been accepted, and for the cleaner, when the others are used up. */
 const RESERVED_SLOTS = 64;
 /** A file has at most this share of the data, so that the cleaner needs little space on a small disk. */
@@ -35,25 +32,24 @@ export interface PageFileSizes {
 
 export const DEFAULT_SIZES: PageFileSizes = { blockBytes: MAX_TRANSFER_BYTES, minFileBytes: 2 << 20 };
 
-/** Knows which records are in use. */
-export interface RecordOwners {
-  /** Returns the length of a slab whose record is at `address`; 0 if it has none there. */
-  bytesAt(pool: number, slab: Slab, address: Address): number;
-  moved(pool: number, slab: Slab, address: Address): void;
-}
-
-interface PageFile {
-  /** Its name, which is never used again. */
-  readonly number: number;
-  readonly slot: number;
-  /** How much has been appended, how much of that the device has, and how much is still in use. */
+export interface PageFile extends NamedPageFile {
+  /** How much has been appended, how much of that the device has, how much is durable, and how much is in use. */
   bytes: number;
   writtenBytes: number;
+  syncedBytes: number;
   liveBytes: number;
-  /** Where each block that was written ends. */
-  readonly blockEnds: number[];
   /** Whether the device has been asked to write to it. */
   exists: boolean;
+  /** `loading`: a snapshot's tables are still claiming its records. `retained`: only snapshots need it. */
+  use: 'loading' | 'live' | 'retained';
+  /** No further snapshot may name it. Its other records can still be read. */
+  isDamaged: boolean;
+}
+
+export interface PageFileEvents {
+  readonly onJobEnd: () => void;
+  /** Called once for each file that turns out to be damaged. */
+  readonly onDamage: (file: PageFile) => void;
 }
 
 /** Records that are not on disk yet. */
@@ -64,26 +60,29 @@ interface Block {
   bytes: number;
 }
 
-/** Append-only files of checksummed slabs. A file is removed when none of its records is in use any more. */
+/** Append-only files of checksummed slabs. A file is removed when none of its records is in use, and nothing pins it. */
 export class PageFiles {
-  /** Size of all files, and of the records in use. */
+  /** Size of all files, of those that only snapshots need, of the records in use, and of their slabs. */
   bytes = 0;
+  retainedBytes = 0;
   liveBytes = 0;
+  liveSlabBytes = 0;
   /** Size of the blocks that wait for the device. */
   queuedBytes = 0;
-  /** Totals since the start. */
+  /** Total since the start. */
   writtenBytes = 0;
-  cleanedBytes = 0;
-  /** Whether the last job found no space. Nothing is written until `retry` is called or a file was removed. */
+  /** Whether the last job found no room. Nothing is written until `retry` is called or a file was removed. */
   isFull = false;
   readonly sizes: PageFileSizes;
+  readonly device: PageDevice;
   readonly readAhead: ReadAhead;
-  readonly #device: PageDevice;
-  readonly #onJobEnd: () => void;
-  /** By slot. */
-  readonly #files: (PageFile | undefined)[] = [undefined];
-  #fileCount = 0;
-  #lastNumber = 0;
+  /** Oldest first. */
+  readonly byNumber: Map<number, PageFile> = new Map();
+  readonly #events: PageFileEvents;
+  readonly #bySlot: (PageFile | undefined)[] = [undefined];
+  /** By number. The files need not be known otherwise: a snapshot may have been received and never installed. */
+  readonly #pins = new Map<number, number>();
+  #lastNumber: number;
   /** The file and the block that records are appended to. */
   #current: PageFile | null = null;
   #open: Block | null = null;
@@ -91,19 +90,36 @@ export class PageFiles {
   readonly #removals: number[] = [];
   #running: Block | 'removal' | null = null;
   #spare: Uint8Array | null = null;
-  /** The file that is being cleaned, and its next block. */
-  #cleaning: { readonly file: PageFile; block: number } | null = null;
 
-  constructor(device: PageDevice, sizes: PageFileSizes, onJobEnd: () => void) {
-    this.#device = device;
+  constructor(device: PageDevice, sizes: PageFileSizes, events: PageFileEvents) {
+    this.device = device;
     this.sizes = sizes;
-    this.#onJobEnd = onJobEnd;
+    this.#events = events;
+    this.#lastNumber = device.lastFile;
     this.readAhead = new ReadAhead(device);
   }
 
   /** Whether nearly all addresses are in use, which takes more than 120 GiB of files. */
   get isExhausted(): boolean {
-    return this.#fileCount >= SLOTS - RESERVED_SLOTS;
+    return this.byNumber.size >= SLOTS - RESERVED_SLOTS;
+  }
+
+  /** The size at which a new file is begun. */
+  get maxFileBytes(): number {
+    return Math.min(Math.max(this.sizes.minFileBytes, FILE_SHARE * this.liveBytes), MAX_FILE_BYTES);
+  }
+
+  /** Whether the device has all that the file will ever hold. */
+  isComplete(file: PageFile): boolean {
+    return file !== this.#current && file.writtenBytes === file.bytes;
+  }
+
+  isPinned(number: number): boolean {
+    return this.#pins.has(number);
+  }
+
+  fileOf(address: Address): PageFile {
+    return this.#bySlot[slotOf(address)]!;
   }
 
   /** Appends a copy of `source[start, start + bytes)`. It can be read at once. */
@@ -111,50 +127,104 @@ export class PageFiles {
     const length = recordBytes(bytes);
     const block = this.#blockFor(length);
     const { file, memory, bytes: at } = block;
-    const end = at + HEADER_BYTES + bytes;
-    writeU32(memory, at + 4, pool);
-    writeU32(memory, at + 8, slab);
-    writeU32(memory, at + 12, bytes);
-    copyBytes(source, start, start + bytes, memory, at + HEADER_BYTES);
-    writeU32(memory, at, crcOf(memory, at + 4, end, seedOf(file, file.bytes)));
-    const address = addressOf(file, file.bytes);
+    copyBytes(source, start, start + bytes, memory, at + RECORD_HEADER_BYTES);
+    sealRecord(memory, at, pool, slab, bytes, seedAt(file, file.bytes));
+    const address = addressOf(file.slot, file.bytes);
     block.bytes += length;
     file.bytes += length;
-    file.liveBytes += length;
     this.bytes += length;
-    this.liveBytes += length;
+    this.claim(file, bytes, 1);
     return address;
   }
 
-  /** Returns the slab of `bytes` at `address`, valid until the next call. Throws if it is damaged or cannot be read. */
-  read(address: Address, bytes: number): Uint8Array {
-    const file = this.#fileOf(address);
-    const position = (address & ((1 << POSITION_BITS) - 1)) * UNIT_BYTES;
-    const length = HEADER_BYTES + bytes;
-    let record: Uint8Array;
-    if (position < file.writtenBytes)
-      record = this.readAhead.read(file.number, position, length, file.writtenBytes);
-    else {
+  /** Returns the slab of `bytes` at `address`, valid until the next call; null if it is damaged. Throws if the disk fails. */
+  read(address: Address, bytes: number): Uint8Array | null {
+    const file = this.fileOf(address);
+    const position = positionOf(address);
+    const length = RECORD_HEADER_BYTES + bytes;
+    const seed = seedAt(file, position);
+    if (position >= file.writtenBytes) {
       const has = (block: Block): boolean => block.file === file && position < block.position + block.bytes;
       const block = this.#queue.find(has) ?? this.#open!;
-      record = block.memory.subarray(position - block.position, position - block.position + length);
+      const at = position - block.position;
+      return block.memory.subarray(at + RECORD_HEADER_BYTES, at + length);
     }
-    verify(record, 0, bytes, file, position);
-    return record.subarray(HEADER_BYTES);
+    let record = this.readAhead.read(file.number, position, length, file.writtenBytes);
+    if (isIntact(record, 0, bytes, seed)) return record.subarray(RECORD_HEADER_BYTES);
+    // The bad sector may have been elsewhere in a larger read, and giving up costs a transfer of all data.
+    record = this.device.read(file.number, position, length);
+    return isIntact(record, 0, bytes, seed) ? record.subarray(RECORD_HEADER_BYTES) : null;
+  }
+
+  /** Counts `count` records with slabs of `bytes` as in use. */
+  claim(file: PageFile, bytes: number, count: number): void {
+    file.liveBytes += count * recordBytes(bytes);
+    this.liveBytes += count * recordBytes(bytes);
+    this.liveSlabBytes += count * bytes;
   }
 
   /** Called when the record of a slab of `bytes` is no longer in use. */
   free(address: Address, bytes: number): void {
-    const file = this.#fileOf(address);
-    file.liveBytes -= recordBytes(bytes);
-    this.liveBytes -= recordBytes(bytes);
-    if (file.liveBytes === 0) this.#remove(file);
+    const file = this.fileOf(address);
+    this.claim(file, bytes, -1);
+    if (file.liveBytes === 0) this.#dropIfUnused(file);
+  }
+
+  /** Keeps files on disk until the returned function is called. Then those that are not in use are removed. */
+  pin(numbers: readonly number[]): () => void {
+    const pins = this.#pins;
+    for (const number of numbers) pins.set(number, (pins.get(number) ?? 0) + 1);
+    return () => {
+      for (const number of numbers) {
+        const left = pins.get(number)! - 1;
+        pins.set(number, left);
+        if (left > 0) continue;
+        pins.delete(number);
+        const file = this.byNumber.get(number);
+        if (file === undefined) this.#removals.push(number);
+        else this.#dropIfUnused(file);
+      }
+      numbers = [];
+    };
+  }
+
+  /** Returns a new number, for a file that someone else writes. */
+  reserveNumber(): number {
+    return ++this.#lastNumber;
+  }
+
+  /** Takes over a file of a snapshot, under a slot that is free here. Call `endLoading` once its records are claimed. */
+  adopt({ number, seed, bytes }: NamedPageFile): PageFile {
+    if (this.byNumber.has(number)) throw new Error(`page file ${number} is in use already`);
+    return this.#add(number, seed, bytes, 'loading');
+  }
+
+  endLoading(file: PageFile): void {
+    file.use = 'live';
+    this.#dropIfUnused(file);
+  }
+
+  markDamaged(file: PageFile): void {
+    if (file.isDamaged) return;
+    file.isDamaged = true;
+    this.#stopAppending(file);
+    this.#events.onDamage(file);
+  }
+
+  /** Passes everything that has been appended on to the device. */
+  flush(): void {
+    const open = this.#open;
+    if (open === null) return;
+    this.#open = null;
+    this.#queue.push(open);
+    this.queuedBytes += open.memory.length;
+    this.advance(false);
   }
 
   /** Takes the outcome of the running job, and starts the next. Returns false if no job has ended. */
   advance(wait: boolean): boolean {
     const running = this.#running;
-    const state = running === null ? 'running' : this.#device.state(wait);
+    const state = running === null ? 'running' : this.device.state(wait);
     if (state !== 'running') {
       this.#running = null;
       this.isFull = state === 'full';
@@ -169,94 +239,59 @@ export class PageFiles {
     if (this.isFull) this.#startNext(true);
   }
 
-  /**
-   * Copies the live records of one block out of the emptiest file, if garbage exceeds `share` of the live bytes. Returns
-   * how many bytes it has looked at.
-   */
-  clean(share: number, owners: RecordOwners): number {
-    const cleaning = (this.#cleaning ??= this.#chooseForCleaning(share));
-    if (cleaning === null) return 0;
-    const { file } = cleaning;
-    const start = file.blockEnds[cleaning.block - 1] ?? 0;
-    const end = file.blockEnds[cleaning.block++];
-    // A damaged header has hidden a record that is in use.
-    if (end === undefined) throw damagedPage(file, start);
-    const block = this.#device.read(file.number, start, end - start);
-    for (let at = 0; at + HEADER_BYTES <= block.length && file.liveBytes > 0;) {
-      const [pool, slab] = [readU32(block, at + 4), readU32(block, at + 8)];
-      const address = addressOf(file, start + at);
-      const bytes = owners.bytesAt(pool, slab, address);
-      if (bytes > 0) {
-        verify(block, at, bytes, file, start + at);
-        owners.moved(pool, slab, this.append(pool, slab, block, at + HEADER_BYTES, bytes));
-        this.free(address, bytes);
-        this.cleanedBytes += bytes;
-      }
-      at += recordBytes(readU32(block, at + 12));
-    }
-    return end - start;
-  }
-
-  #chooseForCleaning(share: number): { file: PageFile; block: number } | null {
-    if (this.bytes - this.liveBytes <= share * this.liveBytes + 2 * this.sizes.minFileBytes) return null;
-    let emptiest: PageFile | null = null;
-    let lowest = 1 / (1 + share);
-    for (const file of this.#files) {
-      if (file === undefined || file === this.#current || file.writtenBytes < file.bytes) continue;
-      if (file.liveBytes / file.bytes >= lowest) continue;
-      lowest = file.liveBytes / file.bytes;
-      emptiest = file;
-    }
-    return emptiest && { file: emptiest, block: 0 };
-  }
-
-  #fileOf(address: Address): PageFile {
-    return this.#files[address >>> POSITION_BITS]!;
-  }
-
   #blockFor(length: number): Block {
-    const { blockBytes, minFileBytes } = this.sizes;
+    const { blockBytes } = this.sizes;
     const open = this.#open;
     if (open !== null && open.bytes + length <= open.memory.length) return open;
-    if (open !== null) {
-      this.#open = null;
-      this.#queue.push(open);
-      this.queuedBytes += open.memory.length;
-      this.advance(false);
-    }
+    this.flush();
     const memory = (length <= blockBytes ? this.#spare : null) ?? allocate(Math.max(length, blockBytes));
     if (memory === this.#spare) this.#spare = null;
-    const maxBytes = Math.min(Math.max(minFileBytes, FILE_SHARE * this.liveBytes), MAX_FILE_BYTES);
-    if (this.#current === null || this.#current.bytes + memory.length > maxBytes)
-      this.#current = this.#newFile();
+    if (this.#current === null || this.#current.bytes + memory.length > this.maxFileBytes)
+      this.#current = this.#add(++this.#lastNumber, this.device.newSeed(), 0, 'live');
     return (this.#open = { file: this.#current, position: this.#current.bytes, memory, bytes: 0 });
   }
 
-  #newFile(): PageFile {
-    const free = this.#files.indexOf(undefined, 1);
-    const slot = free < 0 ? this.#files.length : free;
+  #add(number: number, seed: number, bytes: number, use: PageFile['use']): PageFile {
+    const free = this.#bySlot.indexOf(undefined, 1);
+    const slot = free < 0 ? this.#bySlot.length : free;
     if (slot >= SLOTS)
       throw new CordwoodError('DISK_FULL', 'The page files have reached their limit of 128 GiB.');
-    this.#fileCount++;
-    const number = ++this.#lastNumber;
-    const file = { number, slot, bytes: 0, writtenBytes: 0, liveBytes: 0, blockEnds: [], exists: false };
-    return (this.#files[slot] = file);
+    const sizes = { bytes, writtenBytes: bytes, syncedBytes: bytes, liveBytes: 0 };
+    const file = { number, slot, seed, ...sizes, exists: bytes > 0, use, isDamaged: false };
+    this.bytes += bytes;
+    this.byNumber.set(number, file);
+    return (this.#bySlot[slot] = file);
+  }
+
+  #stopAppending(file: PageFile): void {
+    if (this.#current !== file) return;
+    this.flush();
+    this.#current = null;
+  }
+
+  #dropIfUnused(file: PageFile): void {
+    if (file.liveBytes > 0 || file.use === 'loading') return;
+    if (!this.#pins.has(file.number)) this.#remove(file);
+    else if (file.use === 'live') {
+      // Its blocks stay in the queue: a snapshot that is being written may have named a record in them.
+      this.#stopAppending(file);
+      file.use = 'retained';
+      this.retainedBytes += file.bytes;
+    }
   }
 
   #remove(file: PageFile): void {
-    this.#files[file.slot] = undefined;
-    this.#fileCount--;
+    this.#bySlot[file.slot] = undefined;
+    this.byNumber.delete(file.number);
     this.bytes -= file.bytes;
-    if (this.#cleaning?.file === file) this.#cleaning = null;
+    if (file.use === 'retained') this.retainedBytes -= file.bytes;
     if (this.#current === file) {
       if (this.#open?.memory.length === this.sizes.blockBytes) this.#spare = this.#open.memory;
       this.#current = this.#open = null;
     }
     this.#queue = this.#queue.filter((block) => block.file !== file);
     this.queuedBytes = this.#queue.reduce((sum, { memory }) => sum + memory.length, 0);
-    if (!file.exists) return;
-    this.#removals.push(file.number);
-    this.#startNext();
+    if (file.exists) this.#removals.push(file.number);
   }
 
   #written(block: Block): void {
@@ -265,7 +300,7 @@ export class PageFiles {
     if (this.#queue[0] !== block) return;
     this.#queue.shift();
     this.queuedBytes -= block.memory.length;
-    block.file.blockEnds.push((block.file.writtenBytes += block.bytes));
+    block.file.writtenBytes += block.bytes;
     if (block.memory.length === this.sizes.blockBytes) this.#spare = block.memory;
   }
 
@@ -273,40 +308,16 @@ export class PageFiles {
     if (this.#running !== null) return;
     const removal = this.#removals.shift();
     const block = this.#queue[0];
+    const { onJobEnd } = this.#events;
     if (removal !== undefined) {
       this.#running = 'removal';
-      this.#device.start({ file: removal, position: 0, bytes: null }, this.#onJobEnd);
+      this.device.start({ file: removal, position: 0, bytes: null }, onJobEnd);
     } else if (block === undefined) this.isFull = false;
     else if (evenIfFull || !this.isFull) {
       const { file, position, memory, bytes } = block;
       this.#running = block;
       file.exists = true;
-      this.#device.start({ file: file.number, position, bytes: memory.subarray(0, bytes) }, this.#onJobEnd);
+      this.device.start({ file: file.number, position, bytes: memory.subarray(0, bytes) }, onJobEnd);
     }
   }
-}
-
-function recordBytes(slabBytes: number): number {
-  return Math.ceil((HEADER_BYTES + slabBytes) / UNIT_BYTES) * UNIT_BYTES;
-}
-
-function addressOf(file: PageFile, position: number): Address {
-  return ((file.slot << POSITION_BITS) | (position / UNIT_BYTES)) >>> 0;
-}
-
-function seedOf(file: PageFile, position: number): number {
-  return ((file.number << POSITION_BITS) ^ (file.number >>> 12) ^ (position / UNIT_BYTES)) >>> 0;
-}
-
-function verify(memory: Uint8Array, at: number, bytes: number, file: PageFile, position: number): void {
-  const end = at + HEADER_BYTES + bytes;
-  if (end > memory.length || readU32(memory, at) !== crcOf(memory, at + 4, end, seedOf(file, position)))
-    throw damagedPage(file, position);
-}
-
-function damagedPage({ number }: PageFile, position: number): CordwoodError {
-  const message =
-    `Page file ${number} is damaged near byte ${position}. No data is lost: restart the node, and it rebuilds its page ` +
-    'files from its snapshot and log. If this happens again, replace its disk.';
-  return new CordwoodError('LOG_FAILED', message);
 }

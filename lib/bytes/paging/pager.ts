@@ -1,13 +1,11 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { allocate, type Chunk } from './chunk.ts';
+import { Checkpoint, type SyncPages } from './checkpoint.ts';
+import { Cleaner } from './cleaner.ts';
+import { FileScan } from './file-scan.ts';
 import type { PageDevice } from './page-device.ts';
-import {
-  type Address,
-  DEFAULT_SIZES,
-  PageFiles,
-  type PageFileSizes,
-  type RecordOwners,
-} from './page-files.ts';
+import { DEFAULT_SIZES, type PageFile, PageFiles, type PageFileSizes } from './page-files.ts';
+import { type Address, type NamedPageFile, positionOf } from './page-record.ts';
 import type { Slab } from './slab-sizes.ts';
 
 const MIB = 1 << 20;
@@ -25,14 +23,16 @@ const QUEUED_BLOCKS = 8;
 const OVERDRAFT_BYTES = 16 * MIB;
 /** Memory of released chunks that is kept for new ones. The garbage collector would free it tens of megabytes late. */
 const SPARE_BYTES = 2 * MIB;
-/** The share of the live bytes from which garbage is cleaned, and the same on a disk that is nearly full. */
-const GARBAGE_SHARE = 1 / 2;
-const GARBAGE_SHARE_WHEN_LOW = 1 / 10;
+/** Data of this many small files is worth a snapshot by reference. Less is quickly copied, and then needs no thread. */
+const FILES_WORTH_NAMING = 16;
+/** The share of the cache that is filled in the background after a snapshot has been opened. */
+const WARM_SHARE = 0.9;
 /** The cleaner looks at this many bytes for each that is evicted. A third of them at least are garbage. */
 const CLEANING_RATE = 3;
 
 /** What a pager needs of a `SlabPool`. */
 export interface PagedPool {
+  readonly number: number;
   /** Memory that says where the slabs are that are in use. */
   readonly usedTableBytes: number;
   pageTo(pager: Pager): void;
@@ -42,12 +42,23 @@ export interface PagedPool {
    * other chunks. Without `mayWrite`, slabs that have no copy on disk stay, and their chunk with them.
    */
   evict(chunk: Chunk, mayWrite: boolean): void;
-  bytesAt(slab: Slab, address: Address): number;
-  moved(slab: Slab, address: Address): void;
+  /** Whether the record at `address` is the copy of this slab. */
+  isAt(slab: Slab, address: Address): boolean;
+  isInMemory(slab: Slab): boolean;
+  /** Gives up a slab's record, whose content is `bytes`. */
+  leaveFile(slab: Slab, bytes: Uint8Array): void;
+  /** Puts a slab into memory that is only on disk, with the content `bytes`. It does not count as used. */
+  load(slab: Slab, bytes: Uint8Array): void;
   /** Reclaims some slabs of closed views. Returns whether more are left. */
   settleSome(): boolean;
   /** Frees everything as soon as no view is open. */
   retire(): void;
+}
+
+/** A slab that is needed, and whose only copy on this node is damaged. */
+export interface LostPage {
+  readonly file: number;
+  readonly position: number;
 }
 
 /** How much of a node's data is in memory and on disk. Sizes in bytes. */
@@ -67,7 +78,7 @@ export interface PagingStatus {
 
 /**
  * Keeps the slabs of one node's pools within a budget of memory, and the rest in files (docs/internals/paging.md). Until
- * the budget is reached, it neither reads nor writes.
+ * the budget is reached, only snapshots write to them.
  *
  * Slabs are loaded whenever they are needed, but evicted only in `maintain` and `work`. Call these between commands, when
  * nothing points into a slab.
@@ -77,20 +88,36 @@ export class Pager {
   needsMaintenance = false;
   /** Why a slab could not be read or written. The state may be half changed then, and must not be used any more. */
   failure: Error | null = null;
+  /** Set with the `failure` if that is damage, and the disk still works. Restoring another snapshot clears both. */
+  lost: LostPage | null = null;
   /** How full the disk is: when `low`, garbage is cleaned early; when `full`, the rest is left to the log. */
   space: 'ample' | 'low' | 'full' = 'ample';
+  freeBytes: number = Infinity;
+  /** Called with the number of a damaged file. The next snapshot by reference moves its slabs to another. */
+  onDamage: (file: number) => void = () => undefined;
   /** Called when `work` may have something to do, and after a failure. */
   onWork: () => void = () => undefined;
   /** For tests: overwrites evicted memory, so that a pointer that was kept reads nonsense. */
   poisons = false;
   /** @internal Size of the tables that say where the pools' slabs are. */
   tableBytes = 0;
+  /** @internal Size of all slabs, wherever they are. */
+  slabBytes = 0;
+  /** @internal See `Checkpoint.capture`. */
+  capturing: Checkpoint | null = null;
+  /** @internal The files of the snapshot that is being restored, by their slots in that snapshot. */
+  loading: ReadonlyMap<number, PageFile> | null = null;
+  #cleaner: Cleaner | null = null;
+  /** The files that the cache is still to be filled from, the next one last. */
+  #warming: FileScan[] = [];
   #files: PageFiles | null = null;
   #budgetBytes = Infinity;
   #cacheBytes = 0;
   #misses = 0;
   #cleaningDueBytes = 0;
-  readonly #pools = new Map<number, PagedPool>();
+  readonly #pools = new Set<PagedPool>();
+  /** A restored pool keeps its number, which a pool of the old state may have, too. */
+  readonly #byNumber = new Map<number, PagedPool[]>();
   #lastPool = 0;
   readonly #unsettled = new Set<PagedPool>();
   /** All chunks in the order in which they come up for eviction. */
@@ -98,25 +125,24 @@ export class Pager {
   readonly #spares = new Map<number, Uint8Array[]>();
   #spareBytes = 0;
   #jobWaiters: (() => void)[] = [];
-  readonly #owners: RecordOwners = {
-    bytesAt: (pool, slab, address) => this.#pools.get(pool)?.bytesAt(slab, address) ?? 0,
-    moved: (pool, slab, address) => this.#pools.get(pool)!.moved(slab, address),
-  };
+  readonly #ownerOf = (number: number, slab: Slab, address: Address): PagedPool | undefined =>
+    this.#byNumber.get(number)?.find((pool) => pool.isAt(slab, address));
 
   get isConnected(): boolean {
     return this.#files !== null;
   }
 
   connect(device: PageDevice, sizes: PageFileSizes = DEFAULT_SIZES): void {
-    this.#files = new PageFiles(device, sizes, () => {
-      for (const resume of this.#jobWaiters.splice(0)) resume();
-      this.onWork();
+    this.#files = new PageFiles(device, sizes, {
+      onJobEnd: () => this.#wake(),
+      onDamage: ({ number }) => this.onDamage(number),
     });
+    this.#cleaner = new Cleaner(this.#files, this.#ownerOf);
   }
 
   /** Lets go of all pools, so that another pager can have them. Nothing may have been evicted. */
   disconnect(): void {
-    for (const pool of this.#pools.values()) pool.leavePager();
+    for (const pool of this.#pools) pool.leavePager();
   }
 
   /** The memory for the cache and the slab tables. */
@@ -137,11 +163,40 @@ export class Pager {
   /** The part of that memory which the data needs, and which cannot be moved to disk. */
   get pinnedBytes(): number {
     let bytes = 0;
-    for (const pool of this.#pools.values()) bytes += pool.usedTableBytes;
+    for (const pool of this.#pools) bytes += pool.usedTableBytes;
     return bytes;
   }
 
-  /** Whether the data cannot grow, because the files have found no space. */
+  /** Size of the slabs that have no copy on disk. A snapshot by reference must write them. */
+  get unsavedBytes(): number {
+    return this.slabBytes - (this.#files?.liveSlabBytes ?? 0);
+  }
+
+  /** Size of the files that only snapshots need. */
+  get retainedBytes(): number {
+    return this.#files?.retainedBytes ?? 0;
+  }
+
+  /** How often the node has waited for a read. */
+  get reads(): number {
+    return this.#files?.readAhead.reads ?? 0;
+  }
+
+  /** Whether there is more data than the cache holds. */
+  get isBeyondCache(): boolean {
+    return this.slabBytes > this.#cacheLimitBytes;
+  }
+
+  /** Whether a snapshot should name page files instead of copying the data. */
+  get isWorthNaming(): boolean {
+    const files = this.#files;
+    return (
+      files !== null &&
+      (files.liveBytes > 0 || this.slabBytes >= FILES_WORTH_NAMING * files.sizes.minFileBytes)
+    );
+  }
+
+  /** Whether the data cannot grow, because the files have found no room. */
   get isFull(): boolean {
     return this.#files !== null && (this.#files.isFull || this.#files.isExhausted);
   }
@@ -167,7 +222,7 @@ export class Pager {
       fileBytes: files?.bytes ?? 0,
       liveBytes: files?.liveBytes ?? 0,
       misses: this.#misses,
-      reads: files?.readAhead.reads ?? 0,
+      reads: this.reads,
       writtenBytes: files?.writtenBytes ?? 0,
     };
   }
@@ -176,7 +231,7 @@ export class Pager {
   keepOnly(pools: readonly PagedPool[]): void {
     for (const pool of pools) pool.pageTo(this);
     const kept = new Set(pools);
-    for (const pool of this.#pools.values()) if (!kept.has(pool)) pool.retire();
+    for (const pool of this.#pools) if (!kept.has(pool)) pool.retire();
   }
 
   /**
@@ -193,7 +248,7 @@ export class Pager {
       this.#evict(files);
       this.#cleaningDueBytes += CLEANING_RATE * Math.max(0, files.bytes - before);
       while (this.#cleaningDueBytes > 0) {
-        const cleaned = this.#hasQueueRoom(files) ? this.#clean(files) : 0;
+        const cleaned = this.#hasQueueRoom(files) ? this.#clean() : 0;
         this.#cleaningDueBytes = cleaned === 0 ? 0 : this.#cleaningDueBytes - cleaned;
       }
     } catch (error) {
@@ -201,17 +256,17 @@ export class Pager {
     }
   }
 
-  /** Does a bounded piece of what no command waits for. Returns whether there is more. Throws like `maintain`. */
+  /** Does a bounded piece of what no command waits for. Returns whether there is more. Throws like `maintain`, unless a page is `lost`. */
   work(): boolean {
     const before = this.#cacheBytes;
-    this.maintain();
+    if (this.lost === null) this.maintain();
     const files = this.#files;
     if (files === null) return false;
     try {
       for (const pool of this.#unsettled) if (!pool.settleSome()) this.#unsettled.delete(pool);
       const hasMore = this.#unsettled.size > 0 || (this.needsMaintenance && this.#cacheBytes < before);
       files.advance(false);
-      return (files.queuedBytes === 0 && this.#clean(files) > 0) || hasMore;
+      return (files.queuedBytes === 0 && (this.#clean() > 0 || this.#warm())) || hasMore;
     } catch (error) {
       throw this.#fail(error);
     }
@@ -226,6 +281,7 @@ export class Pager {
   async caughtUp(): Promise<void> {
     // `work` comes first: a job may have ended since its last call, and then nothing would end the wait.
     for (this.work(); this.isBehind; this.work()) {
+      if (this.failure !== null) throw this.failure;
       if (this.#files!.isFull || this.space === 'full') throw this.#fail(noRoomToLoad());
       if (this.#files!.queuedBytes > 0) await new Promise<void>((resume) => this.#jobWaiters.push(resume));
     }
@@ -239,15 +295,96 @@ export class Pager {
     }
   }
 
-  /** @internal Returns the number of a new pool. */
-  addPool(pool: PagedPool): number {
-    this.#pools.set(++this.#lastPool, pool);
-    return this.#lastPool;
+  /** Begins a snapshot by reference. */
+  checkpoint(sync: SyncPages): Checkpoint {
+    return new Checkpoint(this, this.#files!, sync);
+  }
+
+  /**
+   * Calls `restore`, whose pools can claim the records of the files `named`. Afterwards the cache is filled from these
+   * files in the background. They must be pinned.
+   */
+  async restoring<T>(named: readonly NamedPageFile[], restore: () => Promise<T>): Promise<T> {
+    const files = this.#files!;
+    if (this.lost !== null) this.lost = this.failure = null;
+    const loading = new Map<number, PageFile>();
+    try {
+      if (named.length > 0) await files.device.open();
+      for (const file of named) loading.set(file.slot, files.adopt(file));
+      this.loading = loading;
+      return await restore();
+    } finally {
+      this.loading = null;
+      for (const file of loading.values()) files.endLoading(file);
+      this.#warming = Array.from(loading.values(), (file) => new FileScan(files, file));
+    }
+  }
+
+  /** Keeps page files on disk until the returned function is called. Then those that are not in use are removed. */
+  pin(numbers: readonly number[]): () => void {
+    const unpin = this.#files!.pin(numbers);
+    return () => {
+      unpin();
+      this.onWork();
+    };
+  }
+
+  isPinned(number: number): boolean {
+    return this.#files?.isPinned(number) ?? false;
+  }
+
+  /** Returns a new number for a file of another node's snapshot. */
+  reserveNumber(): number {
+    return this.#files!.reserveNumber();
+  }
+
+  /** Returns the size of those among the files `named` that hold no slab of the state. */
+  unusedBytesOf(named: readonly NamedPageFile[]): number {
+    const isUsed = ({ number }: NamedPageFile): boolean => this.#files!.byNumber.get(number)?.use === 'live';
+    return named.reduce((sum, file) => sum + (isUsed(file) ? 0 : file.bytes), 0);
+  }
+
+  /** Called when someone else has found a file damaged. Returns false if the state does not use that file. */
+  markDamaged(number: number): boolean {
+    const file = this.#files?.byNumber.get(number);
+    try {
+      if (file !== undefined) this.#files!.markDamaged(file);
+    } catch (error) {
+      this.#fail(error);
+    }
+    return file !== undefined;
+  }
+
+  /** @internal Passes everything that has been appended on to the disk. */
+  flush(): void {
+    this.#guarded((files) => files.flush());
+  }
+
+  /** @internal Resolves when writes have made `isDone` true. It needs no turns, so it works while a node stops. */
+  async until(isDone: () => boolean): Promise<void> {
+    for (;;) {
+      if (this.failure !== null) throw this.failure;
+      this.#guarded((files) => files.advance(false));
+      if (isDone()) return;
+      if (this.#files!.isFull) throw new CordwoodError('DISK_FULL', 'the disk has no room for page files');
+      await new Promise<void>((resume) => this.#jobWaiters.push(resume));
+    }
+  }
+
+  /** @internal Returns the pool's number, which is new unless it is given. */
+  addPool(pool: PagedPool, number: number = this.#lastPool + 1): number {
+    this.#lastPool = Math.max(this.#lastPool, number);
+    this.#pools.add(pool);
+    this.#byNumber.set(number, [...(this.#byNumber.get(number) ?? []), pool]);
+    return number;
   }
 
   /** @internal */
-  removePool(number: number): void {
-    this.#pools.delete(number);
+  removePool(pool: PagedPool): void {
+    const others = this.#byNumber.get(pool.number)!.filter((each) => each !== pool);
+    if (others.length > 0) this.#byNumber.set(pool.number, others);
+    else this.#byNumber.delete(pool.number);
+    this.#pools.delete(pool);
   }
 
   /** @internal Lets `work` reclaim the slabs of a pool's closed views. */
@@ -289,7 +426,14 @@ export class Pager {
 
   /** @internal */
   write(pool: number, slab: Slab, source: Uint8Array, start: number, bytes: number): Address {
-    return this.#files!.append(pool, slab, source, start, bytes);
+    try {
+      const files = this.#files!;
+      // A snapshot waits for the disk between its chunks, unless a machine around the pool reads them all at once.
+      if (files.queuedBytes > 4 * QUEUED_BLOCKS * files.sizes.blockBytes) files.advance(true);
+      return files.append(pool, slab, source, start, bytes);
+    } catch (error) {
+      throw this.#fail(error);
+    }
   }
 
   /** @internal Returns the slab of `bytes` at `address`, valid until the next call. */
@@ -297,10 +441,23 @@ export class Pager {
     if (this.failure !== null) throw this.failure;
     this.#misses++;
     try {
-      return this.#files!.read(address, bytes);
+      const slab = this.#files!.read(address, bytes);
+      if (slab !== null) return slab;
+      const file = this.#files!.fileOf(address);
+      this.lost = { file: file.number, position: positionOf(address) };
+      throw new CordwoodError(
+        'LOG_DAMAGED',
+        `Page file ${file.number} is damaged at byte ${this.lost.position}.`,
+      );
     } catch (error) {
       throw this.#fail(error);
     }
+  }
+
+  /** @internal Counts `count` records from `address` on as the slabs, of `bytes` each, of a restored pool. */
+  claim(address: Address, bytes: number, count: number): void {
+    this.#files!.claim(this.#files!.fileOf(address), bytes, count);
+    this.slabBytes += count * bytes;
   }
 
   /** @internal */
@@ -350,14 +507,47 @@ export class Pager {
     return !files.isFull;
   }
 
-  #clean(files: PageFiles): number {
-    return files.clean(this.space === 'ample' ? GARBAGE_SHARE : GARBAGE_SHARE_WHEN_LOW, this.#owners);
+  #clean(): number {
+    // While a state is being replaced, its files look like garbage, or are about to be.
+    return this.loading === null && this.lost === null ? this.#cleaner!.step(this) : 0;
+  }
+
+  /** Loads one block of the files of the last snapshot that was restored. Returns false if that is over. */
+  #warm(): boolean {
+    const scans = this.#warming;
+    if (scans.length === 0) return false;
+    if (this.#cacheBytes >= WARM_SHARE * this.#cacheLimitBytes || this.lost !== null) scans.length = 0;
+    while (scans.at(-1)?.isOver === true) scans.pop();
+    scans.at(-1)?.step({
+      ownerOf: (number, slab, address) => {
+        const pool = this.#ownerOf(number, slab, address);
+        return pool?.isInMemory(slab) === false ? pool : undefined;
+      },
+      visit: (pool, slab, bytes) => pool.load(slab, bytes),
+    });
+    return scans.length > 0;
+  }
+
+  #guarded(action: (files: PageFiles) => void): void {
+    try {
+      action(this.#files!);
+    } catch (error) {
+      throw this.#fail(error);
+    }
+  }
+
+  #wake(): void {
+    for (const resume of this.#jobWaiters.splice(0)) resume();
+    this.onWork();
   }
 
   #fail(error: unknown): Error {
+    // A disk that fails cannot take a peer's snapshot.
+    if (this.failure !== null && error !== this.failure && this.lost !== null)
+      this.lost = this.failure = null;
     this.failure ??= error as Error;
     this.needsMaintenance = true;
-    this.onWork();
+    this.#wake();
     return this.failure;
   }
 }

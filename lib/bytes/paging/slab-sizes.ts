@@ -24,5 +24,8 @@ export const SLAB_BYTES: Int32Array = Int32Array.from(
       : (STEPS + 1 + (size % STEPS)) << (5 + Math.floor(size / STEPS)),
 );
 
+/** The size class of a number that stands for no slab. */
+export const UNUSED_NUMBER = 0xff;
+
 /** A piece of memory in use, represented as a number, so that the owner of many slabs needs only an array of numbers. */
 export type Slab = number;

@@ -8,17 +8,28 @@ import type { NodeDisk } from '../disk/node-disk.ts';
 import { type Identity, IDENTITY_FILE, writeIdentity } from './identity.ts';
 import { isLockFile } from '../directory-lock/lock-claim.ts';
 import { LogEngine } from '../engine/log-engine.ts';
-import { defaultLogSizes, type LogSlice } from '../log-store.ts';
+import { defaultLogSizes, type IncomingPages, type LogSlice } from '../log-store.ts';
 import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { attempt } from '../disk/disk-error.ts';
-import { LOG_DIRECTORY, JOURNAL_DIRECTORY, ownerOf, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+import {
+  LOG_DIRECTORY,
+  JOURNAL_DIRECTORY,
+  ownerOf,
+  PAGE_DIRECTORY,
+  SNAPSHOT_DIRECTORY,
+} from '../directory-layout.ts';
 import { JOURNAL_TERM, journalSnapshotMeta } from '../journal-format.ts';
 
 /** The initial state of the data directories of a new cluster. */
 export interface Beginning {
   readonly hardState: HardState;
-  readonly snapshot: { readonly meta: SnapshotMeta; content(): Iterable<Uint8Array> } | null;
+  readonly snapshot: {
+    readonly meta: SnapshotMeta;
+    /** The page files that follow the snapshot's own content in `content`, if it has any. */
+    readonly incoming?: IncomingPages;
+    content(): Iterable<Uint8Array>;
+  } | null;
   /** The entries after the snapshot, in ascending order and without a gap. */
   entries(): Iterable<LogSlice>;
   /** The content of the journal's snapshot; null or absent: there is no journal. */
@@ -29,7 +40,14 @@ export interface Beginning {
 export const UNFINISHED = 'unfinished';
 
 /** Order in which the parts are moved: after the first, the directory is not empty; after the last, it is whole. */
-const PARTS = [SNAPSHOT_DIRECTORY, LOG_DIRECTORY, VOTE_FILE, JOURNAL_DIRECTORY, IDENTITY_FILE];
+const PARTS = [
+  SNAPSHOT_DIRECTORY,
+  PAGE_DIRECTORY,
+  LOG_DIRECTORY,
+  VOTE_FILE,
+  JOURNAL_DIRECTORY,
+  IDENTITY_FILE,
+];
 
 /** Names that file systems and desktops create in an empty volume, and that do not count as content. */
 const HARMLESS_NAMES: ReadonlySet<string> = new Set([
@@ -73,7 +91,8 @@ export function writeNewDirectory(
     writeBeginning(disk, unfinished, ownerOf(identity), beginning);
     writeIdentity(disk, unfinished, identity);
     for (const part of PARTS) {
-      if (part === JOURNAL_DIRECTORY && (beginning.journal ?? null) === null) continue;
+      if ((part === JOURNAL_DIRECTORY || part === PAGE_DIRECTORY) && !disk.exists(`${unfinished}/${part}`))
+        continue;
       // Otherwise a crash could preserve this name although an earlier one is lost.
       if (part === IDENTITY_FILE) disk.syncDirectory(directory);
       disk.rename(`${unfinished}/${part}`, `${directory}/${part}`);
@@ -139,7 +158,7 @@ function writeSnapshot(disk: Disk, directory: string, owner: number, { snapshot 
   disk.mkdir(`${directory}/${SNAPSHOT_DIRECTORY}`);
   if (snapshot === null) return;
   const files = new SnapshotFiles(disk, `${directory}/${SNAPSHOT_DIRECTORY}`, owner, null);
-  const handle = files.create(snapshot.meta);
+  const handle = files.create(snapshot.meta, snapshot.incoming);
   for (const piece of snapshot.content()) files.write(handle, piece);
   files.commit(handle);
 }

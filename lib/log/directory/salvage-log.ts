@@ -138,11 +138,14 @@ function usableFiles(
   snapshots: readonly SnapshotReport[],
 ): { snapshot: Beginning['snapshot']; recovered: RecoveredLog } {
   const newest = snapshots.find(({ snapshot }) => snapshot !== null);
-  const meta = newest?.snapshot?.meta ?? null;
+  const { meta = null, sizeBytes: afterBytes = 0, pages = [] } = newest?.snapshot ?? {};
   const logDirectory = `${path}/${LOG_DIRECTORY}`;
   const found = findLog(disk, logDirectory, owner);
   return {
-    snapshot: meta === null ? null : { meta, content: () => contentOfFile(disk, newest!.file) },
+    snapshot:
+      meta === null
+        ? null
+        : { meta, incoming: { afterBytes, pages }, content: () => contentOfFile(disk, newest!.file) },
     recovered: recoverFromSnapshot(disk, logDirectory, owner, meta, found) ?? found,
   };
 }

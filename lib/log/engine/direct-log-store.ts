@@ -18,7 +18,12 @@ import {
   type Recovery,
 } from '../log-store.ts';
 import { openLogFiles } from './open-log-files.ts';
-import { performSnapshotCall, RemoteSnapshots, type SnapshotCall } from '../snapshots/remote-snapshots.ts';
+import {
+  performSnapshotCall,
+  RemoteSnapshots,
+  type SnapshotCall,
+  snapshotDamage,
+} from '../snapshots/remote-snapshots.ts';
 import { SnapshotFiles } from '../snapshots/snapshot-files.ts';
 import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
 
@@ -76,7 +81,7 @@ export class DirectLogStore implements LogStore {
     this.#files = new SnapshotFiles(disk, snapshotDirectory, owner, opened.latest);
     this.snapshots = new RemoteSnapshots(
       (call) => this.#snapshot(call),
-      (reason) => this.#damaged({ file: snapshotDirectory, offset: 0, reason }),
+      (reason, pageFile) => this.#damaged(snapshotDamage(path, reason, pageFile)),
     );
     this.snapshots.adopt(opened.latest);
     this.#scrubber = new Scrubber(disk, opened.engine, snapshotDirectory, (damage) => this.#damaged(damage));

@@ -52,7 +52,8 @@ export class LogEngine {
 
   /**
    * Recovers and opens the log; creates it if there is none and `create` is set. For a damaged log, `repair` is called:
-   * it returns the log without the segments that are not needed, or null if the rest is damaged too.
+   * it returns the log without the segments that are not needed, or null if the rest is damaged too. `shortcut` may
+   * return such a log before all of it is read.
    */
   static recover(
     disk: Disk,
@@ -60,12 +61,13 @@ export class LogEngine {
     options: EngineOptions,
     create: boolean,
     repair: (damaged: RecoveredLog) => RecoveredLog | null = () => null,
+    shortcut: () => RecoveredLog | null = () => null,
   ): { engine: LogEngine; recovered: RecoveredLog } {
     if (create && (!disk.exists(directory) || segmentsIn(disk, directory).length === 0)) {
       LogEngine.format(disk, directory, options);
     }
     disk.mkdir(directory);
-    const found = findLog(disk, directory, options.owner);
+    const found = shortcut() ?? findLog(disk, directory, options.owner);
     const recovered = found.damage === null ? found : (repair(found) ?? found);
     if (recovered.damage === null) rewriteLastBlock(disk, directory, recovered);
     return { engine: new LogEngine(disk, directory, options, recovered), recovered };

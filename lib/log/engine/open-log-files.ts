@@ -1,8 +1,9 @@
 import type { Disk } from '../disk/disk.ts';
 import { doubtIn, isWhole, checkLength, checkSnapshots } from '../recovery/check-consistency.ts';
 import type { Recovery, StoredSnapshot } from '../log-store.ts';
+import { pageFilesIn, removePageFiles } from '../pages/page-directory.ts';
 import { type RecoveredSnapshots, recoverSnapshots } from '../snapshots/snapshot-files.ts';
-import { type RecoveredLog, recoverFromSnapshot } from '../recovery/log-recovery.ts';
+import { type RecoveredLog, recoverFromSnapshot, recoverTail } from '../recovery/log-recovery.ts';
 import { VOTE_FILE, VoteFile } from '../recovery/vote-file.ts';
 import { type EngineOptions, LogEngine } from './log-engine.ts';
 import { LOG_DIRECTORY, SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
@@ -29,25 +30,36 @@ export function openLogFiles(
   disk.mkdir(path);
   disk.mkdir(snapshotDirectory);
   const snapshots = recoverSnapshots(disk, snapshotDirectory, options.owner);
+  const named = new Set(snapshots.latest?.pages?.map(({ number }) => number));
+  const unnamed = pageFilesIn(disk, path).filter((number) => !named.has(number));
+  // They take the room that the restore may need. But a snapshot that cannot be read now may be all that the node has.
+  if (snapshots.unreadable.length === 0) removePageFiles(disk, path, unnamed.splice(0));
   onSnapshots(snapshots);
   const votes = VoteFile.open(disk, path, options.owner);
   const logDirectory = `${path}/${LOG_DIRECTORY}`;
-  const { engine, recovered } = LogEngine.recover(disk, logDirectory, options, create, (damaged) => {
-    const rest = recoverFromSnapshot(
-      disk,
-      logDirectory,
-      options.owner,
-      snapshots.latest?.meta ?? null,
-      damaged,
-    );
-    return rest !== null && isWhole(rest, snapshots, votes) ? rest : null;
-  });
+  const { latest } = snapshots;
+  const ifWhole = (rest: RecoveredLog | null): RecoveredLog | null =>
+    rest !== null && isWhole(rest, snapshots, votes) ? rest : null;
+  const { engine, recovered } = LogEngine.recover(
+    disk,
+    logDirectory,
+    options,
+    create,
+    (damaged) =>
+      ifWhole(recoverFromSnapshot(disk, logDirectory, options.owner, latest?.meta ?? null, damaged)),
+    // Only a node with page files keeps a long log behind its snapshot.
+    () =>
+      latest?.pages === undefined
+        ? null
+        : ifWhole(recoverTail(disk, logDirectory, options.owner, latest.meta)),
+  );
   // If nothing was ever written to the log, the vote file may be missing: the start that created the log did not get
   // that far.
   const isNew = create && recovered.image.lastIndex === 0 && engine.hardState.term === 0;
   const damage = recovered.damage ?? checkSnapshots(engine, snapshots) ?? checkLength(engine, votes);
   if (damage === null) {
     dropUnreadable(disk, snapshotDirectory, snapshots);
+    removePageFiles(disk, path, unnamed.splice(0));
     finishInstall(engine, snapshots.latest);
   } else {
     engine.markDamaged(damage);
@@ -67,6 +79,7 @@ export function openLogFiles(
       ...describe(engine, recovered, snapshots.latest),
       damage,
       doubt,
+      ...(unnamed.length > 0 ? { doubtfulPages: unnamed } : {}),
       hardStateKnown: recovered.damage === null || typeof votes !== 'string',
     },
     latest: snapshots.latest,

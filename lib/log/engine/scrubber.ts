@@ -1,11 +1,15 @@
+import { posix } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import { attempt, diskErrorCode, UNREADABLE } from '../disk/disk-error.ts';
+import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { Disk } from '../disk/disk.ts';
 import type { LogEngine } from './log-engine.ts';
 import type { LogDamage } from '../log-store.ts';
 import { SegmentReader } from '../segments/segment-reader.ts';
 import type { Segment } from '../segments/log-image.ts';
-import { SnapshotFileReader } from '../snapshots/snapshot-file.ts';
+import { PageFileReader } from '../pages/named-pages.ts';
+import { dataPathOf, SnapshotFileReader } from '../snapshots/snapshot-file.ts';
 import { snapshotsIn } from '../snapshots/snapshot-files.ts';
 
 /** Size of one read: an append that arrives meanwhile waits for it. */
@@ -29,6 +33,8 @@ export class Scrubber {
   /** Damage that has been reported already. */
   readonly #reported = new Set<string>();
   #rounds = 0;
+  /** See `isInPages`. */
+  #isInPages = false;
 
   constructor(disk: Disk, engine: LogEngine, snapshotDirectory: string, found: (damage: LogDamage) => void) {
     this.#disk = disk;
@@ -40,6 +46,11 @@ export class Scrubber {
   /** How often all data has been read. */
   get rounds(): number {
     return this.#rounds;
+  }
+
+  /** Whether page files are being read. They may hold a thousand times as much as all other files. */
+  get isInPages(): boolean {
+    return this.#isInPages;
   }
 
   /** Checks the next piece. Never throws: damage is reported to the callback. */
@@ -60,6 +71,7 @@ export class Scrubber {
       const snapshots = attempt(() => snapshotsIn(this.#disk, this.#snapshots)) ?? [];
       for (const segment of segments) yield* this.#check(segment.path, this.#readSegment(segment));
       for (const path of snapshots) yield* this.#check(path, this.#readSnapshot(path));
+      yield* this.#checkPages();
       try {
         this.#engine.checkVotes(this.#disk, (reason, file) => this.#report({ file, offset: 0, reason }));
       } catch {
@@ -113,13 +125,47 @@ export class Scrubber {
     try {
       // Stop if the snapshot has been removed, because its space is freed only when the file is closed.
       for (let length = -1; length !== 0 && this.#disk.exists(path); this.#offset += length) {
-        length = reader.read(this.#offset, PIECE_BYTES).length;
+        length = this.#offset < reader.snapshot.sizeBytes ? reader.read(this.#offset, PIECE_BYTES).length : 0;
         yield;
       }
       return null;
     } finally {
       reader.close();
     }
+  }
+
+  /** Reads the page files of the newest snapshot. A file that the next one names no more is left at once. */
+  *#checkPages(): Generator<void, void> {
+    const { path = '', pages = [] } = this.#newest() ?? {};
+    this.#isInPages = pages.length > 0;
+    for (const file of pages) {
+      const reader = new PageFileReader(this.#disk, dataPathOf(path), file);
+      yield* this.#check(reader.path, this.#readPages(reader));
+    }
+    this.#isInPages = false;
+  }
+
+  *#readPages(reader: PageFileReader): Generator<void, null> {
+    try {
+      for (const pieces = reader.pieces(); pieces.next().done !== true; yield)
+        if (!this.#disk.exists(reader.path)) break;
+    } catch (error) {
+      if (this.#newest()?.pages?.some(({ number }) => number === reader.file.number) === true) throw error;
+    } finally {
+      reader.close();
+    }
+    return null;
+  }
+
+  #newest(): { readonly path: string; readonly pages?: readonly NamedPageFile[] } | null {
+    return attempt(() => {
+      if (!this.#disk.exists(`${posix.dirname(this.#snapshots)}/${PAGE_DIRECTORY}`)) return null;
+      const path = snapshotsIn(this.#disk, this.#snapshots).at(-1);
+      if (path === undefined) return null;
+      const reader = new SnapshotFileReader(this.#disk, path);
+      reader.close();
+      return { path, ...reader.snapshot };
+    });
   }
 
   #report(found: LogDamage): void {

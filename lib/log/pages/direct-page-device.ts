@@ -1,19 +1,31 @@
 import type { JobState, PageDevice, PageJob } from '../../bytes/paging/page-device.ts';
 import type { Disk } from '../disk/disk.ts';
 import { diskError } from '../disk/disk-error.ts';
-import { PageDirectory, removePageFiles } from './page-directory.ts';
+import { PageDirectory, pageFilesIn } from './page-directory.ts';
 
 /** Page files without a thread, for the simulator. A job is carried out when `schedule` says so, or when it is waited for. */
 export class DirectPageDevice implements PageDevice {
+  readonly lastFile: number;
+  readonly newSeed: () => number;
   readonly #directory: PageDirectory;
   readonly #schedule: (bytes: number, run: () => void) => void;
   #job: PageJob | null = null;
   #outcome: JobState | Error = 'done';
 
-  constructor(disk: Disk, dataPath: string, schedule: (bytes: number, run: () => void) => void) {
-    removePageFiles(disk, dataPath);
+  constructor(
+    disk: Disk,
+    dataPath: string,
+    schedule: (bytes: number, run: () => void) => void,
+    newSeed: () => number,
+  ) {
+    this.lastFile = Math.max(0, ...pageFilesIn(disk, dataPath));
+    this.newSeed = newSeed;
     this.#directory = new PageDirectory(disk, dataPath);
     this.#schedule = schedule;
+  }
+
+  open(): Promise<void> {
+    return Promise.resolve();
   }
 
   start({ file, position, bytes }: PageJob, onEnd: () => void): void {

@@ -1,20 +1,39 @@
 import type { PageJob } from '../../bytes/paging/page-device.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import { type Disk, readFully, removeForRoom, writeFully } from '../disk/disk.ts';
-import { isDiskFull } from '../disk/disk-error.ts';
+import { diskErrorCode, isDiskFull } from '../disk/disk-error.ts';
 
 /** Few, because the limit of open files is shared with clients' connections. */
 const OPEN_FILES = 32;
 
-/** Removes the page files of an earlier process. They are only a cache of what snapshot and log hold. */
-export function removePageFiles(disk: Disk, dataPath: string): void {
-  const directory = `${dataPath}/${PAGE_DIRECTORY}`;
-  if (!disk.exists(directory)) return;
-  for (const name of disk.readdir(directory))
-    if (name.endsWith('.pages')) disk.unlink(`${directory}/${name}`);
+const NAME = /^([1-9]\d*)\.pages$/;
+
+export function pageFilePath(dataPath: string, number: number): string {
+  return `${dataPath}/${PAGE_DIRECTORY}/${number}.pages`;
 }
 
-/** The page files of one node, for the thread that reads and writes them. Nothing here is ever synced. */
+/** Returns the number of the page file at `path`; null for any other file. */
+export function pageFileNumber(path: string): number | null {
+  const match = NAME.exec(path.slice(path.lastIndexOf('/') + 1));
+  return match && Number(match[1]);
+}
+
+/** Returns the numbers of the page files in a data directory. */
+export function pageFilesIn(disk: Disk, dataPath: string): number[] {
+  const directory = `${dataPath}/${PAGE_DIRECTORY}`;
+  return disk.exists(directory) ? disk.readdir(directory).flatMap((name) => pageFileNumber(name) ?? []) : [];
+}
+
+export function removePageFiles(disk: Disk, dataPath: string, numbers: readonly number[]): void {
+  for (const number of numbers) removeForRoom(disk, pageFilePath(dataPath, number));
+}
+
+/** Whether an error says that a file's bytes are gone, and not that the disk refuses to work. */
+export function isLoss(error: unknown): boolean {
+  return diskErrorCode(error) === 'EIO' || diskErrorCode(error) === 'ENOENT';
+}
+
+/** The page files of one node, for the thread that reads and writes them. It never waits for a sync: commands wait for it. */
 export class PageDirectory {
   readonly #disk: Disk;
   readonly #path: string;
@@ -23,7 +42,7 @@ export class PageDirectory {
 
   constructor(disk: Disk, dataPath: string) {
     this.#disk = disk;
-    this.#path = `${dataPath}/${PAGE_DIRECTORY}`;
+    this.#path = dataPath;
   }
 
   /** Returns false if the disk has no space. */
@@ -36,7 +55,7 @@ export class PageDirectory {
         return !disk.exists(path) || removeForRoom(disk, path);
       }
       const isNew = position === 0 && !disk.exists(path);
-      if (isNew) disk.mkdir(this.#path);
+      if (isNew) disk.mkdir(`${this.#path}/${PAGE_DIRECTORY}`);
       writeFully(disk, this.#descriptorOf(file, isNew), [bytes], position);
       return true;
     } catch (error) {
@@ -45,9 +64,14 @@ export class PageDirectory {
     }
   }
 
-  /** Returns how many bytes were read. */
+  /** Returns how many bytes were read: none from a bad sector, or from a file that is missing. */
   read(file: number, position: number, into: Uint8Array, length: number): number {
-    return readFully(this.#disk, this.#descriptorOf(file, false), into, 0, length, position);
+    try {
+      return readFully(this.#disk, this.#descriptorOf(file, false), into, 0, length, position);
+    } catch (error) {
+      if (isLoss(error)) return 0;
+      throw error;
+    }
   }
 
   close(): void {
@@ -55,7 +79,7 @@ export class PageDirectory {
   }
 
   #pathOf(file: number): string {
-    return `${this.#path}/${file}.pages`;
+    return pageFilePath(this.#path, file);
   }
 
   #descriptorOf(file: number, isNew: boolean): number {

@@ -291,6 +291,23 @@ export function recoverFromSnapshot(
   return { ...rest, covered: rest.damage === null ? damaged.damage : null };
 }
 
+/**
+ * Reads the log from the segment before the one in which `snapshot` ends, which keeps some entries for followers. The
+ * earlier ones are left out, as compaction would have removed them. Returns null if there are none, or the rest does not
+ * continue the log after the snapshot.
+ */
+export function recoverTail(
+  disk: Disk,
+  directory: string,
+  owner: number,
+  snapshot: SnapshotMeta,
+): RecoveredLog | null {
+  const last = lastSegmentAfter(disk, directory, owner, snapshot.index);
+  if (last === undefined || segmentsIn(disk, directory)[0]!.sequence >= last - 1) return null;
+  const rest = recoverLog(disk, directory, owner, last - 1);
+  return rest !== null && followsOn(rest.image, snapshot) ? rest : null;
+}
+
 /** Whether the log continues where the snapshot ends or, without a snapshot, still has its beginning. */
 export function followsOn(image: LogImage, snapshot: SnapshotMeta | null): boolean {
   const { index, term } = snapshot ?? { index: 0, term: 0 };

@@ -1,10 +1,21 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
-import type { SnapshotReader, SnapshotStore, SnapshotWriter, StoredSnapshot } from '../log-store.ts';
+import { SNAPSHOT_DIRECTORY } from '../directory-layout.ts';
+import type {
+  IncomingPages,
+  LogDamage,
+  PagedSnapshotStore,
+  SnapshotReader,
+  SnapshotWriter,
+  StoredSnapshot,
+} from '../log-store.ts';
+import { placeOf } from '../pages/named-pages.ts';
+import { pageFilePath } from '../pages/page-directory.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
 import { encodeSnapshotHeader, fileBytesOf } from './snapshot-format.ts';
 
-type Method = 'create' | 'write' | 'commit' | 'abort' | 'open' | 'read' | 'release';
+type Method = 'create' | 'write' | 'syncPages' | 'commit' | 'abort' | 'open' | 'read' | 'release';
 
 /** A method of `SnapshotFiles` with its arguments, as it is sent to the thread or simulated disk that has the files. */
 export type SnapshotCall = { [Name in Method]: readonly [Name, ...Parameters<SnapshotFiles[Name]>] }[Method];
@@ -13,15 +24,29 @@ export function performSnapshotCall(files: SnapshotFiles, [method, ...args]: Sna
   return Reflect.apply(files[method], files, args);
 }
 
+/** Called when a snapshot does not verify as it is read. `pageFile` is set if the damage is in one of its page files. */
+export type OnSnapshotDamage = (reason: string, pageFile?: number) => void;
+
+export function snapshotDamage(dataPath: string, reason: string, pageFile: number | undefined): LogDamage {
+  const file =
+    pageFile === undefined ? `${dataPath}/${SNAPSHOT_DIRECTORY}` : pageFilePath(dataPath, pageFile);
+  return { file, offset: 0, reason };
+}
+
 /** A `SnapshotStore` whose files are handled elsewhere: by another thread, or later in virtual time. */
-export class RemoteSnapshots implements SnapshotStore {
+export class RemoteSnapshots implements PagedSnapshotStore {
   latest: StoredSnapshot | null = null;
   /** Size of the newest snapshot's file. */
   bytes = 0;
   readonly #send: (call: SnapshotCall) => Promise<unknown>;
-  readonly #onDamage: (reason: string) => void;
+  readonly #onDamage: OnSnapshotDamage;
+  #pinNumbers: ((numbers: readonly number[]) => () => void) | null = null;
+  /** Unpins the page files of `latest`. */
+  #unpinLatest: () => void = () => undefined;
+  /** The same for snapshots that do not count, but that a start may choose until one with that index or a later one exists. */
+  #inDoubt: { readonly index: number; readonly unpin: () => void }[] = [];
 
-  constructor(send: (call: SnapshotCall) => Promise<unknown>, onDamage: (reason: string) => void) {
+  constructor(send: (call: SnapshotCall) => Promise<unknown>, onDamage: OnSnapshotDamage) {
     this.#send = send;
     this.#onDamage = onDamage;
   }
@@ -30,41 +55,91 @@ export class RemoteSnapshots implements SnapshotStore {
   adopt(snapshot: StoredSnapshot | null): void {
     if (snapshot === null || snapshot.meta.index < (this.latest?.meta.index ?? 0)) return;
     this.latest = snapshot;
+    const unpinOld = this.#unpinLatest;
+    this.#unpinLatest = this.#pin(snapshot.pages);
+    unpinOld();
     this.bytes = fileBytesOf(encodeSnapshotHeader(snapshot.meta, 0).length, snapshot.sizeBytes);
   }
 
-  async create(meta: SnapshotMeta): Promise<SnapshotWriter> {
-    const handle = await this.#call('create', meta);
+  pinWith(pin: (numbers: readonly number[]) => () => void): void {
+    this.#pinNumbers = pin;
+    this.#unpinLatest = this.#pin(this.latest?.pages);
+  }
+
+  pinUntilNext(numbers: readonly number[]): void {
+    if (this.#pinNumbers !== null) this.#inDoubt.push({ index: 0, unpin: this.#pinNumbers(numbers) });
+  }
+
+  async create(meta: SnapshotMeta, incoming?: IncomingPages): Promise<SnapshotWriter> {
+    const handle = await this.#call('create', meta, incoming);
+    let unpin = this.#pin(incoming?.pages);
     return {
       write: async (content) => await this.#call('write', handle, content),
-      commit: async (expectedDigest) => {
-        const snapshot = await this.#call('commit', handle, expectedDigest);
-        this.adopt(snapshot);
-        return snapshot;
+      commit: async (expectedDigest, pages) => {
+        if (pages !== undefined) unpin = this.#pin(pages);
+        try {
+          const snapshot = await this.#call('commit', handle, expectedDigest, pages);
+          this.adopt(snapshot);
+          unpin();
+          this.#endDoubts();
+          return snapshot;
+        } catch (error) {
+          // The file may have its name already, or get it with a crash.
+          if (await this.#call('abort', handle).catch(() => false)) unpin();
+          else this.#inDoubt.push({ index: meta.index, unpin });
+          unpin = () => undefined;
+          throw error;
+        }
       },
-      abort: async () => await this.#call('abort', handle),
+      abort: async () => {
+        await this.#call('abort', handle).finally(unpin);
+      },
     };
   }
 
+  async syncPages(file: NamedPageFile, from: number): Promise<void> {
+    await this.#call('syncPages', file, from);
+  }
+
   async open({ meta }: StoredSnapshot): Promise<SnapshotReader> {
-    const { handle, snapshot } = await this.#call('open', meta);
+    const { handle, snapshot } = await this.#call('open', meta).catch((error: unknown) =>
+      this.#report(error),
+    );
+    // Answers come in order, so a snapshot that replaces this one has not been adopted yet.
+    const unpin = this.#pin(snapshot.pages);
+    const { pages = [], sizeBytes } = snapshot;
     return {
       snapshot,
-      read: async (offset, maxBytes) => await this.#call('read', handle, offset, maxBytes),
-      close: async () => await this.#call('release', handle),
+      read: (offset, maxBytes) =>
+        this.#call('read', handle, offset, maxBytes).catch((error: unknown) =>
+          this.#report(
+            error,
+            offset < sizeBytes ? undefined : placeOf(pages, offset - sizeBytes)?.file.number,
+          ),
+        ),
+      close: async () => await this.#call('release', handle).finally(unpin),
     };
+  }
+
+  #pin(pages: readonly NamedPageFile[] = []): () => void {
+    if (pages.length === 0 || this.#pinNumbers === null) return () => undefined;
+    return this.#pinNumbers(pages.map(({ number }) => number));
+  }
+
+  #endDoubts(): void {
+    const { index } = this.latest!.meta;
+    for (const doubt of this.#inDoubt) if (doubt.index <= index) doubt.unpin();
+    this.#inDoubt = this.#inDoubt.filter((doubt) => doubt.index > index);
+  }
+
+  #report(error: unknown, pageFile?: number): never {
+    if (CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED') this.#onDamage(error.message, pageFile);
+    throw error;
   }
 
   async #call<Name extends Method>(
     ...call: [Name, ...Parameters<SnapshotFiles[Name]>]
   ): Promise<ReturnType<SnapshotFiles[Name]>> {
-    try {
-      return (await this.#send(call as unknown as SnapshotCall)) as ReturnType<SnapshotFiles[Name]>;
-    } catch (error) {
-      const reads = call[0] === 'open' || call[0] === 'read';
-      if (reads && CordwoodError.is(error) && error.code === 'SNAPSHOT_DAMAGED')
-        this.#onDamage(error.message);
-      throw error;
-    }
+    return (await this.#send(call as unknown as SnapshotCall)) as ReturnType<SnapshotFiles[Name]>;
   }
 }

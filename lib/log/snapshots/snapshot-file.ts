@@ -1,9 +1,19 @@
 import { createHash } from 'node:crypto';
+import { posix } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { copyBytes, readU32, writeU32 } from '../../../protocol/byte-writer.ts';
+import { crc32 } from '../../../protocol/crc.ts';
+import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { type Disk, readAt, readFully, writeFully } from '../disk/disk.ts';
 import type { StoredSnapshot } from '../log-store.ts';
+import {
+  decodePageList,
+  encodePageList,
+  pageBytesOf,
+  PageStreamReader,
+  SYNC_BYTES,
+} from '../pages/named-pages.ts';
 import {
   CHUNK_BYTES,
   CHUNK_HEADER_BYTES,
@@ -40,6 +50,7 @@ export class SnapshotFileReader {
   readonly #start: number;
   #chunk: Uint8Array;
   #chunkNumber = -1;
+  readonly #pages: PageStreamReader;
 
   /**
    * `bypassCache`: the whole file will be read once, so it is read from the disk itself if possible, and not from the
@@ -62,7 +73,7 @@ export class SnapshotFileReader {
       if (footer === null) throw damaged(path, 'its end is missing or damaged');
       const chunks = Math.ceil(footer.totalBytes / header.chunkBytes);
       const expected = fileBytesOf(header.contentOffset, footer.totalBytes, header.chunkBytes);
-      if (footer.chunkCount !== chunks || expected !== this.fileBytes)
+      if (footer.chunkCount !== chunks || expected + footer.listBytes !== this.fileBytes)
         throw damaged(path, 'size does not verify');
       this.#contentOffset = header.contentOffset;
       this.#chunkBytes = header.chunkBytes;
@@ -70,15 +81,22 @@ export class SnapshotFileReader {
       this.owner = header.owner;
       this.origin = header.origin;
       const digest = Buffer.from(footer.sha256).toString('hex');
-      this.snapshot = { meta: header.meta, sizeBytes: footer.totalBytes, digest };
+      const list = this.#bytes(expected - SNAPSHOT_FOOTER_BYTES, footer.listBytes);
+      const pages = list.length === 0 ? [] : crc32(list) === footer.listCrc ? decodePageList(list) : null;
+      if (pages === null) throw damaged(path, 'its list of page files does not verify');
+      const named = pages.length === 0 ? {} : { pages };
+      this.snapshot = { meta: header.meta, sizeBytes: footer.totalBytes, digest, ...named };
+      this.#pages = new PageStreamReader(disk, dataPathOf(path), pages);
     } catch (error) {
       disk.close(this.#fd);
       throw error;
     }
   }
 
-  /** Reads `maxBytes` of the content from `offset`, fewer only at the end. The caller owns the bytes. */
+  /** See `SnapshotReader.read`. The caller owns the bytes. */
   read(offset: number, maxBytes: number): Uint8Array {
+    if (offset >= this.snapshot.sizeBytes)
+      return this.#pages.read(offset - this.snapshot.sizeBytes, maxBytes);
     const length = Math.max(0, Math.min(maxBytes, this.snapshot.sizeBytes - offset));
     const bytes = new Uint8Array(length);
     for (let at = 0; at < length;) {
@@ -104,6 +122,7 @@ export class SnapshotFileReader {
   }
 
   close(): void {
+    this.#pages.close();
     this.#disk.close(this.#fd);
   }
 
@@ -134,12 +153,6 @@ export class SnapshotFileReader {
     return readAt(this.#disk, this.#fd, this.#start + position, length);
   }
 }
-
-/**
- * The file is synced each time this much has been written. If all of it were synced at the end, the log's next
- * fdatasync would wait until the device had taken the whole snapshot.
- */
-const SYNC_BYTES: number = 4 << 20;
 
 /** Writes one snapshot file. Content of any size may be written in pieces of any size. */
 export class SnapshotFileWriter {
@@ -176,8 +189,8 @@ export class SnapshotFileWriter {
   }
 
   /** Writes the footer and makes the file durable under its current name; returns the digest. */
-  finish(): string {
-    const { bytes, digest } = this.#encoder.finish();
+  finish(pages: readonly NamedPageFile[]): string {
+    const { bytes, digest } = this.#encoder.finish(pages);
     this.#position += writeFully(this.#disk, this.#fd, bytes, this.#position);
     this.#disk.truncate(this.#fd, this.#position);
     this.#disk.datasync(this.#fd);
@@ -218,14 +231,21 @@ export class SnapshotEncoder {
     }
   }
 
-  /** Returns the rest of the content and the footer. */
-  finish(): { readonly bytes: readonly Uint8Array[]; readonly digest: string } {
+  /** Returns the rest of the content, the list of `pages` and the footer. */
+  finish(pages: readonly NamedPageFile[] = []): {
+    readonly bytes: readonly Uint8Array[];
+    readonly digest: string;
+  } {
     const rest = this.#filled > 0 ? [this.#seal()] : [];
     const sha256 = this.#hash.digest();
+    const list = encodePageList(pages);
+    if (list.length > 0) rest.push(list);
     const footer = encodeSnapshotFooter({
       totalBytes: this.#totalBytes,
       chunkCount: this.#chunkCount,
       sha256,
+      listBytes: list.length,
+      listCrc: list.length === 0 ? 0 : crc32(list),
     });
     return { bytes: [...rest, footer], digest: sha256.toString('hex') };
   }
@@ -242,12 +262,22 @@ export class SnapshotEncoder {
   }
 }
 
+/** Size of a snapshot's content and page files together. */
+export function streamBytesOf(snapshot: Pick<StoredSnapshot, 'sizeBytes' | 'pages'>): number {
+  return snapshot.sizeBytes + pageBytesOf(snapshot);
+}
+
+/** Returns the data directory that the snapshot at `path` lies in. */
+export function dataPathOf(path: string): string {
+  return posix.dirname(posix.dirname(path));
+}
+
 /** Size of one read: a few chunks of the file. */
 const READ_BYTES = 1 << 20;
 
-/** Yields the content of an open snapshot. Throws `SNAPSHOT_DAMAGED`. */
+/** Yields the content of an open snapshot, followed by its page files. Throws `SNAPSHOT_DAMAGED`. */
 export function* contentOf(reader: SnapshotFileReader): Generator<Uint8Array, void, undefined> {
-  for (let offset = 0; offset < reader.snapshot.sizeBytes;) {
+  for (let offset = 0, end = streamBytesOf(reader.snapshot); offset < end;) {
     const piece = reader.read(offset, READ_BYTES);
     offset += piece.length;
     yield piece;

@@ -1,10 +1,13 @@
-import { basename } from 'node:path';
+import { basename, posix } from 'node:path';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { diskErrorCode } from '../disk/disk-error.ts';
 import type { Disk } from '../disk/disk.ts';
-import type { StoredSnapshot } from '../log-store.ts';
-import { SnapshotFileReader, SnapshotFileWriter } from './snapshot-file.ts';
+import { PAGE_DIRECTORY } from '../directory-layout.ts';
+import type { IncomingPages, StoredSnapshot } from '../log-store.ts';
+import { checkPageSizes, PageStreamWriter, syncPageFile, verifyPageFile } from '../pages/named-pages.ts';
+import { dataPathOf, SnapshotFileReader, SnapshotFileWriter } from './snapshot-file.ts';
 import { parseSnapshotName, snapshotName } from './snapshot-format.ts';
 
 /** The snapshots found in `snapshots/` at the start. */
@@ -26,7 +29,7 @@ export interface SnapshotReport {
 
 /**
  * Examines `snapshots/` at the start: removes unfinished files and finds the newest snapshot that verifies from first
- * to last byte.
+ * to last byte. Its page files must be there, but are verified only as they are read.
  */
 export function recoverSnapshots(disk: Disk, directory: string, owner: number): RecoveredSnapshots {
   removeUnfinished(disk, directory);
@@ -45,7 +48,7 @@ export function removeUnfinished(disk: Disk, directory: string): void {
   for (const name of disk.readdir(directory)) if (name.endsWith('.tmp')) disk.unlink(`${directory}/${name}`);
 }
 
-/** Reads every snapshot of a directory to its end, newest first, and checks its digest. Changes nothing. */
+/** Reads every snapshot of a directory to its end, newest first, and checks its digest and page files. Changes nothing. */
 export function inspectSnapshots(disk: Disk, directory: string, owner: number): SnapshotReport[] {
   const paths = disk.exists(directory) ? snapshotsIn(disk, directory).reverse() : [];
   return paths.map((path) => readSnapshot(disk, path, owner, true));
@@ -69,7 +72,7 @@ export function snapshotsIn(disk: Disk, directory: string): string[] {
   return names.map((name) => `${directory}/${name}`);
 }
 
-/** Reads a whole snapshot; `deep` checks its digest too. Throws only errors that say nothing about the file. */
+/** Reads a whole snapshot; `deep` checks its digest and its page files too. Throws only errors that say nothing about the file. */
 function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): SnapshotReport {
   let reader: SnapshotFileReader | null = null;
   try {
@@ -81,6 +84,9 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
         'SNAPSHOT_DAMAGED',
         `${file} does not match its file name, or belongs to another node`,
       );
+    const { pages = [] } = snapshot;
+    checkPageSizes(disk, dataPathOf(file), pages);
+    if (deep) for (const page of pages) verifyPageFile(disk, dataPathOf(file), page);
     return { file, snapshot, fileBytes, problem: null };
   } catch (error) {
     if (!CordwoodError.is(error) && diskErrorCode(error) !== 'EIO') throw error;
@@ -90,16 +96,29 @@ function readSnapshot(disk: Disk, file: string, owner: number, deep: boolean): S
   }
 }
 
+interface Writer {
+  readonly file: SnapshotFileWriter;
+  readonly meta: SnapshotMeta;
+  /** For another node's snapshot: how much of its content is still to come, and the page files after that. */
+  contentBytesLeft: number;
+  readonly pages: readonly NamedPageFile[];
+  readonly pageWriter: PageStreamWriter;
+}
+
 /**
  * The snapshots of a directory in use, with a handle for each writer and reader. Keeps the newest snapshot and those
- * that are being read; removes the others.
+ * that are being read; removes the others. Page files are removed by the pager.
  */
 export class SnapshotFiles {
   latest: StoredSnapshot | null;
   readonly #disk: Disk;
   readonly #directory: string;
   readonly #owner: number;
-  readonly #writers = new Map<number, { readonly file: SnapshotFileWriter; readonly meta: SnapshotMeta }>();
+  readonly #writers = new Map<number, Writer>();
+  /** Writers whose commit has failed after it tried to give the file its name. */
+  readonly #inDoubt = new Set<number>();
+  readonly #dataPath: string;
+  readonly #firstHandle: number;
   readonly #readers = new Map<number, SnapshotFileReader>();
   #nextHandle: number;
 
@@ -110,7 +129,8 @@ export class SnapshotFiles {
     latest: StoredSnapshot | null,
     firstHandle: number = 1,
   ) {
-    this.#nextHandle = firstHandle;
+    this.#nextHandle = this.#firstHandle = firstHandle;
+    this.#dataPath = posix.dirname(directory);
     this.#disk = disk;
     this.#directory = directory;
     this.#owner = owner;
@@ -121,16 +141,31 @@ export class SnapshotFiles {
     return this.#writers.size + this.#readers.size > 0;
   }
 
-  create(meta: SnapshotMeta): number {
+  create(meta: SnapshotMeta, incoming?: IncomingPages): number {
+    const { afterBytes = Infinity, pages = [] } = incoming ?? {};
     const handle = this.#nextHandle++;
     const path = `${this.#directory}/${snapshotName(meta.index, meta.term)}.${handle}.tmp`;
     this.#remove(path);
-    this.#writers.set(handle, { file: new SnapshotFileWriter(this.#disk, path, meta, this.#owner), meta });
+    this.#writers.set(handle, {
+      file: new SnapshotFileWriter(this.#disk, path, meta, this.#owner),
+      meta,
+      contentBytesLeft: afterBytes,
+      pages,
+      pageWriter: new PageStreamWriter(this.#disk, this.#dataPath, pages),
+    });
     return handle;
   }
 
-  write(handle: number, content: Uint8Array): void {
-    this.#writer(handle).file.write(content);
+  write(handle: number, bytes: Uint8Array): void {
+    const writer = this.#writer(handle);
+    const content = bytes.subarray(0, writer.contentBytesLeft);
+    writer.contentBytesLeft -= content.length;
+    writer.file.write(content);
+    writer.pageWriter.write(bytes.subarray(content.length));
+  }
+
+  syncPages(file: NamedPageFile, from: number): void {
+    syncPageFile(this.#disk, this.#dataPath, file, from);
   }
 
   /**
@@ -138,18 +173,20 @@ export class SnapshotFiles {
    * snapshots are removed afterwards. A failure before the rename leaves nothing behind. If the directory cannot be
    * synced, the file stays because it is whole, but it does not count: the entries it covers are still in the log.
    */
-  commit(handle: number, expectedDigest?: string): StoredSnapshot {
-    const { file, meta } = this.#writer(handle);
+  commit(handle: number, expectedDigest?: string, ownPages?: readonly NamedPageFile[]): StoredSnapshot {
+    const { file, meta, pages: incoming, pageWriter } = this.#writer(handle);
+    const pages = ownPages ?? incoming;
     this.#writers.delete(handle);
     let stored: StoredSnapshot;
     try {
       let digest: string;
       try {
-        digest = file.finish();
+        digest = file.finish(pages);
       } finally {
+        pageWriter.close();
         file.close();
       }
-      if (expectedDigest !== undefined && digest !== expectedDigest) {
+      if ((expectedDigest !== undefined && digest !== expectedDigest) || !pageWriter.isComplete) {
         throw new CordwoodError(
           'SNAPSHOT_DAMAGED',
           `snapshot ${meta.index}: the content does not match its digest`,
@@ -162,23 +199,29 @@ export class SnapshotFiles {
           `${file.path}: what was read back is not what was written`,
         );
       }
+      if (pages.length > 0) this.#disk.syncDirectory(`${this.#dataPath}/${PAGE_DIRECTORY}`);
+      this.#inDoubt.add(handle);
       this.#disk.rename(file.path, this.#path(meta));
     } catch (error) {
       this.#remove(file.path);
       throw error;
     }
     this.#disk.syncDirectory(this.#directory);
+    this.#inDoubt.delete(handle);
     if (this.latest === null || this.latest.meta.index <= meta.index) this.latest = stored;
     this.#removeOld();
     return stored;
   }
 
-  abort(handle: number): void {
+  /** Discards a snapshot, also after its commit has failed. Returns false if a start may find it nevertheless. */
+  abort(handle: number): boolean {
     const writer = this.#writers.get(handle);
-    if (writer === undefined) return;
+    if (writer === undefined) return handle >= this.#firstHandle && !this.#inDoubt.has(handle);
     this.#writers.delete(handle);
+    writer.pageWriter.close();
     writer.file.close();
     this.#remove(writer.file.path);
+    return true;
   }
 
   open(meta: SnapshotMeta): { handle: number; snapshot: StoredSnapshot } {
@@ -234,7 +277,7 @@ export class SnapshotFiles {
     if (this.#disk.exists(path)) this.#disk.unlink(path);
   }
 
-  #writer(handle: number): { readonly file: SnapshotFileWriter; readonly meta: SnapshotMeta } {
+  #writer(handle: number): Writer {
     const writer = this.#writers.get(handle);
     if (writer === undefined) throw new CordwoodError('CLOSED', 'the snapshot writer is closed');
     return writer;

@@ -11,8 +11,9 @@ import type { SnapshotMeta } from '../../core/types.ts';
  *            | magic | version | reserved | manifestBytes | crc | owner| chunkBytes | manifest … |
  * chunk      0        4     8
  *            | length | crc | content … |              every chunk but the last holds `chunkBytes`
- * footer     0       4     8            16            24       56         64
- *            | magic | crc | totalBytes | chunkCount  | sha256 | reserved |
+ * pages      the list of the page files that the content refers to, if any (`encodePageList`)
+ * footer     0       4     8            16            24       56          60        64
+ *            | magic | crc | totalBytes | chunkCount  | sha256 | listBytes | listCrc |
  * ```
  * The header's crc covers the whole header except itself, and the manifest. A chunk's crc covers its content and starts
  * from the chunk's number, so that chunks cannot change places. The footer's SHA-256 covers all chunk headers: it
@@ -59,6 +60,9 @@ export interface SnapshotFooter {
   readonly totalBytes: number;
   readonly chunkCount: number;
   readonly sha256: Uint8Array;
+  /** Size and CRC-32 of the list of page files; both 0 without one. */
+  readonly listBytes: number;
+  readonly listCrc: number;
 }
 
 export function encodeSnapshotHeader(meta: SnapshotMeta, owner: number, origin?: SnapshotOrigin): Uint8Array {
@@ -148,6 +152,8 @@ export function encodeSnapshotFooter(footer: SnapshotFooter): Uint8Array {
   writeU64(b, 8, footer.totalBytes);
   writeU64(b, 16, footer.chunkCount);
   b.set(footer.sha256, 24);
+  writeU32(b, 56, footer.listBytes);
+  writeU32(b, 60, footer.listCrc);
   writeU32(b, 4, crc32(b.subarray(8)));
   return b;
 }
@@ -159,6 +165,8 @@ export function decodeSnapshotFooter(b: Uint8Array): SnapshotFooter | null {
     totalBytes: readU64(b, 8),
     chunkCount: readU64(b, 16),
     sha256: copyOf(b, 24, 56),
+    listBytes: readU32(b, 56),
+    listCrc: readU32(b, 60),
   };
   if (footer.totalBytes > Number.MAX_SAFE_INTEGER || footer.chunkCount > Number.MAX_SAFE_INTEGER) return null;
   return footer;

@@ -61,6 +61,8 @@ const ROOM_INTERVAL_MS = 200;
 const MAX_SLEEP_MS = 10_000;
 /** Pause between two complete readings of the data at rest. */
 const SCRUB_REST_MS = 30_000;
+/** While no append can be delayed, page files are read so many times faster: 10 GiB in 11 minutes, not in three hours. */
+const IDLE_SCRUB_SPEED = 16;
 
 /** After this long without a write, the log will probably stay idle for a while. */
 const QUIET_MS = 5;
@@ -83,6 +85,8 @@ class LogThread {
   readonly #spaceChecks: PeriodicTask;
   /** When there last was something to do. */
   #workedMs = 0;
+  /** For how long this round of the scrubber has run at the higher speed. It rests for as long again. */
+  #hurriedMs = 0;
   /** The free space that the node was last told of. */
   #reportedBytes = Infinity;
   #blocksBefore = 0;
@@ -134,11 +138,19 @@ class LogThread {
     return this.#scheduler.compactForRoom() || !this.#closing;
   }
 
-  readonly #scrub = (): number => {
+  readonly #scrub = (nowMs: number): number => {
+    const { scrubIntervalMs } = this.#sizes;
     const before = this.#scrubber.rounds;
     this.#scrubber.step();
     // A small log is read in no time: without a pause, scrubbing would cause most of an idle node's CPU use.
-    return this.#scrubber.rounds === before ? 0 : SCRUB_REST_MS;
+    if (this.#scrubber.rounds !== before) {
+      const restMs = SCRUB_REST_MS + this.#hurriedMs;
+      this.#hurriedMs = 0;
+      return restMs;
+    }
+    if (!this.#scrubber.isInPages || nowMs - this.#workedMs < scrubIntervalMs) return 0;
+    this.#hurriedMs += scrubIntervalMs / IDLE_SCRUB_SPEED;
+    return scrubIntervalMs / IDLE_SCRUB_SPEED - scrubIntervalMs;
   };
 
   readonly #checkSpace = (nowMs: number): number => {

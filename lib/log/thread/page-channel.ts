@@ -14,12 +14,13 @@ export const Word = {
 } as const;
 
 /** The words of a request. For a job, a length of −1 asks to remove the file. A read gets back how much it has read. */
-export const Field = { stage: 0, file: 1, position: 2, length: 3 } as const;
+export const Field = { stage: 0, position: 1, length: 2 } as const;
 
 /** After `failed`, the error is the last message on the port. */
 export const Stage = { done: 0, asked: 1, full: 2, failed: 3 } as const;
 
 const WORDS = 16;
+const HEAD_BYTES = (4 + 8) * WORDS;
 /** How often a side looks for the other before it sleeps. Waking a thread takes longer than a read from the kernel's cache. */
 const SPINS = 1000;
 
@@ -33,14 +34,17 @@ export interface PageThreadTask {
 export class PageChannel {
   readonly memory: SharedArrayBuffer;
   readonly words: Int32Array;
+  /** The file of each request, by its first word. The numbers of files outgrow a word. */
+  readonly files: Float64Array;
   readonly toWrite: Uint8Array;
   readonly read: Uint8Array;
 
-  constructor(memory: SharedArrayBuffer = new SharedArrayBuffer(4 * WORDS + 2 * MAX_TRANSFER_BYTES)) {
+  constructor(memory: SharedArrayBuffer = new SharedArrayBuffer(HEAD_BYTES + 2 * MAX_TRANSFER_BYTES)) {
     this.memory = memory;
     this.words = new Int32Array(memory, 0, WORDS);
-    this.toWrite = new Uint8Array(memory, 4 * WORDS, MAX_TRANSFER_BYTES);
-    this.read = new Uint8Array(memory, 4 * WORDS + MAX_TRANSFER_BYTES, MAX_TRANSFER_BYTES);
+    this.files = new Float64Array(memory, 4 * WORDS, WORDS);
+    this.toWrite = new Uint8Array(memory, HEAD_BYTES, MAX_TRANSFER_BYTES);
+    this.read = new Uint8Array(memory, HEAD_BYTES + MAX_TRANSFER_BYTES, MAX_TRANSFER_BYTES);
   }
 
   /** Sets a word, and wakes the side that waits for it. */

@@ -1,10 +1,11 @@
+import { randomInt } from 'node:crypto';
 import { receiveMessageOnPort } from 'node:worker_threads';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { JobState, PageDevice, PageJob } from '../../bytes/paging/page-device.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
-import { removePageFiles } from '../pages/page-directory.ts';
+import { pageFilesIn, removePageFiles } from '../pages/page-directory.ts';
 import { Field, PageChannel, Stage, Word } from './page-channel.ts';
 import { fromPlainError, type PlainError } from './thread-messages.ts';
 import { WorkerThread } from './worker-thread.ts';
@@ -12,20 +13,38 @@ import { WorkerThread } from './worker-thread.ts';
 /** A wait is counted in slices, so that a process that was suspended in the middle of one does not blame its disk. */
 const SLICES = 20;
 
-/** The page thread as seen from the main thread. It starts with the first job, so a node whose data fits has none. */
+/** The thread says when it has started, when a job has ended (null), and why a request has failed. */
+type Message = 'up' | null | PlainError;
+
+/** The page thread as seen from the main thread. It starts when it is needed, so a node with little data has none. */
 export class PageThread implements PageDevice {
+  readonly lastFile: number;
   readonly #path: string;
   readonly #timeoutMs: number;
   #running: { readonly thread: WorkerThread; readonly channel: PageChannel } | null = null;
   #onEnd: () => void = () => undefined;
   #failure: Error | null = null;
   #isHung = false;
+  /** Resolves when the thread serves requests, or never will. */
+  #started = Promise.resolve();
 
-  /** Removes the page files that it finds in the data directory `path`. `timeoutMs` bounds each wait for the disk. */
+  /** `path` is the data directory. `timeoutMs` bounds each wait for the disk. */
   constructor(path: string, timeoutMs: number) {
     this.#path = path;
     this.#timeoutMs = timeoutMs;
-    this.#removeFiles();
+    this.lastFile = Math.max(0, ...onDisk((disk) => pageFilesIn(disk, path)));
+    // The snapshot will need it, and it starts while that is being checked.
+    if (this.lastFile > 0) this.#channel();
+  }
+
+  newSeed(): number {
+    return randomInt(2 ** 32);
+  }
+
+  async open(): Promise<void> {
+    this.#channel();
+    await this.#started;
+    if (this.#failure !== null) throw this.#failure;
   }
 
   start({ file, position, bytes }: PageJob, onEnd: () => void): void {
@@ -50,8 +69,8 @@ export class PageThread implements PageDevice {
     return channel.read.subarray(0, channel.words[Word.read + Field.length]);
   }
 
-  /** Ends the thread, and removes the files. If the disk hangs, both are left behind. */
-  async close(): Promise<void> {
+  /** Ends the thread, and removes the files that are not to be kept. If the disk hangs, both are left behind. */
+  async close(keeps: (file: number) => boolean = () => true): Promise<void> {
     const hasFailed = this.#failure !== null;
     this.#failure ??= logClosed();
     if (this.#running === null) return;
@@ -62,15 +81,11 @@ export class PageThread implements PageDevice {
     if (this.#isHung) return void ended.catch(() => undefined);
     await ended;
     this.#onEnd();
-    if (!hasFailed) this.#removeFiles();
-  }
-
-  #removeFiles(): void {
-    try {
-      removePageFiles(new NodeDisk(), this.#path);
-    } catch (error) {
-      throw diskError(error);
-    }
+    if (hasFailed) return;
+    onDisk((disk) => {
+      const unwanted = pageFilesIn(disk, this.#path).filter((file) => !keeps(file));
+      removePageFiles(disk, this.#path, unwanted);
+    });
   }
 
   #channel(): PageChannel {
@@ -78,7 +93,12 @@ export class PageThread implements PageDevice {
     if (this.#running !== null) return this.#running.channel;
     const channel = new PageChannel();
     const thread = new WorkerThread('page-worker', { path: this.#path, memory: channel.memory });
-    thread.port.on('message', (error: PlainError | null) => {
+    this.#started = new Promise((resolve) => {
+      thread.port.once('message', () => resolve());
+      thread.ended.catch(() => setImmediate(resolve));
+    });
+    thread.port.on('message', (error: Message) => {
+      if (error === 'up') return;
       if (error !== null) this.#failure ??= diskError(fromPlainError(error));
       this.#onEnd();
     });
@@ -102,20 +122,28 @@ export class PageThread implements PageDevice {
     }
     const stage = Atomics.load(channel.words, word);
     if (stage !== Stage.failed) return stage;
-    let error: PlainError | null = null;
-    while (error === null)
-      error = receiveMessageOnPort(this.#running!.thread.port)!.message as PlainError | null;
+    let error: Message = null;
+    while (error === null || error === 'up')
+      error = receiveMessageOnPort(this.#running!.thread.port)!.message as Message;
     throw (this.#failure = diskError(fromPlainError(error)));
   }
 }
 
 function ask(channel: PageChannel, request: number, file: number, position: number, length: number): void {
   const { words } = channel;
-  words[request + Field.file] = file;
+  channel.files[request] = file;
   words[request + Field.position] = position;
   words[request + Field.length] = length;
   Atomics.store(words, request + Field.stage, Stage.asked);
   ring(channel);
+}
+
+function onDisk<T>(action: (disk: NodeDisk) => T): T {
+  try {
+    return action(new NodeDisk());
+  } catch (error) {
+    throw diskError(error);
+  }
 }
 
 function ring(channel: PageChannel): void {

@@ -14,7 +14,7 @@ export default function servePages({ port, path, memory }: PageThreadTask): Prom
   /** Returns whether there was a request. */
   const serve = (request: number): boolean => {
     if (Atomics.load(words, request + Field.stage) !== Stage.asked) return false;
-    const file = words[request + Field.file]!;
+    const file = channel.files[request]!;
     const position = words[request + Field.position]!;
     const length = words[request + Field.length]!;
     let stage: number = Stage.done;
@@ -35,6 +35,7 @@ export default function servePages({ port, path, memory }: PageThreadTask): Prom
   };
 
   channel.signal(Word.isUp, 1);
+  port.postMessage('up');
   for (;;) {
     const bell = Atomics.load(words, Word.bell);
     if (Atomics.load(words, Word.isClosed) === 1) break;

@@ -1,7 +1,7 @@
 import { clearTimeout, setTimeout } from 'node:timers';
 import { copyBytes, viewOf } from '../../../protocol/byte-writer.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
-import { RemoteSnapshots, type SnapshotCall } from '../snapshots/remote-snapshots.ts';
+import { type OnSnapshotDamage, RemoteSnapshots, type SnapshotCall } from '../snapshots/remote-snapshots.ts';
 import type { StoredSnapshot } from '../log-store.ts';
 import {
   fromPortBytes,
@@ -40,7 +40,7 @@ export class SnapshotThread {
   #spare: SharedArrayBuffer | null = null;
 
   /** @param idleMs a thread without work ends after this, if another can start later: it takes 15 MB of memory */
-  constructor(path: string, owner: number, onDamage: (reason: string) => void, idleMs: number = 10_000) {
+  constructor(path: string, owner: number, onDamage: OnSnapshotDamage, idleMs: number = 10_000) {
     this.store = new RemoteSnapshots((call) => this.#call(call), onDamage);
     this.#idleMs = idleMs;
     this.#nextTask = { path, owner, firstHandle: 1 };

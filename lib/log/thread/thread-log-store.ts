@@ -15,7 +15,7 @@ import {
   type RecoveryProgress,
   type SegmentStats,
 } from '../log-store.ts';
-import type { RemoteSnapshots } from '../snapshots/remote-snapshots.ts';
+import { type RemoteSnapshots, snapshotDamage } from '../snapshots/remote-snapshots.ts';
 import { segmentSequence } from '../segments/segment-format.ts';
 import { parseSnapshotName } from '../snapshots/snapshot-format.ts';
 import {
@@ -132,8 +132,8 @@ class ThreadLogStore implements LogStore {
     this.#path = path;
     this.#events = options.events;
     this.#ring = new RingWriter(ring);
-    this.#snapshotThread = new SnapshotThread(`${path}/${SNAPSHOT_DIRECTORY}`, owner, (reason) =>
-      this.#foundUnreadable(SNAPSHOT_DIRECTORY, reason),
+    this.#snapshotThread = new SnapshotThread(`${path}/${SNAPSHOT_DIRECTORY}`, owner, (reason, pageFile) =>
+      this.#events.onDamage?.(snapshotDamage(path, reason, pageFile)),
     );
     this.#thread = new WorkerThread('log-worker', task);
     this.#thread.port.on('message', (message: FromLogThread) => this.#receive(message));
@@ -259,7 +259,11 @@ class ThreadLogStore implements LogStore {
       case 'answer':
         this.#calls.settle(message);
         if (message.error?.code === 'LOG_DAMAGED')
-          this.#foundUnreadable(LOG_DIRECTORY, message.error.message);
+          this.#events.onDamage?.({
+            file: `${this.#path}/${LOG_DIRECTORY}`,
+            offset: 0,
+            reason: message.error.message,
+          });
         break;
       case 'damage':
         this.#events.onDamage?.(message.damage);
@@ -280,10 +284,6 @@ class ThreadLogStore implements LogStore {
         this.#ring.refill();
         break;
     }
-  }
-
-  #foundUnreadable(folder: string, reason: string): void {
-    this.#events.onDamage?.({ file: `${this.#path}/${folder}`, offset: 0, reason });
   }
 
   #fail(error: Error): void {

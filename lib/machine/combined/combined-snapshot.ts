@@ -48,10 +48,11 @@ export class CombinedSnapshot implements SnapshotView {
       writeRecord(out, name);
       out.u32(version);
       for (const piece of view.chunks()) {
-        if (piece.length === 0) continue;
-        out.u32(piece.length);
-        yield out.buffer.subarray(0, out.position);
-        out.clear();
+        if (piece.length > 0) {
+          out.u32(piece.length);
+          yield out.buffer.subarray(0, out.position);
+          out.clear();
+        }
         yield piece;
       }
       out.u32(0);

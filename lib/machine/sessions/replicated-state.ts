@@ -3,8 +3,10 @@ import { encodeErrorResponse, frameRequestId } from '../../../protocol/client/cl
 import { FRAME_HEADER_BYTES, Kind, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { messageOf } from '../../../protocol/errors.ts';
 import { writeNil } from '../../bytes/msgpack-in-place.ts';
+import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
 import type { PageDevice } from '../../bytes/paging/page-device.ts';
 import type { PageFileSizes } from '../../bytes/paging/page-files.ts';
+import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import { Pager } from '../../bytes/paging/pager.ts';
 import { LastView } from '../../bytes/short-copy.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
@@ -137,7 +139,17 @@ export class ReplicatedState {
 
   /** When the machine needs an entry that calls its `tick`, on the cluster's clock; null if it does not. */
   get dueMs(): number | null {
-    return this.#failure.isSet ? null : this.#changes.dueMs;
+    try {
+      return this.#isBroken ? null : this.#changes.dueMs;
+    } catch (error) {
+      if (this.pager.failure === null) throw error;
+      return null;
+    }
+  }
+
+  /** @internal Whether snapshots name page files instead of copying the data. Earlier releases cannot read those. */
+  get savesByReference(): boolean {
+    return this.engineLevel >= 3 && this.pager.isWorthNaming;
   }
 
   /** At most how much of the JavaScript heap the state takes; `Infinity` if the machine does not say. */
@@ -284,7 +296,7 @@ export class ReplicatedState {
     try {
       this.pager.maintain();
     } catch (error) {
-      // The answer may rest on a page that could not be read. The node stops in its next turn, and the client asks another.
+      // The answer may rest on a page that could not be read. The client asks another node.
       out.position = header;
       encodeErrorResponse(
         out,
@@ -299,7 +311,7 @@ export class ReplicatedState {
   /** Returns for how long to delay the answer to a query frame, see `StateMachine.waitMs`. */
   waitMs(frames: Uint8Array, start: number, end: number, checked: number): number {
     const { machine } = this;
-    if (machine.waitMs === undefined || this.#failure.isSet) return 0;
+    if (machine.waitMs === undefined || this.#isBroken) return 0;
     try {
       // A program may return whatever its client has sent.
       const waitMs: unknown = machine.waitMs(
@@ -319,7 +331,7 @@ export class ReplicatedState {
   stock(command: Uint8Array): Stock | null {
     const { machine } = this;
     try {
-      return this.#failure.isSet ? null : (machine.stock?.(command, 0, command.length) ?? null);
+      return this.#isBroken ? null : (machine.stock?.(command, 0, command.length) ?? null);
     } catch (error) {
       if (this.pager.failure === null) throw error;
       return null;
@@ -356,7 +368,7 @@ export class ReplicatedState {
     try {
       return this.#runner.answerOfKey(key, digest);
     } catch (error) {
-      // No turn would catch this. The node stops in its next one.
+      // No turn would catch this. The next one looks at the pager.
       if (this.pager.failure === null) throw error;
       return { status: Status.unknown, body: Uint8Array.of(0xc0) };
     }
@@ -373,7 +385,12 @@ export class ReplicatedState {
 
   /** Whether a command with this idempotency key has an answer. */
   knowsKey(key: string): boolean {
-    return this.#runner.keyed.get(Buffer.from(key)) !== undefined;
+    try {
+      return this.#runner.keyed.get(Buffer.from(key)) !== undefined;
+    } catch (error) {
+      if (this.pager.failure === null) throw error;
+      return false;
+    }
   }
 
   /**
@@ -381,10 +398,19 @@ export class ReplicatedState {
    * and the machine. Takes constant time, apart from the machine's own part.
    */
   snapshot(): SnapshotView {
-    this.#failure.check();
+    return this.#viewWith(() => this.machine.snapshot());
+  }
+
+  /** @internal Like `snapshot`, but the machine's pools are saved in the page files of `checkpoint`. */
+  snapshotByReference(checkpoint: Checkpoint): SnapshotView {
+    return this.#viewWith(() => checkpoint.capture(() => this.machine.snapshot()));
+  }
+
+  #viewWith(viewOfMachine: () => SnapshotView): SnapshotView {
     if (this.pager.failure !== null) throw this.pager.failure;
+    this.#failure.check();
     const { name, version } = this.machine;
-    const machine = this.machine.snapshot();
+    const machine = viewOfMachine();
     return new StateSnapshot(
       {
         machine: name,
@@ -406,20 +432,24 @@ export class ReplicatedState {
    * if the snapshot is another machine's. If it fails before the machine has received anything, nothing has changed. If
    * it fails later, this state is unusable until a restore succeeds. No other method may be called meanwhile.
    */
-  async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+  restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
+    return this.restoreWithPages(chunks, []);
+  }
+
+  /** @internal Like `restore`, for a snapshot that may refer to the files `pages`. */
+  async restoreWithPages(chunks: AsyncIterable<Uint8Array>, pages: readonly NamedPageFile[]): Promise<void> {
     const { pager } = this;
     const paging = pager.isConnected ? pager : null;
-    const { head, sessions, keyed } = await readState(
-      paging?.paced(chunks) ?? chunks,
-      this.machine,
-      paging,
-      () => {
-        this.#failure.record('a restore was begun and did not end well');
+    const markBroken = (): void => void this.#failure.record('a restore was begun and did not end well');
+    if (pager.lost !== null) markBroken();
+    const read = (): ReturnType<typeof readState> =>
+      readState(paging?.paced(chunks) ?? chunks, this.machine, paging, markBroken);
+    const { head, sessions, keyed } = await (paging?.restoring(pages, read) ?? read()).catch(
+      (error: unknown) => {
+        this.#followPools();
+        throw pager.failure ?? error;
       },
-    ).catch((error: unknown) => {
-      this.#followPools();
-      throw pager.failure ?? error;
-    });
+    );
     this.#runner.restore(sessions, keyed, head.timeMs);
     this.#appliedIndex = head.appliedIndex;
     this.#answersHash = head.answersHash;
@@ -434,6 +464,10 @@ export class ReplicatedState {
    */
   hash(): string {
     return hashSnapshot(this.snapshot());
+  }
+
+  get #isBroken(): boolean {
+    return this.#failure.isSet || this.pager.failure !== null;
   }
 
   #followPools(): void {

@@ -100,7 +100,7 @@ export class StateSnapshot implements SnapshotView {
       answers.entry.copyValue(out.u32(answers.entry.valueBytes));
       if (out.position >= PIECE_BYTES) yield flush(out);
     }
-    yield flush(out);
+    if (out.position > 0) yield flush(out);
     yield* this.#machine.chunks();
   }
 }

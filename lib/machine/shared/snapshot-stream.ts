@@ -17,7 +17,7 @@ const BLOCK_HEADER_BYTES = 8;
 export const BLOCK_BYTES: number = 256 * 1024;
 const PAYLOAD_BYTES = BLOCK_BYTES - BLOCK_HEADER_BYTES;
 
-/** Divides `pieces` into blocks. Each block is valid until the next one is requested. */
+/** Divides `pieces` into blocks. Each block is valid until the next one is requested. Empty pieces are passed on as they are. */
 export function* writeBlocks(pieces: Iterable<Uint8Array>): Generator<Uint8Array, void, undefined> {
   const block = Buffer.allocUnsafeSlow(BLOCK_BYTES);
   let end = BLOCK_HEADER_BYTES;
@@ -32,6 +32,7 @@ export function* writeBlocks(pieces: Iterable<Uint8Array>): Generator<Uint8Array
     return sealed;
   };
   for (const piece of pieces) {
+    if (piece.length === 0) yield piece;
     let at = 0;
     while (at < piece.length) {
       const count = Math.min(piece.length - at, BLOCK_BYTES - end);

@@ -12,8 +12,10 @@ import type { WaitingQueries } from '../requests/waiting-queries.ts';
 import type { Services } from '../services/services.ts';
 import type { NodeView } from '../status/node-view.ts';
 import type { Admin } from './admin.ts';
+import { REPAIRING, type StateRepair } from '../snapshots/state-repair.ts';
 
 export interface ClientRequestsDeps extends Pick<CommonDeps, 'core' | 'loop' | 'replies' | 'quiescence'> {
+  readonly repair: Pick<StateRepair, 'isForPage'>;
   readonly admission: Admission;
   readonly levels: ReadLevels;
   readonly reads: PendingReads;
@@ -78,6 +80,8 @@ export class ClientRequests {
           replies.refuseRun(bytes, start, end, sink, Status.shuttingDown, STOPPING);
         } else if (core.quarantined) {
           replies.refuseRun(bytes, start, end, sink, Status.noLeader, IN_QUARANTINE);
+        } else if (this.#deps.repair.isForPage) {
+          replies.refuseRun(bytes, start, end, sink, Status.noLeader, REPAIRING);
         } else if (!core.installing && this.#deps.waiting.park(bytes, start, end, sink, loop)) {
           // The query is answered when there is something new.
         } else if (this.#deps.levels.tryServe(bytes, start, end, sink)) {

@@ -5,6 +5,7 @@ import type { NodeId } from '../../core/types.ts';
 import type { DiskSpace } from '../../log/disk/disk.ts';
 import type { JournalFiles } from '../../log/directory/journal-files.ts';
 import type { LogDamage, LogStore, UnsyncedNames } from '../../log/log-store.ts';
+import { pageFileNumber, pageFilePath } from '../../log/pages/page-directory.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Transport } from '../../transport/transport.ts';
@@ -146,7 +147,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly applier: Applier = new Applier(this);
   readonly peerSender: PeerSender = new PeerSender(this);
   readonly transfers: SnapshotTransfers = new SnapshotTransfers(this);
-  readonly receiver: SnapshotReceiver = new SnapshotReceiver(this, (meta) => installSnapshot(meta, this));
+  readonly receiver: SnapshotReceiver = new SnapshotReceiver(this, (stored) => installSnapshot(stored, this));
   readonly snapshots: Snapshots = new Snapshots(this);
   readonly quarantine: QuarantineGuard = new QuarantineGuard(this, this.opened.quarantine);
 
@@ -191,6 +192,8 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   constructor(options: ResolvedOptions, opened: OpenedNode, services: readonly ServiceDefinition[]) {
     super(options, opened, services);
     this.state.pager.onWork = this.wake;
+    this.state.pager.onDamage = (file) =>
+      this.snapshots.renew({ file: pageFilePath('.', file), offset: 0, reason: 'a record does not verify' });
     this.replies.whyNoLeader = () => this.view.whyNoLeader();
     this.joiningNodes.listen(({ succeeds }) => {
       if (succeeds === this.incarnation) this.leadership.makeWay().catch(this.failed);
@@ -215,7 +218,8 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   }
 
   onDamage(damage: LogDamage): void {
-    this.snapshots.renew(damage);
+    const page = pageFileNumber(damage.file);
+    if (page === null || !this.state.pager.markDamaged(page)) this.snapshots.renew(damage);
   }
 
   /** Called when the log has checked how much space the disk has. */
@@ -265,9 +269,18 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       // A state that may be wrong must not replace the entries from which the next start could compute the right one.
       () => (this.failure === null && !this.answers.isInDoubt ? this.snapshots.takeLast() : undefined),
       () =>
-        this.answerRecorder?.close(this.failure?.code === 'STATE_DIVERGED' || this.repair.wantedIndex > 0),
+        this.answerRecorder?.close(
+          this.failure?.code === 'STATE_DIVERGED' || (this.repair.wantedIndex > 0 && !this.repair.isForPage),
+        ),
       // Release the directory only when nothing here can write to it any more.
-      () => this.log.close().then(() => this.environment.release()),
+      () =>
+        this.log
+          .close()
+          .then(() =>
+            this.environment.release(
+              this.failure === null ? (file) => this.state.pager.isPinned(file) : undefined,
+            ),
+          ),
       () => this.options.slot?.release(),
       () => this.leaderWatch.end(),
       () => this.#markClosed(),

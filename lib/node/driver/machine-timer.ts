@@ -84,7 +84,7 @@ const REFUSED_MS = 1_000;
 /** Offset of the status in a response frame. */
 const STATUS_AT = 5;
 
-interface WallTimerDeps extends Pick<CommonDeps, 'core' | 'machine' | 'clock'> {
+interface WallTimerDeps extends Pick<CommonDeps, 'core' | 'machine' | 'clock' | 'state'> {
   readonly wallClocks: WallClocks;
   readonly admission: Pick<Admission, 'submit'>;
 }
@@ -107,9 +107,18 @@ export class WallTimer {
 
   /** Called in each turn, after entries were applied. */
   turn(now: number): void {
+    const { pager } = this.#deps.state;
+    this.nextTurnMs = Infinity;
+    try {
+      if (pager.lost === null) this.#ask(now);
+    } catch (error) {
+      if (pager.lost === null) throw error;
+    }
+  }
+
+  #ask(now: number): void {
     const { core, machine, wallClocks } = this.#deps;
     const { calendar } = machine;
-    this.nextTurnMs = Infinity;
     if (core.role !== 'leader' || calendar === undefined || calendar.isEmpty || !core.termCommitted) return;
     if (now >= this.#pausedUntilMs && this.#sentTerm !== core.term) {
       const wallMs = wallClocks.read();

@@ -142,13 +142,15 @@ export class Turn implements TurnSteps {
   }
 
   #page(): void {
-    const { health, loop, state } = this.#driver;
+    const { health, loop, repair, state } = this.#driver;
     const { pager } = state;
     const wasBehind = pager.isBehind;
     const hasMore = pager.work();
     const { isBehind } = pager;
     if (hasMore || (wasBehind && !isBehind)) loop.wake();
+    repair.checkPages();
     health.paging(isBehind);
+    health.isRepairing = repair.isForPage;
   }
 
   /** Applies what is committed, and answers the reads that waited for it. */

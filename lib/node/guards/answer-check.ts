@@ -73,6 +73,7 @@ export class AnswerCheck {
   get isInDoubt(): boolean {
     return (
       this.#deps.repair.wantedIndex > 0 ||
+      this.#deps.state.pager.lost !== null ||
       [...this.#differing.values()].some(
         ({ report, difference }) => report.checkIndex > this.#agreedIndex && difference?.answeredBy !== 'own',
       )
@@ -81,7 +82,7 @@ export class AnswerCheck {
 
   /** Whether nothing may be applied or read, because the state is being replaced, or may have to be. */
   get holdsState(): boolean {
-    if (this.#deps.repair.wantedIndex > 0) return true;
+    if (this.#deps.repair.wantedIndex > 0 || this.#deps.state.pager.lost !== null) return true;
     if (!this.#isCatchingUp || this.#differing.size === 0) return false;
     return [...this.#differing.values()].some(({ difference }) => difference === undefined);
   }

@@ -17,6 +17,8 @@ export type HealthDeps = Pick<CommonDeps, 'core' | 'options'>;
 export class Health {
   /** How long writes took to become durable. */
   readonly sync: Latency = new Latency();
+  /** Whether this node has lost a page, and cannot apply entries until it has another node's data. */
+  isRepairing = false;
   readonly #deps: HealthDeps;
   readonly #electionTimeoutMs: number;
   /** Writes in flight with their start times, oldest first. */
@@ -65,7 +67,7 @@ export class Health {
    */
   get unwell(): boolean {
     const sinceMs = this.#now - Math.max(this.#lastStallMs, this.#lastDiskStallMs);
-    return this.diskStalled || sinceMs < UNWELL_FOR * this.#electionTimeoutMs;
+    return this.isRepairing || this.diskStalled || sinceMs < UNWELL_FOR * this.#electionTimeoutMs;
   }
 
   get #now(): number {

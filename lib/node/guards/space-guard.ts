@@ -56,8 +56,12 @@ export class SpaceGuard {
     const mark = lowMark(space, minFreeBytes);
     const { freeBytes } = space;
     this.#full = freeBytes < fullMark(mark) * (this.#full ? HYSTERESIS : 1);
-    const low = freeBytes < mark * (this.#low ? HYSTERESIS : 1);
-    this.#deps.state.pager.space = this.#full ? 'full' : low ? 'low' : 'ample';
+    const { pager, savesByReference } = this.#deps.state;
+    // No space comes back without a snapshot, which must first write what is only in memory.
+    const reservedBytes = savesByReference ? pager.unsavedBytes : 0;
+    const low = freeBytes - reservedBytes < mark * (this.#low ? HYSTERESIS : 1);
+    pager.freeBytes = freeBytes;
+    pager.space = this.#full ? 'full' : low ? 'low' : 'ample';
     if (low === this.#low) return false;
     this.#low = low;
     if (low)

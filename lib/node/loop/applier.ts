@@ -53,6 +53,9 @@ export interface ApplierDeps {
 
 /** Applies committed entries in order, from memory if they are there and otherwise from disk. */
 export class Applier {
+  /** How long applying has taken since the node started, and how often it has waited for a page. */
+  busyMs = 0;
+  reads = 0;
   readonly #deps: ApplierDeps;
   #applied: Index;
   /** When the last entry had been applied, or the turn began. */
@@ -87,9 +90,15 @@ export class Applier {
   /** Applies what is committed, as far as one turn allows. */
   advance(commit: Index): void {
     if (this.#applied >= commit) return;
+    const { pager } = this.#deps.state;
+    const { reads } = pager;
     try {
       this.#advance(commit);
+    } catch (error) {
+      // `StateRepair` takes over in this turn.
+      if (pager.lost === null) throw error;
     } finally {
+      this.reads += pager.reads - reads;
       this.#deps.answerRecorder?.flush();
     }
   }
@@ -173,6 +182,7 @@ export class Applier {
     this.#appliedBytes += RECORD_HEADER_BYTES + bodyBytes;
     const nowMs = runtime.now();
     batchSize.applied(bodyBytes, nowMs - this.#appliedMs);
+    this.busyMs += nowMs - this.#appliedMs;
     this.#appliedMs = nowMs;
     return bodyBytes;
   }

@@ -28,14 +28,14 @@ const FORGIVEN_AFTER = 1_000;
 const MIN_TENURE = 2;
 
 /** The pause between two transfers for each reason. */
-const PAUSES = { unwell: 5, priority: 10, space: 2, reach: 10 } as const;
+const PAUSES = { unwell: 5, priority: 10, space: 2, reach: 10, damage: 1 } as const;
 type Reason = keyof typeof PAUSES;
 
 export interface HandOverDeps extends Pick<
   CommonDeps,
   'core' | 'options' | 'registry' | 'reports' | 'liveness' | 'quiescence'
 > {
-  readonly health: Pick<Health, 'diskStalled' | 'stalls'>;
+  readonly health: Pick<Health, 'diskStalled' | 'stalls' | 'isRepairing'>;
   readonly space: Pick<SpaceGuard, 'low'>;
   /** What the other nodes say about their connections. */
   readonly summaries: { look(): void; of(id: NodeId): { summary: NodeSummary; atMs: number } | undefined };
@@ -50,7 +50,13 @@ export class HandOver {
   readonly #timeoutMs: number;
   #lookDueMs = 0;
   /** When the last transfer for each reason began. */
-  readonly #lastMs = { unwell: -Infinity, priority: -Infinity, space: -Infinity, reach: -Infinity };
+  readonly #lastMs = {
+    unwell: -Infinity,
+    priority: -Infinity,
+    space: -Infinity,
+    reach: -Infinity,
+    damage: -Infinity,
+  };
   #unwellTenure = MIN_UNWELL_TENURE;
   #leaderSinceMs = Infinity;
   /** Since when this leader has reached too few voters for a write. */
@@ -68,6 +74,7 @@ export class HandOver {
     const { core, liveness, options, reports, space } = this.#deps;
     // A leader without space refuses writes, so it does not wait for the next look.
     if (space.low) this.#forSpace(now);
+    if (this.#deps.health.isRepairing) this.#forDamage(now);
     if (now < this.#lookDueMs) return;
     this.#lookDueMs = now + this.#timeoutMs / 4;
     for (const id of core.config.voters) {
@@ -129,6 +136,18 @@ export class HandOver {
     );
     if (this.#transfer('space', target, now))
       options.logger.info({ target }, 'this leader hands over leadership to a node with more disk space');
+  }
+
+  /** A leader that has lost a page answers nothing, so any other voter does better. */
+  #forDamage(now: number): void {
+    const { options, reports } = this.#deps;
+    if (!this.#isDue('damage', now)) return;
+    const target = this.#best(
+      () => true,
+      (id) => (reports.of(id)?.unwell === true ? -1 : this.#matchOf(id)),
+    );
+    if (this.#transfer('damage', target, now))
+      options.logger.warn({ target }, 'this leader hands over leadership: a page on its disk is damaged');
   }
 
   /**

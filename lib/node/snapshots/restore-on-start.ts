@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { LogStore, SnapshotStore } from '../../log/log-store.ts';
+import type { LogStore, PagedSnapshotStore, SnapshotStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { NodeOptions } from '../options/node-options.ts';
@@ -35,16 +35,19 @@ export class RestoreOnStart {
   };
 
   /** Called when the snapshots are known. */
-  begin(snapshots: SnapshotStore): void {
+  begin(snapshots: PagedSnapshotStore): void {
     if (this.#running !== null) return;
+    const { pager } = this.state;
+    if (pager.isConnected) snapshots.pinWith((numbers) => pager.pin(numbers));
     this.#running = this.#restore(snapshots);
     // `end` reports a failure to its caller. If the log cannot be opened, `end` is never called.
     this.#running.catch(() => undefined);
   }
 
   /** Resolves when the state is that of the newest snapshot. Called when the log is open. */
-  async end({ snapshots, stats }: LogStore): Promise<void> {
+  async end({ recovery, snapshots, stats }: LogStore): Promise<void> {
     this.begin(snapshots);
+    snapshots.pinUntilNext(recovery.doubtfulPages ?? []);
     // Both have been read once by now, to check them for damage.
     this.#logBytes = stats.logBytes + stats.snapshotBytes;
     this.#totalBytes = this.#logBytes + stats.snapshotBytes;
@@ -54,8 +57,8 @@ export class RestoreOnStart {
   async #restore(snapshots: SnapshotStore): Promise<void> {
     if (snapshots.latest === null) return;
     this.#touched = true;
-    const index = await readNewest(snapshots, this.#runtime, (pieces) =>
-      this.state.restore(this.#watched(pieces)),
+    const index = await readNewest(snapshots, this.#runtime, (pieces, { pages = [] }) =>
+      this.state.restoreWithPages(this.#watched(pieces), pages),
     );
     if (this.state.appliedIndex !== index) {
       const text = `it is named for index ${index} and holds the state at ${this.state.appliedIndex}`;

@@ -1,5 +1,6 @@
+import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
-import type { SnapshotReader, SnapshotStore } from '../../log/log-store.ts';
+import type { SnapshotReader, SnapshotStore, StoredSnapshot } from '../../log/log-store.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { type Runtime, yieldToIo } from '../../util/runtime.ts';
 
@@ -19,7 +20,7 @@ export async function* readAll(reader: SnapshotReader, runtime: Runtime): AsyncG
     offset += piece.length;
     // Read ahead while the caller works on this piece. If the caller fails, nothing awaits the piece that was read
     // ahead.
-    next = reader.read(offset, READ_BYTES);
+    if (offset < sizeBytes) next = reader.read(offset, READ_BYTES);
     next.catch(() => undefined);
     yield piece;
     await yieldToIo(runtime);
@@ -30,13 +31,13 @@ export async function* readAll(reader: SnapshotReader, runtime: Runtime): AsyncG
 export async function readNewest(
   snapshots: SnapshotStore,
   runtime: Runtime,
-  restore: (pieces: AsyncIterable<Uint8Array>) => Promise<void>,
+  restore: (pieces: AsyncIterable<Uint8Array>, snapshot: StoredSnapshot) => Promise<void>,
 ): Promise<Index> {
   const { latest } = snapshots;
   if (latest === null) return 0;
   const reader = await snapshots.open(latest);
   try {
-    await restore(readAll(reader, runtime));
+    await restore(readAll(reader, runtime), reader.snapshot);
   } finally {
     await reader.close();
   }
@@ -49,6 +50,8 @@ interface Writing {
   readonly isCancelled?: () => boolean;
   /** The snapshot becomes valid only after this has resolved. */
   readonly after?: Promise<void>;
+  /** For a view that refers to page files. */
+  readonly checkpoint?: Checkpoint | undefined;
 }
 
 /**
@@ -59,7 +62,7 @@ export async function writeSnapshot(
   snapshots: SnapshotStore,
   meta: SnapshotMeta,
   view: SnapshotView,
-  { runtime, isCancelled, after }: Writing,
+  { runtime, isCancelled, after, checkpoint }: Writing,
 ): Promise<boolean> {
   try {
     const writer = await snapshots.create(meta);
@@ -69,11 +72,12 @@ export async function writeSnapshot(
           await writer.abort();
           return false;
         }
-        await writer.write(chunk);
+        if (chunk.length > 0) await writer.write(chunk);
+        if (checkpoint !== undefined) await checkpoint.catchUp();
         await yieldToIo(runtime);
       }
       await after;
-      await writer.commit();
+      await writer.commit(undefined, checkpoint && (await checkpoint.finish()));
       return true;
     } catch (error) {
       await writer.abort();
@@ -81,5 +85,6 @@ export async function writeSnapshot(
     }
   } finally {
     view.release();
+    checkpoint?.release();
   }
 }

@@ -9,23 +9,30 @@ import {
   type SnapshotManifest,
 } from '../../../protocol/peer/peer-transfer.ts';
 import type { NodeId, SnapshotMeta, Term } from '../../core/types.ts';
-import type { SnapshotWriter } from '../../log/log-store.ts';
+import type { SnapshotWriter, StoredSnapshot } from '../../log/log-store.ts';
+import { decodePageList, pageBytesOf } from '../../log/pages/named-pages.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import type { EntryCache } from '../loop/entry-cache.ts';
 import type { StateRepair } from './state-repair.ts';
 import { readAll } from './snapshot-content.ts';
 
-export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transport'> {
+export interface ReceivingDeps extends Pick<CommonDeps, 'core' | 'log' | 'transport' | 'state' | 'logger'> {
+  readonly space: Pick<SpaceGuard, 'known' | 'freeBytes'>;
   readonly repair?: Pick<StateRepair, 'wants'>;
 }
 
 /** Called when a whole snapshot is durable here. Resolves to whether the state is now at least as new. */
-type Install = (meta: SnapshotMeta) => Promise<boolean>;
+type Install = (snapshot: StoredSnapshot) => Promise<boolean>;
+
+const NO_PAGES = new Uint8Array(0);
 
 interface Staging {
   readonly manifest: SnapshotManifest;
+  /** Size of the content and the page files. */
+  readonly totalBytes: number;
   from: NodeId;
   writer: SnapshotWriter;
   /** Content up to this offset has arrived. */
@@ -34,7 +41,7 @@ interface Staging {
 
 /**
  * Receives a snapshot. The received part is kept when the connection or the leader changes: if another node offers the
- * same snapshot (index, term and digest), the transfer continues where the last one stopped.
+ * same snapshot (index, term, digest and page files), the transfer continues where the last one stopped.
  */
 export class SnapshotReceiver {
   readonly #deps: ReceivingDeps;
@@ -45,6 +52,8 @@ export class SnapshotReceiver {
   /** Runs all steps one after the other, in the order in which the frames came. */
   #chain: Promise<void> = Promise.resolve();
   #queuedBytes = 0;
+  /** The last snapshot for which there was no room. */
+  #refusedIndex = 0;
 
   constructor(deps: ReceivingDeps, install: Install) {
     this.#deps = deps;
@@ -113,25 +122,31 @@ export class SnapshotReceiver {
     const { meta } = manifest;
     const old = this.#staging?.manifest;
     const isSame =
-      old?.digest === manifest.digest && old.meta.index === meta.index && old.meta.term === meta.term;
+      old?.digest === manifest.digest &&
+      old.meta.index === meta.index &&
+      old.meta.term === meta.term &&
+      Buffer.compare(old.pageList ?? NO_PAGES, manifest.pageList ?? NO_PAGES) === 0;
     if (!isSame) await this.#drop();
-    const staging = (this.#staging ??= { manifest, from, writer: await this.#create(from, meta), offset: 0 });
+    const staging = (this.#staging ??= await this.#create(from, manifest));
     staging.from = from;
     this.#ack(from, meta, staging.offset, SnapshotStatus.more);
-    if (manifest.sizeBytes === staging.offset) await this.#commit(staging);
+    if (staging.totalBytes === staging.offset) await this.#commit(staging);
   }
 
   async #chunk(from: NodeId, chunk: SnapshotChunk, content: Uint8Array): Promise<void> {
     const staging = this.#staging;
     if (staging === null) return;
-    const { meta, sizeBytes } = staging.manifest;
+    const {
+      manifest: { meta },
+      totalBytes,
+    } = staging;
     if (chunk.index !== meta.index || chunk.term !== meta.term || chunk.offset !== staging.offset) return;
-    if (chunk.offset + content.length > sizeBytes) throw new RangeError('more bytes than announced');
+    if (chunk.offset + content.length > totalBytes) throw new RangeError('more bytes than announced');
     await staging.writer.write(content);
     staging.offset += content.length;
     staging.from = from;
     this.#ack(from, meta, staging.offset, SnapshotStatus.more);
-    if (staging.offset === sizeBytes) await this.#commit(staging);
+    if (staging.offset === totalBytes) await this.#commit(staging);
   }
 
   async #commit(staging: Staging): Promise<void> {
@@ -140,23 +155,42 @@ export class SnapshotReceiver {
     this.#finishing = staging;
     let status: SnapshotStatus = SnapshotStatus.damaged;
     try {
-      await staging.writer.commit(digest);
+      const stored = await staging.writer.commit(digest);
       status = SnapshotStatus.busy;
-      if (await this.#install(meta)) status = SnapshotStatus.installed;
+      if (await this.#install(stored)) status = SnapshotStatus.installed;
     } finally {
       this.#finishing = null;
       this.#ack(staging.from, meta, staging.offset, status);
     }
   }
 
-  async #create(from: NodeId, meta: SnapshotMeta): Promise<SnapshotWriter> {
+  async #create(from: NodeId, manifest: SnapshotManifest): Promise<Staging> {
+    const { log, state } = this.#deps;
+    const { meta, sizeBytes, pageList = NO_PAGES } = manifest;
     try {
-      return await this.#deps.log.snapshots.create(meta);
+      const theirs = decodePageList(pageList);
+      if (theirs === null) throw new RangeError('the list of page files is malformed');
+      const totalBytes = sizeBytes + pageBytesOf({ pages: theirs });
+      if (theirs.length > 0) this.#checkRoom(meta, totalBytes);
+      const pages = theirs.map((file) => ({ ...file, number: state.pager.reserveNumber() }));
+      const writer = await log.snapshots.create(meta, { afterBytes: sizeBytes, pages });
+      return { manifest, totalBytes, from, writer, offset: 0 };
     } catch (error) {
       // Without an answer, the leader would wait until its timeout.
       this.#ack(from, meta, 0, SnapshotStatus.busy);
       throw error;
     }
+  }
+
+  /** Each attempt would fill the disk. The old state stays until the new one is complete: no other node may have it intact. */
+  #checkRoom({ index }: SnapshotMeta, neededBytes: number): void {
+    const { logger, space } = this.#deps;
+    if (!space.known || neededBytes <= space.freeBytes) return;
+    const text =
+      "there is no room for the leader's snapshot beside this node's own data: make room on its disk";
+    if (index !== this.#refusedIndex) logger.error({ neededBytes, freeBytes: space.freeBytes }, text);
+    this.#refusedIndex = index;
+    throw new CordwoodError('DISK_FULL', text);
   }
 
   async #drop(): Promise<void> {
@@ -190,22 +224,23 @@ interface InstallDeps extends Pick<
  * Replaces the state with a leader's snapshot that is durable here. Resolves to whether the state is now at least as
  * new.
  */
-export async function installSnapshot(meta: SnapshotMeta, deps: InstallDeps): Promise<boolean> {
+export async function installSnapshot(stored: StoredSnapshot, deps: InstallDeps): Promise<boolean> {
   const { clock, core, log, state, cache, applier, options } = deps;
-  const stored = log.snapshots.latest;
+  const { meta } = stored;
   const replacesState = deps.repair.wants(meta.index);
-  if (stored?.meta.index !== meta.index || (meta.index <= core.commitIndex && !replacesState))
+  if (log.snapshots.latest !== stored || (meta.index <= core.commitIndex && !replacesState))
     return core.commitIndex >= meta.index;
   // Open the snapshot before the installation begins, because a started installation must be completed. If the disk
   // fails here, nothing has changed yet.
   const reader = await log.snapshots.open(stored);
-  if (!core.beginInstall(meta, replacesState)) {
+  // This node's own snapshot of the same entry may have taken the name.
+  if (reader.snapshot.digest !== stored.digest || !core.beginInstall(meta, replacesState)) {
     await reader.close();
     return core.commitIndex >= meta.index;
   }
   options.logger.info({ index: meta.index, term: meta.term }, 'installing a snapshot');
   try {
-    await state.restore(readAll(reader, options.runtime));
+    await state.restoreWithPages(readAll(reader, options.runtime), reader.snapshot.pages ?? []);
     if (state.appliedIndex !== meta.index)
       throw new CordwoodError(
         'SNAPSHOT_DAMAGED',

@@ -7,20 +7,18 @@ import {
 } from '../../../protocol/peer/peer-transfer.ts';
 import type { Index, NodeId, Term } from '../../core/types.ts';
 import type { SnapshotReader } from '../../log/log-store.ts';
+import { encodePageList } from '../../log/pages/named-pages.ts';
+import { streamBytesOf } from '../../log/snapshots/snapshot-file.ts';
 import type { CommonDeps } from '../common-deps.ts';
 
 /** Most transfers at a time. Each of them takes bandwidth from entries that clients are waiting for. */
 const MAX_TRANSFERS = 2;
 const CHUNK_BYTES = 256 << 10;
-/** Most bytes that are sent and not acknowledged. */
-const WINDOW_BYTES = 4 * CHUNK_BYTES;
 /**
- * The highest rate of a transfer, because it shares the network, the disks and the event loops with entries that
- * clients are waiting for.
+ * Most bytes that are sent and not acknowledged. It is the only limit: the follower's disk sets the pace, and is kept
+ * busy while this node has a long turn.
  */
-const BYTES_PER_MS = (64 << 20) / 1000;
-/** How far a transfer may be ahead of that rate, because timers are imprecise. */
-const AHEAD_MS = 20;
+const WINDOW_BYTES = 16 * CHUNK_BYTES;
 
 export type SendingDeps = Pick<
   CommonDeps,
@@ -40,9 +38,6 @@ class Transfer {
   next: number | null = null;
   acked = 0;
   isReading = false;
-  /** When all bytes sent so far should have been sent, at the highest rate allowed. */
-  paidUntilMs = 0;
-  cancelPause: (() => void) | null = null;
   /** When the transfer last made progress. It moves with every ack, and while this node waits for its own disk. */
   progressMs = 0;
 }
@@ -111,8 +106,14 @@ export class SnapshotTransfers {
     const transfer = this.#transfers.get(peer);
     if (!transfer?.reader) return;
     transfer.next = null;
-    const { meta, sizeBytes, digest } = transfer.reader.snapshot;
-    const manifest = { leaderTerm: this.#term, meta, sizeBytes, digest };
+    const { meta, sizeBytes, digest, pages } = transfer.reader.snapshot;
+    const manifest = {
+      leaderTerm: this.#term,
+      meta,
+      sizeBytes,
+      digest,
+      ...(pages && { pageList: encodePageList(pages) }),
+    };
     transport.send(peer, Lane.bulk, peerFrame(encodeSnapshotBegin, manifest));
     transport.flush();
   }
@@ -172,22 +173,16 @@ export class SnapshotTransfers {
     this.#startDue();
   }
 
-  /** Sends chunks until the window is full, or the transfer must pause to keep to its rate. */
+  /** Sends chunks until the window is full. */
   async #sendChunks(peer: NodeId, transfer: Transfer): Promise<void> {
     const { runtime, transport } = this.#deps;
     const reader = transfer.reader!;
-    const { meta, sizeBytes } = reader.snapshot;
-    while (!transfer.isReading && transfer.cancelPause === null) {
+    const { meta } = reader.snapshot;
+    const sizeBytes = streamBytesOf(reader.snapshot);
+    while (!transfer.isReading) {
       const offset = transfer.next;
       if (offset === null || offset >= sizeBytes || offset - transfer.acked >= WINDOW_BYTES) return;
       const askedMs = runtime.now();
-      if (transfer.paidUntilMs - askedMs > AHEAD_MS) {
-        transfer.cancelPause = runtime.timer(transfer.paidUntilMs - askedMs, () => {
-          transfer.cancelPause = null;
-          void this.#sendChunks(peer, transfer);
-        });
-        return;
-      }
       transfer.isReading = true;
       const content = await reader.read(offset, CHUNK_BYTES).catch(() => null);
       transfer.isReading = false;
@@ -203,14 +198,12 @@ export class SnapshotTransfers {
       const chunk = { leaderTerm: this.#term, index: meta.index, term: meta.term, offset };
       if (!transport.send(peer, Lane.bulk, peerFrame(encodeSnapshotChunk, chunk, content))) return;
       transfer.next = offset + content.length;
-      transfer.paidUntilMs = Math.max(transfer.paidUntilMs, nowMs) + content.length / BYTES_PER_MS;
       transport.flush();
     }
   }
 }
 
-function release({ cancelPause, reader }: Transfer): void {
-  cancelPause?.();
+function release({ reader }: Transfer): void {
   // It no longer matters whether the file could be closed.
   reader?.close().catch(() => undefined);
 }

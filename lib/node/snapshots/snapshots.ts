@@ -1,6 +1,7 @@
 import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
-import type { Index, SnapshotMeta } from '../../core/types.ts';
+import type { Index, NodeId, SnapshotMeta } from '../../core/types.ts';
 import type { LogDamage, LogStore } from '../../log/log-store.ts';
+import { pageBytesOf } from '../../log/pages/named-pages.ts';
 import { versionIn } from '../../machine/features.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import { type Finding, problem, warning } from '../../util/finding.ts';
@@ -9,22 +10,18 @@ import type { CommonDeps } from '../common-deps.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
 import { writeSnapshot } from './snapshot-content.ts';
-import { SnapshotTransfers } from './snapshot-transfers.ts';
+import { SnapshotSchedule } from './snapshot-schedule.ts';
+import type { SnapshotTransfers } from './snapshot-transfers.ts';
 
 const takenChannel = eventChannel('cordwood:snapshot:taken');
 const failedChannel = eventChannel('cordwood:snapshot:failed');
 
-/**
- * A snapshot writes the whole state again. Because it is taken only when the log has grown to a multiple of the last
- * one, it adds a bounded share to what is written, however large the state is.
- */
-const SNAPSHOT_RATIO = 2;
-/** However full the disk is, no snapshot is taken before the log has grown by this much. */
-const MIN_LOG_BYTES = 1 << 20;
 /** Election timeouts before the next attempt, after the failure of a snapshot that was to replace damaged data. */
 const RENEWAL_PAUSE = 5;
-/** Replicas apply the same entries, so without a spread all of them would write their snapshots at the same moment. */
-const SPREAD = 0.5;
+/** For a member that lacks it, log of up to this share of the page files is kept: a transfer of all data would cost more. */
+const KEPT_DATA_SHARE = 1 / 2;
+/** Each entry in the log takes memory. */
+const MAX_KEPT_ENTRIES = 1 << 20;
 /** A snapshot is taken to need at least this share of the data's size, which includes allowances. */
 const CERTAIN_SHARE = 0.9;
 /** States from this size on are reported if the machine writes them in one piece. */
@@ -51,11 +48,12 @@ export interface SnapshotCounts {
 
 export interface SnapshotsDeps extends Pick<CommonDeps, 'core' | 'log' | 'state' | 'options' | 'wake'> {
   readonly applier: Applier;
+  readonly connected: ReadonlySet<NodeId>;
   readonly space: SpaceGuard;
   readonly transfers: Pick<SnapshotTransfers, 'pinned'>;
 }
 
-/** Takes the snapshots of one node, one at a time, and decides when to take one and how far to compact the log. */
+/** Takes the snapshots of one node, one at a time, and decides how far to compact the log. */
 export class Snapshots {
   readonly #deps: SnapshotsDeps;
   readonly #counts = { taken: 0, failed: 0, lastDurationMs: 0 };
@@ -63,8 +61,8 @@ export class Snapshots {
   #isAsked = false;
   #isClosed = false;
   /** The last snapshot that was begun. If it fails, it must not be repeated in every turn. */
-  #last = { index: 0, appliedBytes: 0 };
-  #spread: number;
+  #lastIndex: Index = 0;
+  readonly #schedule: SnapshotSchedule;
   /** Why the last snapshots have failed, and how many; null after a success. */
   #failure: { readonly error: Error; readonly inARow: number } | null = null;
   /** When the last attempt ended and how long it took, whether or not it succeeded. */
@@ -80,6 +78,8 @@ export class Snapshots {
   #cancelRenewal: (() => void) | null = null;
   /** The damaged data could be deleted, but a follower needs the entries after a snapshot that is being sent to it. */
   #heldBack = false;
+  /** More log than usual is kept, for a member that lacks it. */
+  #keepsForAbsent = false;
   /** The last entry at which a version of the machine began, as far as it has been seen here. A new cluster's is 2. */
   #versionIndex: Index = 2;
 
@@ -92,7 +92,7 @@ export class Snapshots {
 
   constructor(deps: SnapshotsDeps) {
     this.#deps = deps;
-    this.#spread = this.#drawSpread();
+    this.#schedule = new SnapshotSchedule(deps);
     if (isScattered(deps.log, deps.options.snapshotLogBytes)) {
       this.#renewDue = true;
       this.#renewThrough = deps.core.lastIndex;
@@ -106,7 +106,9 @@ export class Snapshots {
   /** The reason why the log cannot be shortened; null if it can. */
   get trouble(): Finding | null {
     if (this.#failure !== null) return failedSnapshots(this.#failure.error, this.#failure.inARow);
-    return this.#running !== null && this.#isGrown() ? warning('node', 'SNAPSHOT_SLOW', TOO_SLOW) : null;
+    return this.#running !== null && this.#schedule.isGrown
+      ? warning('node', 'SNAPSHOT_SLOW', TOO_SLOW)
+      : null;
   }
 
   /** Takes a snapshot as soon as one can be taken. */
@@ -116,8 +118,8 @@ export class Snapshots {
   }
 
   /**
-   * Replaces data that was found damaged on disk. The state in memory is intact, so a new snapshot makes the old files
-   * unnecessary.
+   * Replaces data that was found damaged on disk. A new snapshot makes the old files unnecessary. If it needs a damaged
+   * page that is not in memory, it fails, and `StateRepair` takes over.
    */
   renew(damage: LogDamage): void {
     const text = 'damage at rest: data on the disk is damaged, so a new snapshot is taken to replace it';
@@ -129,9 +131,10 @@ export class Snapshots {
 
   /** Called in each turn: takes a snapshot if one is due. */
   maybeTake(): void {
-    const { core, applier, state, transfers } = this.#deps;
-    if (this.#running !== null || this.#isClosed || core.installing) return;
+    const { core, applier, space, state, transfers } = this.#deps;
+    if (this.#running !== null || this.#isClosed || core.installing || state.pager.failure !== null) return;
     if (this.#heldBack && transfers.pinned === Infinity) this.#compact(true);
+    if (this.#keepsForAbsent && (space.low || this.#sharedIndex() >= this.#storedIndex)) this.#compact(false);
     const index = applier.applied;
     // Entries that are applied but not durable here must not come back as a snapshot that is ahead of the log. The term
     // in which they were known to be committed must be durable, too: without it, the node would follow an older leader
@@ -146,10 +149,11 @@ export class Snapshots {
       this.#renewDue = false;
       this.#renewing = true;
       this.#begin();
-    } else if (this.#isAsked && index > this.#storedIndex) {
+    } else if (this.#isAsked && (index > this.#storedIndex || this.#freesPages(index))) {
       this.#isAsked = false;
       this.#begin();
-    } else if (this.#isNew(index) && this.#isGrown()) this.#begin();
+    } else if (this.#isNew(index) && (this.#schedule.isGrown || this.#schedule.isStartSlow)) this.#begin();
+    else if (this.#failure === null && this.#freesPages(index) && this.#schedule.freesMuch) this.#begin();
     else if (this.#cancelForRoom === null && this.#mayMakeRoom(index)) this.#makeRoomLater(index);
   }
 
@@ -162,13 +166,13 @@ export class Snapshots {
   }
 
   /**
-   * Takes a snapshot after `close`, if a user's code has run since the last one. The next start, which may have other
-   * code, then has nothing to replay.
+   * Takes a snapshot after `close`, so that the next start has nothing to replay: if a user's code has run since the last
+   * one, because that start may have other code, and if the snapshot is by reference, because that is quicker.
    */
   async takeLast(): Promise<void> {
     const { applier, core, log, options, state } = this.#deps;
     const { appliedIndex: index, effects, features, machine } = state;
-    if (effects === null || effects.changedIndex <= this.#storedIndex) return;
+    if ((state.savesByReference ? index : (effects?.changedIndex ?? 0)) <= this.#storedIndex) return;
     if (core.installing || index !== applier.applied) return;
     // The way back to the version in force must stay open.
     if (machine.versions?.some((own) => !own.savesEarlier && versionIn(features, own.prefix) < own.version))
@@ -184,7 +188,7 @@ export class Snapshots {
     }
     const meta = core.snapshotMetaAt(index);
     try {
-      await writeSnapshot(log.snapshots, meta, state.snapshot(), { runtime });
+      await this.#write(meta, runtime.now(), true);
       this.#compact(this.#renewDue || this.#renewing);
     } catch (error) {
       options.logger.warn(
@@ -200,16 +204,7 @@ export class Snapshots {
 
   /** Whether no snapshot with the entry at `index` is stored or has been tried. */
   #isNew(index: Index): boolean {
-    return index > this.#last.index && index > this.#storedIndex;
-  }
-
-  /** Whether the log has grown enough since the last snapshot was begun. */
-  #isGrown(): boolean {
-    const { applier, options, log } = this.#deps;
-    const latestBytes = log.snapshots.latest?.sizeBytes ?? 0;
-    const wanted = Math.max(options.snapshotLogBytes, SNAPSHOT_RATIO * latestBytes);
-    const due = Math.min(wanted, this.#roomForLog());
-    return applier.appliedBytes - this.#last.appliedBytes >= due * this.#spread;
+    return index > this.#lastIndex && index > this.#storedIndex;
   }
 
   /**
@@ -217,9 +212,14 @@ export class Snapshots {
    * only after the next snapshot, and their few short commands would never make the log long enough for one.
    */
   #mayMakeRoom(index: Index): boolean {
-    // Without new commands, the same snapshot would find no space again.
-    if (this.#deps.space.low) return this.#isNew(index);
+    // Without new commands, the same snapshot would find no room again.
+    if (this.#deps.space.low) return this.#isNew(index) || this.#freesPages(index);
     return this.#failure !== null && codeOf(this.#failure.error) === 'DISK_FULL';
+  }
+
+  /** Whether a snapshot at `index` would replace the newest one, and free page files. It may be of the same entry. */
+  #freesPages(index: Index): boolean {
+    return index >= this.#storedIndex && this.#schedule.freedBytes > 0;
   }
 
   #makeRoomLater(index: Index): void {
@@ -240,8 +240,8 @@ export class Snapshots {
     const { core, applier, options } = this.#deps;
     const index = applier.applied;
     const meta = core.snapshotMetaAt(index);
-    this.#last = { index, appliedBytes: applier.appliedBytes };
-    this.#spread = this.#drawSpread();
+    this.#lastIndex = index;
+    this.#schedule.begun();
     const startedMs = options.runtime.now();
     const end = (report: () => void): void => {
       const atMs = options.runtime.now();
@@ -249,25 +249,33 @@ export class Snapshots {
       this.#ended = { atMs, tookMs: atMs - startedMs };
       if (!this.#isClosed) report();
     };
-    this.#running = this.#write(meta, startedMs).then(
+    this.#running = this.#write(meta, startedMs, false).then(
       () => end(() => this.#onWritten(meta)),
       (error: unknown) => end(() => this.#failed(error as Error)),
     );
   }
 
-  async #write(meta: SnapshotMeta, startedMs: number): Promise<void> {
+  async #write(meta: SnapshotMeta, startedMs: number, isLast: boolean): Promise<void> {
     const { log, state } = this.#deps;
     const { logger, runtime } = this.#deps.options;
     this.#checkRoom();
     // Take the view before anything is awaited, because it must show exactly `meta.index`.
-    const view = state.snapshot();
+    const checkpoint = state.savesByReference
+      ? state.pager.checkpoint((file, from) => log.snapshots.syncPages(file, from))
+      : undefined;
+    const view = checkpoint === undefined ? state.snapshot() : state.snapshotByReference(checkpoint);
     const { bytesAtOnce: bytes = 0 } = view;
     if (bytes >= this.#reportFromBytes) {
       this.#reportFromBytes = 2 * bytes;
       const forMs = Math.round(runtime.now() - startedMs);
       logger.warn({ machine: state.machine.name, bytes, forMs }, TOO_LARGE);
     }
-    await writeSnapshot(log.snapshots, meta, view, { runtime, isCancelled: () => this.#isClosed });
+    await writeSnapshot(log.snapshots, meta, view, {
+      runtime,
+      checkpoint,
+      isCancelled: () => this.#isClosed && !isLast,
+    });
+    this.#schedule.written(checkpoint?.savedBytes ?? 0);
   }
 
   /**
@@ -277,8 +285,10 @@ export class Snapshots {
   #checkRoom(): void {
     const { space, state } = this.#deps;
     const { cacheBytes, liveBytes } = state.pager.status;
-    if (liveBytes === 0 || !space.known) return;
-    const bytes = Math.min(state.machine.storedBytes ?? 0, liveBytes + cacheBytes);
+    if ((liveBytes === 0 && !state.savesByReference) || !space.known) return;
+    const bytes = state.savesByReference
+      ? state.pager.unsavedBytes
+      : Math.min(state.machine.storedBytes ?? 0, liveBytes + cacheBytes);
     if (CERTAIN_SHARE * bytes <= space.freeBytes) return;
     const mib = (count: number): number => Math.round(count / 2 ** 20);
     throw new CordwoodError(
@@ -302,6 +312,8 @@ export class Snapshots {
   /** The log keeps all entries that the snapshot would cover. The next attempt comes on request, or with the next full log. */
   #failed(error: Error): void {
     const { electionTimeoutMs, id, logger, runtime } = this.#deps.options;
+    // It is not the snapshot that failed, and the state that it was of will be replaced.
+    if (this.#deps.state.pager.lost !== null) return;
     this.#failure = { error, inARow: 1 + (this.#failure?.inARow ?? 0) };
     this.#counts.failed++;
     logger.error(
@@ -319,17 +331,12 @@ export class Snapshots {
     });
   }
 
-  /**
-   * Returns how far the log may grow: into half of the free space. The other half is for the snapshot that makes it
-   * shorter.
-   */
-  #roomForLog(): number {
-    const { freeBytes, known } = this.#deps.space;
-    return known ? Math.max(MIN_LOG_BYTES, freeBytes / 2) : Infinity;
-  }
-
-  #drawSpread(): number {
-    return 1 + (SPREAD * this.#deps.options.runtime.random()) / 2 ** 32;
+  /** Returns the last entry that all members have. Only a leader knows; to others, a member is here or lacks everything. */
+  #sharedIndex(): Index {
+    const { connected, core, options } = this.#deps;
+    const hasUpTo = (id: NodeId): Index =>
+      core.role === 'leader' ? (core.progressOf(id)?.match ?? 0) : connected.has(id) ? Infinity : 0;
+    return Math.min(...core.config.members.map(({ id }) => (id === options.id ? Infinity : hasUpTo(id))));
   }
 
   /**
@@ -337,7 +344,7 @@ export class Snapshots {
    * should get entries, not a whole snapshot. The limit in bytes keeps a dead peer from preventing compaction.
    */
   #compact(whole: boolean): void {
-    const { applier, core, log, options, transfers } = this.#deps;
+    const { applier, core, log, options, space, transfers } = this.#deps;
     const snapshot = log.snapshots.latest;
     if (snapshot === null) return;
     // The newest snapshot may be a leader's that arrived while this node was writing its own, and may not be installed
@@ -345,8 +352,15 @@ export class Snapshots {
     // applied must still be read.
     let through: Index = Math.min(snapshot.meta.index, core.commitIndex, core.durableIndex, applier.applied);
     let kept = 0;
-    const keepBytes = whole ? 0 : Math.min(options.snapshotLogBytes, this.#roomForLog()) / 4;
+    const { roomForLog } = this.#schedule;
+    const keepBytes = whole ? 0 : Math.min(options.snapshotLogBytes, roomForLog) / 4;
     while (through > core.prevIndex && kept < keepBytes) kept += core.sizeAt(through--);
+    const usual = through;
+    const mostBytes =
+      whole || space.low ? 0 : Math.min(KEPT_DATA_SHARE * pageBytesOf(snapshot), roomForLog / 2);
+    const lowest = Math.max(core.prevIndex, this.#sharedIndex(), through - MAX_KEPT_ENTRIES);
+    while (through > lowest && kept < mostBytes) kept += core.sizeAt(through--);
+    this.#keepsForAbsent = through < usual;
     // A snapshot that is being sent is useless without the entries after it.
     if (whole) this.#heldBack = transfers.pinned < through;
     through = Math.min(through, transfers.pinned);

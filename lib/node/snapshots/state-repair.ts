@@ -1,25 +1,37 @@
 import { Lane } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeSnapshotWanted } from '../../../protocol/peer/peer-effects.ts';
+import type { LostPage } from '../../bytes/paging/pager.ts';
+import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
+import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { SnapshotTransfers } from './snapshot-transfers.ts';
 import type { Snapshots } from './snapshots.ts';
 
+/** A leader that has lost a page stops if no other node has taken over after this many election timeouts. */
+const HAND_OVER_TIMEOUTS = 10;
+
+export const REPAIRING = "a page on this node's disk is damaged, and it is fetching the leader's data";
+
 export interface StateRepairDeps extends Pick<
   CommonDeps,
-  'core' | 'log' | 'state' | 'options' | 'transport' | 'failed'
+  'core' | 'log' | 'state' | 'options' | 'transport' | 'failed' | 'clusterId'
 > {
   readonly snapshots: Pick<Snapshots, 'ask' | 'counts'>;
   readonly transfers: Pick<SnapshotTransfers, 'send'>;
 }
 
 /**
- * Replaces the state of a follower with the leader's, because its new code has done something else with entries that it
- * missed while it was being upgraded. Its log is right, so it keeps storing entries and voting.
+ * Replaces the state of a node with the leader's: because a page of it is lost, or because its new code has done something
+ * else with entries that it missed while it was being upgraded. Its log is right, so it keeps storing entries and voting.
+ * Nothing of this is recorded on disk: a node that restarts meanwhile finds the same fault again.
  */
 export class StateRepair {
   /** The state is wrong until a snapshot of at least this index is installed; 0 if it is not. */
   wantedIndex: Index = 0;
+  /** Whether the reason is a lost page. */
+  isForPage = false;
   readonly #deps: StateRepairDeps;
   #cancel: (() => void) | null = null;
 
@@ -27,17 +39,40 @@ export class StateRepair {
     this.#deps = deps;
   }
 
-  /** Asks whoever leads, until `end`. If this node is elected meanwhile, nobody can help: it stops with `failure`. */
-  begin(failure: Error): void {
+  /** Called in each turn: begins if the pager has lost a page. */
+  checkPages(): void {
+    const { core, failed, options, state } = this.#deps;
+    const { lost } = state.pager;
+    if (lost === null || this.isForPage || core.installing) return;
+    const failure = this.#describe(lost);
+    const { config } = core;
+    if (
+      config.members.length > 0 &&
+      !config.members.some(({ id }) => id !== options.id && isVoter(config, id))
+    ) {
+      failed(failure);
+      return;
+    }
+    options.logger.error({ ...lost }, REPAIRING);
+    this.close();
+    this.isForPage = true;
+    this.begin(failure, HAND_OVER_TIMEOUTS * options.electionTimeoutMs);
+  }
+
+  /** Asks whoever leads, until `end`. If this node itself leads for `mayLeadMs`, nobody can help: it stops with `failure`. */
+  begin(failure: Error, mayLeadMs = 0): void {
     const { core, failed, options, state, transport } = this.#deps;
-    this.wantedIndex = state.appliedIndex;
+    this.wantedIndex = Math.max(1, state.appliedIndex);
+    let leadsSinceMs = Infinity;
     const ask = (): void => {
-      if (core.role === 'leader') {
+      const nowMs = options.runtime.now();
+      leadsSinceMs = core.role === 'leader' ? Math.min(leadsSinceMs, nowMs) : Infinity;
+      if (nowMs - leadsSinceMs >= mayLeadMs) {
         failed(failure);
         return;
       }
       this.#cancel = options.runtime.timer(options.heartbeatMs, ask);
-      if (core.leader === 0 || core.installing) return;
+      if (core.leader === 0 || core.role === 'leader' || core.installing) return;
       transport.send(core.leader, Lane.data, [encodeSnapshotWanted(this.wantedIndex)]);
       transport.flush();
     };
@@ -51,6 +86,7 @@ export class StateRepair {
 
   end(): void {
     this.wantedIndex = 0;
+    this.isForPage = false;
     this.close();
   }
 
@@ -64,5 +100,22 @@ export class StateRepair {
     if (core.role !== 'leader') return;
     if ((log.snapshots.latest?.meta.index ?? 0) >= index) transfers.send(peer);
     else if (!snapshots.counts.running) snapshots.ask();
+  }
+
+  /** Returns the failure of a node that no other can help. */
+  #describe({ file, position }: LostPage): CordwoodError {
+    const { clusterId, log } = this.#deps;
+    const { latest } = log.snapshots;
+    const where = `${PAGE_DIRECTORY}/${file}.pages is damaged at byte ${position}`;
+    if (latest?.pages?.some(({ number, bytes }) => number === file && position < bytes) !== true) {
+      const advice = 'No data is lost: restart the node. If this happens again, replace its disk.';
+      return new CordwoodError('LOG_FAILED', `${where}. ${advice}`);
+    }
+    return new CordwoodError(
+      'LOG_DAMAGED',
+      `${where}, and no other node can supply the data. Restore the newest backup of cluster ${clusterId} with ` +
+        `\`cordwood restore\`. This node had reached entry ${this.#deps.state.appliedIndex}; \`cordwood inspect FILE\` says ` +
+        'how far a backup reaches.',
+    );
   }
 }

@@ -54,8 +54,8 @@ export interface Environment {
   readonly ram?: ProcessMemory | undefined;
   /** Where the node records what a user's machine has answered. Absent if it does not. */
   readonly answers?: AnswerFiles;
-  /** Releases the directory. Called last. */
-  release(): Promise<void>;
+  /** Releases the directory. Called last. If `keepsPage` is given, the other page files are removed first. */
+  release(keepsPage?: (file: number) => boolean): Promise<void>;
 }
 
 /** Gives the node its page files, and says how much memory there is. */

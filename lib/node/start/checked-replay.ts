@@ -26,6 +26,22 @@ export async function replayChecked(
   files: AnswerFiles,
   runtime: Runtime,
 ): Promise<number> {
+  try {
+    return await replay(state, effects, log, files, runtime);
+  } catch (error) {
+    // Only a node that has started can fetch a page from its peers.
+    if (state.pager.lost === null) throw error;
+    return 0;
+  }
+}
+
+async function replay(
+  state: ReplicatedState,
+  effects: Effects,
+  log: LogStore,
+  files: AnswerFiles,
+  runtime: Runtime,
+): Promise<number> {
   const { recovery } = log;
   let slice: Uint8Array = new Uint8Array(0);
   let at = 0;

@@ -100,10 +100,10 @@ export async function openSystemEnvironment(
       },
       answers: new AnswerFiles(new NodeDisk(), `${directory.path}/${ANSWERS_DIRECTORY}`, directory.owner),
       findings: () => [...findings, ...(secure?.findings() ?? [])],
-      release: () => {
+      release: (keepsPage) => {
         closing.abort();
         secure?.close();
-        return everyStep([() => pages.close(), () => directory.close()]);
+        return everyStep([() => pages.close(keepsPage), () => directory.close()]);
       },
     };
   } catch (error) {

@@ -17,6 +17,7 @@ import type { PendingReads } from '../requests/pending-reads.ts';
 import type { Waiters } from '../requests/waiters.ts';
 import type { Services } from '../services/services.ts';
 import type { Snapshots } from '../snapshots/snapshots.ts';
+import type { StateRepair } from '../snapshots/state-repair.ts';
 
 /** A part of a node that knows by itself what is wrong with it. */
 interface Reporter {
@@ -38,6 +39,7 @@ export interface DescribedNode extends CommonDeps {
   readonly reads: PendingReads;
   readonly waiters: Waiters;
   readonly snapshots: Snapshots;
+  readonly repair: Pick<StateRepair, 'isForPage'>;
   readonly services: Pick<Services, 'findings' | 'metrics'>;
   readonly leaderWatch: LeaderWatch;
   readonly membership: Membership;

@@ -342,10 +342,15 @@ export class SimNode {
 
   #pageDevice(runtime: SimRuntime, disk: Disk): DirectPageDevice {
     const simulation = this.#simulation;
-    return new DirectPageDevice(disk, DATA_PATH, (bytes, run) => {
-      simulation.count('page jobs');
-      simulation.events.after(simulation.diskMs(this.id, 'write', bytes), () => runtime.run(run));
-    });
+    return new DirectPageDevice(
+      disk,
+      DATA_PATH,
+      (bytes, run) => {
+        simulation.count('page jobs');
+        simulation.events.after(simulation.diskMs(this.id, 'write', bytes), () => runtime.run(run));
+      },
+      () => runtime.random(),
+    );
   }
 
   #logOptions(runtime: SimRuntime, disk: Disk, path: string, events: LogEvents): DirectLogOptions {
@@ -408,6 +413,7 @@ export class SimNode {
   #noticeHealth(): void {
     if (!this.storage.tainted || this.storage.generation > 1 || this.#raft === null) return;
     if (this.#damagesAtStart !== this.storage.damages) return;
+    if (this.#raft.state.pager.lost !== null || this.storage.hasDamagedPages()) return;
     if (this.#raft.status().quarantine === null) this.storage.tainted = false;
   }
 }

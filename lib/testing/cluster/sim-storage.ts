@@ -6,7 +6,8 @@ import { MemoryDisk } from '../../log/disk/memory-disk.ts';
 import { PeerFile } from '../../log/directory/peer-file.ts';
 import { below } from '../scenario.ts';
 import { attempt, systemError } from '../../log/disk/disk-error.ts';
-import { LOG_DIRECTORY, PAGE_DIRECTORY } from '../../log/directory-layout.ts';
+import { LOG_DIRECTORY, PAGE_DIRECTORY, SNAPSHOT_DIRECTORY } from '../../log/directory-layout.ts';
+import { inspectSnapshots } from '../../log/snapshots/snapshot-files.ts';
 
 /** How a disk call can fail: with an error, after a few bytes only, or by a power failure halfway through. */
 export type DiskFault = 'EIO' | 'ENOSPC' | 'short' | 'power';
@@ -139,13 +140,18 @@ export class SimStorage {
         if (byte !== old[at]) disk.corrupt(path, at, byte ^ old[at]!);
       }
     }
-    // A node that finds a damaged page stops, and its next start needs no page files.
+    this.tainted = true;
+    this.damages++;
+    // A node that is alone stops, even if a restart is all that it needs.
     if (page !== null) this.faulty = true;
-    else {
-      this.tainted = true;
-      this.damages++;
-    }
     return `${rot} in ${path} at ${offset}`;
+  }
+
+  /** Whether a snapshot names a damaged page file. A start does not notice that. */
+  hasDamagedPages(): boolean {
+    if (!this.disk.exists(`${DATA_PATH}/${PAGE_DIRECTORY}`)) return false;
+    const reports = inspectSnapshots(this.disk.fork(), `${DATA_PATH}/${SNAPSHOT_DIRECTORY}`, 0);
+    return reports.some(({ problem }) => problem !== null);
   }
 
   /** Chooses a place in a page file, half of the time if there are any. */

@@ -11,9 +11,16 @@ export class PagedDisk {
   readonly device: DirectPageDevice;
   readonly #jobs: (() => void)[] = [];
 
+  #seeds = 0;
+
   constructor() {
     this.disk.mkdir('data');
-    this.device = new DirectPageDevice(this.disk, 'data', (_, run) => this.#jobs.push(run));
+    this.device = new DirectPageDevice(
+      this.disk,
+      'data',
+      (_, run) => this.#jobs.push(run),
+      () => (++this.#seeds << 20) >>> 0,
+    );
   }
 
   get bytes(): number {

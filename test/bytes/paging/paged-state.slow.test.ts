@@ -3,10 +3,7 @@ import { encode } from '@msgpack/msgpack';
 import assert from 'node:assert/strict';
 import t from 'tap';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
-import { CounterOp } from '../../../lib/data/counters/operations.ts';
-import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
-import { QueueOp } from '../../../lib/data/queues/operations.ts';
 import { StackOp } from '../../../lib/data/stacks/operations.ts';
 import { supportedFeatures } from '../../../lib/machine/features.ts';
 import { collection, defineMachine } from '../../../lib/machine/index.ts';
@@ -26,6 +23,7 @@ import {
   type Write,
 } from '../../machine/support/run-machine.ts';
 import { Random } from '../../support/random.ts';
+import { MixedWorkload } from './mixed-workload.ts';
 import { PagedDisk, SMALL_FILES } from './paged-disk.ts';
 
 const seed = Number(process.env['PROPERTY_SEED'] ?? 1);
@@ -46,64 +44,11 @@ function query(state: ReplicatedState, body: unknown): Buffer {
   return out.take();
 }
 
-/** Random commands and queries of all data types, with values of all sizes. */
-class Workload {
-  readonly #random: Random;
-  readonly #taken: [id: number, token: number][] = [];
-
-  constructor(random: Random) {
-    this.#random = random;
-  }
-
-  command(): unknown[] {
-    const { below } = this;
-    return this.#random.pick([
-      () => [StackOp.push, `s${below(6)}`, this.#value()],
-      () => [StackOp.pushMany, `s${below(6)}`, [this.#value(), 1, this.#value()]],
-      () => [StackOp.pop, `s${below(6)}`],
-      () => (below(20) === 0 ? [StackOp.drop, `s${below(6)}`] : [StackOp.popMany, `s${below(6)}`, 2]),
-      () => [MapOp.put, 'm', `k${below(600)}`, this.#value(), null, below(3) === 0 ? 3000 : null],
-      () => [MapOp.put, 'm', `k${below(600)}`, Buffer.alloc(300, below(256))],
-      () => (below(30) === 0 ? [MapOp.clear, 'm', `k${below(10)}`] : [MapOp.delete, 'm', `k${below(600)}`]),
-      () => [CounterOp.add, `c${below(400)}`, 1],
-      () => [QueueOp.push, 'q', this.#value()],
-      () => [QueueOp.push, 'q', this.#value()],
-      () => [QueueOp.take, 'q', 2000],
-      () => [below(4) === 0 ? QueueOp.fail : QueueOp.ack, 'q', ...(this.#taken.pop() ?? [1, 1])],
-    ])();
-  }
-
-  query(): unknown[] {
-    const { below } = this;
-    return this.#random.pick([
-      [StackOp.top, `s${below(6)}`],
-      [StackOp.peek, `s${below(6)}`, 5],
-      [MapOp.get, 'm', `k${below(600)}`],
-      [MapOp.list, 'm', `k${below(10)}`, null, 30, true],
-      [MapOp.count, 'm', 'k'],
-      [QueueOp.info, 'q'],
-    ]);
-  }
-
-  took(command: unknown[], answer: unknown): void {
-    // A repeat has the answer of another command.
-    if (command[0] === QueueOp.take && Array.isArray(answer) && answer.length >= 5 && answer[0] > 0)
-      this.#taken.push([answer[0], answer[1]]);
-  }
-
-  readonly below = (end: number): number => this.#random.below(end);
-
-  #value(): Buffer {
-    const bytes = this.below(150) === 0 ? 250_000 + this.below(300_000) : this.below(2 ** this.below(14));
-    return Buffer.alloc(bytes, `${this.below(1e9)}`);
-  }
-}
-
 for (const budgetBytes of [0, 400 << 10, 2 << 20])
   t.test(
     `with a cache of ${budgetBytes} bytes, answers and snapshots are those of a state in memory`,
     async (t) => {
-      const workload = new Workload(new Random(seed + budgetBytes));
+      const workload = new MixedWorkload(new Random(seed + budgetBytes));
       const { below } = workload;
       const disk = new PagedDisk();
       const plain = stateOf(builtInMachine());
@@ -198,8 +143,8 @@ t.test('a machine that catches the error of a damaged page cannot hide it', asyn
     for (const path of disk.disk.files())
       for (let at = 0; at < disk.disk.content(path).length; at += 1000) disk.disk.corrupt(path, at, 1);
     if (via === 'query') t.equal(responses(query(state, ['get', 'a']))[0]!.status, Status.shuttingDown);
-    else t.throws(() => applyOne(state, { body: ['get', 'a'] }), { code: 'LOG_FAILED' });
-    t.throws(() => state.snapshot(), { code: 'LOG_FAILED' });
+    else t.throws(() => applyOne(state, { body: ['get', 'a'] }), { code: 'LOG_DAMAGED' });
+    t.throws(() => state.snapshot(), { code: 'LOG_DAMAGED' });
   }
 });
 

@@ -154,8 +154,8 @@ t.test('a damaged byte is never served, wherever it is', async (t) => {
     try {
       t.ok(upTo(60).every((n) => paged.holds(n)));
     } catch (error) {
-      t.match(error, { code: 'LOG_FAILED', message: /Page file \d+ is damaged.*restart the node/ });
-      t.throws(() => paged.pager.maintain(), { code: 'LOG_FAILED' });
+      t.match(error, { code: 'LOG_DAMAGED', message: /Page file \d+ is damaged/ });
+      t.throws(() => paged.pager.maintain(), { code: 'LOG_DAMAGED' });
       noticed++;
     }
   }

@@ -8,27 +8,32 @@ const perform = (thread: PageThread, job: PageJob): Promise<void> =>
   new Promise((end) => thread.start(job, end));
 const bytes = Buffer.from('a page');
 
-t.test('page files last as long as their process', async (t) => {
+t.test('page files can be read at the next start, unless they were not to be kept', async (t) => {
   const path = testDir(t);
   fs.mkdirSync(`${path}/pages`);
   fs.writeFileSync(`${path}/pages/1.pages`, 'of a process that was killed');
   const thread = new PageThread(path, 60_000);
-  t.strictSame(fs.readdirSync(`${path}/pages`), []);
-  for (const file of [1, 2]) await perform(thread, { file, position: 0, bytes });
+  t.equal(thread.lastFile, 1);
+  await thread.open();
+  t.equal(Buffer.from(thread.read(1, 5, 7)).toString(), 'process');
+  for (const file of [2, 2 ** 40]) await perform(thread, { file, position: 0, bytes });
   t.equal(thread.state(false), 'done');
-  t.equal(Buffer.from(thread.read(1, 2, 100)).toString(), 'page');
+  t.equal(Buffer.from(thread.read(2 ** 40, 2, 100)).toString(), 'page');
   thread.start({ file: 1, position: 0, bytes: null }, () => undefined);
   t.equal(thread.state(true), 'done');
+  t.strictSame(fs.readdirSync(`${path}/pages`), [`${2 ** 40}.pages`, '2.pages']);
+  await thread.close((file) => file === 2);
   t.strictSame(fs.readdirSync(`${path}/pages`), ['2.pages']);
-  await thread.close();
-  t.strictSame(fs.readdirSync(`${path}/pages`), []);
 });
 
 t.test('an error of the disk reaches the command that waits', async (t) => {
-  const thread = new PageThread(testDir(t), 60_000);
+  const path = testDir(t);
+  const thread = new PageThread(path, 60_000);
   t.teardown(() => thread.close());
   await perform(thread, { file: 1, position: 0, bytes });
-  t.throws(() => thread.read(7, 0, 10), { code: 'LOG_FAILED', message: /ENOENT/ });
+  t.equal(thread.read(8, 0, 10).length, 0, 'a missing file is damage, which a peer can repair');
+  fs.mkdirSync(`${path}/pages/7.pages`);
+  t.throws(() => thread.read(7, 0, 10), { code: 'LOG_FAILED', message: /EISDIR|EPERM/ });
   t.throws(() => thread.read(1, 0, 1), { code: 'LOG_FAILED' });
 });
 

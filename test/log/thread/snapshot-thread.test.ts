@@ -14,7 +14,7 @@ t.test('if a snapshot thread dies, its calls fail, and the next call starts anot
   const path = testDir(t);
   const sent = t.captureFn(MessagePort.prototype.postMessage);
   t.intercept(MessagePort.prototype, 'postMessage', { value: sent });
-  const thread = new SnapshotThread(path, 7, t.fail);
+  const thread = new SnapshotThread(path, 7, (reason) => t.fail(reason));
   const { store } = thread;
   thread.recovered(null);
   const first = await store.create(metaOf(1));
@@ -61,7 +61,7 @@ t.test(
     t.intercept(MessagePort.prototype, 'postMessage', { value: sent });
     const stops = t.captureFn(Worker.prototype.terminate);
     t.intercept(Worker.prototype, 'terminate', { value: stops });
-    const thread = new SnapshotThread(testDir(t), 7, t.fail);
+    const thread = new SnapshotThread(testDir(t), 7, (reason) => t.fail(reason));
     thread.warmUp();
     thread.recovered(null);
     const port = sent.calls.find(({ args }) => args[0]?.kind === 'latest')?.receiver as MessagePort;
@@ -80,7 +80,7 @@ t.test(
   { skip: snapshotProgram === null },
   async (t) => {
     const path = testDir(t);
-    const thread = new SnapshotThread(path, 7, t.fail, 1);
+    const thread = new SnapshotThread(path, 7, (reason) => t.fail(reason), 1);
     thread.recovered(null);
     thread.keepAvailable();
     t.ok(thread.isRunning, 'a process that may not change its directory starts the thread in advance');

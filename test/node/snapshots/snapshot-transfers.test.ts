@@ -6,7 +6,7 @@ import { META, PAUSE_MS, SnapshotRig, settle } from '../support/snapshot-rig.ts'
 
 const MIB = 1 << 20;
 const CHUNK_BYTES = 256 << 10;
-const WINDOW_BYTES = 1 * MIB;
+const WINDOW_BYTES = 4 * MIB;
 
 async function contentOf(rig: SnapshotRig, id: number): Promise<number> {
   const { log } = rig.followers.get(id)!;
@@ -35,19 +35,19 @@ t.test('an interrupted transfer continues where it stopped', async (t) => {
   t.equal(rig.transfers.active, 0);
 });
 
-t.test('a transfer keeps to its maximum rate', async (t) => {
-  const rig = new SnapshotRig([2]);
+t.test('a transfer is as fast as its link, and at most a window ahead of it', async (t) => {
+  const rig = new SnapshotRig([2, 3]);
   await rig.snapshot(8 * MIB);
   rig.transfers.send(2);
   await settle();
-  let most = 0;
-  for (let ms = 1; rig.ended.length === 0 && ms < 1000; ms++) {
-    await rig.run(1);
-    most = Math.max(most, rig.bytesSent - ((64 * MIB) / 1000) * ms);
-  }
-  t.strictSame(rig.ended, [2]);
-  t.ok(rig.runtime.now() >= 90, `8 MiB took ${rig.runtime.now()} ms`);
-  t.ok(most <= 2 * MIB, `${most} bytes ahead of 64 MiB a second`);
+  await rig.run(1);
+  rig.transfers.stop();
+  await rig.run(100);
+  t.ok(rig.bytesSent > WINDOW_BYTES && rig.bytesSent < WINDOW_BYTES + CHUNK_BYTES, `${rig.bytesSent} bytes`);
+  rig.bytesPerMs = Infinity;
+  rig.transfers.send(3);
+  for (let turns = 0; turns < 20; turns++) await settle();
+  t.equal(await contentOf(rig, 3), 8 * MIB, 'no time has passed');
 });
 
 t.test('few transfers run at a time, and the others wait', async (t) => {
@@ -222,15 +222,18 @@ t.test('a partial snapshot is deleted once the log makes it unnecessary', async 
 
 t.test('a former leader sends nothing more', async (t) => {
   const rig = new SnapshotRig([2, 3, 4]);
-  await rig.snapshot(4 * MIB);
+  await rig.snapshot(6 * MIB);
   for (const id of [2, 3, 4]) rig.transfers.send(id);
   await rig.run(3);
   rig.transfers.stop();
+  // What is on its way still arrives.
+  await rig.run(100);
   const sent = rig.bytesSent;
-  await rig.run(200);
+  await rig.run(100);
   rig.transfers.sweep(1000);
   await rig.run(50);
-  t.ok(rig.bytesSent - sent <= 2 * CHUNK_BYTES + 1000, 'but for what was being read');
+  t.equal(rig.bytesSent, sent);
+  t.ok(sent < 2 * (WINDOW_BYTES + CHUNK_BYTES));
   t.equal(rig.transfers.active, 0);
   t.notOk(rig.begun.includes(4));
 });

@@ -1,5 +1,6 @@
 import t from 'tap';
 
+import { Pager } from '../../../lib/bytes/paging/pager.ts';
 import type { SnapshotMeta } from '../../../lib/core/types.ts';
 import { Snapshots, type SnapshotsDeps } from '../../../lib/node/snapshots/snapshots.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
@@ -42,6 +43,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
   };
   const core = {
     term: 3,
+    config,
     prevIndex: 0,
     commitIndex,
     durableIndex: 130,
@@ -55,7 +57,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
     core,
     log: { snapshots, compact: (through: number) => compacted.push(through), stats: { segments: 1 } },
     state: {
-      pager: { status: { cacheBytes: 0, liveBytes: 0 } },
+      pager: new Pager(),
       snapshot: () => ({ chunks: () => [new Uint8Array(8)], release: () => undefined }),
     },
     applier: { applied: OWN.index, appliedBytes: 1 << 20 },
@@ -66,6 +68,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
       electionTimeoutMs: 1000,
       snapshotLogBytes: 64,
     },
+    connected: new Set(),
     transfers: { pinned: Infinity },
     wake: () => undefined,
     failed: (error: Error) => {

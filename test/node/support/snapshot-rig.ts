@@ -86,6 +86,9 @@ interface Follower {
   up: boolean;
   /** Frames to it are on their way forever. */
   stuck: boolean;
+  /** Until when its link carries what has been sent, and how often the link has lost that. */
+  busyUntilMs: number;
+  breaks: number;
 }
 
 /** A leader's transfers and the receivers of its followers, with nothing between them but links that can break. */
@@ -101,6 +104,8 @@ export class SnapshotRig {
   /** Connections that were given up for new ones. */
   readonly renewed: [peer: number, lane: Lane][] = [];
   bytesSent = 0;
+  /** The speed of each link from the leader. */
+  bytesPerMs: number = (64 << 20) / 1000;
   /** What a follower waits for before it says that it has installed a snapshot. */
   install: () => Promise<boolean> = () => Promise.resolve(true);
 
@@ -111,7 +116,16 @@ export class SnapshotRig {
       const core = { term: 3, commitIndex: 0, snapshotTraffic: () => undefined };
       const parts = { core, log, transport: this.#transport(id) } as unknown as ReceivingDeps;
       const receiver = new SnapshotReceiver(parts, () => this.install());
-      this.followers.set(id, { core, disk, log, receiver, up: true, stuck: false });
+      this.followers.set(id, {
+        core,
+        disk,
+        log,
+        receiver,
+        up: true,
+        stuck: false,
+        busyUntilMs: 0,
+        breaks: 0,
+      });
       this.offsets.set(id, []);
     }
     this.transfers = new SnapshotTransfers({
@@ -135,7 +149,8 @@ export class SnapshotRig {
 
   /** Breaks the connection to a follower, or mends it. */
   link(id: number, up: boolean): void {
-    this.followers.get(id)!.up = up;
+    const follower = this.followers.get(id)!;
+    Object.assign(follower, { up, busyUntilMs: 0, breaks: follower.breaks + 1 });
     if (up) this.transfers.announce(id);
   }
 
@@ -154,7 +169,17 @@ export class SnapshotRig {
         const follower = this.followers.get(other)!;
         if (!follower.up) return false;
         const frame = Buffer.concat(parts);
-        if (!follower.stuck) setImmediate(() => this.#deliver(other, self === LEADER, lane, frame));
+        if (follower.stuck) return true;
+        const deliver = (): void => this.#deliver(other, self === LEADER, lane, frame);
+        if (self !== LEADER || this.bytesPerMs === Infinity) setImmediate(deliver);
+        else {
+          const nowMs = this.runtime.now();
+          follower.busyUntilMs = Math.max(follower.busyUntilMs, nowMs) + frame.length / this.bytesPerMs;
+          const { breaks } = follower;
+          this.runtime.timer(follower.busyUntilMs - nowMs, () => {
+            if (follower.breaks === breaks && !follower.stuck) deliver();
+          });
+        }
         return true;
       },
       flush: () => undefined,

@@ -178,6 +178,18 @@ export class SlabStack implements Named, Tracked, SlabHolder {
     this.size += count;
   }
 
+  /** Gives this empty stack the content of a capture, whose slabs are in its pool. Returns false if they do not fit it. */
+  adopt({ size, bytes, slabs }: Pick<StackCapture, 'size' | 'bytes' | 'slabs'>): boolean {
+    if (slabs.length === 0) return size === 0 && bytes === 0;
+    const beneath = slabs.slice(0, -1);
+    this.size = size;
+    this.bytes = bytes;
+    this.#beneath = beneath.length > 0 ? beneath : null;
+    this.#setTop(slabs.at(-1)!);
+    this.#used = beneath.reduce((rest, slab) => rest - this.#pool.bytes(slab), bytes);
+    return this.#used > 0 && this.#used <= this.#room;
+  }
+
   /** Returns the current content, together with the stack's name. Later changes do not affect it. */
   capture(name: Uint8Array): StackCapture {
     if (this.bytes > this.#sharedTo) this.#sharedTo = this.bytes;

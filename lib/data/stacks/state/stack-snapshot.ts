@@ -1,9 +1,10 @@
 import { isUtf8 } from 'node:buffer';
-import { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { ByteWriter, readU32 } from '../../../../protocol/byte-writer.ts';
 import { Limits } from '../../../../protocol/constants.ts';
 import { MAX_STACK_NAME_BYTES } from '../operations.ts';
 import { ChunkReader, damaged } from '../../../bytes/chunk-reader.ts';
 import type { Pager } from '../../../bytes/paging/pager.ts';
+import { readSlabTable, type SlabTable } from '../../../bytes/paging/slab-table.ts';
 import { type SlabStack, type StackCapture, trailerBytes, writeTrailer } from './slab-stack.ts';
 import type { LiveView } from '../../../machine/shared/live-views.ts';
 import { msgpackEnd, TRUNCATED } from '../../../bytes/msgpack-in-place.ts';
@@ -18,8 +19,11 @@ import type { SnapshotView } from '../../../machine/state-machine.ts';
  * ```
  * The stream has the format described in slab-stack.ts, without the division into slabs. Stacks are in the order of
  * their ids, but those that changed while the snapshot was being written come last.
+ *
+ * A snapshot by reference has the pool's table after `nextId`, and `| slabs u32 | slab u32 … |` in place of each stream.
  */
 const FORMAT = 1;
+const FORMAT_BY_REFERENCE = 2;
 const CHUNK_BYTES = 256 * 1024;
 const STACK_HEADER_BYTES = 28;
 
@@ -27,20 +31,34 @@ export class StackSnapshot implements SnapshotView {
   readonly #view: LiveView<SlabStack, StackCapture>;
   readonly #table: StackTable;
   readonly #nextId: number;
+  readonly #slabs: SlabTable | null;
 
   constructor(table: StackTable) {
     this.#table = table;
     this.#nextId = table.nextId;
     this.#view = table.view();
+    this.#slabs = table.pool.capture();
   }
 
   *chunks(): Generator<Uint8Array, void, undefined> {
     const out = new ByteWriter(CHUNK_BYTES);
-    out.u32(FORMAT).u64(this.#view.count).u64(this.#nextId);
+    out
+      .u32(this.#slabs === null ? FORMAT : FORMAT_BY_REFERENCE)
+      .u64(this.#view.count)
+      .u64(this.#nextId);
+    if (this.#slabs !== null) {
+      yield* this.#flush(out);
+      yield* this.#slabs.chunks();
+    }
     for (const stack of this.#view.read()) {
       const { name } = stack;
       if (out.position + STACK_HEADER_BYTES + name.length > CHUNK_BYTES) yield* this.#flush(out);
       out.u64(stack.id).u64(stack.size).u64(stack.bytes).u32(name.length).bytes(name);
+      if (this.#slabs !== null) {
+        out.u32(stack.slabs.length);
+        for (const slab of stack.slabs) out.u32(slab);
+        continue;
+      }
       for (const piece of this.#table.streamOf(stack)) {
         // Copy before yielding: the slab may be evicted while the reader waits for the disk.
         out.bytes(piece);
@@ -69,12 +87,15 @@ export async function readStacks(
   const reader = new ChunkReader(chunks);
   try {
     const format = await reader.u32();
-    if (format !== FORMAT) throw damaged(`format ${format} of the stacks is unknown`);
+    if (format !== FORMAT && format !== FORMAT_BY_REFERENCE)
+      throw damaged(`format ${format} of the stacks is unknown`);
     const count = await reader.u64();
     const nextId = await reader.u64();
     const table = new StackTable();
     table.pool.pageTo(pager);
-    for (let i = 0; i < count; i++) await readStack(reader, table, nextId);
+    const isByReference = format === FORMAT_BY_REFERENCE;
+    if (isByReference) await readSlabTable(reader, table.pool);
+    for (let i = 0; i < count; i++) await readStack(reader, table, nextId, isByReference);
     if (!(await reader.atEnd())) throw damaged('bytes after the last stack');
     table.finishRestore(nextId);
     return table;
@@ -83,7 +104,12 @@ export async function readStacks(
   }
 }
 
-async function readStack(reader: ChunkReader, table: StackTable, nextId: number): Promise<void> {
+async function readStack(
+  reader: ChunkReader,
+  table: StackTable,
+  nextId: number,
+  isByReference: boolean,
+): Promise<void> {
   const id = await reader.u64();
   const size = await reader.u64();
   const bytes = await reader.u64();
@@ -98,9 +124,17 @@ async function readStack(reader: ChunkReader, table: StackTable, nextId: number)
   if (table.find(reader.buffer, nameStart, reader.at) !== undefined)
     throw damaged('two stacks have the same name');
   const stack = table.create(reader.buffer, nameStart, reader.at, id);
-  await readItems(reader, stack, bytes);
+  if (!isByReference) await readItems(reader, stack, bytes);
+  else if (!stack.adopt({ size, bytes, slabs: await readSlabs(reader) }))
+    throw damaged('the slabs of a stack do not fit its length');
   if (stack.size !== size) throw damaged('the size of a stack is wrong');
   table.bytes += bytes;
+}
+
+async function readSlabs(reader: ChunkReader): Promise<number[]> {
+  const count = await reader.u32();
+  await reader.fill(4 * count);
+  return Array.from({ length: count }, () => readU32(reader.buffer, (reader.at += 4) - 4));
 }
 
 async function readItems(reader: ChunkReader, stack: SlabStack, bytes: number): Promise<void> {

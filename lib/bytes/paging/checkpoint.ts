@@ -1,0 +1,91 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { PageFile, PageFiles } from './page-files.ts';
+import type { NamedPageFile } from './page-record.ts';
+import type { Pager } from './pager.ts';
+
+/** Makes a file durable up to its `bytes`, and reads it back from `from` on. Rejects if either fails. */
+export type SyncPages = (file: NamedPageFile, from: number) => Promise<void>;
+
+/**
+ * The page files of one snapshot by reference, while it is being written. Its tables name files as they go, which pins
+ * them: an address in the snapshot stays valid even if the slab is changed, moved or freed a moment later.
+ */
+export class Checkpoint {
+  /** Size of the slabs that had to be written for this snapshot. */
+  savedBytes = 0;
+  readonly files: PageFiles;
+  readonly #pager: Pager;
+  readonly #sync: SyncPages;
+  /** With the function that unpins each. */
+  readonly #named = new Map<PageFile, () => void>();
+
+  constructor(pager: Pager, files: PageFiles, sync: SyncPages) {
+    this.#pager = pager;
+    this.files = files;
+    this.#sync = sync;
+  }
+
+  /** Calls `open`. The views that it opens of the pager's pools refer to page files, instead of listing their content. */
+  capture<T>(open: () => T): T {
+    this.#pager.capturing = this;
+    try {
+      return open();
+    } finally {
+      this.#pager.capturing = null;
+    }
+  }
+
+  name(file: PageFile): void {
+    if (!this.#named.has(file)) this.#named.set(file, this.#pager.pin([file.number]));
+  }
+
+  /**
+   * Waits until the blocks that are full have been written, and syncs them. Call it between two chunks of the snapshot:
+   * one large sync at the end would make the log's own wait.
+   */
+  async catchUp(): Promise<void> {
+    const { blockBytes } = this.files.sizes;
+    const { writtenBytes, queuedBytes } = this.files;
+    // Eviction may never let the queue become empty.
+    await this.#pager.until(
+      () => this.files.queuedBytes === 0 || this.files.writtenBytes >= writtenBytes + queuedBytes,
+    );
+    for (const file of this.#named.keys())
+      if (file.writtenBytes - file.syncedBytes >= blockBytes / 2) await this.#syncTo(file, file.writtenBytes);
+  }
+
+  /** Makes all records durable that the tables have named, and resolves to their files. */
+  async finish(): Promise<NamedPageFile[]> {
+    const ends = Array.from(this.#named.keys(), (file) => ({ file, bytes: file.bytes }));
+    this.#pager.flush();
+    await this.#pager.until(() => ends.every(({ file, bytes }) => file.writtenBytes >= bytes));
+    for (const { file, bytes } of ends) if (file.syncedBytes < bytes) await this.#syncTo(file, bytes);
+    for (const { file } of ends) if (file.isDamaged) throw damagedFile(file);
+    return ends.map(({ file, bytes }) => named(file, bytes));
+  }
+
+  /** Unpins the files. Idempotent. */
+  release(): void {
+    for (const unpin of this.#named.values()) unpin();
+  }
+
+  async #syncTo(file: PageFile, bytes: number): Promise<void> {
+    try {
+      if (!file.isDamaged) await this.#sync(named(file, bytes), file.syncedBytes);
+    } catch (cause) {
+      // A second sync may report success for data that the kernel has dropped. So the records must move to another file.
+      this.files.markDamaged(file);
+      throw cause;
+    }
+    if (file.isDamaged) throw damagedFile(file);
+    file.syncedBytes = bytes;
+  }
+}
+
+function named({ number, slot, seed }: PageFile, bytes: number): NamedPageFile {
+  return { number, slot, seed, bytes };
+}
+
+function damagedFile({ number }: PageFile): CordwoodError {
+  return new CordwoodError('SNAPSHOT_DAMAGED', `page file ${number} was found damaged meanwhile`);
+}

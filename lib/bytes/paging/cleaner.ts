@@ -1,0 +1,63 @@
+import { FileScan, type RecordVisitor } from './file-scan.ts';
+import type { PageFile, PageFiles } from './page-files.ts';
+import type { PagedPool } from './pager.ts';
+
+/** The share of the data from which garbage is cleaned, and the same on a disk that is nearly full. */
+const GARBAGE_SHARE = 1 / 2;
+const GARBAGE_SHARE_WHEN_LOW = 1 / 10;
+/** Files grow with the data, so this many are small. Each start adds one, and without merging they would use up the slots. */
+const SMALL_FILES = 64;
+
+/** What the cleaner knows about the disk and the cache. */
+export interface CleaningRoom {
+  readonly space: 'ample' | 'low' | 'full';
+  readonly freeBytes: number;
+  readonly unsavedBytes: number;
+}
+
+/** Empties the files that hold most garbage. It changes only the pools' tables, and knows nothing of trees or stacks. */
+export class Cleaner {
+  readonly #files: PageFiles;
+  readonly #visitor: RecordVisitor<PagedPool>;
+  #scan: FileScan | null = null;
+
+  constructor(files: PageFiles, ownerOf: RecordVisitor<PagedPool>['ownerOf']) {
+    this.#files = files;
+    this.#visitor = { ownerOf, visit: (pool, slab, bytes) => pool.leaveFile(slab, bytes) };
+  }
+
+  /** Cleans one block, if there is reason to. Returns how many bytes it has looked at. */
+  step(room: CleaningRoom): number {
+    if (this.#scan?.isOver !== false) {
+      const file = this.#choose(room);
+      this.#scan = file && new FileScan(this.#files, file);
+    }
+    const scan = this.#scan;
+    if (scan === null) return 0;
+    const bytes = scan.step(this.#visitor);
+    // A damaged header has hidden a record that is in use.
+    if (scan.isOver && scan.file.liveBytes > 0) this.#files.markDamaged(scan.file);
+    return bytes;
+  }
+
+  #choose({ space, freeBytes, unsavedBytes }: CleaningRoom): PageFile | null {
+    const files = this.#files;
+    const { bytes, retainedBytes, liveBytes, maxFileBytes } = files;
+    const share = space === 'ample' ? GARBAGE_SHARE : GARBAGE_SHARE_WHEN_LOW;
+    const garbageBytes = bytes - retainedBytes - liveBytes;
+    const hasGarbage = garbageBytes > share * (liveBytes + unsavedBytes) + 2 * files.sizes.minFileBytes;
+    const isScattered = files.byNumber.size > SMALL_FILES + (4 * bytes) / maxFileBytes;
+    if (!hasGarbage && !isScattered) return null;
+    // A file that a snapshot names is freed only by the next one, which needs room, too.
+    const roomBytes = (freeBytes - unsavedBytes) / 2;
+    let best: PageFile | null = null;
+    let lowest = hasGarbage ? 1 / (1 + share) : 1 / 4;
+    for (const file of files.byNumber.values()) {
+      if (file.use !== 'live' || file.isDamaged || !files.isComplete(file) || file.liveBytes > roomBytes)
+        continue;
+      const fill = file.liveBytes / (hasGarbage ? file.bytes : maxFileBytes);
+      if (fill < lowest) [best, lowest] = [file, fill];
+    }
+    return best;
+  }
+}

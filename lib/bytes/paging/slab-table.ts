@@ -1,0 +1,125 @@
+import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { type ChunkReader, damaged } from '../chunk-reader.ts';
+import type { SlabPool } from '../slab-pool.ts';
+import type { Checkpoint } from './checkpoint.ts';
+import type { PageFile } from './page-files.ts';
+import { addressOf, positionOf, recordBytes, slotOf, UNIT_BYTES } from './page-record.ts';
+import { type Slab, SLAB_BYTES, UNUSED_NUMBER } from './slab-sizes.ts';
+
+/**
+ * The table of a pool in a snapshot by reference. It lists all numbers from 0 on, in runs of slabs that have one size and
+ * follow each other in one file:
+ * ```
+ * | pool u32 | numbers u32 | run … |
+ * run: | sizeClass u8 | count u8 | address of the first u32 |       sizeClass 255: these numbers are not in use
+ * ```
+ */
+const RUN_BYTES = 6;
+const MAX_RUN = 255;
+/** A step ends after so many slabs, or after half a block has been saved. Either takes a fraction of a millisecond. */
+const STEP_SLABS = 16_384;
+const STEP_BLOCKS = 1 / 2;
+/** An empty chunk lets the writer of a snapshot wait for the disk. */
+const PAUSE = new Uint8Array(0);
+
+/** The slabs of a pool that one view refers to. The view must stay open while this is read. */
+export class SlabTable {
+  readonly #pool: SlabPool;
+  readonly #checkpoint: Checkpoint;
+  readonly #sizeClasses: Uint8Array;
+
+  /** @internal Use `SlabPool.capture`. */
+  constructor(pool: SlabPool, checkpoint: Checkpoint, sizeClasses: Uint8Array) {
+    this.#pool = pool;
+    this.#checkpoint = checkpoint;
+    this.#sizeClasses = sizeClasses;
+  }
+
+  has(slab: Slab): boolean {
+    return (this.#sizeClasses[slab] ?? UNUSED_NUMBER) !== UNUSED_NUMBER;
+  }
+
+  /** Leaves out a slab that the snapshot does not need. */
+  omit(slab: Slab): void {
+    this.#sizeClasses[slab] = UNUSED_NUMBER;
+  }
+
+  /** Yields the table, and meanwhile writes the slabs that have no copy on disk. Each chunk is valid until the next. */
+  *chunks(): Generator<Uint8Array, void, undefined> {
+    const out = new ByteWriter(256).u32(this.#pool.number).u32(this.#sizeClasses.length);
+    let slab = 0;
+    do {
+      slab = this.#writeRuns(out, slab);
+      yield out.buffer.subarray(0, out.position);
+      yield PAUSE;
+      out.clear();
+    } while (slab < this.#sizeClasses.length);
+  }
+
+  /** Takes one step from `slab` on. Returns the slab with which the next one begins. */
+  #writeRuns(out: ByteWriter, slab: Slab): Slab {
+    const pool = this.#pool;
+    const checkpoint = this.#checkpoint;
+    const { files } = checkpoint;
+    const sizeClasses = this.#sizeClasses;
+    const end = Math.min(sizeClasses.length, slab + STEP_SLABS);
+    const untilBytes = checkpoint.savedBytes + STEP_BLOCKS * files.sizes.blockBytes;
+    let runClass = -1;
+    let runCount = 0;
+    let next = 0;
+    let runFile: PageFile | null = null;
+    for (; slab < end && checkpoint.savedBytes < untilBytes; slab++) {
+      const sizeClass = sizeClasses[slab]!;
+      const bytes = sizeClass === UNUSED_NUMBER ? 0 : SLAB_BYTES[sizeClass]!;
+      const address = bytes === 0 ? 0 : pool.save(slab, bytes, checkpoint);
+      const file = bytes === 0 ? null : files.fileOf(address);
+      if (sizeClass === runClass && address === next && file === runFile && runCount < MAX_RUN)
+        out.buffer[out.position - RUN_BYTES + 1] = ++runCount;
+      else {
+        out
+          .u8((runClass = sizeClass))
+          .u8((runCount = 1))
+          .u32(address);
+        if (file !== null && file !== runFile) checkpoint.name(file);
+        runFile = file;
+      }
+      next = bytes === 0 ? 0 : address + recordBytes(bytes) / UNIT_BYTES;
+    }
+    return slab;
+  }
+}
+
+/** Reads the output of `SlabTable` into an empty pool. No slab is loaded. Rejects with `SNAPSHOT_DAMAGED`. */
+export async function readSlabTable(reader: ChunkReader, pool: SlabPool): Promise<void> {
+  const loading = pool.pager?.loading ?? null;
+  if (loading === null) throw withoutFiles();
+  const number = await reader.u32();
+  const count = await reader.u32();
+  pool.beginTable(number, count);
+  for (let done = 0; done < count;) {
+    await reader.fill(RUN_BYTES);
+    const { buffer } = reader;
+    for (; done < count && reader.available >= RUN_BYTES; reader.at += RUN_BYTES) {
+      const sizeClass = buffer[reader.at]!;
+      const length = buffer[reader.at + 1]!;
+      if ((done += length) > count) throw damaged('a table has more slabs than it says');
+      if (sizeClass === UNUSED_NUMBER) {
+        pool.addUnused(length);
+        continue;
+      }
+      const address = readU32(buffer, reader.at + 2);
+      const file = loading.get(slotOf(address));
+      const end = positionOf(address) + length * recordBytes(SLAB_BYTES[sizeClass] ?? Infinity);
+      if (file === undefined || end > file.bytes) throw damaged('a slab is in none of its page files');
+      pool.addRun(sizeClass, length, addressOf(file.slot, positionOf(address)));
+    }
+  }
+}
+
+function withoutFiles(): CordwoodError {
+  const message =
+    'This snapshot refers to page files, and the machine has no access to them. A machine that wraps another must pass ' +
+    'on its `pools`, and call `restore` on that same machine.';
+  return new CordwoodError('MACHINE_FAILED', message);
+}

@@ -1,0 +1,224 @@
+import { ByteWriter, readU32, readU64 } from '../../../protocol/byte-writer.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { MAX_FILE_BYTES, type NamedPageFile, RecordChecker, SLOTS } from '../../bytes/paging/page-record.ts';
+import { PAGE_DIRECTORY } from '../directory-layout.ts';
+import { type Disk, readFully, sizeOfFile, withFile, writeFully } from '../disk/disk.ts';
+import { isLoss, pageFilePath } from './page-directory.ts';
+
+/*
+ * The page files that a snapshot names, as the threads and tools see them that have no pager. They know nothing of
+ * tables, and verify all records, including those that are not in use.
+ */
+
+/** An entry of a list: `| number u64 | slot u32 | seed u32 | bytes u32 |`. */
+const ENTRY_BYTES = 20;
+export const MAX_PAGE_LIST_BYTES: number = ENTRY_BYTES * SLOTS;
+const PIECE_BYTES = 256 << 10;
+/** A file is synced each time this much has been written. The log's next sync would wait for a larger amount. */
+export const SYNC_BYTES: number = 4 << 20;
+
+export function encodePageList(files: readonly NamedPageFile[]): Uint8Array {
+  const out = new ByteWriter(64);
+  for (const { number, slot, seed, bytes } of files) out.u64(number).u32(slot).u32(seed).u32(bytes);
+  return out.take();
+}
+
+/** Returns null if this is no such list. */
+export function decodePageList(list: Uint8Array): NamedPageFile[] | null {
+  if (list.length % ENTRY_BYTES !== 0 || list.length > MAX_PAGE_LIST_BYTES) return null;
+  const files = Array.from({ length: list.length / ENTRY_BYTES }, (_, i) => {
+    const at = i * ENTRY_BYTES;
+    const [slot, seed, bytes] = [readU32(list, at + 8), readU32(list, at + 12), readU32(list, at + 16)];
+    return { number: readU64(list, at), slot, seed, bytes };
+  });
+  return files.every(({ slot, bytes }) => slot < SLOTS && bytes > 0 && bytes <= MAX_FILE_BYTES)
+    ? files
+    : null;
+}
+
+export function pageBytesOf({ pages = [] }: { readonly pages?: readonly NamedPageFile[] }): number {
+  return pages.reduce((sum, { bytes }) => sum + bytes, 0);
+}
+
+/** Throws `SNAPSHOT_DAMAGED` if a file is missing or too short. Reads none of them. */
+export function checkPageSizes(disk: Disk, dataPath: string, files: readonly NamedPageFile[]): void {
+  for (const file of files) {
+    const path = pageFilePath(dataPath, file.number);
+    if (!disk.exists(path) || sizeOfFile(disk, path) < file.bytes)
+      throw new CordwoodError('SNAPSHOT_DAMAGED', `${path} is missing or cut short`);
+  }
+}
+
+/** Reads one page file from a record on, and verifies what it reads. */
+export class PageFileReader {
+  readonly path: string;
+  readonly file: NamedPageFile;
+  readonly #disk: Disk;
+  readonly #checker: RecordChecker;
+  readonly #bypassCache: boolean;
+  #fd: number | null = null;
+
+  /** `bypassCache`: as for `SnapshotFileReader`. */
+  constructor(disk: Disk, dataPath: string, file: NamedPageFile, from = 0, bypassCache = true) {
+    this.#disk = disk;
+    this.file = file;
+    this.path = pageFilePath(dataPath, file.number);
+    this.#checker = new RecordChecker(file, from);
+    this.#bypassCache = bypassCache;
+  }
+
+  get position(): number {
+    return this.#checker.position;
+  }
+
+  /**
+   * Fills `into`, or less of it at the end of the file, and returns that part. A record is verified with its last byte.
+   *
+   * @throws CordwoodError `SNAPSHOT_DAMAGED`
+   */
+  next(into: Uint8Array): Uint8Array {
+    const disk = this.#disk;
+    const piece = into.subarray(0, this.file.bytes - this.position);
+    let length = -1;
+    try {
+      this.#fd ??= this.#bypassCache ? disk.openDirect(this.path, 'read') : disk.open(this.path, 'read');
+      length = readFully(disk, this.#fd, piece, 0, piece.length, this.position);
+    } catch (error) {
+      if (!isLoss(error)) throw error;
+    }
+    if (length === piece.length && this.#checker.add(piece)) return piece;
+    const what = length === piece.length ? 'does not verify' : 'cannot be read';
+    throw new CordwoodError(
+      'SNAPSHOT_DAMAGED',
+      `${this.path}: the record at ${this.#checker.recordAt} ${what}`,
+    );
+  }
+
+  /** Verifies the file up to `end`. Yields the size of each piece. */
+  *pieces(end: number = this.file.bytes): Generator<number, void, undefined> {
+    while (this.position < end)
+      yield this.next((scratch ??= new Uint8Array(PIECE_BYTES)).subarray(0, end - this.position)).length;
+  }
+
+  skipTo(end: number): void {
+    const pieces = this.pieces(end);
+    while (pieces.next().done !== true);
+  }
+
+  close(): void {
+    if (this.#fd !== null) this.#disk.close(this.#fd);
+    this.#fd = null;
+  }
+}
+
+let scratch: Uint8Array | null = null;
+
+/** Reads a file from the record at `from` to its end. Throws `SNAPSHOT_DAMAGED`. */
+export function verifyPageFile(disk: Disk, dataPath: string, file: NamedPageFile, from = 0): void {
+  const reader = new PageFileReader(disk, dataPath, file, from);
+  try {
+    reader.skipTo(file.bytes);
+  } finally {
+    reader.close();
+  }
+}
+
+/** See `SyncPages`. */
+export function syncPageFile(disk: Disk, dataPath: string, file: NamedPageFile, from: number): void {
+  withFile(disk, disk.open(pageFilePath(dataPath, file.number), 'write'), (fd) => disk.datasync(fd));
+  verifyPageFile(disk, dataPath, file, from);
+}
+
+/** Reads a snapshot's page files as one run of bytes, for another node or directory. It is quickest from start to end. */
+export class PageStreamReader {
+  readonly #disk: Disk;
+  readonly #dataPath: string;
+  readonly #files: readonly NamedPageFile[];
+  #reader: PageFileReader | null = null;
+
+  constructor(disk: Disk, dataPath: string, files: readonly NamedPageFile[]) {
+    this.#disk = disk;
+    this.#dataPath = dataPath;
+    this.#files = files;
+  }
+
+  /** Returns up to `maxBytes`, but none of the next file. The caller owns them. Throws `SNAPSHOT_DAMAGED`. */
+  read(offset: number, maxBytes: number): Uint8Array {
+    const place = placeOf(this.#files, offset);
+    if (place === null) return new Uint8Array(0);
+    const { file, position } = place;
+    if (this.#reader?.file !== file || this.#reader.position > position) {
+      this.close();
+      this.#reader = new PageFileReader(this.#disk, this.#dataPath, file, 0, false);
+    }
+    this.#reader.skipTo(position);
+    return this.#reader.next(new Uint8Array(Math.min(maxBytes, file.bytes - position)));
+  }
+
+  close(): void {
+    this.#reader?.close();
+    this.#reader = null;
+  }
+}
+
+/** Writes that run of bytes to new files. Each is synced and read back when it is complete. */
+export class PageStreamWriter {
+  readonly #disk: Disk;
+  readonly #dataPath: string;
+  readonly #files: readonly NamedPageFile[];
+  /** The file that is being written, and how far. */
+  #index = 0;
+  #fd: number | null = null;
+  #position = 0;
+  #syncedTo = 0;
+
+  constructor(disk: Disk, dataPath: string, files: readonly NamedPageFile[]) {
+    this.#disk = disk;
+    this.#dataPath = dataPath;
+    this.#files = files;
+  }
+
+  get isComplete(): boolean {
+    return this.#index === this.#files.length;
+  }
+
+  write(bytes: Uint8Array): void {
+    const disk = this.#disk;
+    while (bytes.length > 0) {
+      const file = this.#files[this.#index];
+      if (file === undefined) throw new RangeError('more bytes than the page files have');
+      if (this.#fd === null) {
+        disk.mkdir(`${this.#dataPath}/${PAGE_DIRECTORY}`);
+        this.#fd = disk.openDirect(pageFilePath(this.#dataPath, file.number), 'create');
+      }
+      const piece = bytes.subarray(0, file.bytes - this.#position);
+      bytes = bytes.subarray(piece.length);
+      this.#position += writeFully(disk, this.#fd, [piece], this.#position);
+      if (this.#position < file.bytes && this.#position - this.#syncedTo < SYNC_BYTES) continue;
+      disk.datasync(this.#fd);
+      this.#syncedTo = this.#position;
+      if (this.#position < file.bytes) continue;
+      this.close();
+      verifyPageFile(disk, this.#dataPath, file);
+      this.#index++;
+      this.#position = this.#syncedTo = 0;
+    }
+  }
+
+  close(): void {
+    if (this.#fd !== null) this.#disk.close(this.#fd);
+    this.#fd = null;
+  }
+}
+
+/** Returns the file that has `offset` of the run, and the position there; null after the last. */
+export function placeOf(
+  files: readonly NamedPageFile[],
+  offset: number,
+): { readonly file: NamedPageFile; readonly position: number } | null {
+  for (const file of files) {
+    if (offset < file.bytes) return { file, position: offset };
+    offset -= file.bytes;
+  }
+  return null;
+}

@@ -1,0 +1,122 @@
+import type { StoredSnapshot } from '../../log/log-store.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { Applier } from '../loop/applier.ts';
+
+/**
+ * A snapshot writes some data again: all of it, or by reference its tables and the pages that have changed. Because it is
+ * taken only when the log has grown to a multiple of that, it adds a bounded share to what is written.
+ */
+const SNAPSHOT_RATIO = 2;
+/** However full the disk is, no snapshot is taken before the log has grown by this much. */
+const MIN_LOG_BYTES = 1 << 20;
+/** Replicas apply the same entries, so without a spread all of them would write their snapshots at the same moment. */
+const SPREAD = 0.5;
+/**
+ * A start must repeat the work since the last snapshot, and a short log can hold minutes of it if commands wait for the
+ * disk. So a snapshot by reference is also due after this many reads, or one for each KiB of its tables, or this much time.
+ */
+const REPLAY_READS = 30_000;
+const TABLE_BYTES_PER_READ = 1024;
+const REPLAY_MS = 2_500;
+/** Page files that only the last snapshot needs are worth a new one from these shares of `snapshotLogBytes` and the data. */
+const FREED_LOG_SHARE = 1 / 8;
+const FREED_DATA_SHARE = 1 / 4;
+
+export interface ScheduleDeps extends Pick<CommonDeps, 'log' | 'state' | 'options'> {
+  readonly applier: Pick<Applier, 'appliedBytes' | 'busyMs' | 'reads'>;
+  readonly space: Pick<SpaceGuard, 'known' | 'freeBytes'>;
+}
+
+/** Says when a snapshot is worth its cost. */
+export class SnapshotSchedule {
+  readonly #deps: ScheduleDeps;
+  /** The applier's totals, and the size of the data, when the last snapshot was begun. */
+  #last = { appliedBytes: 0, busyMs: 0, reads: 0, slabBytes: 0, wasByReference: false };
+  /** By how much the data had grown then, and how much that snapshot had to save besides. */
+  #grownBytes = 0;
+  #rewrittenBytes = 0;
+  #spread: number;
+  /** What `freedBytes` has found, and for which snapshot and retained files. */
+  #freed: { latest: StoredSnapshot | null; retainedBytes: number; bytes: number } | null = null;
+
+  constructor(deps: ScheduleDeps) {
+    this.#deps = deps;
+    this.#spread = this.#drawSpread();
+    this.#last.slabBytes = deps.state.pager.slabBytes;
+  }
+
+  /** How far the log may grow: into half of the free space. The other half is for the snapshot that makes it shorter. */
+  get roomForLog(): number {
+    const { freeBytes, known } = this.#deps.space;
+    return known ? Math.max(MIN_LOG_BYTES, freeBytes / 2) : Infinity;
+  }
+
+  /** Whether the log has grown enough since the last snapshot was begun. */
+  get isGrown(): boolean {
+    const { applier, options, log } = this.#deps;
+    const againBytes = (log.snapshots.latest?.sizeBytes ?? 0) + this.#rewrittenBytes;
+    const due = Math.min(Math.max(options.snapshotLogBytes, SNAPSHOT_RATIO * againBytes), this.roomForLog);
+    return applier.appliedBytes - this.#last.appliedBytes >= due * this.#spread;
+  }
+
+  /** Whether a start would take long, although the log may be short. */
+  get isStartSlow(): boolean {
+    const { applier, log, state } = this.#deps;
+    if (!state.pager.isBeyondCache || !state.savesByReference) return false;
+    const { latest } = log.snapshots;
+    const last = this.#last;
+    // As after a restore or an upgrade, the start would read all data and write it to page files.
+    if (latest !== null && latest.pages === undefined && !last.wasByReference) return true;
+    const dueReads = Math.max(REPLAY_READS, (latest?.sizeBytes ?? 0) / TABLE_BYTES_PER_READ);
+    const share = Math.max(
+      (applier.reads - last.reads) / dueReads,
+      (applier.busyMs - last.busyMs) / REPLAY_MS,
+    );
+    return share >= this.#spread;
+  }
+
+  /** Size of the page files that the next snapshot would free. */
+  get freedBytes(): number {
+    const { latest } = this.#deps.log.snapshots;
+    if (latest?.pages === undefined) return 0;
+    const { pager } = this.#deps.state;
+    const { retainedBytes } = pager;
+    if (this.#freed?.latest !== latest || this.#freed.retainedBytes !== retainedBytes)
+      this.#freed = { latest, retainedBytes, bytes: pager.unusedBytesOf(latest.pages) };
+    return this.#freed.bytes;
+  }
+
+  /** Whether that is much more than it would write. Removals add little to the log, and the cleaner nothing. */
+  get freesMuch(): boolean {
+    if (this.freedBytes === 0) return false;
+    const { log, options, state } = this.#deps;
+    const { slabBytes, unsavedBytes } = state.pager;
+    const muchBytes = Math.max(FREED_LOG_SHARE * options.snapshotLogBytes, FREED_DATA_SHARE * slabBytes);
+    const costBytes = SNAPSHOT_RATIO * (unsavedBytes + log.snapshots.latest!.sizeBytes);
+    if (this.freedBytes < Math.min(muchBytes + costBytes, this.roomForLog)) return false;
+    // The files of a leader's snapshot look unused until it has been installed.
+    const before = this.freedBytes;
+    this.#freed = null;
+    return this.freedBytes >= before;
+  }
+
+  /** Called when a snapshot is begun. If it fails, it must not be repeated in every turn. */
+  begun(): void {
+    const { applier, state } = this.#deps;
+    const { appliedBytes, busyMs, reads } = applier;
+    const { slabBytes } = state.pager;
+    this.#grownBytes = Math.max(0, slabBytes - this.#last.slabBytes);
+    this.#last = { appliedBytes, busyMs, reads, slabBytes, wasByReference: state.savesByReference };
+    this.#spread = this.#drawSpread();
+  }
+
+  /** Called when it is complete, with the size of the slabs that it has written to page files. */
+  written(savedBytes: number): void {
+    this.#rewrittenBytes = Math.max(0, savedBytes - this.#grownBytes);
+  }
+
+  #drawSpread(): number {
+    return 1 + (SPREAD * this.#deps.options.runtime.random()) / 2 ** 32;
+  }
+}
