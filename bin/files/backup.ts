@@ -18,6 +18,7 @@ import { isoTime, printLine } from '../../lib/command-line/print.ts';
 import { renameWhenUnshared } from '../../lib/log/disk/sharing.ts';
 import { endBySignal, SIGNALS } from '../../lib/command-line/stop-signals.ts';
 import { firstConfig, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
+import { ProgressDisk, StepProgress } from './progress-disk.ts';
 
 export interface BackupCommandOptions extends ClusterOptions {
   readonly force?: boolean;
@@ -113,7 +114,10 @@ async function fetchBackup(file: string, options: ClusterOptions): Promise<void>
   for (const address of connect.addresses) {
     try {
       const response = await request(asker, address, options.timeout);
-      await pipeline(response, fs.createWriteStream(file, { flags: 'w', mode: 0o600 }));
+      const progress = new StepProgress(`receiving a backup from ${address}`, null);
+      const written = pipeline(response, fs.createWriteStream(file, { flags: 'w', mode: 0o600 }));
+      response.on('data', ({ length }: Buffer) => progress.add(length));
+      await written.finally(() => progress.end());
       const fd = fs.openSync(file, 'r+');
       try {
         fs.fsyncSync(fd);
@@ -148,7 +152,8 @@ async function request(asker: HttpAsker, address: string, timeoutMs: number): Pr
 
 /** `cordwood restore FILE`. Resolves to the exit status. */
 export async function restore(given: string, options: NewClusterOptions): Promise<number> {
-  const { backup: source } = await openBackup(path.resolve(given));
+  const disk = new ProgressDisk();
+  const { backup: source } = await openBackup(disk, path.resolve(given));
   try {
     const { index } = source.meta;
     const { clusterId, machine } = source.origin;
@@ -156,7 +161,11 @@ export async function restore(given: string, options: NewClusterOptions): Promis
     const config = firstConfig(cluster, source.meta.config);
     const beginning = beginningOf(source, config);
     const origin = `a backup of cluster ${clusterId} at entry ${index}`;
-    await writeCluster(cluster, { origin, machine, features: config.features, beginning }, options);
+    await writeCluster(
+      cluster,
+      { origin, machine, features: config.features, beginning, disk, bytes: source.fileBytes },
+      options,
+    );
     return ExitCode.ok;
   } finally {
     source.close();
@@ -195,8 +204,13 @@ interface CheckedBackup {
 }
 
 /** Throws if any part of the backup is damaged. The caller closes it. */
-async function openBackup(file: string): Promise<CheckedBackup> {
-  const opened = BackupFile.open(new NodeDisk(), file);
+function openBackup(disk: ProgressDisk, file: string): Promise<CheckedBackup> {
+  const size = fs.statSync(file, { throwIfNoEntry: false })?.size ?? 0;
+  return disk.during(`checking ${file}`, 2 * size, () => readBackup(disk, file));
+}
+
+async function readBackup(disk: ProgressDisk, file: string): Promise<CheckedBackup> {
+  const opened = BackupFile.open(disk, file);
   try {
     const state = await describeState(Readable.from(opened.content()));
     if (state.appliedIndex !== opened.meta.index)
@@ -209,7 +223,7 @@ async function openBackup(file: string): Promise<CheckedBackup> {
 }
 
 async function checkBackup(file: string): Promise<CheckedBackup> {
-  const checked = await openBackup(file);
+  const checked = await openBackup(new ProgressDisk(), file);
   checked.backup.close();
   return checked;
 }

@@ -9,10 +9,11 @@ import {
   type RecordReport,
   refuseOtherDirectory,
 } from '../../lib/log/directory/inspect-directory.ts';
-import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
-import { oneLine } from '../../lib/util/text.ts';
+import { pageBytesOf } from '../../lib/log/pages/named-pages.ts';
+import { counted, oneLine } from '../../lib/util/text.ts';
 import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
+import { inspectedBytes, ProgressDisk } from './progress-disk.ts';
 
 export interface InspectOptions {
   readonly json?: boolean;
@@ -39,11 +40,13 @@ async function readLocked(
   directory: string,
   visit?: (record: RecordReport) => void,
 ): Promise<DirectoryReport> {
-  const disk = new NodeDisk();
+  const disk = new ProgressDisk();
   refuseOtherDirectory(disk, directory);
   const lock = await lockDirectory(directory, true);
   try {
-    const report = inspectDirectory(disk, directory, visit);
+    const report = await disk.during(`checking ${directory}`, inspectedBytes(directory), () =>
+      inspectDirectory(disk, directory, visit),
+    );
     await lock.confirm();
     return report;
   } finally {
@@ -88,6 +91,10 @@ function printReport(report: DirectoryReport): void {
       const { meta, digest } = snapshot;
       printLine(`snapshot    ${name}: entry ${meta.index}, term ${meta.term}, ${fileBytes} bytes`);
       printLine(`            digest ${digest}`);
+      if (snapshot.pages !== undefined)
+        printLine(
+          `            with ${counted(snapshot.pages.length, 'page file')}, ${pageBytesOf(snapshot)} bytes`,
+        );
     }
   }
   if (report.merged !== null) {

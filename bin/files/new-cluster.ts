@@ -3,7 +3,7 @@ import { existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import { lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
 import type { Identity } from '../../lib/log/directory/identity.ts';
-import { makeDirectory, NodeDisk } from '../../lib/log/disk/node-disk.ts';
+import { makeDirectory } from '../../lib/log/disk/node-disk.ts';
 import { type Beginning, checkEmpty, writeNewDirectory } from '../../lib/log/directory/new-directory.ts';
 import type { Config, Member } from '../../lib/core/types.ts';
 import { bootstrapOf } from '../../lib/node/options/options.ts';
@@ -13,6 +13,7 @@ import { clientPorts, peerList } from '../../lib/command-line/addresses.ts';
 import { UsageError } from '../../lib/command-line/exit-codes.ts';
 import { ownCommand } from '../../lib/command-line/own-command.ts';
 import { printLine } from '../../lib/command-line/print.ts';
+import type { ProgressDisk } from './progress-disk.ts';
 
 /** Options of the commands that write the data directories of a new cluster. */
 export interface NewClusterOptions {
@@ -81,10 +82,14 @@ export interface ClusterSource {
   /** Features that the data depends on. */
   readonly features: readonly string[] | undefined;
   readonly beginning: Beginning;
+  /** The disk from which `beginning` is read, and about how large it is. */
+  readonly disk: ProgressDisk;
+  readonly bytes: number;
 }
 
 /** Writes a directory while holding its lock, because a node that started there would consider it empty. */
 async function writeLocked(
+  disk: ProgressDisk,
   directory: string,
   whose: Parameters<typeof writeNewDirectory>[2],
   beginning: Beginning,
@@ -94,7 +99,7 @@ async function writeLocked(
   const lock = await lockDirectory(directory, true);
   let identity: Identity | null = null;
   try {
-    return (identity = writeNewDirectory(new NodeDisk(), directory, whose, beginning));
+    return (identity = writeNewDirectory(disk, directory, whose, beginning));
   } finally {
     await lock.release();
     if (isNew && identity === null) rmSync(directory, { recursive: true, force: true });
@@ -104,7 +109,7 @@ async function writeLocked(
 /** Writes all directories, and prints the next steps. */
 export async function writeCluster(
   cluster: NewCluster,
-  { origin, machine, features, beginning }: ClusterSource,
+  { origin, machine, features, beginning, disk, bytes }: ClusterSource,
   options: NewClusterOptions,
 ): Promise<void> {
   const { clusterId, members, places } = cluster;
@@ -118,7 +123,9 @@ export async function writeCluster(
       ...(machine === undefined ? {} : { machine }),
       ...(features === undefined ? {} : { features }),
     };
-    const { incarnation } = await writeLocked(directory, whose, beginning);
+    const { incarnation } = await disk.during(`writing ${directory}`, 2 * bytes, () =>
+      writeLocked(disk, directory, whose, beginning),
+    );
     written.push({ id, directory, incarnation });
   }
   if (options.json === true) {

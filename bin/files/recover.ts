@@ -25,6 +25,7 @@ import {
   planCluster,
   writeCluster,
 } from './new-cluster.ts';
+import { inspectedBytes, ProgressDisk } from './progress-disk.ts';
 
 export interface RecoverOptions extends NewClusterOptions {
   readonly dryRun?: boolean;
@@ -36,7 +37,7 @@ export interface RecoverOptions extends NewClusterOptions {
 export async function recover(given: readonly string[], options: RecoverOptions): Promise<number> {
   const locks: DirectoryLock[] = [];
   try {
-    const disk = new NodeDisk();
+    const disk = new ProgressDisk();
     const survivors: SalvagedLog[] = [];
     /** Directories without a usable log. */
     const leftOut: DirectoryReport[] = [];
@@ -50,7 +51,9 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       // The locks are held until the end: a node that started in the meantime would change data that has already been
       // read.
       locks.push(await lockDirectory(directory, true));
-      const survivor = tryRead(disk, directory);
+      const survivor = await disk.during(`checking ${directory}`, inspectedBytes(directory), () =>
+        tryRead(disk, directory),
+      );
       if (survivor === null) leftOut.push(inspectDirectory(disk, directory));
       else survivors.push(survivor);
     }
@@ -73,7 +76,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       return ExitCode.negative;
     }
     for (const lock of locks) await lock.confirm();
-    await carryOut(plan, withJournals, cluster, options);
+    await carryOut(disk, plan, withJournals, cluster, options);
     return ExitCode.ok;
   } finally {
     for (const lock of locks) await lock.release();
@@ -100,6 +103,7 @@ function tryRead(disk: NodeDisk, directory: string): SalvagedLog | null {
 }
 
 async function carryOut(
+  disk: ProgressDisk,
   plan: RecoveryPlan,
   withJournals: readonly DirectoryReport[],
   cluster: NewCluster,
@@ -118,7 +122,18 @@ async function carryOut(
   };
   const origin = `what node ${best.identity.nodeId} of cluster ${plan.clusterId} had, up to entry ${best.lastIndex}`;
   const { machine } = best.identity;
-  await writeCluster(cluster, { origin, machine, features: plan.config.features, beginning }, options);
+  await writeCluster(
+    cluster,
+    {
+      origin,
+      machine,
+      features: plan.config.features,
+      beginning,
+      disk,
+      bytes: inspectedBytes(best.report.path),
+    },
+    options,
+  );
 }
 
 async function salvageJournals(

@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
-import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import t from 'tap';
+import { Client } from '../../lib/index.ts';
 import { TestCluster } from '../support/cluster/test-cluster.ts';
+import { TestNode } from '../support/cluster/test-node.ts';
+import { freePorts } from '../support/free-ports.ts';
+import { cordwood } from '../support/run-program.ts';
+import { testDir } from '../support/test-dir.ts';
 import { until } from '../support/until.ts';
 
 const MIB = 1 << 20;
@@ -63,3 +68,54 @@ t.test(
     await until('the page files to go', () => pages().length <= 3);
   },
 );
+
+t.test('page files survive kill -9, reach a follower, are repaired, and can be recovered', async (t) => {
+  t.setTimeout(480_000);
+  const cluster = await TestCluster.start(t, { args: ['--snapshot-log-mb', '4'] });
+  const leader = await cluster.leader();
+  const [away, killed] = cluster.nodes.filter((node) => node !== leader) as [TestNode, TestNode];
+  const map = (await cluster.client({ timeoutMs: 300_000 })).map('m');
+  const count = 800;
+  const put = (n: number): Promise<unknown> => map.put(`${n}`, valueOf(n));
+  await away.kill();
+  for (let n = 0; n < count; n += 20) {
+    const puts = Promise.all(Array.from({ length: 20 }, (_, i) => put(n + i)));
+    if (n === 600 || n === 720) await killed.kill().then(() => killed.start());
+    await puts;
+  }
+  away.start();
+  await cluster.converged();
+  t.match(readFileSync(away.logFile, 'utf8'), /installing a snapshot/);
+
+  await away.signal('SIGTERM');
+  t.match(await cordwood(['inspect', away.dataDir]), { code: 0, stdout: /with \d+ page files/ });
+  for (const name of readdirSync(`${away.dataDir}/pages`)) {
+    const path = `${away.dataDir}/pages/${name}`;
+    const bytes = readFileSync(path);
+    bytes[bytes.length >> 1]! ^= 1;
+    writeFileSync(path, bytes);
+  }
+  t.match(await cordwood(['inspect', away.dataDir]), {
+    code: 1,
+    stdout: /DAMAGED.*\d+\.pages: the record at/,
+  });
+  away.start();
+  await until('the repair', () =>
+    /damaged[^]*installing a snapshot/.test(readFileSync(away.logFile, 'utf8')),
+  );
+  await cluster.converged();
+  t.ok(away.alive);
+
+  await Promise.all(cluster.nodes.map((node) => node.kill()));
+  const [peerPort, clientPort] = (await freePorts(2)) as [number, number];
+  const spec = { id: 1, clientPort, peerPort, cluster: `127.0.0.1:${peerPort}`, dir: testDir(t), args: [] };
+  const heir = new TestNode(spec);
+  const target = ['--cluster', spec.cluster, '--data', heir.dataDir, '--id', '1', '--yes'];
+  t.match(await cordwood(['recover', away.dataDir, ...target]), { code: 0 });
+  heir.start();
+  t.teardown(() => heir.kill());
+  await until('the new cluster', async () => (await heir.status())?.role === 'leader');
+  await using client = await Client.connect({ addresses: [heir.address], timeoutMs: 300_000 });
+  for (let n = 0; n < count; n++)
+    assert.ok(valueOf(n).equals((await client.map('m').get(`${n}`)) as Buffer), `value ${n}`);
+});

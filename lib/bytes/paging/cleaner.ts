@@ -48,7 +48,7 @@ export class Cleaner {
     const hasGarbage = garbageBytes > share * (liveBytes + unsavedBytes) + 2 * files.sizes.minFileBytes;
     const isScattered = files.byNumber.size > SMALL_FILES + (4 * bytes) / maxFileBytes;
     if (!hasGarbage && !isScattered) return null;
-    // A file that a snapshot names is freed only by the next one, which needs room, too.
+    // A file that a snapshot names is freed only by the next one, which needs space, too.
     const roomBytes = (freeBytes - unsavedBytes) / 2;
     let best: PageFile | null = null;
     let lowest = hasGarbage ? 1 / (1 + share) : 1 / 4;

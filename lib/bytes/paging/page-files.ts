@@ -71,7 +71,7 @@ export class PageFiles {
   queuedBytes = 0;
   /** Total since the start. */
   writtenBytes = 0;
-  /** Whether the last job found no room. Nothing is written until `retry` is called or a file was removed. */
+  /** Whether the last job found no space. Nothing is written until `retry` is called or a file was removed. */
   isFull = false;
   readonly sizes: PageFileSizes;
   readonly device: PageDevice;

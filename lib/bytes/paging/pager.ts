@@ -196,7 +196,7 @@ export class Pager {
     );
   }
 
-  /** Whether the data cannot grow, because the files have found no room. */
+  /** Whether the data cannot grow, because the files have found no space. */
   get isFull(): boolean {
     return this.#files !== null && (this.#files.isFull || this.#files.isExhausted);
   }
@@ -366,7 +366,7 @@ export class Pager {
       if (this.failure !== null) throw this.failure;
       this.#guarded((files) => files.advance(false));
       if (isDone()) return;
-      if (this.#files!.isFull) throw new CordwoodError('DISK_FULL', 'the disk has no room for page files');
+      if (this.#files!.isFull) throw new CordwoodError('DISK_FULL', 'the disk has no space for page files');
       await new Promise<void>((resume) => this.#jobWaiters.push(resume));
     }
   }

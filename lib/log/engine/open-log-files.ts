@@ -32,7 +32,7 @@ export function openLogFiles(
   const snapshots = recoverSnapshots(disk, snapshotDirectory, options.owner);
   const named = new Set(snapshots.latest?.pages?.map(({ number }) => number));
   const unnamed = pageFilesIn(disk, path).filter((number) => !named.has(number));
-  // They take the room that the restore may need. But a snapshot that cannot be read now may be all that the node has.
+  // They take the space that the restore may need. But a snapshot that cannot be read now may be all that the node has.
   if (snapshots.unreadable.length === 0) removePageFiles(disk, path, unnamed.splice(0));
   onSnapshots(snapshots);
   const votes = VoteFile.open(disk, path, options.owner);

@@ -52,7 +52,7 @@ export class SnapshotReceiver {
   /** Runs all steps one after the other, in the order in which the frames came. */
   #chain: Promise<void> = Promise.resolve();
   #queuedBytes = 0;
-  /** The last snapshot for which there was no room. */
+  /** The last snapshot for which there was no space. */
   #refusedIndex = 0;
 
   constructor(deps: ReceivingDeps, install: Install) {
@@ -187,7 +187,7 @@ export class SnapshotReceiver {
     const { logger, space } = this.#deps;
     if (!space.known || neededBytes <= space.freeBytes) return;
     const text =
-      "there is no room for the leader's snapshot beside this node's own data: make room on its disk";
+      "there is no space for the leader's snapshot beside this node's own data: free up space on its disk";
     if (index !== this.#refusedIndex) logger.error({ neededBytes, freeBytes: space.freeBytes }, text);
     this.#refusedIndex = index;
     throw new CordwoodError('DISK_FULL', text);

@@ -212,7 +212,7 @@ export class Snapshots {
    * only after the next snapshot, and their few short commands would never make the log long enough for one.
    */
   #mayMakeRoom(index: Index): boolean {
-    // Without new commands, the same snapshot would find no room again.
+    // Without new commands, the same snapshot would find no space again.
     if (this.#deps.space.low) return this.#isNew(index) || this.#freesPages(index);
     return this.#failure !== null && codeOf(this.#failure.error) === 'DISK_FULL';
   }

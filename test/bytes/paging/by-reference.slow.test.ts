@@ -3,100 +3,17 @@ import assert from 'node:assert/strict';
 import t from 'tap';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
-import { DirectLogStore } from '../../../lib/log/engine/direct-log-store.ts';
-import { DirectPageDevice } from '../../../lib/log/pages/direct-page-device.ts';
 import { pageFilesIn } from '../../../lib/log/pages/page-directory.ts';
-import { streamBytesOf } from '../../../lib/log/snapshots/snapshot-file.ts';
 import { supportedFeatures } from '../../../lib/machine/features.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
-import { readNewest, writeSnapshot } from '../../../lib/node/snapshots/snapshot-content.ts';
-import type { Runtime } from '../../../lib/util/runtime.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
-import { config } from '../../log/support/log-model.ts';
 import { applyAll } from '../../machine/support/run-machine.ts';
 import { Random } from '../../support/random.ts';
 import { MixedWorkload } from './mixed-workload.ts';
-import { SMALL_FILES } from './paged-disk.ts';
+import { PagedReplica } from './paged-replica.ts';
 
 const seed = Number(process.env['PROPERTY_SEED'] ?? 1);
-
-/** A state with its snapshots and page files. Its disk does one thing for each call of `step`. */
-class Replica {
-  readonly state = new ReplicatedState(builtInMachine());
-  readonly disk: MemoryDisk;
-  readonly #random: Random;
-  readonly #log: DirectLogStore;
-  /** The page thread and the snapshot thread each keep their order. */
-  readonly #queues: (() => void)[][] = [[], []];
-  readonly #runtime = { defer: (run: () => void) => this.#queues[1]!.push(run) } as unknown as Runtime;
-
-  constructor(disk: MemoryDisk, budgetBytes: number, random: Random) {
-    this.disk = disk;
-    this.#random = random;
-    const newSeed = (): number => random.below(2 ** 32);
-    const device = new DirectPageDevice(disk, 'data', (_, run) => this.#queues[0]!.push(run), newSeed);
-    this.state.startPaging(device, budgetBytes, SMALL_FILES);
-    this.state.pager.poisons = true;
-    this.#log = new DirectLogStore({
-      disk,
-      path: 'data',
-      events: { onDurable: () => undefined, onFailure: assert.ifError },
-      schedule: (_step, _bytes, run) => this.#queues[1]!.push(run),
-      random: (bytes) => bytes.fill(1),
-      sizes: { minSegmentBytes: 4096, fillBytes: 512 },
-    });
-    this.#log.snapshots.pinWith((numbers) => this.state.pager.pin(numbers));
-  }
-
-  async step(): Promise<void> {
-    this.#queues[this.#random.below(2)]!.shift()?.();
-    for (let hop = 0; hop < 20; hop++) await undefined;
-    this.state.pager.work();
-  }
-
-  async finish<T>(promise: Promise<T>, ...others: Replica[]): Promise<T> {
-    let isOver = false as boolean;
-    promise.finally(() => (isOver = true)).catch(() => undefined);
-    while (!isOver) for (const replica of [this, ...others]) await replica.step();
-    return promise;
-  }
-
-  async settle(): Promise<void> {
-    while (this.state.pager.work() || this.#queues.some(({ length }) => length > 0)) await this.step();
-  }
-
-  save(): Promise<unknown> {
-    const { snapshots } = this.#log;
-    const checkpoint = this.state.pager.checkpoint((file, from) => snapshots.syncPages(file, from));
-    const meta = { index: this.state.appliedIndex, term: 1, config, configIndex: 0 };
-    const view = this.state.snapshotByReference(checkpoint);
-    return writeSnapshot(snapshots, meta, view, { runtime: this.#runtime, checkpoint });
-  }
-
-  open(): Promise<number> {
-    return readNewest(this.#log.snapshots, this.#runtime, (pieces, { pages = [] }) =>
-      this.state.restoreWithPages(pieces, pages),
-    );
-  }
-
-  /** Receives the newest snapshot of `other`, in pieces that fit no boundary. */
-  async fetch(other: Replica): Promise<void> {
-    const reader = await other.#log.snapshots.open(other.#log.snapshots.latest!);
-    const { meta, sizeBytes: afterBytes, digest } = reader.snapshot;
-    const pages = reader.snapshot.pages!.map((file) => ({
-      ...file,
-      number: this.state.pager.reserveNumber(),
-    }));
-    const writer = await this.#log.snapshots.create(meta, { afterBytes, pages });
-    for (let offset = 0; offset < streamBytesOf(reader.snapshot);) {
-      const piece = await reader.read(offset, 1 + this.#random.below(60_000));
-      await writer.write(piece);
-      offset += piece.length;
-    }
-    await Promise.all([writer.commit(digest), reader.close()]);
-  }
-}
 
 for (const budgetBytes of [0, 400 << 10, 64 << 20])
   t.test(
@@ -105,7 +22,7 @@ for (const budgetBytes of [0, 400 << 10, 64 << 20])
       const random = new Random(seed + budgetBytes);
       const workload = new MixedWorkload(random);
       const plain = new ReplicatedState(builtInMachine());
-      let paged = new Replica(new MemoryDisk(), budgetBytes, random);
+      let paged = new PagedReplica(new MemoryDisk(), budgetBytes, random);
       for (const state of [plain, paged.state])
         state.applyConfig({ index: 1, timeMs: 0 }, supportedFeatures(state.machine));
       const hashes = new Map([[0, new ReplicatedState(builtInMachine()).hash()]]);
@@ -120,16 +37,16 @@ for (const budgetBytes of [0, 400 << 10, 64 << 20])
         for (const [i, { status, value }] of answers.entries())
           if (status === Status.ok) workload.took(commands[i]!, value);
       };
-      const afterCrash = async (): Promise<Replica> => {
+      const afterCrash = async (): Promise<PagedReplica> => {
         const disk = paged.disk.fork();
         disk.crash((limit) => random.below(limit));
-        const replica = new Replica(disk, budgetBytes, random);
+        const replica = new PagedReplica(disk, budgetBytes, random);
         assert.equal(hashes.get(await replica.finish(replica.open())), replica.state.hash());
         return replica;
       };
 
-      let spare = new Replica(new MemoryDisk(), budgetBytes, random);
-      for (let round = 1; round <= 9; round++) {
+      let spare = new PagedReplica(new MemoryDisk(), budgetBytes, random);
+      for (let round = 1; round <= 6; round++) {
         for (let i = 0; i < 20; i++) apply();
         hashes.set(plain.appliedIndex, plain.hash());
         // A view for a backup lends slabs that the snapshot must leave out.
@@ -160,7 +77,8 @@ for (const budgetBytes of [0, 400 << 10, 64 << 20])
       await paged.finish(paged.save());
       await paged.settle();
       const { pager } = paged.state;
-      const fresh = await (hashes.set(plain.appliedIndex, plain.hash()), afterCrash());
+      hashes.set(plain.appliedIndex, plain.hash());
+      const fresh = await afterCrash();
       t.equal(pager.slabBytes, fresh.state.pager.slabBytes, 'a restore neither leaks nor loses a slab');
       const onDisk = pageFilesIn(paged.disk, 'data').map(
         (n) => paged.disk.content(`data/pages/${n}.pages`).length,

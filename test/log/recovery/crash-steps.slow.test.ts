@@ -6,6 +6,7 @@ import { openLogFiles } from '../../../lib/log/engine/open-log-files.ts';
 import { PeerFile } from '../../../lib/log/directory/peer-file.ts';
 import { tinySizes } from '../support/log-model.ts';
 import { crashImages } from '../support/crash-images.ts';
+import { PageCrashes } from '../support/crash-pages.ts';
 import { logStories } from '../support/crash-stories.ts';
 import { crashTable } from '../support/crash-table.ts';
 import { stepOf } from '../support/disk-trace.ts';
@@ -115,6 +116,13 @@ t.test('a crash at any step of "peer met" does no harm', async (t) => {
   t.strictSame(found, new Set([undefined, 'second']));
   remembered = false;
   crashDuring('peer met', half.at(-1)!, meet(half.at(-1)!), check);
+});
+
+t.test('a crash at any step of a snapshot by reference does no harm', async (t) => {
+  const crashes = new PageCrashes();
+  await crashes.run();
+  t.equal(crashes.found.size, 4, 'no snapshot, and each of three');
+  for (const [operation, steps] of crashes.steps) saw(operation, steps);
 });
 
 t.test('the crash table names exactly the steps that the code takes', async (t) => {

@@ -325,7 +325,7 @@ t.test('snapshots that failed while the disk was filled do not delay the one tha
   t.ok(pass(5));
 });
 
-t.test('a snapshot that found no room is taken when there is some', async (t) => {
+t.test('a snapshot that found no space is taken when there is some', async (t) => {
   const { applier, failWith, pass, space } = nodeWithLowDisk();
   applier.applied++;
   pass(1);
