@@ -1,4 +1,4 @@
-import { copyBytes } from '../../protocol/byte-writer.ts';
+import { copyBytes, copyOf } from '../../protocol/byte-writer.ts';
 import { allocate, Chunk, chunkBytesOf, NO_SLAB, OpenChunks, type SlabHolder } from './paging/chunk.ts';
 import { Loans } from './paging/loans.ts';
 import type { Checkpoint } from './paging/checkpoint.ts';
@@ -12,7 +12,7 @@ import {
   SLAB_BYTES,
   UNUSED_NUMBER,
 } from './paging/slab-sizes.ts';
-import { SlabTable } from './paging/slab-table.ts';
+import { SlabTable, type TabledPool } from './paging/slab-table.ts';
 
 export { MAX_SLAB_BYTES, MIN_SLAB_BYTES, type Slab, type SlabHolder };
 
@@ -54,7 +54,7 @@ export interface SlabViews {
  * - What `view` and `start` return is valid until the command, query or tick ends. To keep it for longer, call `hold`.
  * - Call `willChange` before changing a slab that was taken in an earlier command.
  */
-export class SlabPool implements PagedPool {
+export class SlabPool implements PagedPool, TabledPool {
   /** Size of all chunks, including places that are not in use, and of the slabs that are only on disk. */
   allocatedBytes = 0;
   /** Whether any slab has ever been written to disk. */
@@ -319,12 +319,11 @@ export class SlabPool implements PagedPool {
   capture(): SlabTable | null {
     const checkpoint = this.#pager?.capturing ?? null;
     if (checkpoint === null) return null;
-    const table = new SlabTable(this, checkpoint, this.#sizeClasses.slice(0, this.#numbers));
+    const table = new SlabTable(this, checkpoint, copyOf(this.#sizeClasses, 0, this.#numbers));
     for (const loans of [this.#lent, ...this.#due]) loans.forEach((slab) => table.omit(slab));
     return table;
   }
 
-  /** @internal Returns the address of a slab of `bytes` in a file that a snapshot may name. Writes it there if need be. */
   save(slab: Slab, bytes: number, checkpoint: Checkpoint): Address {
     if (this.bytes(slab) !== bytes) throw new Error(`slab ${slab} was reused while a view referred to it`);
     const address = this.#addresses[slab]!;
@@ -341,7 +340,6 @@ export class SlabPool implements PagedPool {
     return this.#addresses[slab]!;
   }
 
-  /** @internal Lets this empty pool take the place of the pool `number` of a snapshot, whose table has `count` entries. */
   beginTable(number: number, count: number): void {
     if (this.#slabCount > 0) throw new Error('a table can be loaded only into an empty pool');
     this.#pager!.removePool(this);
@@ -352,12 +350,10 @@ export class SlabPool implements PagedPool {
     this.#growTable(Math.max(this.#frames.length, 64 + Math.ceil(1.05 * count)));
   }
 
-  /** @internal Continues that table with `count` numbers that are not in use. */
   addUnused(count: number): void {
     for (; count > 0; count--) this.#releaseNumber(this.#numbers++);
   }
 
-  /** @internal Continues that table with `count` slabs, whose records follow each other from `address` on. */
   addRun(sizeClass: number, count: number, address: Address): void {
     const bytes = SLAB_BYTES[sizeClass]!;
     const units = recordBytes(bytes) / UNIT_BYTES;

@@ -3,14 +3,13 @@ import type { ChunkReader } from '../chunk-reader.ts';
 import { LongValues } from '../long-values.ts';
 import { readSlabTable, type SlabTable } from '../paging/slab-table.ts';
 import { SlabPool, type SlabViews } from '../slab-pool.ts';
-import type { PageTree } from './page-tree.ts';
 
 /** The memory of a store's maps, and the views that may refer to it. */
 export class KeyedMemory {
   readonly views: OpenViews = new OpenViews();
   readonly pool: SlabPool = new SlabPool(this.views);
   readonly longValues: LongValues = new LongValues(this.pool);
-  readonly trees: PageTree[] = [];
+  readonly trees: { uproot(): void; replant(): void }[] = [];
 
   /**
    * Yields where the slabs of the view `viewId` are: `| table | viewId u32 | links |`. Its pages are stamped with the

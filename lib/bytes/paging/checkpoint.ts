@@ -1,10 +1,17 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
 import type { NamedPageFile } from './page-record.ts';
-import type { Pager } from './pager.ts';
 
 /** Makes a file durable up to its `bytes`, and reads it back from `from` on. Rejects if either fails. */
 export type SyncPages = (file: NamedPageFile, from: number) => Promise<void>;
+
+/** What a checkpoint needs of the `Pager`. */
+export interface CheckpointPager {
+  capturing: Checkpoint | null;
+  pin(numbers: readonly number[]): () => void;
+  flush(): void;
+  until(isDone: () => boolean): Promise<void>;
+}
 
 /**
  * The page files of one snapshot by reference, while it is being written. Its tables name files as they go, which pins
@@ -14,12 +21,12 @@ export class Checkpoint {
   /** Size of the slabs that had to be written for this snapshot. */
   savedBytes = 0;
   readonly files: PageFiles;
-  readonly #pager: Pager;
+  readonly #pager: CheckpointPager;
   readonly #sync: SyncPages;
   /** With the function that unpins each. */
   readonly #named = new Map<PageFile, () => void>();
 
-  constructor(pager: Pager, files: PageFiles, sync: SyncPages) {
+  constructor(pager: CheckpointPager, files: PageFiles, sync: SyncPages) {
     this.#pager = pager;
     this.files = files;
     this.#sync = sync;

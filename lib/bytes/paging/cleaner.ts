@@ -1,6 +1,6 @@
 import { FileScan, type RecordVisitor } from './file-scan.ts';
 import type { PageFile, PageFiles } from './page-files.ts';
-import type { PagedPool } from './pager.ts';
+import type { Slab } from './slab-sizes.ts';
 
 /** The share of the data from which garbage is cleaned, and the same on a disk that is nearly full. */
 const GARBAGE_SHARE = 1 / 2;
@@ -8,8 +8,13 @@ const GARBAGE_SHARE_WHEN_LOW = 1 / 10;
 /** Files grow with the data, so this many are small. Each start adds one, and without merging they would use up the slots. */
 const SMALL_FILES = 64;
 
+export interface RecordOwner {
+  /** Gives up a slab's record, whose content is `bytes`. */
+  leaveFile(slab: Slab, bytes: Uint8Array): void;
+}
+
 /** What the cleaner knows about the disk and the cache. */
-export interface CleaningRoom {
+export interface CleanerDeps {
   readonly space: 'ample' | 'low' | 'full';
   readonly freeBytes: number;
   readonly unsavedBytes: number;
@@ -18,18 +23,18 @@ export interface CleaningRoom {
 /** Empties the files that hold most garbage. It changes only the pools' tables, and knows nothing of trees or stacks. */
 export class Cleaner {
   readonly #files: PageFiles;
-  readonly #visitor: RecordVisitor<PagedPool>;
+  readonly #visitor: RecordVisitor<RecordOwner>;
   #scan: FileScan | null = null;
 
-  constructor(files: PageFiles, ownerOf: RecordVisitor<PagedPool>['ownerOf']) {
+  constructor(files: PageFiles, ownerOf: RecordVisitor<RecordOwner>['ownerOf']) {
     this.#files = files;
     this.#visitor = { ownerOf, visit: (pool, slab, bytes) => pool.leaveFile(slab, bytes) };
   }
 
   /** Cleans one block, if there is reason to. Returns how many bytes it has looked at. */
-  step(room: CleaningRoom): number {
+  step(deps: CleanerDeps): number {
     if (this.#scan?.isOver !== false) {
-      const file = this.#choose(room);
+      const file = this.#choose(deps);
       this.#scan = file && new FileScan(this.#files, file);
     }
     const scan = this.#scan;
@@ -40,7 +45,7 @@ export class Cleaner {
     return bytes;
   }
 
-  #choose({ space, freeBytes, unsavedBytes }: CleaningRoom): PageFile | null {
+  #choose({ space, freeBytes, unsavedBytes }: CleanerDeps): PageFile | null {
     const files = this.#files;
     const { bytes, retainedBytes, liveBytes, maxFileBytes } = files;
     const share = space === 'ample' ? GARBAGE_SHARE : GARBAGE_SHARE_WHEN_LOW;

@@ -1,7 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { allocate, type Chunk } from './chunk.ts';
 import { Checkpoint, type SyncPages } from './checkpoint.ts';
-import { Cleaner } from './cleaner.ts';
+import { Cleaner, type RecordOwner } from './cleaner.ts';
 import { FileScan } from './file-scan.ts';
 import type { PageDevice } from './page-device.ts';
 import { DEFAULT_SIZES, type PageFile, PageFiles, type PageFileSizes } from './page-files.ts';
@@ -31,7 +31,7 @@ const WARM_SHARE = 0.9;
 const CLEANING_RATE = 3;
 
 /** What a pager needs of a `SlabPool`. */
-export interface PagedPool {
+export interface PagedPool extends RecordOwner {
   readonly number: number;
   /** Memory that says where the slabs are that are in use. */
   readonly usedTableBytes: number;
@@ -45,8 +45,6 @@ export interface PagedPool {
   /** Whether the record at `address` is the copy of this slab. */
   isAt(slab: Slab, address: Address): boolean;
   isInMemory(slab: Slab): boolean;
-  /** Gives up a slab's record, whose content is `bytes`. */
-  leaveFile(slab: Slab, bytes: Uint8Array): void;
   /** Puts a slab into memory that is only on disk, with the content `bytes`. It does not count as used. */
   load(slab: Slab, bytes: Uint8Array): void;
   /** Reclaims some slabs of closed views. Returns whether more are left. */

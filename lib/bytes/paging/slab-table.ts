@@ -1,10 +1,9 @@
 import { ByteWriter, readU32 } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { type ChunkReader, damaged } from '../chunk-reader.ts';
-import type { SlabPool } from '../slab-pool.ts';
 import type { Checkpoint } from './checkpoint.ts';
 import type { PageFile } from './page-files.ts';
-import { addressOf, positionOf, recordBytes, slotOf, UNIT_BYTES } from './page-record.ts';
+import { type Address, addressOf, positionOf, recordBytes, slotOf, UNIT_BYTES } from './page-record.ts';
 import { type Slab, SLAB_BYTES, UNUSED_NUMBER } from './slab-sizes.ts';
 
 /**
@@ -23,14 +22,28 @@ const STEP_BLOCKS = 1 / 2;
 /** An empty chunk lets the writer of a snapshot wait for the disk. */
 const PAUSE = new Uint8Array(0);
 
+/** What a table needs of a `SlabPool`. */
+export interface TabledPool {
+  readonly number: number;
+  readonly pager: { readonly loading: ReadonlyMap<number, PageFile> | null } | null;
+  /** Returns the address of a slab of `bytes` in a file that a snapshot may name. Writes it there if need be. */
+  save(slab: Slab, bytes: number, checkpoint: Checkpoint): Address;
+  /** Lets an empty pool take the place of the pool `number` of a snapshot, whose table has `count` entries. */
+  beginTable(number: number, count: number): void;
+  /** Continues that table with `count` numbers that are not in use. */
+  addUnused(count: number): void;
+  /** Continues that table with `count` slabs, whose records follow each other from `address` on. */
+  addRun(sizeClass: number, count: number, address: Address): void;
+}
+
 /** The slabs of a pool that one view refers to. The view must stay open while this is read. */
 export class SlabTable {
-  readonly #pool: SlabPool;
+  readonly #pool: TabledPool;
   readonly #checkpoint: Checkpoint;
   readonly #sizeClasses: Uint8Array;
 
   /** @internal Use `SlabPool.capture`. */
-  constructor(pool: SlabPool, checkpoint: Checkpoint, sizeClasses: Uint8Array) {
+  constructor(pool: TabledPool, checkpoint: Checkpoint, sizeClasses: Uint8Array) {
     this.#pool = pool;
     this.#checkpoint = checkpoint;
     this.#sizeClasses = sizeClasses;
@@ -91,7 +104,7 @@ export class SlabTable {
 }
 
 /** Reads the output of `SlabTable` into an empty pool. No slab is loaded. Rejects with `SNAPSHOT_DAMAGED`. */
-export async function readSlabTable(reader: ChunkReader, pool: SlabPool): Promise<void> {
+export async function readSlabTable(reader: ChunkReader, pool: TabledPool): Promise<void> {
   const loading = pool.pager?.loading ?? null;
   if (loading === null) throw withoutFiles();
   const number = await reader.u32();

@@ -8,6 +8,8 @@ import type { Driver } from './driver.ts';
 
 /** Pause between two checks of clients that did not take their answers. */
 const STALLED_READS_MS = 5;
+/** A follower keeps this much of its committed entries in memory until it applies them. */
+const MAX_UNAPPLIED_BYTES = 32 << 20;
 
 /**
  * One turn of a node, in this order: the clock advances; waiting requests are proposed and waiting reads are asked; the
@@ -142,7 +144,7 @@ export class Turn implements TurnSteps {
   }
 
   #page(): void {
-    const { health, loop, repair, state } = this.#driver;
+    const { applier, core, health, loop, repair, state } = this.#driver;
     const { pager } = state;
     const wasBehind = pager.isBehind;
     const hasMore = pager.work();
@@ -150,6 +152,7 @@ export class Turn implements TurnSteps {
     if (hasMore || (wasBehind && !isBehind)) loop.wake();
     repair.checkPages();
     health.paging(isBehind);
+    health.applying(applier.applied, core.commitIndex, loop.now);
     health.isRepairing = repair.isForPage;
   }
 
@@ -187,8 +190,10 @@ export class Turn implements TurnSteps {
   }
 
   #releaseMemory(): void {
-    const { applier, core, options, records } = this.#driver;
-    records.evict(Math.min(applier.applied, core.durableIndex));
+    const { applier, core, options, records, repair } = this.#driver;
+    // Nothing slows the leader down for a follower that is being repaired or waits for pages. It reads its log later.
+    const lags = repair.isForPage || (core.role !== 'leader' && records.pinnedBytes > MAX_UNAPPLIED_BYTES);
+    records.evict(Math.min(lags ? core.commitIndex : applier.applied, core.durableIndex));
     records.recycle(this.#sends, core.config.members, options.id);
   }
 

@@ -29,6 +29,9 @@ export class Health {
   #checkDueMs = 0;
   /** Since when entries have waited for page files to be written. */
   #pagingSinceMs = Infinity;
+  /** An entry that has been committed since that time and is not applied yet, and whether that is long ago. */
+  readonly #awaited = { index: 0, sinceMs: 0 };
+  #isLagging = false;
 
   constructor(deps: HealthDeps) {
     this.#deps = deps;
@@ -67,7 +70,12 @@ export class Health {
    */
   get unwell(): boolean {
     const sinceMs = this.#now - Math.max(this.#lastStallMs, this.#lastDiskStallMs);
-    return this.isRepairing || this.diskStalled || sinceMs < UNWELL_FOR * this.#electionTimeoutMs;
+    return (
+      this.isRepairing ||
+      this.#isLagging ||
+      this.diskStalled ||
+      sinceMs < UNWELL_FOR * this.#electionTimeoutMs
+    );
   }
 
   get #now(): number {
@@ -76,6 +84,16 @@ export class Health {
 
   paging(isBehind: boolean): void {
     this.#pagingSinceMs = isBehind ? Math.min(this.#pagingSinceMs, this.#now) : Infinity;
+  }
+
+  /** A follower whose cache is cold may store entries faster than it applies them. As a leader it would answer nothing. */
+  applying(applied: number, committed: number, nowMs: number): void {
+    const awaited = this.#awaited;
+    if (applied >= awaited.index) {
+      awaited.index = committed;
+      awaited.sinceMs = nowMs;
+    }
+    this.#isLagging = nowMs - awaited.sinceMs > this.#electionTimeoutMs;
   }
 
   persisting(ticket: number): void {

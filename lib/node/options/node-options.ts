@@ -143,7 +143,7 @@ export interface NodeOptions {
    */
   readonly maxUncommittedBytes?: number | undefined;
   /**
-   * Log bytes after which a snapshot is due (or twice the size of the last snapshot, if that is more). Each node adds
+   * Log bytes after which a snapshot is due (or twice what a snapshot has to write again, if that is more). Each node adds
    * up to half as much again, so that the nodes do not all write at once. Default 256 MiB.
    */
   readonly snapshotLogBytes?: number | undefined;

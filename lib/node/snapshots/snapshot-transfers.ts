@@ -76,6 +76,12 @@ export class SnapshotTransfers {
     return this.#transfers.get(peer)?.acked ?? 0;
   }
 
+  /** Returns the size of the snapshot that is being sent to `peer`, with its page files; 0 if none is. */
+  totalBytesOf(peer: NodeId): number {
+    const snapshot = this.#transfers.get(peer)?.reader?.snapshot;
+    return snapshot === undefined ? 0 : streamBytesOf(snapshot);
+  }
+
   /** Called when the follower `peer` needs entries that are compacted away. */
   send(peer: NodeId): void {
     // The current transfer will end by itself, and its snapshot is good enough, because the log is kept from there on.

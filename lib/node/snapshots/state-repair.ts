@@ -46,10 +46,11 @@ export class StateRepair {
     if (lost === null || this.isForPage || core.installing) return;
     const failure = this.#describe(lost);
     const { config } = core;
-    if (
-      config.members.length > 0 &&
-      !config.members.some(({ id }) => id !== options.id && isVoter(config, id))
-    ) {
+    const hasOthers =
+      config.members.length === 0 ||
+      config.members.some(({ id }) => id !== options.id && isVoter(config, id));
+    // Below level 3 the leader may not know the request, and no snapshot needs the file.
+    if (!hasOthers || state.engineLevel < 3) {
       failed(failure);
       return;
     }

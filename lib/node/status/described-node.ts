@@ -16,6 +16,7 @@ import type { Forwarder } from '../requests/forwarder.ts';
 import type { PendingReads } from '../requests/pending-reads.ts';
 import type { Waiters } from '../requests/waiters.ts';
 import type { Services } from '../services/services.ts';
+import type { SnapshotTransfers } from '../snapshots/snapshot-transfers.ts';
 import type { Snapshots } from '../snapshots/snapshots.ts';
 import type { StateRepair } from '../snapshots/state-repair.ts';
 
@@ -39,6 +40,7 @@ export interface DescribedNode extends CommonDeps {
   readonly reads: PendingReads;
   readonly waiters: Waiters;
   readonly snapshots: Snapshots;
+  readonly transfers: Pick<SnapshotTransfers, 'ackedBytesOf' | 'totalBytesOf'>;
   readonly repair: Pick<StateRepair, 'isForPage'>;
   readonly services: Pick<Services, 'findings' | 'metrics'>;
   readonly leaderWatch: LeaderWatch;

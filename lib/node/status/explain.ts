@@ -210,10 +210,15 @@ function* aboutPeer(node: DescribedNode, peer: NodeId): Generator<Finding> {
     const silentMs = Math.round(node.loop.now - progress.lastActiveMs);
     const message = `node ${peer} has been silent for ${silentMs} ms`;
     yield warning('peer', 'PEER_SILENT', message, { peer, data: { silentMs } });
-  } else if (state === 'snapshot') {
-    yield info('peer', 'PEER_SNAPSHOT', `node ${peer} gets a snapshot: it ${isBehind}`, {
+  } else if (state === 'snapshot' || node.transfers.totalBytesOf(peer) > 0) {
+    const [sentBytes, totalBytes] = [node.transfers.ackedBytesOf(peer), node.transfers.totalBytesOf(peer)];
+    const sent =
+      totalBytes < 2 ** 20
+        ? ''
+        : `, and has ${Math.floor(sentBytes / 2 ** 20)} of ${Math.ceil(totalBytes / 2 ** 20)} MiB`;
+    yield info('peer', 'PEER_SNAPSHOT', `node ${peer} gets a snapshot: it ${isBehind}${sent}`, {
       peer,
-      data: { behind },
+      data: { behind, sentBytes, totalBytes },
     });
   } else if (match < core.commitIndex) {
     const why =

@@ -46,7 +46,7 @@ export class PagedReplica {
 
   async step(): Promise<void> {
     this.#queues[this.#random.below(2)]!.shift()?.();
-    for (let hop = 0; hop < 20; hop++) await undefined;
+    for (let hop = 0; hop < 20; hop++) await Promise.resolve();
     this.state.pager.work();
   }
 
