@@ -257,8 +257,7 @@ t.test('a follower loses nothing and keeps no stray file, at whichever call a tr
   for (let calls = 1; calls <= 80; calls += 5) {
     away.crash(true);
     await cluster.put(1, false);
-    await cluster.churn(8);
-    await cluster.save(cluster.leader);
+    while (cluster.leader.core.prevIndex <= away.log.lastIndex) await cluster.churn(1);
     away.start();
     await cluster.simulation.until('the start', () => away.raft !== null, 60_000);
     away.failDisk(calls, (['power', 'ENOSPC', 'power', 'EIO'] as const)[calls % 4]!);

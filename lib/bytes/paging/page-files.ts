@@ -207,8 +207,14 @@ export class PageFiles {
   markDamaged(file: PageFile): void {
     if (file.isDamaged) return;
     file.isDamaged = true;
-    this.#stopAppending(file);
+    if (this.#current === file) this.endFile();
     this.#events.onDamage(file);
+  }
+
+  /** Lets the next record begin a new file. */
+  endFile(): void {
+    this.flush();
+    this.#current = null;
   }
 
   /** Passes everything that has been appended on to the device. */
@@ -263,18 +269,12 @@ export class PageFiles {
     return (this.#bySlot[slot] = file);
   }
 
-  #stopAppending(file: PageFile): void {
-    if (this.#current !== file) return;
-    this.flush();
-    this.#current = null;
-  }
-
   #dropIfUnused(file: PageFile): void {
     if (file.liveBytes > 0 || file.use === 'loading') return;
     if (!this.#pins.has(file.number)) this.#remove(file);
     else if (file.use === 'live') {
       // Its blocks stay in the queue: a snapshot that is being written may have named a record in them.
-      this.#stopAppending(file);
+      if (this.#current === file) this.endFile();
       file.use = 'retained';
       this.retainedBytes += file.bytes;
     }

@@ -307,6 +307,8 @@ export class Pager {
     if (this.lost !== null) this.lost = this.failure = null;
     const loading = new Map<number, PageFile>();
     try {
+      // The files of the old state, which may be damaged, can then be removed whole.
+      files.endFile();
       if (named.length > 0) await files.device.open();
       for (const file of named) loading.set(file.slot, files.adopt(file));
       this.loading = loading;
