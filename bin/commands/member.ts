@@ -64,7 +64,7 @@ function registerMember(program: Command): void {
       .argument('<id>', 'id of the node; it must never have been used before', nodeId)
       .argument('<host:port>', 'address where the other nodes reach it')
       .option('--learner', 'keep the node a learner: it stores all data but does not vote')
-      .option('--zone <name>', 'place that may fail as a whole, such as a rack or a data center'),
+      .option('--zone <name>', 'failure domain, such as a rack or a data center'),
   ).action(async (id: number, address: string, options: AddOptions) => {
     const { learner, zone } = options;
     const member = { id, address: peerAddress(address, 'host:port'), learner, zone };

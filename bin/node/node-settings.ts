@@ -137,7 +137,7 @@ interface Surroundings extends Pick<IdOptions, 'logger' | 'signal'> {
 }
 
 /**
- * Returns the options of `--id auto` with the node's own number. If the node's directory is empty, it first waits for
+ * Returns the options of `--id auto` with the node's own id. If the node's directory is empty, it first waits for
  * the answers of the other nodes.
  */
 export async function withOwnNumber(
@@ -147,7 +147,7 @@ export async function withOwnNumber(
   // It is treated as a joining node, because its address may not be in the list. The client port does not matter here.
   const settings = nodeSettings({ ...options, id: 1, join: true, port: 1 });
   const search = { ...settings, join: options.join, machine: machine.name, logger, signal };
-  // A directory without a number has no node that could lead.
+  // A directory without an id has no node that could lead.
   const takeover = {
     takeoverMs: settings.takeoverMs ?? 0,
     logger,

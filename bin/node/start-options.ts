@@ -56,7 +56,7 @@ export type Flag = { readonly help: string; readonly required?: true; readonly d
 /** The flags of `cordwood start`, in the order of its help. The environment variable of each follows from its name. */
 export const FLAGS: Readonly<Record<string, Flag>> = {
   '--id <n>': {
-    help: 'this node\'s number: its place in --cluster; "auto": the one in its data directory, or the next unused one if that is empty',
+    help: 'this node\'s id: its position in --cluster; "auto": the one in its data directory, or the next unused one if that is empty',
     parse: (text) => (text.trim() === AUTO ? AUTO : integer('--id', 1, 1_000_000)(text)),
     required: true,
   },

@@ -130,7 +130,7 @@ function ask(
           return;
         }
         const introduction = decodeIntroduction(bytes, 0, end);
-        // Until this answer arrived, only the certificate identified the other node. A node that has no number yet
+        // Until this answer arrived, only the certificate identified the other node. A node that has no id yet
         // sends 0.
         const objection =
           secured === null ? null : tls!.judge(secured, { id: introduction.nodeId || null, host });

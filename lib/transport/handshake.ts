@@ -143,7 +143,7 @@ export function judgeWelcome(
 /** Why the node of `identity` refuses `other`; null if it accepts it. Membership is not checked here. */
 export function judgeIdentity(other: PeerIntroduction, identity: PeerIdentity): PeerRefusal | null {
   if (identity.nodeId === 0)
-    return { code: 'UNKNOWN_PEER', message: 'the node at this address has no data and no number yet' };
+    return { code: 'UNKNOWN_PEER', message: 'the node at this address has no data and no id yet' };
   if (other.clusterId !== identity.clusterId) {
     return {
       code: 'WRONG_CLUSTER',

@@ -239,7 +239,7 @@ class NetTransport implements TcpTransport, LaneHost, InboundHost {
   // — InboundHost —
 
   whenJudgeable(hello: Hello, proceed: () => void): void {
-    // A node that has no number yet never learns of peers.
+    // A node that has no id yet never learns of peers.
     if (this.#waiting === null || judgeIdentity(hello, this.#context.identity) !== null) proceed();
     else this.#waiting.push(proceed);
   }

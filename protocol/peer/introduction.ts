@@ -52,13 +52,13 @@ export interface JoiningNode {
 
 /** Optional information in a request for an introduction. Versions that do not know a field ignore it. */
 export interface IntroduceRequest {
-  /** Asks whether the node knows of a node with this number. */
+  /** Asks whether the node knows of a node with this id. */
   readonly about?: number;
-  /** The sender wants to use this number for its new data directory. */
+  /** The sender wants to use this id for its new data directory. */
   readonly claim?: JoiningNode;
   /** The sender is waiting to be added, or for the members to learn its new address. */
   readonly waits?: JoiningNode;
-  /** The member with this number is being closed, and asks the leader to give its vote to a learner. */
+  /** The member with this id is being closed, and asks the leader to give its vote to a learner. */
   readonly leaves?: number;
   /** The member with this id stops now, on purpose. */
   readonly stops?: number;

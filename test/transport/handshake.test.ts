@@ -24,7 +24,7 @@ t.test('a node that knows no members yet refuses at once who cannot be one', asy
   const member = await start(t, 1);
   member.transport.setPeers([{ id: 2, peerAddress: newcomer.member.peerAddress }]);
   await member.events.until(() => member.events.of('rejected').length > 0);
-  t.match(member.events.of('rejected')[0], { peer: 2, detail: /^UNKNOWN_PEER .*no data and no number yet/ });
+  t.match(member.events.of('rejected')[0], { peer: 2, detail: /^UNKNOWN_PEER .*no data and no id yet/ });
 });
 
 t.test('foreign peers are refused on both sides, and each cause is reported once', async (t) => {

@@ -176,8 +176,8 @@ class IdSearch {
     if (answers.some(({ said }) => typeof said !== 'string' && isFromMember(said)))
       this.#runningSinceMs = Math.min(this.#runningSinceMs, runtime.now());
     if (next.kind === 'initial') return next.id;
-    if (next.kind === 'wait') return `this node has no data, and waits to learn its number: ${next.why}`;
-    const waits = 'this node has no data, and waits for a number';
+    if (next.kind === 'wait') return `this node has no data, and waits to learn its id: ${next.why}`;
+    const waits = 'this node has no data, and waits for an id';
     const members = next.members.filter((member) => guide?.trusts(member) ?? true);
     if (members.length === 0) return `${waits}: the members have moved, and need a leader to record that`;
     const claimed = await claim.attempt(members);

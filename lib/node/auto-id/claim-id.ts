@@ -58,7 +58,7 @@ export class IdClaim {
       }
     }
     if (canElect(config, (id) => giving.has(id))) return { id: this.#wanted };
-    const why = `a majority of the voters has to give this node its number: ${refusals.join('; ')}`;
+    const why = `a majority of the voters has to give this node its id: ${refusals.join('; ')}`;
     return { id: null, why };
   }
 
@@ -77,6 +77,6 @@ function highestOf({ highestId = 0, config }: Introduction): NodeId {
 
 function refusalOf({ id }: Member, { isGiven }: Introduction): string {
   return isGiven === undefined
-    ? `node ${id} runs a version that gives no numbers: upgrade it, or choose the number yourself (--id N --join)`
+    ? `node ${id} runs a version that gives no ids: upgrade it, or choose the id yourself (--id N --join)`
     : `node ${id} has not heard of a leader yet`;
 }

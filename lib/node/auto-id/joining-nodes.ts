@@ -136,7 +136,7 @@ export class JoiningNodes {
     try {
       return memory.give(id, incarnation);
     } catch (error) {
-      logger.error({ err: error }, 'cannot store which number a new node gets');
+      logger.error({ err: error }, 'cannot store which id a new node gets');
       return false;
     }
   }

@@ -349,7 +349,7 @@ function checkRoom(plan: MembershipPlan, config: Config, hasRoom: (id: NodeId) =
 const PROBE_TIMEOUT_MS = 3_000;
 
 /** Advice for a node that `member add` does not accept. Its number may be one that other nodes already know. */
-const AS_JOINING = 'start it with --join, an empty directory and a number that was never used';
+const AS_JOINING = 'start it with --join, an empty directory and an id that was never used';
 
 /** Asks the new and the moved nodes of a plan who they are. Returns the members, completed with the answers. */
 async function probeMembers(
@@ -363,7 +363,7 @@ async function probeMembers(
       try {
         incarnations.set(member.id, await probeOne(deps, member, plan, options.signal));
       } catch (error) {
-        // A joining node must identify its directory, so that no other node can use its number afterwards.
+        // A joining node must identify its directory, so that no other node can use its id afterwards.
         if (options.force !== true || plan.joining.includes(member.id)) throw error;
         if (!CordwoodError.is(error) || error.code !== 'UNREACHABLE') throw error;
       }

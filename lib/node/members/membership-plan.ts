@@ -98,7 +98,7 @@ export function planMembership(config: Config, target: MembershipTarget): Member
   const wanted = [...voters, ...learners];
   for (const id of wanted) {
     if (config.retired?.includes(id) !== true) continue;
-    throw new CordwoodError('ID_RETIRED', `node ${id} was removed from the cluster: use a new number`);
+    throw new CordwoodError('ID_RETIRED', `node ${id} was removed from the cluster: use a new id`);
   }
 
   const old = new Map(config.members.map((member) => [member.id, member]));

@@ -154,7 +154,7 @@ export function replacementTarget(
   const hasPlace = (one: NodeId): boolean =>
     voters.includes(one) || (learners.includes(one) && learners.includes(id));
   if (by !== undefined && hasPlace(by))
-    throw badValue(`node ${by} has a place already: to remove node ${id}, use cordwood member remove`);
+    throw badValue(`node ${by} is a member already: to remove node ${id}, use cordwood member remove`);
   const next = by === undefined ? theOnly(candidates, address) : named(config, by, address, candidates);
   const replaced = (ids: readonly NodeId[]): NodeId[] =>
     ids.filter((one) => one !== next.id).map((one) => (one === id ? next.id : one));

@@ -150,7 +150,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   if (new Set(addresses).size !== addresses.length) throw badOption('cluster', 'names an address twice');
   const joins = options.join === true;
   if (!joins && id > addresses.length)
-    throw badOption('id', `must be a place in cluster, 1 to ${addresses.length}`);
+    throw badOption('id', `must be a position in cluster, 1 to ${addresses.length}`);
   const listed = addresses[id <= addresses.length ? id - 1 : addresses.length - 1]!;
   const peerAddress =
     options.peerAddress === undefined ? listed : address('peerAddress', options.peerAddress);

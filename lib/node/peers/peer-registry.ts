@@ -41,7 +41,7 @@ interface RegistryOptions {
   readonly runtime: Runtime;
   /**
    * Whether the node started with an empty log and the members have not agreed on its directory since. If another node
-   * then knows its number by another directory, this node has forgotten something.
+   * then knows its id by another directory, this node has forgotten something.
    */
   readonly isFresh: () => boolean;
   /** Whether something has been committed while this node ran. */
@@ -61,7 +61,7 @@ interface Eviction {
 }
 
 /**
- * Stored as the directory of this node's own number when the node has learned that its current directory is not the
+ * Stored as the directory of this node's own id when the node has learned that its current directory is not the
  * right one.
  */
 const ANOTHER = 'another';
@@ -84,7 +84,7 @@ interface Moved extends UnknownPeer {
  * Decides which peers this node talks to, and at which addresses: the members of the configuration in force, those just
  * removed for a little longer, and members of configurations that have not arrived yet.
  *
- * It refuses a peer whose data directory is not the one known for its number, because a node that lost its directory has
+ * It refuses a peer whose data directory is not the one known for its id, because a node that lost its directory has
  * forgotten votes and entries that others counted. Two voters are a majority of three. If one of them has forgotten, they
  * may elect a leader that lacks committed entries.
  */
@@ -438,7 +438,7 @@ function firstSentence(why: string): string {
 function removedMessage(id: NodeId): string {
   return (
     `node ${id} was removed from the cluster and takes no part any more. Stop it; to use the host again, start it ` +
-    'with an empty directory, a number never used before, and --join'
+    'with an empty directory, an id never used before, and --join'
   );
 }
 

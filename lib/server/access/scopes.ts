@@ -61,7 +61,10 @@ export class Scopes {
     const faults = identities.confined.flatMap((caller) => {
       const { namespace, permissions } = this.of(caller, undefined)!;
       const isMissing = namespace !== DEFAULT_NAMESPACE && this.#node.replica?.machine.nested === undefined;
-      const own = [...(permissions?.faults ?? []), ...(isMissing ? ['this machine has no namespaces'] : [])];
+      const own = [
+        ...(permissions?.faults ?? []),
+        ...(isMissing ? ['the state machine has no namespaces'] : []),
+      ];
       return own.map((fault) => `${caller.name} may do less than the --auth file says: ${fault}`);
     });
     if (isConfinedInVain(identities))

@@ -146,13 +146,13 @@ interface ShownCertificate {
 
 /** The node to which a certificate must belong, as far as it is known. */
 interface ExpectedNode {
-  /** Null until the node has sent its number. */
+  /** Null until the node has sent its id. */
   readonly id: number | null;
   /** The host at which peers reach the node; null if that is unknown. */
   readonly host: string | null;
 }
 
-/** The node that checks the certificate: its number, and the names in its own certificate. */
+/** The node that checks the certificate: its id, and the names in its own certificate. */
 interface Judge {
   readonly id: number;
   readonly names: CertificateNames;

@@ -41,7 +41,7 @@ t.test('a replacement must be unambiguous', async (t) => {
 t.test('a learner can replace a member, and completes an interrupted replacement', async (t) => {
   t.strictSame(after({ id: 3, by: 5 }), { voters: [1, 2, 5], learners: [] });
   t.strictSame(after({ id: 3 }, { waiting: [], recent: [5] }), { voters: [1, 2, 5], learners: [] });
-  t.throws(() => after({ id: 3, by: 2 }), { code: 'BAD_OPTION', message: /has a place already/ });
+  t.throws(() => after({ id: 3, by: 2 }), { code: 'BAD_OPTION', message: /is a member already/ });
 });
 
 t.test('a replacement that is already done is not repeated', async (t) => {

@@ -18,7 +18,7 @@ const serve = (over: Loose): Promise<Server> =>
 const WRONG: [(over: Loose) => Promise<unknown>, Loose, RegExp][] = [
   [startNode, { id: undefined }, /^id must be a whole number from 1 up, not undefined$/],
   [startNode, { id: 1.5 }, /^id /],
-  [startNode, { id: 2 }, /^id must be a place in cluster/],
+  [startNode, { id: 2 }, /^id must be a position in cluster/],
   [startNode, { cluster: undefined }, /^cluster must be a list .* not undefined$/],
   [startNode, { cluster: '127.0.0.1:1' }, /^cluster must be a list/],
   [startNode, { cluster: [] }, /^cluster must be a list of 1 to 63/],

@@ -57,7 +57,7 @@ t.test('a node with data that no member has met must join with another number', 
   await t.rejects(leader.reconfigure({ voters: [1, 4], members }, { force: true }), {
     code: 'NOT_EMPTY',
     outcome: 'not_applied',
-    message: /an empty directory and a number that was never used/,
+    message: /an empty directory and an id that was never used/,
   });
 });
 
