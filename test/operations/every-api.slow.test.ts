@@ -1,4 +1,4 @@
-// Walks over the tables of operations, and holds every door to the same rules.
+// Walks over the tables of operations, and holds every API to the same rules.
 import { PassThrough } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import type { Operation } from '../../protocol/operations/operation.ts';
@@ -45,7 +45,7 @@ t.teardown(() => {
   return host.close();
 });
 
-type Door = (operation: Operation, given: Given) => Promise<string | null>;
+type Api = (operation: Operation, given: Given) => Promise<string | null>;
 
 /** Returns null if the operation has no route for these fields. */
 function askHttp(operation: Operation, given: Given, inBody: boolean, more = ''): Promise<HttpAnswer> | null {
@@ -56,7 +56,7 @@ function askHttp(operation: Operation, given: Given, inBody: boolean, more = '')
 }
 
 const overHttp =
-  (inBody: boolean): Door =>
+  (inBody: boolean): Api =>
   async (operation, given) => {
     const answer = await askHttp(operation, given, inBody);
     if (answer === null) return null;
@@ -79,7 +79,7 @@ async function nc(lines: string, json = false, strict = false): Promise<{ replie
 }
 
 const asLine =
-  (all: readonly Syntax[]): Door =>
+  (all: readonly Syntax[]): Api =>
   async (operation, given) => {
     const words = wordsOf(syntaxOf(all, operation), given);
     // In nc, a short form takes the place of a command with the same word.
@@ -90,7 +90,7 @@ const asLine =
 
 const NO_ERROR = 'no error';
 
-const DOORS: Readonly<Record<string, Door>> = {
+const APIS: Readonly<Record<string, Api>> = {
   address: overHttp(false),
   body: overHttp(true),
   nc: asLine(COMMANDS),
@@ -113,16 +113,16 @@ const DOORS: Readonly<Record<string, Door>> = {
   },
 };
 
-t.test('a request has the same outcome and the same effect at every door', async (t) => {
+t.test('a request has the same outcome and the same effect at every API', async (t) => {
   for (const operation of OFFERED) {
     for (const more of extrasOf(operation)) {
       const outcomes = new Map<string, string>();
-      for (const [door, send] of Object.entries(DOORS)) {
+      for (const [api, send] of Object.entries(APIS)) {
         const [name, given] = await prepare(client, operation, more);
         let outcome = await send(operation, given);
         if (outcome === NO_ERROR)
           outcome = /^(EMPTY|NOT_FOUND)/.exec([...outcomes.values()][0] ?? '')?.[0] ?? 'ok';
-        if (outcome !== null) outcomes.set(door, `${outcome} ${await stateOf(client, operation, name)}`);
+        if (outcome !== null) outcomes.set(api, `${outcome} ${await stateOf(client, operation, name)}`);
       }
       const different = new Set(outcomes.values());
       t.ok(different.size <= 1, `${operation.audit} ${more?.name ?? ''}`, { outcomes });
@@ -255,7 +255,7 @@ t.test('JSON without a content type is read alike, and a file is stored as it is
   t.equal(await client.map('alike').get('k'), '');
 });
 
-t.test('small things that single doors got wrong', async (t) => {
+t.test('small things that single APIs got wrong', async (t) => {
   t.match(await command(['push', 'dashes', '-x']), { code: 2, stderr: /put -- before/ });
   t.match(await command(['pop', 'dashes', '--wait', '0.005']), { code: 1, stderr: /EMPTY/ });
   t.match(await nc('lock door me\nlock door you'), { code: 0, replies: /ERR CONFLICT/ });

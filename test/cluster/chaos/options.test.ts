@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 
-const programs = ['main', 'disk-full', 'door/main', '../../sim/soak/main'];
+const programs = ['main', 'disk-full', 'ports/main', '../../sim/soak/main'];
 
 for (const program of programs) {
   const run = (...args: string[]) => {

@@ -20,7 +20,7 @@ function waitToPop(caller: Caller, ticket: string): Promise<Answer> {
   return ask(caller, { op: 'waitToTake', command, waitMs: 600_000, ticket });
 }
 
-t.test('a client that has gone gets no answer: the front door no longer counts its request', async (t) => {
+t.test('a client that has gone gets no answer: the server no longer counts its request', async (t) => {
   const node = await startOneNode(t);
   const gone = new Caller(node);
   void waitToPop(gone, 'a');

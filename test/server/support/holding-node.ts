@@ -7,7 +7,7 @@ import type { Sink } from '../../../lib/node/loop/replies.ts';
 import { until } from '../../support/until.ts';
 import { startOneNode } from '../../node/support/one-node.ts';
 
-/** A cluster of one node, at whose door commands can be held up while they are on their way. */
+/** A cluster of one node, at whose server commands can be held up while they are on their way. */
 export class HoldingNode {
   readonly real: Awaited<ReturnType<typeof startOneNode>>;
   /** What servers and clients use. */

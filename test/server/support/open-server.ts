@@ -3,7 +3,7 @@ import { startServer } from '../../../lib/server/index.ts';
 import type { Server, ServerLimits, ServerOptions } from '../../../lib/server/index.ts';
 import { FakeNode } from './fake-node.ts';
 
-/** A front door, closed with the test, and the node behind it. */
+/** A server, closed with the test, and the node behind it. */
 export async function openServer(
   t: Test,
   limits: Partial<ServerLimits> = {},

@@ -1,4 +1,4 @@
-// A worker: two million numbers in one push, by way of a front door in a heap of its own.
+// A worker: two million numbers in one push, by way of a server in a heap of its own.
 import { parentPort } from 'node:worker_threads';
 import { startServer } from '../../../lib/server/index.ts';
 import { FakeNode } from './fake-node.ts';

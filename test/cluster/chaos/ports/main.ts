@@ -1,5 +1,5 @@
 /**
- * `npm run chaos:door -- SCENARIO [options]`: many or difficult clients at the ports of real nodes. The status is 1 if
+ * `npm run chaos:ports -- SCENARIO [options]`: many or difficult clients at the ports of real nodes. The status is 1 if
  * the nodes did not hold out.
  */
 import { programOptions } from '../../../support/program-options.ts';
@@ -9,7 +9,7 @@ import { returningClients } from './returning-clients.ts';
 import { slowBackup } from './slow-backup.ts';
 import { unfinishedHandshakes } from './unfinished-handshakes.ts';
 
-const USAGE = `npm run chaos:door -- SCENARIO [options]
+const USAGE = `npm run chaos:ports -- SCENARIO [options]
 
   returning   the leader of many clients dies, and all come back over TLS
                 --clients=2000 --within-ms=10000

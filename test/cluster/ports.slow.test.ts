@@ -1,10 +1,10 @@
-// Many or difficult clients at the ports of real nodes. `npm run chaos:door` does the same with thousands of them.
+// Many or difficult clients at the ports of real nodes. `npm run chaos:ports` does the same with thousands of them.
 import t from 'tap';
-import { frozenNode } from './chaos/door/frozen-node.ts';
-import { limitedClient } from './chaos/door/limited-client.ts';
-import { returningClients } from './chaos/door/returning-clients.ts';
-import { slowBackup } from './chaos/door/slow-backup.ts';
-import { unfinishedHandshakes } from './chaos/door/unfinished-handshakes.ts';
+import { frozenNode } from './chaos/ports/frozen-node.ts';
+import { limitedClient } from './chaos/ports/limited-client.ts';
+import { returningClients } from './chaos/ports/returning-clients.ts';
+import { slowBackup } from './chaos/ports/slow-backup.ts';
+import { unfinishedHandshakes } from './chaos/ports/unfinished-handshakes.ts';
 
 t.test('all clients come back over TLS when their leader has died, and every push runs once', async (t) => {
   const { pushes, values } = await returningClients(60, 1);
