@@ -32,12 +32,20 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
     numbers: TransactionOp,
     refusals: {
       tooManySteps: 'a transaction has at most {0} conditions and changes',
+      reserved: 'a transaction that has lost several times has the next turn: try again',
       notInTransactions: 'the machine cannot run this operation in a transaction',
     },
   },
   {
     commit: write(
-      [conditions, changes, optional(flag('dryRun')), optional(value({ max: MAX_RESULT_BYTES }))],
+      [
+        conditions,
+        changes,
+        optional(flag('dryRun')),
+        optional(integer('ticket', { min: 1 })),
+        optional(integer('reads')),
+        optional(value({ max: MAX_RESULT_BYTES })),
+      ],
       {
         summary: 'change several data types, all or nothing',
         help:

@@ -34,6 +34,8 @@ export interface Refusal {
   /** The place of the step that was refused, the conditions first; −1 if it concerns the whole. */
   readonly index: number;
   readonly error: CordwoodError;
+  /** Whether the condition was not checked, because another transaction has the next turn. */
+  readonly isReserved?: boolean;
 }
 
 const NO_TRANSACTIONS =
@@ -53,9 +55,11 @@ export function readRefusal(
   const index = arrayLength(bytes, start, end) === 2 ? readUint(bytes, indexAt, end) : -1;
   const step = steps[index];
   if (step === undefined) return { index: -1, error: machineError(status, bytes, start, end) };
-  const { code, message } = machineError(status, bytes, msgpackEnd(bytes, indexAt, end, 0), end);
+  const bodyAt = msgpackEnd(bytes, indexAt, end, 0);
+  const { code, message } = machineError(status, bytes, bodyAt, end);
   const error = new CordwoodError(code, `the transaction has changed nothing: ${describe(step)}: ${message}`);
-  return { index, error };
+  const body = decodePlain(bytes, bodyAt, end);
+  return { index, error, isReserved: Array.isArray(body) && body[0] === 'reserved' };
 }
 
 /** Names a step and what it concerns: `maps.expect "stock" "apple"`. */

@@ -1,7 +1,7 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
-import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { encodeValue, writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { writeArrayHeader, writeBool } from '../../../bytes/msgpack-in-place.ts';
 import { forgetAbort, listenForAbort } from '../../../client/calls/abort-signals.ts';
 import type { Decode } from '../../../client/calls/call.ts';
@@ -45,13 +45,15 @@ const RULES: Rules<TransactionOptions> = {
   signal,
 };
 const MAX_BACKOFF_MS = 250;
+/** From this attempt on, a transaction that loses reserves the next turn. Each turn costs a contended key two commits. */
+const FIRST_WITH_TICKET = 3;
 /** For this long after a conflict, reads are linearizable. A follower that lags would cause one conflict after another. */
 const DISTRUST_MS = 1000;
 
 /** How a function has ended. */
 type Ending = { readonly result: unknown } | { readonly thrown: unknown };
 /** An attempt ends the transaction, or has read something that has changed since. */
-type Verdict = Ending | { readonly stale: Step };
+type Verdict = Ending | { readonly stale: Step; readonly isReserved: boolean };
 
 /**
  * Runs the transactions of one client, with optimistic concurrency control. Reads come from whichever node is nearest,
@@ -74,6 +76,9 @@ export class TransactionRunner {
     const { maxAttempts = 100, signal } = options;
     const limit = new TimeLimit(this.#calls, options);
     let line: { readonly key: string; readonly leave: () => void } | undefined;
+    let ticket = 0;
+    /** Whether its last commit has reserved what was stale. */
+    let hasTurn = false;
     try {
       for (let attempts = 1; ; attempts++) {
         const beganMs = runtime.now();
@@ -81,13 +86,21 @@ export class TransactionRunner {
         const attempt = new Attempt(this.#calls, { level: isTrusted ? 'local' : 'linearizable', signal });
         limit.assertNotOver();
         const ending = await limit.race(endingOf(work, attempt)).finally(() => attempt.end());
-        const verdict = await this.#submit(attempt, ending, options);
+        if (attempts === FIRST_WITH_TICKET) ticket = 1 + runtime.random();
+        const verdict = await this.#submit(attempt, ending, options, ticket, hasTurn);
+        hasTurn =
+          ticket !== 0 &&
+          attempt.changes.length > 0 &&
+          'stale' in verdict &&
+          !verdict.isReserved &&
+          'result' in ending;
         if ('result' in verdict) return verdict.result as Result;
         if ('thrown' in verdict) throw verdict.thrown;
         const key = describe(verdict.stale);
         if (attempts >= maxAttempts) throw tooManyConflicts(attempts, key);
         const nowMs = runtime.now();
         this.#distrustUntilMs = nowMs + DISTRUST_MS;
+        if (hasTurn) continue;
         if (line?.key === key) {
           // It was this one's turn, so the rival is in another process.
           const longestMs = Math.min((nowMs - beganMs + 1) * 2 ** (attempts - 2), MAX_BACKOFF_MS);
@@ -123,21 +136,27 @@ export class TransactionRunner {
     attempt: Attempt,
     ending: Ending,
     { idempotencyKey, signal }: TransactionOptions,
+    ticket: number,
+    hasTurn: boolean,
   ): Promise<Verdict> {
     const hasFailed = 'thrown' in ending;
     const { observed } = attempt;
     const conditions = hasFailed ? observed : [...observed, ...attempt.required];
     const changes = hasFailed ? [] : attempt.changes;
     // With a key, even a function that has thrown must ask: "sold out" may be the effect of its own first run.
-    const isCommand = changes.length > 0 || idempotencyKey !== undefined;
+    // A reservation is ended by a command, too.
+    const isCommand = changes.length > 0 || idempotencyKey !== undefined || hasTurn;
     if (!isCommand && conditions.length === 0) return ending;
     const result = idempotencyKey === undefined || hasFailed ? undefined : encodeResult(ending.result);
     const writeBody = (out: ByteWriter): void => {
-      writeArrayHeader(out, !isCommand ? 2 : result === undefined ? 4 : 5);
+      writeArrayHeader(out, !isCommand ? 2 : result !== undefined ? 7 : ticket !== 0 ? 6 : 4);
       writeSteps(out.u8(isCommand ? TransactionOp.commit : TransactionOp.validate), conditions);
       if (!isCommand) return;
       writeSteps(out, changes);
       writeBool(out, hasFailed);
+      if (ticket === 0 && result === undefined) return;
+      writeValue(out, ticket === 0 ? null : ticket);
+      writeValue(out, observed.length);
       if (result !== undefined) out.bytes(result);
     };
     const decode: Decode<Ending | Refusal> = (status, bytes, start, end) => {
@@ -151,8 +170,9 @@ export class TransactionRunner {
       ? this.#calls.write({ idempotencyKey, signal }, decode, writeBody)
       : this.#calls.read({ signal }, decode, writeBody));
     if ('error' in answer) {
-      const stale = answer.error.code === 'CONFLICT' ? observed[answer.index] : undefined;
-      return stale === undefined ? { thrown: answer.error } : { stale };
+      const { index, error, isReserved = false } = answer;
+      const stale = error.code === 'CONFLICT' ? (isReserved ? conditions : observed)[index] : undefined;
+      return stale === undefined ? { thrown: error } : { stale, isReserved };
     }
     if ('result' in answer) for (const callback of attempt.afterCommit) callback();
     return answer;

@@ -1,4 +1,4 @@
-import { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { ByteWriter, copyOf } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { CommandReader, type Slot } from '../../../bytes/command-reader.ts';
 import {
@@ -14,6 +14,7 @@ import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
 import type { ChangeMeta, DryRun, SnapshotView } from '../../../machine/state-machine.ts';
 import { MAX_STEPS, TRANSACTION_OPS, TransactionOp, Transactions } from '../operations.ts';
+import { Reservations } from './reservations.ts';
 
 /** The reader has checked the depth of the whole list. */
 const ANY_DEPTH = 128;
@@ -22,7 +23,7 @@ const REFUSALS: readonly number[] = [Status.badCommand, Status.limit, Status.con
 const NO_SIBLINGS: Siblings = { ownerOf: () => null, isActive: () => false };
 
 /**
- * Transactions over the other parts of a machine, for `combine`. It has no state. A transaction is tried first: each
+ * Transactions over the other parts of a machine, for `combine`. A transaction is tried first: each
  * part says whether its conditions hold and its changes would succeed (`StateMachine.dryRun`). Only then are the changes
  * applied, so nothing ever has to be undone.
  *
@@ -43,8 +44,13 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   readonly #conditions = this.#reader.slot('conditions');
   readonly #changes = this.#reader.slot('changes');
   readonly #isDryRun = this.#reader.slot('dryRun');
+  readonly #ticket = this.#reader.slot('ticket');
+  readonly #reads = this.#reader.slot('reads');
   readonly #result = this.#reader.slot('value');
   readonly #answers = new ByteWriter(256);
+  readonly #reservations = new Reservations();
+  /** The step that `#try` has refused last. */
+  #refusedStep = -1;
   #siblings = NO_SIBLINGS;
   #commits = 0;
   #refusals = 0;
@@ -90,7 +96,7 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     if (this.#reader.command(bytes, start, end) !== TransactionOp.commit) return this.#reader.refuse(out);
     const conditions = boundsOf(bytes, this.#conditions);
     const changes = boundsOf(bytes, this.#changes);
-    const status = this.#try(bytes, conditions, changes, out, meta, true);
+    const status = this.#tryInTurn(bytes, conditions, changes, out, meta);
     if (status !== Status.ok) {
       this.#refusals++;
       return status;
@@ -108,11 +114,44 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   }
 
   snapshot(): SnapshotView {
-    return { chunks: () => [], release: () => undefined };
+    const saved = this.#reservations.save();
+    return { chunks: () => saved, release: () => undefined };
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    for await (const _ of chunks);
+    const pieces: Uint8Array[] = [];
+    for await (const chunk of chunks) pieces.push(copyOf(chunk, 0, chunk.length));
+    this.#reservations.load(Buffer.concat(pieces));
+  }
+
+  /** Like `#try`, but respects reservations, and makes one if a transaction with a ticket has read stale data. */
+  #tryInTurn(
+    bytes: Uint8Array,
+    conditions: Bounds | null,
+    changes: Bounds | null,
+    out: ByteWriter,
+    meta: ChangeMeta,
+  ): number {
+    const reservations = this.#reservations;
+    const ticket = this.#ticket.isGiven ? this.#ticket.number : 0;
+    const hasAny = reservations.hasAny(meta.timeMs);
+    const mayBeBlocked = hasAny && conditions !== null && changes?.length !== 0;
+    for (let i = 0; mayBeBlocked && i < conditions.length; i += 2) {
+      if (!reservations.blocks(bytes, conditions[i]!, conditions[i + 1]!, ticket)) continue;
+      // Or two that each hold what the other needs would block each other.
+      reservations.release(ticket);
+      writeArrayHeader(out, 2);
+      writeUint(out, i / 2);
+      return refuseWith(out, Status.conflict, 'reserved');
+    }
+    const status = this.#try(bytes, conditions, changes, out, meta, true);
+    if (ticket === 0) return status;
+    const at = 2 * this.#refusedStep;
+    const isStale = status === Status.conflict && at < Math.min(2 * this.#reads.number, conditions!.length);
+    if (isStale && changes!.length > 0)
+      reservations.reserve(bytes, conditions![at]!, conditions![at + 1]!, ticket, meta.timeMs);
+    else reservations.release(ticket);
+    return status;
   }
 
   /** Returns `ok` if all conditions hold and all changes would succeed. Otherwise it writes the refusal. */
@@ -145,6 +184,7 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
       }
       status ??= refuseWith(answer, Status.badCommand, 'notInTransactions');
       if (status === Status.ok) continue;
+      this.#refusedStep = i / 2;
       writeArrayHeader(out, 2);
       writeUint(out, i / 2);
       out.bytes(answer.buffer, 0, answer.position);

@@ -1,0 +1,62 @@
+import { decodeValue, encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { headerBytes, msgpackEnd, strLength } from '../../../bytes/msgpack-in-place.ts';
+
+/** Enough for a function to run again, and no longer than others can bear if its process has died. */
+export const RESERVED_MS = 500;
+const MAX_RESERVATIONS = 256;
+
+type Reservation = readonly [ticket: number, untilMs: number];
+
+/**
+ * Keys on which a transaction that keeps losing has the next turn. Without them, the callers in the leader's process
+ * win a contended key every time: the next of their commits is in the log before a follower has heard of the last.
+ *
+ * They decide only who must try again, never whether a commit is correct.
+ */
+export class Reservations {
+  #bySubject = new Map<string, Reservation>();
+
+  /** Whether there is any at this time. */
+  hasAny(timeMs: number): boolean {
+    // They are in the order of their ends.
+    for (const [subject, [, untilMs]] of this.#bySubject) {
+      if (untilMs > timeMs) return true;
+      this.#bySubject.delete(subject);
+    }
+    return false;
+  }
+
+  /** Whether another transaction than `ticket` has reserved what this condition is about. */
+  blocks(bytes: Uint8Array, start: number, end: number, ticket: number): boolean {
+    const [holder = ticket] = this.#bySubject.get(subjectOf(bytes, start, end)) ?? [];
+    return holder !== ticket;
+  }
+
+  reserve(bytes: Uint8Array, start: number, end: number, ticket: number, timeMs: number): void {
+    const subject = subjectOf(bytes, start, end);
+    this.#bySubject.delete(subject);
+    if (this.#bySubject.size < MAX_RESERVATIONS) this.#bySubject.set(subject, [ticket, timeMs + RESERVED_MS]);
+  }
+
+  release(ticket: number): void {
+    for (const [subject, [holder]] of this.#bySubject) if (holder === ticket) this.#bySubject.delete(subject);
+  }
+
+  save(): Uint8Array[] {
+    return this.#bySubject.size === 0 ? [] : [encodeValue([...this.#bySubject])];
+  }
+
+  load(bytes: Uint8Array): void {
+    const saved = bytes.length === 0 ? [] : decodeValue(bytes);
+    this.#bySubject = new Map(saved as [string, Reservation][]);
+  }
+}
+
+/** What a condition is about, as opposed to what it expects: its op and the texts that follow, such as a map and a key. */
+function subjectOf(bytes: Uint8Array, start: number, end: number): string {
+  const from = start + headerBytes(bytes[start]!);
+  let to = from;
+  do to = msgpackEnd(bytes, to, end, 1);
+  while (to > from && to < end && strLength(bytes, to, end) >= 0);
+  return Buffer.from(bytes.subarray(from, Math.max(from, to))).toString('base64');
+}

@@ -1,0 +1,77 @@
+// A shop in three real replicas is redeployed with other logic under load, while its leaders are killed.
+import path from 'node:path';
+import t from 'tap';
+import { type Running, start } from '../../support/run-program.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
+import type { Order } from './support/shop-replica.ts';
+
+const PROGRAM = path.join(import.meta.dirname, 'support', 'shop-replica.js');
+
+t.test('no apple is sold twice, and each order has exactly one mail', { timeout: 300_000 }, async (t) => {
+  const dataDir = testDir(t);
+  const all: Running[] = [];
+  const releases = [1, 1, 1];
+  const launch = (release: number): Running => {
+    all.push(start(process.execPath, [PROGRAM, dataDir, `${release}`]));
+    return all.at(-1)!;
+  };
+  const replicas = releases.map(launch);
+  t.teardown(() => Promise.all(all.map(({ child, finished }) => (child.kill('SIGKILL'), finished))));
+  const soldBy = (replica: Running): string[] =>
+    [...replica.stdout().matchAll(/^sold (.+)\n/gm)].map(([, id]) => id!);
+  const tell = (replica: Running, word: string): void => void replica.child.stdin!.write(`${word}\n`);
+  const allSell = async (): Promise<void> => {
+    const before = replicas.map((replica) => soldBy(replica).length);
+    await until(
+      () => `every replica to sell: ${replicas.map((replica) => replica.stderr()).join('\n')}`,
+      () => replicas.every((replica, i) => soldBy(replica).length >= before[i]! + 3),
+    );
+  };
+  const leads = (replica: Running): boolean =>
+    replica
+      .stdout()
+      .match(/^(leads|follows)$/gm)
+      ?.at(-1) === 'leads';
+
+  for (const updated of [0, 1, 2]) {
+    await allSell();
+    const leader = replicas.indexOf(await until('a leader', () => replicas.find(leads)));
+    replicas[leader]!.child.kill('SIGKILL');
+    await replicas[leader]!.finished;
+    replicas[leader] = launch(releases[leader]!);
+    await allSell();
+    tell(replicas[updated]!, 'close');
+    t.match(await replicas[updated]!.finished, { code: 0 });
+    replicas[updated] = launch((releases[updated] = 2));
+  }
+  await allSell();
+  for (const replica of replicas) tell(replica, 'stop');
+  await until('the end of the sale', () => replicas.every((replica) => replica.stdout().includes('stopped')));
+  tell(replicas[0]!, 'report');
+  const [report] = await until('the report', () => /^\{.*\}(?=\n)/m.exec(replicas[0]!.stdout()));
+  const { orders, sent, stock } = JSON.parse(report) as {
+    orders: Record<string, Order>;
+    sent: string[];
+    stock: number;
+  };
+
+  const apples = Object.values(orders).flatMap((order) => order.apples);
+  t.strictSame(
+    apples.sort((a, b) => a - b),
+    Array.from({ length: stock }, (_, i) => i),
+    'each apple is in one order',
+  );
+  t.strictSame(sent.sort(), Object.keys(orders).sort(), 'each order has one mail');
+  t.strictSame(
+    all.flatMap(soldBy).filter((id) => !(id in orders)),
+    [],
+    'no answered order is lost',
+  );
+  t.strictSame(
+    new Set(Object.values(orders).map(({ cents }) => cents)),
+    new Set([undefined, 90]),
+    'both releases have sold',
+  );
+  t.comment(`${Object.keys(orders).length} orders`);
+});
