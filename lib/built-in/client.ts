@@ -102,7 +102,7 @@ export class Client extends StackClient {
     work: (transaction: Transaction) => Result | Promise<Result>,
     options?: TransactionOptions,
   ): Promise<Result> {
-    checkOptions({ work }, { work: required(callback) });
+    if (typeof work !== 'function') checkOptions({ work }, { work: required(callback) });
     return this.#transactions.run((attempt) => work(new Transaction(attempt)), options);
   }
 

@@ -33,27 +33,35 @@ export function bytesOf(view: DataView, start: number, end: number): Uint8Array 
   return new Uint8Array(view.buffer, view.byteOffset + start, end - start);
 }
 
+/** A transaction alternates between the keys of a map and those of a queue's head, jobs and index. */
+const KEPT_VIEWS = 4;
+
 /**
- * Keeps the views of the last two buffers. Most buffers are requested many times in a row, or alternate with one other,
+ * Keeps the views of the last few buffers. Most buffers are requested many times in a row, or in turn with a few others,
  * and creating a view costs as much as finding a key in a page.
  */
 export class LastView {
   #bytes: Uint8Array = new Uint8Array(0);
   #view: DataView = viewOf(this.#bytes);
-  #bytesBefore: Uint8Array = this.#bytes;
-  #viewBefore: DataView = this.#view;
+  readonly #kept: Uint8Array[] = new Array<Uint8Array>(KEPT_VIEWS).fill(this.#bytes);
+  readonly #keptViews: DataView[] = new Array<DataView>(KEPT_VIEWS).fill(this.#view);
+  #oldest = 0;
 
   of(bytes: Uint8Array): DataView {
     return bytes === this.#bytes ? this.#view : this.#turnTo(bytes);
   }
 
   #turnTo(bytes: Uint8Array): DataView {
-    const view = bytes === this.#bytesBefore ? this.#viewBefore : viewOf(bytes);
-    this.#bytesBefore = this.#bytes;
-    this.#viewBefore = this.#view;
+    let at = 0;
+    while (at < KEPT_VIEWS && this.#kept[at] !== bytes) at++;
+    if (at === KEPT_VIEWS) {
+      at = this.#oldest;
+      this.#oldest = (at + 1) % KEPT_VIEWS;
+      this.#kept[at] = bytes;
+      this.#keptViews[at] = viewOf(bytes);
+    }
     this.#bytes = bytes;
-    this.#view = view;
-    return view;
+    return (this.#view = this.#keptViews[at]!);
   }
 }
 
