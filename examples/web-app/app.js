@@ -7,10 +7,19 @@ import { findPrice, sendMail, writeReport } from './business.js';
 const app = Fastify({ logger: { level: 'warn' }, return503OnClosing: false });
 await app.register(websocket);
 
-async function join() {
+const { CORDWOOD_ADDR, CORDWOOD_TOKEN: token, PORT = 7380 } = process.env;
+
+async function connect(options) {
+  // As the client of a cluster that several apps share. The token decides the namespace.
+  if (CORDWOOD_ADDR)
+    return [await Client.connect({ addresses: CORDWOOD_ADDR.split(','), token, ...options })];
   const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir: 'data', logger: app.log });
   node.onFailure(() => process.exit(1)); // PM2 starts this replica again
-  const client = Client.local(node, { timeoutMs: 60_000 });
+  return [Client.local(node, options), node];
+}
+
+async function join() {
+  const [client, node = client] = await connect({ timeoutMs: 60_000 });
   const mails = client.queue('mails');
   const chat = client.topic('chat');
   await client.cron('0 3 * * *', { tz: 'Europe/Berlin' }, writeReport);
@@ -45,4 +54,4 @@ process.once('SIGINT', async () => {
   await (await shared).node.close(); // passes the leadership on, and frees the directory
   process.exit(0);
 });
-await app.listen({ host: '127.0.0.1', port: 7380 });
+await app.listen({ host: '127.0.0.1', port: Number(PORT) });

@@ -42,7 +42,7 @@ export interface WorkList extends WorkSurvey {
   readonly next: string | null;
 }
 
-type WorkMonitorDeps = Pick<CommonDeps, 'core' | 'state' | 'clock' | 'loop' | 'runtime'> & {
+type WorkMonitorDeps = Pick<CommonDeps, 'core' | 'state' | 'clock' | 'loop' | 'runtime' | 'logger'> & {
   readonly waiters: Waiters;
 };
 
@@ -51,6 +51,7 @@ export class WorkMonitor {
   readonly #node: WorkMonitorDeps;
   #latest: WorkSurvey = { timeMs: 0, queues: [], partial: true };
   #currentUntilMs = 0;
+  #hasWarned = false;
   #refreshed = Promise.resolve();
 
   constructor(node: WorkMonitorDeps) {
@@ -82,9 +83,13 @@ export class WorkMonitor {
         if (queues.push({ ...queue, troubles: troublesOf(queue, timeMs) }) % SLICE === 0)
           await yieldToIo(runtime);
       }
-    } catch {
+    } catch (error) {
       // A machine that cannot be read, as on a failing disk, must not hide the state of its node.
       partial = true;
+      // Once, because every scrape and every open dashboard asks again.
+      if (!this.#hasWarned)
+        this.#node.logger.warn({ err: error }, 'the queues cannot be read, so they are not monitored');
+      this.#hasWarned = true;
     }
     this.#latest = { timeMs, queues: worstOfEachFirst(queues.sort(byUrgency)), partial };
     this.#currentUntilMs = queues.length > ALWAYS_FRESH ? runtime.now() + queues.length : 0;

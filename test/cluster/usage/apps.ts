@@ -1,64 +1,21 @@
 /**
  * The examples that need other people's programs, with the real ones: PM2, Fastify, Socket.IO, Next.js, Jest and Vitest. They
  * are over 400 packages, and PM2 is under the AGPL, so they are no dependencies: `npm run test:apps` installs them in a
- * temporary project. With APPS_PROJECT, it keeps them in that directory for the next run.
+ * temporary project.
  */
-import { spawnSync } from 'node:child_process';
 import fs from 'node:fs';
 import { request } from 'node:http';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import t from 'tap';
 import { WebSocket } from 'ws';
 import { freePorts } from '../../support/free-ports.ts';
-import { root } from '../../support/root.ts';
-import { type Finished, start } from '../../support/run-program.ts';
+import { start } from '../../support/run-program.ts';
 import { pause, until } from '../../support/until.ts';
+import { doneIn, install, modules, open, scratch } from './support/example-project.ts';
 
 const CALLERS = 4;
 
 t.setTimeout(900_000);
-const scratch = fs.mkdtempSync(path.join(tmpdir(), 'cordwood-apps-'));
-const project = process.env['APPS_PROJECT'] ?? scratch;
-const modules = path.join(project, 'node_modules');
-t.teardown(() => fs.rmSync(scratch, { recursive: true, force: true }));
-
-/** Installs these packages unless they are there, and this checkout's build. */
-function install(...packages: readonly string[]): void {
-  const installed = path.join(modules, 'cordwood');
-  fs.rmSync(installed, { recursive: true, force: true });
-  if (!packages.every((spec) => fs.existsSync(path.join(modules, spec.replace(/@\d+$/, ''))))) {
-    fs.mkdirSync(project, { recursive: true });
-    const manifest = path.join(project, 'package.json');
-    if (!fs.existsSync(manifest)) fs.writeFileSync(manifest, '{ "private": true }');
-    const args = ['install', '--no-audit', '--no-fund', '--ignore-scripts', ...packages];
-    const { status, stderr } = spawnSync('npm', args, { cwd: project, encoding: 'utf8' });
-    if (status !== 0) throw new Error(stderr);
-  }
-  // A copy, because test runners and bundlers treat a linked package as the project's own source.
-  for (const name of ['package.json', 'dist/lib', 'dist/protocol'])
-    fs.cpSync(path.join(root, name), path.join(installed, name), { recursive: true });
-  for (const name of ['@msgpack/msgpack', 'piscina'])
-    fs.cpSync(path.join(root, 'node_modules', name), path.join(installed, 'node_modules', name), {
-      recursive: true,
-    });
-}
-
-/** Copies an example into the project, and returns a function that runs a script of Node there. */
-function open(
-  example: string,
-  env: NodeJS.ProcessEnv = {},
-): { dir: string; node: (...args: string[]) => Promise<Finished> } {
-  const dir = path.join(project, example);
-  fs.rmSync(dir, { recursive: true, force: true });
-  fs.cpSync(path.join(root, 'examples', example), dir, { recursive: true });
-  fs.writeFileSync(path.join(dir, 'package.json'), '{ "private": true, "type": "module" }');
-  return {
-    dir,
-    node: (...args) => start(process.execPath, args, { cwd: dir, env: { ...process.env, ...env } }).finished,
-  };
-}
-
 t.test('Vitest and Jest, with fake timers', { timeout: 300_000 }, async (t) => {
   install('jest@30', 'vitest@3');
   const { dir, node } = open('tests', { NODE_OPTIONS: '--experimental-vm-modules', NO_COLOR: '1' });
@@ -125,11 +82,7 @@ t.test('the web application under PM2: reloaded and killed under load', { timeou
     file,
     changed.replace('perMs: 60_000', 'perMs: 3_600_000').replace('ttlMs: 60_000', 'ttlMs: 3_600_000'),
   );
-  const done = (kind: string): string[] => {
-    const log = path.join(dir, 'done.log');
-    const lines = fs.existsSync(log) ? fs.readFileSync(log, 'utf8').split('\n') : [];
-    return lines.flatMap((line) => (line.startsWith(`${kind} `) ? [line.slice(kind.length + 1)] : []));
-  };
+  const done = (kind: string): string[] => doneIn(dir, kind);
   /** Resolves to the status, or to the code of the connection's error. Each call has a connection of its own. */
   const call = (target: string, body?: object): Promise<number | string> =>
     new Promise((resolve) => {
