@@ -105,7 +105,7 @@ t.test('clients have different sessions even if Math.random always returns the s
     await client.push('a', i);
   }
   const [one, other] = cluster.node(1).seen(Kind.openSession);
-  t.notSame(one!.body, other!.body);
+  t.strictNotSame(one!.body, other!.body);
 });
 
 t.test('if the answer to openSession is lost, the request is repeated with the same nonce', async (t) => {
