@@ -79,7 +79,7 @@ export interface LogSizes {
   readonly reserveBytes: number;
   /** With less free space than this, the log prepares nothing ahead; 0: a tenth of the disk, at most 256 MiB. */
   readonly lowSpaceBytes: number;
-  /** How often the free space on the disk is checked. */
+  /** How often the free space on the disk is checked; more often while the log grows fast. 0: never. */
   readonly spaceIntervalMs: number;
 }
 

@@ -173,13 +173,16 @@ export function fullMark(lowBytes: number): number {
   return Math.floor(lowBytes / FULL_SHARE);
 }
 
+/** Whether so little is free that any change may decide whether the node accepts writes. */
+export function isNearLowMark(space: DiskSpace, configuredBytes: number): boolean {
+  return space.freeBytes < 2 * lowMark(space, configuredBytes);
+}
+
 const REPORT_STEP_BYTES = 1 << 20;
 
-/**
- * Whether the free space has changed enough to tell the node, which each message wakes. Near the low mark any change
- * has: less than a step may decide whether the node accepts writes again.
- */
+/** Whether the free space has changed enough to tell the node, which each message wakes. Near the low mark any change has. */
 export function isWorthReporting(space: DiskSpace, reportedBytes: number, configuredBytes: number): boolean {
-  const isNearMark = Math.min(space.freeBytes, reportedBytes) < 2 * lowMark(space, configuredBytes);
+  const freeBytes = Math.min(space.freeBytes, reportedBytes);
+  const isNearMark = isNearLowMark({ ...space, freeBytes }, configuredBytes);
   return Math.abs(space.freeBytes - reportedBytes) >= (isNearMark ? 1 : REPORT_STEP_BYTES);
 }

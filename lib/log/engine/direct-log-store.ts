@@ -1,7 +1,7 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index } from '../../core/types.ts';
-import type { Disk } from '../disk/disk.ts';
+import type { Disk, DiskSpace } from '../disk/disk.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import type { LogEngine } from './log-engine.ts';
 import { type OnResult, LogScheduler, type LogStep } from './log-scheduler.ts';
@@ -97,6 +97,7 @@ export class DirectLogStore implements LogStore {
         },
         failed: (error) => this.#deliver(() => events.onFailure(error)),
         changed: () => {},
+        space: (space) => this.#reportSpace(space),
       },
       sizes.maxGroupBytes,
     );
@@ -152,8 +153,7 @@ export class DirectLogStore implements LogStore {
   checkSpace(): void {
     if (this.#closed) return;
     const space = this.#scheduler.checkSpace();
-    if (space === null) return;
-    this.#deliver(() => this.#options.events.onSpace?.(space));
+    if (space !== null) this.#reportSpace(space);
   }
 
   /** Checks the next piece of the data at rest; returns how often all of it has been read. Call it while idle. */
@@ -182,6 +182,10 @@ export class DirectLogStore implements LogStore {
       this.#scheduler.step();
       this.#kick();
     });
+  }
+
+  #reportSpace(space: DiskSpace): void {
+    this.#deliver(() => this.#options.events.onSpace?.(space));
   }
 
   #deliver(run: () => void): void {

@@ -206,6 +206,11 @@ export class LogEngine {
     return this.#run(() => this.#preallocation.check());
   }
 
+  /** See `Preallocation.checkAfter`. */
+  checkSpaceAfter(writtenBytes: number): DiskSpace | null {
+    return this.#run(() => this.#preallocation.checkAfter(writtenBytes));
+  }
+
   /** Takes one short step to prepare files for future blocks. Returns false if everything is ready. */
   prepare(): boolean {
     return this.#run(() => {

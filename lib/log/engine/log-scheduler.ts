@@ -19,6 +19,8 @@ export interface LogSchedulerEvents {
   failed(error: CordwoodError): void;
   /** The number of segments or their size has changed. */
   changed(): void;
+  /** Writes have brought the free space near the low mark, or below it. */
+  space(space: DiskSpace): void;
 }
 
 /** The arguments of `LogStore.read`. */
@@ -204,6 +206,8 @@ export class LogScheduler {
     this.#unsynced = last.ticket;
     this.#ack = last.ack ?? null;
     this.#prepared = false;
+    const space = this.#engine.checkSpaceAfter(bytes);
+    if (space !== null) this.#events.space(space);
   }
 
   #sync(): void {

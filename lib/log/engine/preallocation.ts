@@ -2,6 +2,7 @@ import { attempt, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
 import {
   type Disk,
   type DiskSpace,
+  isNearLowMark,
   lowMark,
   removeForRoom,
   sizeOfFile,
@@ -18,6 +19,8 @@ const DISK_SHARE = 16;
 const FILL_AHEAD = 4;
 /** The room prepared ahead is divided into at least this many segments. */
 const AHEAD_SEGMENTS = 4;
+/** The free space is checked this many times while the log grows by as much as the low mark. */
+const CHECKS_PER_MARK = 16;
 
 /**
  * Manages disk space for a log: the size of its next segment, files prepared in advance, and what to release when space
@@ -33,6 +36,8 @@ export class Preallocation {
   /** Result of the last successful check. */
   #space: DiskSpace | null = null;
   #isScarce = false;
+  /** How much the log may write before the next check. */
+  #bytesUntilCheck = 0;
 
   /** `wait` waits a while for room on a full disk and returns false if there is no point in waiting any longer. */
   constructor(disk: Disk, directory: string, sizes: LogSizes, wait: (() => boolean) | undefined) {
@@ -63,9 +68,23 @@ export class Preallocation {
     const space = attempt(() => this.#disk.space(this.#directory)) ?? this.#space;
     if (space === null) return null;
     this.#space = space;
-    this.#isScarce = space.freeBytes < lowMark(space, this.#sizes.lowSpaceBytes);
+    const mark = lowMark(space, this.#sizes.lowSpaceBytes);
+    this.#bytesUntilCheck = mark / CHECKS_PER_MARK;
+    this.#isScarce = space.freeBytes < mark;
     if (this.#isScarce) this.spares.giveUp();
     return space;
+  }
+
+  /**
+   * Counts bytes that were written. Returns the free space if they have made a check due, and it is near the low mark.
+   * Checks at intervals are not enough: within one, a fast log can use up all the room below the mark, which the node
+   * needs for the commands that would free some.
+   */
+  checkAfter(writtenBytes: number): DiskSpace | null {
+    this.#bytesUntilCheck -= writtenBytes;
+    if (this.#bytesUntilCheck > 0 || this.#sizes.spaceIntervalMs === 0) return null;
+    const space = this.check();
+    return space !== null && isNearLowMark(space, this.#sizes.lowSpaceBytes) ? space : null;
   }
 
   /**

@@ -5,7 +5,7 @@ import { diskError } from '../disk/disk-error.ts';
 import { LogScheduler, type LogSchedulerEvents } from '../engine/log-scheduler.ts';
 import type { LogSizes, LogSlice } from '../log-store.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
-import { isWorthReporting, lowMark } from '../disk/disk.ts';
+import { type DiskSpace, isWorthReporting, lowMark } from '../disk/disk.ts';
 import { SMALL_SHARE } from '../segments/segment-writer.ts';
 import { type OpenedLogFiles, openLogFiles } from '../engine/open-log-files.ts';
 import { Scrubber } from '../engine/scrubber.ts';
@@ -110,6 +110,7 @@ class LogThread {
       durable: (ticket, acked, owed) => this.#ring.durable(ticket, acked, owed),
       failed: (error) => this.#send({ kind: 'failed', error: toPlainError(error) }),
       changed: () => this.#send({ kind: 'stats', stats: engine.stats }),
+      space: (space) => this.#reportSpace(space),
     };
     this.#scheduler = new LogScheduler(engine, events, sizes.maxGroupBytes);
     this.#scrubber = new Scrubber(new NodeDisk(), engine, `${path}/${SNAPSHOT_DIRECTORY}`, (damage) => {
@@ -132,7 +133,7 @@ class LogThread {
    */
   waitForRoom(): boolean {
     const space = this.#engine.checkSpace();
-    if (space !== null) this.#send({ kind: 'space', space });
+    if (space !== null) this.#reportSpace(space);
     Atomics.wait(this.#never, 0, 0, ROOM_INTERVAL_MS);
     this.#drain();
     return this.#scheduler.compactForRoom() || !this.#closing;
@@ -157,14 +158,17 @@ class LogThread {
     const space = this.#scheduler.checkSpace();
     if (space === null) return 0;
     const { lowSpaceBytes, spaceIntervalMs } = this.#sizes;
-    if (isWorthReporting(space, this.#reportedBytes, lowSpaceBytes)) {
-      this.#reportedBytes = space.freeBytes;
-      this.#send({ kind: 'space', space });
-    }
+    this.#reportSpace(space);
     // An idle log does not fill the disk; if another program does, that is noticed soon after the next write.
     const isIdle = nowMs - this.#workedMs > spaceIntervalMs;
     return isIdle && space.freeBytes >= lowMark(space, lowSpaceBytes) ? SPACE_REST_MS : 0;
   };
+
+  #reportSpace(space: DiskSpace): void {
+    if (!isWorthReporting(space, this.#reportedBytes, this.#sizes.lowSpaceBytes)) return;
+    this.#reportedBytes = space.freeBytes;
+    this.#send({ kind: 'space', space });
+  }
 
   /** Works until there has been nothing to do for a while, then yields to the event loop. */
   readonly #run = (): void => {

@@ -3,6 +3,7 @@ import type { EngineOptions } from '../../../lib/log/engine/log-engine.ts';
 import { LogScheduler } from '../../../lib/log/engine/log-scheduler.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { openLogFiles } from '../../../lib/log/engine/open-log-files.ts';
+import type { LogSizes } from '../../../lib/log/log-store.ts';
 import { SnapshotFiles } from '../../../lib/log/snapshots/snapshot-files.ts';
 import { config, entry, open, tinySizes, writeOf } from '../support/log-model.ts';
 
@@ -11,6 +12,8 @@ interface Rig {
   readonly scheduler: LogScheduler;
   readonly durable: number[];
   readonly failures: Error[];
+  /** The free space, each time that the log has reported it by itself. */
+  readonly reported: number[];
   /** Looks at the full disk so far. */
   waits(): number;
   /** Writes entry `index`, which takes a segment of its own. */
@@ -22,13 +25,13 @@ interface Rig {
 }
 
 /** A scheduler that is hosted as the log thread does it; `whileWaiting` happens at each look at the full disk. */
-function rig(whileWaiting: (rig: Rig, waits: number) => void): Rig {
+function rig(whileWaiting: (rig: Rig, waits: number) => void, sizes: Partial<LogSizes> = {}): Rig {
   const disk = new MemoryDisk();
   const durable: number[] = [];
   const failures: Error[] = [];
   let waits = 0;
   const options: EngineOptions = {
-    sizes: { ...tinySizes, spareSegments: 0 },
+    sizes: { ...tinySizes, spareSegments: 0, ...sizes },
     owner: 7,
     random: () => undefined,
     waitForRoom: () => {
@@ -44,6 +47,7 @@ function rig(whileWaiting: (rig: Rig, waits: number) => void): Rig {
       durable: (ticket) => durable.push(ticket),
       failed: (error) => failures.push(error),
       changed: () => undefined,
+      space: ({ freeBytes }) => made.reported.push(freeBytes),
     },
     tinySizes.maxGroupBytes,
   );
@@ -52,6 +56,7 @@ function rig(whileWaiting: (rig: Rig, waits: number) => void): Rig {
     scheduler,
     durable,
     failures,
+    reported: [],
     waits: () => waits,
     append: (index) => {
       scheduler.append(
@@ -150,4 +155,16 @@ t.test('a segment whose removal cannot be recorded for lack of space is kept', a
   made.disk.capacityBytes *= 2;
   made.disk.kill();
   t.match(open(made.disk).recovery, { damage: null, lastIndex: 7 });
+});
+
+t.test('a log that writes fast reports the low mark before the room below it is gone', async (t) => {
+  const lowSpaceBytes = 16_000;
+  const made = rig(() => undefined, { lowSpaceBytes, spaceIntervalMs: 1000 });
+  filled(made, 8, 3 * lowSpaceBytes);
+  t.strictSame(made.reported, [], 'nothing is said far from the mark');
+  for (let index = 9; (made.reported.at(-1) ?? Infinity) >= lowSpaceBytes && made.waits() === 0; index++) {
+    made.append(index);
+    made.run();
+  }
+  t.ok(made.disk.space().freeBytes > 0.8 * lowSpaceBytes);
 });
