@@ -123,7 +123,7 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
    * const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir: 'data', machine });
    */
   static start(
-    options: (ReplicaOptions | NodeOptions) & { readonly machine: StateMachine },
+    options: (ReplicaOptions | NodeOptions) & { readonly machine: StateMachine | (() => StateMachine) },
   ): Promise<RaftNode>;
   /** @internal For the simulator and tests: runs the node with services, or on other files and another network. */
   static start(options: EngineOptions, open: OpenEnvironment | undefined): Promise<RaftNode>;
@@ -414,7 +414,7 @@ export async function startNode<Node extends RaftNode>(
       open,
     );
   }
-  const replica = { ...options, machine: options.machine ?? defaults.machine?.() };
+  const replica = { ...options, machine: options.machine ?? defaults.machine };
   return startReplica(replica, (member) => startMember(member, services, construct, open));
 }
 

@@ -42,6 +42,10 @@ export interface ReplicaSlot {
   hasStopped(id: NodeId): boolean;
   /** Whether the next process of this replica would take the unused directory of a voter instead of this one. */
   isVoterWaiting(): Promise<boolean>;
+  /** Null if this replica cannot run other nodes: it shares no volume, or has no way to create another machine. */
+  readonly standIns: StandIns | null;
+  /** While stand-ins run in this process: the node that is to become the only voter. Otherwise null. */
+  soleVoter(): NodeId | null;
   /** Records the voters for replicas that start later. Called often, and cheap if nothing has changed. */
   noteVoters(config: Config, configIndex: Index, incarnation: string): void;
   /** Records that the node is being closed in an orderly way. */
@@ -50,6 +54,17 @@ export interface ReplicaSlot {
   releaseAddress(): Promise<void>;
   /** Gives up the slot. Idempotent. */
   release(): Promise<void>;
+}
+
+/** @internal Runs the nodes of voters that were closed, from their directories, beside the replica's own node. */
+export interface StandIns {
+  /**
+   * Starts nodes of closed `voters` until their ids are `enough`, and resolves to these ids. It starts none, and resolves
+   * to null, if the free directories would not do.
+   */
+  start(voters: readonly NodeId[], enough: (ids: readonly NodeId[]) => boolean): Promise<NodeId[] | null>;
+  /** Closes those that run. */
+  close(): Promise<void>;
 }
 
 /** Options of `RaftNode.start`. */

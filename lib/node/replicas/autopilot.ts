@@ -10,6 +10,7 @@ import { STOPPING, type WaitLimits } from '../loop/turn-loop.ts';
 import { isChanging } from '../members/config-change.ts';
 import type { ReplicaSlot } from '../options/node-options.ts';
 import type { NodeService, ServiceDefinition, ServiceDeps } from '../services/node-service.ts';
+import { LastReplica } from './last-replica.ts';
 import { Locator, removedError } from './locator.ts';
 import { LEAST_VOTERS } from './next-changes.ts';
 import { LEAVE_LIMIT, Steering } from './steering.ts';
@@ -35,6 +36,7 @@ class Autopilot implements NodeService {
   readonly #closed = new AbortController();
   readonly #locator: Locator;
   readonly #steering: Steering;
+  readonly #lastReplica: LastReplica;
   /** Set for good when the node first has the role that it is going to have. */
   #isSettled = false;
   /** When to check next whether the replica would be of more use with another directory. */
@@ -48,6 +50,7 @@ class Autopilot implements NodeService {
     setMaxListeners(0, this.#closed.signal);
     this.#locator = new Locator(deps, slot);
     this.#steering = new Steering(deps, { slot, locator: this.#locator, signal: this.#closed.signal });
+    this.#lastReplica = new LastReplica(deps, slot);
     this.#uselessAtMs = deps.runtime.now() + slot.replaceAfterMs;
     deps.registry.locator = this.#locator;
     deps.joiningNodes.listen((request) => this.#answer(request));
@@ -63,6 +66,10 @@ class Autopilot implements NodeService {
     this.#noteVoters();
     this.#closed.abort();
     this.#cancelTimer();
+  }
+
+  close(): Promise<void> {
+    return this.#lastReplica.close();
   }
 
   peerUp(peer: NodeId): void {
@@ -94,6 +101,7 @@ class Autopilot implements NodeService {
    * might be about to get a vote.
    */
   async leave(): Promise<void> {
+    await this.#lastReplica.close();
     const { electionTimeoutMs, id, runtime } = this.#deps;
     const deadlineMs = runtime.now() + LEAVE_LIMIT * electionTimeoutMs;
     if (!isVoter(this.#deps.core.config, id) || this.#isWorthStaying()) {
@@ -210,6 +218,7 @@ class Autopilot implements NodeService {
     this.#noteVoters();
     this.#locator.sweep();
     this.#steering.look();
+    this.#lastReplica.look();
     this.#giveWayToVoter().catch((err: unknown) => this.#deps.logger.warn({ err }, 'cannot read the volume'));
   }
 

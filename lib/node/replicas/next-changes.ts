@@ -33,6 +33,8 @@ export interface Situation {
   readonly replaceAfterMs: number;
   /** Whether the members that leave have waited so long that the others would have said if they stopped, too. */
   readonly areLeaversKnown: boolean;
+  /** Set if the other members that run are only stand-ins in the process of this one (`LastReplica`). */
+  readonly soleVoter?: NodeId | null;
 }
 
 export interface AutopilotChange {
@@ -61,6 +63,11 @@ export const LEAST_VOTERS = 3;
  *   cluster, while the first continues without them.
  */
 export function nextChanges(situation: Situation): AutopilotChange[] {
+  const sole = situation.members.find(({ id }) => id === situation.soleVoter);
+  if (sole !== undefined) {
+    const isDone = situation.members.every((one) => one.votes === (one === sole));
+    return [...moves(situation), ...(isDone ? [] : onlyVoter(sole, situation.members))];
+  }
   return [
     ...moves(situation),
     ...voterChanges(situation),
@@ -127,16 +134,20 @@ function* voterChanges({ members, voters: wanted, replaceAfterMs }: Situation): 
 
 /**
  * Makes the one replica that stays the only voter, if all voters have closed together beside a learner. Voters that close
- * one by one keep their votes: that is also how a whole cluster stops, and it must not depend on a single directory.
+ * one by one keep their votes for now: that is also how a whole cluster stops. `LastReplica` fetches them later.
  */
 function* lastVoter({ areLeaversKnown, members, voters: wanted }: Situation): Generator<AutopilotChange> {
   const staying = members.filter(isUp);
   const leaving = members.filter(({ leaves }) => leaves);
   const waiting = leaving.filter(({ silentMs, votes }) => votes && silentMs === null);
   if (!areLeaversKnown || staying.length !== 1 || leaving.length < wanted || waiting.length < 2) return;
-  if (!staying[0]!.isReady || !staysAnchored(members, staying)) return;
-  const text = `all other replicas stop, so node ${staying[0]!.id} is the only voter`;
-  yield { text, target: targetOf(staying, members), isUrgent: true };
+  yield* onlyVoter(staying[0]!, members);
+}
+
+function* onlyVoter(last: SeenMember, members: readonly SeenMember[]): Generator<AutopilotChange> {
+  if (!last.isReady || !staysAnchored(members, [last])) return;
+  const text = `all other replicas stop, so node ${last.id} is the only voter`;
+  yield { text, target: targetOf([last], members), isUrgent: true };
 }
 
 function* removals({ members, joining, replaceAfterMs }: Situation): Generator<AutopilotChange> {

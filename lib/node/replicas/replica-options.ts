@@ -25,8 +25,11 @@ export interface ReplicaOptions extends Omit<
   readonly voters?: number | undefined;
   /** Instead of `voters`: the peer addresses of the voters. Each replica takes one that is on its host and free. */
   readonly cluster?: readonly string[] | undefined;
-  /** Default in `cordwood`: `builtInMachine()`, with stacks, maps, queues, locks and counters. */
-  readonly machine?: StateMachine | undefined;
+  /**
+   * The state machine, or better a function that creates one: only with that can a single replica go on after the others
+   * were closed. Default in `cordwood`: `builtInMachine`, with stacks, maps, queues, locks and counters.
+   */
+  readonly machine?: StateMachine | (() => StateMachine) | undefined;
   /**
    * With `cluster`: the address of this replica, if it cannot be found out. A replica whose address is not in the list
    * joins as a learner.
@@ -92,7 +95,7 @@ export function checkReplicaOptions(options: ReplicaOptions): CommonOptions {
     );
   if (cluster === undefined && options.tls !== undefined)
     throw badOption('tls', 'needs cluster, because certificates are checked against its addresses');
-  const common = { ...rest, machine: rest.machine! };
+  const common = { ...rest, machine: typeof rest.machine === 'function' ? rest.machine() : rest.machine! };
   resolveOptions({ ...common, id: 1, cluster: cluster ?? ['127.0.0.1:0'] });
   if (peerAddress !== undefined)
     resolveOptions({ ...common, id: 1, cluster: ['a:1', 'b:1'], join: true, peerAddress });

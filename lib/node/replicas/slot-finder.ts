@@ -86,6 +86,12 @@ export class SlotFinder {
     return best !== undefined && best.state.slot !== own && best.state.votes > 0;
   }
 
+  /** Takes one particular free directory; resolves to null if another process was faster. */
+  take(slot: number, slots: readonly SlotState[]): Promise<SlotClaim | null> {
+    const free = freeDirectories(slots, this.#deps.placement, false);
+    return this.#claimAny(free.filter(({ state }) => state.slot === slot));
+  }
+
   /** Reserves the address of a replica that has just got its id, if other replicas compete for it. */
   async reserveAgain(node: JoiningNode): Promise<Reservation | null> {
     return this.#isContested ? this.#reserveFor(node) : null;

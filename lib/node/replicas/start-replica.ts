@@ -1,4 +1,5 @@
 import path from 'node:path';
+import { formatAddress, parseAddress } from '../../../protocol/address.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
 import { unusable } from '../../log/directory/data-directory.ts';
@@ -15,6 +16,7 @@ import { checkReplicaOptions, type CommonOptions, type ReplicaOptions } from './
 import type { SlotClaim } from './slot-claim.ts';
 import { hasData, outlookOf } from './slot-choice.ts';
 import { DYING_MS, type ReplicaDeps, SlotFinder } from './slot-finder.ts';
+import { type Closable, VolumeStandIns } from './stand-ins.ts';
 import { listeningAt, type SlotState, Volume } from './volume.ts';
 
 const REPLACE_AFTER_MS = 10_000;
@@ -28,7 +30,7 @@ const DAMAGE_CODES: readonly string[] = ['LOG_DAMAGED', 'SNAPSHOT_DAMAGED'];
  * Starts one of several replicas that have the same settings: takes a slot in `dataDir`, finds out which node it is, and
  * passes the options of that node to `start`.
  */
-export async function startReplica<Node>(
+export async function startReplica<Node extends Closable>(
   options: ReplicaOptions,
   start: (options: NodeOptions) => Promise<Node>,
   host: ReplicaHost = systemReplicaHost,
@@ -56,7 +58,7 @@ class OtherSlot extends Error {
 }
 
 /** No choice is final until a node runs: the replica moves on if its directory is damaged, or a better one is free. */
-class ReplicaStart<Node> {
+class ReplicaStart<Node extends Closable> {
   readonly #deps: ReplicaDeps;
   readonly #common: CommonOptions;
   readonly #start: (options: NodeOptions) => Promise<Node>;
@@ -64,9 +66,17 @@ class ReplicaStart<Node> {
   /** The directories with which this process has failed to start. */
   readonly #failed = new Map<number, CordwoodError>();
   readonly #reported = new Set<number>();
+  /** Set if the node is a stand-in: the node of the replica that runs it. */
+  readonly #runFor: NodeId | null;
   #lostAddresses = 0;
 
-  constructor(deps: ReplicaDeps, common: CommonOptions, start: (options: NodeOptions) => Promise<Node>) {
+  constructor(
+    deps: ReplicaDeps,
+    common: CommonOptions,
+    start: (options: NodeOptions) => Promise<Node>,
+    runFor: NodeId | null = null,
+  ) {
+    this.#runFor = runFor;
     this.#deps = deps;
     this.#common = common;
     this.#start = start;
@@ -92,6 +102,7 @@ class ReplicaStart<Node> {
     const where = { peerAddress: claim.address, instance: placement.instance, machine: host.own.name ?? '' };
     await claim.write({ ...anew, ...where });
     const identity = await this.#identityIn(claim);
+    if (identity === null && this.#runFor !== null) throw new OtherSlot(null);
     const names = this.#finder.names((address) => void claim.tell(listeningAt(address, host.own)));
     const peerListen = options.peerListen ?? (names === undefined ? undefined : '127.0.0.1:0');
     // A directory knows its cluster and its members, so the list has no say in who its node is.
@@ -198,9 +209,43 @@ class ReplicaStart<Node> {
     }
   }
 
+  #standInsFor(own: SlotClaim, id: NodeId): VolumeStandIns | null {
+    const { options, placement, volume } = this.#deps;
+    const { machine } = options;
+    if (this.#runFor !== null || typeof machine !== 'function' || !placement.isTogether) return null;
+    // A stand-in has the process with this replica, but neither its port nor its instance.
+    const host = placement.hasNames && options.peerListen !== undefined && parseAddress(options.peerListen).host;
+    const peerListen = host === false ? undefined : formatAddress(host, 0);
+    const deps = {
+      ...this.#deps,
+      options: { ...options, peerListen },
+      placement: { ...placement, instance: undefined, takeoverMs: 0 },
+      signal: new AbortController().signal,
+    };
+    const unused = { clientAddress: undefined, joinSignal: undefined, onProgress: undefined };
+    return new VolumeStandIns(volume, own.slot, (slot, slots) => {
+      const common = { ...this.#common, ...unused, machine: machine() };
+      return new ReplicaStart(deps, common, this.#start, id).#standIn(slot, slots);
+    });
+  }
+
+  /** Resolves to null if another process was faster. */
+  async #standIn(slot: number, slots: readonly SlotState[]): Promise<Node | null> {
+    const claim = await this.#finder.take(slot, slots);
+    if (claim === null) return null;
+    try {
+      return await this.#startIn(claim);
+    } catch (error) {
+      await claim.release();
+      if (error instanceof OtherSlot) return null;
+      throw error;
+    }
+  }
+
   #slotOf(claim: SlotClaim, id: NodeId, names: ReplicaSlot['names']): ReplicaSlot {
     const { options, placement, volume } = this.#deps;
     const { hasNames, isFixed, isTogether, list } = placement;
+    const standIns = this.#standInsFor(claim, id);
     let notedIndex = -1;
     return {
       names,
@@ -213,6 +258,8 @@ class ReplicaStart<Node> {
       addresses: async () => [...list, ...(await volume.running())],
       hasStopped: (member) => volume.hasStopped(member),
       isVoterWaiting: () => this.#finder.isVoterWaiting(claim.slot),
+      standIns,
+      soleVoter: () => this.#runFor ?? (standIns?.areRunning === true ? id : null),
       noteVoters: ({ voters, outgoing }, configIndex, incarnation) => {
         if (configIndex === notedIndex) return;
         notedIndex = configIndex;

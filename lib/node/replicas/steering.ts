@@ -168,6 +168,7 @@ export class Steering {
       voters: slot.voters,
       replaceAfterMs: slot.replaceAfterMs,
       areLeaversKnown: nowMs - this.#lastLeaverMs >= LEAVERS_KNOWN_AFTER * electionTimeoutMs,
+      soleVoter: slot.soleVoter(),
     };
   }
 
@@ -180,7 +181,7 @@ export class Steering {
     else if (!this.#silentSinceMs.has(id)) this.#silentSinceMs.set(id, nowMs);
     const sinceMs = this.#silentSinceMs.get(id);
     const isListed = slot.isListed(peerAddress);
-    const match = core.progressOf(id)?.match ?? 0;
+    const match = id === options.id ? core.lastIndex : (core.progressOf(id)?.match ?? 0);
     return {
       id,
       peerAddress,

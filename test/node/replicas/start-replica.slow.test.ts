@@ -318,3 +318,16 @@ t.test('all voters close together beside a learner that joined a while ago', asy
   await replicas.become([4], [1, 2, 3]);
   t.equal(await count(learner), 1);
 });
+
+t.test('three voters are scaled down to one, and up again', async (t) => {
+  const replicas = new Replicas(t, { voters: 3, peerListen: '127.0.0.1:0', ...quick });
+  const [one, two, three] = await replicas.startMany(3);
+  t.equal(await count(one!), 1);
+  for (const node of [one!, three!]) await replicas.stop(node, true);
+  t.equal(await count(two!), 2);
+  await replicas.become([2], [1, 3]);
+  await until('the stand-in to be closed', () => two!.members().members.filter(({ live }) => live).length === 1);
+  t.equal(await count(two!), 3);
+  await replicas.startMany(2);
+  await replicas.become([1, 2, 3]);
+});

@@ -103,6 +103,12 @@ export const replicaBugs: readonly Bug[] = [
     ...on('a person with hosts'),
   },
   {
+    name: 'the last replica never gets the votes of those that were closed',
+    file: 'node/replicas/autopilot',
+    change: [['this.#lastReplica.look();', '']],
+    ...on('Deployment', 'scale down to one', 'scale down to one'),
+  },
+  {
     name: 'a replica that was closed raises warnings',
     file: 'node/replicas/locator',
     change: [['if (sinceMs === undefined)', 'if (true)']],

@@ -21,7 +21,7 @@ t.test('every event happens on some platform', { skip: chosen !== undefined }, a
       'a file is damaged',
       'only the directories are moved to a new volume',
     ],
-    'PM2 with a list': ['all addresses change', 'scale up', 'scale down'],
+    'PM2 with a list': ['all addresses change', 'scale up', 'scale down', 'scale down to one'],
     Deployment: [
       'new processes start before the old ones stop',
       'scale up',

@@ -34,6 +34,8 @@ export function simulatedSlot(
     addresses: async () => others,
     hasStopped: () => false,
     isVoterWaiting: async () => false,
+    standIns: null,
+    soleVoter: () => null,
     noteVoters: () => undefined,
     noteStop: () => undefined,
     releaseAddress: () => Promise.resolve(),

@@ -77,6 +77,23 @@ export const EVENTS: Readonly<Record<string, FleetEvent>> = {
         if (replicas.size < site.listed.length && !replicas.has(replica)) fleet.start(replica);
     },
   },
+  'scale down to one': {
+    fits: ({ platform, replicas }) => platform.isShared && replicas.size > 1,
+    async run(fleet) {
+      const { random } = fleet.simulation;
+      const [stays, last] = pick(random, [...fleet.replicas]);
+      const leaving = [...fleet.replicas.keys()].filter((replica) => replica !== stays);
+      if (random.next() < 0.5) await fleet.terminate(fleet.dismiss(leaving));
+      else for (const replica of leaving) await fleet.terminate(fleet.dismiss([replica]));
+      // Otherwise the others come back at any moment, perhaps while their stand-ins run.
+      if (random.next() < 0.5) {
+        await fleet.simulation.until('a single voter', () => last.node!.core.config.voters.length === 1, 25_000);
+        await fleet.check();
+      } else await fleet.simulation.run(random.between(1000, 2500));
+      if (!last.isAlive) throw new Error('an orderly stop has cost the majority');
+      for (const replica of leaving) fleet.start(replica);
+    },
+  },
   'the voters are killed': {
     fits: ({ platform, replicas, site }) => platform.isShared && replicas.size >= 2 * site.listed.length,
     async run(fleet) {

@@ -47,6 +47,7 @@ export class SimProcess {
   readonly runtime: SimRuntime;
   /** Null until the start has resolved. */
   node: RaftNode | null = null;
+  /** That of its own node, not of a stand-in. */
   directory: SimDirectory | null = null;
   /** Whether `ready` has resolved. */
   isReady = false;
@@ -76,7 +77,6 @@ export class SimProcess {
     this.#trace('ends');
     this.runtime.kill();
     for (const undo of this.#undo) undo();
-    this.directory?.storage.kill();
     this.spec.volume.unlockAll(this);
   }
 
@@ -107,7 +107,7 @@ export class SimProcess {
     const common = {
       autopilot: true,
       dataDir: '/data',
-      machine: new StackMachine(),
+      machine: () => new StackMachine(),
       runtime: this.runtime,
       logger,
     } as const;
@@ -217,8 +217,10 @@ export class SimProcess {
       throw new CordwoodError('WRONG_NODE', `${dataDir} is another node's`);
     if (directory.damage !== undefined)
       throw new CordwoodError('LOG_DAMAGED', `${dataDir}/vote does not verify`);
-    this.directory = directory;
+    if (this.node === null) this.directory = directory;
     const disk = directory.storage.powerOn();
+    const closeFiles = (): void => void (this.#undo.delete(closeFiles) && directory.storage.kill());
+    this.#undo.add(closeFiles);
     const openLog = (path: string, events: LogEvents): DirectLogStore =>
       new DirectLogStore({
         disk,
@@ -245,7 +247,7 @@ export class SimProcess {
       },
       introduce: this.#introducer(slot?.names),
       connect: (...args) => this.#connect(directory, resolved, ...args),
-      release: () => Promise.resolve(),
+      release: async () => closeFiles(),
     };
   }
 
