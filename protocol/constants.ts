@@ -302,8 +302,8 @@ export type Lane = (typeof Lane)[keyof typeof Lane];
 export const RECORD_HEADER_BYTES = 40;
 
 /**
- * Begins the idempotency key of a command that returns what was taken for a caller who has left. Leaders accept such a
- * command although memory or disks are full.
+ * Begins the idempotency key of a command that returns what was taken for a caller who has left. Leaders accept a
+ * few such commands although memory or disks are full.
  */
 export const GIVE_BACK_KEY_PREFIX = '\0give-back:';
 

@@ -34,6 +34,11 @@ const MAX_REPEATED_BYTES: number = 4 << 20;
 /** Offset of the key in a keyed command. */
 const KEY_AT: number = WRITE_HEADER_BYTES + 2;
 const GIVE_BACK = Buffer.from(GIVE_BACK_KEY_PREFIX);
+/**
+ * How much may be given back during one shortage. Any client can claim that its command is a give-back. True ones are
+ * rare, and those beyond this wait in their servers until there is room.
+ */
+const MAX_GIVEN_BACK_BYTES: number = 4 << 20;
 
 export interface AdmissionDeps extends Pick<
   CommonDeps,
@@ -59,6 +64,7 @@ export class Admission {
   readonly #held = new HeldWrites();
   /** The turn after which this node was last found to lead, with nothing that would keep any write out of the log. */
   #openAfterTurn = -1;
+  #givenBackBytes = 0;
 
   constructor(deps: AdmissionDeps) {
     this.#deps = deps;
@@ -157,6 +163,7 @@ export class Admission {
     const { activation, giveWay, loop, machine, pipeline, replies, space } = this.#deps;
     giveWay.end();
     const full = this.#lackOfRoom();
+    if (full === null) this.#givenBackBytes = 0;
     const { isGated } = activation;
     if (full === null && !isGated) {
       this.#openAfterTurn = loop.turns;
@@ -213,7 +220,11 @@ export class Admission {
     // The last of the reserve is for short commands. If results used it up, nothing could be removed any more.
     const isTooLong =
       next - command > SHORT_COMMAND_BYTES && !(isDisk ? space.hasHalfReserve : memory.hasReserve);
-    if (makesRoom(bytes, at, next, machine)) return command < 0 || !isTooLong || isGiveBack(bytes, at);
+    if (isGiveBack(bytes, at) && this.#givenBackBytes < MAX_GIVEN_BACK_BYTES) {
+      this.#givenBackBytes += next - at;
+      return true;
+    }
+    if (makesRoom(bytes, at, next, machine)) return command < 0 || !isTooLong;
     if (command < 0 || isTooLong) return false;
     const isUnknown = machine.lacksMakesRoom?.(bytes, command, next) ?? machine.makesRoom === undefined;
     return isUnknown && (isDisk ? space : memory).admitsUnknown(bytes, command, next);
@@ -235,13 +246,12 @@ export class Admission {
 }
 
 /**
- * Whether the write frame at `at` is accepted although disks or memory are full: it only removes data, it returns what
- * was just removed, or it opens the session that a client needs first.
+ * Whether the write frame at `at` is accepted although disks or memory are full: it only removes data, or it opens the
+ * session that a client needs first.
  */
 function makesRoom(bytes: Uint8Array, at: number, next: number, machine: StateMachine): boolean {
   const kind = bytes[at + 4]!;
   if (kind !== Kind.command && kind !== Kind.keyedCommand) return true;
-  if (isGiveBack(bytes, at)) return true;
   const command = commandStart(bytes, at, next);
   try {
     return command >= 0 && machine.makesRoom?.(bytes, command, next) === true;

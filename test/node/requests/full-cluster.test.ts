@@ -6,6 +6,7 @@ import { Stacks } from '../../../lib/data/stacks/operations.ts';
 import type { OperationRequest } from '../../../lib/operations/operation-request.ts';
 import { CALLER_LEFT, runWhileConnected } from '../../../lib/operations/while-connected.ts';
 import { SimMemory } from '../../../lib/testing/cluster/sim-memory.ts';
+import { GIVE_BACK_KEY_PREFIX } from '../../../protocol/constants.ts';
 import { until } from '../../support/until.ts';
 import { FULL_DISK_BYTES, MemoryCluster, MIN_FREE_BYTES, setFree } from '../support/memory-cluster.ts';
 
@@ -50,6 +51,20 @@ t.test('with a full memory, a popped value goes back, and a repeat gets its firs
   await t.rejects(client.push('orders', 'another', { idempotencyKey: 'new' }), { code: 'MEMORY_FULL' });
   ram.empty();
   await untilPushes(null);
+});
+
+t.test('a client that calls its writes give-backs gets only a few past a full memory', async (t) => {
+  const claim = (n: number): Promise<unknown> =>
+    client.push('flood', new Uint8Array(1 << 19), { idempotencyKey: GIVE_BACK_KEY_PREFIX + n });
+  ram.fill();
+  await untilPushes('MEMORY_FULL');
+  for (let n = 0; n < 8; n++) await claim(n);
+  await t.rejects(claim(8), { code: 'MEMORY_FULL', outcome: 'not_applied' });
+  const popping = popAndLeave('flood');
+  await until('the pop', async () => (await client.size('flood')) === 7);
+  ram.empty();
+  t.equal(await popping, CALLER_LEFT);
+  t.equal(await client.size('flood'), 8, 'a true give-back has waited for room');
 });
 
 t.test('with a disk that takes nothing, it goes back as soon as there is room', async (t) => {
