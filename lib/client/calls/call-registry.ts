@@ -71,7 +71,7 @@ export class CallRegistry {
     this.#runtime = runtime;
     this.#host = host;
     const nowMs = runtime.now();
-    this.clock = new RunningClock(nowMs);
+    this.clock = new RunningClock(nowMs, settings.timeoutMs);
     this.#deadlines = new Deadlines(nowMs, (call) => {
       host.onExpired(call);
     });
@@ -99,8 +99,9 @@ export class CallRegistry {
     // A turn may take long. Without an exact time, a call with a short time limit would get less than that, or nothing.
     const exact = options?.timeoutMs !== undefined || (order & LOOK_MASK) === 0;
     const realMs = this.#host.turnNow(exact);
-    const nowMs = this.#ticking ? this.clock.at(realMs) : this.clock.tick(realMs);
-    this.#hold(call, nowMs + timeoutMs, options?.signal);
+    if (!this.#ticking) this.clock.tick(realMs);
+    if (timeoutMs !== this.#settings.timeoutMs) this.clock.allowFor(timeoutMs);
+    this.#hold(call, this.clock.at(realMs) + timeoutMs, options?.signal);
     queue.append(call);
     if (!this.#ticking) this.#tick();
     this.count(queue, count, bytes);

@@ -2,8 +2,17 @@ import type { Runtime } from '../../util/runtime.ts';
 
 /** How often a clock ticks while something waits on it. */
 export const TICK_MS = 20;
-/** Timers are this late even in an idle process. Any further delay is taken for a blocked thread. */
+/** Timers are this late even in an idle process. */
 const LATE_MS = 5;
+/**
+ * One turn of the event loop uses up this share of a timeout at most, however long it takes. So a blocked thread leaves a
+ * call enough turns to complete, and a process that is merely busy still has its timeouts in time.
+ */
+const TURN_SHARE = 1 / 32;
+
+function longestTurnOf(timeoutMs: number): number {
+  return Math.max(timeoutMs * TURN_SHARE, TICK_MS) + LATE_MS;
+}
 
 /**
  * The clock of timeouts: it stands still while the thread is blocked or the process is stopped. A program that makes a
@@ -14,26 +23,38 @@ const LATE_MS = 5;
 export class RunningClock {
   #tickMs: number;
   #nowMs: number;
+  readonly #usualTurnMs: number;
+  /** How much a turn counts at most. That is less than usual until the last of the shorter timeouts is over. */
+  #turnMs: number;
+  #shortUntilMs = -Infinity;
 
-  constructor(realMs: number) {
+  /** `timeoutMs` is the usual timeout. */
+  constructor(realMs: number, timeoutMs: number) {
     this.#tickMs = this.#nowMs = realMs;
+    this.#turnMs = this.#usualTurnMs = longestTurnOf(timeoutMs);
+  }
+
+  /** Prepares for a timeout that begins now and differs from the usual one. */
+  allowFor(timeoutMs: number): void {
+    const turnMs = longestTurnOf(timeoutMs);
+    if (turnMs >= this.#usualTurnMs) return;
+    this.#turnMs = Math.min(this.#turnMs, turnMs);
+    this.#shortUntilMs = Math.max(this.#shortUntilMs, this.#nowMs + this.#usualTurnMs + timeoutMs);
   }
 
   /** Returns its time at `realMs` of `Runtime.now`. */
   at(realMs: number): number {
-    return this.#nowMs + Math.min(Math.max(realMs - this.#tickMs, 0), TICK_MS + LATE_MS);
+    return this.#nowMs + Math.min(Math.max(realMs - this.#tickMs, 0), this.#turnMs);
   }
 
   /** Like `at`, and lets the clock go on. Call it only when the event loop has turned, or when nothing waits on the clock. */
   tick(realMs: number): number {
     this.#nowMs = this.at(realMs);
     this.#tickMs = Math.max(this.#tickMs, realMs);
+    if (this.#nowMs > this.#shortUntilMs) this.#turnMs = this.#usualTurnMs;
     return this.#nowMs;
   }
 }
-
-/** A timer waits for this share of the time that is left at once, so that thousands of long timers cost little. */
-const STEP_SHARE = 1 / 32;
 
 /**
  * Like `Runtime.timer`, but the time by which a blocked thread delays one of its steps does not count. Input that is
@@ -43,7 +64,7 @@ export function runningTimer(runtime: Runtime, delayMs: number, callback: () => 
   let isCancelled = false;
   let cancelStep = (): void => undefined;
   const wait = (leftMs: number): void => {
-    const stepMs = Math.ceil(Math.min(leftMs, Math.max(leftMs * STEP_SHARE, TICK_MS)));
+    const stepMs = Math.ceil(Math.min(leftMs, longestTurnOf(delayMs) - LATE_MS));
     const startMs = runtime.now();
     cancelStep = runtime.timer(stepMs, () => {
       const restMs = leftMs - Math.min(runtime.now() - startMs, stepMs + LATE_MS);

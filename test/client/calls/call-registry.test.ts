@@ -137,3 +137,20 @@ t.test('after `close`, calls are refused with its reason', async (t) => {
   setup.calls.close(new CordwoodError('CLOSED', 'the client was closed'));
   await t.rejects(setup.make(), { code: 'CLOSED', message: 'the client was closed' });
 });
+
+t.test('a busy process has its timeouts in time, and a blocked one leaves a call some turns', async (t) => {
+  /** Returns after how many turns of that length a call has expired. */
+  const turnsOf = async (turnMs: number, options?: CallOptions): Promise<number> => {
+    const setup = new Setup(t, { timeoutMs: 5000 });
+    setup.make(options).catch(() => undefined);
+    let turns = 0;
+    for (; setup.expired.length === 0; turns++) {
+      setup.runtime.advance(turnMs);
+      await settle();
+    }
+    return turns;
+  };
+  t.ok([50, 51].includes(await turnsOf(100)), 'five seconds');
+  t.ok([31, 32].includes(await turnsOf(60_000)));
+  t.ok([28, 29].includes(await turnsOf(60_000, { timeoutMs: 1000 })), 'a shorter timeout is not over sooner');
+});
