@@ -1,4 +1,5 @@
 // Leases and rates rely on the cluster's clock never running ahead of real time, whoever leads.
+// CLOCK_SEEDS=200 runs more seeds.
 import t from 'tap';
 import { Random } from '../../lib/core/random.ts';
 import { combine } from '../../lib/machine/combined/combine.ts';
@@ -21,7 +22,7 @@ async function underLeaderChanges(
   const rng = new Random(seed);
   while (simulation.nowMs < untilMs) {
     const node = rng.next() < 0.6 ? (simulation.leader ?? simulation.nodes[0]!) : pick(rng, simulation.nodes);
-    const fault = pick(rng, ['stall', 'crash', 'resign', 'resign'] as const);
+    const fault = pick(rng, ['stall', 'crash', 'cut', 'resign', 'resign'] as const);
     const run = async (ms: number): Promise<void> => {
       for (let left = ms; left > 0; left -= 100) {
         step().catch(() => undefined);
@@ -30,15 +31,21 @@ async function underLeaderChanges(
     };
     if (fault === 'stall') node.pause(false);
     else if (fault === 'crash') node.crash(false);
+    else if (fault === 'cut')
+      for (const other of simulation.nodes.filter((one) => one !== node)) {
+        simulation.network.cut(node.id, other.id);
+        simulation.network.cut(other.id, node.id);
+      }
     else void simulation.leader?.raft!.resign();
     await run(rng.between(10, 700));
     if (fault === 'stall') node.resume();
     else if (fault === 'crash') node.start();
+    else simulation.network.heal();
     await run(rng.between(5, 500));
   }
 }
 
-for (const seed of [1, 2])
+for (let seed = 1; seed <= Number(process.env['CLOCK_SEEDS'] ?? 2); seed++)
   t.test(`the clock gains no time when leaders change (seed ${seed})`, async (t) => {
     /** When each command was sent and first applied in real time, and its time on the cluster's clock. */
     const samples = new Map<number, { sentMs: number; appliedMs: number; timeMs: number }>();
