@@ -175,8 +175,7 @@ export class AntiEntropy {
       return;
     }
     if (kind === PeerKind.mergedKeys) {
-      const news = this.#stored.keys.hear(bytes.subarray(content, end), this.#deps.runtime.wallNow());
-      if (news.length > 0) this.#stored.journal.hearNotes(news);
+      this.hearKeys(bytes.subarray(content, end));
       return;
     }
     const { changed, next } = this.#stored.data.receive(bytes, content, end);
@@ -185,6 +184,23 @@ export class AntiEntropy {
       this.changed();
     }
     if (next !== null) this.ask(from, next);
+  }
+
+  /** Takes in the idempotency keys of another node, and takes back the additions that this node has run a second time. */
+  hearKeys(bytes: Uint8Array): void {
+    const { data, journal, keys } = this.#stored;
+    const { news, repeats } = keys.hear(bytes, this.#deps.runtime.wallNow());
+    // One batch has both the subtraction and the key that replaces this node's, so a crash cannot repeat it.
+    if (news.length > 0) journal.hearNotes(news);
+    for (const { command, decision, node } of repeats) {
+      if (node !== this.#deps.id) continue;
+      const { batch } = journal;
+      const at = batch.changes.position;
+      data.takeBack(command, decision, batch.changes);
+      if (batch.changes.position === at) continue;
+      batch.madeHere(at);
+      this.changed();
+    }
   }
 
   /** Called when `peer` has confirmed a probe. */

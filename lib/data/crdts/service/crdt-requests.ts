@@ -3,7 +3,7 @@ import { encodeErrorResponse, frameKind, frameRequestId } from '../../../../prot
 import { FRAME_HEADER_BYTES, Kind, Limits, Status } from '../../../../protocol/constants.ts';
 import { crcOf } from '../../../../protocol/crc.ts';
 import { type ErrorCode, errorCodeOfStatus } from '../../../../protocol/errors.ts';
-import { Merged } from '../operations.ts';
+import { Merged, MergedOp } from '../operations.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { CommandReader } from '../../../bytes/command-reader.ts';
 import { canElect, isMember } from '../../../core/quorum.ts';
@@ -260,7 +260,11 @@ export class CrdtRequests {
     if (refusal !== null) return refusal;
     const timeMs = Math.floor(this.#deps.runtime.wallNow());
     const status = this.#apply(open, bytes, start, end);
-    const answer = { timeMs, command, status, body: copyOf(body.buffer, 0, body.position) };
+    const isAddition = status === Status.ok && this.#reader.command(bytes, start, end) === MergedOp.add;
+    const addition = isAddition
+      ? { node: this.#deps.id, timeMs, decision: open.data.lastDrop, command: copyOf(bytes, start, end) }
+      : undefined;
+    const answer = { timeMs, command, status, body: copyOf(body.buffer, 0, body.position), addition };
     open.keys.add(key, answer);
     writeAnswer(open.journal.batch.notes, key, answer);
     return status;

@@ -35,14 +35,14 @@ export class Inheritance {
   }
 
   /** Merges the old changes, and resolves when they are on the disk. Doing this again after a crash changes nothing. */
-  async merge({ data, journal, keys }: StoredCrdts, sync: AntiEntropy): Promise<void> {
+  async merge({ data, journal }: StoredCrdts, sync: AntiEntropy): Promise<void> {
     const { logger } = this.#deps;
     const { path } = this.#source;
     if (wasGivenUp(this.#old.data, data)) {
       logger.warn({ path }, 'the removed node had changes of CRDTs that were given up by its forced removal');
     } else {
       absorb(data, this.#old.data, (records) => journal.hear(records, 0, records.length));
-      journal.hearNotes(keys.hear(this.#old.keys.encode(), this.#deps.runtime.wallNow()));
+      sync.hearKeys(this.#old.keys.encode());
       sync.changed();
       for (const peer of crdtPeers(this.#deps)) sync.ask(peer);
       logger.info({ path }, 'the CRDTs of the removed node are merged into those of the cluster');

@@ -86,6 +86,11 @@ export class CrdtData {
     return this.state.decisions.latest;
   }
 
+  /** Number of the last decision that dropped a name. */
+  get lastDrop(): number {
+    return this.state.decisions.latestDrop;
+  }
+
   /** A hash of two words, which is equal on nodes with equal data. */
   get hash(): readonly [number, number] {
     return this.state.store.hash;
@@ -107,6 +112,11 @@ export class CrdtData {
     changes: ByteWriter,
   ): number {
     return this.#local.apply(bytes, start, end, timeMs, answer, changes);
+  }
+
+  /** See `LocalChanges.takeBack`. */
+  takeBack(command: Uint8Array, decision: number, changes: ByteWriter): void {
+    this.#local.takeBack(command, decision, changes);
   }
 
   /** Answers a client's query from this node's own data. Follows the conventions of `StateMachine.query`. */

@@ -89,6 +89,20 @@ export class LocalChanges {
   }
 
   /**
+   * Subtracts what `command` added when `decision` was the last drop. It changes nothing if the counter has been dropped
+   * since, or may have been: the addition has gone with it.
+   */
+  takeBack(command: Uint8Array, decision: number, changes: ByteWriter): void {
+    if (this.#command.command(command, 0, command.length) !== MergedOp.add) return;
+    const { decisions } = this.#state;
+    const { by, name } = this.#given;
+    this.#nameEnd = name.end;
+    if (decisions.settled > decision) return;
+    if (decisions.hasDropped(MergedKind.counter, this.#name, 0, name.end, decision)) return;
+    this.#change(MergedKind.counter, ChangeOp.add, changes, () => writeBig(changes, -BigInt(by.number)));
+  }
+
+  /**
    * Removes map values that have lost to another value written at the same time, if this replica wrote them or their
    * replica has ended. Only the valid value is kept. Examines up to `limit` keys, and returns whether there are more.
    */

@@ -73,6 +73,36 @@ t.test(
   },
 );
 
+t.test('an addition that was repeated at nodes which had not heard of it counts once', async (t) => {
+  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 400 });
+  await mergedOf(t, await cluster.leader()).counter('likes').add(100);
+  const counterAt = (id: number, name = 'likes') => mergedOf(t, cluster.nodes.get(id)!).counter(name);
+  const allShow = (sum: number, name?: string): Promise<unknown> =>
+    until(`all nodes to show ${sum}`, async () =>
+      (await Promise.all([...cluster.nodes.keys()].map((id) => counterAt(id, name).get()))).every((one) => one === sum),
+    );
+  await allShow(100);
+  for (const id of [1, 2, 3]) await cluster.stop(id);
+  for (const id of [3, 1, 2]) {
+    await cluster.boot(id);
+    t.equal(await counterAt(id).add(5, { idempotencyKey: 'like' }), 105);
+    if (id !== 1) await counterAt(id, 'views').add(7, { idempotencyKey: 'view' });
+    await cluster.stop(id);
+  }
+  for (const id of [1, 2]) await cluster.boot(id);
+  await cluster.leader();
+  await counterAt(1, 'views').drop();
+  await allShow(0, 'views');
+  for (const round of [1, 2]) {
+    await cluster.boot(3);
+    await counterAt(3).add(1000);
+    await allShow(105 + 1000 * round);
+    await allShow(0, 'views');
+    for (const id of [1, 2, 3]) await cluster.stop(id);
+    for (const id of [1, 2]) await cluster.boot(id);
+  }
+});
+
 t.test('a drop whose leader was lost before it recorded the answer is not repeated', async (t) => {
   let isCutOff = (_id: number): boolean => false;
   const cluster = await MemoryCluster.start(t, 3, {
@@ -126,8 +156,8 @@ t.test("another node's keys neither expire nor push out newer ones", async (t) =
   own.add('own', answerAt(2_000));
   ahead.add('ahead', answerAt(10 ** 12));
   for (let i = 0; i < 50_000; i++) behind.add(`old ${i}`, answerAt(1_000));
-  t.equal(own.hear(ahead.encode(), 2_000).length, ahead.encode().length);
-  t.equal(own.hear(ahead.encode(), 2_000).length, 0, 'only news go to the journal');
+  t.equal(own.hear(ahead.encode(), 2_000).news.length, ahead.encode().length);
+  t.equal(own.hear(ahead.encode(), 2_000).news.length, 0, 'only news go to the journal');
   own.hear(behind.encode(), 2_000);
   t.strictSame(
     ['own', 'ahead', 'old 0', 'old 49999'].map((key) => own.get(key) !== undefined),
