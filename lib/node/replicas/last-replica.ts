@@ -65,7 +65,10 @@ export class LastReplica {
       const voters = [...core.config.voters, ...core.config.outgoing];
       const ids = await standIns.start(voters, (some) => this.#canElectWith(some));
       if (ids === null || !this.#canElectWith(ids)) return;
-      logger.info({}, `all other replicas were closed: this one runs ${namedNodes(ids)} until it has all votes`);
+      logger.info(
+        {},
+        `all other replicas were closed: this one runs ${namedNodes(ids)} until it has all votes`,
+      );
       const deadlineMs = runtime.now() + CHANGE_LIMIT * electionTimeoutMs;
       const isOver = (): boolean =>
         (core.role === 'leader' && this.#canElectWith([]) && !isChanging(core)) || this.#hasCompany(ids);

@@ -214,7 +214,8 @@ class ReplicaStart<Node extends Closable> {
     const { machine } = options;
     if (this.#runFor !== null || typeof machine !== 'function' || !placement.isTogether) return null;
     // A stand-in has the process with this replica, but neither its port nor its instance.
-    const host = placement.hasNames && options.peerListen !== undefined && parseAddress(options.peerListen).host;
+    const host =
+      placement.hasNames && options.peerListen !== undefined && parseAddress(options.peerListen).host;
     const peerListen = host === false ? undefined : formatAddress(host, 0);
     const deps = {
       ...this.#deps,

@@ -1,5 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { CommonDeps } from '../common-deps.ts';
+import { covers, neededFor } from '../../machine/features.ts';
 import type { CommandWaiters } from '../../machine/work-report.ts';
 import { type TakeRequest, type Waiter, WaiterLine } from './waiter-line.ts';
 import { type Watch, Watchlist } from './watchlist.ts';
@@ -52,6 +53,9 @@ export class Waiters {
     const { core, state, wake } = this.#deps;
     if (core.role !== 'leader') return Promise.reject(notLeader());
     if (state.stock(request.command) === null) {
+      // The state cannot read the command yet: this leader has not caught up, or it is the command that ends an upgrade.
+      // Sending it settles both.
+      if (this.#needsHigherLevel(request.command)) return Promise.resolve(true);
       const message = 'clients cannot wait for what this command takes';
       return Promise.reject(new CordwoodError('UNSUPPORTED', message));
     }
@@ -124,6 +128,16 @@ export class Waiters {
     for (const line of this.#watchlist.clear()) line.refuseAll(error);
     this.#lines.clear();
     this.#byTopic.clear();
+  }
+
+  #needsHigherLevel(command: Uint8Array): boolean {
+    const { features, machine } = this.#deps.state;
+    try {
+      const feature = machine.featureOf?.(command, 0, command.length) ?? null;
+      return feature !== null && !neededFor(feature).every((each) => covers(features, each));
+    } catch {
+      return false;
+    }
   }
 
   #lineOf(command: Uint8Array): Watch<WaiterLine> {

@@ -326,7 +326,10 @@ t.test('three voters are scaled down to one, and up again', async (t) => {
   for (const node of [one!, three!]) await replicas.stop(node, true);
   t.equal(await count(two!), 2);
   await replicas.become([2], [1, 3]);
-  await until('the stand-in to be closed', () => two!.members().members.filter(({ live }) => live).length === 1);
+  await until(
+    'the stand-in to be closed',
+    () => two!.members().members.filter(({ live }) => live).length === 1,
+  );
   t.equal(await count(two!), 3);
   await replicas.startMany(2);
   await replicas.become([1, 2, 3]);

@@ -20,7 +20,7 @@ const PAST_SESSIONS_MS = 11 * 60_000;
 const UNAVAILABLE = ['TIMEOUT', 'NO_LEADER', 'CONNECTION_LOST', 'OUTCOME_UNKNOWN'];
 
 /** What the nodes of the previous release announce. */
-const PREVIOUS_RELEASE = [
+export const PREVIOUS_RELEASE: readonly string[] = [
   ...'revisions timers quorums merged-data release-2'.split(' '),
   ...'map map.ifLock lock counter queue queue.maxTaken bullmq'.split(' '),
 ];

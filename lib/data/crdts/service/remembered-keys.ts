@@ -165,7 +165,12 @@ function answersIn(bytes: Uint8Array): Entry[] {
 
 function additionOf({ body, timeMs }: Remembered): Addition {
   if (body.length <= ADDITION_BYTES) throw malformed('an addition is cut off');
-  return { node: readU32(body, 0), timeMs, decision: readU64(body, 4), command: body.subarray(ADDITION_BYTES) };
+  return {
+    node: readU32(body, 0),
+    timeMs,
+    decision: readU64(body, 4),
+    command: body.subarray(ADDITION_BYTES),
+  };
 }
 
 function* recordsIn(bytes: Uint8Array): Generator<Entry> {
@@ -192,7 +197,12 @@ export function writeAnswer(out: ByteWriter, key: string, answer: Remembered): v
   const keyBytes = Buffer.from(key, 'latin1');
   out.u64(timeMs).u32(command).u8(status).u16(keyBytes.length).u32(body.length).bytes(keyBytes).bytes(body);
   if (addition === undefined) return;
-  out.u64(addition.timeMs).u32(command).u8(status).u16(0).u32(ADDITION_BYTES + addition.command.length);
+  out
+    .u64(addition.timeMs)
+    .u32(command)
+    .u8(status)
+    .u16(0)
+    .u32(ADDITION_BYTES + addition.command.length);
   out.u32(addition.node).u64(addition.decision).bytes(addition.command);
 }
 

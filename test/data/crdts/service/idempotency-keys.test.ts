@@ -75,11 +75,15 @@ t.test(
 
 t.test('an addition that was repeated at nodes which had not heard of it counts once', async (t) => {
   const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 400 });
-  await mergedOf(t, await cluster.leader()).counter('likes').add(100);
+  await mergedOf(t, await cluster.leader())
+    .counter('likes')
+    .add(100);
   const counterAt = (id: number, name = 'likes') => mergedOf(t, cluster.nodes.get(id)!).counter(name);
   const allShow = (sum: number, name?: string): Promise<unknown> =>
     until(`all nodes to show ${sum}`, async () =>
-      (await Promise.all([...cluster.nodes.keys()].map((id) => counterAt(id, name).get()))).every((one) => one === sum),
+      (await Promise.all([...cluster.nodes.keys()].map((id) => counterAt(id, name).get()))).every(
+        (one) => one === sum,
+      ),
     );
   await allShow(100);
   for (const id of [1, 2, 3]) await cluster.stop(id);

@@ -87,7 +87,11 @@ export const EVENTS: Readonly<Record<string, FleetEvent>> = {
       else for (const replica of leaving) await fleet.terminate(fleet.dismiss([replica]));
       // Otherwise the others come back at any moment, perhaps while their stand-ins run.
       if (random.next() < 0.5) {
-        await fleet.simulation.until('a single voter', () => last.node!.core.config.voters.length === 1, 25_000);
+        await fleet.simulation.until(
+          'a single voter',
+          () => last.node!.core.config.voters.length === 1,
+          25_000,
+        );
         await fleet.check();
       } else await fleet.simulation.run(random.between(1000, 2500));
       if (!last.isAlive) throw new Error('an orderly stop has cost the majority');
