@@ -8,7 +8,7 @@ const MIN_WORDS_BYTES = 16;
 const MAX_WORDS_BYTES = 320;
 
 /**
- * Copies `from[start, end)` to `to` at `at`; they must not overlap. A call into the runtime costs about 90 ns whatever
+ * Copies `from[start, end)` to `to` at `at`; if they overlap, `at` must be the lower. A call into the runtime costs about 90 ns whatever
  * the length; moving 64 bytes by words takes 15 (bench/machine-apply shows the effect on a push).
  */
 export function copyWords(from: DataView, start: number, end: number, to: DataView, at: number): void {

@@ -1,3 +1,4 @@
+import { copyWords } from '../short-copy.ts';
 import type { Slab, SlabPool } from '../slab-pool.ts';
 import type { OpenViews } from './keyed-memory.ts';
 import {
@@ -256,12 +257,9 @@ export class PageTree implements TreeRoot {
     const base = baseOf(this.#pool, slab);
     const used = usedBytes(page, base);
     if (used >= SPARSE_BYTES) return;
-    this.#pathAt = -1;
-    if (level === 0) {
-      this.#lowerRoot();
-      return;
-    }
-    if (used === 0 && level === this.height) {
+    if (level === 0) this.#lowerRoot();
+    else if (used === 0 && level === this.height) {
+      this.#pathAt = -1;
       this.#pool.lend(slab);
       this.#dropChild(level - 1);
     } else this.#join(level);
@@ -275,6 +273,7 @@ export class PageTree implements TreeRoot {
       if (countOf(page, baseOf(this.#pool, slab)) > 0) return;
       this.root = childAt(page, baseOf(this.#pool, slab), -1);
       this.height--;
+      this.#pathAt = -1;
       this.#pool.lend(slab);
     }
   }
@@ -319,7 +318,9 @@ export class PageTree implements TreeRoot {
       usedBytes(pool.view(leftBefore), baseOf(pool, leftBefore)) +
       usedBytes(rightPage, rightBase) +
       (isInner ? CHILD_CELL_BYTES + keyBytes : 0);
+    // The path stays valid until here: the head of a queue is sparse beside a full neighbour for a third of its removals.
     if (bytes > JOINED_BYTES) return;
+    this.#pathAt = -1;
     const left = this.#own(leftBefore);
     if (left !== leftBefore) setChild(parent, parentBase, between - 1, left);
     const page = pool.view(left);
@@ -389,9 +390,15 @@ function shortestBetween(
   return copyOfKey(high, start, Math.min(start + length + 1, end));
 }
 
+/** Copies of keys are cut from this, because an `ArrayBuffer` for each would take longer than the rest of a split. */
+let keyMemory = new ArrayBuffer(0);
+let keyMemoryAt = 0;
+
 /** Returns a copy of `page[start, end)`, which stays valid when the page changes. */
 function copyOfKey(page: DataView, start: number, end: number): DataView {
-  const copy = new DataView(new ArrayBuffer(end - start));
-  for (let i = start; i < end; i++) copy.setUint8(i - start, page.getUint8(i));
+  if (keyMemoryAt + end - start > keyMemory.byteLength) [keyMemory, keyMemoryAt] = [new ArrayBuffer(PAGE_BYTES), 0];
+  const copy = new DataView(keyMemory, keyMemoryAt, end - start);
+  keyMemoryAt += end - start;
+  copyWords(page, start, end, copy, 0);
   return copy;
 }

@@ -262,9 +262,8 @@ export function removeCell(page: DataView, base: number, index: number): void {
   const cell = cellAt(page, base, index);
   const unused = page.getUint16(base + UNUSED, true) + cellBytesAt(page, cell);
   const count = page.getUint16(base + COUNT, true) - 1;
-  const end = base + SLOTS + count * SLOT_BYTES;
-  for (let at = base + SLOTS + index * SLOT_BYTES; at < end; at += SLOT_BYTES)
-    page.setInt32(at, page.getInt32(at + SLOT_BYTES, true), true);
+  const at = base + SLOTS + index * SLOT_BYTES;
+  copyWords(page, at + SLOT_BYTES, base + SLOTS + (count + 1) * SLOT_BYTES, page, at);
   page.setUint16(base + COUNT, count, true);
   page.setUint16(base + UNUSED, unused, true);
 }

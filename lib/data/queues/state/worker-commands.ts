@@ -11,6 +11,7 @@ import {
   writeUint,
   writeWideArrayHeader,
 } from '../../../bytes/msgpack-in-place.ts';
+import { copyWords } from '../../../bytes/short-copy.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
 import type { ChangeMeta } from '../../../machine/state-machine.ts';
 import type { JobCursor } from './job-cursor.ts';
@@ -57,7 +58,10 @@ export class WorkerCommands {
     writeUint(out, revision);
     writeUint(out, job.tries);
     writeUint(out, job.timeMs - timeMs);
-    out.bytes(body.buffer, job.valueAt, body.position);
+    const { valueAt } = job;
+    out.ensure(body.position - valueAt);
+    copyWords(body.view, valueAt, body.position, out.view, out.position);
+    out.position += body.position - valueAt;
     if (isPlain) return true;
     if (extras.group === UNGROUPED) writeNil(out);
     else writeTextOrNil(out, jobs.groups.find(extras.group));
