@@ -29,7 +29,8 @@ import { until } from './support/until.ts';
 const USAGE = `
 npm run bench:embedded -- [options]
 
-  --ops=push,many          a call for each push, or one \`pushMany\` for all
+  --machine=stacks         or count: cordwood/engine with a machine that only counts, as that of Raft in C does
+  --ops=push,many          a call for each command, or one for up to 1,000 (\`pushMany\`, \`sendMany\`)
   --conc=1,256,1000,10000  pushes under way at any time
   --values=64              bytes of a value
   --secs=3 --warm=1        seconds measured, and before that
@@ -43,6 +44,7 @@ npm run bench:embedded -- [options]
 `;
 
 const args = new Arguments(USAGE, {
+  machine: 'stacks',
   ops: 'push,many',
   conc: '1,256,1000,10000',
   values: '64',
@@ -67,7 +69,7 @@ class Member {
   onMessage: (message: FromEmbedded) => void = () => undefined;
   readonly #child: ChildProcess = fork(PROGRAM, {
     serialization: 'advanced',
-    execArgv: [...LOAD_FLAGS],
+    execArgv: [...LOAD_FLAGS, ...process.execArgv],
     env: withHugePages(process.env),
   });
   readonly #gone: Promise<void>;
@@ -115,6 +117,7 @@ class Member {
   }
 }
 
+if (!['stacks', 'count'].includes(args.text('machine'))) throw new RangeError('--machine is stacks or count');
 const directory = scratchDirectory(args.text('data'));
 const disk = new DiskCounters(directory);
 const nodes = args.number('nodes', 1);
@@ -146,6 +149,7 @@ await Promise.all(
       cluster,
       dataDir: path.join(directory, `node-${i + 1}`),
       logAheadBytes: aheadMb * 2 ** 20,
+      onlyCounts: args.text('machine') === 'count',
     }),
   ),
 );
@@ -156,10 +160,12 @@ for (let i = 0; i < loads.length * rounds; i++) {
   const load = loads[i % loads.length]!;
   const { operation, valueBytes, outstanding } = load;
   progress.step(`${outstanding} outstanding`, seconds);
+  await disk.settled();
   told(await measureOne(await leading(), operation, valueBytes, outstanding));
   const [warmS, measureS] = [args.number('warm'), args.number('secs', 0.01)];
   for (const other of others) {
     progress.step(`${other.name}, ${outstanding} outstanding`, seconds);
+    await disk.settled();
     told(await other.measure({ ...load, connections: 0, ratePerS: 0, warmS, measureS }));
   }
 }
@@ -178,13 +184,13 @@ if (points.some(({ faults }) => faults.length > 0)) process.exitCode = 1;
 
 /**
  * V8 compiles code that has run often, and uses all memory of its young generation only after a while with many calls
- * in flight.
+ * in flight. Code that runs once for each batch needs many small batches.
  */
 async function heat(seconds: number): Promise<void> {
   if (seconds === 0) return;
-  for (const outstanding of [10_000, 256]) {
-    progress.step(`warming up, ${outstanding} outstanding`, seconds / 2);
-    await measureOne(await leading(), 'push', 64, outstanding, { warm: 0, measured: seconds / 2 });
+  for (const outstanding of [10_000, 1, 256]) {
+    progress.step(`warming up, ${outstanding} outstanding`, seconds / 3);
+    await measureOne(await leading(), loads[0]!.operation, 64, outstanding, { warm: 0, measured: seconds / 3 });
   }
 }
 

@@ -1,5 +1,7 @@
 /** A process with one embedded node and, on request, also the load: the way in which an application uses the engine. */
-import { Client, RaftNode, StackMachine } from '../../lib/index.ts';
+import { Client as EngineClient, RaftNode } from '../../lib/engine.ts';
+import { Client, StackMachine } from '../../lib/index.ts';
+import { CountingMachine, runCounting } from '../apps/counting.ts';
 import { runLoad } from './load.ts';
 import type { LoadJob, LoadResult } from './load-job.ts';
 
@@ -10,6 +12,7 @@ export type ToEmbedded =
       readonly cluster: readonly string[];
       readonly dataDir: string;
       readonly logAheadBytes: number;
+      readonly onlyCounts: boolean;
     }
   | { readonly type: 'load'; readonly worker: number; readonly job: LoadJob }
   | { readonly type: 'end' };
@@ -23,24 +26,32 @@ export type FromEmbedded =
   | { readonly type: 'failed'; readonly message: string };
 
 const tell = (message: FromEmbedded): void => void process.send!(message);
+const events = { begin: () => tell({ type: 'begin' }), end: () => tell({ type: 'measured' }) };
+const CLIENT = { maxOutstanding: 60_000, timeoutMs: 30_000 };
 let node: RaftNode | null = null;
+let counting: CountingMachine | null = null;
 
 async function obey(message: ToEmbedded): Promise<void> {
   switch (message.type) {
     case 'start': {
       const { id, cluster, dataDir, logAheadBytes } = message;
-      node = await RaftNode.start({ id, cluster, dataDir, logAheadBytes, machine: new StackMachine() });
+      counting = message.onlyCounts ? new CountingMachine() : null;
+      node = await RaftNode.start({ id, cluster, dataDir, logAheadBytes, machine: counting ?? new StackMachine() });
       node.onLeader((leader) => tell({ type: 'leads', leads: leader?.id === id }));
       tell({ type: 'started' });
       tell({ type: 'leads', leads: node.leader?.id === id });
       return;
     }
     case 'load': {
-      const client = Client.local(node!, { maxOutstanding: 60_000, timeoutMs: 30_000 });
-      const result = await runLoad([client], message.worker, message.job, {
-        begin: () => tell({ type: 'begin' }),
-        end: () => tell({ type: 'measured' }),
-      });
+      if (counting !== null) {
+        await using own = EngineClient.local(node!, CLIENT);
+        const before = counting.count;
+        const result = await runCounting(own, message.job, events);
+        tell({ type: 'done', result, size: counting.count - before });
+        return;
+      }
+      const client = Client.local(node!, CLIENT);
+      const result = await runLoad([client], message.worker, message.job, events);
       const size = await client.size(message.job.stack);
       await client.drop(message.job.stack);
       await client.close();
