@@ -190,7 +190,10 @@ async function heat(seconds: number): Promise<void> {
   if (seconds === 0) return;
   for (const outstanding of [10_000, 1, 256]) {
     progress.step(`warming up, ${outstanding} outstanding`, seconds / 3);
-    await measureOne(await leading(), loads[0]!.operation, 64, outstanding, { warm: 0, measured: seconds / 3 });
+    await measureOne(await leading(), loads[0]!.operation, 64, outstanding, {
+      warm: 0,
+      measured: seconds / 3,
+    });
   }
 }
 

@@ -69,6 +69,15 @@ export async function runCounting(client: Client, job: LoadJob, events: LoadEven
   return {
     ...{ operations: load.operations, elapsedMs, latencies: latencies.counts, maxMs: latencies.maxMs },
     ...{ cpuMs: 0, peakRssBytes: 0, missed: 0, error: '' },
-    ledger: { worker: 0, made: load.sent, pushed, unknownPushes: 0, unknownPops: 0, refused: 0, popped: [], faults: [] },
+    ledger: {
+      worker: 0,
+      made: load.sent,
+      pushed,
+      unknownPushes: 0,
+      unknownPops: 0,
+      refused: 0,
+      popped: [],
+      faults: [],
+    },
   };
 }

@@ -43,7 +43,7 @@ const USAGE = `
 npm run bench:crowd -- [options]
 
   --kinds=${Object.keys(KINDS).join(',')}
-  --counts=0,500,5000  idle things, ascending
+  --counts=0,300,3000  idle things, ascending
   --jobs=1000          jobs in a round
   --rounds=3           the table shows medians
   --data=DIR           where the node's data goes
@@ -51,13 +51,13 @@ npm run bench:crowd -- [options]
 
 const args = new Arguments(USAGE, {
   kinds: Object.keys(KINDS).join(','),
-  counts: '0,500,5000',
+  counts: '0,300,3000',
   jobs: '1000',
   rounds: '3',
   data: '',
 });
 const ADDED_AT_ONCE = 100;
-const WARM_ROUNDS = 5;
+const WARM_ROUNDS = 3;
 const directory = scratchDirectory(args.text('data'));
 const counts = args.numbers('counts');
 const jobs = args.number('jobs', 1);

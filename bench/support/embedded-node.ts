@@ -36,7 +36,13 @@ async function obey(message: ToEmbedded): Promise<void> {
     case 'start': {
       const { id, cluster, dataDir, logAheadBytes } = message;
       counting = message.onlyCounts ? new CountingMachine() : null;
-      node = await RaftNode.start({ id, cluster, dataDir, logAheadBytes, machine: counting ?? new StackMachine() });
+      node = await RaftNode.start({
+        id,
+        cluster,
+        dataDir,
+        logAheadBytes,
+        machine: counting ?? new StackMachine(),
+      });
       node.onLeader((leader) => tell({ type: 'leads', leads: leader?.id === id }));
       tell({ type: 'started' });
       tell({ type: 'leads', leads: node.leader?.id === id });

@@ -215,7 +215,8 @@ export interface StateMachine {
 
   /**
    * @internal Returns the topic of a command or query; null if it has none. `stock` and `waitMs` are then called again only
-   * after the machine has touched that topic (`MachineContext.topics`), and not after each entry.
+   * after the machine has touched that topic (`MachineContext.topics`), and not after each entry. A stock that is not
+   * empty needs no touch.
    */
   topicOf?(bytes: Uint8Array, start: number, end: number): number | null;
 

@@ -396,7 +396,8 @@ let keyMemoryAt = 0;
 
 /** Returns a copy of `page[start, end)`, which stays valid when the page changes. */
 function copyOfKey(page: DataView, start: number, end: number): DataView {
-  if (keyMemoryAt + end - start > keyMemory.byteLength) [keyMemory, keyMemoryAt] = [new ArrayBuffer(PAGE_BYTES), 0];
+  if (keyMemoryAt + end - start > keyMemory.byteLength)
+    [keyMemory, keyMemoryAt] = [new ArrayBuffer(PAGE_BYTES), 0];
   const copy = new DataView(keyMemory, keyMemoryAt, end - start);
   keyMemoryAt += end - start;
   copyWords(page, start, end, copy, 0);

@@ -13,6 +13,8 @@ const SWEEP_SHARE = 8;
 export class WaiterLine {
   /** The command's bytes as latin1. */
   readonly name: string;
+  /** Whether there was something to take at the last look. */
+  hasStock = false;
   readonly #command: Uint8Array;
   readonly #left: (waiter: Waiter) => void;
   #waiters: Waiter[] = [];
@@ -79,6 +81,7 @@ export class WaiterLine {
   /** Calls as many clients as there are things to take. Returns when to check again even if nothing has changed. */
   look(state: Pick<ReplicatedState, 'stock' | 'knowsKey'>, nowMs: number): number {
     const { ready, taken } = state.stock(this.#command) ?? { ready: 0, taken: 0 };
+    this.hasStock = ready > 0;
     const [called, early] = [this.#called, this.#calledEarly];
     if (taken !== this.#taken) {
       // If fewer were taken than before, everything was deleted and created again.

@@ -116,6 +116,7 @@ export class Waiters {
     if (!core.termCommitted) return;
     this.#watchlist.review(nowMs, LINES_PER_TURN, (line) => {
       const dueMs = line.look(state, nowMs);
+      this.#watchlist.follow(this.#lines.get(line.name)!, line.hasStock);
       if (!line.isEmpty) return dueMs;
       this.#forget(line);
       return null;

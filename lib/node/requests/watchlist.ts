@@ -30,7 +30,8 @@ export class Watchlist<Item> {
   readonly #state: Pick<ReplicatedState, 'appliedIndex' | 'topics'>;
   /** All watches, as a binary heap by `dueMs`. */
   readonly #heap: Watch<Item>[] = [];
-  readonly #withoutTopic = new Set<Watch<Item>>();
+  /** Those that are checked after each entry. */
+  readonly #followers = new Set<Watch<Item>>();
   /** Those that are to be checked, oldest first. */
   readonly #marked: Watch<Item>[] = [];
   #seenIndex = -1;
@@ -55,11 +56,17 @@ export class Watchlist<Item> {
 
   add(item: Item, topic: number | null, dueMs: number): Watch<Item> {
     const watch = new Watch(item, topic, this.#marked);
-    if (topic === null) this.#withoutTopic.add(watch);
+    if (topic === null) this.#followers.add(watch);
     else this.#state.topics.subscribe(topic, watch);
     watch.place = this.#heap.push(watch) - 1;
     this.#setDue(watch, dueMs);
     return watch;
+  }
+
+  /** Lets an item be checked after each entry, or again only when its topic changes. */
+  follow(watch: Watch<Item>, followsAll: boolean): void {
+    if (followsAll) this.#followers.add(watch);
+    else if (watch.topic !== null) this.#followers.delete(watch);
   }
 
   /** Has all items checked at the next review. */
@@ -78,7 +85,7 @@ export class Watchlist<Item> {
   /** Calls `check` for up to `limit` items. It returns when the item is due next; null removes it. */
   review(nowMs: number, limit: number, check: (item: Item) => number | null): void {
     const { appliedIndex, topics } = this.#state;
-    if (appliedIndex !== this.#seenIndex) for (const watch of this.#withoutTopic) watch.onChange();
+    if (appliedIndex !== this.#seenIndex) for (const watch of this.#followers) watch.onChange();
     this.#seenIndex = appliedIndex;
     topics.publish();
     while (this.nextMs <= nowMs) {
@@ -96,8 +103,8 @@ export class Watchlist<Item> {
   }
 
   #remove(watch: Watch<Item>): void {
-    if (watch.topic === null) this.#withoutTopic.delete(watch);
-    else this.#state.topics.unsubscribe(watch.topic, watch);
+    this.#followers.delete(watch);
+    if (watch.topic !== null) this.#state.topics.unsubscribe(watch.topic, watch);
     const last = this.#heap.pop()!;
     if (last !== watch) {
       last.place = watch.place;

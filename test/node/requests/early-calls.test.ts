@@ -183,10 +183,20 @@ t.test('batches wait ever more rarely for workers that never come in time', asyn
   t.strictSame(held, [2, 102, 302, 702, 1502, 3102]);
 });
 
-t.test('idle workers and waits for results are not checked when another queue changes', async (t) => {
+t.test('idle workers, pops, watchers and other waits are not checked when a queue changes', async (t) => {
   const { simulation, queue, calls, done, signal } = await start(t);
   const client = simulation.client();
   for (let i = 0; i < 50; i++) void client.queue(`idle ${i}`).work(() => undefined, { signal });
+  const lock = await done(client.lock('l').acquire({ ttlMs: 600_000 }));
+  const others = [
+    client.pop('s', { waitMs: 60_000 }),
+    client.map('m').watch('', { signal }).next(),
+    simulation
+      .client()
+      .lock('l')
+      .acquire({ ttlMs: 600_000 })
+      .then((held) => held.release()),
+  ];
   const slow = client.queue('slow');
   const id = await done(slow.push(0, { keepResultMs: 60_000 }));
   const results = Array.from({ length: 50 }, () => slow.result(id));
@@ -196,4 +206,6 @@ t.test('idle workers and waits for results are not checked when another queue ch
   t.hasStrict(calls, { stock: 0, waitMs: 0 });
   await done((await done(slow.take()))!.finish('done'));
   t.strictSame(new Set(await done(Promise.all(results))), new Set(['done']));
+  await done(Promise.all([client.push('s', 1), client.map('m').put('k', 2), lock.release()]));
+  t.hasStrict(await done(Promise.all(others)), [1, { value: { value: 2 } }]);
 });

@@ -18,10 +18,19 @@ import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { opOf } from '../../../bytes/msgpack-in-place.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
-import type { ChangeMeta, DryRun, SnapshotView, TickMeta } from '../../../machine/state-machine.ts';
+import type {
+  ChangeMeta,
+  DryRun,
+  SnapshotView,
+  TickMeta,
+  MachineContext,
+} from '../../../machine/state-machine.ts';
+import { topicOf, type Topics } from '../../../machine/topics.ts';
 import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { ClaimKey, ZERO_IN_NAME } from './claim.ts';
 import { LockTable } from './lock-table.ts';
+
+const TOPIC = topicOf(new Uint8Array(0), 0, 0, LockOp.claim);
 
 /** Limit for the size of all claims. It affects results, so it must never change. */
 const MAX_BYTES: number = 256 * 1024 ** 2;
@@ -80,6 +89,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   #steps = 0;
   #acquired = 0;
   #ended = 0;
+  #topics: Topics | null = null;
 
   constructor() {
     super(new Level(2, SINCE_RELEASE_2));
@@ -131,6 +141,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
     this.#revision = meta.revision;
+    this.#topics?.touchTopic(TOPIC);
     this.#steps = MAX_STEPS;
     const op = this.#reader.command(bytes, start, end);
     if (op < 0) return this.#reader.refuse(out);
@@ -198,6 +209,16 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     return table.findClaim(this.#key) && table.claim.token === 0 ? waitMs : 0;
   }
 
+  /** @internal */
+  attach({ topics }: MachineContext): void {
+    this.#topics = topics;
+  }
+
+  /** @internal All locks share one. */
+  topicOf(): number | null {
+    return this.#topics && TOPIC;
+  }
+
   dueMs(): number | null {
     return this.#table.firstDueMs;
   }
@@ -205,6 +226,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   tick(meta: TickMeta): void {
     const { timeMs, newLeader } = meta;
     this.#revision = meta.revision;
+    this.#topics?.touchTopic(TOPIC);
     if (newLeader) this.#ledSinceMs = timeMs;
     const table = this.#table;
     const key = this.#key;

@@ -29,7 +29,14 @@ import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
-import type { ChangeMeta, DryRun, SnapshotView, TickMeta } from '../../../machine/state-machine.ts';
+import type {
+  ChangeMeta,
+  DryRun,
+  SnapshotView,
+  TickMeta,
+  MachineContext,
+} from '../../../machine/state-machine.ts';
+import { topicOf, type Topics } from '../../../machine/topics.ts';
 import {
   countKeys,
   EntryKey,
@@ -61,6 +68,7 @@ const RECENT_BYTES = 16 << 20;
 const MIN_RECENT_BYTES = 1 << 20;
 const NO_LOCKS = 'These maps know no locks, so a change cannot name one.';
 const NOTHING = new Uint8Array(0);
+const TOPIC = topicOf(NOTHING, 0, 0, MapOp.changes);
 /**
  * A snapshot:
  * ```
@@ -135,6 +143,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   #puts = 0;
   #deletions = 0;
   #ended = 0;
+  #topics: Topics | null = null;
 
   constructor({ recentBytes, locks }: MapPartOptions = {}) {
     super(new Level(3, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
@@ -286,6 +295,16 @@ export class MapPart extends LeveledMachine implements MachinePart {
     return this.#reader.slot('waitMs').number;
   }
 
+  /** @internal */
+  attach({ topics }: MachineContext): void {
+    this.#topics = topics;
+  }
+
+  /** @internal A watcher must learn its new position before the history drops the old one, whichever map has changed. */
+  topicOf(): number | null {
+    return this.#topics && TOPIC;
+  }
+
   dueMs(): number | null {
     const { firstMs } = this.#entries.times;
     return firstMs === null ? null : Math.max(firstMs, this.#graceEndMs);
@@ -304,6 +323,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   beginAt(revision: number): void {
     this.#changes.restart(revision);
+    this.#topics?.touchTopic(TOPIC);
   }
 
   snapshot(): SnapshotView {
@@ -484,12 +504,14 @@ export class MapPart extends LeveledMachine implements MachinePart {
     const { start, end } = this.#value;
     const endMs = this.#ttl.isGiven ? timeMs + this.#ttl.number : 0;
     this.#changes.add(revision, this.#key, bytes, start, end, endMs);
+    this.#topics?.touchTopic(TOPIC);
     this.#puts++;
     this.#entries.put(this.#key, bytes, start, end, revision, endMs);
   }
 
   #delete(revision: number): void {
     this.#changes.add(revision, this.#key, NOTHING, 0, -1, 0);
+    this.#topics?.touchTopic(TOPIC);
     this.#entries.delete(this.#key);
   }
 

@@ -1,6 +1,6 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { DETAILED_TAKE, QUEUE_OPS, QueueOp } from '../operations.ts';
-import { arrayLength, headerBytes, msgpackEnd, opOf, strLength } from '../../../bytes/msgpack-in-place.ts';
+import { arrayLength, opOf } from '../../../bytes/msgpack-in-place.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -14,8 +14,7 @@ import type {
   TickMeta,
 } from '../../../machine/state-machine.ts';
 import { readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
-import { topicOf } from '../../../machine/topics.ts';
-import { MAX_QUEUE_NAME_BYTES } from '../limits.ts';
+import { topicOfName } from '../../../machine/topics.ts';
 import { CronCalendar } from './schedules/cron-calendar.ts';
 import { JobStore } from './job-store.ts';
 import { QueueChanges } from './queue-changes.ts';
@@ -147,14 +146,8 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     this.#jobs.topics = topics;
   }
 
-  /** It is the name of the queue. That is read in place, because a value after it may be large. */
   topicOf(bytes: Uint8Array, start: number, end: number): number | null {
-    if (this.#jobs.topics === null || opOf(bytes, start, end) < 0) return null;
-    const nameAt = msgpackEnd(bytes, start + headerBytes(bytes[start]!), end, 0);
-    const length = strLength(bytes, nameAt, end);
-    if (length < 0 || length > MAX_QUEUE_NAME_BYTES) return null;
-    const from = nameAt + headerBytes(bytes[nameAt]!);
-    return from + length > end ? null : topicOf(bytes, from, from + length);
+    return this.#jobs.topics && topicOfName(bytes, start, end);
   }
 
   supplies(bytes: Uint8Array, start: number, end: number): number {

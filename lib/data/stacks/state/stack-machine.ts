@@ -4,6 +4,7 @@ import { MAX_RESULT_BYTES, MAX_STACK_NAME_BYTES, StackOp, Stacks } from '../oper
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import {
   msgpackEnd,
+  opOf,
   patchWideArrayHeader,
   writeArrayHeader,
   writeBool,
@@ -17,7 +18,14 @@ import { CommandReader, limitOf, type Slot } from '../../../bytes/command-reader
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
-import type { DryRun, SnapshotView, StateMachine, Stock } from '../../../machine/state-machine.ts';
+import type {
+  DryRun,
+  SnapshotView,
+  StateMachine,
+  Stock,
+  MachineContext,
+} from '../../../machine/state-machine.ts';
+import { topicOfName, type Topics } from '../../../machine/topics.ts';
 import { setNewest } from '../../../util/recently-used.ts';
 import { itemBytes, itemBytesOf, pushValues, type SlabStack } from './slab-stack.ts';
 import { overLimit, StackDryRun, writePeek } from './stack-dry-run.ts';
@@ -74,6 +82,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   readonly #takenBeforeDrop = new Map<string, number>();
   /** Number of commands applied since the start, by op. */
   readonly #applied = new Float64Array(MAX_OP + 1);
+  #topics: Topics | null = null;
 
   /** @throws CordwoodError `BAD_OPTION` */
   constructor(limits: { readonly [Name in keyof StackLimits]?: StackLimits[Name] | undefined } = {}) {
@@ -146,6 +155,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
       const stack = isWhole ? this.#table.find(bytes, nameStart, nameEnd) : undefined;
       if (stack !== undefined) {
         this.#applied[op]!++;
+        if (stack.size === 0) this.#topics?.touch(bytes, nameStart, nameEnd, StackOp.pop);
         return isPush ? this.#push(stack, bytes, nameEnd, end, out) : this.#pop(stack, out);
       }
     }
@@ -196,6 +206,18 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     return { ready: stack?.size ?? 0, taken: (stack?.taken ?? 0) + (earlier ?? 0) };
   }
 
+  /** @internal */
+  attach({ topics }: MachineContext): void {
+    this.#topics = topics;
+  }
+
+  /** @internal It is touched when a stack may have got its first value, so other pushes pay nothing. */
+  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+    return this.#topics !== null && opOf(bytes, start, end) === StackOp.pop
+      ? topicOfName(bytes, start, end, StackOp.pop)
+      : null;
+  }
+
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
     return this.#reader.makesRoom(bytes, start, end);
   }
@@ -218,6 +240,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     const op = this.#reader.command(bytes, start, end);
     if (op < 0) return this.#reader.refuse(out);
     this.#applied[op]!++;
+    this.#topics?.touch(this.#name.bytes, this.#name.start, this.#name.end, StackOp.pop);
     const stack = this.#find(this.#name);
     if (op === StackOp.create || op === StackOp.push || op === StackOp.pushMany)
       return this.#add(op, stack, bytes, out);
@@ -299,6 +322,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     const to = this.#reader.slot('to');
     if (this.#find(to) !== undefined) return refuseWith(out, Status.conflict, 'stackExists');
     if (this.#exceedsLimit(to.end - to.start - stack.nameBytes)) return overLimit(out);
+    this.#topics?.touch(to.bytes, to.start, to.end, StackOp.pop);
     this.#table.rename(stack, to.bytes, to.start, to.end);
     writeUint(out, stack.size);
     return Status.ok;
