@@ -257,10 +257,11 @@ export class ClusterScenario<I, O> {
       void this.#carryOut(() => last(this.#actor('last', { timeoutMs: 5000, addresses })), false);
       await simulation.until('the last client has its answers', () => this.#active === 0, 8000);
     }
-    await simulation.until('equal logs and states', () => this.#equal(), 8000);
+    let digests = new Set<string | null>();
+    const isRead = (): boolean => !(digests = new Set(this.#members().map(hashOf))).has(null);
+    await simulation.until('equal logs and states', () => this.#equal() && isRead(), 8000);
     // The state includes sessions and the answers they keep: if replicas differed in them, one might run a repeated
     // command that another recognises.
-    const digests = new Set(this.#members().map((n) => n.raft!.state.hash()));
     if (digests.size > 1) throw new SafetyViolation('the same entries were applied, the states differ');
     for (const client of this.#clients) await client.close();
   }
@@ -340,4 +341,15 @@ function describe(node: SimNode): string {
   const log = `log ${prevIndex}…${lastIndex} durable ${durableIndex} commit ${commitIndex} applied ${appliedIndex}`;
   const members = `voters ${config.voters.join(' ')}${config.outgoing.length > 0 ? ` and ${config.outgoing.join(' ')}` : ''}`;
   return `${role} term ${term} leader ${leader} ${log} ${members}${quarantine === null ? '' : `, ${quarantine}`}`;
+}
+
+/** Returns null while the node is being repaired. Reading all its pages may be what shows it that one is damaged. */
+function hashOf({ raft }: SimNode): string | null {
+  const { core, state } = raft!;
+  try {
+    return core.installing ? null : state.hash();
+  } catch (error) {
+    if (state.pager.lost === null) throw error;
+    return null;
+  }
 }
