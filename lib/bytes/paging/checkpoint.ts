@@ -47,10 +47,10 @@ export class Checkpoint {
   }
 
   /**
-   * Waits until the blocks that are full have been written, and syncs them. Call it between two chunks of the snapshot:
-   * one large sync at the end would make the log's own wait.
+   * Waits until the blocks that are full have been written, and syncs the files that have `syncBlocks` or more to sync.
+   * Call it between two chunks of the snapshot: one large sync at the end would make the log's own wait.
    */
-  async catchUp(): Promise<void> {
+  async catchUp(syncBlocks: number): Promise<void> {
     const { blockBytes } = this.files.sizes;
     const { writtenBytes, queuedBytes } = this.files;
     // Eviction may never let the queue become empty.
@@ -58,7 +58,8 @@ export class Checkpoint {
       () => this.files.queuedBytes === 0 || this.files.writtenBytes >= writtenBytes + queuedBytes,
     );
     for (const file of this.#named.keys())
-      if (file.writtenBytes - file.syncedBytes >= blockBytes / 2) await this.#syncTo(file, file.writtenBytes);
+      if (file.writtenBytes - file.syncedBytes > (syncBlocks - 1) * blockBytes)
+        await this.#syncTo(file, file.writtenBytes);
   }
 
   /** Makes all records durable that the tables have named, and resolves to their files. */

@@ -92,6 +92,16 @@ export class RecordChecker {
     const header = this.#header;
     for (let at = 0; at < piece.length;) {
       const seen = this.position - this.recordAt;
+      if (seen === 0 && at + RECORD_HEADER_BYTES <= piece.length) {
+        const bytes = readU32(piece, at + 12);
+        if (at + recordBytes(bytes) <= piece.length) {
+          if (!isIntact(piece, at, bytes, seedAt(this.file, this.recordAt))) return false;
+          at += recordBytes(bytes);
+          this.position = this.recordAt += recordBytes(bytes);
+          continue;
+        }
+      }
+      // The record continues in the next piece, or began in the last.
       const slabBytes = readU32(header, 12);
       const isHeader = seen < RECORD_HEADER_BYTES;
       const count = Math.min(

@@ -2,10 +2,12 @@ import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { SnapshotReader, SnapshotStore, StoredSnapshot } from '../../log/log-store.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
-import { type Runtime, yieldToIo } from '../../util/runtime.ts';
+import { pause, type Runtime, yieldToIo } from '../../util/runtime.ts';
 
 /** Small, because a machine works on a whole piece at once. */
 const READ_BYTES = 1 << 18;
+/** Larger syncs are faster, and smaller ones delay the log less. */
+const SYNC_BLOCKS_IN_A_HURRY = 8;
 
 /**
  * Yields the content of a snapshot, piece by piece, and lets the node do other work after each. It is not enough to
@@ -52,6 +54,8 @@ interface Writing {
   readonly after?: Promise<void>;
   /** For a view that refers to page files. */
   readonly checkpoint?: Checkpoint | undefined;
+  /** If there is no hurry: returns how long to pause after a step of the checkpoint. */
+  readonly pauseMs?: ((savedBytes: number) => number) | undefined;
 }
 
 /**
@@ -62,7 +66,7 @@ export async function writeSnapshot(
   snapshots: SnapshotStore,
   meta: SnapshotMeta,
   view: SnapshotView,
-  { runtime, isCancelled, after, checkpoint }: Writing,
+  { runtime, isCancelled, after, checkpoint, pauseMs }: Writing,
 ): Promise<boolean> {
   try {
     const writer = await snapshots.create(meta);
@@ -73,8 +77,10 @@ export async function writeSnapshot(
           return false;
         }
         if (chunk.length > 0) await writer.write(chunk);
-        if (checkpoint !== undefined) await checkpoint.catchUp();
-        await yieldToIo(runtime);
+        if (checkpoint !== undefined)
+          await checkpoint.catchUp(pauseMs === undefined ? SYNC_BLOCKS_IN_A_HURRY : 1);
+        const forMs = pauseMs?.(checkpoint?.savedBytes ?? 0) ?? 0;
+        await (forMs > 0 ? pause(runtime, forMs) : yieldToIo(runtime));
       }
       await after;
       await writer.commit(undefined, checkpoint && (await checkpoint.finish()));

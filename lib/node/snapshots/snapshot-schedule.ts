@@ -22,6 +22,11 @@ const REPLAY_MS = 2_500;
 /** Page files that only the last snapshot needs are worth a new one from these shares of `snapshotLogBytes` and the data. */
 const FREED_LOG_SHARE = 1 / 8;
 const FREED_DATA_SHARE = 1 / 4;
+/** A snapshot that is not urgent pauses after each step while it has saved more than this for each byte of new log. */
+const SAVED_PER_LOG_BYTE = 1.5;
+const PAUSE_MS = 15;
+/** It does not once no entry has come for this long. */
+const QUIET_MS = 100;
 
 export interface ScheduleDeps extends Pick<CommonDeps, 'log' | 'state' | 'options'> {
   readonly applier: Pick<Applier, 'appliedBytes' | 'busyMs' | 'reads'>;
@@ -109,6 +114,24 @@ export class SnapshotSchedule {
     this.#grownBytes = Math.max(0, slabBytes - this.#last.slabBytes);
     this.#last = { appliedBytes, busyMs, reads, slabBytes, wasByReference: state.savesByReference };
     this.#spread = this.#drawSpread();
+  }
+
+  /**
+   * Returns a function that spreads the snapshot by reference that begins now: at full speed, it would take a core and
+   * the disk from commits for as long as it lasts. It keeps up with the log, and ends early once clients have stopped.
+   */
+  pace(): (savedBytes: number) => number {
+    const { applier, options } = this.#deps;
+    const beganAtBytes = applier.appliedBytes;
+    let last = { savedBytes: 0, appliedBytes: beganAtBytes, busyMs: options.runtime.now() };
+    return (savedBytes) => {
+      if (savedBytes === last.savedBytes) return 0;
+      const { appliedBytes } = applier;
+      const nowMs = options.runtime.now();
+      last = { savedBytes, appliedBytes, busyMs: appliedBytes > last.appliedBytes ? nowMs : last.busyMs };
+      const isAhead = savedBytes > SAVED_PER_LOG_BYTE * (appliedBytes - beganAtBytes);
+      return isAhead && nowMs - last.busyMs < QUIET_MS ? PAUSE_MS : 0;
+    };
   }
 
   /** Called when it is complete, with the size of the slabs that it has written to page files. */

@@ -38,6 +38,9 @@ const LowDisk = {
   share: 20,
 } as const;
 
+/** `spread`: there is no hurry. `last`: the node has been closed. */
+type Manner = 'spread' | 'soon' | 'last';
+
 export interface SnapshotCounts {
   readonly taken: number;
   readonly failed: number;
@@ -152,7 +155,8 @@ export class Snapshots {
     } else if (this.#isAsked && (index > this.#storedIndex || this.#freesPages(index))) {
       this.#isAsked = false;
       this.#begin();
-    } else if (this.#isNew(index) && (this.#schedule.isGrown || this.#schedule.isStartSlow)) this.#begin();
+    } else if (this.#isNew(index) && this.#schedule.isStartSlow) this.#begin();
+    else if (this.#isNew(index) && this.#schedule.isGrown) this.#begin('spread');
     else if (this.#failure === null && this.#freesPages(index) && this.#schedule.freesMuch) this.#begin();
     else if (this.#cancelForRoom === null && this.#mayMakeRoom(index)) this.#makeRoomLater(index);
   }
@@ -188,7 +192,7 @@ export class Snapshots {
     }
     const meta = core.snapshotMetaAt(index);
     try {
-      await this.#write(meta, runtime.now(), true);
+      await this.#write(meta, runtime.now(), 'last');
       this.#compact(this.#renewDue || this.#renewing);
     } catch (error) {
       options.logger.warn(
@@ -236,7 +240,7 @@ export class Snapshots {
     });
   }
 
-  #begin(): void {
+  #begin(manner: Manner = 'soon'): void {
     const { core, applier, options } = this.#deps;
     const index = applier.applied;
     const meta = core.snapshotMetaAt(index);
@@ -249,14 +253,14 @@ export class Snapshots {
       this.#ended = { atMs, tookMs: atMs - startedMs };
       if (!this.#isClosed) report();
     };
-    this.#running = this.#write(meta, startedMs, false).then(
+    this.#running = this.#write(meta, startedMs, manner).then(
       () => end(() => this.#onWritten(meta)),
       (error: unknown) => end(() => this.#failed(error as Error)),
     );
   }
 
-  async #write(meta: SnapshotMeta, startedMs: number, isLast: boolean): Promise<void> {
-    const { log, state } = this.#deps;
+  async #write(meta: SnapshotMeta, startedMs: number, manner: Manner): Promise<void> {
+    const { log, space, state } = this.#deps;
     const { logger, runtime } = this.#deps.options;
     this.#checkRoom();
     // Take the view before anything is awaited, because it must show exactly `meta.index`.
@@ -273,7 +277,9 @@ export class Snapshots {
     await writeSnapshot(log.snapshots, meta, view, {
       runtime,
       checkpoint,
-      isCancelled: () => this.#isClosed && !isLast,
+      pauseMs:
+        checkpoint !== undefined && manner === 'spread' && !space.low ? this.#schedule.pace() : undefined,
+      isCancelled: () => this.#isClosed && manner !== 'last',
     });
     this.#schedule.written(checkpoint?.savedBytes ?? 0);
   }
