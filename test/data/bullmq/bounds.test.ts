@@ -36,7 +36,7 @@ t.test('a large parent is gone at once, and ticks remove its descendants', async
   const before = part.keys;
   t.equal(part.send('remove', 'p', true, true), STILL_REMOVING);
   t.ok(before - part.keys < 10);
-  t.equal(part.send('take', 1, TAKER).length, 2, 'no worker gets a job that was cancelled');
+  t.strictSame(part.send('take', 1, TAKER), [0, 101], 'no worker gets a job that was cancelled');
 
   part.send('add', [newJob('p', { awaitsChildren: true }), childOf('p', 'new')]);
   t.strictSame(part.ask('childCounts', 'p', ['u']), [1], 'a new job with its id has only its own children');

@@ -87,7 +87,7 @@ class Story {
     const token = `t${this.nowMs}`;
     const taker: JobTaker = [token, end === 'vanish' ? LOCK_MS : 10 * LOCK_MS, null, null, null];
     const taken = await send(client, 'take', queue, this.nowMs, taker);
-    if (taken.length === 2) return;
+    if ('jobs' in taken || taken.length === 2) return;
     const [id] = taken;
     const key = `${queue}:${id}`;
     assert(!this.completed.has(key), `${key} runs after it has completed`);

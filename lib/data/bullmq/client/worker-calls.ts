@@ -11,12 +11,14 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { pause, systemRuntime } from '../../../util/runtime.ts';
 import type { Commands } from '../state/bull-part.ts';
-import type { JobTaker } from '../state/calls.ts';
+import type { JobTaker, NoJob, StoredJob } from '../state/calls.ts';
 import { type BullConnection, connectionClosed, type InputsOf, isClosed } from './bull-connection.ts';
+import { FreeSlots } from './free-slots.ts';
 import { LostLocks } from './lost-locks.ts';
 import type { Role } from './queue-link.ts';
 import { QueueReads } from './queue-reads.ts';
 import {
+  type Accepted,
   accepted,
   isTooLarge,
   named,
@@ -36,6 +38,7 @@ export type BackendOptions = { readonly connection?: unknown } & Pick<
   WorkerOptions,
   | 'prefix'
   | 'name'
+  | 'concurrency'
   | 'lockDuration'
   | 'limiter'
   | 'metrics'
@@ -74,11 +77,25 @@ type Inputs<Name extends keyof Commands> = (errorBytes?: number) => InputsOf<Com
 export class WorkerCalls extends QueueReads {
   protected readonly options: BackendOptions;
   readonly #lostLocks = new LostLocks();
+  readonly #slots: FreeSlots;
   #dropping: Promise<unknown> | null = null;
 
   constructor(connection: BullConnection, name: string, options: BackendOptions, role: Role) {
     super(connection, options.prefix ?? 'bull', name, role);
     this.options = options;
+    this.#slots = new FreeSlots(Number(options.concurrency) || 1, ([[id], token]) => {
+      // If this fails, the job stalls and is taken again.
+      this.send('giveBack', id, token, true).catch((error: unknown) => this.report(error));
+    });
+  }
+
+  override close(force?: boolean): Promise<void> {
+    this.#slots.release();
+    return super.close(force);
+  }
+
+  override waitForJob(seconds: number): ReturnType<QueueReads['waitForJob']> {
+    return this.#slots.hasJob ? Promise.resolve({ member: '0', score: 0 }) : super.waitForJob(seconds);
   }
 
   async moveToActive(token: string, name?: string): Promise<unknown[]> {
@@ -86,7 +103,24 @@ export class WorkerCalls extends QueueReads {
     const { signal } = this.searches.options;
     await this.listed;
     if (signal!.aborted) throw connectionClosed();
-    return toNext(await this.#work('take', () => [Date.now(), this.#taker(token, name)]));
+    const next = this.#slots.jobFor(token) ?? (await this.#take(token, name));
+    this.#slots.took(token, next.length > 2);
+    return toNext(next);
+  }
+
+  async #take(token: string, name: string | undefined): Promise<StoredJob | NoJob> {
+    const tokens = this.#slots.tokensAfter(token);
+    const further = tokens.length > 0 ? ([tokens] as const) : ([] as const);
+    const taken = await this.#work('take', () => [Date.now(), this.#taker(token, name), ...further]);
+    if (!('jobs' in taken)) return taken;
+    this.#slots.keep(taken.jobs.slice(1).map((job, at) => [job, tokens[at]!]));
+    return taken.jobs[0]!;
+  }
+
+  /** Returns the result of a command with which a job leaves its slot, or throws BullMQ's error. */
+  #ended<T>(result: T, command: string, jobId: string | undefined, token: string): Accepted<T> {
+    if (!Array.isArray(result) || result.length === 2) this.#slots.free(token);
+    return this.#lostLocks.accepted(result, command, jobId);
   }
 
   async moveToCompleted(
@@ -120,7 +154,7 @@ export class WorkerCalls extends QueueReads {
       this.report(named(error, `the return value of job ${job.id}`));
       next = await complete(JSON.stringify(`not stored: ${error.message}`));
     }
-    return { result: toNext(this.#lostLocks.accepted(next, 'moveToFinished', job.id)), finishedOn };
+    return { result: toNext(this.#ended(next, 'moveToFinished', job.id, token)), finishedOn };
   }
 
   async moveToFailed(
@@ -143,7 +177,7 @@ export class WorkerCalls extends QueueReads {
       this.#metricPoints,
       this.#nextTaker(token, fetchNext),
     ]);
-    return { result: toNext(this.#lostLocks.accepted(next, 'moveToFinished', job.id)), finishedOn };
+    return { result: toNext(this.#ended(next, 'moveToFinished', job.id, token)), finishedOn };
   }
 
   async moveToDelayed(
@@ -162,7 +196,7 @@ export class WorkerCalls extends QueueReads {
       skipAttempt ? null : toFailure(fieldsToUpdate, errorBytes),
       this.#nextTaker(token, fetchNext),
     ]);
-    return toNext(this.#lostLocks.accepted(next, 'moveToDelayed', jobId));
+    return toNext(this.#ended(next, 'moveToDelayed', jobId, token));
   }
 
   async retryJob(
@@ -179,7 +213,7 @@ export class WorkerCalls extends QueueReads {
       toBoolean(lifo),
       toFailure(fieldsToUpdate, errorBytes),
     ]);
-    this.#lostLocks.accepted(code, 'retryJob', jobId);
+    this.#ended(code, 'retryJob', jobId, token);
   }
 
   async moveToWaitingChildren(
@@ -194,12 +228,12 @@ export class WorkerCalls extends QueueReads {
       Date.now(),
       childKey,
     ]);
-    return this.#lostLocks.accepted(code, 'moveToWaitingChildren', jobId) === 1;
+    return code !== 0 && this.#ended(code, 'moveToWaitingChildren', jobId, token) === 1;
   }
 
   async moveJobFromActiveToWait(jobId: string, token = '0'): Promise<number> {
     const code = await this.#work('giveBack', () => [toText(jobId), toText(token)]);
-    return this.#lostLocks.accepted(code, 'moveJobFromActiveToWait', jobId);
+    return this.#ended(code, 'moveJobFromActiveToWait', jobId, token);
   }
 
   async extendLock(jobId: string, token: string, duration: number): Promise<number> {

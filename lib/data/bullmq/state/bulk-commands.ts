@@ -31,8 +31,6 @@ const FULL_EVENT_SIZE = 1 << 18;
 const FULL_GRACE_MS = 1000;
 
 const BATCHED: Record<Batched, unknown> = { add, complete, fail, log, postpone, retry, setProgress };
-/** A batch ends when the jobs in its answer have this many characters. */
-const MAX_TAKEN_SIZE = 1 << 20;
 
 /**
  * Runs calls that were made at the same time. They read and store their queue once, and share an entry of events. Returns
@@ -50,15 +48,10 @@ export function batch(
     const result = (BATCHED[name] as (...all: unknown[]) => unknown)(store, queue, ...inputs);
     results.push(result);
     if (name !== 'add' && Array.isArray(result) && result.length > 2)
-      size += sizeOf(result as unknown as StoredJob);
-    if (size > MAX_TAKEN_SIZE || store.isPageFull) break;
+      size += moves.sizeOfTaken(result as unknown as StoredJob);
+    if (size > moves.MAX_TAKEN_SIZE || store.isPageFull) break;
   }
   return results;
-}
-
-function sizeOf(job: StoredJob): number {
-  const { progress = '', stacktrace = '' } = job[12] ?? {};
-  return job[1].length + job[2].length + job[3].length + progress.length + 2 * stacktrace.length;
 }
 
 /** For a full memory: drops most of the events that readers have had a moment for. They hold results, also of jobs that are gone. */

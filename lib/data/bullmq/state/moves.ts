@@ -120,6 +120,14 @@ export function take(
   return store.show(job);
 }
 
+/** A command takes no further job when those in its answer have this many characters. */
+export const MAX_TAKEN_SIZE: number = 1 << 20;
+
+export function sizeOfTaken(job: StoredJob): number {
+  const { progress = '', stacktrace = '' } = job[12] ?? {};
+  return job[1].length + job[2].length + job[3].length + progress.length + 2 * stacktrace.length;
+}
+
 /** Whether the job is a descendant of one that was removed with its children, and the sweep has not reached it yet. */
 function isBeingRemoved(store: Store, job: JobRecord): boolean {
   const { leases } = store.tables;

@@ -30,14 +30,54 @@ const MINUTE_MS = 60_000;
 /** A year of minutes. */
 const MAX_POINTS = 527_040;
 
-export function take(store: Store, queue: QueueRecord, atMs: number, taker: JobTaker): StoredJob | NoJob {
+/** Since rules 2, it also takes a job for each of the `further` tokens, as far as that is harmless. */
+export function take(
+  store: Store,
+  queue: QueueRecord,
+  atMs: number,
+  taker: JobTaker,
+  further?: readonly string[],
+): StoredJob | NoJob | { readonly jobs: readonly StoredJob[] } {
   const taken = moves.take(store, queue, whole(atMs), taker) ?? [0, 0];
-  if (taken.length > 2) return taken;
+  if (taken.length !== 2)
+    return further === undefined || store.rules < 2
+      ? taken
+      : { jobs: takeFurther(store, queue, whole(atMs), taker, taken, further) };
   // Delayed jobs begin to wait when they are due, also while none can start. Some worker has to come back for that.
   const isStopped = store.rules >= 2 && taken[0] === 0 && (queue.isPaused || queue.isMaxed);
-  const none: NoJob = isStopped ? [0, store.firstMs(queue, List.delayed) ?? 0] : (taken as NoJob);
+  const none: NoJob = isStopped ? [0, store.firstMs(queue, List.delayed) ?? 0] : taken;
   queue.knownDueMs = none[1];
   return none;
+}
+
+function takeFurther(
+  store: Store,
+  queue: QueueRecord,
+  atMs: number,
+  [, lockMs, name, limitMax]: JobTaker,
+  first: StoredJob,
+  tokens: readonly string[],
+): StoredJob[] {
+  const jobs = [first];
+  // A job that is given back would have used up a part of the rate limit.
+  if (limitMax !== null || queue.limitMax >= 0) return jobs;
+  let size = 0;
+  for (const token of tokens) {
+    const last = jobs.at(-1)!;
+    size += moves.sizeOfTaken(last);
+    // After the job of a scheduler, the worker first adds the following one.
+    if (
+      !queue.hasWaiting ||
+      size > moves.MAX_TAKEN_SIZE ||
+      store.isPageFull ||
+      last[12]?.scheduler !== undefined
+    )
+      break;
+    const next = moves.take(store, queue, atMs, [token, lockMs, name, null, null]);
+    if (next === null || next.length === 2) break;
+    jobs.push(next);
+  }
+  return jobs;
 }
 
 /** `result` is JSON. `points`: how many minutes of metrics are kept; 0 for none. */
@@ -217,10 +257,23 @@ export function retry(
   return 0;
 }
 
-/** Puts an active job back at the front. Returns for how long the window of the rate limit lasts. */
-export function giveBack(store: Store, queue: QueueRecord, id: string, token: string): number {
+/**
+ * Puts an active job back at the front. One that `isUnseen` was taken ahead, and does not count as started. Returns for how
+ * long the window of the rate limit lasts.
+ */
+export function giveBack(
+  store: Store,
+  queue: QueueRecord,
+  id: string,
+  token: string,
+  isUnseen?: true,
+): number {
   const job = heldJob(store, store.job(queue, id), token);
   if (job instanceof JobRecord) {
+    if (isUnseen === true && store.rules >= 2) {
+      job.attemptsStarted = Math.max(job.attemptsStarted - 1, 0);
+      if (job.attemptsStarted === 0) job.processedOn = 0;
+    }
     moves.enqueueFirst(store, job);
     queue.emit(['waiting', job.id, 'prev', 'active']);
   } else if (job !== Refusal.wrongState) return job;
