@@ -10,6 +10,7 @@ import {
   createPostgresBackend,
   type PgPool,
   Queue,
+  QueueEvents,
   runMigrations,
   Worker,
 } from 'bullmq';
@@ -35,6 +36,7 @@ npm run bench:bullmq -- [options]
   --calls=100          jobs under way at a time, in the columns that have more than one
   --bulk=500           jobs in each addBulk
   --value=100          bytes of a job's data
+  --idle=0             other queues, each with a worker and a reader of events that have nothing to do
   --secs=1             seconds for each figure
   --rounds=5           turns after one for warming up; the tables show medians
   --log-ahead=256      MiB of room that nodes of \`cordwood start\` make ready ahead of their logs
@@ -48,6 +50,7 @@ const args = new Arguments(USAGE, {
   calls: '100',
   bulk: '500',
   value: '100',
+  idle: '0',
   secs: '1',
   rounds: '5',
   'log-ahead': '256',
@@ -89,11 +92,14 @@ const STARTS: Readonly<Record<string, () => Promise<Store | Absent>>> = {
 };
 
 const rounds = new Map<Store, Figure[][]>();
+const idlers: { close(): Promise<void> }[] = [];
 try {
   for (const name of args.list('stores')) {
     if (!Object.hasOwn(STARTS, name)) throw new Error(`--stores has no "${name}"`);
     const store = present(await STARTS[name]!());
-    if (store !== null) rounds.set(store, []);
+    if (store === null) continue;
+    rounds.set(store, []);
+    for (let n = 0; n < args.number('idle'); n++) idlers.push(...(await openIdle(store, `idle-${n}`)));
   }
   for (let round = 0; round <= args.number('rounds', 1); round++) {
     for (const [store, figures] of rounds) {
@@ -110,7 +116,16 @@ try {
   process.stdout.write('\nMicroseconds of CPU for each job, in the program and the servers:\n\n');
   printTable((store, column) => (store.pids === null ? '–' : medianOf(store, column, 'cpuUs').toFixed(1)));
 } finally {
+  await Promise.all(idlers.map((idler) => idler.close()));
   for (const store of rounds.keys()) await store.stop();
+}
+
+async function openIdle({ connection, factory }: Store, name: string): Promise<[Worker, QueueEvents]> {
+  const options = { connection: connection as never };
+  const worker = new Worker(name, async () => 0, options, factory as never);
+  const events = new QueueEvents(name, options, factory as never);
+  await Promise.all([worker.waitUntilReady(), events.waitUntilReady()]);
+  return [worker, events];
 }
 
 function medianOf(store: Store, column: number, name: keyof Figure): number {

@@ -1,3 +1,4 @@
+import { asBuffer } from '../../../protocol/byte-writer.ts';
 import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { arrayLength, headerBytes, msgpackEnd, strLength } from '../../bytes/msgpack-in-place.ts';
 import {
@@ -15,6 +16,7 @@ import type {
   ReadonlyCollections,
   TypedCalls,
 } from '../defined/machine-types.ts';
+import { readPlain } from '../defined/plain-values.ts';
 import { isLevel, isOfEngine, isShared } from '../features.ts';
 import type { MachinePart } from './combine.ts';
 
@@ -124,5 +126,6 @@ export function commandName(bytes: Uint8Array, start: number, end: number): stri
   const length = at < 0 ? -1 : strLength(bytes, at, end);
   if (length < 0) return null;
   const from = at + headerBytes(bytes[at]!);
-  return names.decode(bytes.subarray(from, Math.min(from + length, end)));
+  const to = Math.min(from + length, end);
+  return (readPlain(asBuffer(bytes), at, to) as string | undefined) ?? names.decode(bytes.subarray(from, to));
 }

@@ -3,6 +3,7 @@ import { once } from 'node:events';
 import * as newest from 'bullmq';
 import * as oldest from 'bullmq-oldest';
 import t, { type Test } from 'tap';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { BullPart, createCordwoodBackend } from '../../../lib/data/bullmq/public.ts';
 import {
   Client,
@@ -83,6 +84,72 @@ t.test('a delayed job of a paused queue begins to wait when it is due', async (t
   await until('the job to wait', async () => (await queue.getDelayedCount()) === 0);
   t.equal(await queue.count(), 1);
 });
+
+for (const [version, library] of Object.entries({ newest, oldest: oldest as unknown as typeof newest }))
+  t.test(`a few commands fill all slots of a worker of the ${version} BullMQ 6`, async (t) => {
+    const { connection, node, using } = await start(t);
+    const queue = using(new library.Queue('q', { connection }));
+    const jobs = await queue.addBulk(Array.from({ length: 150 }, () => ({ name: 'job', data: 0 })));
+    const ids = jobs.map(({ id }) => id);
+    const begun: unknown[] = [];
+    let finish = (): void => undefined;
+    const finished = new Promise<void>((resolve) => (finish = resolve));
+    const before = node.status().commitIndex;
+    const handle = ({ id }: newest.Job): Promise<void> => (begun.push(id), finished);
+    const worker = using(new library.Worker('q', handle, { connection, concurrency: 100 }));
+    await until('a hundred jobs', () => begun.length === 100);
+    t.ok(node.status().commitIndex - before < 20);
+    t.strictSame([begun, await queue.getActiveCount()], [ids.slice(0, 100), 100]);
+    const closed = worker.close();
+    finish();
+    await closed;
+
+    // It stops in the middle of the jobs that one command has brought.
+    const other = using(new library.Worker('q', async () => 0, { connection, concurrency: 100 }));
+    await new Promise((resolve) => other.on('active', ({ id }) => id === '120' && resolve(other.close())));
+    t.strictSame(
+      (await queue.getWaiting()).map(({ id, attemptsStarted, processedOn }) => [
+        id,
+        attemptsStarted,
+        processedOn,
+      ]),
+      ids.slice(120).map((id) => [id, 0, undefined]),
+    );
+    t.equal(await queue.getCompletedCount(), 120);
+  });
+
+for (const namespace of [undefined, 'shop'])
+  t.test(
+    `idle workers are called early, and only for their queue, in ${namespace ?? 'no namespace'}`,
+    async (t) => {
+      const machine = builtInMachine();
+      const { node, using } = await start(t, machine);
+      const connection = Client.local(node, { namespace });
+      const queue = using(new Queue('busy', { connection }));
+      const workers = ['busy', 'idle', 'müßig'].map((name) =>
+        using(new Worker(name, async () => 0, { connection, drainDelay: 3600 })),
+      );
+      await Promise.all(workers.map((worker) => once(worker, 'drained')));
+      const entriesUntilActive = async (worker: newest.Worker, to: newest.Queue): Promise<number> => {
+        await until(
+          'three idle workers',
+          async () => (await to.count()) === 0 && node.metrics().takers === 3,
+        );
+        const before = node.status().commitIndex;
+        const active = new Promise<number>((resolve) =>
+          worker.once('active', () => resolve(node.status().commitIndex)),
+        );
+        await Promise.all([to.add('job', {}), once(worker, 'drained')]);
+        return (await active) - before;
+      };
+      await entriesUntilActive(workers[2]!, using(new Queue('müßig', { connection })));
+      await entriesUntilActive(workers[0]!, queue);
+      const checks = t.capture(machine as Required<StateMachine>, 'stock', machine.stock!);
+      // The leader waits for the take only for a moment.
+      await until('one entry', async () => (await entriesUntilActive(workers[0]!, queue)) === 1);
+      t.notOk(checks().some(({ args }) => Buffer.from(args[0]).includes('idle')));
+    },
+  );
 
 t.test('a job wakes one of many idle workers', async (t) => {
   const { connection, node, using } = await start(t);

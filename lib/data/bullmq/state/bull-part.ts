@@ -1,14 +1,15 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { arrayLength, headerBytes, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { CollectionPart, commandName } from '../../../machine/combined/define-part.ts';
 import type { CollectionDefinition } from '../../../machine/defined/collection-machine.ts';
 import { collection } from '../../../machine/defined/define-machine.ts';
 import { readInput } from '../../../machine/defined/read-input.ts';
 import { Level } from '../../../machine/level.ts';
-import type { ApplyMeta, Stock, TickMeta } from '../../../machine/state-machine.ts';
+import type { ApplyMeta, MachineContext, Stock, TickMeta } from '../../../machine/state-machine.ts';
 import * as bulkCommands from './bulk-commands.ts';
 import { BULL_OP, type EventId, type Outlook } from './calls.ts';
-import { IdleWorkers } from './idle-workers.ts';
+import { IdleWorkers, supplies, topicOfQueue } from './idle-workers.ts';
 import * as jobCommands from './job-commands.ts';
 import * as largeCalls from './large-calls.ts';
 import * as queries from './queries.ts';
@@ -119,6 +120,7 @@ export class RulesPart extends CollectionPart {
         const store = new Store(tables, meta, level.inForce);
         tick(store, meta);
         store.save();
+        idle.notice(store.queues);
       },
     };
     super(definition as unknown as CollectionDefinition, { op: BULL_OP });
@@ -160,13 +162,33 @@ export class RulesPart extends CollectionPart {
   override readonly makesRoom = (bytes: Uint8Array, start: number, end: number): boolean =>
     this.#reserve.admits(commandName(bytes, start, end), end - start, super.counts()['key_and_value_bytes']!);
 
+  override attach(context: MachineContext, prefix: string): void {
+    super.attach(context, prefix);
+    this.#idle.topics = context.topics;
+  }
+
+  /** It is the name of the queue. */
+  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+    const name = this.#idle.topics === null ? null : queueIn(bytes, start, end);
+    return name === null ? null : topicOfQueue(name);
+  }
+
   /** Idle workers wait for `[BULL_OP, 'take', [queue]]`. */
   stock(bytes: Uint8Array, start: number, end: number): Stock | null {
     const name = commandName(bytes, start, end) === 'take' ? queueIn(bytes, start, end) : null;
-    if (name === null) return null;
+    return name === null ? null : this.#look(name, (store, queue) => this.#idle.stock(store, queue));
+  }
+
+  supplies(bytes: Uint8Array, start: number, end: number): number {
+    const command = commandName(bytes, start, end);
+    const name = command === 'add' || command === 'batch' ? queueIn(bytes, start, end) : null;
+    return name === null ? 0 : this.#look(name, (store, queue) => supplies(store, queue, bytes, start, end));
+  }
+
+  #look<T>(name: string, look: (store: Store, queue: QueueRecord) => T): T {
     return this.read((tables) => {
       const store = new Store(tables as unknown as Tables, NO_TIME, this.#level.inForce);
-      return this.#idle.stock(store, store.queue(name));
+      return look(store, store.queue(name));
     });
   }
 
@@ -217,10 +239,15 @@ function callsOf(rules: Rules, level: Level, after?: (store: Store) => void): ob
   return Object.fromEntries(Object.entries(rules).map(([name, rule]) => [name, callOf(rule)]));
 }
 
-/** Returns the queue that a command names; null if it makes no sense. */
+/** Returns the queue that a command or query names; null if it makes no sense. What follows may be large, and is not read. */
 function queueIn(bytes: Uint8Array, start: number, end: number): string | null {
+  if (arrayLength(bytes, start, end) !== 3) return null;
+  const nameAt = msgpackEnd(bytes, start + headerBytes(bytes[start]!), end, 0);
+  const inputAt = nameAt < 0 ? -1 : msgpackEnd(bytes, nameAt, end, 0);
+  if (inputAt < 0 || arrayLength(bytes, inputAt, end) < 1) return null;
+  const at = inputAt + headerBytes(bytes[inputAt]!);
   try {
-    return keyPart((readInput(bytes, start, end) as [number, string, unknown[]])[2][0]);
+    return keyPart(readInput(bytes, at, msgpackEnd(bytes, at, end, 0)));
   } catch {
     return null;
   }

@@ -74,7 +74,7 @@ export interface Tables {
   /** kind queue · name: a text that may end by itself, at `endMs` unless that is 0 */
   readonly leases: Collection<readonly [text: string, endMs: number]>;
   /** endMs lease */
-  readonly leaseEnds: Collection<true>;
+  readonly leaseEnds: ByteCollection<true>;
   /**
    * `eventMs`: a time after that of all events of obliterated queues. `leaderMs`: when the leader began. `generation`: the
    * last that a job has got

@@ -1,5 +1,6 @@
 import type { TickMeta } from '../../../machine/state-machine.ts';
 import { addNextPiece, FlowPhase, piecePrefix } from './adding.ts';
+import { numberIn } from './encoding.ts';
 import { numberAt, type QueueRecord, SORTABLE_LENGTH } from './records.ts';
 import { activeJobs, sweepShelf } from './removal.ts';
 import { firstOf, Lease, MAX_EVENT_SIZE, sizeOfRun, type Store, type Sweep, type Tables } from './store.ts';
@@ -12,8 +13,8 @@ const MAX_ENDED = 5000;
 const EVENT_GRACE_MS = 10_000;
 
 export function dueMs({ leaseEnds }: Tables): number | null {
-  const first = leaseEnds.first();
-  return first === undefined ? null : numberAt(first[0], 0);
+  const first = leaseEnds.size === 0 ? undefined : leaseEnds.firstKey('');
+  return first === undefined ? null : numberIn(first, '');
 }
 
 export function tick(store: Store, { newLeader }: TickMeta): void {
