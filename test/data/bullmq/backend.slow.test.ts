@@ -144,7 +144,7 @@ for (const namespace of [undefined, 'shop'])
       };
       await entriesUntilActive(workers[2]!, using(new Queue('müßig', { connection })));
       await entriesUntilActive(workers[0]!, queue);
-      const checks = t.capture(machine as Required<StateMachine>, 'stock', machine.stock!);
+      const checks = t.capture(machine as Required<StateMachine>, 'stock', machine.stock);
       // The leader waits for the take only for a moment.
       await until('one entry', async () => (await entriesUntilActive(workers[0]!, queue)) === 1);
       t.notOk(checks().some(({ args }) => Buffer.from(args[0]).includes('idle')));

@@ -201,3 +201,15 @@ t.test('a call in pieces runs whole or not at all, and leaves no piece', async (
   t.strictSame(part.send('runStaged', 'whole', 2), [['j']]);
   t.equal(part.send('runStaged', 'whole', 2), null);
 });
+
+t.test('a long chain of parents that waited only for a drained job is removed in pages', async (t) => {
+  const part = new DrivenPart();
+  const link = (n: number): ReturnType<typeof newJob> =>
+    newJob(`j${n}`, { awaitsChildren: true, parent: n === 0 ? undefined : { id: `j${n - 1}`, queueKey: QUEUE } });
+  part.send('add', [...Array.from({ length: 11_000 }, (_, n) => link(n)), childOf('j10999')]);
+  part.send('drain', List.wait, 1000, null);
+  t.equal(part.ask('counts', null)[List.waitingChildren], 11_000 - PAGE_ENTRIES);
+  t.ok(part.ask('isPurging'));
+  part.pass(1);
+  t.strictSame([part.ask('counts', null).some(Boolean), part.ask('isPurging')], [false, false]);
+});

@@ -134,10 +134,10 @@ export class CordwoodBackend extends WorkerCalls implements IQueueBackend {
     return add();
   }
 
-  /** Resolves when the descendants of removed jobs are gone too. */
-  async #swept(): Promise<void> {
+  /** Resolves when the descendants of removed jobs are gone too, or the ancestors of purged ones. */
+  async #swept(query: 'isSweeping' | 'isPurging' = 'isSweeping'): Promise<void> {
     // The removal is done whether or not this hears of its end, so no error may say otherwise.
-    while (await this.ask('isSweeping').catch(() => false)) await pause(systemRuntime, SWEEP_POLL_MS);
+    while (await this.ask(query).catch(() => false)) await pause(systemRuntime, SWEEP_POLL_MS);
   }
 
   async clearLogs(jobId: string, keepLogs?: number): Promise<void> {
@@ -277,6 +277,7 @@ export class CordwoodBackend extends WorkerCalls implements IQueueBackend {
       }
     };
     await Promise.all(lists.map(drainList));
+    await this.#swept('isPurging');
   }
 
   async cleanJobsByState(state: string, timestamp: number, limit = 0): Promise<string[]> {
@@ -288,7 +289,7 @@ export class CordwoodBackend extends WorkerCalls implements IQueueBackend {
         after,
         ids.length,
       ]);
-      if (Array.isArray(page)) return ids.concat(page);
+      if (Array.isArray(page)) return this.#swept('isPurging').then(() => ids.concat(page));
       ids.push(...page.result);
       after = page.after;
     }

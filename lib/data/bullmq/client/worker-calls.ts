@@ -228,7 +228,9 @@ export class WorkerCalls extends QueueReads {
       Date.now(),
       childKey,
     ]);
-    return code !== 0 && this.#ended(code, 'moveToWaitingChildren', jobId, token) === 1;
+    if (code === 0) return false;
+    this.#ended(code, 'moveToWaitingChildren', jobId, token);
+    return true;
   }
 
   async moveJobFromActiveToWait(jobId: string, token = '0'): Promise<number> {

@@ -2,7 +2,7 @@ import { List, type Parent, Standing } from './calls.ts';
 import { dropClaim } from './deduplication.ts';
 import { delay, enqueue } from './moves.ts';
 import { type JobRecord, sortable } from './records.ts';
-import type { Store } from './store.ts';
+import { Lease, type Store } from './store.ts';
 
 /*
  * Parents and their children. Nothing here is recursive: a flow may be deeper than the stack, and a job can be made its
@@ -144,7 +144,10 @@ export function retire(store: Store, job: JobRecord): void {
   disown(store, store.jobAt(job.parentKey), job);
 }
 
-/** Removes a job without an event, and with it a parent in the same queue that waited only for it. */
+/**
+ * Removes a job without an event, and with it a parent in the same queue that waited only for it. Ticks continue with the
+ * ancestors that exceed the budget.
+ */
 export function purge(store: Store, first: JobRecord): void {
   for (let job: JobRecord | undefined = first; job !== undefined && job.state !== null;) {
     dropClaim(store, job);
@@ -158,5 +161,15 @@ export function purge(store: Store, first: JobRecord): void {
       return;
     job = parent.queue === first.queue ? parent : undefined;
     if (job === undefined) store.put(parent, List.wait, parent.queue.nextPlace(true));
+    else if (store.budget-- <= 0) {
+      store.setLease(Lease.purge + job.slot, job.key, Math.max(store.nowMs, 1));
+      return;
+    }
   }
+}
+
+/** Continues `purge` with a parent, unless that has got another child meanwhile. */
+export function purgeOrphan(store: Store, key: string): void {
+  const parent = store.jobAt(key);
+  if (parent !== undefined && isOrphaned(store, parent)) purge(store, parent);
 }

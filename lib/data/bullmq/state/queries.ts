@@ -141,6 +141,11 @@ export function isSweeping(store: Store, _queue: QueueRecord): boolean {
   return store.tables.leases.first({ prefix: Lease.sweep }) !== undefined;
 }
 
+/** Whether the ancestors of purged jobs are still being removed, in any queue. */
+export function isPurging(store: Store, _queue: QueueRecord): boolean {
+  return store.tables.leases.first({ prefix: Lease.purge }) !== undefined;
+}
+
 /** Returns a job of any queue. */
 export function jobAt(store: Store, _queue: QueueRecord, key: string): StoredJob | null {
   const found = store.jobAt(key);

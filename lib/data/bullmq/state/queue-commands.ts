@@ -9,6 +9,7 @@ import {
 } from './calls.ts';
 import { listPrefix } from './encoding.ts';
 import { purge, reopen } from './flows.ts';
+import { isPurging } from './queries.ts';
 import { DEFAULT_MAX_EVENTS, type JobRecord, keyPart, type QueueRecord, text, whole } from './records.ts';
 import { deleteScheduler, isNextOfScheduler } from './scheduling.ts';
 import { firstOf, Lease, type Store } from './store.ts';
@@ -166,6 +167,7 @@ export function obliterate(
     left -= jobs.length;
     if (left === 0) return 'more';
   }
+  if (isPurging(store, queue)) return 'more';
   if (store.rules >= 2 && store.trimEvents(queue, 0, PAGE_ENTRIES) === PAGE_ENTRIES) return 'more';
   store.forget(queue);
   return 'done';

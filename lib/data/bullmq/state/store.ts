@@ -82,7 +82,7 @@ export interface Tables {
   readonly general: Collection<number>;
 }
 
-/** Kinds of leases. At the end of the last three, `tick` has work to do. */
+/** Kinds of leases. At the end of the last four, `tick` has work to do. */
 export const Lease = {
   /** The job that has a deduplication id. */
   deduplication: 'd',
@@ -90,6 +90,8 @@ export const Lease = {
   client: 'c',
   /** The shelf of a job that is gone, with a `Sweep`. */
   sweep: 's',
+  /** A parent whose last child was purged, with its key. */
+  purge: 'p',
   /** A queue whose events are too large. */
   events: 'e',
   /** A flow or a call that comes in pieces. */

@@ -1,6 +1,7 @@
 import type { TickMeta } from '../../../machine/state-machine.ts';
 import { addNextPiece, FlowPhase, piecePrefix } from './adding.ts';
 import { numberIn } from './encoding.ts';
+import { purgeOrphan } from './flows.ts';
 import { numberAt, type QueueRecord, SORTABLE_LENGTH } from './records.ts';
 import { activeJobs, sweepShelf } from './removal.ts';
 import { firstOf, Lease, MAX_EVENT_SIZE, sizeOfRun, type Store, type Sweep, type Tables } from './store.ts';
@@ -38,6 +39,9 @@ function endLease(store: Store, key: string): void {
     const nextMs = shrinkEvents(store, store.queue(name), MAX_EVENT_SIZE, EVENT_GRACE_MS);
     if (nextMs === 0) store.endLease(key);
     else store.setLease(key, '', nextMs);
+  } else if (key.startsWith(Lease.purge)) {
+    store.endLease(key);
+    purgeOrphan(store, text);
   } else if (key.startsWith(Lease.flow)) continueFlow(store, name, text);
   // A slot that is a hash begins with a zero byte.
   else if (
