@@ -205,7 +205,10 @@ t.test('a call in pieces runs whole or not at all, and leaves no piece', async (
 t.test('a long chain of parents that waited only for a drained job is removed in pages', async (t) => {
   const part = new DrivenPart();
   const link = (n: number): ReturnType<typeof newJob> =>
-    newJob(`j${n}`, { awaitsChildren: true, parent: n === 0 ? undefined : { id: `j${n - 1}`, queueKey: QUEUE } });
+    newJob(`j${n}`, {
+      awaitsChildren: true,
+      parent: n === 0 ? undefined : { id: `j${n - 1}`, queueKey: QUEUE },
+    });
   part.send('add', [...Array.from({ length: 11_000 }, (_, n) => link(n)), childOf('j10999')]);
   part.send('drain', List.wait, 1000, null);
   t.equal(part.ask('counts', null)[List.waitingChildren], 11_000 - PAGE_ENTRIES);

@@ -124,6 +124,8 @@ async function record(): Promise<[unknown, number][]> {
     ['stageCall', 'c', 0, staged.subarray(0, 9)],
     ['stageUpdate', 'c', 1, staged.subarray(9)],
     ['runStaged', 'c', 2],
+    ['take', nowMs, ['t:0', 1000, null, null, null], ['t:1', 't:2']],
+    ['giveBack', 'staged', '0', true],
   ];
   for (const [at, [name, ...inputs]] of rare.entries())
     commands.push([[BULL_OP, name, ['b:q', ...inputs]], lastMs + at]);

@@ -122,6 +122,13 @@ const ODD_INPUT: Record<string, (program: Program) => Promise<unknown>> = {
       (await queue.clean(odd('0'), odd('2'), 'wait')).length,
     ];
   },
+  async 'settings that are empty, null or words'(program) {
+    const { queue } = program;
+    await queue.add('removed', {}, { removeOnComplete: odd('true') });
+    const { id } = await queue.add('kept', {}, { removeOnComplete: odd(''), backoff: odd(null) });
+    const jobs = await program.work(1, (job) => job.log(odd(undefined)), { concurrency: 1 });
+    return [jobs, (await queue.getJob(id!))!.opts];
+  },
   async 'long ids, and ids with a zero byte'(program) {
     const { queue } = program;
     const children = [`${LONG}a`, `${LONG}b`, 'c\0d'].map((jobId) => ({

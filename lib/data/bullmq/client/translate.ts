@@ -44,7 +44,7 @@ const CUT = '… (cut)';
 
 /** Returns a text, or its beginning if it has more than `maxBytes`. */
 export function toShortText(value: unknown, maxBytes: number = 3 * MAX_TEXT_BYTES): string {
-  const text = toText(value);
+  const text = toText(value ?? '');
   if (text.length * 3 <= maxBytes || Buffer.byteLength(text) <= maxBytes) return text;
   return Buffer.from(text.slice(0, maxBytes)).toString('utf8', 0, maxBytes) + CUT;
 }
@@ -65,7 +65,7 @@ export function toNewJob(job: JobJson, id: string | undefined, awaitsChildren: b
         deduplication: deduplication ? toDeduplication(deduplication) : undefined,
       };
   const timestamp = toNumber(job.timestamp, 'timestamp');
-  return [id ? toText(id) : null, toText(job.name), job.data, JSON.stringify(opts), timestamp, placement];
+  return [id ? toText(id) : null, toText(job.name), job.data, toOptions(opts), timestamp, placement];
 }
 
 /** Like `toNumber`, for an option that does nothing unless it is a number. */
@@ -168,9 +168,9 @@ export function toNext(next: StoredJob | NoJob | 0): unknown[] {
 }
 
 /** What is no number keeps all jobs. An error here would fail a job that has succeeded. */
-export function toRetention(keep: boolean | number | KeepJobs | null | undefined): Retention | null {
-  if (keep === undefined || keep === null || keep === false) return null;
-  if (typeof keep !== 'object') return [keep === true ? 0 : toAnyNumber(keep), null, 0];
+export function toRetention(keep: boolean | number | string | KeepJobs | null | undefined): Retention | null {
+  if (keep === undefined || keep === null || keep === false || keep === '') return null;
+  if (typeof keep !== 'object') return [keep === true || keep === 'true' ? 0 : toAnyNumber(keep), null, 0];
   const { count, age, limit } = keep as Partial<Record<'count' | 'age' | 'limit', number | null>>;
   return [
     toAnyNumber(count ?? -1),
@@ -204,9 +204,10 @@ function toShortTraces(json: string, maxBytes: number): string {
   return short;
 }
 
-/** Redis keeps no nulls in options, and BullMQ hands those of schedulers back to the program. */
+/** Redis keeps no nulls in options, and BullMQ hands them back to the program. */
 export function toOptions(options: object): string {
-  return JSON.stringify(options, (_, value: unknown) => value ?? undefined);
+  const json = JSON.stringify(options);
+  return json.includes('null') ? JSON.stringify(options, (_, value: unknown) => value ?? undefined) : json;
 }
 
 export function toIteration(dueMs: number | null | undefined, options: JobsOptions): Iteration {
