@@ -1,6 +1,7 @@
 // What came with level 3: pauses, final failures, debouncing, batches, and what monitoring reads.
 import { decode, encode } from '@msgpack/msgpack';
 import t from 'tap';
+import { KeyedMap } from '../../../../lib/bytes/keyed/keyed-map.ts';
 import { QueueOp as Op } from '../../../../lib/data/queues/operations.ts';
 import { featureOfLevel } from '../../../../lib/machine/features.ts';
 import { Status } from '../../../../protocol/constants.ts';
@@ -204,6 +205,28 @@ t.test('a cron schedule keeps its first time, even if no leader has planned it b
     for (const command of jobs.part.calendar.commandsAt(jobs.timeMs))
       jobs.run(...(decode(command) as unknown[]));
   t.equal(jobs.take()?.dueMs, Date.parse('2030-01-01T03:00Z'));
+});
+
+t.test('cron schedules that are not due are read once a minute, however often others are', async (t) => {
+  const jobs = new NewJobs();
+  jobs.timeMs = Date.parse('2030-01-01T00:58:30.500Z');
+  for (let i = 0; i < 20; i++) jobs.run(Op.schedule, 'q', `idle ${i}`, '0 0 1 6 *', 'idle');
+  jobs.run(Op.schedule, 'q', 'hourly', '0 * * * *', 'hourly');
+  jobs.run(Op.schedule, 'q', 'seconds', '* * * * * *', 'seconds');
+  const runs: Record<string, number> = {};
+  const cursors = t.capture(KeyedMap.prototype, 'cursor', KeyedMap.prototype.cursor);
+  for (let second = 0; second <= 180; second++, jobs.timeMs += 1000) {
+    if (second === 100) jobs.run(Op.schedule, 'q', 'late', '*/10 * * * * *', 'late');
+    if (second === 150) jobs.run(Op.unschedule, 'q', 'late');
+    for (let i = 0; i < 3; i++)
+      for (const command of jobs.part.calendar.commandsAt(jobs.timeMs))
+        jobs.run(...(decode(command) as unknown[]));
+    for (let job; (job = jobs.take()); jobs.run(Op.ack, 'q', job.id, job.token))
+      runs[job.value as string] = (runs[job.value as string] ?? 0) + 1;
+  }
+  t.strictSame(runs, { seconds: 180, hourly: 1, late: 4 });
+  const scans = cursors().filter(({ args }) => args[0]?.from === undefined).length;
+  t.ok(scans <= 8, `${scans} scans`);
 });
 
 t.test('none of this happens before level 3, and queues from before it gain all of it', async (t) => {

@@ -1,6 +1,7 @@
 import { ByteWriter, getU64 } from '../../../../../protocol/byte-writer.ts';
 import { QueueOp } from '../../operations.ts';
 import { decodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
+import type { KeyedEntry } from '../../../../bytes/keyed/keyed-entry.ts';
 import { writeArrayHeader, writeStrBytes, writeUint } from '../../../../bytes/msgpack-in-place.ts';
 import type { Calendar } from '../../../../machine/state-machine.ts';
 import { type CronRule, plan, readRule, UNPLANNED } from './schedule-rule.ts';
@@ -19,7 +20,7 @@ const NONE: readonly Uint8Array[] = [];
 
 /**
  * Computes the times of cron schedules on the leader, and makes the commands that advance them. It goes through all
- * schedules when one may be due, which cron allows once a second, so they need no index by time.
+ * schedules at most once a minute, and in between only through those that are due in that minute.
  */
 export class CronCalendar implements Calendar {
   readonly #schedules: () => Schedules;
@@ -43,16 +44,18 @@ export class CronCalendar implements Calendar {
   commandsAt(wallMs: number, clusterMs: number = wallMs): readonly Uint8Array[] {
     const schedules = this.#schedules();
     if (wallMs < schedules.firstCronMs && wallMs > this.#checkedMs - CORRECTION_MS) return NONE;
-    const { names, runs, schedules: stored } = schedules.jobs;
+    const { names, runs } = schedules.jobs;
     const commands: Uint8Array[] = [];
     const body = new ByteWriter(256);
     const timesByRule = new Map<string, Times | null>();
-    const isFullRound = !(wallMs >= this.#checkedMs && wallMs < this.#checkedMs + MINUTE_MS);
-    let firstMs = Infinity;
-    for (const cursor = stored.cursor({}); commands.length < ADVANCED_AT_ONCE && cursor.next();) {
+    const isFullRound = !(wallMs >= this.#checkedMs && wallMs < schedules.horizonMs);
+    const dueSoon = new Set<string>();
+    let firstMs = isFullRound ? Infinity : schedules.horizonMs;
+    for (const [key, entry] of isFullRound ? allOf(schedules) : dueSoonOf(schedules)) {
+      if (commands.length === ADVANCED_AT_ONCE) break;
       body.clear();
-      cursor.entry.copyValue(body);
-      const lastMs = getU64(cursor.entry.page, cursor.entry.headAt);
+      entry.copyValue(body);
+      const lastMs = getU64(entry.page, entry.headAt);
       const rule = body.buffer.subarray(...ruleRange(body));
       // Computing the times of all rules is too slow to be done whenever one with seconds is due.
       if (lastMs > wallMs && !isFullRound && !isInterval(rule)) {
@@ -63,11 +66,12 @@ export class CronCalendar implements Calendar {
       if (!timesByRule.has(text)) timesByRule.set(text, timesOf(rule, wallMs));
       const times = timesByRule.get(text) ?? null;
       // Schedules of a dropped queue are removed in steps.
-      if (times === null || !names.find(cursor.key.buffer, 0, 4)) continue;
+      if (times === null || !names.find(key, 0, 4)) continue;
+      if (isFullRound && lastMs < wallMs + MINUTE_MS) dueSoon.add(key.toString('latin1'));
       if (lastMs > wallMs && (lastMs <= times.latestMs || times.nextMs === UNPLANNED))
         firstMs = Math.min(firstMs, lastMs);
       else if (lastMs !== times.nextMs) {
-        const isNew = lastMs === UNPLANNED && runs.map.find(cursor.key.buffer, 0, cursor.key.position);
+        const isNew = lastMs === UNPLANNED && runs.map.find(key);
         // Its first time may have passed since it was set, for example because the cluster was stopped right then.
         const sinceMs = isNew && runs.get(Run.setMs) > 0 ? Math.max(0, clusterMs - runs.get(Run.setMs)) : 0;
         const queue = new ByteWriter(64);
@@ -86,8 +90,27 @@ export class CronCalendar implements Calendar {
     // Commands may get lost, so only a round that has found nothing to do is remembered.
     if (commands.length > 0) return commands;
     schedules.firstCronMs = firstMs;
-    if (isFullRound) this.#checkedMs = wallMs;
+    if (!isFullRound) return NONE;
+    this.#checkedMs = wallMs;
+    schedules.horizonMs = wallMs + MINUTE_MS;
+    schedules.dueSoon = dueSoon;
     return NONE;
+  }
+}
+
+/** The key and the entry of a schedule. Both are valid until the next one. */
+type Found = readonly [key: Buffer, entry: KeyedEntry];
+
+function* allOf({ jobs }: Schedules): Generator<Found> {
+  for (const cursor = jobs.schedules.cursor({}); cursor.next();)
+    yield [cursor.key.buffer.subarray(0, cursor.key.position), cursor.entry];
+}
+
+function* dueSoonOf({ jobs: { schedules }, dueSoon }: Schedules): Generator<Found> {
+  for (const name of dueSoon) {
+    const key = Buffer.from(name, 'latin1');
+    if (schedules.find(key)) yield [key, schedules.entry];
+    else dueSoon.delete(name);
   }
 }
 

@@ -46,6 +46,9 @@ export function ruleRange({ buffer, position }: ByteWriter): [start: number, end
 export class Schedules {
   /** No cron schedule is due before this time. It is not a part of the state: the leader's calendar raises it. */
   firstCronMs: number = UNPLANNED;
+  /** The keys, as latin1, of the cron schedules that are due before `horizonMs`. The calendar sets both, like `firstCronMs`. */
+  dueSoon: Set<string> = new Set();
+  horizonMs = 0;
   readonly jobs: JobStore;
   readonly #moves: JobMoves;
   /** A copy of the schedule that was read last. */
@@ -225,7 +228,13 @@ export class Schedules {
     const { schedules, timers } = this.jobs;
     schedules.touch(key.bytes, JOB_AT, KEY_END);
     setU64(schedules.entry.page, schedules.entry.headAt, nextMs);
-    if (isByLeader) this.firstCronMs = Math.min(this.firstCronMs, nextMs);
-    else timers.add(key, nextMs);
+    if (!isByLeader) {
+      timers.add(key, nextMs);
+      return;
+    }
+    this.firstCronMs = Math.min(this.firstCronMs, nextMs);
+    const name = key.bytes.toString('latin1', JOB_AT, KEY_END);
+    if (nextMs < this.horizonMs) this.dueSoon.add(name);
+    else this.dueSoon.delete(name);
   }
 }
