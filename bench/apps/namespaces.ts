@@ -20,7 +20,11 @@ const OUTSTANDING = 16;
 const EMPTY = 100;
 
 const args = new Arguments(USAGE, { secs: '1', rounds: '7', data: '' });
-const cluster = await Cluster.start({ nodes: 3, directory: scratchDirectory(args.text('data')), logAheadMb: 128 });
+const cluster = await Cluster.start({
+  nodes: 3,
+  directory: scratchDirectory(args.text('data')),
+  logAheadMb: 128,
+});
 const pids = cluster.nodes.map(({ pid }) => pid);
 const opened: Client[] = [];
 
@@ -42,7 +46,8 @@ async function microsecondsPerPush(clients: readonly Client[]): Promise<number> 
 }
 
 const memoryMb = (): number => median(usageOf(pids).map(({ rssBytes }) => rssBytes / 1e6));
-const threads = (): string => (process.platform === 'linux' ? `${readdirSync(`/proc/${pids[0]}/task`).length}` : '?');
+const threads = (): string =>
+  process.platform === 'linux' ? `${readdirSync(`/proc/${pids[0]}/task`).length}` : '?';
 
 try {
   const plain: Client[] = [];
@@ -61,7 +66,8 @@ try {
   const rounds: [plain: number, apart: number][] = [];
   for (let round = 0; round <= args.number('rounds', 1); round++)
     rounds.push([await microsecondsPerPush(plain), await microsecondsPerPush(apart)]);
-  const of = (figure: (round: [number, number]) => number): string => median(rounds.slice(1).map(figure)).toFixed(2);
+  const of = (figure: (round: [number, number]) => number): string =>
+    median(rounds.slice(1).map(figure)).toFixed(2);
   process.stdout.write(
     `${hardware()}\n\n${EMPTY} namespaces: ${memory}\n` +
       `CPU of three nodes for a push: ${of(([one]) => one)} µs without namespaces, ` +

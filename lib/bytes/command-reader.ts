@@ -103,7 +103,8 @@ export class CommandReader {
   #problem = NO_CASE;
   readonly #sources = new LastView();
   readonly #slots = new Map<string, Slot>();
-  /** By the number of the operation. */
+  readonly #operations = new Map<number, Operation>();
+  /** By the number of the operation. Made at their first use, because each namespace has readers of its own. */
   readonly #plans: (Plan | undefined)[] = Array.from({ length: 128 });
   /** The slots of these steps, from `#omittedFrom` on, are still marked as left out by the last command. */
   #omittedSteps: readonly Step[] | null = null;
@@ -113,8 +114,15 @@ export class CommandReader {
   /** With a `level`, it refuses newer operations and fields in the words of a release that does not have them. */
   constructor(operations: Operations<string>, level: ReaderLevel = ANY_LEVEL) {
     this.#level = level;
-    for (const operation of Object.values(operations))
-      if (operation.op !== undefined) this.#plans[operation.op] ??= this.#planOf(operation);
+    for (const operation of Object.values(operations)) {
+      const { op, name, right, sends } = operation;
+      if (op === undefined || this.#operations.has(op)) continue;
+      this.#operations.set(op, operation);
+      for (const field of sends) this.#addSlot(field);
+      const newest = levelsOf(operation).at(-1)!;
+      if (right === 'write' && newest > level.newest)
+        throw new RangeError(`${name} needs level ${newest}, but its part has only level ${level.newest}`);
+    }
   }
 
   /** Returns the slot of the fields with this name. */
@@ -139,6 +147,7 @@ export class CommandReader {
    * array ends; −1 if it is not valid.
    */
   arrayOf(fields: readonly Field[]): (bytes: Uint8Array, at: number, end: number) => number {
+    for (const field of fields) this.#addSlot(field);
     const steps = fields.map((field) => this.#stepOf(field));
     return (bytes, at, end) => {
       const given = arrayLength(bytes, at, end);
@@ -165,12 +174,12 @@ export class CommandReader {
 
   /** See `StateMachine.makesRoom`. */
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    return this.#plans[opOf(bytes, start, end)]?.makesRoom === true;
+    return this.#planOf(opOf(bytes, start, end))?.makesRoom === true;
   }
 
   /** See `LeveledMachine.levelOf`. */
   levelOf(bytes: Uint8Array, start: number, end: number): number {
-    const plan = this.#plans[opOf(bytes, start, end)];
+    const plan = this.#planOf(opOf(bytes, start, end));
     if (plan === undefined || plan.newest === 1) return 1;
     return plan.levels[arrayLength(bytes, start, end) - 1] ?? plan.newest;
   }
@@ -178,7 +187,7 @@ export class CommandReader {
   #read(bytes: Uint8Array, start: number, end: number, isWrite: boolean): number {
     const op = opOf(bytes, start, end);
     if (op < 0) return this.fail('A command is an array [op, …].');
-    const plan = this.#plans[op];
+    const plan = this.#planOf(op);
     if (plan === undefined) return this.fail('Unknown operation.');
     if (isWrite && plan.newest > 1 && plan.newest > this.#level.accepted) {
       const { accepted } = this.#level;
@@ -244,31 +253,44 @@ export class CommandReader {
     return true;
   }
 
-  #planOf({ name, right, makesRoom = false, since = 1, sends }: Operation): Plan {
-    const levels = [since];
-    for (const field of sends) levels.push(Math.max(levels.at(-1)!, field.since ?? 1));
-    const newest = levels.at(-1)!;
-    if (right === 'write' && newest > this.#level.newest)
-      throw new RangeError(
-        `${name} needs level ${newest}, but its part has only level ${this.#level.newest}`,
-      );
-    return {
+  #planOf(op: number): Plan | undefined {
+    return this.#plans[op] ?? this.#makePlan(op);
+  }
+
+  #makePlan(op: number): Plan | undefined {
+    const operation = this.#operations.get(op);
+    if (operation === undefined) return undefined;
+    const { right, makesRoom = false, sends } = operation;
+    const levels = levelsOf(operation);
+    const steps = sends.map((field) => this.#stepOf(field));
+    return (this.#plans[op] = {
       isWrite: right === 'write',
       makesRoom,
       levels,
-      newest,
-      steps: sends.map((field) => this.#stepOf(field)),
-    };
+      newest: levels.at(-1)!,
+      steps,
+    });
   }
 
-  #stepOf(field: Field): Step {
-    const { name, type, min, max, isOptional = false, fallback = 0 } = field;
+  #addSlot({ name, type, max }: Field): void {
     const slot = this.#slots.get(name) ?? new Slot();
     this.#slots.set(name, slot);
     if (type === 'text' && slot.bytes.length < max) slot.copyTo(Buffer.alloc(max), 0);
+  }
+
+  #stepOf(field: Field): Step {
+    const { name, min, max, isOptional = false, fallback = 0 } = field;
+    const slot = this.slot(name);
     const problem = `The field "${name}" must be ${expectedOf(field)}.`;
     return { kind: kindOf(field), problem, min, max, isOptional, fallback: Number(fallback) || 0, slot };
   }
+}
+
+/** Returns the level that a command needs, by the number of its fields. */
+function levelsOf({ since = 1, sends }: Operation): number[] {
+  const levels = [since];
+  for (const field of sends) levels.push(Math.max(levels.at(-1)!, field.since ?? 1));
+  return levels;
 }
 
 /** Returns how many items the query that `reader` has read asks for. */

@@ -402,7 +402,7 @@ export class SlabPool implements PagedPool, TabledPool {
   }
 
   #newChunk(sizeClass: number): Chunk {
-    const bytes = chunkBytesOf(sizeClass);
+    const bytes = chunkBytesOf(sizeClass, this.allocatedBytes);
     const number = this.#freeChunkNumbers.pop() ?? this.#chunks.length;
     const chunk = new Chunk(number, sizeClass, this.#pager?.allocate(bytes) ?? allocate(bytes));
     this.#chunks[number] = chunk;

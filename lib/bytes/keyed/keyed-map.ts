@@ -177,7 +177,7 @@ const FIELDS = 4;
 
 /** Copies of entries from before they changed. To restore them, the changes are undone in reverse order. */
 export class UndoLog {
-  #bytes = new ByteWriter(4096);
+  #bytes = new ByteWriter(256);
   readonly #maps: KeyedMap[] = [];
   /** If there was no entry before, its head begins at −1. */
   readonly #places: number[] = [];

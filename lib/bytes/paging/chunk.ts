@@ -18,10 +18,12 @@ export interface SlabHolder {
   slabMoved(slab: Slab): void;
 }
 
-/** Returns the size of a chunk for slabs of `sizeClass`. */
-export function chunkBytesOf(sizeClass: number): number {
+/** Returns the size of a chunk for slabs of `sizeClass`, in a pool that has `poolBytes` so far. */
+export function chunkBytesOf(sizeClass: number, poolBytes: number): number {
   const bytes = SLAB_BYTES[sizeClass]!;
   if (bytes >= OWN_CHUNK_BYTES) return bytes;
+  // Most pools stay small: each namespace has one for each data type.
+  if (poolBytes < 8 * MIN_CHUNK_BYTES) return MIN_CHUNK_BYTES;
   return Math.max(2 ** (32 - Math.clz32(bytes * MIN_SLABS - 1)), MIN_CHUNK_BYTES);
 }
 

@@ -16,6 +16,9 @@ const KEY_AT: number = CLAIM_BYTES + 4;
 const PLACE_BYTES = 192;
 /** Claims with longer keys are not stored here. */
 export const MAX_FRESH_KEY_BYTES: number = PLACE_BYTES - KEY_AT;
+/** Tables share these until their first claim, because each namespace has a table, and few use locks. */
+const NO_HASHES = new Int32Array(PLACES);
+const NO_NUMBERS = new Float64Array(PLACES);
 
 /**
  * Claims to locks that only one client has asked for so far, in a hash table by the name of the lock. Most claims are
@@ -28,10 +31,9 @@ export class FreshClaims {
   /**
    * For each place: the hash of the name (0: the place is free), the token, and the time at which the claim expires.
    */
-  readonly #hashes = new Int32Array(PLACES);
-  readonly #tokens = new Float64Array(PLACES);
-  readonly #ends = new Float64Array(PLACES);
-  /** Made with the first claim, because each namespace has such a table, and few use locks. */
+  #hashes = NO_HASHES;
+  #tokens = NO_NUMBERS;
+  #ends = NO_NUMBERS;
   #claims = new DataView(new ArrayBuffer(0));
   #newestToken = 0;
   /** The lowest value in `#ends`; 0: unknown, it must be searched for. */
@@ -92,8 +94,12 @@ export class FreshClaims {
   /** Stores a claim in a free place. */
   put(place: number, { view, nameHash, nameEnd, end }: ClaimKey, claim: Claim): void {
     const at = place * PLACE_BYTES;
-    if (this.#newestToken === 0 && this.count === 0)
+    if (this.#hashes === NO_HASHES) {
+      this.#hashes = new Int32Array(PLACES);
+      this.#tokens = new Float64Array(PLACES);
+      this.#ends = new Float64Array(PLACES);
       this.#claims = new DataView(new ArrayBuffer(PLACES * PLACE_BYTES));
+    }
     claim.write(this.#claims, at);
     this.#claims.setUint16(at + NAME_BYTES_AT, nameEnd - TIME_BYTES, true);
     this.#claims.setUint16(at + KEY_BYTES_AT, end - TIME_BYTES, true);
