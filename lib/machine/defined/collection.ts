@@ -67,10 +67,10 @@ export interface Collection<Value> extends ReadonlyCollection<Value> {
   delete(key: string): boolean;
 }
 
-/** @internal A key as UTF-8. Joining strings for each key takes as long as finding it. */
+/** A key as UTF-8. Joining strings for each key takes as long as finding it. */
 export class KeyBytes extends ByteWriter {}
 
-/** @internal A collection for the parts of this package, which may encode their keys and values themselves. */
+/** A collection for the parts of this package, which may encode their keys and values themselves. */
 export interface ByteCollection<Value> extends Collection<Value> {
   get(key: string | KeyBytes): Value | undefined;
   set(key: string | KeyBytes, value: Value): this;

@@ -45,7 +45,7 @@ export class IdleWorkers {
   /** Call it with the queues of each command and tick. Only their workers and readers of events are checked again. */
   notice(queues: readonly QueueRecord[]): void {
     for (const { name, takes, knownDueMs } of queues) {
-      withBytes(name, this.#touch);
+      if (this.topics !== null) withBytes(name, this.#touch);
       const watched = this.#queues.get(name);
       if (watched === undefined) continue;
       watched.takes += takes;
