@@ -59,6 +59,8 @@ export class ClusterNode {
   readonly directory: string;
   /** The stalls of its event loop, with `watchLoops`. */
   readonly pauses: Pause[] = [];
+  /** The program that runs the node's command, and its first arguments. */
+  launcher: readonly [string, ...string[]] = [process.execPath];
   readonly #command: readonly string[];
   readonly #logFile: string;
   #child: ChildProcess | null = null;
@@ -80,7 +82,8 @@ export class ClusterNode {
   async start(): Promise<void> {
     const log = openSync(this.#logFile, 'a');
     // The channel ties the node to this process: the node stops when the channel breaks.
-    const child = spawn(process.execPath, this.#command, {
+    const [program, ...first] = this.launcher;
+    const child = spawn(program, [...first, ...this.#command], {
       stdio: ['ignore', log, log, 'ipc'],
       env: { ...withHugePages(process.env), [SUPERVISED]: '1' },
     });

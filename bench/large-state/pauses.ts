@@ -1,32 +1,28 @@
 /**
- * `npm run bench:large-state`: how long a large state of collections blocks its node. Commands change random entries:
- * alone, while a snapshot is written, and while the node restarts from that snapshot and the log after it. With
- * `--memory-mb`: how a node does with more data than memory.
+ * `npm run bench:pauses`: how long a large state of collections blocks its node. Commands change random entries:
+ * alone, while a snapshot is written, and while the node restarts from that snapshot and the log after it.
  */
 import { spawnSync } from 'node:child_process';
 import { subscribe } from 'node:diagnostics_channel';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Client, collection, defineMachine, RaftNode } from '../lib/index.ts';
-import { Arguments } from './support/arguments.ts';
-import { KINDS, measureBeyondMemory } from './support/beyond-memory.ts';
-import { freePorts } from './support/free-ports.ts';
-import { round } from './support/measure.ts';
-import { watchPauses } from './support/pause-watch.ts';
-import { Progress } from './support/progress.ts';
-import { hardware, table } from './support/report.ts';
-import { runAsNode } from './support/run-as-node.ts';
-import { scratchDirectory } from './support/scratch-directory.ts';
+import { Client, collection, defineMachine, RaftNode } from '../../lib/index.ts';
+import { Arguments } from '../support/arguments.ts';
+import { freePorts } from '../support/free-ports.ts';
+import { round } from '../support/measure.ts';
+import { watchPauses } from '../support/pause-watch.ts';
+import { Progress } from '../support/progress.ts';
+import { hardware, table } from '../support/report.ts';
+import { runAsNode } from '../support/run-as-node.ts';
+import { scratchDirectory } from '../support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:large-state -- [options]
+npm run bench:pauses -- [options]
 
   --mb=100,1000     sizes of the state
   --values=200      bytes of a value
   --conc=64         commands under way at any time
   --secs=5          how long they run without a snapshot
   --limit=50        milliseconds; if a pause is longer, the status is 1
-  --memory-mb=512   instead, fill, kill and empty a node with this much memory (Linux); the status is 1 if it took more
-  --kinds=stack,map,queue   the data types for that
   --data=DIR        where the node's data goes
   --json            a line of JSON for each size in place of the table
   --start=DIR --port=N   only start a node on this data, and print its longest pause
@@ -39,8 +35,6 @@ const defaults = {
   conc: '64',
   secs: '5',
   limit: '50',
-  'memory-mb': '',
-  kinds: Object.keys(KINDS).join(),
   data: '',
   json: '',
   start: '',
@@ -91,24 +85,6 @@ const machine = () =>
 
 if (args.text('start') !== '') {
   process.stdout.write(JSON.stringify(await startOn(args.text('start'), args.number('port', 1))));
-  process.exit();
-}
-if (args.text('memory-mb') !== '') {
-  const memoryMb = args.number('memory-mb', 1);
-  for (const stateMb of sizes)
-    for (const kind of args.text('kinds').split(',')) {
-      progress.step(`${stateMb} MB in a ${kind}`, stateMb / FILL_MB_PER_S);
-      const row = await measureBeyondMemory({
-        kind,
-        stateMb,
-        memoryMb,
-        valueBytes,
-        parent: args.text('data'),
-      });
-      process.stdout.write(`${JSON.stringify(row)}\n`);
-      if (row.peak_rss_mb > memoryMb) process.exitCode = 1;
-    }
-  progress.end();
   process.exit();
 }
 const rows: Row[] = [];
