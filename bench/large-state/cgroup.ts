@@ -48,5 +48,7 @@ export class Cgroup {
 function ownCgroup(): string {
   const lines = readFileSync('/proc/self/cgroup', 'utf8');
   const first = /^\d+:memory:(.*)$/m.exec(lines);
-  return first === null ? `/sys/fs/cgroup${/^0::(.*)$/m.exec(lines)![1]}` : `/sys/fs/cgroup/memory${first[1]}`;
+  return first === null
+    ? `/sys/fs/cgroup${/^0::(.*)$/m.exec(lines)![1]}`
+    : `/sys/fs/cgroup/memory${first[1]}`;
 }

@@ -6,7 +6,14 @@ import { items } from './items.ts';
 
 const text = { type: 'string', default: '' } as const;
 const { values } = parseArgs({
-  options: { id: text, cluster: text, port: text, data: text, 'max-memory-mb': text, join: { type: 'boolean' } },
+  options: {
+    id: text,
+    cluster: text,
+    port: text,
+    data: text,
+    'max-memory-mb': text,
+    join: { type: 'boolean' },
+  },
 });
 const node = await RaftNode.start({
   id: Number(values.id),

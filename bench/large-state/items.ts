@@ -20,7 +20,8 @@ const machine = () =>
 /** A machine of a user, with its state in one collection, and its calls. */
 export const items = {
   machine: (): StateMachine => machine(),
-  put: (client: Client, key: string, value: Uint8Array): Promise<unknown> => client.for(machine).send('put', { key, value }),
+  put: (client: Client, key: string, value: Uint8Array): Promise<unknown> =>
+    client.for(machine).send('put', { key, value }),
   take: (client: Client, key: string): Promise<unknown> => client.for(machine).send('take', key),
   get: (client: Client, key: string): Promise<unknown> => client.for(machine).ask('get', key),
 };

@@ -76,7 +76,8 @@ function keyedKind(itemBytes: number, keyed: Keyed, take: Keyed['get']): Omit<Ki
     itemBytes,
     keyed,
     add: (client, from, count) => inPieces(from, count, 1, (n) => keyed.put(client, n)),
-    remove: (client, from, count, found) => inPieces(from, count, 1, async (n) => found(await take(client, n))),
+    remove: (client, from, count, found) =>
+      inPieces(from, count, 1, async (n) => found(await take(client, n))),
   };
 }
 
@@ -108,7 +109,7 @@ function queueKind(itemBytes: number, batchSize: number): Kind {
 const backend = createCordwoodBackend as BackendFactory as never;
 
 async function withQueue<T>(client: Client, use: (queue: Queue) => Promise<T>): Promise<T> {
-  const queue = new Queue('q', { connection: client as never }, backend);
+  const queue = new Queue('q', { connection: client }, backend);
   return use(queue).finally(() => queue.close());
 }
 
@@ -119,13 +120,22 @@ const bullmq: Kind = {
     withQueue(client, (queue) =>
       inPieces(from, count, BATCH, (n, size) =>
         queue.addBulk(
-          valuesOf(n, size).map((value) => ({ name: 'job', data: value.toString(), opts: { removeOnComplete: true } })),
+          valuesOf(n, size).map((value) => ({
+            name: 'job',
+            data: value.toString(),
+            opts: { removeOnComplete: true },
+          })),
         ),
       ),
     ),
   async remove(client, _, count, found) {
     const options = { connection: client as never, concurrency: BATCH, lockDuration: LEASE_MS };
-    const worker = new Worker<string, number>('q', async ({ data }) => numberOf(Buffer.from(data)), options, backend);
+    const worker = new Worker<string, number>(
+      'q',
+      async ({ data }) => numberOf(Buffer.from(data)),
+      options,
+      backend,
+    );
     await new Promise<void>((resolve, reject) => {
       worker.on('error', reject).on('failed', (_, error) => reject(error));
       worker.on('completed', (_, n) => {
@@ -158,7 +168,8 @@ export const KINDS: Readonly<Record<string, Kind>> = {
     itemBytes: VALUE_BYTES,
     isBacklog: true,
     isLastInFirstOut: true,
-    add: (client, from, count) => inPieces(from, count, BATCH, (n, size) => client.pushMany('s', valuesOf(n, size))),
+    add: (client, from, count) =>
+      inPieces(from, count, BATCH, (n, size) => client.pushMany('s', valuesOf(n, size))),
     remove: (client, from, count, found) =>
       inPieces(from, count, BATCH, async (_, size) => {
         for (const value of await client.popMany('s', size)) found(numberOf(value));
@@ -173,7 +184,9 @@ export const KINDS: Readonly<Record<string, Kind>> = {
     }),
     add: (client, from, count) =>
       inPieces(from, count, BATCH, (n, size) =>
-        client.map('m').transact({ changes: valuesOf(n, size).map((value, i) => ({ key: keyOf(n + i), value })) }),
+        client
+          .map('m')
+          .transact({ changes: valuesOf(n, size).map((value, i) => ({ key: keyOf(n + i), value })) }),
       ),
     ask: (client) => client.map('m').get(keyOf(0)),
   },

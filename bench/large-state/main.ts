@@ -50,7 +50,10 @@ const args = new Arguments(USAGE, {
   data: '',
   keep: '',
 });
-for (const [option, known] of [['kinds', KINDS], ['steps', STEPS]] as const) {
+for (const [option, known] of [
+  ['kinds', KINDS],
+  ['steps', STEPS],
+] as const) {
   const unknown = args.list(option).find((name) => !Object.hasOwn(known, name));
   if (unknown !== undefined) throw new Error(`--${option} has no "${unknown}"`);
 }
@@ -80,7 +83,12 @@ async function measure(name: string): Promise<void> {
   for (const step of args.list('steps')) {
     // A restart is to replay the log that the last run has left.
     if (!subject.isUp && step !== 'restart') await subject.start();
-    for await (const figure of STEPS[step]!(subject, { ...limits, count, sample, secs: args.number('secs', 0.1) }))
+    for await (const figure of STEPS[step]!(subject, {
+      ...limits,
+      count,
+      sample,
+      secs: args.number('secs', 0.1),
+    }))
       report(figure);
   }
   report({ name: 'resident memory, MiB', value: subject.node.peakMb(), atMost: limits.memoryMb });
@@ -89,8 +97,16 @@ async function measure(name: string): Promise<void> {
 /** Reports the geometric mean over the loads of `bench:compare`. */
 function compare(revision: string): void {
   process.stdout.write(`\ndata that fits, three nodes, against ${revision}\n`);
-  const lines = execFileSync(process.execPath, [COMPARE, revision, '--json'], { stdio: ['ignore', 'pipe', 'inherit'] });
-  const points = medians(lines.toString().trim().split('\n').map((line) => JSON.parse(line) as Point));
+  const lines = execFileSync(process.execPath, [COMPARE, revision, '--json'], {
+    stdio: ['ignore', 'pipe', 'inherit'],
+  });
+  const points = medians(
+    lines
+      .toString()
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line) as Point),
+  );
   const exponents = points.map(({ peer, ops_per_s }) => (peer === 'now' ? 1 : -1) * Math.log(ops_per_s));
   const value = Math.exp(exponents.reduce((sum, each) => sum + each) / (points.length / 2));
   report({ name: 'throughput', value, atLeast: 0.97 });
@@ -98,8 +114,15 @@ function compare(revision: string): void {
 
 function report({ name, value, atLeast, atMost }: Figure): void {
   const shown = (n: number): string => (n >= 100 ? grouped(n) : `${Number(n.toPrecision(3))}`);
-  const mark = atLeast === undefined ? (atMost === undefined ? '' : `at most ${shown(atMost)}`) : `at least ${shown(atLeast)}`;
+  const mark =
+    atLeast === undefined
+      ? atMost === undefined
+        ? ''
+        : `at most ${shown(atMost)}`
+      : `at least ${shown(atLeast)}`;
   const holds = value >= (atLeast ?? -Infinity) && value <= (atMost ?? Infinity);
   if (!holds) process.exitCode = 1;
-  process.stdout.write(`${`  ${name.padEnd(42)}${shown(value).padStart(12)}  ${mark}`.trimEnd()}${holds ? '' : '  MISSED'}\n`);
+  process.stdout.write(
+    `${`  ${name.padEnd(42)}${shown(value).padStart(12)}  ${mark}`.trimEnd()}${holds ? '' : '  MISSED'}\n`,
+  );
 }

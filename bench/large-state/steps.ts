@@ -71,7 +71,8 @@ async function* random(subject: Subject, { secs }: Plan): ReturnType<Step> {
     const endMs = performance.now() + 1000 * forSecs;
     let calls = 0;
     const caller = async (): Promise<void> => {
-      for (; performance.now() < endMs; calls++) await call(ledger.removed + Math.floor(Math.random() * subject.count));
+      for (; performance.now() < endMs; calls++)
+        await call(ledger.removed + Math.floor(Math.random() * subject.count));
     };
     await Promise.all(Array.from({ length: CONCURRENCY }, caller));
     return calls;
@@ -100,7 +101,10 @@ async function* backlog(subject: Subject, { sample, memoryMb }: Plan): ReturnTyp
   async function* compare(verb: 'add' | 'remove', name: string, atLeast: number): ReturnType<Step> {
     const rounds: [Rate, Rate][] = [];
     for (let round = 0; round <= ROUNDS; round++)
-      rounds.push([await timed(subject, () => subject[verb](count)), await timed(inMemory, () => inMemory[verb](count))]);
+      rounds.push([
+        await timed(subject, () => subject[verb](count)),
+        await timed(inMemory, () => inMemory[verb](count)),
+      ]);
     // The first is for warming up.
     const over = (figureOf: (round: [Rate, Rate]) => number): number => median(rounds.slice(1).map(figureOf));
     yield { name: `${name}, against in memory`, value: over(([a, b]) => a.perSecond / b.perSecond), atLeast };
@@ -140,9 +144,13 @@ async function* follower(subject: Subject, plan: Plan): ReturnType<Step> {
 
 async function* drain(subject: Subject): ReturnType<Step> {
   const { node } = subject;
-  yield { name: 'removed and checked a second', value: (await timed(subject, () => subject.remove(Infinity))).perSecond };
+  yield {
+    name: 'removed and checked a second',
+    value: (await timed(subject, () => subject.remove(Infinity))).perSecond,
+  };
   const endMs = performance.now() + CLEANING_MS;
-  const isOver = (): true | undefined => node.pageFileBytes <= EMPTY_MB * MIB || performance.now() > endMs || undefined;
+  const isOver = (): true | undefined =>
+    node.pageFileBytes <= EMPTY_MB * MIB || performance.now() > endMs || undefined;
   await until(isOver, TIMEOUT_MS, 'the page files stay', 200);
   yield { name: 'page files afterwards, MiB', value: node.pageFileBytes / MIB, atMost: EMPTY_MB };
 }
@@ -156,5 +164,8 @@ interface Rate {
 async function timed({ node }: Subject, work: () => Promise<number>): Promise<Rate> {
   const [startedMs, cpuMs] = [performance.now(), node.cpuMs];
   const count = await work();
-  return { perSecond: (1000 * count) / (performance.now() - startedMs), cpuUs: (1000 * (node.cpuMs - cpuMs)) / count };
+  return {
+    perSecond: (1000 * count) / (performance.now() - startedMs),
+    cpuUs: (1000 * (node.cpuMs - cpuMs)) / count,
+  };
 }

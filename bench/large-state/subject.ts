@@ -77,7 +77,8 @@ export class LimitedNode implements AsyncDisposable {
 
   get pageFileBytes(): number {
     const pages = `${this.process.directory}/pages`;
-    const sizeOf = (name: string): number => statSync(`${pages}/${name}`, { throwIfNoEntry: false })?.size ?? 0;
+    const sizeOf = (name: string): number =>
+      statSync(`${pages}/${name}`, { throwIfNoEntry: false })?.size ?? 0;
     return existsSync(pages) ? readdirSync(pages).reduce((sum, name) => sum + sizeOf(name), 0) : 0;
   }
 

@@ -140,6 +140,13 @@ export class SlabPool implements PagedPool, TabledPool {
     return this.#frames[slab] !== 0;
   }
 
+  /** Like `isInMemory`. During `Pager.prefetch`, a slab that is not there is asked for. */
+  isAtHand(slab: Slab): boolean {
+    if (this.#frames[slab] !== 0) return true;
+    this.#pager!.prefetching?.want(this, slab, this.#addresses[slab]!, this.bytes(slab));
+    return false;
+  }
+
   /**
    * Returns a slab's bytes from `start` on, `count` bytes or as many as there are, without copying them. They are valid
    * until the next access to any slab. A scan does not load them, so that it leaves the cache as it is.

@@ -192,6 +192,12 @@ export interface StateMachine {
   lookAhead?(bytes: Uint8Array, starts: Int32Array, count: number): boolean;
 
   /**
+   * @internal Asks for the pages that the command or query in `bytes[start, end)` will need, with `KeyedMap.prefetch`. It is
+   * called only after a miss, and perhaps several times, so it must not change anything. The bytes may be anything.
+   */
+  prefetch?(bytes: Uint8Array, start: number, end: number): void;
+
+  /**
    * Answers a query about the state, and must not change anything. It follows the conventions of `apply`, but an error
    * does not stop the node: it is sent to the client that asked (`Status.badCommand` with the error's text).
    *

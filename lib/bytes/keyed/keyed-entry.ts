@@ -74,6 +74,11 @@ export class KeyedEntry {
     else yield bytesOf(this.page, at, at + bytes);
   }
 
+  /** @internal Returns the first slab of a long value; −1 if the value is in the page. */
+  get valueSlab(): number {
+    return this.#isLong ? this.#firstSlab : -1;
+  }
+
   /** @internal Frees the memory of a long value. Call this before the entry is removed or its value replaced. */
   freeValue(): void {
     if (this.#isLong) this.#longValues.free(this.#firstSlab, this.valueBytes);

@@ -11,8 +11,9 @@ import {
   markCell,
   MAX_CELL_BYTES,
   removeCell,
+  search,
 } from './page.ts';
-import { PageTree } from './page-tree.ts';
+import { baseOf, PageTree } from './page-tree.ts';
 
 /** Keys of this length still leave space for a few others in a page. */
 export const MAX_KEY_BYTES = 1024;
@@ -159,6 +160,22 @@ export class KeyedMap {
     if (!this.find(bytes, start, end)) return false;
     this.entry.copyValue(out);
     return true;
+  }
+
+  /** During `Pager.prefetch`, asks for what a search for the key `bytes[start, end)` will need, and for its value. */
+  prefetch(bytes: Uint8Array, start: number, end: number, withValue = false): void {
+    const { pool, longValues } = this.memory;
+    const key = keys.of(bytes);
+    const leaf = this.tree.leafAtHand(key, start, end);
+    if (leaf < 0 || !withValue) return;
+    const page = pool.view(leaf);
+    const base = baseOf(pool, leaf);
+    const index = search(page, base, key, start, end);
+    if (index < 0) return;
+    // `this.entry` must stay where it is.
+    const entry = new KeyedEntry(this.headBytes, longValues);
+    entry.moveTo(page, cellAt(page, base, index));
+    if (entry.valueSlab >= 0) pool.isAtHand(entry.valueSlab);
   }
 
   /** Returns a cursor before the first entry of `range`. The map may change while the cursor is in use. */

@@ -141,6 +141,19 @@ export class PageTree implements TreeRoot {
     return this.#keep(search(page, base, key, start, end));
   }
 
+  /** Returns the leaf for a key, or −1 if it or a page above it is not `isAtHand`. It loads nothing. */
+  leafAtHand(key: DataView, start: number, end: number): Slab {
+    const pool = this.#pool;
+    let slab = this.root;
+    for (let level = 0; pool.isAtHand(slab); level++) {
+      if (level === this.height) return slab;
+      const page = pool.view(slab);
+      const base = baseOf(pool, slab);
+      slab = childAt(page, base, childIndex(search(page, base, key, start, end)));
+    }
+    return -1;
+  }
+
   /** Remembers the index at which a key was found or would be inserted. */
   #keep(index: number): number {
     this.#near = index < 0 ? ~index : index;

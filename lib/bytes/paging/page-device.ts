@@ -11,6 +11,14 @@ export type JobState = 'running' | 'done' | 'full';
 
 /** The most that is read or written at once. */
 export const MAX_TRANSFER_BYTES: number = 512 * 1024;
+/** The most ranges that are read at once. */
+export const MAX_READS = 64;
+
+export interface PageRange {
+  readonly file: number;
+  readonly position: number;
+  readonly length: number;
+}
 
 /**
  * The numbered files in which a pager keeps its slabs. The device never syncs them: snapshots do. The calls that wait do
@@ -19,6 +27,8 @@ export const MAX_TRANSFER_BYTES: number = 512 * 1024;
 export interface PageDevice {
   /** The highest number among the files that were there at the start; 0 if there were none. */
   readonly lastFile: number;
+  /** The total time of the reads that took far longer than those of a healthy disk. */
+  readonly slowReadMs: number;
   /** Returns a random u32. */
   newSeed(): number;
   /** Resolves when `read` can be called, even if nothing has been written. */
@@ -29,4 +39,6 @@ export interface PageDevice {
   state(wait: boolean): JobState;
   /** Waits for bytes that have been written. They are valid until the next read, and fewer if they are lost. */
   read(file: number, position: number, length: number): Uint8Array;
+  /** Like `read`, for several ranges at once. Those that would take long come back empty. */
+  readMany(ranges: readonly PageRange[]): Uint8Array[];
 }

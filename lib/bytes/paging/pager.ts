@@ -6,6 +6,7 @@ import { FileScan } from './file-scan.ts';
 import type { PageDevice } from './page-device.ts';
 import { DEFAULT_SIZES, type PageFile, PageFiles, type PageFileSizes } from './page-files.ts';
 import { type Address, type NamedPageFile, positionOf } from './page-record.ts';
+import { Prefetch } from './prefetch.ts';
 import type { Slab } from './slab-sizes.ts';
 
 const MIB = 1 << 20;
@@ -29,6 +30,8 @@ const FILES_WORTH_NAMING = 16;
 const WARM_SHARE = 0.9;
 /** The cleaner looks at this many bytes for each that is evicted. A third of them at least are garbage. */
 const CLEANING_RATE = 3;
+/** Each round of a prefetch gets one step further: inner pages, a leaf, a value. */
+const PREFETCH_ROUNDS = 4;
 
 /** What a pager needs of a `SlabPool`. */
 export interface PagedPool extends RecordOwner {
@@ -105,6 +108,8 @@ export class Pager {
   capturing: Checkpoint | null = null;
   /** @internal The files of the snapshot that is being restored, by their slots in that snapshot. */
   loading: ReadonlyMap<number, PageFile> | null = null;
+  /** @internal Collects the slabs that are asked for during `prefetch`. */
+  prefetching: Prefetch | null = null;
   #cleaner: Cleaner | null = null;
   /** The files that the cache is still to be filled from, the next one last. */
   #warming: FileScan[] = [];
@@ -112,6 +117,7 @@ export class Pager {
   #budgetBytes = Infinity;
   #cacheBytes = 0;
   #misses = 0;
+  #prefetchReads = 0;
   #cleaningDueBytes = 0;
   readonly #pools = new Set<PagedPool>();
   /** A restored pool keeps its number, which a pool of the old state may have, too. */
@@ -175,9 +181,14 @@ export class Pager {
     return this.#files?.retainedBytes ?? 0;
   }
 
-  /** How often the node has waited for a read. */
+  /** How many reads the node has waited for. */
   get reads(): number {
-    return this.#files?.readAhead.reads ?? 0;
+    return (this.#files?.readAhead.reads ?? 0) + this.#prefetchReads;
+  }
+
+  /** See `PageDevice.slowReadMs`. */
+  get slowReadMs(): number {
+    return this.#files?.device.slowReadMs ?? 0;
   }
 
   /** Whether there is more data than the cache holds. */
@@ -267,6 +278,29 @@ export class Pager {
       return (files.queuedBytes === 0 && (this.#clean() > 0 || this.#warm())) || hasMore;
     } catch (error) {
       throw this.#fail(error);
+    }
+  }
+
+  /**
+   * Loads the slabs that `announce` asks for with `SlabPool.isAtHand`, and calls it again for those that they lead to. It
+   * evicts nothing, so it can be called within a command. Throws only if the disk fails.
+   */
+  prefetch(announce: () => void): void {
+    if (this.#files === null || this.failure !== null) return;
+    const prefetch = new Prefetch(this.#files);
+    try {
+      for (let round = 0, loaded = 1; round < PREFETCH_ROUNDS && loaded > 0 && this.hasRoom; round++) {
+        this.prefetching = prefetch;
+        announce();
+        this.#guarded(() => (loaded = prefetch.fetch()));
+        this.#misses += loaded;
+      }
+    } catch (error) {
+      // Replicas prefetch at different times, so a machine's error here must not become that of a command.
+      if (error === this.failure) throw error;
+    } finally {
+      this.prefetching = null;
+      this.#prefetchReads += prefetch.reads;
     }
   }
 

@@ -1,4 +1,4 @@
-import type { JobState, PageDevice, PageJob } from '../../bytes/paging/page-device.ts';
+import type { JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
 import type { Disk } from '../disk/disk.ts';
 import { diskError } from '../disk/disk-error.ts';
 import { PageDirectory, pageFilesIn } from './page-directory.ts';
@@ -6,6 +6,7 @@ import { PageDirectory, pageFilesIn } from './page-directory.ts';
 /** Page files without a thread, for the simulator. A job is carried out when `schedule` says so, or when it is waited for. */
 export class DirectPageDevice implements PageDevice {
   readonly lastFile: number;
+  readonly slowReadMs: number = 0;
   readonly newSeed: () => number;
   readonly #directory: PageDirectory;
   readonly #schedule: (bytes: number, run: () => void) => void;
@@ -51,6 +52,10 @@ export class DirectPageDevice implements PageDevice {
     } catch (error) {
       throw diskError(error);
     }
+  }
+
+  readMany(ranges: readonly PageRange[]): Uint8Array[] {
+    return ranges.map(({ file, position, length }) => this.read(file, position, length));
   }
 
   #perform(job: PageJob): void {

@@ -1,10 +1,10 @@
-import type { PageJob } from '../../bytes/paging/page-device.ts';
+import { MAX_READS, type PageJob } from '../../bytes/paging/page-device.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import { type Disk, readFully, removeForRoom, writeFully } from '../disk/disk.ts';
 import { diskErrorCode, isDiskFull } from '../disk/disk-error.ts';
 
 /** Few, because the limit of open files is shared with clients' connections. */
-const OPEN_FILES = 32;
+const OPEN_FILES = MAX_READS;
 
 const NAME = /^([1-9]\d*)\.pages$/;
 
@@ -33,12 +33,18 @@ export function isLoss(error: unknown): boolean {
   return diskErrorCode(error) === 'EIO' || diskErrorCode(error) === 'ENOENT';
 }
 
+/** A descriptor is closed when its last user has given it back. */
+interface Descriptor {
+  readonly fd: number;
+  users: number;
+}
+
 /** The page files of one node, for the thread that reads and writes them. It never waits for a sync: commands wait for it. */
 export class PageDirectory {
   readonly #disk: Disk;
   readonly #path: string;
   /** Descriptors by file, the least recently used first. */
-  readonly #open = new Map<number, number>();
+  readonly #open = new Map<number, Descriptor>();
 
   constructor(disk: Disk, dataPath: string) {
     this.#disk = disk;
@@ -56,7 +62,7 @@ export class PageDirectory {
       }
       const isNew = position === 0 && !disk.exists(path);
       if (isNew) disk.mkdir(`${this.#path}/${PAGE_DIRECTORY}`);
-      writeFully(disk, this.#descriptorOf(file, isNew), [bytes], position);
+      writeFully(disk, this.#descriptorOf(file, isNew).fd, [bytes], position);
       return true;
     } catch (error) {
       if (isDiskFull(error)) return false;
@@ -67,9 +73,21 @@ export class PageDirectory {
   /** Returns how many bytes were read: none from a bad sector, or from a file that is missing. */
   read(file: number, position: number, into: Uint8Array, length: number): number {
     try {
-      return readFully(this.#disk, this.#descriptorOf(file, false), into, 0, length, position);
+      return readFully(this.#disk, this.#descriptorOf(file, false).fd, into, 0, length, position);
     } catch (error) {
       if (isLoss(error)) return 0;
+      throw error;
+    }
+  }
+
+  /** Returns a descriptor that stays open until it is given back; null if the file is lost. */
+  borrow(file: number): { readonly fd: number; giveBack(): void } | null {
+    try {
+      const descriptor = this.#descriptorOf(file, false);
+      descriptor.users++;
+      return { fd: descriptor.fd, giveBack: () => this.#release(descriptor) };
+    } catch (error) {
+      if (isLoss(error)) return null;
       throw error;
     }
   }
@@ -82,17 +100,24 @@ export class PageDirectory {
     return pageFilePath(this.#path, file);
   }
 
-  #descriptorOf(file: number, isNew: boolean): number {
+  #descriptorOf(file: number, isNew: boolean): Descriptor {
     const open = this.#open;
-    const fd = open.get(file) ?? this.#disk.open(this.#pathOf(file), isNew ? 'create' : 'write');
+    const descriptor = open.get(file) ?? {
+      fd: this.#disk.open(this.#pathOf(file), isNew ? 'create' : 'write'),
+      users: 1,
+    };
     open.delete(file);
-    open.set(file, fd);
+    open.set(file, descriptor);
     if (open.size > OPEN_FILES) this.#close(open.keys().next().value!);
-    return fd;
+    return descriptor;
   }
 
   #close(file: number): void {
-    const fd = this.#open.get(file);
-    if (this.#open.delete(file)) this.#disk.close(fd!);
+    const descriptor = this.#open.get(file);
+    if (this.#open.delete(file)) this.#release(descriptor!);
+  }
+
+  #release(descriptor: Descriptor): void {
+    if (--descriptor.users === 0) this.#disk.close(descriptor.fd);
   }
 }

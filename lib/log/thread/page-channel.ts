@@ -1,5 +1,5 @@
 import type { MessagePort } from 'node:worker_threads';
-import { MAX_TRANSFER_BYTES } from '../../bytes/paging/page-device.ts';
+import { MAX_READS, MAX_TRANSFER_BYTES, type PageRange } from '../../bytes/paging/page-device.ts';
 
 /** The words that the node and the page thread share. */
 export const Word = {
@@ -8,19 +8,26 @@ export const Word = {
   /** 1 once the thread serves requests, and 1 once it is to end. */
   isUp: 1,
   isClosed: 2,
-  /** The first words of two requests, which can be open at the same time. */
-  job: 4,
-  read: 8,
+  /** The stages of two requests, which can be open at the same time. */
+  job: 3,
+  read: 4,
+  /** How many ranges are to be read. */
+  ranges: 5,
 } as const;
 
-/** The words of a request. For a job, a length of −1 asks to remove the file. A read gets back how much it has read. */
-export const Field = { stage: 0, position: 1, length: 2 } as const;
+/**
+ * The ranges of the requests, by number. For a job, a length of −1 asks to remove the file. A read gets back how much it
+ * has read.
+ */
+export const JOB_RANGE: number = MAX_READS;
+const RANGE_FIELDS = 3;
 
 /** After `failed`, the error is the last message on the port. */
 export const Stage = { done: 0, asked: 1, full: 2, failed: 3 } as const;
 
 const WORDS = 16;
-const HEAD_BYTES = (4 + 8) * WORDS;
+const FIELDS = RANGE_FIELDS * (MAX_READS + 1);
+const HEAD_BYTES = 4 * WORDS + 8 * FIELDS;
 /** How often a side looks for the other before it sleeps. Waking a thread takes longer than a read from the kernel's cache. */
 const SPINS = 1000;
 
@@ -34,17 +41,30 @@ export interface PageThreadTask {
 export class PageChannel {
   readonly memory: SharedArrayBuffer;
   readonly words: Int32Array;
-  /** The file of each request, by its first word. The numbers of files outgrow a word. */
-  readonly files: Float64Array;
   readonly toWrite: Uint8Array;
   readonly read: Uint8Array;
+  /** The numbers of files outgrow a word. */
+  readonly #ranges: Float64Array;
 
   constructor(memory: SharedArrayBuffer = new SharedArrayBuffer(HEAD_BYTES + 2 * MAX_TRANSFER_BYTES)) {
     this.memory = memory;
     this.words = new Int32Array(memory, 0, WORDS);
-    this.files = new Float64Array(memory, 4 * WORDS, WORDS);
+    this.#ranges = new Float64Array(memory, 4 * WORDS, FIELDS);
     this.toWrite = new Uint8Array(memory, HEAD_BYTES, MAX_TRANSFER_BYTES);
     this.read = new Uint8Array(memory, HEAD_BYTES + MAX_TRANSFER_BYTES, MAX_TRANSFER_BYTES);
+  }
+
+  range(number: number): PageRange {
+    const at = RANGE_FIELDS * number;
+    const ranges = this.#ranges;
+    return { file: ranges[at]!, position: ranges[at + 1]!, length: ranges[at + 2]! };
+  }
+
+  setRange(number: number, { file, position, length }: PageRange): void {
+    const at = RANGE_FIELDS * number;
+    this.#ranges[at] = file;
+    this.#ranges[at + 1] = position;
+    this.#ranges[at + 2] = length;
   }
 
   /** Sets a word, and wakes the side that waits for it. */

@@ -1,18 +1,21 @@
 import { randomInt } from 'node:crypto';
+import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers';
 import { receiveMessageOnPort } from 'node:worker_threads';
 import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import type { JobState, PageDevice, PageJob } from '../../bytes/paging/page-device.ts';
+import type { JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { pageFilesIn, removePageFiles } from '../pages/page-directory.ts';
-import { Field, PageChannel, Stage, Word } from './page-channel.ts';
+import { JOB_RANGE, PageChannel, Stage, Word } from './page-channel.ts';
 import { fromPlainError, type PlainError } from './thread-messages.ts';
 import { WorkerThread } from './worker-thread.ts';
 
 /** A wait is counted in slices, so that a process that was suspended in the middle of one does not blame its disk. */
 const SLICES = 20;
+/** Even a spinning disk needs less for one read. */
+const SLOW_READ_MS = 25;
 
 /** The thread says when it has started, when a job has ended (null), and why a request has failed. */
 type Message = 'up' | null | PlainError;
@@ -20,6 +23,7 @@ type Message = 'up' | null | PlainError;
 /** The page thread as seen from the main thread. It starts when it is needed, so a node with little data has none. */
 export class PageThread implements PageDevice {
   readonly lastFile: number;
+  slowReadMs = 0;
   readonly #path: string;
   readonly #timeoutMs: number;
   #running: { readonly thread: WorkerThread; readonly channel: PageChannel } | null = null;
@@ -52,7 +56,8 @@ export class PageThread implements PageDevice {
     const channel = this.#channel();
     this.#onEnd = onEnd;
     if (bytes !== null) copyBytes(bytes, 0, bytes.length, channel.toWrite, 0);
-    ask(channel, Word.job, file, position, bytes?.length ?? -1);
+    channel.setRange(JOB_RANGE, { file, position, length: bytes?.length ?? -1 });
+    ask(channel, Word.job);
   }
 
   state(wait: boolean): JobState {
@@ -64,10 +69,26 @@ export class PageThread implements PageDevice {
   }
 
   read(file: number, position: number, length: number): Uint8Array {
+    return this.readMany([{ file, position, length }])[0]!;
+  }
+
+  readMany(ranges: readonly PageRange[]): Uint8Array[] {
     const channel = this.#channel();
-    ask(channel, Word.read, file, position, length);
+    for (const [i, range] of ranges.entries()) channel.setRange(i, range);
+    channel.words[Word.ranges] = ranges.length;
+    const askedMs = performance.now();
+    ask(channel, Word.read);
     this.#stageOf(channel, Word.read, true);
-    return channel.read.subarray(0, channel.words[Word.read + Field.length]);
+    const waitedMs = performance.now() - askedMs;
+    let end = 0;
+    const found = ranges.map(({ length }, i) => {
+      const start = end;
+      end += length;
+      return channel.read.subarray(start, start + channel.range(i).length);
+    });
+    if (waitedMs > SLOW_READ_MS && waitedMs > SLOW_READ_MS * found.filter(({ length }) => length > 0).length)
+      this.slowReadMs += waitedMs;
+    return found;
   }
 
   /** Ends the thread, and removes the files that are not to be kept. If the disk hangs, both are left behind. */
@@ -111,8 +132,7 @@ export class PageThread implements PageDevice {
     return channel;
   }
 
-  #stageOf(channel: PageChannel, request: number, wait: boolean): number {
-    const word = request + Field.stage;
+  #stageOf(channel: PageChannel, word: number, wait: boolean): number {
     for (let slice = 1; wait && !channel.waitWhile(word, Stage.asked, this.#timeoutMs / SLICES); slice++) {
       if (slice < SLICES) continue;
       this.#isHung = true;
@@ -130,12 +150,8 @@ export class PageThread implements PageDevice {
   }
 }
 
-function ask(channel: PageChannel, request: number, file: number, position: number, length: number): void {
-  const { words } = channel;
-  channel.files[request] = file;
-  words[request + Field.position] = position;
-  words[request + Field.length] = length;
-  Atomics.store(words, request + Field.stage, Stage.asked);
+function ask(channel: PageChannel, word: number): void {
+  Atomics.store(channel.words, word, Stage.asked);
   ring(channel);
 }
 

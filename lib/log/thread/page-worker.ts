@@ -1,36 +1,45 @@
+import { setImmediate } from 'node:timers/promises';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { PageDirectory } from '../pages/page-directory.ts';
-import { Field, PageChannel, type PageThreadTask, Stage, Word } from './page-channel.ts';
+import { JOB_RANGE, PageChannel, type PageThreadTask, Stage, Word } from './page-channel.ts';
+import { PageReads } from './page-reads.ts';
 import { toPlainError } from './thread-messages.ts';
 
+/** How often the thread looks for the end of its hints. Their files stay open until then, and keep their space. */
+const HINTS_MS = 100;
+
 /** The page thread. It is separate so that the node can give up on a disk that does not answer. */
-export default function servePages({ port, path, memory }: PageThreadTask): Promise<void> {
+export default async function servePages({ port, path, memory }: PageThreadTask): Promise<void> {
   const channel = new PageChannel(memory);
   const { words } = channel;
   const disk = new NodeDisk();
   disk.patient = true;
   const directory = new PageDirectory(disk, path);
+  const reads = new PageReads(directory);
 
+  const read = (): number => {
+    const ranges = Array.from({ length: words[Word.ranges]! }, (_, i) => channel.range(i));
+    for (const [i, length] of reads.read(ranges, channel.read).entries())
+      channel.setRange(i, { ...ranges[i]!, length });
+    return Stage.done;
+  };
+  const perform = (): number => {
+    const { file, position, length } = channel.range(JOB_RANGE);
+    const bytes = length < 0 ? null : channel.toWrite.subarray(0, length);
+    return directory.perform({ file, position, bytes }) ? Stage.done : Stage.full;
+  };
   /** Returns whether there was a request. */
-  const serve = (request: number): boolean => {
-    if (Atomics.load(words, request + Field.stage) !== Stage.asked) return false;
-    const file = channel.files[request]!;
-    const position = words[request + Field.position]!;
-    const length = words[request + Field.length]!;
-    let stage: number = Stage.done;
+  const serve = (word: number, carryOut: () => number): boolean => {
+    if (Atomics.load(words, word) !== Stage.asked) return false;
+    let stage: number;
     try {
-      if (request === Word.read)
-        words[request + Field.length] = directory.read(file, position, channel.read, length);
-      else if (
-        !directory.perform({ file, position, bytes: length < 0 ? null : channel.toWrite.subarray(0, length) })
-      )
-        stage = Stage.full;
+      stage = carryOut();
     } catch (error) {
       port.postMessage(toPlainError(error));
       stage = Stage.failed;
     }
-    channel.signal(request + Field.stage, stage);
-    if (request === Word.job) port.postMessage(null);
+    channel.signal(word, stage);
+    if (word === Word.job) port.postMessage(null);
     return true;
   };
 
@@ -40,9 +49,11 @@ export default function servePages({ port, path, memory }: PageThreadTask): Prom
     const bell = Atomics.load(words, Word.bell);
     if (Atomics.load(words, Word.isClosed) === 1) break;
     // A command waits for a read.
-    if (!serve(Word.read) && !serve(Word.job)) channel.waitWhile(Word.bell, bell, Infinity);
+    if (serve(Word.read, read) || serve(Word.job, perform)) {
+      if (reads.hints > 0) await setImmediate();
+    } else if (!channel.waitWhile(Word.bell, bell, reads.hints > 0 ? HINTS_MS : Infinity))
+      await setImmediate();
   }
   directory.close();
   port.close();
-  return Promise.resolve();
 }

@@ -267,6 +267,10 @@ class CombinedMachine implements StateMachine {
     return isOfUse;
   }
 
+  prefetch(bytes: Uint8Array, start: number, end: number): void {
+    (this.#partFor(bytes, start, end) ?? this.#base)?.prefetch?.(bytes, start, end);
+  }
+
   dueMs(): number | null {
     let earliest: number | null = null;
     for (const machine of this.#active) {

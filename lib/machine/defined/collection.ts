@@ -7,6 +7,7 @@ import { crc32, crcOf } from '../../../protocol/crc.ts';
 import { type KeyedMap, MAX_KEY_BYTES } from '../../bytes/keyed/keyed-map.ts';
 import type { KeyedCursor, KeyRange } from '../../bytes/keyed/keyed-cursor.ts';
 import { headerBytes, mapLength, msgpackEnd } from '../../bytes/msgpack-in-place.ts';
+import type { Pager } from '../../bytes/paging/pager.ts';
 import { copyWords } from '../../bytes/short-copy.ts';
 import type { Effects } from '../effects.ts';
 import { CommandError } from './command-error.ts';
@@ -83,6 +84,9 @@ export interface ByteCollection<Value> extends Collection<Value> {
   firstKey(prefix: string | KeyBytes): KeyBytes | undefined;
   /** Returns the value of that key. */
   firstValue(prefix: string | KeyBytes): Value | undefined;
+  /** See `KeyedMap.prefetch`. */
+  prefetch(key: string | KeyBytes): void;
+  readonly pager: Pager | null;
 }
 
 /** What the machine is doing, which determines what is allowed on its collections. */
@@ -132,6 +136,14 @@ export class KeyedCollection implements ByteCollection<unknown> {
     const out = emptied();
     this.#map.entry.copyValue(out);
     return out;
+  }
+
+  get pager(): Pager | null {
+    return this.#map.memory.pool.pager;
+  }
+
+  prefetch(key: string | KeyBytes): void {
+    this.#map.prefetch(keyBytes, 0, writeKey(key), true);
   }
 
   has(key: string): boolean {

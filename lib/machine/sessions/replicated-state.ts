@@ -31,6 +31,7 @@ import {
 import type { Topics } from '../topics.ts';
 import { CommandRunner } from './command-runner.ts';
 import { MachineChanges, StateFailure } from './machine-changes.ts';
+import { prefetchFrames } from './prefetch-frames.ts';
 import { defaultSessionLimits, type SessionLimits } from './session-table.ts';
 import { readState, StateSnapshot } from './state-snapshot.ts';
 
@@ -216,6 +217,8 @@ export class ReplicatedState {
     let at = start;
     let hash = this.#answersHash | 0;
     let lookedUpTo = start;
+    let fetchedUpTo = start;
+    let { reads } = pager;
     let out: ByteWriter = this.#unread;
     let header = 0;
     let answering = -1;
@@ -223,6 +226,10 @@ export class ReplicatedState {
     try {
       while (at < end) {
         if (at >= lookedUpTo) lookedUpTo = this.#lookahead.look(bytes, view, at, end);
+        if (pager.reads !== reads && at >= fetchedUpTo) {
+          reads = pager.reads;
+          fetchedUpTo = prefetchFrames(this.machine, pager, bytes, view, at, end);
+        }
         const frameEnd = at + 4 + (end - at < WRITE_HEADER_BYTES ? 0 : view.getUint32(at, true));
         if (frameEnd - at < WRITE_HEADER_BYTES || frameEnd > end) {
           throw this.#failure.record(`entry ${meta.index} is not a sequence of frames`);
@@ -305,6 +312,20 @@ export class ReplicatedState {
         'SHUTTING_DOWN',
         messageOf(error),
       );
+    }
+  }
+
+  /** @internal Loads what the next query frames in `frames[start, end)` will need. Returns where these frames end. */
+  prefetch(frames: Uint8Array, start: number, end: number): number {
+    const bytes = this.#plain.of(frames);
+    try {
+      return this.#isBroken
+        ? end
+        : prefetchFrames(this.machine, this.pager, bytes, this.#views.of(bytes), start, end);
+    } catch (error) {
+      // The queries meet this failure, too.
+      if (this.pager.failure === null) throw error;
+      return end;
     }
   }
 

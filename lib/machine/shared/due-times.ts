@@ -1,4 +1,7 @@
+import { copyOf } from '../../../protocol/byte-writer.ts';
+import type { KeyedEntry } from '../../bytes/keyed/keyed-entry.ts';
 import type { KeyedMap } from '../../bytes/keyed/keyed-map.ts';
+import { ListPrefetch, PREFETCH_GROUP } from '../../bytes/paging/prefetch.ts';
 import { copyWords } from '../../bytes/short-copy.ts';
 
 const NOTHING = new Uint8Array(0);
@@ -21,6 +24,7 @@ export class DueTimes {
   readonly #form: TimeForm;
   /** Undefined: it must be looked up. A node asks for it in every turn. */
   #firstMs: number | null | undefined;
+  readonly #ahead = new ListPrefetch();
 
   /** @param map may be filled from a snapshot until `firstMs` is first read */
   constructor(map: KeyedMap, form: TimeForm) {
@@ -34,7 +38,8 @@ export class DueTimes {
 
   /** The earliest time; null if there is none. */
   get firstMs(): number | null {
-    if (this.#firstMs === undefined) this.#firstMs = this.#map.seek(NOTHING) ? this.#timeOfEntry() : null;
+    if (this.#firstMs === undefined)
+      this.#firstMs = this.#map.seek(NOTHING) ? this.#timeOf(this.#map.entry) : null;
     return this.#firstMs;
   }
 
@@ -48,6 +53,20 @@ export class DueTimes {
     this.#map.seek(NOTHING);
     copyWords(entry.page, entry.keyAt, entry.headAt, view, 0);
     return entry.keyBytes;
+  }
+
+  /**
+   * Call this before each key that is due is handled. After a miss, it passes the next keys that are due to `announce`, see
+   * `Pager.prefetch`. Their order is seldom that of the entries to which they belong.
+   */
+  prefetch(nowMs: number, announce: (key: Uint8Array, end: number) => void): void {
+    const { pager } = this.#map.memory.pool;
+    if (!this.#ahead.isDue(pager)) return;
+    const cursor = this.#map.cursor();
+    const keys: Uint8Array[] = [];
+    while (keys.length < PREFETCH_GROUP && cursor.next() && this.#timeOf(cursor.entry) <= nowMs)
+      keys.push(copyOf(cursor.key.buffer, 0, cursor.key.position));
+    this.#ahead.fetch(pager!, keys, (key) => announce(key, key.length));
   }
 
   add(key: TimedKey, timeMs: number, value: Uint8Array = NOTHING): void {
@@ -83,8 +102,7 @@ export class DueTimes {
     return bytes;
   }
 
-  #timeOfEntry(): number {
-    const { page, keyAt } = this.#map.entry;
+  #timeOf({ page, keyAt }: KeyedEntry): number {
     if (this.#form === 'f64') return page.getFloat64(keyAt);
     return this.#form === 'u48'
       ? get48(page, keyAt)

@@ -151,7 +151,7 @@ export class Turn implements TurnSteps {
     const { isBehind } = pager;
     if (hasMore || (wasBehind && !isBehind)) loop.wake();
     repair.checkPages();
-    health.paging(isBehind);
+    health.paging(isBehind, pager.slowReadMs);
     health.applying(applier.applied, core.commitIndex, loop.now);
     health.isRepairing = repair.isForPage;
   }

@@ -29,6 +29,8 @@ export class Health {
   #checkDueMs = 0;
   /** Since when entries have waited for page files to be written. */
   #pagingSinceMs = Infinity;
+  /** How much time in slow reads has been counted as stalls, and when. */
+  #slowReads = { countedMs: 0, atMs: -Infinity };
   /** An entry that has been committed since that time and is not applied yet, and whether that is long ago. */
   readonly #awaited = { index: 0, sinceMs: 0 };
   #isLagging = false;
@@ -60,6 +62,11 @@ export class Health {
     return Math.max(this.oldestWriteMs, this.#now - this.#pagingSinceMs) > this.#electionTimeoutMs / 2;
   }
 
+  /** Whether recent stalls were waits for page files. */
+  get readsSlowly(): boolean {
+    return this.#now - this.#slowReads.atMs < STALL_WINDOW * this.#electionTimeoutMs;
+  }
+
   get stalls(): number {
     return this.#stalls.length;
   }
@@ -82,7 +89,16 @@ export class Health {
     return this.#deps.options.runtime.now();
   }
 
-  paging(isBehind: boolean): void {
+  /**
+   * `slowReadMs` is a total. Slow reads add up to stalls: if each takes a tenth of a second, heartbeats still leave in time,
+   * but the leader answers ten requests a second.
+   */
+  paging(isBehind: boolean, slowReadMs: number): void {
+    const uncountedMs = slowReadMs - this.#slowReads.countedMs;
+    if (uncountedMs >= this.#electionTimeoutMs / 4) {
+      this.#slowReads = { countedMs: slowReadMs, atMs: this.#now };
+      this.stalled(uncountedMs);
+    }
     this.#pagingSinceMs = isBehind ? Math.min(this.#pagingSinceMs, this.#now) : Infinity;
   }
 

@@ -35,7 +35,7 @@ export interface HandOverDeps extends Pick<
   CommonDeps,
   'core' | 'options' | 'registry' | 'reports' | 'liveness' | 'quiescence'
 > {
-  readonly health: Pick<Health, 'diskStalled' | 'stalls' | 'isRepairing'>;
+  readonly health: Pick<Health, 'diskStalled' | 'readsSlowly' | 'stalls' | 'isRepairing'>;
   readonly space: Pick<SpaceGuard, 'low'>;
   /** What the other nodes say about their connections. */
   readonly summaries: { look(): void; of(id: NodeId): { summary: NodeSummary; atMs: number } | undefined };
@@ -94,9 +94,10 @@ export class HandOver {
   }
 
   #trouble(): string | null {
-    const { diskStalled, stalls } = this.#deps.health;
+    const { diskStalled, readsSlowly, stalls } = this.#deps.health;
     if (diskStalled) return 'its disk does not answer in time';
-    return stalls >= MAX_STALLS ? 'its process keeps stalling' : null;
+    if (stalls < MAX_STALLS) return null;
+    return readsSlowly ? 'its disk is slow to read' : 'its process keeps stalling';
   }
 
   /** A leader that cannot sync, or whose process keeps stalling, slows down the cluster although its heartbeats look fine. */

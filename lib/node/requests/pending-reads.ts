@@ -10,6 +10,8 @@ import { RequestIds } from './forwarder.ts';
 
 /** Most bytes of answers in one turn, so that heartbeats and requests never wait long. */
 const MAX_TURN_BYTES = 8 << 20;
+/** Answers from the disk take far longer than their size says, so a turn gives them this many milliseconds. */
+const MAX_COLD_TURN_MS = 10;
 /** When a sink holds this many bytes of answers, they are passed on before more are added. */
 const SPILL_BYTES = 1 << 20;
 
@@ -53,6 +55,8 @@ export class PendingReads {
   #firstBytes = MIN_GROUP_BYTES;
   /** Whether clients have disconnected whose queries are still counted. */
   #someLeft = false;
+  /** When this turn's time is over, counted from its first wait for the disk. */
+  #coldUntilMs = Infinity;
 
   constructor(deps: PendingReadsDeps) {
     this.#deps = deps;
@@ -111,6 +115,7 @@ export class PendingReads {
     let room = MAX_TURN_BYTES;
     // The groups must stay where `detach` finds them, because passing an answer on may end its sink.
     const groups = this.#confirmed;
+    this.#coldUntilMs = Infinity;
     for (const group of groups)
       if (group.index <= applied && room > 0) room -= this.#answer(group, state, room);
     this.#confirmed = groups.filter(isOpen);
@@ -248,16 +253,25 @@ export class PendingReads {
   }
 
   /**
-   * Answers queries of a group until their answers reach `room` bytes or no query is left. Returns the number of bytes.
+   * Answers queries of a group until their answers reach `room` bytes or no query is left. Returns the number of bytes,
+   * or `room` if the turn's time is over.
    */
   #answer(group: ReadGroup, state: ReplicatedState, room: number): number {
-    const { replies } = this.#deps;
+    const { replies, runtime } = this.#deps;
+    const { pager } = state;
     const { frames, ends, recipients, sinceMs } = group;
     if (sinceMs > this.freshAsOfMs) this.freshAsOfMs = sinceMs;
     let answered = 0;
+    let fetchedUpTo = 0;
+    let { reads } = pager;
     while (group.next < ends.length && answered < room) {
+      const start = startOf(group, group.next);
+      if (pager.reads !== reads && start >= fetchedUpTo) {
+        reads = pager.reads;
+        if (this.#isTimeOver(runtime.now())) return room;
+        fetchedUpTo = state.prefetch(frames.buffer, start, frames.position);
+      }
       const i = group.next++;
-      const start = startOf(group, i);
       const recipient = recipients[i];
       const sink = recipient?.sink;
       if (!recipient || !sink) continue;
@@ -275,6 +289,11 @@ export class PendingReads {
     }
     if (!isOpen(group)) this.#drop(group);
     return answered;
+  }
+
+  #isTimeOver(nowMs: number): boolean {
+    this.#coldUntilMs = Math.min(this.#coldUntilMs, nowMs + MAX_COLD_TURN_MS);
+    return nowMs >= this.#coldUntilMs;
   }
 
   /** Sets a query aside, because one full sink must not keep the answers of others waiting. */

@@ -110,6 +110,10 @@ export class CheckedMachine implements StateMachine {
     return this.#inner.pools;
   }
 
+  prefetch(bytes: Uint8Array, start: number, end: number): void {
+    this.#inner.prefetch?.(bytes, start, end);
+  }
+
   lookAhead(bytes: Uint8Array, starts: Int32Array, count: number): boolean {
     return this.#inner.lookAhead?.(bytes, starts, count) ?? false;
   }

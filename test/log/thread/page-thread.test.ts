@@ -1,6 +1,7 @@
+import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import t from 'tap';
-import type { PageJob } from '../../../lib/bytes/paging/page-device.ts';
+import { MAX_READS, type PageJob } from '../../../lib/bytes/paging/page-device.ts';
 import { PageThread } from '../../../lib/log/thread/page-thread.ts';
 import { testDir } from '../../support/test-dir.ts';
 
@@ -24,6 +25,28 @@ t.test('page files can be read at the next start, unless they were not to be kep
   t.strictSame(fs.readdirSync(`${path}/pages`), [`${2 ** 40}.pages`, '2.pages']);
   await thread.close((file) => file === 2);
   t.strictSame(fs.readdirSync(`${path}/pages`), ['2.pages']);
+});
+
+t.test('ranges of more files than stay open are read at once, and a lost one comes back empty', async (t) => {
+  const path = testDir(t);
+  fs.mkdirSync(`${path}/pages`);
+  const files = 2 * MAX_READS;
+  for (let file = 2; file <= files; file++)
+    fs.writeFileSync(`${path}/pages/${file}.pages`, `-${file}`.repeat(4000));
+  const thread = new PageThread(path, 60_000);
+  t.teardown(() => thread.close());
+  await thread.open();
+  // The thread leaves out what it has no time for.
+  let missing = Array.from({ length: files }, (_, i) => ({ file: i + 1, position: 1, length: 7000 + i }));
+  while (missing.length > 1) {
+    const found = thread.readMany(missing.slice(0, MAX_READS));
+    missing = missing.filter(({ file, length }, i) => {
+      if (found[i] === undefined || found[i].length === 0) return true;
+      assert.equal(Buffer.from(found[i]).toString(), `-${file}`.repeat(4000).slice(1, 1 + length));
+      return false;
+    });
+  }
+  t.match(missing, [{ file: 1 }]);
 });
 
 t.test('an error of the disk reaches the command that waits', async (t) => {

@@ -12,16 +12,22 @@ const ANSWER_BYTES = 3 << 20;
 const MAX_ASIDE_BYTES = 10 * QUERY_BYTES;
 
 /** Reads of a node, the questions nobody waits for any more, and the queries that were answered, in order. */
-function setUp(): { reads: PendingReads; lost: number[]; answered: number[]; state: ReplicatedState } {
+function setUp(runtime: object = systemRuntime): {
+  reads: PendingReads;
+  lost: number[];
+  answered: number[];
+  state: ReplicatedState;
+} {
   const lost: number[] = [];
   const answered: number[] = [];
   const reads = new PendingReads({
     core: { readLost: (token: number) => lost.push(token) },
     replies: new Replies(1),
-    runtime: systemRuntime,
+    runtime,
     options: { maxUncommittedBytes: MAX_ASIDE_BYTES },
   } as unknown as PendingReadsDeps);
   const state = {
+    pager: { reads: 0 },
     query: (bytes: Uint8Array, start: number, _end: number, out: ByteWriter) => {
       const id = frameRequestId(bytes, start);
       answered.push(id);
@@ -177,4 +183,31 @@ t.test('a read without a read index is dropped at its timeout, and one with an i
   reads.serve(state, 7);
   t.strictSame(answered, [1, 3]);
   t.equal(reads.bytes, 0);
+});
+
+t.test('queries that miss are prefetched in groups, and their turn ends when its time is over', async (t) => {
+  let nowMs = 0;
+  const { reads, answered, state } = setUp({ ...systemRuntime, random: () => 1, now: () => nowMs });
+  const pager = { reads: 0 };
+  const groups: number[] = [];
+  const cold = {
+    pager,
+    query(...args: Parameters<ReplicatedState['query']>) {
+      if (answered.length === 0) pager.reads++;
+      state.query(...args);
+    },
+    prefetch(_: Uint8Array, start: number) {
+      groups.push(start / QUERY_BYTES);
+      pager.reads++;
+      nowMs += 6;
+      return start + 10 * QUERY_BYTES;
+    },
+  } as unknown as ReplicatedState;
+  const sink = client();
+  for (let id = 0; id < 50; id++) ask(reads, sink, id);
+  reads.confirmed(reads.ask(), 7);
+  t.equal(reads.serve(cold, 7), 'more');
+  t.strictSame([groups, answered.length], [[1, 11], 21]);
+  t.equal(reads.serve(cold, 7), 'nothing');
+  t.strictSame([groups, answered.length], [[1, 11], 50], 'nothing is prefetched until a query misses again');
 });

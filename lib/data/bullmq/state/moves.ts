@@ -95,6 +95,7 @@ export function take(
   if (limitedMs > 0) return [limitedMs, 0];
   if (queue.isPaused || queue.isMaxed) return [0, 0];
 
+  const { reads } = store;
   const job = store.first(queue, List.wait) ?? store.first(queue, List.prioritized);
   if (job === undefined) {
     const dueMs = store.firstMs(queue, List.delayed);
@@ -117,7 +118,9 @@ export function take(
   // This worker may be the one that was waiting for the first delayed job.
   queue.knownDueMs = 0;
   queue.emit(['active', job.id, 'prev', 'waiting']);
-  return store.show(job);
+  const shown = store.show(job);
+  if (store.reads !== reads) store.prefetch(queue, queue.count(List.wait) > 0 ? List.wait : List.prioritized);
+  return shown;
 }
 
 /** A command takes no further job when those in its answer have this many characters. */

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { PREFETCH_GROUP } from '../../../bytes/paging/prefetch.ts';
 import type {
   ByteCollection,
   Collection,
@@ -113,6 +114,8 @@ export function sizeOfRun(characters: number): number {
 const MAX_RUN = 128;
 /** This many events beyond the maximum are kept, and trimmed together when there are twice as many. */
 const SPARE_EVENTS = 100;
+/** Each needs a page of two tables. */
+const PREFETCHED_JOBS = PREFETCH_GROUP / 2;
 
 /**
  * The state as one command or query sees it. Each queue and job is decoded once, so that all rules change the same
@@ -313,6 +316,24 @@ export class Store {
   first(queue: QueueRecord, list: List): JobRecord | undefined {
     if (queue.count(list) === 0) return undefined;
     return this.job(queue, this.tables.lists.firstValue(listKey(queue, list, ''))!);
+  }
+
+  /** How often the node has read from its page files. No answer may depend on it. */
+  get reads(): number {
+    return this.tables.jobs.pager?.reads ?? 0;
+  }
+
+  /** Loads the first jobs of a list. Ids sort as text, so "7" lies beside "70000", and each job has pages of its own. */
+  prefetch(queue: QueueRecord, list: List): void {
+    const { jobs, contents, lists } = this.tables;
+    const next = firstOf(lists.entries({ prefix: listPrefix(queue, list) }), PREFETCHED_JOBS);
+    jobs.pager?.prefetch(() => {
+      for (const [, id] of next) {
+        const key = jobKey(queue, id) ?? this.slotOf(`${queue.name}:${id}`);
+        jobs.prefetch(key);
+        contents.prefetch(key);
+      }
+    });
   }
 
   /** Returns the time by which the first job of a list is sorted; null if there is none. */

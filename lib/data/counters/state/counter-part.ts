@@ -155,6 +155,18 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     };
   }
 
+  /** @internal */
+  prefetch(bytes: Uint8Array, start: number, end: number): void {
+    const op = opOf(bytes, start, end);
+    const read = op === CounterOp.get || op === CounterOp.expect ? 'query' : 'command';
+    if (this.#reader[read](bytes, start, end) >= 0) this.#prefetchName(this.#key, this.#name.end);
+  }
+
+  readonly #prefetchName = (key: Uint8Array, end: number): void => {
+    this.#counters.values.prefetch(key, NUMBER_BYTES, end);
+    this.#counters.ends.prefetch(key, NUMBER_BYTES, end);
+  };
+
   dueMs(): number | null {
     return this.#counters.times.firstMs;
   }
@@ -162,6 +174,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
   tick({ timeMs }: TickMeta): void {
     const { times } = this.#counters;
     for (let i = 0; i < ENDED_AT_ONCE && times.isDue(timeMs); i++) {
+      times.prefetch(timeMs, this.#prefetchName);
       this.#name.end = times.copyFirst(this.#name);
       this.#delete();
     }

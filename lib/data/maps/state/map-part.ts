@@ -285,6 +285,18 @@ export class MapPart extends LeveledMachine implements MachinePart {
     };
   }
 
+  /** @internal */
+  prefetch(bytes: Uint8Array, start: number, end: number): void {
+    const op = opOf(bytes, start, end);
+    const isQuery = op === MapOp.get || op === MapOp.expect;
+    if (!isQuery && op !== MapOp.put && op !== MapOp.delete) return;
+    if (
+      this.#reader[isQuery ? 'query' : 'command'](bytes, start, end) >= 0 &&
+      this.#completeKey(this.#keyInMap)
+    )
+      this.#entries.entries.prefetch(this.#key.bytes, TIME_BYTES, this.#key.end, op === MapOp.get);
+  }
+
   waitMs(bytes: Uint8Array, start: number, end: number, checked: number): number {
     // This is asked of every query, and most are gets.
     if (bytes[start + 1] === MapOp.get || this.#reader.query(bytes, start, end) !== MapOp.changes) return 0;
@@ -313,8 +325,9 @@ export class MapPart extends LeveledMachine implements MachinePart {
   tick({ revision, timeMs, newLeader }: TickMeta): void {
     if (newLeader) this.#graceEndMs = timeMs + GRACE_MS;
     if (timeMs < this.#graceEndMs) return;
-    const { times } = this.#entries;
+    const { entries, times } = this.#entries;
     for (let i = 0; i < ENDED_AT_ONCE && times.isDue(timeMs); i++) {
+      times.prefetch(timeMs, (key, end) => entries.prefetch(key, TIME_BYTES, end));
       this.#key.endAt(times.copyFirst(this.#key));
       this.#delete(revision);
       this.#ended++;

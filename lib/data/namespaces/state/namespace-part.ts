@@ -217,6 +217,12 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
     return inner >= 0 && this.#machineAt(bytes, inner).isAttempt?.(bytes, inner, end) === true;
   }
 
+  /** @internal */
+  prefetch(bytes: Uint8Array, start: number, end: number): void {
+    const inner = this.#wrapper.read(bytes, start, end);
+    if (inner >= 0) this.#machineAt(bytes, inner).prefetch?.(bytes, inner, end);
+  }
+
   /** Announces the commands of one namespace that follow each other, as those of one connection do. */
   lookAhead(bytes: Uint8Array, starts: Int32Array, count: number): boolean {
     if (this.#starts.length < count) this.#starts = new Int32Array(count);

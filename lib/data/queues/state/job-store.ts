@@ -185,6 +185,12 @@ export class JobStore {
     if (most > 0) dropped.delete(key.bytes, JOB_AT, ID_AT);
   }
 
+  /** Asks for the job that a timer belongs to. Taken jobs have been read shortly before. */
+  readonly prefetchTimer = (key: Uint8Array): void => {
+    this.#delayed.prefetch(key, JOB_AT, KEY_END, true);
+    this.results.prefetch(key, JOB_AT, KEY_END, true);
+  };
+
   /** Points the cursor to what the first timer belongs to, and reads it if it is a job. Returns the timer's kind. */
   openTimer(job: JobCursor): Timer {
     this.timers.copyFirst(job.key);

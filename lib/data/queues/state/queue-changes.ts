@@ -111,8 +111,10 @@ export class QueueChanges {
     const jobs = this.#jobs;
     if (newLeader) this.moves.leaderMs = timeMs;
     // A review is a whole step's work by itself.
-    for (let i = 0; i < TIMERS_AT_ONCE && jobs.timers.isDue(timeMs); i++)
+    for (let i = 0; i < TIMERS_AT_ONCE && jobs.timers.isDue(timeMs); i++) {
+      jobs.timers.prefetch(timeMs, jobs.prefetchTimer);
       if (this.#fireTimer(this.cursor, timeMs) === Timer.review) break;
+    }
     if (jobs.dropped.count > 0) jobs.removeDropped();
   }
 

@@ -88,6 +88,15 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     return true;
   }
 
+  /** @internal */
+  prefetch(bytes: Uint8Array, start: number, end: number): void {
+    const bounds = this.stepsOf(bytes, start, end);
+    for (let i = 0; i < bounds.length; i += 2) {
+      const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
+      if (owner?.dryRun !== undefined) owner.prefetch?.(bytes, bounds[i]!, bounds[i + 1]!);
+    }
+  }
+
   counts(): Readonly<Record<string, number>> {
     return { transaction_commit_total: this.#commits, transaction_refused_total: this.#refusals };
   }
