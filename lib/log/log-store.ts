@@ -281,9 +281,9 @@ export interface SnapshotReader {
   readonly snapshot: StoredSnapshot;
   /**
    * Reads `maxBytes` from `offset` of the content, which is followed by the page files. It reads fewer only at the end of
-   * a file. Checksums are verified.
+   * a file. Checksums are verified. `into`: as for `LogStore.read`, with at least `maxBytes`.
    */
-  read(offset: number, maxBytes: number): Promise<Uint8Array>;
+  read(offset: number, maxBytes: number, into?: SharedArrayBuffer): Promise<Uint8Array>;
   close(): Promise<void>;
 }
 

@@ -120,6 +120,6 @@ export function readFloat(bytes: Uint8Array, at: number): number {
   return value;
 }
 
-function peerFrameCrc(bytes: Uint8Array, start: number, coveredEnd: number): number {
+export function peerFrameCrc(bytes: Uint8Array, start: number, coveredEnd: number): number {
   return crcOf(bytes, start + 12, coveredEnd, crcOf(bytes, start, start + 8));
 }

@@ -1,5 +1,6 @@
 import type { SnapshotMeta } from '../../lib/core/types.ts';
-import { type ByteWriter, copyOf, readU32 } from '../byte-writer.ts';
+import { type ByteWriter, copyOf, readU32, writeU32 } from '../byte-writer.ts';
+import { crc32 } from '../crc.ts';
 import { decodeConfig, encodeConfig } from './config-codec.ts';
 import { PEER_HEADER_BYTES, PeerKind, SnapshotStatus } from '../constants.ts';
 import { decodeFields } from '../msgpack/msgpack.ts';
@@ -8,6 +9,8 @@ import {
   checkPlainFrame,
   encodeMap,
   peerError,
+  peerFrame,
+  peerFrameCrc,
   readField,
   sealPeerFrame,
 } from './peer-frame.ts';
@@ -164,6 +167,14 @@ export function encodeSnapshotChunk(out: ByteWriter, chunk: SnapshotChunk, conte
   const frame = beginPeerFrame(out, PeerKind.snapshotChunk);
   out.u64(chunk.leaderTerm).u64(chunk.index).u64(chunk.term).u64(chunk.offset).bytes(content);
   sealPeerFrame(out, frame);
+}
+
+/** Returns the same frame in the form that `Transport.send` takes, without copying `content`. */
+export function snapshotChunkFrame(chunk: SnapshotChunk, content: Uint8Array): Uint8Array[] {
+  const head = peerFrame(encodeSnapshotChunk, chunk, new Uint8Array(0))[0]!;
+  writeU32(head, 0, head.length - 4 + content.length);
+  writeU32(head, 8, crc32(content, peerFrameCrc(head, 0, head.length)));
+  return [head, content];
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */

@@ -134,7 +134,7 @@ export class Scrubber {
     }
   }
 
-  /** Reads the page files of the newest snapshot. A file that the next one names no more is left at once. */
+  /** Reads the page files of the newest snapshot. Damage counts only while that still names the file. */
   *#checkPages(): Generator<void, void> {
     const { path = '', pages = [] } = this.#newest() ?? {};
     this.#isInPages = pages.length > 0;
@@ -147,8 +147,12 @@ export class Scrubber {
 
   *#readPages(reader: PageFileReader): Generator<void, null> {
     try {
-      for (const pieces = reader.pieces(); pieces.next().done !== true; yield)
+      while (reader.position < reader.file.bytes) {
+        reader.skip(PIECE_BYTES);
+        yield;
+        // The space of a removed file is freed only when it is closed.
         if (!this.#disk.exists(reader.path)) break;
+      }
     } catch (error) {
       if (this.#newest()?.pages?.some(({ number }) => number === reader.file.number) === true) throw error;
     } finally {

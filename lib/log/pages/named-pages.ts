@@ -13,7 +13,7 @@ import { isLoss, pageFilePath } from './page-directory.ts';
 /** An entry of a list: `| number u64 | slot u32 | seed u32 | bytes u32 |`. */
 const ENTRY_BYTES = 20;
 export const MAX_PAGE_LIST_BYTES: number = ENTRY_BYTES * SLOTS;
-const PIECE_BYTES = 256 << 10;
+const PIECE_BYTES = 1 << 20;
 /** A file is synced each time this much has been written. The log's next sync would wait for a larger amount. */
 export const SYNC_BYTES: number = 4 << 20;
 
@@ -49,22 +49,19 @@ export function checkPageSizes(disk: Disk, dataPath: string, files: readonly Nam
   }
 }
 
-/** Reads one page file from a record on, and verifies what it reads. */
+/** Reads one page file from a record on, past the kernel's cache if possible, and verifies what it reads. */
 export class PageFileReader {
   readonly path: string;
   readonly file: NamedPageFile;
   readonly #disk: Disk;
   readonly #checker: RecordChecker;
-  readonly #bypassCache: boolean;
   #fd: number | null = null;
 
-  /** `bypassCache`: as for `SnapshotFileReader`. */
-  constructor(disk: Disk, dataPath: string, file: NamedPageFile, from = 0, bypassCache = true) {
+  constructor(disk: Disk, dataPath: string, file: NamedPageFile, from = 0) {
     this.#disk = disk;
     this.file = file;
     this.path = pageFilePath(dataPath, file.number);
     this.#checker = new RecordChecker(file, from);
-    this.#bypassCache = bypassCache;
   }
 
   get position(): number {
@@ -81,7 +78,7 @@ export class PageFileReader {
     const piece = into.subarray(0, this.file.bytes - this.position);
     let length = -1;
     try {
-      this.#fd ??= this.#bypassCache ? disk.openDirect(this.path, 'read') : disk.open(this.path, 'read');
+      this.#fd ??= disk.openDirect(this.path, 'read');
       length = readFully(disk, this.#fd, piece, 0, piece.length, this.position);
     } catch (error) {
       if (!isLoss(error)) throw error;
@@ -94,15 +91,13 @@ export class PageFileReader {
     );
   }
 
-  /** Verifies the file up to `end`. Yields the size of each piece. */
-  *pieces(end: number = this.file.bytes): Generator<number, void, undefined> {
-    while (this.position < end)
-      yield this.next((scratch ??= new Uint8Array(PIECE_BYTES)).subarray(0, end - this.position)).length;
+  /** Verifies the next `bytes`, at most `PIECE_BYTES`. */
+  skip(bytes: number): void {
+    this.next((scratch ??= new Uint8Array(PIECE_BYTES)).subarray(0, bytes));
   }
 
   skipTo(end: number): void {
-    const pieces = this.pieces(end);
-    while (pieces.next().done !== true);
+    while (this.position < end) this.skip(end - this.position);
   }
 
   close(): void {
@@ -142,17 +137,17 @@ export class PageStreamReader {
     this.#files = files;
   }
 
-  /** Returns up to `maxBytes`, but none of the next file. The caller owns them. Throws `SNAPSHOT_DAMAGED`. */
-  read(offset: number, maxBytes: number): Uint8Array {
+  /** Fills `into`, but not from the next file, and returns that part. Throws `SNAPSHOT_DAMAGED`. */
+  read(offset: number, into: Uint8Array): Uint8Array {
     const place = placeOf(this.#files, offset);
-    if (place === null) return new Uint8Array(0);
+    if (place === null) return into.subarray(0, 0);
     const { file, position } = place;
     if (this.#reader?.file !== file || this.#reader.position > position) {
       this.close();
-      this.#reader = new PageFileReader(this.#disk, this.#dataPath, file, 0, false);
+      this.#reader = new PageFileReader(this.#disk, this.#dataPath, file);
     }
     this.#reader.skipTo(position);
-    return this.#reader.next(new Uint8Array(Math.min(maxBytes, file.bytes - position)));
+    return this.#reader.next(into);
   }
 
   close(): void {

@@ -110,8 +110,8 @@ export class RemoteSnapshots implements PagedSnapshotStore {
     const { pages = [], sizeBytes } = snapshot;
     return {
       snapshot,
-      read: (offset, maxBytes) =>
-        this.#call('read', handle, offset, maxBytes).catch((error: unknown) =>
+      read: (offset, maxBytes, into) =>
+        this.#call('read', handle, offset, maxBytes, into).catch((error: unknown) =>
           this.#report(
             error,
             offset < sizeBytes ? undefined : placeOf(pages, offset - sizeBytes)?.file.number,

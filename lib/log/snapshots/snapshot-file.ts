@@ -51,6 +51,7 @@ export class SnapshotFileReader {
   #chunk: Uint8Array;
   #chunkNumber = -1;
   readonly #pages: PageStreamReader;
+  readonly #streamBytes: number;
 
   /**
    * `bypassCache`: the whole file will be read once, so it is read from the disk itself if possible, and not from the
@@ -86,6 +87,7 @@ export class SnapshotFileReader {
       if (pages === null) throw damaged(path, 'its list of page files does not verify');
       const named = pages.length === 0 ? {} : { pages };
       this.snapshot = { meta: header.meta, sizeBytes: footer.totalBytes, digest, ...named };
+      this.#streamBytes = streamBytesOf(this.snapshot);
       this.#pages = new PageStreamReader(disk, dataPathOf(path), pages);
     } catch (error) {
       disk.close(this.#fd);
@@ -94,11 +96,14 @@ export class SnapshotFileReader {
   }
 
   /** See `SnapshotReader.read`. The caller owns the bytes. */
-  read(offset: number, maxBytes: number): Uint8Array {
-    if (offset >= this.snapshot.sizeBytes)
-      return this.#pages.read(offset - this.snapshot.sizeBytes, maxBytes);
-    const length = Math.max(0, Math.min(maxBytes, this.snapshot.sizeBytes - offset));
-    const bytes = new Uint8Array(length);
+  read(offset: number, maxBytes: number, into?: SharedArrayBuffer): Uint8Array {
+    const { sizeBytes } = this.snapshot;
+    const length = Math.max(
+      0,
+      Math.min(maxBytes, (offset < sizeBytes ? sizeBytes : this.#streamBytes) - offset),
+    );
+    const bytes = into === undefined ? new Uint8Array(length) : new Uint8Array(into, 0, length);
+    if (offset >= sizeBytes) return this.#pages.read(offset - sizeBytes, bytes);
     for (let at = 0; at < length;) {
       const number = Math.floor((offset + at) / this.#chunkBytes);
       const from = offset + at - number * this.#chunkBytes;

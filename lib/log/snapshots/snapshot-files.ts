@@ -231,10 +231,10 @@ export class SnapshotFiles {
     return { handle, snapshot: reader.snapshot };
   }
 
-  read(handle: number, offset: number, maxBytes: number): Uint8Array {
+  read(handle: number, offset: number, maxBytes: number, into?: SharedArrayBuffer): Uint8Array {
     const reader = this.#readers.get(handle);
     if (reader === undefined) throw new CordwoodError('CLOSED', 'the snapshot reader is closed');
-    return reader.read(offset, maxBytes);
+    return reader.read(offset, maxBytes, into);
   }
 
   release(handle: number): void {

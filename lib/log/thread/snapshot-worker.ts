@@ -26,7 +26,8 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
     } catch (error) {
       outcome = { id, error: toPlainError(error) };
     }
-    const transfer = outcome.result instanceof DataView ? [outcome.result.buffer as ArrayBuffer] : [];
+    const buffer = outcome.result instanceof DataView ? outcome.result.buffer : null;
+    const transfer = buffer instanceof ArrayBuffer ? [buffer] : [];
     port.postMessage({ ...outcome, hasOpenFiles: files.hasOpenFiles } satisfies FromSnapshotThread, transfer);
   };
   return new Promise((resolve) => {

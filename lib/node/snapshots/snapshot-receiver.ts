@@ -1,4 +1,4 @@
-import { copyOf } from '../../../protocol/byte-writer.ts';
+import { copyBytes } from '../../../protocol/byte-writer.ts';
 import { Lane, SnapshotStatus } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
@@ -52,6 +52,8 @@ export class SnapshotReceiver {
   /** Runs all steps one after the other, in the order in which the frames came. */
   #chain: Promise<void> = Promise.resolve();
   #queuedBytes = 0;
+  /** Memory of chunks that have been written. */
+  #spare: Uint8Array[] = [];
   /** The last snapshot for which there was no space. */
   #refusedIndex = 0;
 
@@ -69,11 +71,16 @@ export class SnapshotReceiver {
     if (!this.#isFromLeader(from, chunk.leaderTerm)) return;
     // A correct sender keeps to its window. Memory is not wasted on another one.
     if (this.#queuedBytes > 16 << 20) return;
-    const content = copyOf(bytes, start + CHUNK_HEADER_BYTES, end);
+    const length = end - start - CHUNK_HEADER_BYTES;
+    const spare = this.#spare.pop();
+    const memory = spare !== undefined && spare.length >= length ? spare : new Uint8Array(length);
+    const content = memory.subarray(0, length);
+    copyBytes(bytes, start + CHUNK_HEADER_BYTES, end, content, 0);
     this.#queuedBytes += content.length;
     this.#enqueue(async () => {
       this.#queuedBytes -= content.length;
       await this.#chunk(from, chunk, content);
+      if (this.#staging !== null) this.#spare.push(memory);
     });
   }
 
@@ -152,6 +159,7 @@ export class SnapshotReceiver {
   async #commit(staging: Staging): Promise<void> {
     const { meta, digest } = staging.manifest;
     this.#staging = null;
+    this.#spare = [];
     this.#finishing = staging;
     let status: SnapshotStatus = SnapshotStatus.damaged;
     try {
@@ -196,6 +204,7 @@ export class SnapshotReceiver {
   async #drop(): Promise<void> {
     const staging = this.#staging;
     this.#staging = null;
+    this.#spare = [];
     await staging?.writer.abort();
   }
 

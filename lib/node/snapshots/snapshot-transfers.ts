@@ -2,8 +2,8 @@ import { Lane, SnapshotStatus } from '../../../protocol/constants.ts';
 import { peerFrame } from '../../../protocol/peer/peer-frame.ts';
 import {
   encodeSnapshotBegin,
-  encodeSnapshotChunk,
   type SnapshotAck,
+  snapshotChunkFrame,
 } from '../../../protocol/peer/peer-transfer.ts';
 import type { Index, NodeId, Term } from '../../core/types.ts';
 import type { SnapshotReader } from '../../log/log-store.ts';
@@ -14,6 +14,8 @@ import type { CommonDeps } from '../common-deps.ts';
 /** Most transfers at a time. Each of them takes bandwidth from entries that clients are waiting for. */
 const MAX_TRANSFERS = 2;
 const CHUNK_BYTES = 256 << 10;
+/** Page files are gigabytes, and each chunk costs both sides a call to their snapshot thread. */
+const PAGE_CHUNK_BYTES = 4 * CHUNK_BYTES;
 /**
  * Most bytes that are sent and not acknowledged. It is the only limit: the follower's disk sets the pace, and is kept
  * busy while this node has a long turn.
@@ -38,6 +40,9 @@ class Transfer {
   next: number | null = null;
   acked = 0;
   isReading = false;
+  /** Memory of the chunks that the socket may still read, and of earlier ones. New memory would cost more than all else. */
+  sent: { readonly end: number; readonly memory: SharedArrayBuffer }[] = [];
+  readonly spare: SharedArrayBuffer[] = [];
   /** When the transfer last made progress. It moves with every ack, and while this node waits for its own disk. */
   progressMs = 0;
 }
@@ -103,6 +108,8 @@ export class SnapshotTransfers {
     transfer.pinned = index;
     transfer.acked = nextOffset;
     transfer.next ??= nextOffset;
+    while ((transfer.sent[0]?.end ?? Infinity) <= nextOffset)
+      transfer.spare.push(transfer.sent.shift()!.memory);
     void this.#sendChunks(peer, transfer);
   }
 
@@ -112,6 +119,7 @@ export class SnapshotTransfers {
     const transfer = this.#transfers.get(peer);
     if (!transfer?.reader) return;
     transfer.next = null;
+    transfer.sent = [];
     const { meta, sizeBytes, digest, pages } = transfer.reader.snapshot;
     const manifest = {
       leaderTerm: this.#term,
@@ -190,7 +198,10 @@ export class SnapshotTransfers {
       if (offset === null || offset >= sizeBytes || offset - transfer.acked >= WINDOW_BYTES) return;
       const askedMs = runtime.now();
       transfer.isReading = true;
-      const content = await reader.read(offset, CHUNK_BYTES).catch(() => null);
+      const maxBytes = offset < reader.snapshot.sizeBytes ? CHUNK_BYTES : PAGE_CHUNK_BYTES;
+      const spare = transfer.spare.pop();
+      const memory = spare?.byteLength === maxBytes ? spare : new SharedArrayBuffer(maxBytes);
+      const content = await reader.read(offset, maxBytes, memory).catch(() => null);
       transfer.isReading = false;
       if (this.#transfers.get(peer) !== transfer) return;
       if (content === null) {
@@ -202,8 +213,9 @@ export class SnapshotTransfers {
       // The transfer started again while the disk was read, and has another position now.
       if (transfer.next !== offset) continue;
       const chunk = { leaderTerm: this.#term, index: meta.index, term: meta.term, offset };
-      if (!transport.send(peer, Lane.bulk, peerFrame(encodeSnapshotChunk, chunk, content))) return;
+      if (!transport.send(peer, Lane.bulk, snapshotChunkFrame(chunk, content))) return;
       transfer.next = offset + content.length;
+      transfer.sent.push({ end: transfer.next, memory });
       transport.flush();
     }
   }

@@ -98,9 +98,9 @@ t.test('a leader that takes a large snapshot in the meantime does not give up it
   snapshots.open = async (snapshot) => {
     await busy;
     const reader = await open(snapshot);
-    const read: typeof reader.read = async (offset, maxBytes) => {
+    const read: typeof reader.read = async (offset, maxBytes, into) => {
       await busy;
-      return reader.read(offset, maxBytes);
+      return reader.read(offset, maxBytes, into);
     };
     return { snapshot: reader.snapshot, read, close: () => reader.close() };
   };
