@@ -21,6 +21,8 @@ export function shellCommand(...words: readonly (string | number)[]): string {
 }
 
 function quoted(word: string): string {
+  // cmd.exe knows no single quotes. A backslash is plain there, and a path cannot contain a double quote.
+  if (process.platform === 'win32') return PLAIN.test(word.replaceAll('\\', '/')) ? word : `"${word}"`;
   return PLAIN.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
 }
 

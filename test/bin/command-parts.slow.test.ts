@@ -163,6 +163,8 @@ t.test('networks are separated by commas', async (t) => {
 t.test('printed commands can be pasted into a shell', async (t) => {
   t.equal(shellCommand('cordwood', 'member', 'add', 4, '10.0.0.4:1'), 'cordwood member add 4 10.0.0.4:1');
   t.equal(shellCommand('inspect', "it's here", '$HOME', ''), `inspect 'it'\\''s here' '$HOME' ''`);
+  t.intercept(process, 'platform', { value: 'win32' });
+  t.equal(shellCommand('inspect', 'C:\\data', 'my data'), 'inspect C:\\data "my data"');
 });
 
 t.test('ports for clients follow those of the nodes', async (t) => {

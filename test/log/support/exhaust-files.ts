@@ -34,19 +34,24 @@ const log = await openLogStore({
 log.append(writeOf(1, [entry(1, 1, 1, 8)], { term: 1, vote: 1 }));
 await until('the log to have begun', () => durable === 1);
 const held: number[] = [];
-// Threads that are still loading their code give files back: all are in use when none comes free any more.
-for (let quiet = 0; quiet < 10; quiet++) {
-  try {
-    for (;;) {
-      held.push(fs.openSync('/dev/null', 'r'));
-      quiet = 0;
+/** Threads that are still loading their code give files back: all are in use when none comes free any more. */
+async function holdAll(): Promise<void> {
+  for (let quiet = 0; quiet < 10; quiet++) {
+    try {
+      for (;;) {
+        held.push(fs.openSync('/dev/null', 'r'));
+        quiet = 0;
+      }
+    } catch {
+      await pause(20);
     }
-  } catch {
-    await pause(20);
   }
 }
+await holdAll();
 log.append(writeOf(2, [entry(2, 1, 1, 8)]));
 await until('what needs no new file to be durable', () => durable === 2, 10_000);
+// On a busy host, the log thread may have stood still until now, with a file open for the scrubber.
+await holdAll();
 for (let i = 3; i <= LAST; i++) log.append(writeOf(i, [entry(i, 1, i & 255, 200)]));
 await pause(300);
 const before = durable;
