@@ -69,7 +69,7 @@ export interface LogSizes {
   /** The most files that are kept ready for future segments. */
   readonly spareSegments: number;
   /**
-   * How much room is prepared ahead of the log while it is idle, so that it only overwrites allocated blocks under
+   * How much space is prepared ahead of the log while it is idle, so that it only overwrites allocated blocks under
    * load. 0: a few pieces of zeros, and a file for the next segment once the current one is half full.
    */
   readonly aheadBytes: number;

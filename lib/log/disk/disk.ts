@@ -81,7 +81,7 @@ function partsAfter(parts: readonly Uint8Array[], skip: number): Uint8Array[] {
 }
 
 /**
- * Removes a file to make room. Returns false if there is no room even for that, and the file stays: a copy-on-write
+ * Removes a file to free space. Returns false if there is no space even for that, and the file stays: a copy-on-write
  * file system has to record the removal somewhere.
  */
 export function removeForRoom(disk: Disk, path: string): boolean {

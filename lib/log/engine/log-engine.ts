@@ -19,7 +19,7 @@ export interface EngineOptions {
   readonly owner: number;
   /** Fills `bytes` with random numbers; the simulator passes its own, so that it can repeat a run. */
   readonly random?: (bytes: Uint8Array) => void;
-  /** Waits a while for room on a full disk; false: there is no point in waiting any longer. Absent: never waits. */
+  /** Waits a while for space on a full disk; false: there is no point in waiting any longer. Absent: never waits. */
   readonly waitForRoom?: () => boolean;
 }
 
@@ -189,7 +189,7 @@ export class LogEngine {
 
   /**
    * Removes the oldest segment if it has no entries after `through`. Returns false if there is nothing to remove, or no
-   * room to record the removal; in that case, no other segment is removed either.
+   * space to record the removal; in that case, no other segment is removed either.
    */
   compact(through: Index): boolean {
     return this.#run(() => {
@@ -235,7 +235,7 @@ export class LogEngine {
     try {
       this.#run(() => {
         this.#preallocation.check();
-        // On a full disk, a new file would have to wait for room, and so would votes that still fit into the old one.
+        // On a full disk, a new file would have to wait for space, and so would votes that still fit into the old one.
         if (!this.#preallocation.isScarce) this.#tail.roll({ index: lastIndex, term: lastTerm }, false, null);
       });
     } catch {
@@ -309,7 +309,7 @@ export class LogEngine {
  * the kernel's memory; and if an fsync failed, the kernel may consider the block clean although the disk never took it.
  * So the block is written again. At most one block can be in doubt, because each is synced before the next is written.
  *
- * A copy-on-write file system needs room even for that, and a start cannot wait for room, so it releases the reserve.
+ * A copy-on-write file system needs space even for that, and a start cannot wait for space, so it releases the reserve.
  */
 function rewriteLastBlock(disk: Disk, directory: string, recovered: RecoveredLog): void {
   const segment = recovered.image.current;

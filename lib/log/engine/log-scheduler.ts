@@ -152,8 +152,8 @@ export class LogScheduler {
   }
 
   /**
-   * Called while a write waits for room. Drops the oldest segment if a request to compact allows that, wherever it is
-   * in the queue. Requests after the write would otherwise never be processed, and all writes would wait for room that
+   * Called while a write waits for space. Drops the oldest segment if a request to compact allows that, wherever it is
+   * in the queue. Requests after the write would otherwise never be processed, and all writes would wait for space that
    * is taken up by segments which a snapshot has made superfluous. Returns false if there is nothing to drop.
    *
    * The last two segments are kept: the waiting write may begin the last one, which is then not on disk yet, and the

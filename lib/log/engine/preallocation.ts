@@ -17,7 +17,7 @@ import type { LogSizes } from '../log-store.ts';
 const DISK_SHARE = 16;
 /** How far zeros are kept ahead of the log while it is idle, in pieces of `fillBytes`, unless more is configured. */
 const FILL_AHEAD = 4;
-/** The room prepared ahead is divided into at least this many segments. */
+/** The space prepared ahead is divided into at least this many segments. */
 const AHEAD_SEGMENTS = 4;
 /** The free space is checked this many times while the log grows by as much as the low mark. */
 const CHECKS_PER_MARK = 16;
@@ -39,7 +39,7 @@ export class Preallocation {
   /** How much the log may write before the next check. */
   #bytesUntilCheck = 0;
 
-  /** `wait` waits a while for room on a full disk and returns false if there is no point in waiting any longer. */
+  /** `wait` waits a while for space on a full disk and returns false if there is no point in waiting any longer. */
   constructor(disk: Disk, directory: string, sizes: LogSizes, wait: (() => boolean) | undefined) {
     this.#disk = disk;
     this.#directory = directory;
@@ -54,13 +54,13 @@ export class Preallocation {
     return this.spares.bytes + this.#reserve.bytes;
   }
 
-  /** Whether there is too little room for any work that can wait. */
+  /** Whether there is too little space for any work that can wait. */
   get isScarce(): boolean {
     return this.#isScarce;
   }
 
   /**
-   * Checks the free space. If that fails, returns the last result; null: there is none yet. If there is too little room
+   * Checks the free space. If that fails, returns the last result; null: there is none yet. If there is too little space
    * to prepare anything ahead, what was prepared is released.
    */
   check(): DiskSpace | null {
@@ -77,7 +77,7 @@ export class Preallocation {
 
   /**
    * Counts bytes that were written. Returns the free space if they have made a check due, and it is near the low mark.
-   * Checks at intervals are not enough: within one, a fast log can use up all the room below the mark, which the node
+   * Checks at intervals are not enough: within one, a fast log can use up all the space below the mark, which the node
    * needs for the commands that would free some.
    */
   checkAfter(writtenBytes: number): DiskSpace | null {
@@ -110,7 +110,7 @@ export class Preallocation {
       if (wantedBytes <= 0 || !this.#isEnoughFor(capacityBytes)) return false;
       return this.spares.prepare(wantedBytes, capacityBytes, writer.zeros);
     } catch (error) {
-      // Preparing ahead may fail for lack of room or of a file descriptor. No caller depends on it, and the log itself
+      // Preparing ahead may fail for lack of space or of a file descriptor. No caller depends on it, and the log itself
       // may still fit.
       if (!isDiskFull(error) && !isOutOfFiles(error)) throw error;
       this.#isScarce = true;
@@ -120,7 +120,7 @@ export class Preallocation {
 
   /**
    * Takes back the file of a segment that is no longer part of the log; `current` is the log's last segment. Returns
-   * false if there is no room to record the removal; then nothing has changed.
+   * false if there is no space to record the removal; then nothing has changed.
    */
   recycle(dropped: Segment, current: Segment): boolean {
     const wantedBytes = this.#isScarce ? 0 : this.capacityAfter(current);
@@ -128,7 +128,7 @@ export class Preallocation {
   }
 
   /**
-   * Returns the capacity for the next segment: twice that of a full one, as long as the disk has room for many of that
+   * Returns the capacity for the next segment: twice that of a full one, as long as the disk has space for many of that
    * size.
    */
   capacityAfter(current: Segment | undefined): number {
@@ -142,7 +142,7 @@ export class Preallocation {
     return Math.max(minSegmentBytes, Math.min(maxSegmentBytes, filled ? capacityBytes * 2 : capacityBytes));
   }
 
-  /** Whether there is enough room to create a spare: the disk must not count as nearly full because of it. */
+  /** Whether there is enough space to create a spare: the disk must not count as nearly full because of it. */
   #isEnoughFor(bytes: number): boolean {
     const space = this.#space;
     return space === null || space.freeBytes >= bytes + 2 * lowMark(space, this.#sizes.lowSpaceBytes);
@@ -152,8 +152,8 @@ export class Preallocation {
 const NAME = 'reserve';
 
 /**
- * A file beside the segments that only takes up room. When a write finds no room, this file is removed first, so that
- * there is always enough room to finish the work in progress, and to write votes and configurations while clients are
+ * A file beside the segments that only takes up space. When a write finds no space, this file is removed first, so that
+ * there is always enough space to finish the work in progress, and to write votes and configurations while clients are
  * refused.
  */
 export class Reserve {
@@ -173,7 +173,7 @@ export class Reserve {
     return this.#bytes;
   }
 
-  /** Adds a piece. Returns false if the reserve is complete or there is no room for more. */
+  /** Adds a piece. Returns false if the reserve is complete or there is no space for more. */
   prepare(zeros: Uint8Array): boolean {
     const missing = this.#wantedBytes - this.#bytes;
     if (missing <= 0) return false;
@@ -189,7 +189,7 @@ export class Reserve {
     return true;
   }
 
-  /** Releases the room. Returns false if the reserve held none, or if it cannot be removed now. */
+  /** Releases the space. Returns false if the reserve held none, or if it cannot be removed now. */
   release(): boolean {
     if (!this.#disk.exists(this.#path) || !removeForRoom(this.#disk, this.#path)) return false;
     const had = this.#bytes > 0;
@@ -234,7 +234,7 @@ class SpareSegments {
   /**
    * Takes a segment file out of the log and keeps it as a spare if one is wanted. This is durable on return: if the
    * file were written to earlier, a crash could bring it back under its old name with its new content. Returns false if
-   * there is no room to record the removal (see `removeForRoom`); then the file stays what it is.
+   * there is no space to record the removal (see `removeForRoom`); then the file stays what it is.
    */
   recycle(path: string, fileBytes: number, wantedBytes: number): boolean {
     const fits = fileBytes <= wantedBytes && fileBytes >= wantedBytes / 2;
@@ -287,7 +287,7 @@ class SpareSegments {
     return true;
   }
 
-  /** Removes all spares to make room. Returns false if there were none, or if they cannot be removed now. */
+  /** Removes all spares to free space. Returns false if there were none, or if they cannot be removed now. */
   giveUp(): boolean {
     const before = this.bytes;
     this.#spares = this.#spares.filter(({ path }) => !removeForRoom(this.#disk, path));

@@ -55,7 +55,7 @@ export default function serveLog(task: LogThreadTask): Promise<void> {
 
 /** Additional time between two checks of the free space while the log is idle. */
 const SPACE_REST_MS = 9_000;
-/** How long a write that finds no room waits before it is retried. */
+/** How long a write that finds no space waits before it is retried. */
 const ROOM_INTERVAL_MS = 200;
 /** The longest sleep: in between, the thread's own event loop learns whether the node still exists. */
 const MAX_SLEEP_MS = 10_000;
@@ -129,7 +129,7 @@ class LogThread {
 
   /**
    * Blocks this thread while the disk is full, as a slow disk would, except that it can still compact. The wait ends
-   * when there is room or the log is closed.
+   * when there is space or the log is closed.
    */
   waitForRoom(): boolean {
     const space = this.#engine.checkSpace();

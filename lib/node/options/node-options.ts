@@ -15,7 +15,7 @@ export interface NodeTlsOptions extends CertificateOptions {
    */
   readonly peers?: 'allow' | 'require' | undefined;
   /**
-   * Whether to encrypt connections between two loopback addresses, too. They never leave the machine, so this is for
+   * Whether to encrypt connections between two loopback addresses, too. They never leave the host, so this is for
    * tests and measurements. Default false.
    */
   readonly loopback?: boolean | undefined;
@@ -69,7 +69,7 @@ export interface StandIns {
 
 /** Options of `RaftNode.start`. */
 export interface NodeOptions {
-  /** This node's number: its place in `cluster`, counted from 1. */
+  /** This node's id: its position in `cluster`, counted from 1. */
   readonly id: NodeId;
   /**
    * Peer addresses (`host:port`; a scheme is ignored). The Nth belongs to node N. The list must be the same on every
@@ -113,7 +113,7 @@ export interface NodeOptions {
   /** How long a joining node waits for a member to answer. Default 60,000. */
   readonly joinTimeoutMs?: number | undefined;
   /**
-   * Wait until this machine has the node's peer address and its name resolves, as after a power cut. Default false: the
+   * Wait until this host has the node's peer address and its name resolves, as after a power cut. Default false: the
    * start fails with `BAD_OPTION`.
    */
   readonly waitForAddress?: boolean | undefined;

@@ -37,7 +37,7 @@ class Autopilot implements NodeService {
   readonly #locator: Locator;
   readonly #steering: Steering;
   readonly #lastReplica: LastReplica;
-  /** Set for good when the node first has the role that it is going to have. */
+  /** Set permanently when the node first has the role that it is going to have. */
   #isSettled = false;
   /** When to check next whether the replica would be of more use with another directory. */
   #uselessAtMs: number;
@@ -81,7 +81,7 @@ class Autopilot implements NodeService {
 
   /**
    * Waits until the node votes, or the leader says that it needs no vote. A rolling update stops the next replica when
-   * this one is ready, and may wipe it: with one vote missing already, that would cost the majority for good.
+   * this one is ready, and may wipe it: with one vote missing already, that would cost the majority permanently.
    */
   async ready({ deadlineMs, signal }: WaitLimits): Promise<void> {
     const { electionTimeoutMs, id, runtime } = this.#deps;
