@@ -201,7 +201,7 @@ function show(
   if (withJournals.length > 0) {
     const nodes = namedNodes(withJournals.map(({ identity }) => identity!.nodeId));
     printLine(
-      `Merged data comes from ${nodes}. It needs no majority: changes that are on no intact disk here are lost.`,
+      `CRDT data comes from ${nodes}. It needs no majority: changes that are on no intact disk here are lost.`,
     );
   }
   printLine(

@@ -1,4 +1,4 @@
-// Merged data on real processes: nodes that are alone, killed, or started with older files.
+// CRDTs on real processes: nodes that are alone, killed, or started with older files.
 import { cpSync, readdirSync, rmSync, statSync } from 'node:fs';
 import path from 'node:path';
 import t, { type Test } from 'tap';
@@ -134,7 +134,7 @@ t.test(
     const directories = [nodes[0].dataDir, nodes[1].dataDir];
     t.match(
       (await cordwood(['recover', ...directories, '--dry-run'])).stdout,
-      /Merged data comes from nodes/,
+      /CRDT data comes from nodes/,
     );
     const recovered = await begin(['recover', ...directories, '--yes', '--force'], 'recovered');
     t.equal(await connectTo(t, recovered).count('likes'), 115);

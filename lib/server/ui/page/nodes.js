@@ -67,14 +67,14 @@ function needsView({ quorum: { copies, zones, votes, answers }, nodes, merged })
 }
 
 /**
- * The amount of merged data, and whether all nodes have the same. It needs no other node.
+ * The amount of CRDT data, and whether all nodes have the same. It needs no other node.
  *
  * @param {NonNullable<Overview['merged']>} merged
  * @returns {readonly [what: string, text: string]}
  */
 function mergedFact({ names, canWrite, apart }) {
   const where = apart.length === 0 ? 'equal on all nodes' : `other data on ${nodeList(apart)}`;
-  return ['Merged data', `${counted(names, 'name')}, ${canWrite ? where : `no changes here, ${where}`}`];
+  return ['CRDTs', `${counted(names, 'name')}, ${canWrite ? where : `no changes here, ${where}`}`];
 }
 
 /**
