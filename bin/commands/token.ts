@@ -141,7 +141,7 @@ function changeRights(name: string, list: string, { auth: path }: { auth: string
   if (name === ANONYMOUS) file.anonymous = { ...file.anonymous, rights };
   else userOf(file, name, path).rights = rights;
   write(path, file);
-  printLine(`${name}: ${rights.join(', ') || 'no permissions'}`);
+  printLine(`${name}: ${rights.join(', ') || 'no rights'}`);
 }
 
 /** `cordwood token namespace` */
