@@ -132,10 +132,7 @@ t.test(
     };
     t.equal(await connectTo(t, await begin(['restore', file], 'restored')).count('likes'), 5);
     const directories = [nodes[0].dataDir, nodes[1].dataDir];
-    t.match(
-      (await cordwood(['recover', ...directories, '--dry-run'])).stdout,
-      /CRDT data comes from nodes/,
-    );
+    t.match((await cordwood(['recover', ...directories, '--dry-run'])).stdout, /CRDT data comes from nodes/);
     const recovered = await begin(['recover', ...directories, '--yes', '--force'], 'recovered');
     t.equal(await connectTo(t, recovered).count('likes'), 115);
     rmSync(path.join(nodes[1].dataDir, 'log'), { recursive: true });
