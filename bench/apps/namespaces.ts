@@ -51,18 +51,19 @@ const threads = (): string =>
 
 try {
   const plain: Client[] = [];
-  const apart: Client[] = [];
   for (let i = 0; i < CONNECTIONS; i++) plain.push(await connect());
-  await plain[0]!.map('m').put('k', 1);
-  const [mbBefore, threadsBefore] = [memoryMb(), threads()];
-  for (let i = 0; i < EMPTY; i++) {
-    const client = await connect(`app-${i}`);
+  const use = async (namespace?: string): Promise<void> => {
+    const client = await connect(namespace);
     await Promise.all([client.push('s', 1), client.map('m').put('k', 1), client.queue('q').push(1)]);
-    if (i < CONNECTIONS) apart.push(client);
-    else await client.close();
-  }
+    await client.close();
+  };
+  // What connections and compiled code take is no cost of namespaces.
+  for (let i = 0; i < EMPTY; i++) await use();
+  const [mbBefore, threadsBefore] = [memoryMb(), threads()];
+  for (let i = 0; i < EMPTY; i++) await use(`app-${i}`);
   const memory = `${(memoryMb() - mbBefore).toFixed(0)} MB more; threads ${threadsBefore} before, ${threads()} after`;
 
+  const apart = await Promise.all(plain.map((_, i) => connect(`app-${i}`)));
   const rounds: [plain: number, apart: number][] = [];
   for (let round = 0; round <= args.number('rounds', 1); round++)
     rounds.push([await microsecondsPerPush(plain), await microsecondsPerPush(apart)]);
