@@ -146,6 +146,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
 
   /** Resolves when all calls made so far have ended, whatever their outcome. */
   drain(): Promise<void> {
+    this.#dispatcher.maker.makeDeferred();
     return this.#dispatcher.calls.drained();
   }
 
@@ -256,6 +257,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       answeredMs: () => this.#dispatcher.answeredMs,
       write: (options, decode, writeBody) =>
         refusal() ?? this.#requests.write(options, 64, decode, writeBody),
+      beforeNextCall: (makeCall) => this.#dispatcher.maker.defer(makeCall),
       waitToTake: (options, sinceMs, writeBody) => this.#requests.waitToTake(options, sinceMs, writeBody),
       read: (options, decode, writeBody) => refusal() ?? this.#requests.read(options, 64, decode, writeBody),
     };

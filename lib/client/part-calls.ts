@@ -41,6 +41,8 @@ export interface PartCalls {
     sinceMs: number,
     writeBody: (out: ByteWriter) => void,
   ) => Promise<boolean>;
+  /** See `CallMaker.defer`. */
+  readonly beforeNextCall: (makeCall: () => void) => void;
   readonly read: <T>(
     options: QueryOptions | undefined,
     decode: Decode<T>,

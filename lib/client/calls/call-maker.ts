@@ -2,6 +2,7 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { beginFrame, beginWrite, endFrame, isWriteKind } from '../../../protocol/client/client-codec.ts';
 import { type Kind, Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { soon } from '../../util/runtime.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
 import { CallBatch, ManyResults, MAX_BATCH_CALLS, OwnResults } from './call-batch.ts';
 import { unwritable } from './call-errors.ts';
@@ -24,6 +25,7 @@ export class CallMaker {
   #making = false;
   #chunk: Chunk | null = null;
   #start = 0;
+  #deferred: (() => void) | null = null;
   /** Settles the promise that was made last. All promises share one executor, which saves a closure for each call. */
   #resolve: (value: unknown) => void = settleNothing;
   readonly #takeResolve = (resolve: (value: never) => void): void => {
@@ -51,6 +53,7 @@ export class CallMaker {
     decode: Decode<T>,
     options: CallOptions | undefined,
   ): Promise<T> {
+    if (this.#deferred !== null) this.makeDeferred();
     const out = this.#begin(route, bodyBytes);
     try {
       writeBody(out);
@@ -72,6 +75,7 @@ export class CallMaker {
     decode: Decode<T>,
     options: CallOptions | undefined,
   ): Promise<T[]> {
+    this.makeDeferred();
     const { frames } = route.queue;
     const runs: FrameRun[] = [];
     if (this.#making) return Promise.reject(new Error(NESTED));
@@ -104,6 +108,23 @@ export class CallMaker {
         first += offsets.length;
       }
     });
+  }
+
+  /**
+   * Calls `makeCall` in a microtask, or before the next call is made if that is earlier. So a handle can gather what goes into
+   * one command, and that command keeps its place in the order of calls.
+   */
+  defer(makeCall: () => void): void {
+    this.makeDeferred();
+    this.#deferred = makeCall;
+    soon(() => this.makeDeferred());
+  }
+
+  makeDeferred(): void {
+    const makeCall = this.#deferred;
+    if (makeCall === null || this.#making) return;
+    this.#deferred = null;
+    makeCall();
   }
 
   #begin({ queue, kind, flags }: CallRoute, bodyBytes: number): ByteWriter {

@@ -261,8 +261,8 @@ class CombinedMachine implements StateMachine {
         if ((find(this.#activePartOf, bytes, starts[i]!, bytes.length) ?? this.#base) === machine)
           this.#starts[own++] = starts[i]!;
       }
-      // A machine that has no command in this group may have some in the next.
-      if (own === 0 || machine.lookAhead(bytes, this.#starts, own)) isOfUse = true;
+      // If no machine gains from this group, sorting the rest of the batch would probably be in vain, too.
+      if (own > 0 && machine.lookAhead(bytes, this.#starts, own)) isOfUse = true;
     }
     return isOfUse;
   }

@@ -2,24 +2,22 @@ import { performance } from 'node:perf_hooks';
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import { writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
-import type { Decode } from '../../../client/calls/call.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
 import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
-import { decodeAnswerValue, decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
+import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
 import { eachElement } from '../../../machine/shared/operation-codec.ts';
 import { MAX_BATCH_BYTES, MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { DETAILED_TAKE, QueueOp } from '../operations.ts';
 import { Cancellations } from './cancellations.ts';
 import type { TakeJobOptions } from './job-types.ts';
 import { Job, type TakenJob } from './job.ts';
+import { SharedAcks } from './shared-acks.ts';
 
 const OF_TAKE = new Set(['leaseMs']);
 const WAIT_MS = 60_000;
-const decodePlaces = decodeAnswerValue as Decode<number[]>;
 
-/** Takes and acknowledges the jobs of one queue. Its commands are written by hand, because every job takes this path. */
+/** Takes the jobs of one queue. Its commands are written by hand, because every job takes this path. */
 export class JobSource<Value> {
   /**
    * How many jobs one command can bring, judged by the size of the last ones. It is 1 until the cluster is known to have
@@ -27,15 +25,17 @@ export class JobSource<Value> {
    */
   mostAtOnce = 1;
   readonly beforeClose: PartCalls['beforeClose'];
+  readonly acks: SharedAcks;
+  readonly cancellations: Cancellations;
   readonly #calls: PartCalls;
   readonly #queue: string;
-  readonly #cancellations: Cancellations;
 
   constructor(calls: PartCalls, queue: string) {
     this.beforeClose = calls.beforeClose;
     this.#calls = calls;
     this.#queue = queue;
-    this.#cancellations = new Cancellations(calls, queue);
+    this.acks = new SharedAcks(calls, queue);
+    this.cancellations = new Cancellations(calls, queue);
   }
 
   /** The clock of `waitForJob`. */
@@ -91,21 +91,9 @@ export class JobSource<Value> {
     );
   }
 
-  /** Acknowledges jobs without results. Resolves to the places of those that need an `ack` of their own. */
-  ackMany(jobs: readonly Job<Value>[]): Promise<number[]> {
-    return this.#calls.write(undefined, decodePlaces, (out) => {
-      writeValue(out.u8(0x93).u8(QueueOp.ackMany), this.#queue);
-      writeArrayHeader(out, 2 * jobs.length);
-      for (const { id, token } of jobs) {
-        writeUint(out, id);
-        writeUint(out, token);
-      }
-    });
-  }
-
   #jobOf(bytes: Uint8Array, start: number, end: number, sentMs: number): Job<Value> {
     const taken = decodeOrKeep(bytes, start, end) as TakenJob;
-    return new Job(this.#calls, this.#queue, taken, sentMs, this.#cancellations);
+    return new Job(this.#calls, this.#queue, taken, sentMs, this);
   }
 
   #writeTake(out: ByteWriter, count: number | undefined, options: TakeJobOptions | undefined): void {

@@ -12,6 +12,7 @@ import type { Cancellations } from './cancellations.ts';
 import { isUnrecoverable, reasonOf } from './failure.ts';
 import type { FailOptions } from './job-types.ts';
 import { wholeMs } from './push-options.ts';
+import type { SharedAcks } from './shared-acks.ts';
 
 /** The signal aborts this long before the lease ends, as a share of the lease. */
 const SAFETY = 0.1;
@@ -35,6 +36,12 @@ export type TakenJob = readonly [
   dueMs?: number | null,
   traceparent?: string,
 ];
+
+/** What the jobs of one queue have in common. */
+interface SharedByJobs {
+  readonly acks: SharedAcks;
+  readonly cancellations: Cancellations;
+}
 
 /**
  * A job that a worker has taken. The worker has the job until its lease ends. Then its requests about the job are
@@ -70,7 +77,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
   readonly keepsResult: boolean;
   readonly #calls: PartCalls;
   readonly #queue: string;
-  readonly #cancellations: Cancellations | undefined;
+  readonly #shared: SharedByJobs | undefined;
   #leaseMs: number;
   /** The length that the program has asked for last. The cluster remembers only that of the take. */
   #chosenMs: number | undefined;
@@ -86,13 +93,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
   #onOver: (() => void) | undefined;
 
   /** @internal Use `JobQueue.take`. `sentMs`: when the job was asked for. */
-  constructor(
-    calls: PartCalls,
-    queue: string,
-    taken: TakenJob,
-    sentMs: number,
-    cancellations?: Cancellations,
-  ) {
+  constructor(calls: PartCalls, queue: string, taken: TakenJob, sentMs: number, shared?: SharedByJobs) {
     // An array pattern would go through an iterator.
     const {
       0: id,
@@ -116,7 +117,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
     this.maxTries = maxTries;
     this.dueMs = dueMs ?? undefined;
     this.traceparent = traceparent;
-    this.#cancellations = cancellations;
+    this.#shared = shared;
     this.group = group ?? undefined;
     this.keepsResult = typeof keepResultMs === 'number';
     this.#leaseMs = leaseMs;
@@ -180,7 +181,10 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   /** Acknowledges that the job is done: no worker gets it again. */
   async ack(options?: CommandOptions): Promise<void> {
-    await this.#settle(options, QueueOp.ack, NO_FIELDS);
+    const group = options === undefined && this.needsOnlyAck ? this.#shared?.acks.join(this) : null;
+    const place = (group?.jobs.length ?? 0) - 1;
+    if (group && (await group.answer)(place)) this.#end('settled');
+    else await this.#settle(options, QueueOp.ack, NO_FIELDS);
   }
 
   /** Like `ack`, with a result for those who wait for it. It is kept for the job's `keepResultMs`, or else an hour. */
@@ -216,6 +220,11 @@ export class Job<Value = unknown> implements AsyncDisposable {
   /** @internal */
   get queueName(): string {
     return this.#queue;
+  }
+
+  /** @internal Whether its ack can share a command with others. Clusters that tell `maxTries` have `ackMany`. */
+  get needsOnlyAck(): boolean {
+    return this.#state === null && !this.#isInterrupted && !this.keepsResult && this.maxTries !== undefined;
   }
 
   /** @internal A transaction, or a command for several jobs, has acknowledged the job. */
@@ -298,7 +307,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   /** Only a program that looks whether it should stop gains from hearing of a cancellation at once. */
   #noteInterest(): void {
-    if (!this.#wasAsked && this.#state === null) this.#cancellations?.add(this);
+    if (!this.#wasAsked && this.#state === null) this.#shared?.cancellations.add(this);
     this.#wasAsked = true;
   }
 
@@ -371,7 +380,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
     this.#state = state;
     clearTimeout(this.#timer);
     clearTimeout(this.#renewal);
-    if (this.#wasAsked) this.#cancellations?.delete(this);
+    if (this.#wasAsked) this.#shared?.cancellations.delete(this);
     this.#onOver?.();
     // A job that was lost may still be acknowledged.
     this.#onOver = undefined;

@@ -10,12 +10,6 @@ import type { Job } from './job.ts';
 
 export type OnError<Value> = (error: unknown, job: Job<Value>) => void;
 
-/** Whether a job whose handler has returned needs nothing but an ack, which it can share with others. */
-export function needsOnlyAck(job: Job): boolean {
-  // Clusters that tell `maxTries` have `ackMany`.
-  return job.end === null && !job.isInterrupted && !job.keepsResult && job.maxTries !== undefined;
-}
-
 /** Settles a job whose handler has returned. `mayBeSettled`: an ack of it has had an unknown outcome. */
 export async function reportSuccess<Value>(
   job: Job<Value>,

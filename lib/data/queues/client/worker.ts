@@ -7,7 +7,8 @@ import { giveBack, JobFeed } from './job-feed.ts';
 import type { JobSource } from './job-source.ts';
 import type { JobsOptions } from './job-types.ts';
 import { type Job, timeLimitError } from './job.ts';
-import { needsOnlyAck, type OnError, reportFailure, reportSuccess } from './report-outcome.ts';
+import { type OnError, reportFailure, reportSuccess } from './report-outcome.ts';
+import { MAX_SHARED_ACKS } from './shared-acks.ts';
 import { tracedAttempt } from './tracing.ts';
 
 /** What a worker does in each of its slots. A single job is a batch of one. */
@@ -21,8 +22,6 @@ export interface Routine<Value> {
 
 /** The async context in which this module was loaded, and so that of no request. */
 const CLEAN = new AsyncResource('CordwoodWorker');
-/** A node applies a command in one go. */
-const MAX_SHARED_ACKS = 1000;
 
 /**
  * Runs a handler for each job, and reports how it has ended. Slots are only counted: with an async function for each, a job
@@ -114,7 +113,7 @@ export class Worker<Value> {
     this.#feed.fill(1);
     for (let i = 0; i < jobs.length; i++) {
       const job = jobs[i]!;
-      if (!needsOnlyAck(job)) this.#track(reportSuccess(job, resultOf(returned, i), onError));
+      if (!job.needsOnlyAck) this.#track(reportSuccess(job, resultOf(returned, i), onError));
       else {
         this.#results.push(resultOf(returned, i));
         if (this.#done.push(job) === MAX_SHARED_ACKS) this.#sendAcks();
@@ -142,15 +141,15 @@ export class Worker<Value> {
 
   /** Whatever the shared command does not settle takes the way of a single job, which finds out why. */
   async #acknowledge(jobs: readonly Job<Value>[], results: readonly unknown[]): Promise<void> {
-    let left: ReadonlySet<number> | null = null;
+    let isSettled: ((place: number) => boolean) | undefined;
     let mayBeSettled = false;
     try {
-      if (jobs.length > 1) left = new Set(await this.#source.ackMany(jobs));
+      if (jobs.length > 1) isSettled = await this.#source.acks.send(jobs);
     } catch (error) {
       mayBeSettled = CordwoodError.is(error) && error.outcome === 'unknown';
     }
     for (let i = 0; i < jobs.length; i++) {
-      if (left !== null && !left.has(i)) jobs[i]!.markSettled();
+      if (isSettled?.(i) === true) jobs[i]!.markSettled();
       else this.#track(reportSuccess(jobs[i]!, results[i], this.#routine.onError, mayBeSettled));
     }
   }

@@ -10,7 +10,7 @@ import {
   UnrecoverableError,
   type WorkOptions,
 } from '../../../../lib/client/index.ts';
-import { JobSource } from '../../../../lib/data/queues/client/job-source.ts';
+import { SharedAcks } from '../../../../lib/data/queues/client/shared-acks.ts';
 import { collection, defineMachine, type StateMachine } from '../../../../lib/index.ts';
 import { combine, MapPart } from '../../../../lib/primitives/index.ts';
 import { MemoryCluster } from '../../../node/support/memory-cluster.ts';
@@ -180,7 +180,7 @@ t.test('acks share a command, and a job that needs more than that still gets it'
   await until('all to run', () => running === 31);
   await queue.cancel(ids[3]!);
   await queue.push('joins', { key: 'k', keepResultMs: 600_000 });
-  const write = t.capture(JobSource.prototype, 'ackMany', JobSource.prototype.ackMany);
+  const write = t.capture(SharedAcks.prototype, 'send', SharedAcks.prototype.send);
   release();
   t.equal(await queue.result(wanted), 'wanted');
   await until('all to be over', () => isIdle(queue));
@@ -191,6 +191,28 @@ t.test('acks share a command, and a job that needs more than that still gets it'
   t.hasStrict(await queue.stats(), { totals: { done: 30, cancelled: 1, failedTries: 0 } });
   t.strictSame(errors, []);
 });
+
+t.test(
+  'acks that a program makes together share a command, and keep their order and their errors',
+  async (t) => {
+    const queue = client.queue('own acks');
+    await queue.pushMany([1, 2, 3, 4, 5, 6]);
+    await queue.set({ maxTaken: 4 });
+    const jobs = await queue.takeMany(4);
+    const send = t.capture(SharedAcks.prototype, 'send', SharedAcks.prototype.send);
+    const acks = [...jobs, jobs[1]!].map((job) => job.ack().catch((error: { code: string }) => error.code));
+    const next = await queue.takeMany(4);
+    t.equal(next.length, 2, 'the take came after all acks');
+    t.strictSame(await Promise.all(acks), [undefined, undefined, undefined, undefined, 'NOT_FOUND']);
+    t.strictSame(
+      send().map(({ args }) => args[0].length),
+      [4],
+    );
+    for (const job of next) void job.ack();
+    await client.drain();
+    t.ok(next.every((job) => job.isOver));
+  },
+);
 
 t.test('large jobs fill all slots, although one answer holds only a few', async (t) => {
   const queue = client.queue('large');
