@@ -23,7 +23,7 @@ export function buildGo(name: string, directory: string): string {
       GO111MODULE: 'off',
       GOPATH: GO_SOURCES,
       GOFLAGS: '',
-      GOCACHE: path.join(directory, 'go'),
+      GOCACHE: process.env['GOCACHE'] ?? path.join(directory, 'go'),
     },
     stdio: ['ignore', 'ignore', 'inherit'],
   });

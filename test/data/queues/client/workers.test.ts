@@ -200,7 +200,9 @@ t.test(
     await queue.set({ maxTaken: 4 });
     const jobs = await queue.takeMany(4);
     const send = t.capture(SharedAcks.prototype, 'send', SharedAcks.prototype.send);
-    const acks = [...jobs, jobs[1]!].map((job) => job.ack().catch((error: { code: string }) => error.code));
+    const acks = [...jobs, jobs[1]!].map((job) =>
+      job.ack().catch((error: unknown) => (error as { code: string }).code),
+    );
     const next = await queue.takeMany(4);
     t.equal(next.length, 2, 'the take came after all acks');
     t.strictSame(await Promise.all(acks), [undefined, undefined, undefined, undefined, 'NOT_FOUND']);
