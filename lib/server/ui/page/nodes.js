@@ -109,7 +109,7 @@ function rowOf(node, overview, hasTls, change) {
       'Disk',
       node.diskFreeBytes === null ? '–' : `${bytes(node.diskFreeBytes)} free`,
       node.diskUsedBytes !== null && h('small', null, `${bytes(node.diskUsedBytes)} used`),
-      node.paging !== undefined && h('small', null, pagingOf(node.paging)),
+      ...(node.paging === undefined ? [] : pagingOf(node.paging)),
     ),
     cell('Version', node.version ?? '–'),
     hasTls && cell('Certificate', certificateOf(node, overview)),
@@ -193,5 +193,6 @@ function sentence(text) {
 
 /** @param {{ pagedBytes: number, cacheBytes: number, cacheMisses: number }} paging */
 function pagingOf({ pagedBytes, cacheBytes, cacheMisses }) {
-  return `${bytes(pagedBytes)} paged, ${bytes(cacheBytes)} cached, ${count(cacheMisses)} misses`;
+  const lines = [`${bytes(pagedBytes)} paged`, `${bytes(cacheBytes)} cached`, `${count(cacheMisses)} misses`];
+  return lines.map((line) => h('small', null, line));
 }

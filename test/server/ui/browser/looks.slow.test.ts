@@ -65,6 +65,7 @@ for (const [width, scheme] of [
 
     const tree = await page.locator('body').ariaSnapshot();
     t.match(tree, /Problem/, 'a word says what the colour says');
+    t.match(tree, /1[01][\d.]* Gi?B paged 10\d Mi?B cached 512 misses/);
     const nameless = tree
       .split('\n')
       .filter((line) => /- (button|link|textbox|slider|checkbox|table)( \[.*\])?:?$/.test(line));

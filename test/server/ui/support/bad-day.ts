@@ -18,6 +18,7 @@ function node(id: number, more: Partial<OverviewNode> = {}): OverviewNode {
     behindMs: 0,
     diskFreeBytes: 9e12,
     diskUsedBytes: 3e8,
+    paging: { pagedBytes: 10 * 2 ** 30, cacheBytes: 100 * 2 ** 20, cacheMisses: 512 },
     syncMs: 1,
     version: '0.1.0',
     certificateUntil: Date.now() + 2e9,
