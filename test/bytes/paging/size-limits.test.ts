@@ -1,6 +1,8 @@
-// Earlier releases refuse to hold more than 4 GiB of each data type, and so must all replicas until level 3.
+// Earlier releases refuse to hold more than 4 GiB of a data type, or 256 MiB of counters, and so must all replicas until level 3.
 import t from 'tap';
 import { KeyedStore } from '../../../lib/bytes/keyed/keyed-store.ts';
+import { CounterOp } from '../../../lib/data/counters/operations.ts';
+import { CounterPart } from '../../../lib/data/counters/state/counter-part.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import { JobStore } from '../../../lib/data/queues/state/job-store.ts';
@@ -34,6 +36,15 @@ t.test('maps', async (t) => {
   t.equal(maps.run(MapOp.put, 'm', 'k', 1)[0], Status.limit);
   maps.part.activate(featureOfLevel(3));
   t.equal(maps.run(MapOp.put, 'm', 'k', 1)[0], Status.ok);
+});
+
+t.test('counters', async (t) => {
+  const creations = t.capture(KeyedStore.prototype, 'map', KeyedStore.prototype.map);
+  const counters = new PartRun(new CounterPart());
+  for (const map of (creations()[0]!.receiver as KeyedStore).maps) map.bytes = 256 << 20;
+  t.equal(counters.run(CounterOp.add, 'c', 1)[0], Status.limit);
+  counters.part.activate(featureOfLevel(3));
+  t.equal(counters.run(CounterOp.add, 'c', 1)[0], Status.ok);
 });
 
 t.test('queues', async (t) => {

@@ -14,7 +14,7 @@ import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/key
 import type { ChangeMeta, DryRun, SnapshotView, TickMeta } from '../../../machine/state-machine.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 
-/** Limit for the size of all names and values. It affects results, so it must never change. */
+/** Below level 3, the limit for the size of all names and values. It affects results, so it must never change. */
 const MAX_BYTES: number = 256 * 1024 ** 2;
 /** Values and times are f64, which holds every whole number up to 2^53 − 1. */
 const NUMBER_BYTES = 8;
@@ -65,7 +65,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
   #adds = 0;
 
   constructor() {
-    super(new Level(2, SINCE_RELEASE_2));
+    super(new Level(3, SINCE_RELEASE_2));
   }
 
   get storedBytes(): number {
@@ -148,7 +148,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
         if (!Number.isSafeInteger(after)) return refuseWith(out, Status.limit, 'counterOverflow');
         if (before !== null) return Status.ok;
         newBytes += text.length + NUMBER_BYTES;
-        return values.bytes + newBytes > MAX_BYTES
+        return this.#exceedsLimit(newBytes)
           ? refuseWith(out, Status.limit, 'tooManyCounters')
           : Status.ok;
       },
@@ -195,6 +195,10 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     this.#counters = counters;
   }
 
+  #exceedsLimit(moreBytes: number): boolean {
+    return this.level.inForce < 3 && this.#counters.values.bytes + moreBytes > MAX_BYTES;
+  }
+
   #add(out: ByteWriter, nowMs: number): number {
     const sum = this.#sum(nowMs);
     writeValue(out, typeof sum === 'number' ? sum : FIRST_SENTENCES[sum]);
@@ -227,7 +231,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
     const isNew = !values.touch(this.#key, start, end);
     const value = (isNew ? 0 : numberOf(values)) + this.#by.number;
     if (!Number.isSafeInteger(value)) return 'counterOverflow';
-    if (isNew && values.bytes + end - start + NUMBER_BYTES > MAX_BYTES) return 'tooManyCounters';
+    if (isNew && this.#exceedsLimit(end - start + NUMBER_BYTES)) return 'tooManyCounters';
     if (isNew) values.set(this.#key, start, end, NOTHING, 0, 0);
     values.entry.page.setFloat64(values.entry.headAt, value, true);
     this.#adds++;
