@@ -43,8 +43,19 @@ interface Keyed {
 
 const keyOf = (n: number): string => String(n).padStart(KEY_BYTES, '0');
 const valueOf = (n: number, bytes = VALUE_BYTES): Buffer => Buffer.alloc(bytes, keyOf(n));
-const valuesOf = (from: number, count: number, bytes = VALUE_BYTES): Buffer[] =>
-  Array.from({ length: count }, (_, i) => valueOf(from + i, bytes));
+
+function valuesOf(from: number, count: number, bytes = VALUE_BYTES): Uint8Array[] {
+  if (bytes !== SMALL_JOB_BYTES) return Array.from({ length: count }, (_, i) => valueOf(from + i, bytes));
+  // A buffer for each would cost the client more than a job costs the node.
+  const all = new Uint8Array(count * bytes);
+  const values: Uint8Array[] = [];
+  for (let at = 0; at < all.length; at += bytes) {
+    for (let i = KEY_BYTES - 1, n = from++; i >= 0; i--, n = (n / 10) | 0) all[at + i] = 0x30 + (n % 10);
+    for (let i = KEY_BYTES; i < bytes; i++) all[at + i] = all[at + i - KEY_BYTES]!;
+    values.push(all.subarray(at, at + bytes));
+  }
+  return values;
+}
 
 function numberOf(value: unknown, bytes = VALUE_BYTES): number {
   if (!(value instanceof Uint8Array)) throw new Error('a value is missing');
@@ -122,7 +133,7 @@ const bullmq: Kind = {
         queue.addBulk(
           valuesOf(n, size).map((value) => ({
             name: 'job',
-            data: value.toString(),
+            data: Buffer.from(value).toString(),
             opts: { removeOnComplete: true },
           })),
         ),

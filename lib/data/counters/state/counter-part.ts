@@ -148,9 +148,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
         if (!Number.isSafeInteger(after)) return refuseWith(out, Status.limit, 'counterOverflow');
         if (before !== null) return Status.ok;
         newBytes += text.length + NUMBER_BYTES;
-        return this.#exceedsLimit(newBytes)
-          ? refuseWith(out, Status.limit, 'tooManyCounters')
-          : Status.ok;
+        return this.#exceedsLimit(newBytes) ? refuseWith(out, Status.limit, 'tooManyCounters') : Status.ok;
       },
     };
   }
