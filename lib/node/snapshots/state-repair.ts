@@ -1,4 +1,4 @@
-import { Lane } from '../../../protocol/constants.ts';
+import { Lane, Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { encodeSnapshotWanted } from '../../../protocol/peer/peer-effects.ts';
 import type { LostPage } from '../../bytes/paging/pager.ts';
@@ -14,12 +14,18 @@ const HAND_OVER_TIMEOUTS = 10;
 
 export const REPAIRING = "a page on this node's disk is damaged, and it is fetching the leader's data";
 
+interface Queries {
+  refuseAll(status: typeof Status.shuttingDown, reason: string): void;
+}
+
 export interface StateRepairDeps extends Pick<
   CommonDeps,
   'core' | 'log' | 'state' | 'options' | 'transport' | 'failed' | 'clusterId'
 > {
   readonly snapshots: Pick<Snapshots, 'ask' | 'counts'>;
   readonly transfers: Pick<SnapshotTransfers, 'send'>;
+  readonly reads: Queries;
+  readonly waiting: Queries;
 }
 
 /**
@@ -57,6 +63,9 @@ export class StateRepair {
     options.logger.error({ ...lost }, REPAIRING);
     this.close();
     this.isForPage = true;
+    // Other nodes can answer now, and they still have the changes that watches wait for.
+    for (const queries of [this.#deps.reads, this.#deps.waiting])
+      queries.refuseAll(Status.shuttingDown, REPAIRING);
     this.begin(failure, HAND_OVER_TIMEOUTS * options.electionTimeoutMs);
   }
 

@@ -1,6 +1,7 @@
 import { beginningOf } from '../../../bin/files/backup.ts';
 import { firstConfig } from '../../../bin/files/new-cluster.ts';
 import { writeBeginning } from '../../../lib/log/directory/new-directory.ts';
+import { attempt } from '../../../lib/log/disk/disk-error.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
 import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
@@ -94,6 +95,33 @@ export const events: readonly ClusterEvent[] = [
     losesNodes: true,
     endsLeases: true,
     stopsExpiry: true,
+  },
+  {
+    name: 'pages damaged',
+    isBrief: true,
+    losesNodes: true,
+    async happen(deployment) {
+      const leader = await deployment.ready();
+      const { memory, storage } = leader;
+      const { pager } = leader.raft!.state;
+      const { imposedCacheBytes } = memory;
+      pager.budgetBytes = memory.imposedCacheBytes = 0;
+      await deployment.sleep(200);
+      leader.run(() => leader.raft!.snapshot());
+      await deployment.sleep(200);
+      for (const path of storage.disk.files().filter((name) => name.endsWith('.pages')))
+        for (let at = 0, { length } = storage.disk.content(path); at < length; at += 64)
+          storage.disk.corrupt(path, at, 1);
+      await deployment.sleep(1000);
+      // The programs may have needed none of the pages.
+      if (!leader.core.installing) attempt(() => leader.raft!.state.hash());
+      memory.imposedCacheBytes = imposedCacheBytes;
+      await deployment.until(
+        'the repair',
+        () => !storage.hasDamagedPages() && pager.lost === null && !leader.core.installing,
+        60_000,
+      );
+    },
   },
   {
     name: 'rolling upgrade',
