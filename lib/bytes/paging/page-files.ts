@@ -104,6 +104,11 @@ export class PageFiles {
     return this.byNumber.size >= SLOTS - RESERVED_SLOTS;
   }
 
+  /** Whether there is no file and no job, as on most nodes in most turns. */
+  get isUnused(): boolean {
+    return this.bytes === 0 && this.#running === null && this.#removals.length === 0 && !this.isFull;
+  }
+
   /** The size at which a new file is begun. */
   get maxFileBytes(): number {
     return Math.min(Math.max(this.sizes.minFileBytes, FILE_SHARE * this.liveBytes), MAX_FILE_BYTES);

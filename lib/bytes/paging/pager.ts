@@ -267,9 +267,10 @@ export class Pager {
 
   /** Does a bounded piece of what no command waits for. Returns whether there is more. Throws like `maintain`, unless a page is `lost`. */
   work(): boolean {
+    const files = this.#files;
+    if (!this.needsMaintenance && this.#unsettled.size === 0 && files?.isUnused !== false) return false;
     const before = this.#cacheBytes;
     if (this.lost === null) this.maintain();
-    const files = this.#files;
     if (files === null) return false;
     try {
       for (const pool of this.#unsettled) if (!pool.settleSome()) this.#unsettled.delete(pool);

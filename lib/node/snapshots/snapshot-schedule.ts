@@ -27,6 +27,8 @@ const SAVED_PER_LOG_BYTE = 1.5;
 const PAUSE_MS = 15;
 /** It does not once no entry has come for this long. */
 const QUIET_MS = 100;
+/** The log grows by this much between two looks, unless data is paged or files could be freed. */
+const LOOK_BYTES = 64 << 10;
 
 export interface ScheduleDeps extends Pick<CommonDeps, 'log' | 'state' | 'options'> {
   readonly applier: Pick<Applier, 'appliedBytes' | 'busyMs' | 'reads'>;
@@ -42,6 +44,7 @@ export class SnapshotSchedule {
   #grownBytes = 0;
   #rewrittenBytes = 0;
   #spread: number;
+  #lookAtBytes = 0;
   /** What `freedBytes` has found, and for which snapshot and retained files. */
   #freed: { latest: StoredSnapshot | null; retainedBytes: number; bytes: number } | null = null;
 
@@ -104,6 +107,16 @@ export class SnapshotSchedule {
     const before = this.freedBytes;
     this.#freed = null;
     return this.freedBytes >= before;
+  }
+
+  /** Whether enough has happened since the last time that this was true to be worth a look. Each turn asks. */
+  hasChanged(): boolean {
+    const { applier, options, state } = this.#deps;
+    const { appliedBytes } = applier;
+    if (appliedBytes < this.#lookAtBytes && state.pager.retainedBytes === 0 && !state.pager.isBeyondCache)
+      return false;
+    this.#lookAtBytes = appliedBytes + Math.min(LOOK_BYTES, options.snapshotLogBytes / 1024);
+    return true;
   }
 
   /** Called when a snapshot is begun. If it fails, it must not be repeated in every turn. */

@@ -155,7 +155,11 @@ export class Snapshots {
     } else if (this.#isAsked && (index > this.#storedIndex || this.#freesPages(index))) {
       this.#isAsked = false;
       this.#begin();
-    } else if (this.#isNew(index) && this.#schedule.isStartSlow) this.#begin();
+    } else if (space.low || this.#failure !== null || this.#schedule.hasChanged()) this.#takeIfWorthIt(index);
+  }
+
+  #takeIfWorthIt(index: Index): void {
+    if (this.#isNew(index) && this.#schedule.isStartSlow) this.#begin();
     else if (this.#isNew(index) && this.#schedule.isGrown) this.#begin('spread');
     else if (this.#failure === null && this.#freesPages(index) && this.#schedule.freesMuch) this.#begin();
     else if (this.#cancelForRoom === null && this.#mayMakeRoom(index)) this.#makeRoomLater(index);
