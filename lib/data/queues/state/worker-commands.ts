@@ -140,7 +140,7 @@ export class WorkerCommands {
       const token = readUint(bytes, at, values.end);
       at = msgpackEnd(bytes, at, values.end, Limits.maxValueDepth);
       job.key.id = id > 0 && id < JOB_IDS_END ? id : 0;
-      if (jobs.read(job, State.taken) && job.token === token && jobs.keepResultMsOf(job) === 0)
+      if (isTakenWith(jobs, job, token) && jobs.keepResultMsOf(job) === 0)
         this.#moves.finish(job, nowMs);
       else {
         writeUint(out, place);
@@ -183,10 +183,15 @@ export function refusalOfReport(
 ): number | null {
   const id = (job.key.id = command.id.number);
   const token = command.token.number;
-  if (jobs.read(job, State.taken) && job.token === token) return null;
+  if (isTakenWith(jobs, job, token)) return null;
   if (!jobs.readAny(job))
     return refuse(out, Status.notFound, `there is no job ${id}: it was acknowledged or discarded`);
   // If the work is done and nobody else has begun it, there is no reason to do it again.
   if (op === QueueOp.ack && token !== 0 && token === job.extras.lateToken) return null;
   return refuse(out, Status.conflict, `the lease of job ${id} has ended: the job is no longer yours`);
+}
+
+/** Reads the job `job.key`, and returns whether a worker has it with this token. */
+function isTakenWith(jobs: JobStore, job: JobCursor, token: number): boolean {
+  return jobs.read(job, State.taken) && job.token === token;
 }
