@@ -3,7 +3,7 @@ import type { Point } from './measure.ts';
 const WIDTH = 900;
 const PANEL_HEIGHT = 300;
 const LEFT = 80;
-const RIGHT = 200;
+const RIGHT = 250;
 const TOP = 50;
 const BOTTOM = 50;
 const COLOURS = ['#1f6feb', '#d1242f', '#1a7f37', '#9a6700', '#8250df', '#57606a', '#bf3989', '#0a7ea4'];

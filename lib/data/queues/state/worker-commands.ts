@@ -140,8 +140,7 @@ export class WorkerCommands {
       const token = readUint(bytes, at, values.end);
       at = msgpackEnd(bytes, at, values.end, Limits.maxValueDepth);
       job.key.id = id > 0 && id < JOB_IDS_END ? id : 0;
-      if (isTakenWith(jobs, job, token) && jobs.keepResultMsOf(job) === 0)
-        this.#moves.finish(job, nowMs);
+      if (isTakenWith(jobs, job, token) && jobs.keepResultMsOf(job) === 0) this.#moves.finish(job, nowMs);
       else {
         writeUint(out, place);
         left++;
