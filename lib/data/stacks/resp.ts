@@ -45,6 +45,7 @@ export const commands: NonNullable<RespExtension['commands']> = {
 
 /** Parses one of our commands. `--` keeps a name or value that begins with dashes from being an option. */
 function requestFor({ vocabulary }: RespContext, word: string, args: readonly Buffer[]): OperationRequest {
+  if (args.length === 0) throw malformed('the name of the list is missing');
   const words = [word, '--', ...args];
   return parseWords(vocabulary.find(words)!, words);
 }
@@ -71,7 +72,11 @@ const MAX_REPLY_BYTES = 16 << 20;
 
 function lpop(args: readonly Buffer[], context: RespContext): Command {
   if (args.length !== 2) return popsOf(context, args)();
-  const count = parseField(integer('count'), args[1]!.toString('latin1', 0, 64), 'the count') as number;
+  const text = args[1]!.toString('latin1', 0, 64);
+  // Redis takes 64 bits, and programs pass the largest number for "all".
+  const count = /^[1-9]\d{15,18}$/.test(text)
+    ? Number.MAX_SAFE_INTEGER
+    : (parseField(integer('count'), text, 'the count') as number);
   const name = [args[0]!];
   if (count === 0) {
     const size = commands['llen']!(name, context);

@@ -1,5 +1,6 @@
+import { createHash } from 'node:crypto';
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { MAX_TTL_MS } from '../maps/operations.ts';
+import { MAX_MAP_KEY_BYTES, MAX_TTL_MS } from '../maps/operations.ts';
 import { checkOptions, filledText, required, type Rules, wholeNumber } from '../../util/check-options.ts';
 import type { MapCondition } from '../maps/client/map-codec.ts';
 import { ReplicatedMap } from '../maps/client/replicated-map.ts';
@@ -50,7 +51,7 @@ export class Cache<Value = unknown> {
 
   /** Resolves to the value of a key, or to undefined if there is none. */
   get(key: string, options?: QueryOptions): Promise<Value | undefined> {
-    return this.#map.get(key, options);
+    return this.#map.get(storedKeyOf(key), options);
   }
 
   /** Stores a value, for the cache's time or for `ttlMs`. */
@@ -59,16 +60,18 @@ export class Cache<Value = unknown> {
     value: Value,
     options?: CommandOptions & { readonly ttlMs?: number | undefined },
   ): Promise<void> {
-    this.#loading.delete(key);
-    await this.#map.put(key, value, { ...options, ttlMs: options?.ttlMs ?? this.#ttlMs });
+    const stored = storedKeyOf(key);
+    this.#loading.delete(stored);
+    await this.#map.put(stored, value, { ...options, ttlMs: options?.ttlMs ?? this.#ttlMs });
   }
 
   /** Removes a value. Resolves to false if there was none. */
   delete(key: string, options?: CommandOptions): Promise<boolean> {
-    this.#loading.delete(key);
+    const stored = storedKeyOf(key);
+    this.#loading.delete(stored);
     // Sent first, so that no load is stored between the two. Whatever keeps it from running fails the second one too.
-    this.#marks.delete(key, { signal: options?.signal, timeoutMs: options?.timeoutMs }).catch(ignore);
-    return this.#map.delete(key, options);
+    this.#marks.delete(stored, { signal: options?.signal, timeoutMs: options?.timeoutMs }).catch(ignore);
+    return this.#map.delete(stored, options);
   }
 
   /**
@@ -77,7 +80,11 @@ export class Cache<Value = unknown> {
    *
    * A value that cannot be stored is returned all the same. Without a majority, the connected node's copy is used.
    */
-  async fetch(key: string, load: (key: string) => Value | Promise<Value>): Promise<Value> {
+  fetch(key: string, load: (key: string) => Value | Promise<Value>): Promise<Value> {
+    return this.#fetch(storedKeyOf(key), () => load(key));
+  }
+
+  async #fetch(key: string, load: () => Value | Promise<Value>): Promise<Value> {
     let isReachable = true as boolean;
     const found = await this.#map.get(key, BRIEFLY).catch((error: unknown) => {
       unlessRetryable(error);
@@ -88,7 +95,7 @@ export class Cache<Value = unknown> {
     const shared = this.#loading.get(key);
     if (shared !== undefined) return shared;
     const marked = isReachable ? this.#mark(key) : Promise.resolve(null);
-    const loading = marked.then(() => load(key));
+    const loading = marked.then(load);
     this.#loading.set(key, loading);
     let isStored = false;
     try {
@@ -148,6 +155,13 @@ export class Cache<Value = unknown> {
       return false;
     }
   }
+}
+
+/** Keys are often URLs or queries, and one that a map cannot hold must not fail the request. */
+function storedKeyOf(key: string): string {
+  // What is no string is refused by the map.
+  if (typeof key !== 'string' || (key !== '' && Buffer.byteLength(key) <= MAX_MAP_KEY_BYTES)) return key;
+  return `sha256:${createHash('sha256').update(key).digest('hex')}`;
 }
 
 function hasCode(error: unknown, code: string): boolean {

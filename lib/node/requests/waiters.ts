@@ -58,7 +58,8 @@ export class Waiters {
       // The state cannot read the command yet: this leader has not caught up, or it is the command that ends an upgrade.
       // Sending it settles both.
       if (this.#needsHigherLevel(request.command)) return Promise.resolve(true);
-      const message = 'clients cannot wait for what this command takes';
+      const message =
+        "clients cannot wait for what this command takes, or the machine lacks the command's part";
       return Promise.reject(new CordwoodError('UNSUPPORTED', message));
     }
     // A client asks again if it loses its connection, which this node may not have noticed. The earlier request would be

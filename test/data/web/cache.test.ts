@@ -26,6 +26,16 @@ t.test('a value is loaded once, and shared', async (t) => {
   t.throws(() => client.cache('a', {} as never), { code: 'BAD_OPTION', message: /ttlMs/ });
 });
 
+t.test('a key may be longer than those of a map, or empty', async (t) => {
+  const cache = client.cache<string>('pages', { ttlMs: 600_000 });
+  for (const key of [`/search?${'q'.repeat(5000)}`, '']) {
+    t.equal(await cache.fetch(key, (given) => given), key);
+    t.equal(await cache.get(key), key);
+    t.equal(await cache.get(`${key}x`), undefined);
+    t.equal(await cache.delete(key), true);
+  }
+});
+
 t.test('a slow load does not undo what happened meanwhile', async (t) => {
   const [cache, other] = [1, 2].map(() => client.cache('slow', { ttlMs: 600_000 }));
   await cache!.fetch('a', () => other!.set('a', 'new').then(() => 'old'));

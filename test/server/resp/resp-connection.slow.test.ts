@@ -108,12 +108,12 @@ t.test('Redis commands on stacks', async (t) => {
     ':1 $1 a :0 :1 $1 a :1',
   );
   t.equal(
-    await client.say('LPOP l 2', 'LPOP l 0', 'LPUSH l a', 'LPOP l 0', 'LPOP l 9999999999'),
+    await client.say('LPOP l 2', 'LPOP l 0', 'LPUSH l a', 'LPOP l 0', 'LPOP l 9223372036854775807'),
     '*-1 *-1 :1 *0 *1 $1 a',
   );
   for (const seconds of ['2.9999', '0.3333333333333333', '1.0E-3', '604800', '.5', '1e-9', '30s'])
     t.equal(await client.say('LPUSH l a', `BLPOP l ${seconds}`), ':1 *2 $1 l $1 a', seconds);
-  for (const wrong of ['BLPOP l -1', 'BLPOP l soon', 'LPOP l -1'])
+  for (const wrong of ['BLPOP l -1', 'BLPOP l soon', 'LPOP l -1', 'LPOP', 'LLEN'])
     t.match(await client.say(wrong), /^-MALFORMED/);
   for (let i = 0; i < 5; i++) await local.push('l', 'x'.repeat(600_000));
   t.match((await client.say('LPOP l 4')).slice(0, 20), /^\*4 /, 'a count is more than one pop can return');

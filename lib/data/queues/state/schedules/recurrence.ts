@@ -46,7 +46,9 @@ export function ruleOf({
   if (tz === undefined) return known ?? everyMs!;
   if (known === undefined) throw badArgument(new TypeError('only a schedule with cron has a time zone'));
   if (typeof tz !== 'string' || plan({ cron: new Cron('@daily'), zone: tz }, 0) === UNPLANNED)
-    throw badArgument(new RangeError(`${JSON.stringify(tz)} is not a time zone such as Europe/Berlin`));
+    throw badArgument(
+      new RangeError(`${JSON.stringify(String(tz).slice(0, 100))} is not a time zone such as Europe/Berlin`),
+    );
   return [known, tz];
 }
 
