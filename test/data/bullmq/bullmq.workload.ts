@@ -140,8 +140,47 @@ const flows: Workload = {
   },
 };
 
+/** Jobs whose data is larger than a request, and so comes in pieces. */
+const large: Workload = {
+  name: 'BullMQ: jobs that are larger than a request',
+  isNew: true,
+  steps: 1,
+  create() {
+    const ledger = new Ledger();
+    const padding = ' '.repeat(4 << 20);
+
+    function open(program: Program): Queue<string> {
+      const options = { connection: { addresses: program.addresses }, removeOnComplete: { count: 0 } } as never;
+      const processor = async ({ data }: Job<string>): Promise<void> => {
+        assert(data.endsWith(padding), 'the data is whole');
+        ledger.receive(program, data.slice(0, -padding.length), program.costs.endsLeases);
+      };
+      const worker = opened(program, new Worker<string>('q', processor, options, backend));
+      return opened(program, new Queue<string>(worker.name, options, backend));
+    }
+
+    return {
+      async main(program) {
+        const queue = open(program);
+        await program.repeat(async () => {
+          // Until an upgrade is over, such a job is refused.
+          await ledger.send(program, (item) => queue.add('job', item + padding), 'TOO_LARGE');
+          for (let pauses = 0; pauses < 50 && !program.stopping.aborted; pauses++) await program.pause();
+        });
+      },
+      async verify(program) {
+        const queue = open(program);
+        await drain(queue);
+        ledger.check();
+        await queue.obliterate({ force: true });
+      },
+    };
+  },
+};
+
 export const workloads: readonly Workload[] = [
   flows,
+  large,
   workload({
     name: 'jobs that report progress',
     async handle(job, { rng }) {
