@@ -150,7 +150,10 @@ const large: Workload = {
     const padding = ' '.repeat(4 << 20);
 
     function open(program: Program): Queue<string> {
-      const options = { connection: { addresses: program.addresses }, removeOnComplete: { count: 0 } } as never;
+      const options = {
+        connection: { addresses: program.addresses },
+        removeOnComplete: { count: 0 },
+      } as never;
       const processor = async ({ data }: Job<string>): Promise<void> => {
         assert(data.endsWith(padding), 'the data is whole');
         ledger.receive(program, data.slice(0, -padding.length), program.costs.endsLeases);
