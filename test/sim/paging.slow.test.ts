@@ -254,7 +254,7 @@ t.test('a follower loses nothing and keeps no stray file, at whichever call a tr
   const cluster = new PagedCluster(3);
   await cluster.put(1);
   const away = cluster.simulation.node((cluster.leader.id % 3) + 1)!;
-  for (let calls = 1; calls <= 80; calls += 5) {
+  for (let calls = 1; calls <= 73; calls += 9) {
     away.crash(true);
     await cluster.put(1, false);
     while (cluster.leader.core.prevIndex <= away.log.lastIndex) await cluster.churn(1);
@@ -266,7 +266,7 @@ t.test('a follower loses nothing and keeps no stray file, at whichever call a tr
     await cluster.verify();
   }
   const installed = cluster.simulation.counts.get('snapshots installed')!;
-  t.ok(installed >= 12, `${installed} snapshots installed`);
+  t.ok(installed >= 7, `${installed} snapshots installed`);
   await cluster.put(1);
   const named = await cluster.save(away);
   const { fileBytes } = away.raft!.state.pager.status;

@@ -182,3 +182,14 @@ t.test('a pool that was replaced is freed when its last view is closed', async (
   paged.settle(paged.pager);
   t.strictSame([paged.bytes, paged.pager.status.cacheBytes, paged.pager.pinnedBytes], [0, 0, 0]);
 });
+
+t.test('small files are merged, because each start leaves one', async (t) => {
+  const paged = new Paged(0);
+  for (let n = 0; n < 100; n++) {
+    paged.set(n);
+    await paged.pager.restoring([], () => Promise.resolve());
+    paged.settle(paged.pager);
+  }
+  t.ok(paged.disk.files().length < 90, `${paged.disk.files().length} files`);
+  t.ok(upTo(100).every((n) => paged.holds(n)));
+});

@@ -25,7 +25,7 @@ export class PageCrashes {
     leader.state.applyConfig({ index: 1, timeMs: 0 }, supportedFeatures(leader.state.machine));
     let last = leader.disk;
     for (const round of [1, 2, 3]) {
-      const value = Buffer.alloc(round === 3 ? 100 : 35_000, round);
+      const value = Buffer.alloc(round === 3 ? 100 : 18_000, round);
       const commands = [
         [StackOp.drop, 's'],
         [StackOp.push, 's', value],

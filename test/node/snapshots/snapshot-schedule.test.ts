@@ -1,0 +1,84 @@
+import t from 'tap';
+import { type ScheduleDeps, SnapshotSchedule } from '../../../lib/node/snapshots/snapshot-schedule.ts';
+import { ManualRuntime } from '../support/snapshot-rig.ts';
+
+const MIB = 1 << 20;
+
+/** A node with 1 GiB of data, whose last snapshot was by reference. */
+class Rig {
+  readonly runtime = new ManualRuntime();
+  readonly applier = { appliedBytes: 0, busyMs: 0, reads: 0 };
+  readonly pager = {
+    isBeyondCache: true,
+    slabBytes: 1024 * MIB,
+    unsavedBytes: 0,
+    retainedBytes: 0,
+    unusedBytesOf: (): number => this.pager.retainedBytes,
+  };
+  readonly latest: { sizeBytes: number; pages?: [] } = { sizeBytes: MIB, pages: [] };
+  readonly schedule = new SnapshotSchedule({
+    applier: this.applier,
+    log: { snapshots: { latest: this.latest } },
+    state: { pager: this.pager, savesByReference: true },
+    space: { known: false },
+    options: { runtime: this.runtime, snapshotLogBytes: 256 * MIB },
+  } as unknown as ScheduleDeps);
+}
+
+t.test(
+  'a snapshot is due when a start would wait for many reads, compute for long, or read all data',
+  async (t) => {
+    const { applier, latest, pager, schedule } = new Rig();
+    applier.reads = 29_999;
+    t.notOk(schedule.isStartSlow);
+    applier.reads++;
+    t.ok(schedule.hasChanged() && schedule.isStartSlow);
+    schedule.begun();
+    t.notOk(schedule.isStartSlow);
+    applier.busyMs = 3000;
+    t.ok(schedule.isStartSlow);
+    pager.isBeyondCache = false;
+    t.notOk(schedule.isStartSlow, 'data that fits would be written again and again');
+
+    const restored = new Rig();
+    delete restored.latest.pages;
+    t.ok(restored.schedule.isStartSlow && latest.pages !== undefined);
+    restored.schedule.begun();
+    t.notOk(restored.schedule.isStartSlow, 'once');
+  },
+);
+
+t.test('the log must grow by twice what the last snapshot wrote again, not by twice the data', async (t) => {
+  const { applier, pager, schedule } = new Rig();
+  pager.slabBytes += 500 * MIB;
+  schedule.begun();
+  schedule.written(500 * MIB);
+  applier.appliedBytes += 256 * MIB;
+  t.ok(schedule.isGrown, 'new data is written once');
+  schedule.begun();
+  schedule.written(500 * MIB);
+  applier.appliedBytes += 1000 * MIB;
+  t.notOk(schedule.isGrown);
+  applier.appliedBytes += 2 * MIB;
+  t.ok(schedule.isGrown);
+});
+
+t.test('files are worth a snapshot if it frees much more than it writes', async (t) => {
+  const { pager, schedule } = new Rig();
+  pager.retainedBytes = 200 * MIB;
+  t.notOk(schedule.freesMuch);
+  pager.retainedBytes = 300 * MIB;
+  t.ok(schedule.freesMuch);
+  pager.unsavedBytes = 100 * MIB;
+  t.notOk(schedule.freesMuch);
+});
+
+t.test('a snapshot pauses while it is ahead of the log, and clients write', async (t) => {
+  const { applier, runtime, schedule } = new Rig();
+  const pauseMs = schedule.pace();
+  applier.appliedBytes += MIB;
+  t.equal(pauseMs(MIB), 0);
+  t.ok(pauseMs(2 * MIB) > 0);
+  runtime.advance(200);
+  t.equal(pauseMs(3 * MIB), 0);
+});
