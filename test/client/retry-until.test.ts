@@ -48,6 +48,7 @@ function jobWith(answers: readonly (CordwoodError | null)[]): Settled {
     fail: send('fail'),
     keep,
     renewalInMs: () => 10_000,
+    renew: () => undefined,
     lose,
   });
   return { job: job as unknown as Job, sent };
