@@ -219,7 +219,9 @@ export class SimProcess {
       throw new CordwoodError('LOG_DAMAGED', `${dataDir}/vote does not verify`);
     if (this.node === null) this.directory = directory;
     const disk = directory.storage.powerOn();
-    const closeFiles = (): void => void (this.#undo.delete(closeFiles) && directory.storage.kill());
+    const closeFiles = (): void => {
+      if (this.#undo.delete(closeFiles)) directory.storage.kill();
+    };
     this.#undo.add(closeFiles);
     const openLog = (path: string, events: LogEvents): DirectLogStore =>
       new DirectLogStore({

@@ -47,7 +47,7 @@ export function ruleOf({
   if (known === undefined) throw badArgument(new TypeError('only a schedule with cron has a time zone'));
   if (typeof tz !== 'string' || plan({ cron: new Cron('@daily'), zone: tz }, 0) === UNPLANNED)
     throw badArgument(
-      new RangeError(`${JSON.stringify(String(tz).slice(0, 100))} is not a time zone such as Europe/Berlin`),
+      new RangeError(`${JSON.stringify(tz).slice(0, 100)} is not a time zone such as Europe/Berlin`),
     );
   return [known, tz];
 }
