@@ -163,3 +163,19 @@ t.test('npm run bench works with other operations', async (t) => {
     t.equal(verified > 0, op !== 'lock' && op !== 'job', op);
   }
 });
+
+t.test(
+  'npm run bench:large-state works',
+  { skip: process.platform !== 'linux' && 'it needs Linux' },
+  async (t) => {
+    const program = path.resolve(import.meta.dirname, '../../bench/large-state/main.js');
+    const small = ['--mb=1', '--kinds=collection,small-jobs', '--steps=fill,random,drain', '--secs=0.1'];
+    const args = [program, ...small, '--cgroup=off', '--against=', `--data=${testDir(t)}`];
+    const { code, stdout, stderr } = await run(process.execPath, args);
+    t.strictSame([stderr, code], ['', stdout.includes('MISSED') ? 1 : 0]);
+    t.match(
+      stdout,
+      /collection[^]*random gets a second +[\d,.]+ {2}at least 10,000[^]*small-jobs[^]*resident memory/,
+    );
+  },
+);
