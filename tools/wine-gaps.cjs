@@ -1,6 +1,6 @@
 // Loaded into every process of `npm run test:wine`: works around what Windows has and Wine 8 lacks.
-const { ChildProcess } = require('node:child_process');
-const { Socket } = require('node:net');
+const { ChildProcess } = process.getBuiltinModule('node:child_process');
+const { Socket } = process.getBuiltinModule('node:net');
 
 // Wine cannot set the keep-alive time of a socket that is still connecting, as `fetch` does, and fails the connection.
 const { setKeepAlive } = Socket.prototype;

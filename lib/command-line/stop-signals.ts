@@ -1,6 +1,7 @@
 import { closeSync, openSync, readFileSync } from 'node:fs';
 import { constants } from 'node:os';
 import path from 'node:path';
+import { clearInterval, setImmediate, setInterval, setTimeout } from 'node:timers';
 
 export interface StopSignalEvents {
   /** Called for the first request to stop. */

@@ -1,3 +1,4 @@
+import { setTimeout } from 'node:timers';
 import type { Client } from '../client/client.ts';
 import type { ClientOptions } from '../client/options.ts';
 import { CordwoodError } from '../../protocol/errors.ts';

@@ -1,4 +1,5 @@
 import type { ChildProcess } from 'node:child_process';
+import { clearTimeout, setTimeout } from 'node:timers';
 import type { Command } from 'commander';
 import type { Client } from '../../client/client.ts';
 import type { HeldLock } from './client/held-lock.ts';

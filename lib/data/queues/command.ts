@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer';
+import { clearInterval, setInterval } from 'node:timers';
 import type { Command } from 'commander';
 import type { Job } from './client/job.ts';
 import { JobQueue } from './client/job-queue.ts';
