@@ -75,7 +75,7 @@ export class MemoryGauge {
   /** What the process holds that is not the node's data. */
   #foreign: HeldMemory;
   #limit = { bytes: 0, readMs: -Infinity };
-  #collected = { ms: -Infinity, version: '', index: 0, fill: 0 };
+  #collected = { ms: -Infinity, version: '', fill: 0 };
   /** Until when the time that collections have taken keeps others from being made. */
   #collectionsPaidMs = 0;
   /** The moment of which a snapshot is to show how large the state was; null if none is awaited. */
@@ -157,13 +157,16 @@ export class MemoryGauge {
   /** Collects the garbage, and measures. */
   collect(nowMs: number): Reading {
     const { options, snapshots, state } = this.#deps;
+    const before = process.cpuUsage();
     this.#memory.collect();
-    const tookMs = options.runtime.now() - nowMs;
+    const { system, user } = process.cpuUsage(before);
+    // On a busy host a collection may wait seconds for the CPU. Charged with those, an emptied node stays full for minutes.
+    const tookMs = Math.min(options.runtime.now() - nowMs, (user + system) / 1000);
     this.#collectionsPaidMs = Math.max(this.#collectionsPaidMs, nowMs) + COLLECTION_SHARE * tookMs;
     const reading = this.measure();
     const { fill, held, neededBytes } = reading;
     state.pager.budgetBytes = cacheBytesOf(this.#memory, this.#limit.bytes, neededBytes);
-    this.#collected = { ms: nowMs, version: this.#version, index: state.appliedIndex, fill };
+    this.#collected = { ms: nowMs, version: this.#version, fill };
     const isUnknown = state.heapBytes + state.unpagedBytes === Infinity || this.#serviceBytes > 0;
     if (isUnknown && this.#probe === null && fill >= Math.max(LOW_FILL, 1.1 * this.#probedFill)) {
       this.#probedFill = fill;
@@ -189,15 +192,14 @@ export class MemoryGauge {
     nowMs: number,
   ): boolean {
     if (this.#memory.imposedFill !== undefined) return false;
-    const { state } = this.#deps;
-    const { pager } = state;
+    const { pager } = this.#deps.state;
     const isCacheTooLarge =
       pager.budgetBytes > MIN_CACHE_BYTES &&
       Math.min(pager.memoryBytes, pager.budgetBytes) >= roomForCache(this.#limit.bytes, neededBytes);
-    // Filling the memory may have used up the burst. The command that empties it has one of its own.
-    if (fill >= fullFrom && isFull && state.appliedIndex !== this.#collected.index)
-      return this.mayCollect(nowMs + BURST_MS);
-    if (fill >= fullFrom) return (!isFull || this.isChanged(nowMs)) && this.mayCollect(nowMs);
+    // Filling the memory may have used up the burst. Emptying it has one of its own, also after its last command:
+    // many small ones use that up, too, and a snapshot may hold on to what they have removed.
+    if (fill >= fullFrom)
+      return isFull ? this.isChanged(nowMs) && this.mayCollect(nowMs + BURST_MS) : this.mayCollect(nowMs);
     if (isCacheTooLarge) return this.mayCollect(nowMs);
     const mayDiffer = Math.abs(fill - this.#collected.fill) > 0.02 || nowMs - this.#collected.ms >= STALE_MS;
     return fill >= LOW_FILL && mayDiffer && nowMs >= this.#collectionsPaidMs;
