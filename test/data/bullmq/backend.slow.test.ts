@@ -224,7 +224,7 @@ t.test('a bulk may be larger than a request, and a job or a result may not', asy
   );
   t.equal((await queue.getJob('12'))!.data, many[11]!.data);
 
-  await t.rejects(queue.add('job', 'x'.repeat(13 << 20)), {
+  await t.rejects(queue.add('job', 'x'.repeat(5 << 20)), {
     code: 'TOO_LARGE',
     outcome: 'not_applied',
     message: /its name, data and options/,

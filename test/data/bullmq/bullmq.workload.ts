@@ -140,9 +140,9 @@ const flows: Workload = {
   },
 };
 
-/** Jobs whose data is larger than a request, and so comes in pieces. */
+/** Jobs whose results are larger than a request, and so come in pieces. */
 const large: Workload = {
-  name: 'BullMQ: jobs that are larger than a request',
+  name: 'BullMQ: results that are larger than a request',
   isNew: true,
   steps: 1,
   create() {
@@ -154,9 +154,9 @@ const large: Workload = {
         connection: { addresses: program.addresses },
         removeOnComplete: { count: 0 },
       } as never;
-      const processor = async ({ data }: Job<string>): Promise<void> => {
-        assert(data.endsWith(padding), 'the data is whole');
-        ledger.receive(program, data.slice(0, -padding.length), program.costs.endsLeases);
+      const processor = async ({ data }: Job<string>): Promise<string> => {
+        ledger.receive(program, data, program.costs.endsLeases);
+        return padding;
       };
       const worker = opened(program, new Worker<string>('q', processor, options, backend));
       return opened(program, new Queue<string>(worker.name, options, backend));
@@ -166,8 +166,7 @@ const large: Workload = {
       async main(program) {
         const queue = open(program);
         await program.repeat(async () => {
-          // Until an upgrade is over, such a job is refused.
-          await ledger.send(program, (item) => queue.add('job', item + padding), 'TOO_LARGE');
+          await ledger.send(program, (item) => queue.add('job', item));
           for (let pauses = 0; pauses < 50 && !program.stopping.aborted; pauses++) await program.pause();
         });
       },

@@ -165,8 +165,9 @@ const ODD_INPUT: Record<string, (program: Program) => Promise<unknown>> = {
   async 'data, progress and a result that are larger than a request'(program) {
     const large = 'ü'.repeat(2_200_000);
     const { queue } = program;
-    const added = await Promise.all([queue.add('large', large), queue.add('small', 'x')]);
+    const added = await Promise.all([queue.add('large', 'ü'), queue.add('small', 'x')]);
     const jobs = await program.work(2, async (job) => {
+      if (job.name === 'large') await job.updateData(large);
       await job.updateProgress(job.data as string);
       return [job.data as string];
     });

@@ -111,6 +111,7 @@ function leaderWithLease(commitIndex: number, readMs: number) {
     runtime,
     state: {
       appliedIndex: 5,
+      pager: { reads: 0 },
       query: (_bytes: Uint8Array, _start: number, _end: number, out: ByteWriter) => {
         runtime.advance(readMs);
         out.u32(0);

@@ -6,7 +6,8 @@ import { CALL_PIECE_BYTES, MAX_CALL_BYTES, STAGED_NAMES } from '../state/calls.t
 
 /** Leaves room for the header of a frame, and for the names of a namespace and a queue. */
 const MAX_WHOLE_BYTES = Limits.maxFrameBytes - 1024;
-const STAGED: ReadonlySet<string> = new Set(STAGED_NAMES);
+/** Programs rely on `queue.add` refusing a job that exceeds a request. That costs no work, unlike a refused result. */
+const STAGED: ReadonlySet<string> = new Set(STAGED_NAMES.filter((name) => name !== 'add'));
 const UPDATES: ReadonlySet<string> = new Set(['complete', 'setData', 'setProgress']);
 
 /** Returns the encoded call if it has to be sent in pieces; otherwise null. `size` is about its number of characters. */
