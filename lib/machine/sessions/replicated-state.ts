@@ -1,6 +1,6 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeErrorResponse, frameRequestId } from '../../../protocol/client/client-codec.ts';
-import { FRAME_HEADER_BYTES, Kind, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { FRAME_HEADER_BYTES, Status, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import { messageOf } from '../../../protocol/errors.ts';
 import { writeNil } from '../../bytes/msgpack-in-place.ts';
 import type { Checkpoint } from '../../bytes/paging/checkpoint.ts';
@@ -20,6 +20,8 @@ import {
   type Stock,
   unpagedBytesOf,
 } from '../state-machine.ts';
+import { Lookahead } from './lookahead.ts';
+import { PlainBytes } from './plain-bytes.ts';
 import {
   answerQuery,
   answerRest,
@@ -552,68 +554,5 @@ class Asked implements ChangeMeta {
   get timeMs(): number {
     const { clock, timeMs } = this.#state;
     return clock === null ? timeMs : Math.max(clock.read(), timeMs);
-  }
-}
-
-/**
- * How many commands are announced at a time: few enough that the data which a machine fetches for them is still in the
- * processor's caches when they are applied.
- */
-const GROUP = 32;
-
-/**
- * Announces the next commands of a batch to a machine, a group at a time. It does not validate the batch: that happens
- * frame by frame when the batch is applied.
- */
-export class Lookahead {
-  readonly #machine: StateMachine;
-  readonly #starts = new Int32Array(GROUP);
-
-  constructor(machine: StateMachine) {
-    this.#machine = machine;
-  }
-
-  /**
-   * Announces the frames that begin at `bytes[at, end)`; `view` covers the same bytes. Returns where the announced
-   * frames end, or `end` if the machine has no use for more.
-   */
-  look(bytes: Uint8Array, view: DataView, at: number, end: number): number {
-    const machine = this.#machine;
-    if (machine.lookAhead === undefined) return end;
-    const starts = this.#starts;
-    let count = 0;
-    while (count < GROUP && end - at >= WRITE_HEADER_BYTES) {
-      if (bytes[at + 4] === Kind.command) starts[count++] = at + WRITE_HEADER_BYTES;
-      at += 4 + view.getUint32(at, true);
-    }
-    try {
-      return count > 0 && machine.lookAhead(bytes, starts, count) ? at : end;
-    } catch {
-      // `lookAhead` is only an optimisation: the commands are applied in any case.
-      return end;
-    }
-  }
-}
-
-/**
- * Gives a machine its bytes as a plain `Uint8Array`, as declared. A Buffer is a `Uint8Array` too, but its `slice` does
- * not copy: a machine that kept a slice would see its state change whenever the memory is reused.
- */
-export class PlainBytes {
-  #bytes: Uint8Array | null = null;
-  #plain: Uint8Array = new Uint8Array(0);
-
-  /**
-   * Returns an array over the same memory with the same offsets. Creates a new one only if the buffer is not the last
-   * one.
-   */
-  of(bytes: Uint8Array): Uint8Array {
-    if (bytes !== this.#bytes) {
-      this.#bytes = bytes;
-      this.#plain = Buffer.isBuffer(bytes)
-        ? new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-        : bytes;
-    }
-    return this.#plain;
   }
 }

@@ -2,7 +2,7 @@
 import t from 'tap';
 import {
   type FlowPiece,
-  type JobTaker,
+  type JobConsumer,
   List,
   PAGE_ENTRIES,
   Refusal,
@@ -12,7 +12,7 @@ import { MAX_EVENT_SIZE } from '../../../lib/data/bullmq/state/store.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
 import { DrivenPart, newJob, QUEUE } from './support/driven-part.ts';
 
-const TAKER: JobTaker = ['token', 30_000, null, null, null];
+const TAKER: JobConsumer = ['token', 30_000, null, null, null];
 const REMOVE = [0, null, 0] as const;
 const childOf = (parent: string, id: string | null = null): ReturnType<typeof newJob> =>
   newJob(id, { parent: { id: parent, queueKey: QUEUE } });

@@ -11,7 +11,7 @@ import {
   type NewJob,
   type Placement,
   type StoredJob,
-  type JobTaker,
+  type JobConsumer,
 } from '../../../lib/data/bullmq/state/calls.ts';
 import { simulate } from '../../../lib/testing/index.ts';
 
@@ -85,8 +85,8 @@ class Story {
   /** Takes a job, and completes it, retries it or vanishes. */
   async work(client: Client, queue: string, end: 'complete' | 'retry' | 'vanish'): Promise<void> {
     const token = `t${this.nowMs}`;
-    const taker: JobTaker = [token, end === 'vanish' ? LOCK_MS : 10 * LOCK_MS, null, null, null];
-    const taken = await send(client, 'take', queue, this.nowMs, taker);
+    const consumer: JobConsumer = [token, end === 'vanish' ? LOCK_MS : 10 * LOCK_MS, null, null, null];
+    const taken = await send(client, 'take', queue, this.nowMs, consumer);
     if ('jobs' in taken || taken.length === 2) return;
     const [id] = taken;
     const key = `${queue}:${id}`;

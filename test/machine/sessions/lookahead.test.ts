@@ -1,6 +1,7 @@
 import { encode } from '@msgpack/msgpack';
 import t from 'tap';
-import { Lookahead, ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
+import { Lookahead } from '../../../lib/machine/sessions/lookahead.ts';
+import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import { viewOf } from '../../../protocol/byte-writer.ts';

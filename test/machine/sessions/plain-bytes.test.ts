@@ -1,5 +1,6 @@
 import t from 'tap';
-import { PlainBytes, ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
+import { PlainBytes } from '../../../lib/machine/sessions/plain-bytes.ts';
+import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
 import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';

@@ -3,6 +3,7 @@ import { Client } from '../../../lib/client/index.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
 import { RaftNode } from '../../../lib/built-in/node.ts';
 import { type GivenLimits, startServer, type Server } from '../../../lib/server/index.ts';
+import { testDir } from '../../support/test-dir.ts';
 
 type Loose = Record<string, unknown>;
 
@@ -122,4 +123,10 @@ t.test('an undefined option has its default', async (t) => {
   const server = await serve({ limits, logger: undefined });
   t.teardown(() => server.close());
   t.ok(server.port > 0);
+});
+
+t.test('a node with a numeric id and no machine has the built-in one', async (t) => {
+  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t) });
+  await using client = Client.local(node);
+  t.equal(await client.counter('visits').add(), 1);
 });

@@ -11,7 +11,7 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { pause, systemRuntime } from '../../../util/runtime.ts';
 import type { Commands } from '../state/bull-part.ts';
-import type { JobTaker, NoJob, StoredJob } from '../state/calls.ts';
+import type { JobConsumer, NoJob, StoredJob } from '../state/calls.ts';
 import { type BullConnection, connectionClosed, type InputsOf, isClosed } from './bull-connection.ts';
 import { FreeSlots } from './free-slots.ts';
 import { LostLocks } from './lost-locks.ts';
@@ -111,7 +111,7 @@ export class WorkerCalls extends QueueReads {
   async #take(token: string, name: string | undefined): Promise<StoredJob | NoJob> {
     const tokens = this.#slots.tokensAfter(token);
     const further = tokens.length > 0 ? ([tokens] as const) : ([] as const);
-    const taken = await this.#work('take', () => [Date.now(), this.#taker(token, name), ...further]);
+    const taken = await this.#work('take', () => [Date.now(), this.#consumer(token, name), ...further]);
     if (!('jobs' in taken)) return taken;
     this.#slots.keep(taken.jobs.slice(1).map((job, at) => [job, tokens[at]!]));
     return taken.jobs[0]!;
@@ -141,7 +141,7 @@ export class WorkerCalls extends QueueReads {
         json,
         retention,
         this.#metricPoints,
-        this.#nextTaker(token, fetchNext),
+        this.#nextConsumer(token, fetchNext),
       ]);
     let next;
     try {
@@ -175,7 +175,7 @@ export class WorkerCalls extends QueueReads {
       toAnyNumber(job.opts.attempts ?? 0),
       toRetention(keep ?? this.options.removeOnFail),
       this.#metricPoints,
-      this.#nextTaker(token, fetchNext),
+      this.#nextConsumer(token, fetchNext),
     ]);
     return { result: toNext(this.#ended(next, 'moveToFinished', job.id, token)), finishedOn };
   }
@@ -194,7 +194,7 @@ export class WorkerCalls extends QueueReads {
       toNumber(timestamp, 'timestamp'),
       toNumber(delay, 'delay'),
       skipAttempt ? null : toFailure(fieldsToUpdate, errorBytes),
-      this.#nextTaker(token, fetchNext),
+      this.#nextConsumer(token, fetchNext),
     ]);
     return toNext(this.#ended(next, 'moveToDelayed', jobId, token));
   }
@@ -312,7 +312,7 @@ export class WorkerCalls extends QueueReads {
     return toNumber(this.options.lockDuration ?? DEFAULT_MS, 'lockDuration');
   }
 
-  #taker(token: string, name: string | undefined): JobTaker {
+  #consumer(token: string, name: string | undefined): JobConsumer {
     const { max = null, duration = null } = this.options.limiter ?? {};
     return [
       toText(token),
@@ -323,8 +323,8 @@ export class WorkerCalls extends QueueReads {
     ];
   }
 
-  #nextTaker(token: string, fetchNext: boolean): JobTaker | null {
-    return fetchNext && this.closing === undefined ? this.#taker(token, this.options.name) : null;
+  #nextConsumer(token: string, fetchNext: boolean): JobConsumer | null {
+    return fetchNext && this.closing === undefined ? this.#consumer(token, this.options.name) : null;
   }
 
   /**

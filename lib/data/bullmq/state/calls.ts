@@ -145,7 +145,7 @@ export type StoredJob = readonly [
 ];
 
 /** Who takes a job. The token `'0'` means that it gets no lock. */
-export type JobTaker = readonly [
+export type JobConsumer = readonly [
   token: string,
   lockMs: number,
   name: string | null,

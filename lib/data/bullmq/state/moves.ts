@@ -1,4 +1,4 @@
-import { List, type NewJob, type NoJob, type StoredJob, type JobTaker } from './calls.ts';
+import { List, type NewJob, type NoJob, type StoredJob, type JobConsumer } from './calls.ts';
 import { type JobRecord, type QueueRecord, sortable, text, whole } from './records.ts';
 import { Lease, type Store, sweepPrefix } from './store.ts';
 
@@ -84,9 +84,9 @@ export function take(
   store: Store,
   queue: QueueRecord,
   atMs: number,
-  taker: JobTaker,
+  consumer: JobConsumer,
 ): StoredJob | NoJob | null {
-  const [token, lockMs, name, limitMax, limitMs] = taker;
+  const [token, lockMs, name, limitMax, limitMs] = consumer;
   queue.takes++;
   promoteDue(store, queue, atMs);
   // The queue's own limit wins over the worker's.

@@ -9,7 +9,7 @@ import {
   type Retention,
   Standing,
   type StoredJob,
-  type JobTaker,
+  type JobConsumer,
 } from './calls.ts';
 import { endClaim } from './deduplication.ts';
 import { listPrefix } from './encoding.ts';
@@ -20,7 +20,7 @@ import { schedulerOf } from './scheduling.ts';
 import { firstOf, type Store } from './store.ts';
 
 /*
- * Commands of workers. Every export is a command. `atMs` is the time on the worker's clock. With a `taker`, a command that
+ * Commands of workers. Every export is a command. `atMs` is the time on the worker's clock. With a `consumer`, a command that
  * ends a job also takes the next one, so that a job costs one command.
  */
 
@@ -35,14 +35,14 @@ export function take(
   store: Store,
   queue: QueueRecord,
   atMs: number,
-  taker: JobTaker,
+  consumer: JobConsumer,
   further?: readonly string[],
 ): StoredJob | NoJob | { readonly jobs: readonly StoredJob[] } {
-  const taken = moves.take(store, queue, whole(atMs), taker) ?? [0, 0];
+  const taken = moves.take(store, queue, whole(atMs), consumer) ?? [0, 0];
   if (taken.length !== 2)
     return further === undefined || store.rules < 2
       ? taken
-      : { jobs: takeFurther(store, queue, whole(atMs), taker, taken, further) };
+      : { jobs: takeFurther(store, queue, whole(atMs), consumer, taken, further) };
   // Delayed jobs begin to wait when they are due, also while none can start. Some worker has to come back for that.
   const isStopped = store.rules >= 2 && taken[0] === 0 && (queue.isPaused || queue.isMaxed);
   const none: NoJob = isStopped ? [0, store.firstMs(queue, List.delayed) ?? 0] : taken;
@@ -54,7 +54,7 @@ function takeFurther(
   store: Store,
   queue: QueueRecord,
   atMs: number,
-  [, lockMs, name, limitMax]: JobTaker,
+  [, lockMs, name, limitMax]: JobConsumer,
   first: StoredJob,
   tokens: readonly string[],
 ): StoredJob[] {
@@ -90,7 +90,7 @@ export function complete(
   result: string,
   retention: Retention | null,
   points: number,
-  taker: JobTaker | null,
+  consumer: JobConsumer | null,
 ): StoredJob | NoJob | 0 | Refusal {
   const found = store.job(queue, id);
   if (found !== undefined && hasChild(store, found, Standing.unprocessed)) return Refusal.pendingChildren;
@@ -103,7 +103,7 @@ export function complete(
   reportCompletion(store, job, result, endMs);
   end(store, job, List.completed, endMs, retention, points);
   queue.emit(['completed', job.id, 'returnvalue', result, 'prev', 'active']);
-  return takeNext(store, queue, endMs, taker);
+  return takeNext(store, queue, endMs, consumer);
 }
 
 /** Fails a job permanently. `attempts` is the number that its options allow. */
@@ -117,7 +117,7 @@ export function fail(
   attempts: number,
   retention: Retention | null,
   points: number,
-  taker: JobTaker | null,
+  consumer: JobConsumer | null,
 ): StoredJob | NoJob | 0 | Refusal {
   const job = heldJob(store, store.job(queue, id), token);
   if (!(job instanceof JobRecord)) return job;
@@ -131,7 +131,7 @@ export function fail(
   queue.emit(['failed', job.id, 'failedReason', reason, 'prev', 'active']);
   if (job.attemptsMade >= attempts)
     queue.emit(['retries-exhausted', job.id, 'attemptsMade', job.attemptsMade]);
-  return takeNext(store, queue, endMs, taker);
+  return takeNext(store, queue, endMs, consumer);
 }
 
 /** Returns the job if it is active and `token` may end that. */
@@ -210,9 +210,9 @@ function takeNext(
   store: Store,
   queue: QueueRecord,
   atMs: number,
-  taker: JobTaker | null,
+  consumer: JobConsumer | null,
 ): StoredJob | NoJob | 0 {
-  const next = taker === null ? null : moves.take(store, queue, atMs, taker);
+  const next = consumer === null ? null : moves.take(store, queue, atMs, consumer);
   if (next === null && !queue.hasWaiting && queue.count(List.active) === 0) queue.emit(['drained', null]);
   return next ?? 0;
 }
@@ -226,14 +226,14 @@ export function postpone(
   atMs: number,
   delayMs: number,
   failure: Failure | null,
-  taker: JobTaker | null,
+  consumer: JobConsumer | null,
 ): StoredJob | 0 | Refusal {
   const job = heldJob(store, store.job(queue, id), token);
   if (!(job instanceof JobRecord)) return job;
   noteFailure(job, failure);
   if (failure !== null) endAttempt(job, 'retried');
   moves.delay(store, job, whole(atMs), whole(delayMs));
-  const next = taker === null ? null : moves.take(store, queue, whole(atMs), taker);
+  const next = consumer === null ? null : moves.take(store, queue, whole(atMs), consumer);
   return next === null || next.length === 2 ? 0 : next;
 }
 
