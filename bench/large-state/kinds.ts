@@ -1,6 +1,5 @@
 /** How each data type is filled and emptied. Items are numbered, and each value shows its number. */
 import { type BackendFactory, Queue, Worker } from 'bullmq';
-import { createCordwoodBackend } from '../../lib/data/bullmq/public.ts';
 import type { Client } from '../../lib/index.ts';
 import { items } from './items.ts';
 
@@ -117,10 +116,15 @@ function queueKind(itemBytes: number, batchSize: number): Kind {
   };
 }
 
-const backend = createCordwoodBackend as BackendFactory as never;
+/** Loaded only when it is needed: the other kinds are also measured in a build without BullMQ. */
+const ADAPTER = new URL('../../lib/built-in/bullmq.js', import.meta.url).href;
+async function loadBackend(): Promise<never> {
+  return ((await import(ADAPTER)) as { createCordwoodBackend: BackendFactory })
+    .createCordwoodBackend as never;
+}
 
 async function withQueue<T>(client: Client, use: (queue: Queue) => Promise<T>): Promise<T> {
-  const queue = new Queue('q', { connection: client }, backend);
+  const queue = new Queue('q', { connection: client }, await loadBackend());
   return use(queue).finally(() => queue.close());
 }
 
@@ -145,7 +149,7 @@ const bullmq: Kind = {
       'q',
       async ({ data }) => numberOf(Buffer.from(data)),
       options,
-      backend,
+      await loadBackend(),
     );
     await new Promise<void>((resolve, reject) => {
       worker.on('error', reject).on('failed', (_, error) => reject(error));

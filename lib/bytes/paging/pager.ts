@@ -106,7 +106,7 @@ export class Pager {
   slabBytes = 0;
   /** @internal See `Checkpoint.capture`. */
   capturing: Checkpoint | null = null;
-  /** @internal The files of the snapshot that is being restored, by their slots in that snapshot. */
+  /** The files of the snapshot that is being restored, by their slots in that snapshot. */
   loading: ReadonlyMap<number, PageFile> | null = null;
   /** @internal Collects the slabs that are asked for during `prefetch`. */
   prefetching: Prefetch | null = null;

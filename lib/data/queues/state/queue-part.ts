@@ -142,6 +142,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     return op === QueueOp.take || op === QueueOp.takeMany ? this.#queries.stock(command) : null;
   }
 
+  /** @internal */
   attach({ topics }: MachineContext): void {
     this.#jobs.topics = topics;
   }
