@@ -405,8 +405,7 @@ export async function startNode<Node extends RaftNode>(
   const services = [...defaults.services, ...(own ?? [])];
   if (!isReplica(options)) {
     // `machine: undefined` is refused: it is probably a wrong import, and a directory keeps the machine that it began with.
-    const needsMachine =
-      defaults.machine !== undefined && options instanceof Object && !('machine' in options);
+    const needsMachine = defaults.machine !== undefined && given === Object(given) && !('machine' in given);
     return startMember(
       needsMachine ? { ...(options as NodeOptions), machine: defaults.machine() } : options!,
       services,

@@ -126,7 +126,9 @@ t.test('an undefined option has its default', async (t) => {
 });
 
 t.test('a node with a numeric id and no machine has the built-in one', async (t) => {
-  await using node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t) });
+  // Like objects of another realm, such as Jest's, it is no `instanceof Object`.
+  const options = { __proto__: null, id: 1, cluster: ['127.0.0.1:0'], dataDir: testDir(t) };
+  await using node = await RaftNode.start(options);
   await using client = Client.local(node);
   t.equal(await client.counter('visits').add(), 1);
 });
