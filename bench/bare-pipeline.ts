@@ -10,11 +10,11 @@ import { withHugePages } from '../bin/node/huge-pages.ts';
 import type { FromBare, ToBare } from './bare/process.ts';
 import type { BareResult } from './bare/load.ts';
 import { Arguments } from './support/arguments.ts';
-import { DiskCounters } from './support/disk-counters.ts';
-import { Histogram } from './support/histogram.ts';
-import { type Point, type PointSpec, round } from './support/measure.ts';
-import { resetPeak, sumCpuMs, usageOf } from './support/process-usage.ts';
-import { throughputTable } from './support/report.ts';
+import { DiskCounters } from './support/probes/disk-counters.ts';
+import { Histogram } from './support/report/histogram.ts';
+import { type Point, type PointSpec, round } from './support/load/measure.ts';
+import { resetPeak, sumCpuMs, usageOf } from './support/probes/process-usage.ts';
+import { throughputTable } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const PROGRAM = fileURLToPath(new URL('bare/process.js', import.meta.url));

@@ -9,7 +9,7 @@ import { BULL_OP } from '../lib/data/bullmq/state/calls.ts';
 import { QueueOp } from '../lib/data/queues/operations.ts';
 import { ByteWriter } from '../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../protocol/msgpack/msgpack.ts';
-import { median } from './support/medians.ts';
+import { median } from './support/report/medians.ts';
 
 const JOBS = 1000;
 const ROUNDS = 60;

@@ -19,13 +19,13 @@ import { Client, combine, RaftNode } from '../lib/index.ts';
 import { type Absent, present } from './peers/contestant.ts';
 import { NOT_INSTALLED, npmPeer } from './peers/npm-peer.ts';
 import { installed, PeerProcess } from './peers/peer-process.ts';
-import { startPostgres } from './peers/postgres.ts';
+import { startPostgres } from './peers/stores/postgres.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
 import { freePorts } from './support/free-ports.ts';
-import { median } from './support/medians.ts';
-import { sumCpuMs, usageOf } from './support/process-usage.ts';
-import { grouped, hardware } from './support/report.ts';
+import { median } from './support/report/medians.ts';
+import { sumCpuMs, usageOf } from './support/probes/process-usage.ts';
+import { grouped, hardware } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `

@@ -12,13 +12,13 @@ import path from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { Arguments } from './support/arguments.ts';
 import { Cluster, COMMAND } from './support/cluster.ts';
-import { DiskCounters } from './support/disk-counters.ts';
-import { type Operation, OPERATIONS } from './support/load-job.ts';
-import { Loaders } from './support/loaders.ts';
-import { heat, measure, type Point } from './support/measure.ts';
-import { medians } from './support/medians.ts';
-import { Progress } from './support/progress.ts';
-import { hardware, ratioTable, throughputTable } from './support/report.ts';
+import { DiskCounters } from './support/probes/disk-counters.ts';
+import { type Operation, OPERATIONS } from './support/load/load-job.ts';
+import { Loaders } from './support/load/loaders.ts';
+import { heat, measure, type Point } from './support/load/measure.ts';
+import { medians } from './support/report/medians.ts';
+import { Progress } from './support/report/progress.ts';
+import { hardware, ratioTable, throughputTable } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `

@@ -9,11 +9,11 @@ import path from 'node:path';
 import { loadGrpc } from '../lib/dapr/grpc.ts';
 import { present } from './peers/contestant.ts';
 import { PeerProcess } from './peers/peer-process.ts';
-import { startRedisState, type StateSystem } from './peers/redis-state.ts';
+import { startRedisState, type StateSystem } from './peers/stores/redis-state.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { median } from './support/medians.ts';
-import { grouped, hardware } from './support/report.ts';
+import { median } from './support/report/medians.ts';
+import { grouped, hardware } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 import { until } from './support/until.ts';
 

@@ -8,11 +8,11 @@ import path from 'node:path';
 import { Client } from '../lib/client/index.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster, type ClusterNode } from './support/cluster.ts';
-import { usageOf } from './support/process-usage.ts';
-import { Progress } from './support/progress.ts';
-import { grouped, hardware, table } from './support/report.ts';
+import { usageOf } from './support/probes/process-usage.ts';
+import { Progress } from './support/report/progress.ts';
+import { grouped, hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
-import { ValueMaker } from './support/values.ts';
+import { ValueMaker } from './support/load/values.ts';
 
 const USAGE = `
 npm run bench:endurance -- [options]

@@ -16,9 +16,9 @@ import {
   type Subject,
   type Victim,
 } from './support/failover-subject.ts';
-import { Progress } from './support/progress.ts';
-import { grouped, hardware, table } from './support/report.ts';
-import { round } from './support/measure.ts';
+import { Progress } from './support/report/progress.ts';
+import { grouped, hardware, table } from './support/report/report.ts';
+import { round } from './support/load/measure.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `

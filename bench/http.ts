@@ -8,9 +8,9 @@ import path from 'node:path';
 import { newToken } from '../lib/server/access/identities.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster, COMMAND } from './support/cluster.ts';
-import { median } from './support/medians.ts';
-import { sumCpuMs, usageOf } from './support/process-usage.ts';
-import { hardware, table } from './support/report.ts';
+import { median } from './support/report/medians.ts';
+import { sumCpuMs, usageOf } from './support/probes/process-usage.ts';
+import { hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `

@@ -2,13 +2,13 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { DiskCounters } from './support/disk-counters.ts';
-import { round } from './support/measure.ts';
-import { sumCpuMs, usageOf } from './support/process-usage.ts';
-import { Progress } from './support/progress.ts';
-import { hardware, table } from './support/report.ts';
+import { DiskCounters } from './support/probes/disk-counters.ts';
+import { round } from './support/load/measure.ts';
+import { sumCpuMs, usageOf } from './support/probes/process-usage.ts';
+import { Progress } from './support/report/progress.ts';
+import { hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
-import { createStacks, openWatchers } from './support/watchers.ts';
+import { createStacks, openWatchers } from './support/load/watchers.ts';
 
 const USAGE = `
 npm run bench:idle -- [options]

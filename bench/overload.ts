@@ -9,13 +9,13 @@ import { fileURLToPath } from 'node:url';
 import { Client, CordwoodError } from '../lib/client/index.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster, statusOf } from './support/cluster.ts';
-import type { FloodJob, FloodReport } from './support/flood-process.ts';
-import { usageOf } from './support/process-usage.ts';
-import type { Pause } from './support/loop-watch.ts';
-import { Progress } from './support/progress.ts';
-import { grouped, hardware, table } from './support/report.ts';
+import type { FloodJob, FloodReport } from './support/load/flood-process.ts';
+import { usageOf } from './support/probes/process-usage.ts';
+import type { Pause } from './support/probes/loop-watch.ts';
+import { Progress } from './support/report/progress.ts';
+import { grouped, hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
-import type { WorkTimes } from './support/work-watch.ts';
+import type { WorkTimes } from './support/probes/work-watch.ts';
 
 const USAGE = `
 npm run bench:overload -- [options]
@@ -46,7 +46,7 @@ const args = new Arguments(USAGE, {
   data: '',
   json: '',
 });
-const FLOOD = fileURLToPath(new URL('support/flood-process.js', import.meta.url));
+const FLOOD = fileURLToPath(new URL('support/load/flood-process.js', import.meta.url));
 const MAX_SECS = 600;
 const MAX_CONNS = 10_000;
 /** The statuses that are not refusals. */

@@ -5,20 +5,20 @@
  */
 import path from 'node:path';
 import { measureBare } from './bare-pipeline.ts';
-import { startAntietcd } from './peers/antietcd.ts';
+import { startAntietcd } from './peers/stores/antietcd.ts';
 import { type Absent, type Contestant, present } from './peers/contestant.ts';
-import { startEtcd } from './peers/etcd.ts';
-import { startRedis } from './peers/redis.ts';
-import { startZookeeper } from './peers/zookeeper.ts';
+import { startEtcd } from './peers/stores/etcd.ts';
+import { startRedis } from './peers/stores/redis.ts';
+import { startZookeeper } from './peers/stores/zookeeper.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { DiskCounters } from './support/disk-counters.ts';
-import type { Operation } from './support/load-job.ts';
-import { Loaders } from './support/loaders.ts';
-import { heat, measure, type Point, type PointSpec } from './support/measure.ts';
-import { medians } from './support/medians.ts';
-import { Progress } from './support/progress.ts';
-import { hardware, ratioTable, throughputTable } from './support/report.ts';
+import { DiskCounters } from './support/probes/disk-counters.ts';
+import type { Operation } from './support/load/load-job.ts';
+import { Loaders } from './support/load/loaders.ts';
+import { heat, measure, type Point, type PointSpec } from './support/load/measure.ts';
+import { medians } from './support/report/medians.ts';
+import { Progress } from './support/report/progress.ts';
+import { hardware, ratioTable, throughputTable } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `

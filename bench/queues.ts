@@ -5,12 +5,12 @@
 import path from 'node:path';
 import { Client } from '../lib/client/index.ts';
 import { type Absent, present } from './peers/contestant.ts';
-import { startBullMq } from './peers/bullmq.ts';
-import type { JobSystem } from './peers/job-system.ts';
+import { startBullMq } from './peers/queues/bullmq.ts';
+import type { JobSystem } from './peers/queues/job-system.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { median } from './support/medians.ts';
-import { grouped, hardware } from './support/report.ts';
+import { median } from './support/report/medians.ts';
+import { grouped, hardware } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `

@@ -6,12 +6,12 @@ import { readdirSync, statSync } from 'node:fs';
 import path from 'node:path';
 import { present } from './peers/contestant.ts';
 import { Arguments } from './support/arguments.ts';
-import { median } from './support/medians.ts';
-import { round } from './support/measure.ts';
-import { usageOf } from './support/process-usage.ts';
-import { Progress } from './support/progress.ts';
+import { median } from './support/report/medians.ts';
+import { round } from './support/load/measure.ts';
+import { usageOf } from './support/probes/process-usage.ts';
+import { Progress } from './support/report/progress.ts';
 import { etcdRecovery, ourRecovery, type RecoverySubject } from './support/recovery-subject.ts';
-import { grouped, hardware, table } from './support/report.ts';
+import { grouped, hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `

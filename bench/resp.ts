@@ -5,12 +5,12 @@ import { Client } from '../lib/client/index.ts';
 import { installed, PeerProcess } from './peers/peer-process.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { DiskCounters } from './support/disk-counters.ts';
+import { DiskCounters } from './support/probes/disk-counters.ts';
 import { freePorts } from './support/free-ports.ts';
-import { Loaders } from './support/loaders.ts';
-import { heat, measure } from './support/measure.ts';
-import { median } from './support/medians.ts';
-import { hardware, table } from './support/report.ts';
+import { Loaders } from './support/load/loaders.ts';
+import { heat, measure } from './support/load/measure.ts';
+import { median } from './support/report/medians.ts';
+import { hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `

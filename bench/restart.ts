@@ -8,12 +8,12 @@ import { withHugePages } from '../bin/node/huge-pages.ts';
 import { Client, RaftNode, StackMachine } from '../lib/index.ts';
 import { Arguments } from './support/arguments.ts';
 import { COMMAND } from './support/cluster.ts';
-import { fill } from './support/fill.ts';
+import { fill } from './support/load/fill.ts';
 import { firstRead } from './support/first-read.ts';
 import { freePorts } from './support/free-ports.ts';
-import { median } from './support/medians.ts';
-import { Progress } from './support/progress.ts';
-import { grouped, hardware } from './support/report.ts';
+import { median } from './support/report/medians.ts';
+import { Progress } from './support/report/progress.ts';
+import { grouped, hardware } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `

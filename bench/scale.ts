@@ -7,14 +7,14 @@ import path from 'node:path';
 import { Client } from '../lib/client/index.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { DiskCounters } from './support/disk-counters.ts';
-import { fill } from './support/fill.ts';
-import { Loaders } from './support/loaders.ts';
-import { heat, measure, type Point } from './support/measure.ts';
-import { medians } from './support/medians.ts';
-import { openSessions } from './support/open-sessions.ts';
-import { Progress } from './support/progress.ts';
-import { grouped, hardware, table } from './support/report.ts';
+import { DiskCounters } from './support/probes/disk-counters.ts';
+import { fill } from './support/load/fill.ts';
+import { Loaders } from './support/load/loaders.ts';
+import { heat, measure, type Point } from './support/load/measure.ts';
+import { medians } from './support/report/medians.ts';
+import { openSessions } from './support/load/open-sessions.ts';
+import { Progress } from './support/report/progress.ts';
+import { grouped, hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `

@@ -7,13 +7,13 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from '../lib/client/index.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { fill } from './support/fill.ts';
-import { Histogram } from './support/histogram.ts';
-import { round } from './support/measure.ts';
-import { Progress } from './support/progress.ts';
-import { grouped, hardware, table } from './support/report.ts';
+import { fill } from './support/load/fill.ts';
+import { Histogram } from './support/report/histogram.ts';
+import { round } from './support/load/measure.ts';
+import { Progress } from './support/report/progress.ts';
+import { grouped, hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
-import { ValueMaker } from './support/values.ts';
+import { ValueMaker } from './support/load/values.ts';
 
 const USAGE = `
 npm run bench:snapshot -- [options]

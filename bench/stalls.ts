@@ -8,10 +8,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Client } from '../lib/client/index.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { HEAVY_PARTS } from './support/heavy-parts.ts';
-import { HEAVY_REQUESTS } from './support/heavy-requests.ts';
-import { Progress } from './support/progress.ts';
-import { hardware, table } from './support/report.ts';
+import { HEAVY_PARTS } from './support/load/heavy-parts.ts';
+import { HEAVY_REQUESTS } from './support/load/heavy-requests.ts';
+import { Progress } from './support/report/progress.ts';
+import { hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
@@ -44,7 +44,7 @@ const requests = [...HEAVY_REQUESTS, ...HEAVY_PARTS].filter(({ name }) => name.i
 const progress = new Progress(requests.length * rounds);
 const directory = scratchDirectory(args.text('data'));
 const file = path.join(directory, 'stalls');
-const probe = `${new URL('support/stall-probe.js', import.meta.url).href}?file=${encodeURIComponent(file)}`;
+const probe = `${new URL('support/probes/stall-probe.js', import.meta.url).href}?file=${encodeURIComponent(file)}`;
 const cluster = await Cluster.start({
   nodes: args.number('nodes', 1),
   directory,

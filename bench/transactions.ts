@@ -7,11 +7,11 @@ import path from 'node:path';
 import { Client } from '../lib/index.ts';
 import { type Absent, present } from './peers/contestant.ts';
 import { NOT_INSTALLED, npmPeer } from './peers/npm-peer.ts';
-import { startPostgres } from './peers/postgres.ts';
+import { startPostgres } from './peers/stores/postgres.ts';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
-import { median } from './support/medians.ts';
-import { grouped, hardware } from './support/report.ts';
+import { median } from './support/report/medians.ts';
+import { grouped, hardware } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `

@@ -2,9 +2,9 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ByteWriter, Client, SnapshotView, StateMachine } from '../../lib/engine.ts';
 import { Status } from '../../protocol/constants.ts';
-import { Histogram } from '../support/histogram.ts';
-import { type LoadJob, type LoadResult, MANY } from '../support/load-job.ts';
-import type { LoadEvents } from '../support/load.ts';
+import { Histogram } from '../support/report/histogram.ts';
+import { type LoadJob, type LoadResult, MANY } from '../support/load/load-job.ts';
+import type { LoadEvents } from '../support/load/load.ts';
 
 const NIL = 0xc0;
 

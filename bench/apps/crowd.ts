@@ -7,9 +7,9 @@ import { setMaxListeners } from 'node:events';
 import { Client } from '../../lib/client/index.ts';
 import { Arguments } from '../support/arguments.ts';
 import { Cluster } from '../support/cluster.ts';
-import { median } from '../support/medians.ts';
-import { sumCpuMs, usageOf } from '../support/process-usage.ts';
-import { grouped, hardware, table } from '../support/report.ts';
+import { median } from '../support/report/medians.ts';
+import { sumCpuMs, usageOf } from '../support/probes/process-usage.ts';
+import { grouped, hardware, table } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 
 interface Crowd {

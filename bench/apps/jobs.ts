@@ -4,23 +4,21 @@
  */
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import { pathToFileURL } from 'node:url';
 import { Client } from '../../lib/client/index.ts';
-import { Meter, present } from '../peers/contestant.ts';
-import type { JobBroker } from '../peers/job-system.ts';
-import { startRabbitMq } from '../peers/rabbitmq.ts';
+import { LoadTimer, Meter, present } from '../peers/contestant.ts';
+import type { JobBroker } from '../peers/queues/job-system.ts';
+import { startRabbitMq } from '../peers/queues/rabbitmq.ts';
 import { Arguments } from '../support/arguments.ts';
-import { throughputChart } from '../support/chart.ts';
+import { throughputChart } from '../support/report/chart.ts';
 import { Cluster } from '../support/cluster.ts';
-import { DiskCounters } from '../support/disk-counters.ts';
-import { Histogram } from '../support/histogram.ts';
-import type { Point } from '../support/measure.ts';
-import { medians } from '../support/medians.ts';
-import { hardware, ratioTable, throughputTable } from '../support/report.ts';
+import { DiskCounters } from '../support/probes/disk-counters.ts';
+import type { Point } from '../support/load/measure.ts';
+import { medians } from '../support/report/medians.ts';
+import { hardware, ratioTable, throughputTable } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 import { until } from '../support/until.ts';
-import { NumberSet } from '../support/values.ts';
+import { NumberSet } from '../support/load/values.ts';
 import { paced } from './paced.ts';
 
 const USAGE = `
@@ -146,11 +144,11 @@ async function startCordwood(name: string, checkout: string | null): Promise<Job
 
 async function measure(broker: JobBroker, load: Load, warmS: number, measureS: number): Promise<Point> {
   const { outstanding, ratePerS } = load;
-  const latencies = new Histogram();
+  const timer = new LoadTimer();
   const meter = new Meter(disk, broker.pids);
   const faults = new Set<string>();
   const onError = (error: unknown): void => void faults.add(`a push failed: ${String(error)}`);
-  const jobs = { pushed: 0, isMeasured: false, goOn: ratePerS === 0 };
+  const jobs = { pushed: 0, goOn: ratePerS === 0 };
   const handled = new NumberSet();
   const push = (nowMs: number): void => {
     const value = Buffer.allocUnsafe(valueBytes).fill(0x78);
@@ -160,21 +158,15 @@ async function measure(broker: JobBroker, load: Load, warmS: number, measureS: n
   };
   const stop = await broker.work(outstanding, (value) => {
     const nowMs = performance.now();
-    if (jobs.isMeasured) latencies.record(nowMs - value.readDoubleLE(0));
+    timer.record(nowMs - value.readDoubleLE(0));
     if (!handled.add(value.readUInt32LE(8))) faults.add('a job was delivered twice');
     if (jobs.goOn) push(nowMs);
   });
   // The time of the push itself: the timer's millisecond would be as long as what is measured.
   const pushing = paced(ratePerS, warmS + measureS, () => push(performance.now()));
   if (jobs.goOn) for (let i = 0; i < outstanding; i++) push(performance.now());
-  await delay(warmS * 1000);
-  meter.begin();
-  const [cpu, beganMs] = [process.cpuUsage(), performance.now()];
-  jobs.isMeasured = true;
-  await delay(measureS * 1000);
-  jobs.isMeasured = jobs.goOn = false;
-  const [{ user, system }, elapsedMs] = [process.cpuUsage(cpu), performance.now() - beganMs];
-  meter.end();
+  const figures = await timer.measure(meter, warmS, measureS);
+  jobs.goOn = false;
   await pushing;
   await until(
     () => handled.size === jobs.pushed || undefined,
@@ -183,14 +175,6 @@ async function measure(broker: JobBroker, load: Load, warmS: number, measureS: n
   );
   await stop();
   const spec = { operation: 'job', ...load, connections, valueBytes, warmS, measureS } as const;
-  const point = meter.point(broker.name, spec, {
-    operations: latencies.count,
-    elapsedMs,
-    cpuMs: (user + system) / 1000,
-    p50Ms: latencies.percentile(0.5),
-    p99Ms: latencies.percentile(0.99),
-    p999Ms: latencies.percentile(0.999),
-    maxMs: latencies.maxMs,
-  });
+  const point = meter.point(broker.name, spec, figures);
   return { ...point, ...(ratePerS > 0 && { rate: ratePerS }), verified: handled.size, faults: [...faults] };
 }

@@ -3,9 +3,9 @@ import { readdirSync } from 'node:fs';
 import { Client } from '../../lib/index.ts';
 import { Arguments } from '../support/arguments.ts';
 import { Cluster } from '../support/cluster.ts';
-import { median } from '../support/medians.ts';
-import { sumCpuMs, usageOf } from '../support/process-usage.ts';
-import { hardware } from '../support/report.ts';
+import { median } from '../support/report/medians.ts';
+import { sumCpuMs, usageOf } from '../support/probes/process-usage.ts';
+import { hardware } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 
 const USAGE = `

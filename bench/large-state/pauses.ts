@@ -8,10 +8,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Client, collection, defineMachine, RaftNode } from '../../lib/index.ts';
 import { Arguments } from '../support/arguments.ts';
 import { freePorts } from '../support/free-ports.ts';
-import { round } from '../support/measure.ts';
-import { watchPauses } from '../support/pause-watch.ts';
-import { Progress } from '../support/progress.ts';
-import { hardware, table } from '../support/report.ts';
+import { round } from '../support/load/measure.ts';
+import { watchPauses } from '../support/probes/pause-watch.ts';
+import { Progress } from '../support/report/progress.ts';
+import { hardware, table } from '../support/report/report.ts';
 import { runAsNode } from '../support/run-as-node.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 

@@ -2,7 +2,7 @@
 import { rmSync } from 'node:fs';
 import { statusOf } from '../support/cluster.ts';
 import { freePorts } from '../support/free-ports.ts';
-import { median } from '../support/medians.ts';
+import { median } from '../support/report/medians.ts';
 import { until } from '../support/until.ts';
 import { CONCURRENCY } from './kinds.ts';
 import { LimitedNode, MIB, type NodeLimits, Subject, TIMEOUT_MS } from './subject.ts';

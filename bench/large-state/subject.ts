@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { Client } from '../../lib/index.ts';
 import { ClusterNode, COMMAND } from '../support/cluster.ts';
 import { freePorts } from '../support/free-ports.ts';
-import { usageOf } from '../support/process-usage.ts';
+import { usageOf } from '../support/probes/process-usage.ts';
 import { Cgroup } from './cgroup.ts';
 import type { Kind } from './kinds.ts';
 

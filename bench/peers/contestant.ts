@@ -1,6 +1,8 @@
-import type { DiskCounters } from '../support/disk-counters.ts';
-import { type Point, type PointSpec, round } from '../support/measure.ts';
-import { resetPeak, sumCpuMs, usageOf } from '../support/process-usage.ts';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { DiskCounters } from '../support/probes/disk-counters.ts';
+import { type Point, type PointSpec, round } from '../support/load/measure.ts';
+import { resetPeak, sumCpuMs, usageOf } from '../support/probes/process-usage.ts';
+import { Histogram } from '../support/report/histogram.ts';
 
 /** A system in a comparison. It is started once and measured many times, in turn with the others. */
 export interface Contestant {
@@ -33,6 +35,38 @@ export interface LoadFigures {
   readonly p99Ms: number;
   readonly p999Ms: number;
   readonly maxMs: number;
+}
+
+/** Times a load that runs in this process. */
+export class LoadTimer {
+  readonly #latencies = new Histogram();
+  #isMeasuring = false;
+
+  /** Counts an operation, if it ends within the measured time. */
+  record(latencyMs: number): void {
+    if (this.#isMeasuring) this.#latencies.record(latencyMs);
+  }
+
+  async measure(meter: Meter, warmS: number, measureS: number): Promise<LoadFigures> {
+    const latencies = this.#latencies;
+    await delay(warmS * 1000);
+    meter.begin();
+    const [cpu, beganMs] = [process.cpuUsage(), performance.now()];
+    this.#isMeasuring = true;
+    await delay(measureS * 1000);
+    this.#isMeasuring = false;
+    const [{ user, system }, elapsedMs] = [process.cpuUsage(cpu), performance.now() - beganMs];
+    meter.end();
+    return {
+      operations: latencies.count,
+      elapsedMs,
+      cpuMs: (user + system) / 1000,
+      p50Ms: latencies.percentile(0.5),
+      p99Ms: latencies.percentile(0.99),
+      p999Ms: latencies.percentile(0.999),
+      maxMs: latencies.maxMs,
+    };
+  }
 }
 
 /** Measures the resources of the servers while a load runs, and creates a point from both. */

@@ -14,7 +14,7 @@ export function canBuildGo(...packages: readonly string[]): boolean {
 
 /** Builds `bench/peers/<name>.go` into `directory` and returns the path of the program. */
 export function buildGo(name: string, directory: string): string {
-  const program = path.join(directory, name);
+  const program = path.join(directory, path.basename(name));
   // The source is in the checkout, not in dist/bench/peers.
   const source = fileURLToPath(new URL(`../../../bench/peers/${name}.go`, import.meta.url));
   execFileSync(installed('go') ?? 'go', ['build', '-o', program, source], {

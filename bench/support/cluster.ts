@@ -7,7 +7,7 @@ import { SUPERVISED } from '../../bin/node/environment.ts';
 import { withHugePages } from '../../bin/node/huge-pages.ts';
 import type { NodeStatus } from '../../lib/node/status/status.ts';
 import { freePorts } from './free-ports.ts';
-import type { Pause } from './loop-watch.ts';
+import type { Pause } from './probes/loop-watch.ts';
 import { nodeCertificates } from './node-certificates.ts';
 import { roomAhead } from './room-ahead.ts';
 import { until } from './until.ts';
@@ -15,7 +15,7 @@ import { until } from './until.ts';
 /** The command whose nodes are measured. It was built together with this file. */
 export const COMMAND: string = fileURLToPath(new URL('../../bin/cordwood.js', import.meta.url));
 const SLOW_DISK = new URL('slow-disk.js', import.meta.url).href;
-const LOOP_WATCH = new URL('loop-watch.js', import.meta.url).href;
+const LOOP_WATCH = new URL('probes/loop-watch.js', import.meta.url).href;
 const START_TIMEOUT_MS = 60_000;
 const STOP_TIMEOUT_MS = 15_000;
 

@@ -2,8 +2,8 @@
 import { Client as EngineClient, RaftNode } from '../../lib/engine.ts';
 import { Client, StackMachine } from '../../lib/index.ts';
 import { CountingMachine, runCounting } from '../apps/counting.ts';
-import { runLoad } from './load.ts';
-import type { LoadJob, LoadResult } from './load-job.ts';
+import { runLoad } from './load/load.ts';
+import type { LoadJob, LoadResult } from './load/load-job.ts';
 
 export type ToEmbedded =
   | {

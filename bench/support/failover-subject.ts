@@ -1,10 +1,10 @@
 import { Client } from '../../lib/client/index.ts';
-import { EtcdCluster, type EtcdMember } from '../peers/etcd-cluster.ts';
+import { EtcdCluster, type EtcdMember } from '../peers/stores/etcd-cluster.ts';
 import type { Absent } from '../peers/contestant.ts';
 import { Cluster, type ClusterNode, statusOf } from './cluster.ts';
-import { SteadyWriter } from './steady-writer.ts';
+import { SteadyWriter } from './load/steady-writer.ts';
 import { until } from './until.ts';
-import { type Verdict, verifyStacks } from './verify.ts';
+import { type Verdict, verifyStacks } from './load/verify.ts';
 
 const STACK = 'failover';
 const WORKER = 1;

@@ -2,10 +2,10 @@ import { mkdirSync } from 'node:fs';
 import path from 'node:path';
 import { Client } from '../../lib/client/index.ts';
 import type { Absent } from '../peers/contestant.ts';
-import { etcdLoadAbsent, fillEtcd } from '../peers/etcd.ts';
-import { EtcdCluster } from '../peers/etcd-cluster.ts';
+import { etcdLoadAbsent, fillEtcd } from '../peers/stores/etcd.ts';
+import { EtcdCluster } from '../peers/stores/etcd-cluster.ts';
 import { Cluster } from './cluster.ts';
-import { fill, fillMap, keyOf } from './fill.ts';
+import { fill, fillMap, keyOf } from './load/fill.ts';
 import { firstRead } from './first-read.ts';
 
 const STACK = 'recovery';
