@@ -9,7 +9,7 @@ import {
   tableOf,
 } from '../../protocol/operations/operation.ts';
 import { CommandReader } from '../bytes/command-reader.ts';
-import { writeText } from '../bytes/msgpack-in-place.ts';
+import { opOf, writeText } from '../bytes/msgpack-in-place.ts';
 import type { MachinePart } from '../machine/combined/combine.ts';
 import { CollectionMachine } from '../machine/defined/collection-machine.ts';
 import { synchronous } from '../machine/defined/defined-machine.ts';
@@ -93,6 +93,11 @@ class TablePart extends CollectionMachine implements MachinePart {
     return this.#run('query', this.#reader.query(bytes, start, end), bytes.subarray(start, end), out, meta);
   }
 
+  override prefetch(bytes: Uint8Array, start: number, end: number): void {
+    const call = callOf(opOf(bytes, start, end), bytes.subarray(start, end));
+    super.prefetch(call.buffer, 0, call.position);
+  }
+
   /** With the table's name in front, because `combine` puts the counts of all parts together. */
   override counts(): Readonly<Record<string, number>> {
     return Object.fromEntries(
@@ -114,15 +119,19 @@ class TablePart extends CollectionMachine implements MachinePart {
 
   #run(method: Method, op: number, request: Uint8Array, out: ByteWriter, meta: ChangeMeta): number {
     if (op < 0) return this.#reader.refuse(out);
-    const call = new ByteWriter(request.length + 8).u8(PAIR);
-    writeText(call, String(op));
-    call.bytes(request);
+    const call = callOf(op, request);
     const status = super[method](call.buffer, 0, call.position, out, meta);
     return status === Status.ok ? this.#last.status : status;
   }
 }
 
 const PAIR = 0x92;
+
+function callOf(op: number, request: Uint8Array): ByteWriter {
+  const call = new ByteWriter(request.length + 8).u8(PAIR);
+  writeText(call, String(op));
+  return call.bytes(request);
+}
 
 /** Returns a function that takes a request as it is on the wire, and returns its answer in that form. */
 function adapt(

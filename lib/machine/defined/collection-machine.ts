@@ -22,6 +22,7 @@ import {
 import { type CollectionAccess, KeyedCollection } from './collection.ts';
 import { CommandError } from './command-error.ts';
 import { DefinedMachine, synchronous } from './defined-machine.ts';
+import { KeyTemplates } from './key-templates.ts';
 import { encodeAnswer, encodeResult } from './machine-answers.ts';
 import type {
   Collections,
@@ -102,6 +103,8 @@ export type CollectionDefinition = CollectionMachineDefinition<
  */
 const FORMAT = 1;
 export const MAX_NAME_BYTES = 1024;
+/** A prefetch decodes each call several times, which for a larger one takes longer than a read. */
+const MAX_PREFETCHED_CALL_BYTES = 8192;
 
 /**
  * A machine whose state is collections. Commands and queries are msgpack: `[name, input]`, or the name alone. If a
@@ -120,13 +123,14 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   /** The names of the collections, in an order that does not depend on the definition's. */
   readonly #names: readonly string[];
   readonly #isPart: boolean;
-  readonly #access: CollectionAccess = { mode: 'none', effects: null, interned: new Map() };
+  readonly #access: CollectionAccess = { mode: 'none', effects: null, interned: new Map(), onKey: null };
   /** The numbers that the effects have for the commands, and for `tick`. */
   readonly #interned = new Map<string, number>();
   #internedTick = 0;
   #store = new KeyedStore();
   #maps!: readonly KeyedMap[];
   #state!: State;
+  #templates!: KeyTemplates;
 
   /** @param op the number of the part, if this is one. Its commands and queries then begin with that number. */
   constructor(definition: CollectionDefinition, op?: number) {
@@ -187,6 +191,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       effects?.name(this.#interned.get(name)!);
       this.assertActive(name);
       const run = this.#commands[name]!;
+      if (this.#templates.isLearning) this.#access.onKey = this.#templates.watch(name, input);
       const result = synchronous('a command', run(this.#state, input, new this.inForce.Facts(meta)));
       if (!writePlain(out, result)) out.bytes(encodeResult(result));
       store.commit();
@@ -203,6 +208,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       return Status.badCommand;
     } finally {
       this.#access.mode = 'none';
+      this.#access.onKey = null;
     }
   }
 
@@ -218,6 +224,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       const [name, input] = this.#callIn(bytes, start, end);
       assertCall(this.#queries, 'query', name);
       const run = this.#queries[name]!;
+      if (this.#templates.isLearning) this.#access.onKey = this.#templates.watch(name, input);
       const answer = synchronous('a query', run(this.#state, input, meta));
       if (!writePlain(out, answer)) out.bytes(encodeAnswer(answer));
       return Status.ok;
@@ -227,7 +234,19 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       return Status.badCommand;
     } finally {
       this.#access.mode = 'none';
+      this.#access.onKey = null;
     }
+  }
+
+  /** @internal */
+  prefetch(bytes: Uint8Array, start: number, end: number): void {
+    if (end - start > MAX_PREFETCHED_CALL_BYTES) return;
+    const [name, input] = this.#callIn(bytes, start, end);
+    if (
+      typeof name === 'string' &&
+      (Object.hasOwn(this.#commands, name) || Object.hasOwn(this.#queries, name))
+    )
+      this.#templates.prefetch(name, input);
   }
 
   get storedBytes(): number {
@@ -331,6 +350,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   /** @param maps one for each of `#names` */
   #use(maps: readonly KeyedMap[]): void {
     this.#maps = maps;
+    this.#templates = new KeyTemplates();
     const collections = this.#names.map((name, i) => [
       name,
       new KeyedCollection(name, maps[i]!, this.#access),

@@ -12,6 +12,7 @@ import { copyWords } from '../../bytes/short-copy.ts';
 import type { Effects } from '../effects.ts';
 import { CommandError } from './command-error.ts';
 import { CommandFacts } from './command-facts.ts';
+import type { Prefetchable } from './key-templates.ts';
 import { readPlain, writePlain } from './plain-values.ts';
 
 /** The entries to visit. All limits are optional, and an entry must satisfy all that are given. */
@@ -96,6 +97,8 @@ export interface CollectionAccess {
   effects: Effects | null;
   /** The numbers that `effects` has for the names of the collections. */
   readonly interned: Map<string, number>;
+  /** Is told of each key that is looked up or changed, see `KeyTemplates`. */
+  onKey: ((collection: Prefetchable, key: string) => void) | null;
 }
 
 /** A larger buffer is released after use. */
@@ -132,7 +135,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
 
   getEncoded(key: string | KeyBytes): ByteWriter | undefined {
     this.#mayRead();
-    if (!this.#map.find(keyBytes, 0, writeKey(key))) return undefined;
+    if (!this.#map.find(keyBytes, 0, this.#useKey(key))) return undefined;
     const out = emptied();
     this.#map.entry.copyValue(out);
     return out;
@@ -148,7 +151,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
 
   has(key: string): boolean {
     this.#mayRead();
-    return this.#map.find(keyBytes, 0, writeKey(key));
+    return this.#map.find(keyBytes, 0, this.#useKey(key));
   }
 
   set(key: string | KeyBytes, item: unknown): this {
@@ -159,7 +162,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
     spare = null;
     if (!writePlain(out, item)) items.write(out, item);
     spare = out;
-    this.#store(writeKey(key), out, 0);
+    this.#store(this.#useKey(key), out, 0);
     return this;
   }
 
@@ -174,7 +177,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
       throw new TypeError('give the changes as an object');
     // Encode the changes first: they may have a getter that uses a collection, and so the same buffers.
     const encoded = encodeProperties(changes);
-    const keyEnd = writeKey(key);
+    const keyEnd = this.#useKey(key);
     if (!this.#map.find(keyBytes, 0, keyEnd)) return false;
     const out = emptied();
     this.#map.entry.copyValue(out);
@@ -186,7 +189,7 @@ export class KeyedCollection implements ByteCollection<unknown> {
 
   delete(key: string | KeyBytes): boolean {
     if (this.#access.mode !== 'write') throw this.#refusal();
-    const keyEnd = writeKey(key);
+    const keyEnd = this.#useKey(key);
     if (!this.#map.delete(keyBytes, 0, keyEnd)) return false;
     this.#access.effects?.write(this.#interned, this.#seed, keyBytes, keyEnd, 0);
     return true;
@@ -246,6 +249,13 @@ export class KeyedCollection implements ByteCollection<unknown> {
 
   [Symbol.iterator](): Generator<[string, unknown], void, undefined> {
     return this.entries();
+  }
+
+  /** Writes a key to `keyBytes` and returns its length. */
+  #useKey(key: string | KeyBytes): number {
+    const { onKey } = this.#access;
+    if (onKey !== null && typeof key === 'string') onKey(this, key);
+    return writeKey(key);
   }
 
   /** Sets the key in `keyBytes` to the value that `out` has from `start` on. */

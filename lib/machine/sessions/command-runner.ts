@@ -242,7 +242,7 @@ export class CommandRunner {
 const KEY_REUSED = { status: Status.keyReused, body: Uint8Array.of(0xc0) };
 
 /** Returns where the key at `start` ends; −1 if it is malformed. */
-function keyEnd(bytes: Uint8Array, start: number, end: number): number {
+export function keyEnd(bytes: Uint8Array, start: number, end: number): number {
   const keyBytes = end - start < 2 ? 0 : readU16(bytes, start);
   const after = start + 2 + keyBytes;
   return keyBytes === 0 || keyBytes > Limits.maxIdempotencyKeyBytes || after > end ? -1 : after;

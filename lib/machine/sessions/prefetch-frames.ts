@@ -2,6 +2,7 @@ import { FRAME_HEADER_BYTES, Kind, WRITE_HEADER_BYTES } from '../../../protocol/
 import type { Pager } from '../../bytes/paging/pager.ts';
 import { PREFETCH_GROUP } from '../../bytes/paging/prefetch.ts';
 import type { StateMachine } from '../state-machine.ts';
+import { keyEnd } from './command-runner.ts';
 
 /**
  * Loads what the next group of commands or queries in `bytes[start, end)` will need; `view` covers the same bytes.
@@ -17,14 +18,22 @@ export function prefetchFrames(
 ): number {
   const bounds: number[] = [];
   while (bounds.length < 2 * PREFETCH_GROUP && end - start > FRAME_HEADER_BYTES) {
-    const kind = bytes[start + 4];
-    const body = start + (kind === Kind.query ? FRAME_HEADER_BYTES : WRITE_HEADER_BYTES);
-    start += 4 + view.getUint32(start, true);
-    if ((kind === Kind.query || kind === Kind.command) && body < start && start <= end)
-      bounds.push(body, start);
+    const frameEnd = start + 4 + view.getUint32(start, true);
+    if (frameEnd > end) return end;
+    const body = bodyOf(bytes, start, frameEnd);
+    if (body >= 0 && body < frameEnd) bounds.push(body, frameEnd);
+    start = frameEnd;
   }
   pager.prefetch(() => {
     for (let i = 0; i < bounds.length; i += 2) machine.prefetch?.(bytes, bounds[i]!, bounds[i + 1]!);
   });
   return start;
+}
+
+/** Returns where the machine's part of a frame begins; −1 if it has none. */
+function bodyOf(bytes: Uint8Array, start: number, end: number): number {
+  const kind = bytes[start + 4];
+  if (kind === Kind.query) return start + FRAME_HEADER_BYTES;
+  if (kind === Kind.keyedCommand) return keyEnd(bytes, start + WRITE_HEADER_BYTES, end);
+  return kind === Kind.command ? start + WRITE_HEADER_BYTES : -1;
 }

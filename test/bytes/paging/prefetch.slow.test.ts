@@ -5,8 +5,10 @@ import { CounterOp } from '../../../lib/data/counters/operations.ts';
 import { MapOp } from '../../../lib/data/maps/operations.ts';
 import { QueueOp } from '../../../lib/data/queues/operations.ts';
 import { TransactionOp } from '../../../lib/data/transactions/operations.ts';
+import { collection, defineMachine } from '../../../lib/index.ts';
 import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
-import { checkPrefetch, dueMsOf, keyOf, scattered, Twins, valueOf } from './twins.ts';
+import { keyed } from '../../machine/support/run-machine.ts';
+import { checkPrefetch, checkWaits, dueMsOf, keyOf, scattered, Twins, valueOf } from './twins.ts';
 
 const put = (n: number): unknown[] => [MapOp.put, 'm', keyOf(n), valueOf(n)];
 const get = (n: number): unknown[] => [MapOp.get, 'm', keyOf(n)];
@@ -22,6 +24,11 @@ const CASES: Record<string, [add: (n: number) => unknown, use: (twins: Twins) =>
     (twins) => twins.apply(scattered.map(put).map(inNamespace)),
   ],
   transactions: [put, (twins) => twins.apply(scattered.map((n) => [TransactionOp.commit, [], [put(n)]]))],
+  'transactions of a map': [
+    put,
+    (twins) => twins.apply(scattered.map((n) => [MapOp.transact, [], [['m', keyOf(n), valueOf(n + 1)]]])),
+  ],
+  'puts with idempotency keys': [put, (twins) => twins.write(scattered.map((n) => keyed(`${n}`, put(n))))],
   counters: [add, (twins) => twins.apply(scattered.map(add))],
   'entries that expire': [(n) => [...put(n), null, dueMsOf(n)], passTime],
   'counters that expire': [
@@ -33,6 +40,32 @@ const CASES: Record<string, [add: (n: number) => unknown, use: (twins: Twins) =>
 
 for (const [name, [fill, use]] of Object.entries(CASES))
   t.test(name, async (t) => checkPrefetch(t, fill, use));
+
+t.test("the keys of a user's machine are guessed from its inputs, and its code runs once", async (t) => {
+  let runs = 0;
+  const shop = () =>
+    defineMachine({
+      name: 'shop',
+      collections: { items: collection<Uint8Array>() },
+      commands: {
+        put({ items }, { shelf, id, size }: { shelf: string; id: string; size: number }) {
+          runs++;
+          items.set(`item:${shelf}/${id}`, valueOf(size));
+        },
+      },
+      queries: { get: ({ items }, id: string) => items.get(`item:a/${id}`) },
+    });
+  const store = (n: number): unknown[] => ['put', { shelf: 'a', id: keyOf(n), size: 1 }];
+  const fetches = (from: number): unknown[] => scattered.map((n) => ['get', keyOf(n + from)]);
+  const twins = new Twins(store, shop);
+  twins.ask([['get', keyOf(0)]]);
+  checkWaits(t, twins, () => twins.ask(fetches(20)));
+  twins.apply([store(1000), store(1001)]);
+  runs = 0;
+  checkWaits(t, twins, () => twins.apply(scattered.map(store)));
+  t.equal(runs, 2 * scattered.length, 'once in each twin');
+  twins.ask([['get', 7], ['get', { id: 'x' }], ['get', 'x'.repeat(2000)], ['none'], 7]);
+});
 
 t.test('what a prefetch finds damaged or does not get is read again when it is needed', async (t) => {
   const twins = new Twins(put);

@@ -4,10 +4,11 @@ import assert from 'node:assert/strict';
 import { builtInMachine } from '../../../lib/built-in/machine.ts';
 import { supportedFeatures } from '../../../lib/machine/features.ts';
 import { ReplicatedState } from '../../../lib/machine/sessions/replicated-state.ts';
+import type { StateMachine } from '../../../lib/machine/state-machine.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeQuery } from '../../../protocol/client/client-codec.ts';
 import { ReadLevel, Status } from '../../../protocol/constants.ts';
-import { applyAll } from '../../machine/support/run-machine.ts';
+import { applyAll, type Write } from '../../machine/support/run-machine.ts';
 import { PagedDisk, SMALL_FILES } from './paged-disk.ts';
 
 export const ITEMS = 2400;
@@ -21,10 +22,12 @@ export const dueMsOf = (n: number): number => (scattered.includes(n) ? 10_000 + 
 /** A state in memory, and one that has just moved everything to its disk. */
 export class Twins {
   readonly disk: PagedDisk = new PagedDisk();
-  readonly plain: ReplicatedState = new ReplicatedState(builtInMachine());
-  readonly paged: ReplicatedState = new ReplicatedState(builtInMachine());
+  readonly plain: ReplicatedState;
+  readonly paged: ReplicatedState;
 
-  constructor(add: (n: number) => unknown) {
+  constructor(add: (n: number) => unknown, machine: () => StateMachine = builtInMachine) {
+    this.plain = new ReplicatedState(machine());
+    this.paged = new ReplicatedState(machine());
     const { disk, paged, plain } = this;
     paged.startPaging(disk.device, Infinity, SMALL_FILES);
     paged.pager.poisons = true;
@@ -37,7 +40,13 @@ export class Twins {
   }
 
   apply(commands: unknown[], timeMs = 0): void {
-    const writes = commands.map((body) => ({ body }));
+    this.write(
+      commands.map((body) => ({ body })),
+      timeMs,
+    );
+  }
+
+  write(writes: Write[], timeMs = 0): void {
     const answers = applyAll(this.paged, writes, timeMs);
     assert.deepEqual(answers, applyAll(this.plain, writes, timeMs));
     assert.deepEqual(
@@ -77,7 +86,10 @@ export class Twins {
 
 /** Checks that `use` waits for the disk far less often than it misses the cache, after `fill` has added each item. */
 export function checkPrefetch(t: Test, fill: (n: number) => unknown, use: (twins: Twins) => void): void {
-  const twins = new Twins(fill);
+  checkWaits(t, new Twins(fill), use);
+}
+
+export function checkWaits(t: Test, twins: Twins, use: (twins: Twins) => void): void {
   const { waits, misses } = twins.count(() => use(twins));
   t.ok(misses >= GROUP - 2 && waits <= misses / 3, `${waits} waits for ${misses} misses`);
   t.equal(twins.paged.hash(), twins.plain.hash());

@@ -159,6 +159,9 @@ export class RulesPart extends CollectionPart {
     return super.apply(bytes, start, end, out, meta);
   }
 
+  /** A take says nothing of the jobs that it will get. So `Store.prefetch` follows the list of waiting jobs instead. */
+  override prefetch(): void {}
+
   override readonly makesRoom = (bytes: Uint8Array, start: number, end: number): boolean =>
     this.#reserve.admits(commandName(bytes, start, end), end - start, super.counts()['key_and_value_bytes']!);
 

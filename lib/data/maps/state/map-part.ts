@@ -289,12 +289,14 @@ export class MapPart extends LeveledMachine implements MachinePart {
   prefetch(bytes: Uint8Array, start: number, end: number): void {
     const op = opOf(bytes, start, end);
     const isQuery = op === MapOp.get || op === MapOp.expect;
-    if (!isQuery && op !== MapOp.put && op !== MapOp.delete) return;
-    if (
-      this.#reader[isQuery ? 'query' : 'command'](bytes, start, end) >= 0 &&
-      this.#completeKey(this.#keyInMap)
-    )
+    if (!isQuery && op !== MapOp.put && op !== MapOp.delete && op !== MapOp.transact) return;
+    if (this.#reader[isQuery ? 'query' : 'command'](bytes, start, end) < 0) return;
+    const prefetchKey = (): void =>
       this.#entries.entries.prefetch(this.#key.bytes, TIME_BYTES, this.#key.end, op === MapOp.get);
+    if (op !== MapOp.transact) {
+      if (this.#completeKey(this.#keyInMap)) prefetchKey();
+    } else if (this.#putBytes(bytes) >= 0)
+      for (const steps of [this.#conditions, this.#steps]) this.#eachStep(bytes, steps, prefetchKey);
   }
 
   waitMs(bytes: Uint8Array, start: number, end: number, checked: number): number {
