@@ -7,6 +7,7 @@ import type { NodeId } from '../../../core/types.ts';
 import { engineFeature, MERGED } from '../../../machine/features.ts';
 import type { CommonDeps } from '../../../node/common-deps.ts';
 import type { StoredCrdts } from './crdt-files.ts';
+import { writeAnswer } from './remembered-keys.ts';
 
 /** Pause between two comparisons with a node that is not known to be equal. */
 const COMPARE_EVERY_MS = 3_000;
@@ -78,6 +79,8 @@ export class AntiEntropy {
   #cancelTimer: (() => void) | null = null;
   /** By peer and lane: ends the wait for the confirmation of a probe, and how often none has come. */
   readonly #probes = new Map<string, { cancel: (() => void) | null; missed: number }>();
+  /** Whether this node may have run a repeat that it has not undone yet. */
+  #mayHaveRepeats = true;
   #isClosed = false;
 
   constructor(deps: AntiEntropyDeps, stored: StoredCrdts, heard: Heard) {
@@ -95,6 +98,14 @@ export class AntiEntropy {
   changed(): void {
     this.#version++;
     this.#compareLater();
+  }
+
+  /** Called when this node may have appended changes of its own to the journal's batch, from `at` on. */
+  madeHere(at: number): void {
+    const { batch } = this.#stored.journal;
+    if (batch.changes.position === at) return;
+    batch.madeHere(at);
+    this.changed();
   }
 
   /** Sends changes that this node has made and their idempotency keys to all others, once they are on its disk. */
@@ -182,25 +193,37 @@ export class AntiEntropy {
     if (changed) {
       this.#stored.journal.hear(bytes, content, end);
       this.changed();
+      this.#undoRepeats();
     }
     if (next !== null) this.ask(from, next);
   }
 
-  /** Takes in the idempotency keys of another node, and takes back the additions that this node has run a second time. */
+  /** Takes in the idempotency keys of another node. */
   hearKeys(bytes: Uint8Array): void {
-    const { data, journal, keys } = this.#stored;
-    const { news, repeats } = keys.hear(bytes, this.#deps.runtime.wallNow());
-    // One batch has both the subtraction and the key that replaces this node's, so a crash cannot repeat it.
+    const { journal, keys } = this.#stored;
+    const { news, repeated } = keys.hear(bytes, this.#deps.runtime.wallNow());
     if (news.length > 0) journal.hearNotes(news);
-    for (const { command, decision, node } of repeats) {
-      if (node !== this.#deps.id) continue;
-      const { batch } = journal;
-      const at = batch.changes.position;
-      data.takeBack(command, decision, batch.changes);
-      if (batch.changes.position === at) continue;
-      batch.madeHere(at);
-      this.changed();
-    }
+    if (repeated.length === 0) return;
+    // These go to all nodes, like this node's own: the two that have run a request may not be connected to each other.
+    journal.batch.notes.bytes(repeated);
+    this.#mayHaveRepeats = true;
+    this.#undoRepeats();
+  }
+
+  /** A repeat stays until the change of the first run is here: that may be lost with its node. */
+  #undoRepeats(): void {
+    if (!this.#mayHaveRepeats) return;
+    const { data, journal, keys } = this.#stored;
+    const own = keys.repeatsOf(this.#deps.id);
+    const due = own.filter(({ first }) => data.has(first));
+    this.#mayHaveRepeats = due.length < own.length;
+    if (due.length === 0) return;
+    // One batch has both the corrections and the notes of them, so a crash cannot repeat them.
+    const { changes, notes } = journal.batch;
+    const at = changes.position;
+    data.undo(due, keys.repeated(), changes);
+    for (const { key, repeat } of due) writeAnswer(notes, key, keys.markUndone(key, repeat));
+    this.madeHere(at);
   }
 
   /** Called when `peer` has confirmed a probe. */
@@ -263,7 +286,7 @@ export class AntiEntropy {
     if (this.#isClosed) return;
     const { batch } = this.#stored.journal;
     const at = batch.changes.position;
-    const hasMore = this.#stored.data.step(batch.changes);
+    const hasMore = this.#stored.data.step(batch.changes, this.#stored.keys.repeated());
     batch.madeHere(at);
     const apart = crdtPeers(this.#deps).filter((peer) => !this.isEqual(peer));
     for (const peer of apart) this.ask(peer);

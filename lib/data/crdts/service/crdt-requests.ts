@@ -3,7 +3,7 @@ import { encodeErrorResponse, frameKind, frameRequestId } from '../../../../prot
 import { FRAME_HEADER_BYTES, Kind, Limits, Status } from '../../../../protocol/constants.ts';
 import { crcOf } from '../../../../protocol/crc.ts';
 import { type ErrorCode, errorCodeOfStatus } from '../../../../protocol/errors.ts';
-import { Merged, MergedOp } from '../operations.ts';
+import { Merged } from '../operations.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { CommandReader } from '../../../bytes/command-reader.ts';
 import { canElect, isMember } from '../../../core/quorum.ts';
@@ -62,7 +62,7 @@ export interface CrdtRequestsDeps extends Pick<
   readonly memory: Pick<MemoryGuard, 'refusal'>;
 }
 
-type OpenData = StoredCrdts & { readonly sync: Pick<AntiEntropy, 'changed'> };
+type OpenData = StoredCrdts & { readonly sync: Pick<AntiEntropy, 'madeHere'> };
 
 /**
  * Carries out clients' requests for CRDT data, without asking other nodes. An answer is sent when everything that it
@@ -229,9 +229,7 @@ export class CrdtRequests {
     const at = batch.changes.position;
     this.#body.clear();
     const status = data.apply(bytes, start, end, this.#deps.runtime.wallNow(), this.#body, batch.changes);
-    if (batch.changes.position === at) return status;
-    batch.madeHere(at);
-    sync.changed();
+    sync.madeHere(at);
     return status;
   }
 
@@ -259,14 +257,16 @@ export class CrdtRequests {
     const refusal = this.#refusalOf(bytes, start, end);
     if (refusal !== null) return refusal;
     const timeMs = Math.floor(this.#deps.runtime.wallNow());
-    const status = this.#apply(open, bytes, start, end);
-    const isAddition = status === Status.ok && this.#reader.command(bytes, start, end) === MergedOp.add;
-    const addition = isAddition
-      ? { node: this.#deps.id, timeMs, decision: open.data.lastDrop, command: copyOf(bytes, start, end) }
-      : undefined;
-    const answer = { timeMs, command, status, body: copyOf(body.buffer, 0, body.position), addition };
+    const { batch } = open.journal;
+    const at = batch.changes.position;
+    body.clear();
+    const { status, change, displacedMs } = open.data.applyKeyed(bytes, start, end, timeMs, body, batch.changes);
+    open.sync.madeHere(at);
+    const run = { node: this.#deps.id, timeMs, change, displacedMs, isUndone: false };
+    const runs = status === Status.ok ? [run] : [];
+    const answer = { timeMs, command, status, body: copyOf(body.buffer, 0, body.position), runs };
     open.keys.add(key, answer);
-    writeAnswer(open.journal.batch.notes, key, answer);
+    writeAnswer(batch.notes, key, answer);
     return status;
   }
 

@@ -1,11 +1,12 @@
 import { asBuffer, ByteWriter, copyOf, readU16, readU32, readU64 } from '../../../../protocol/byte-writer.ts';
 import type { NodeId } from '../../../core/types.ts';
 import { malformed } from '../state/change-record.ts';
+import type { Run, Runs } from '../state/repeats.ts';
 
 /** How long the answer to a request with an idempotency key is remembered. */
 const MAX_AGE_MS = 24 * 3_600_000;
 const MAX_KEYS = 50_000;
-const MAX_BYTES: number = 10 << 20;
+const MAX_BYTES: number = 12 << 20;
 /** Fewer answers than this are not worth sorting all for: they push out as few of the oldest. */
 const SORT_FROM = 2_000;
 /** The overhead of an answer besides its key and body, in the bytes that count towards the limit. */
@@ -18,39 +19,31 @@ export interface Remembered {
   readonly command: number;
   readonly status: number;
   readonly body: Uint8Array;
-  /** Set if the write has added to a counter. */
-  readonly addition?: Addition | undefined;
+  /** None if the write was refused. */
+  readonly runs: Runs;
 }
 
-/** One run of an addition. If two nodes have run the same one, the later run is taken back. */
-export interface Addition {
-  readonly node: NodeId;
-  /** By the clock of that node. Unlike the time of the answer, no other node changes it. */
-  readonly timeMs: number;
-  /** The last drop that the node knew of. */
-  readonly decision: number;
-  readonly command: Uint8Array;
-}
-
+/** The answers of another node that have told this one something, in the format of the journal. */
 export interface HeardKeys {
-  /** The answers that are new here, for the journal. */
   readonly news: Uint8Array;
-  /** The runs that have turned out to be repeats. Each node must take back its own. */
-  readonly repeats: readonly Addition[];
+  /** Those of requests that have run more than once. They are not in `news`. */
+  readonly repeated: Uint8Array;
 }
 
 /**
  * The answers to the latest requests with idempotency keys. Nodes send them to each other like the changes. Without a
  * majority they cannot agree on which requests have run, so a repeat at a node that has not heard of a key runs again.
- * That is mended for additions, which would count twice: all nodes keep the earliest run when they hear of both.
+ * All nodes keep the answer of the earliest run when they hear of both, and the node of the other undoes it (`Repeats`).
  *
  * An answer is kept in the journal and in snapshots as `| timeMs u64 | command u32 | status u8 | keyBytes u16 |
- * bodyBytes u32 | key … | body … |`. An addition follows it as an answer with an empty key, which earlier versions keep
- * and never use. Its body is `| node u32 | decision u64 | command … |`.
+ * bodyBytes u32 | key … | body … |`. Its runs follow it as an answer with an empty key, which earlier versions keep
+ * and never use. That body has `| node u32 | timeMs u64 | displacedMs u64 | undone u8 | bytes u32 | change … |` for each.
  */
 export class RememberedKeys {
   /** Oldest first. */
   readonly #answers = new Map<string, Remembered>();
+  /** Those with more than one run. */
+  readonly #repeated = new Map<string, Runs>();
   #bytes = 0;
 
   get bytes(): number {
@@ -66,6 +59,27 @@ export class RememberedKeys {
     this.#trim(answer.timeMs);
   }
 
+  /** Returns the runs of the requests that have run more than once. */
+  repeated(): Iterable<Runs> {
+    return this.#repeated.values();
+  }
+
+  /** Returns the repeats that `node` has yet to undo. */
+  repeatsOf(node: NodeId): { key: string; repeat: Run; first: Run }[] {
+    return [...this.#repeated].flatMap(([key, [first, ...repeats]]) =>
+      repeats
+        .filter((repeat) => repeat.node === node && !repeat.isUndone)
+        .map((repeat) => ({ key, repeat, first: first! })),
+    );
+  }
+
+  markUndone(key: string, repeat: Run): Remembered {
+    const known = this.#answers.get(key)!;
+    const answer = merged(known, { ...known, runs: [{ ...repeat, isUndone: true }] });
+    this.#insert(key, answer);
+    return answer;
+  }
+
   /** Returns all answers, in the format that `read` and `hear` expect. */
   encode(): Uint8Array {
     const out = new ByteWriter(256);
@@ -75,29 +89,34 @@ export class RememberedKeys {
 
   /** Adds the answers in `bytes`, from this node's own disk. */
   read(bytes: Uint8Array): void {
-    this.#addAll(answersIn(bytes));
+    const read = new Map<string, Remembered>();
+    for (const [key, answer] of answersIn(bytes)) {
+      const known = read.get(key) ?? this.#answers.get(key);
+      // Within a batch, the journal does not keep the order in which the node learned of the runs.
+      const isSame = known?.runs.some((one) => answer.runs.some((other) => isSameRun(one, other))) === true;
+      read.set(key, isSame ? merged(known, answer) : answer);
+    }
+    this.#addAll([...read]);
   }
 
   /**
-   * Adds those answers of another node that are new here, or are from an earlier run than the known one.
+   * Adds those answers of another node that are new here, or tell of other runs.
    *
    * @throws CordwoodError `PROTOCOL_ERROR`
    */
   hear(bytes: Uint8Array, nowMs: number): HeardKeys {
     const news = new Map<string, Remembered>();
-    const repeats: Addition[] = [];
-    for (const [key, answer] of answersIn(bytes)) {
+    for (const [key, heard] of answersIn(bytes)) {
       const known = news.get(key) ?? this.#answers.get(key);
-      if (known !== undefined && !isRepeatOf(known, answer)) continue;
-      if (known !== undefined) repeats.push(known.addition!);
+      const answer = known === undefined ? heard : merged(known, heard);
       // One answer from a clock that is a day ahead would make all others expire.
-      news.set(key, { ...answer, timeMs: Math.min(answer.timeMs, Math.floor(nowMs)) });
+      if (answer !== known) news.set(key, { ...answer, timeMs: Math.min(answer.timeMs, Math.floor(nowMs)) });
     }
     this.#addAll([...news]);
-    const out = new ByteWriter(256);
+    const [single, repeated] = [new ByteWriter(256), new ByteWriter(0)];
     for (const [key, answer] of news)
-      if (this.#answers.has(key) || repeats.length > 0) writeAnswer(out, key, answer);
-    return { news: out.take(), repeats };
+      if (this.#answers.has(key)) writeAnswer(answer.runs.length > 1 ? repeated : single, key, answer);
+    return { news: single.take(), repeated: repeated.take() };
   }
 
   #addAll(entries: readonly Entry[]): void {
@@ -115,6 +134,7 @@ export class RememberedKeys {
     const known = this.#answers.get(key);
     if (known !== undefined) this.#drop(key, known);
     this.#answers.set(key, answer);
+    if (answer.runs.length > 1) this.#repeated.set(key, answer.runs);
     this.#bytes += bytesOf(key, answer);
   }
 
@@ -131,23 +151,34 @@ export class RememberedKeys {
 
   #drop(key: string, answer: Remembered): void {
     this.#answers.delete(key);
+    this.#repeated.delete(key);
     this.#bytes -= bytesOf(key, answer);
   }
 }
 
 const FIXED_BYTES = 19;
-const ADDITION_BYTES = 12;
+const RUN_BYTES = 25;
 
 type Entry = readonly [key: string, answer: Remembered];
 
-/** Whether `later` is a second run of the addition of `first`, at another node. */
-function isRepeatOf(later: Remembered, first: Remembered): boolean {
-  const [one, other] = [first.addition, later.addition];
-  if (one === undefined || other === undefined) return false;
-  if (one.node === other.node || first.command !== later.command) return false;
-  const afterMs = other.timeMs - one.timeMs;
-  // After that time, a program may use its key for a new addition.
-  return afterMs < MAX_AGE_MS && (afterMs > 0 || (afterMs === 0 && other.node > one.node));
+function isSameRun(one: Run, other: Run): boolean {
+  return one.node === other.node && one.timeMs === other.timeMs;
+}
+
+/** Returns the answer of the earliest run, with the runs of both; `known` itself if `heard` adds nothing. */
+function merged(known: Remembered, heard: Remembered): Remembered {
+  const [first] = known.runs;
+  if (first === undefined || known.command !== heard.command) return known;
+  const news = heard.runs.filter((run) => {
+    const same = known.runs.find(({ node }) => node === run.node);
+    if (same !== undefined) return isSameRun(same, run) && run.isUndone && !same.isUndone;
+    // After that time, a program may use its key for a new request.
+    return Math.abs(run.timeMs - first.timeMs) < MAX_AGE_MS;
+  });
+  if (news.length === 0) return known;
+  const runs = [...known.runs.filter((run) => !news.some(({ node }) => node === run.node)), ...news];
+  runs.sort((a, b) => a.timeMs - b.timeMs || a.node - b.node);
+  return { ...(isSameRun(runs[0]!, first) ? known : heard), runs };
 }
 
 function answersIn(bytes: Uint8Array): Entry[] {
@@ -157,20 +188,28 @@ function answersIn(bytes: Uint8Array): Entry[] {
     // In the snapshot of an earlier version, it follows any answer.
     else if (entries.at(-1)?.[1].command === answer.command) {
       const [ownKey, own] = entries.pop()!;
-      entries.push([ownKey, { ...own, addition: additionOf(answer) }]);
+      entries.push([ownKey, { ...own, runs: runsIn(answer.body) }]);
     }
   }
   return entries;
 }
 
-function additionOf({ body, timeMs }: Remembered): Addition {
-  if (body.length <= ADDITION_BYTES) throw malformed('an addition is cut off');
-  return {
-    node: readU32(body, 0),
-    timeMs,
-    decision: readU64(body, 4),
-    command: body.subarray(ADDITION_BYTES),
-  };
+function runsIn(bytes: Uint8Array): Run[] {
+  const runs: Run[] = [];
+  for (let at = 0; at < bytes.length;) {
+    const changeAt = at + RUN_BYTES;
+    const end = changeAt > bytes.length ? Infinity : changeAt + readU32(bytes, at + 21);
+    if (end > bytes.length) throw malformed('a run is cut off');
+    runs.push({
+      node: readU32(bytes, at),
+      timeMs: readU64(bytes, at + 4),
+      displacedMs: readU64(bytes, at + 12),
+      isUndone: bytes[at + 20] === 1,
+      change: bytes.subarray(changeAt, end),
+    });
+    at = end;
+  }
+  return runs;
 }
 
 function* recordsIn(bytes: Uint8Array): Generator<Entry> {
@@ -185,6 +224,7 @@ function* recordsIn(bytes: Uint8Array): Generator<Entry> {
       command: readU32(bytes, at + 8),
       status: bytes[at + 12]!,
       body: copyOf(bytes, bodyAt, end),
+      runs: [],
     };
     yield [asBuffer(bytes).toString('latin1', keyAt, bodyAt), answer];
     at = end;
@@ -193,19 +233,19 @@ function* recordsIn(bytes: Uint8Array): Generator<Entry> {
 
 /** Writes one answer. `key` is latin1. */
 export function writeAnswer(out: ByteWriter, key: string, answer: Remembered): void {
-  const { timeMs, command, status, body, addition } = answer;
+  const { timeMs, command, status, body, runs } = answer;
   const keyBytes = Buffer.from(key, 'latin1');
   out.u64(timeMs).u32(command).u8(status).u16(keyBytes.length).u32(body.length).bytes(keyBytes).bytes(body);
-  if (addition === undefined) return;
-  out
-    .u64(addition.timeMs)
-    .u32(command)
-    .u8(status)
-    .u16(0)
-    .u32(ADDITION_BYTES + addition.command.length);
-  out.u32(addition.node).u64(addition.decision).bytes(addition.command);
+  if (runs.length === 0) return;
+  out.u64(timeMs).u32(command).u8(status).u16(0).u32(bytesOfRuns(runs));
+  for (const { node, timeMs: ranMs, displacedMs, isUndone, change } of runs)
+    out.u32(node).u64(ranMs).u64(displacedMs).u8(Number(isUndone)).u32(change.length).bytes(change);
 }
 
-function bytesOf(key: string, { addition, body }: Remembered): number {
-  return key.length + body.length + (addition?.command.length ?? 0) + OVERHEAD_BYTES;
+function bytesOfRuns(runs: Runs): number {
+  return runs.reduce((bytes, { change }) => bytes + RUN_BYTES + change.length, 0);
+}
+
+function bytesOf(key: string, { body, runs }: Remembered): number {
+  return key.length + body.length + bytesOfRuns(runs) + OVERHEAD_BYTES;
 }

@@ -2,10 +2,11 @@ import { ByteWriter, viewOf } from '../../../../protocol/byte-writer.ts';
 import { ChangeReader, malformed, RECORD_BYTES, recordEnd, RecordType } from './change-record.ts';
 import { Comparison } from './comparison.ts';
 import { writeDecisions } from './decisions.ts';
-import { LocalChanges } from './local-changes.ts';
+import { type Applied, LocalChanges } from './local-changes.ts';
 import { type CrdtView, MergeState } from './merge-state.ts';
 import { CrdtQueries } from './crdt-queries.ts';
 import { Question, writeQuestion } from './question.ts';
+import { hasArrived, Repeats, type Run, type Runs } from './repeats.ts';
 import { nodeOfReplica } from './replicas.ts';
 import { writeSlice } from './slice.ts';
 import { applyChange } from './apply-change.ts';
@@ -86,11 +87,6 @@ export class CrdtData {
     return this.state.decisions.latest;
   }
 
-  /** Number of the last decision that dropped a name. */
-  get lastDrop(): number {
-    return this.state.decisions.latestDrop;
-  }
-
   /** A hash of two words, which is equal on nodes with equal data. */
   get hash(): readonly [number, number] {
     return this.state.store.hash;
@@ -114,9 +110,24 @@ export class CrdtData {
     return this.#local.apply(bytes, start, end, timeMs, answer, changes);
   }
 
-  /** See `LocalChanges.takeBack`. */
-  takeBack(command: Uint8Array, decision: number, changes: ByteWriter): void {
-    this.#local.takeBack(command, decision, changes);
+  /** Like `apply`, for a command with an idempotency key. */
+  applyKeyed(...args: Parameters<CrdtData['apply']>): Applied {
+    return this.#local.applyKeyed(...args);
+  }
+
+  /** Whether the data contains the change of a run. */
+  has(run: Run): boolean {
+    return hasArrived(this.state, run);
+  }
+
+  /**
+   * Makes up for runs of this node that were repeats, and appends the changes to `changes`.
+   *
+   * @param repeated all requests that are known to have run more than once
+   */
+  undo(own: readonly { repeat: Run; first: Run }[], repeated: Iterable<Runs>, changes: ByteWriter): void {
+    const repeats = new Repeats(this.state, repeated);
+    for (const { repeat, first } of own) this.#local.undo(repeat, first, repeats, changes);
   }
 
   /** Answers a client's query from this node's own data. Follows the conventions of `StateMachine.query`. */
@@ -226,8 +237,10 @@ export class CrdtData {
    * Does a small piece of cleaning up: removes the entries of large sets and maps that were dropped, and values that
    * lost to others. May append records to `changes`. Returns whether there is more to do.
    */
-  step(changes: ByteWriter): boolean {
-    return this.state.store.sweep(STEP) || this.#local.concede(STEP, changes);
+  step(changes: ByteWriter, repeated: Iterable<Runs> = []): boolean {
+    const { store } = this.state;
+    if (store.sweep(STEP)) return true;
+    return store.contested.count > 0 && this.#local.concede(STEP, changes, new Repeats(this.state, repeated));
   }
 
   /** Returns a view of the current state, in constant time. The data can still change while the view is open. */

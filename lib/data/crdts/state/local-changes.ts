@@ -8,6 +8,8 @@ import { beginChange, ChangeOp, ChangeReader, endChange, writeKeyChange } from '
 import type { Comparison } from './comparison.ts';
 import type { MergeState } from './merge-state.ts';
 import { CONTAINER_BYTES } from './crdt-store.ts';
+import type { Position } from './position.ts';
+import { DisplacedValues, type Repeats, type Run } from './repeats.ts';
 import type { KnownReplica } from './replicas.ts';
 import { writeBig } from './sums.ts';
 import { applyChange } from './apply-change.ts';
@@ -15,6 +17,9 @@ import type { Version } from './versions.ts';
 
 const MAX_TOTAL = BigInt(Number.MAX_SAFE_INTEGER);
 const NO_VALUE = new Uint8Array(0);
+
+/** The status of a command, and what is needed to undo it. */
+export type Applied = Pick<Run, 'change' | 'displacedMs'> & { readonly status: number };
 
 /**
  * Carries out the commands that `Merged` declares. Each command becomes a change record, which is then applied like one from
@@ -45,6 +50,9 @@ export class LocalChanges {
   #isOpen = false;
   /** The last key that `concede` examined. */
   #conceded: Uint8Array | undefined;
+  readonly #displaced = new DisplacedValues();
+  /** The valid version that the last command found at its key. */
+  #found: Version | undefined;
 
   constructor(state: MergeState, comparison: Comparison, maxBytes: number) {
     this.#state = state;
@@ -88,25 +96,42 @@ export class LocalChanges {
     }
   }
 
-  /**
-   * Subtracts what `command` added when `decision` was the last drop. It changes nothing if the counter has been dropped
-   * since, or may have been: the addition has gone with it.
-   */
-  takeBack(command: Uint8Array, decision: number, changes: ByteWriter): void {
-    if (this.#command.command(command, 0, command.length) !== MergedOp.add) return;
-    const { decisions } = this.#state;
-    const { by, name } = this.#given;
-    this.#nameEnd = name.end;
-    if (decisions.settled > decision) return;
-    if (decisions.hasDropped(MergedKind.counter, this.#name, 0, name.end, decision)) return;
-    this.#change(MergedKind.counter, ChangeOp.add, changes, () => writeBig(changes, -BigInt(by.number)));
+  /** Like `apply`, for a command that may turn out to be a repeat. */
+  applyKeyed(...args: Parameters<LocalChanges['apply']>): Applied {
+    const changes = args[5];
+    const at = changes.position;
+    this.seal();
+    const status = this.apply(...args);
+    if (changes.position === at) return { status, change: NO_VALUE, displacedMs: 0 };
+    const { bytes, end, kind, number } = this.#reader;
+    if (kind === MergedKind.counter) return { status, change: copyOf(bytes, at, end), displacedMs: 0 };
+    // Its bytes are still valid, because the change has read no other key.
+    const found = this.#found;
+    if (found !== undefined)
+      this.#displaced.keep(this.#position(kind), { replica: this.#replica(), number }, found);
+    return { status, change: copyOf(bytes, at, this.#reader.valueAt), displacedMs: found?.stamp ?? 0 };
+  }
+
+  /** Makes up for a run of this node that has repeated `first`. */
+  undo(repeat: Run, first: Run, repeats: Repeats, changes: ByteWriter): void {
+    const correction = repeats.correct(repeat, first, this.#displaced);
+    if (correction === null) return;
+    const { kind, name, key } = correction;
+    this.#name.set(name);
+    this.#nameEnd = name.length;
+    this.#change(kind, correction.op, changes, () => {
+      if (correction.op === ChangeOp.add) return writeBig(changes, correction.by);
+      const isPut = correction.op === ChangeOp.put;
+      writeKeyChange(changes, isPut ? correction.stamp : 0, key, 0, key.length, correction.replaced);
+      if (isPut) changes.bytes(correction.value);
+    });
   }
 
   /**
    * Removes map values that have lost to another value written at the same time, if this replica wrote them or their
    * replica has ended. Only the valid value is kept. Examines up to `limit` keys, and returns whether there are more.
    */
-  concede(limit: number, changes: ByteWriter): boolean {
+  concede(limit: number, changes: ByteWriter, repeats: Repeats): boolean {
     const { store, replicas } = this.#state;
     const cursor = store.contested.cursor({ from: this.#conceded });
     for (; limit > 0; limit--) {
@@ -121,7 +146,9 @@ export class LocalChanges {
       this.#keyEnd = key.buffer.copy(this.#key, 0, CONTAINER_BYTES, key.position);
       this.#conceded = copyOf(key.buffer, 0, key.position);
       store.select(MergedKind.map, this.#name, 0, this.#nameEnd);
-      const lost = store.versions(this.#key, 0, this.#keyEnd).slice(1);
+      const [valid, ...lost] = store.versions(this.#key, 0, this.#keyEnd);
+      // That value is about to be undone, and one of the others takes its place.
+      if (valid === undefined || repeats.wrote(valid)) continue;
       const own = lost.filter(({ replica }) => replica === this.#replica() || replicas.isClosed(replica));
       if (own.length > 0) this.#remove(MergedKind.map, own, changes);
     }
@@ -180,7 +207,14 @@ export class LocalChanges {
     const { store } = this.#state;
     this.#keyEnd = key.end;
     store.select(kind, this.#name, 0, this.#nameEnd);
-    return store.versions(this.#key, 0, this.#keyEnd);
+    if (!this.#displaced.isEmpty) this.#displaced.forget(this.#position(kind));
+    const versions = store.versions(this.#key, 0, this.#keyEnd);
+    this.#found = versions[0];
+    return versions;
+  }
+
+  #position(kind: MergedKind): Position {
+    return { kind, name: this.#name.subarray(0, this.#nameEnd), key: this.#key.subarray(0, this.#keyEnd) };
   }
 
   /** Replaces the versions of the current key. Returns false if that would exceed the limit. */

@@ -107,6 +107,88 @@ t.test('an addition that was repeated at nodes which had not heard of it counts 
   }
 });
 
+/**
+ * What happens to one key at nodes that are cut off from each other, and its value in the end. A step is a node, then
+ * `=` with a value or `-` for a removal, and then its idempotency key, if any. All nodes begin with the value 0.
+ */
+const STORIES: readonly (readonly [steps: string, left: number | undefined])[] = [
+  ['1=1a 2=1a', 1],
+  ['1=1a 2=1a 3=1a', 1],
+  ['1=1a 1- 2=1a', undefined],
+  ['1=1a 1- 2=1a 3=1a', undefined],
+  ['1=1a 2=1a 2-', undefined],
+  ['1=1a 2=1a 2=2 2-', undefined],
+  ['1=1a 2=1a 2- 2=2', 2],
+  ['1=1a 1=2 2=1a', 2],
+  ['1=1a 2=2 2=1a', 2],
+  ['1=1a 2=2 3=1a', 2],
+  ['1=2 2=1a 3=1a', 1],
+  ['1-a 1=2 2-a', 2],
+  ['1-a 2=2 2-a', 2],
+  ['1-a 2=2 2-a 2-', undefined],
+  ['1=2 2-a 3-a', 2],
+  ['1=1a 1=2b 1=3c 2=1a 2=2b 2=3c', 3],
+  ['1=1a 1=2b 2=2b 2=1a', 2],
+  ['1=1a 1-b 2=1a 2-b', undefined],
+  ['1-a 1=2b 2=2b 2-a', 2],
+];
+
+t.test('changes of sets and maps that were repeated at nodes which had not heard of them', async (t) => {
+  const cluster = await MemoryCluster.start(t, 3, { electionTimeoutMs: 400 });
+  const at = (id: number): Merged => mergedOf(t, cluster.nodes.get(id)!);
+  const change = (merged: Merged, story: string, step: string): Promise<unknown> => {
+    const [, value, key] = /^\d(?:=(\d)|-)(\w)?$/.exec(step)!;
+    const once = (kind: string) => (key === undefined ? {} : { idempotencyKey: `${kind} ${key} ${story}` });
+    const [set, map] = [merged.set('set'), merged.map('map')];
+    return Promise.all(
+      value === undefined
+        ? [set.remove(story, once('set')), map.delete(story, once('map'))]
+        : [set.add(story, once('set')), map.put(story, Number(value), once('map'))],
+    );
+  };
+  const allShow = async (expected: typeof STORIES): Promise<void> => {
+    for (const id of cluster.nodes.keys()) {
+      const merged = at(id);
+      for (const [story, value] of expected)
+        await until(`node ${id} to have ${value} after ${story}`, async () => {
+          const found = [await merged.map('map').get(story), await merged.set('set').has(story)];
+          return found[0] === value && found[1] === (value !== undefined);
+        });
+    }
+  };
+  const leader = at((await cluster.leader()).id);
+  await Promise.all(STORIES.map(([story]) => change(leader, story, '1=0')));
+  await allShow(STORIES.map(([story]) => [story, 0]));
+  for (const id of [1, 2, 3]) await cluster.stop(id);
+  // Node 2 runs last and stays up, because only its memory has the values that its repeats have replaced.
+  const withThird = STORIES.filter(([story]) => story.includes(' 3'));
+  const turns = [
+    { id: 1, stories: STORIES },
+    { id: 2, stories: withThird },
+    { id: 3, stories: withThird },
+    { id: 2, stories: STORIES.filter((one) => !withThird.includes(one)) },
+  ];
+  for (const [turn, { id, stories }] of turns.entries()) {
+    await cluster.boot(id);
+    const merged = at(id);
+    await Promise.all(
+      stories.map(async ([story]) => {
+        for (const step of story.split(' ')) if (step.startsWith(`${id}`)) await change(merged, story, step);
+      }),
+    );
+    if (turn < turns.length - 1) await cluster.stop(id);
+  }
+  for (const id of [1, 3]) await cluster.boot(id);
+  for (const round of ['met', 'restarted']) {
+    await until('equal data', () =>
+      [...cluster.nodes.values()].every((node) => node.merged()!.peers.every(({ standing }) => standing === 'equal')),
+    );
+    await t.resolves(allShow(STORIES), round);
+    for (const id of [1, 2, 3]) await cluster.stop(id);
+    for (const id of [1, 2, 3]) await cluster.boot(id);
+  }
+});
+
 t.test('a drop whose leader was lost before it recorded the answer is not repeated', async (t) => {
   let isCutOff = (_id: number): boolean => false;
   const cluster = await MemoryCluster.start(t, 3, {
@@ -155,7 +237,7 @@ t.test('a repeat is answered while memory or disk are full', async (t) => {
 });
 
 t.test("another node's keys neither expire nor push out newer ones", async (t) => {
-  const answerAt = (timeMs: number) => ({ timeMs, command: 0, status: 0, body: Uint8Array.of(1) });
+  const answerAt = (timeMs: number) => ({ timeMs, command: 0, status: 0, body: Uint8Array.of(1), runs: [] });
   const [own, ahead, behind] = [new RememberedKeys(), new RememberedKeys(), new RememberedKeys()];
   own.add('own', answerAt(2_000));
   ahead.add('ahead', answerAt(10 ** 12));

@@ -1,0 +1,179 @@
+import { copyOf, viewOf } from '../../../../protocol/byte-writer.ts';
+import { MergedKind } from '../operations.ts';
+import { ChangeOp, ChangeReader } from './change-record.ts';
+import type { MergeState } from './merge-state.ts';
+import type { Position } from './position.ts';
+import type { KnownReplica } from './replicas.ts';
+import type { Version } from './versions.ts';
+
+const MAX_DISPLACED_BYTES: number = 4 << 20;
+/** What a displaced value costs besides its position and its bytes. */
+const OVERHEAD_BYTES = 320;
+
+/** What one node did for a request with an idempotency key. */
+export interface Run {
+  readonly node: number;
+  /** By the clock of that node. */
+  readonly timeMs: number;
+  /** Its change record, without the value; empty if it changed nothing. */
+  readonly change: Uint8Array;
+  /** The stamp of the value that it replaced or removed; 0 if there was none. */
+  readonly displacedMs: number;
+  /** Whether it has turned out to be a repeat, and its node has dealt with that. */
+  readonly isUndone: boolean;
+}
+
+/** The runs of one request, the earliest first. All others are repeats. */
+export type Runs = readonly Run[];
+
+type Place = Position & { readonly kind: MergedKind };
+
+/** A change that makes up for a repeat. */
+export type Correction = Place &
+  (
+    | { readonly op: typeof ChangeOp.add; readonly by: bigint }
+    | { readonly op: typeof ChangeOp.remove; readonly replaced: readonly Version[] }
+    | {
+        readonly op: typeof ChangeOp.put;
+        readonly replaced: readonly Version[];
+        readonly stamp: number;
+        readonly value: Uint8Array;
+      }
+  );
+
+/** Identifies a change, and the version that it wrote. */
+type Dot = string;
+
+function dotOf({ replica, number }: { replica: KnownReplica; number: number }): Dot {
+  return `${replica.slot} ${number}`;
+}
+
+/**
+ * The values that this node's latest keyed changes have replaced or removed, in case those turn out to be repeats. The
+ * next change of a key here ends that: otherwise a value could come back after a second, deliberate removal.
+ */
+export class DisplacedValues {
+  readonly #values = new Map<string, { readonly by: Dot; readonly value: Uint8Array }>();
+  #bytes = 0;
+
+  get isEmpty(): boolean {
+    return this.#values.size === 0;
+  }
+
+  keep(position: Position, by: Pick<Version, 'replica' | 'number'>, { bytes, start, end }: Version): void {
+    const place = textOf(position);
+    this.#values.set(place, { by: dotOf(by), value: copyOf(bytes, start, end) });
+    this.#bytes += place.length + end - start + OVERHEAD_BYTES;
+    for (const oldest of this.#values.keys()) {
+      if (this.#bytes <= MAX_DISPLACED_BYTES) break;
+      this.#delete(oldest);
+    }
+  }
+
+  get(position: Position, by: Dot): Uint8Array | undefined {
+    const kept = this.#values.get(textOf(position));
+    return kept?.by === by ? kept.value : undefined;
+  }
+
+  forget(position: Position): void {
+    this.#delete(textOf(position));
+  }
+
+  #delete(place: string): void {
+    const kept = this.#values.get(place);
+    if (kept === undefined) return;
+    this.#values.delete(place);
+    this.#bytes -= place.length + kept.value.length + OVERHEAD_BYTES;
+  }
+}
+
+function textOf({ kind, name, key }: Position): string {
+  return Buffer.concat([Uint8Array.of(kind, name.length), name, key]).toString('latin1');
+}
+
+/** Whether the state contains the change of a run. */
+export function hasArrived({ replicas }: MergeState, { change }: Run): boolean {
+  if (change.length === 0) return true;
+  const reader = read(change);
+  return replicas.at(change, reader.replicaAt).seen >= reader.number;
+}
+
+function read(change: Uint8Array): ChangeReader {
+  return new ChangeReader().read(change, viewOf(change), 0, change.length);
+}
+
+/**
+ * The requests that have run at several nodes, and how to leave the effect of their first runs alone. Only the node of
+ * a repeat corrects it. If others removed its version, too, that node could not tell them from a client that removed it.
+ */
+export class Repeats {
+  readonly #state: MergeState;
+  /** The versions that repeats have written, and those that they have replaced. */
+  readonly #written = new Set<Dot>();
+  readonly #replaced = new Set<Dot>();
+
+  constructor(state: MergeState, requests: Iterable<Runs>) {
+    this.#state = state;
+    for (const [, ...repeats] of requests)
+      for (const repeat of repeats) {
+        const [own, ...replaced] = this.#dotsOf(repeat);
+        if (own !== undefined) this.#written.add(own);
+        for (const dot of replaced) this.#replaced.add(dot);
+      }
+  }
+
+  wrote(version: Version): boolean {
+    return this.#written.has(dotOf(version));
+  }
+
+  /** Returns what makes up for this node's `repeat`; null if nothing does. The change of `first` must have arrived. */
+  correct(repeat: Run, first: Run, displaced: DisplacedValues): Correction | null {
+    if (repeat.change.length === 0) return null;
+    const { decisions, store } = this.#state;
+    const change = read(repeat.change);
+    const { bytes, decision, kind } = change;
+    const name = bytes.subarray(change.nameAt, change.nameEnd);
+    // Once a drop has settled, nobody knows which name it concerned.
+    const mayBeDropped =
+      decisions.settled > decision || decisions.hasDropped(kind, name, 0, name.length, decision);
+    if (kind === MergedKind.counter)
+      return mayBeDropped ? null : { kind, name, key: name.subarray(0, 0), op: ChangeOp.add, by: -change.by };
+
+    const position = { kind, name, key: bytes.subarray(change.keyAt, change.keyEnd) };
+    store.select(kind, name, 0, name.length);
+    const versions = store.versions(bytes, change.keyAt, change.keyEnd);
+    const [dot, displacedDot] = this.#dotsOf(repeat) as [Dot, Dot?];
+    const [firstDot, ...replacedByFirst] = this.#dotsOf(first);
+    const own = versions.filter((version) => dotOf(version) === dot);
+    const removal = (replaced: Version[]): Correction | null =>
+      replaced.length === 0 ? null : { ...position, op: ChangeOp.remove, replaced };
+
+    if (change.op === ChangeOp.put && own.length === 0) {
+      // A client has removed what the repeat wrote, and so meant the first run, too. Over a newer value, that has lost anyway.
+      const isRemoved = versions.every((version) => dotOf(version) === firstDot || this.wrote(version));
+      if (!isRemoved || mayBeDropped || this.#replaced.has(dot)) return null;
+      return removal(versions.filter((version) => dotOf(version) === firstDot));
+    }
+    const hasDisplacedLater =
+      displacedDot !== undefined &&
+      repeat.displacedMs >= first.timeMs &&
+      !replacedByFirst.includes(displacedDot) &&
+      !this.#written.has(displacedDot);
+    if (!hasDisplacedLater) return removal(own);
+    // Without the value, the repeat must stand: what it displaced may have replaced the first run, and nothing would be left.
+    const value = mayBeDropped ? undefined : displaced.get(position, dot);
+    if (value === undefined) return null;
+    return { ...position, op: ChangeOp.put, replaced: own, stamp: repeat.displacedMs, value };
+  }
+
+  /** Returns the dot of a run's change, and then those of the versions that it replaced, the valid one first. */
+  #dotsOf({ change: bytes }: Run): Dot[] {
+    if (bytes.length === 0) return [];
+    const change = read(bytes);
+    const replaced = change.op === ChangeOp.add ? 0 : change.replaced;
+    const places = [change.replicaAt, ...Array.from({ length: replaced }, (_, i) => change.replacedAt(i))];
+    return places.map((at) =>
+      dotOf({ replica: this.#state.replicas.at(bytes, at), number: change.numberAt(at) }),
+    );
+  }
+}
