@@ -91,3 +91,37 @@ t.test('a rate holds in real time while the clock catches up with the wall clock
   const shortestMs = Math.min(...beganMs.slice(PER_MINUTE).map((ms, i) => ms - beganMs[i]!));
   t.ok(shortestMs >= 60_000, `${PER_MINUTE + 1} jobs began within ${shortestMs} ms`);
 });
+
+for (const [rule, outageMs] of [
+  ['perMinute', 3000],
+  ['groupPerMinute', 70_000],
+] as const)
+  t.test(`${rule} holds if takes are committed ${outageMs} ms late`, async (t) => {
+    const machine = (): ReturnType<typeof combine> => combine({ name: 'rate', parts: [new QueuePart()] });
+    const simulation = new Simulation({ seed: 4, nodes: 3, machine });
+    const queue = simulation.client({ timeoutMs: 200_000 }).queue('q');
+    void queue.set({ [rule]: PER_MINUTE, leaseMs: 600_000 });
+    void queue.pushMany(
+      Array.from({ length: 2 * PER_MINUTE }, () => 0),
+      { group: 'g' },
+    );
+    await simulation.run(3000);
+    const leader = simulation.leader!;
+    const followers = simulation.nodes.filter((node) => node !== leader);
+    // The followers get the takes, but the leader never hears so.
+    for (const { id } of followers) simulation.network.cut(id, leader.id);
+    const beganMs: number[] = [];
+    const take = (): void => void queue.take({ waitMs: 150_000 }).then(() => beganMs.push(simulation.nowMs));
+    for (let i = 0; i < PER_MINUTE; i++) take();
+    await simulation.run(50);
+    for (const node of [leader, followers[0]!]) node.crash(false);
+    simulation.network.heal();
+    await simulation.run(outageMs);
+    t.equal(beganMs.length, 0);
+    followers[0]!.start();
+    await simulation.until('the first jobs', () => beganMs.length === PER_MINUTE, 10_000);
+    for (let i = 0; i < PER_MINUTE; i++) take();
+    await simulation.until('all jobs', () => beganMs.length === 2 * PER_MINUTE, 70_000);
+    const shortestMs = beganMs[PER_MINUTE]! - beganMs[0]!;
+    t.ok(shortestMs >= 60_000, `${PER_MINUTE + 1} jobs began within ${shortestMs} ms`);
+  });

@@ -31,7 +31,9 @@ type PushFields = [
 const MAX_TRIES = 5;
 /** A minute, and what the machine adds to it as a margin and by rounding up. */
 const MINUTE_MS = 60_000;
-const ROUNDING_MS = 300;
+const ROUNDING_MS = 1300;
+/** The jobs that workers have at an election count as begun so long after it. */
+const GRACE_MS = 5000;
 
 /**
  * What must be true of a queue whatever happens, checked from outside by the commands and their answers: no job has two
@@ -48,6 +50,8 @@ export class QueueRules {
   #perMinute = Infinity;
   /** The takes since there have been limits. */
   readonly #starts: { readonly group: string; readonly timeMs: number }[] = [];
+  /** The attempts that may count a second time, because of an election. */
+  readonly #recounted: { readonly group: string; readonly timeMs: number }[] = [];
   /** For each group that is ready, the groups that have had a turn meanwhile. */
   readonly #passed = new Map<string, Set<string>>();
   readonly #queue: string;
@@ -76,6 +80,14 @@ export class QueueRules {
     else if (op === QueueOp.set) this.#set(fields[0] as number[]);
     else if (op === QueueOp.take) this.#take(status, result, revision, timeMs);
     else this.#settle(op, status, fields as [number, number, unknown], result, timeMs);
+  }
+
+  /** Called when the first replica learns of a new leader. */
+  noteLeader({ revision, timeMs }: { readonly revision: number; readonly timeMs: number }): void {
+    if (revision <= this.#revision) return;
+    this.#revision = revision;
+    for (const { group, token } of this.#jobs.values())
+      if (token > 0) this.#recounted.push({ group, timeMs: timeMs + GRACE_MS });
   }
 
   /** Checks how many jobs there are in the end. */
@@ -166,7 +178,7 @@ export class QueueRules {
       (job) => job.group === group && job.token > 0 && (isSure || timeMs < job.endMs),
     );
     const sinceMs = timeMs - MINUTE_MS - (isSure ? ROUNDING_MS : 0);
-    const started = this.#starts.filter((start) => start.group === group && start.timeMs > sinceMs);
+    const started = [...this.#starts, ...(isSure ? this.#recounted : [])].filter((start) => start.group === group && start.timeMs > sinceMs);
     return held.length < this.#maxTaken && started.length < this.#perMinute;
   }
 

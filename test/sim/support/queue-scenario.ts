@@ -58,6 +58,11 @@ export async function queueScenario(
       rules.isRelease2 ||= feature === RELEASE_2;
     }
 
+    override tick(meta: Parameters<QueuePart['tick']>[0]): void {
+      if (meta.newLeader) rules.noteLeader(meta);
+      super.tick(meta);
+    }
+
     override apply(
       bytes: Uint8Array,
       start: number,

@@ -42,9 +42,10 @@ export const Group = {
 const MINUTE_MS = 60_000;
 /**
  * What a minute is longer from level 3 on. The cluster's clock regains the time that it loses at a change of leader by
- * running a thousandth faster, so its minute may be 60 ms short. The rest is for drift, and for a job's way to its worker.
+ * running a thousandth faster, so its minute may be 60 ms short. The rest is for a job's way from the time
+ * stamp of its take to its worker. A leader that needs longer than an election timeout for that is replaced.
  */
-const MINUTE_MARGIN_MS = 200;
+const MINUTE_MARGIN_MS = 1200;
 /** Attempts that begin within this time share one timer, which ends with the last of them. */
 const RATE_STEP_MS = 100;
 /** How many groups are looked at in one step, so that the node can do other work in between. */
@@ -207,19 +208,25 @@ export class JobGroups {
         continue;
       }
       this.#leaveLine();
-      const windowMs = level >= 3 ? MINUTE_MS + MINUTE_MARGIN_MS : MINUTE_MS;
-      const freeMs = Math.ceil((nowMs + windowMs) / RATE_STEP_MS) * RATE_STEP_MS;
-      if (this.limit(Group.perMinute, Rule.groupPerMinute) > 0) {
-        this.group.add(Group.started, 1);
-        this.#timers.addOnceMore(key, freeMs);
-      }
-      if (this.rules.get(Rule.perMinute) > 0) {
-        this.rules.add(Rule.started, 1);
-        this.#timers.addOnceMore(this.#timers.keyOf(Timer.queueRate, key.queue), freeMs);
-      }
+      this.countAttempt(nowMs, level);
       return true;
     }
     return false;
+  }
+
+  /** Counts an attempt towards the rates of the open group and its queue. Call `refresh` afterwards. */
+  countAttempt(beginMs: number, level: number): void {
+    const key = this.#key;
+    const windowMs = level >= 3 ? MINUTE_MS + MINUTE_MARGIN_MS : MINUTE_MS;
+    const freeMs = Math.ceil((beginMs + windowMs) / RATE_STEP_MS) * RATE_STEP_MS;
+    if (this.limit(Group.perMinute, Rule.groupPerMinute) > 0) {
+      this.group.add(Group.started, 1);
+      this.#timers.addOnceMore(key, freeMs);
+    }
+    if (this.rules.get(Rule.perMinute) > 0) {
+      this.rules.add(Rule.started, 1);
+      this.#timers.addOnceMore(this.#timers.keyOf(Timer.queueRate, key.queue), freeMs);
+    }
   }
 
   /** Returns the next ranked job of the open group; 0 if a plain job, of which there are `plain`, comes before it. */

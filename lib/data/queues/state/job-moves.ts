@@ -121,6 +121,29 @@ export class JobMoves {
     return true;
   }
 
+  /**
+   * Called when a new leader has taken over. A take of its predecessor may have been committed only now, however old its
+   * time stamp is, and its worker has yet to find this leader. So the jobs that workers have count towards rates again.
+   */
+  noteLeader(job: JobCursor, nowMs: number): void {
+    const jobs = this.#jobs;
+    const { groups } = jobs;
+    this.leaderMs = nowMs;
+    if (jobs.level < 3 || groups.rules.map.count === 0) return;
+    const { key } = job;
+    const taken = jobs.mapOf(State.taken);
+    for (key.queue = 0, key.id = 0; taken.seek(key.bytes, JOB_AT, KEY_END); key.queue++, key.id = 0) {
+      key.copyFrom(taken.entry.page, taken.entry.keyAt);
+      if (!jobs.openQueueOf(job) || !job.queue.hasRules) continue;
+      for (; key.seekIn(taken); key.id++) {
+        jobs.read(job, State.taken);
+        groups.open(job.extras.group);
+        groups.countAttempt(nowMs + GRACE_MS, jobs.level);
+        groups.refresh();
+      }
+    }
+  }
+
   /** Renews the lease of a taken job. Returns for how long. */
   extend(job: JobCursor, nowMs: number, leaseMs: number): number {
     const extendedMs = withinLimit(job, nowMs, leaseMs);

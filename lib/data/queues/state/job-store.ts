@@ -129,6 +129,13 @@ export class JobStore {
     return true;
   }
 
+  /** Same as `openQueue`, for the queue whose number is in `job.key`. Returns false if it was dropped. */
+  openQueueOf(job: JobCursor): boolean {
+    const name = cleared(this.#scratch);
+    if (!this.names.get(name, job.key.bytes, JOB_AT, ID_AT)) return false;
+    return this.openQueue(job, { bytes: name.buffer, start: 0, end: name.position });
+  }
+
   /** Same as `openQueue`, only to read. */
   findQueue({ key, queue }: JobCursor, { bytes, start, end }: Text): boolean {
     if (!this.queues.find(bytes, start, end)) return false;
@@ -194,9 +201,7 @@ export class JobStore {
   /** Points the cursor to what the first timer belongs to, and reads it if it is a job. Returns the timer's kind. */
   openTimer(job: JobCursor): Timer {
     this.timers.copyFirst(job.key);
-    const name = cleared(this.#scratch);
-    if (!this.names.get(name, job.key.bytes, JOB_AT, ID_AT)) return Timer.dropped;
-    this.openQueue(job, { bytes: name.buffer, start: 0, end: name.position });
+    if (!this.openQueueOf(job)) return Timer.dropped;
     const kind = kindOfRuleTimer(job.key.id);
     if (kind !== null) return kind;
     if (this.read(job, State.taken)) return Timer.lease;

@@ -109,7 +109,7 @@ export class QueueChanges {
   /** Handles the timers that are due, and removes the remaining jobs of dropped queues. */
   tick({ timeMs, newLeader }: TickMeta): void {
     const jobs = this.#jobs;
-    if (newLeader) this.moves.leaderMs = timeMs;
+    if (newLeader) this.moves.noteLeader(this.cursor, timeMs);
     // A review is a whole step's work by itself.
     for (let i = 0; i < TIMERS_AT_ONCE && jobs.timers.isDue(timeMs); i++) {
       jobs.timers.prefetch(timeMs, jobs.prefetchTimer);
