@@ -1,0 +1,86 @@
+import t from 'tap';
+import { MemoryGauge, type MemoryGaugeDeps } from '../../../lib/node/guards/memory-gauge.ts';
+import type { HeldMemory, ProcessMemory } from '../../../lib/node/guards/process-memory.ts';
+
+const MIB = 1 << 20;
+
+/** A process whose data is in the heap, and in which what commands remove stays there until it is collected. */
+class Process implements ProcessMemory {
+  readonly atStart: HeldMemory = { heap: 0, buffers: 0 };
+  readonly heapLimitBytes = Infinity;
+  nowMs = 0;
+  isFull = false;
+  /** While it is open, a snapshot holds on to what commands remove. */
+  hasOpenSnapshot = false;
+  #dataBytes = 0;
+  #garbageBytes = 0;
+  readonly #collection: { cpuMs: number; waitMs: number };
+  cpuMs = 0;
+  readonly #state = {
+    appliedIndex: 0,
+    heapBytes: Infinity,
+    unpagedBytes: 0,
+    pager: { budgetBytes: 0, memoryBytes: 0, pinnedBytes: 0 },
+  };
+  readonly #gauge = new MemoryGauge(
+    {
+      state: this.#state,
+      options: { runtime: { now: () => this.nowMs } },
+      log: { snapshots: { latest: null } },
+      snapshots: { ask: () => undefined },
+      services: { memoryBytes: () => 0 },
+    } as unknown as MemoryGaugeDeps,
+    this,
+  );
+
+  constructor(collection: { cpuMs: number; waitMs: number }) {
+    this.#collection = collection;
+  }
+
+  limitBytes(): number {
+    return 512 * MIB;
+  }
+
+  held(): HeldMemory {
+    return { heap: this.#dataBytes + this.#garbageBytes, buffers: 0 };
+  }
+
+  collect(): void {
+    if (!this.hasOpenSnapshot) this.#garbageBytes = 0;
+    this.cpuMs += this.#collection.cpuMs;
+    this.nowMs += this.#collection.cpuMs + this.#collection.waitMs;
+  }
+
+  command(growthBytes: number): void {
+    this.#state.appliedIndex++;
+    this.#dataBytes += growthBytes;
+    this.#garbageBytes += Math.max(0, -growthBytes);
+    this.look(1);
+  }
+
+  look(afterMs: number): void {
+    this.nowMs += afterMs;
+    this.isFull = this.#gauge.read(1, this.isFull, this.nowMs).fill >= 1;
+  }
+}
+
+for (const [situation, waitMs, snapshotMs] of [
+  ['a snapshot holds on to the data', 0, 3000],
+  ['each collection waits for the CPU', 2000, 0],
+] as const)
+  t.test(`a memory that many small commands have emptied has room soon, although ${situation}`, async (t) => {
+    const node = new Process({ cpuMs: 100, waitMs });
+    t.capture(process, 'cpuUsage', (before = { user: 0, system: 0 }) => ({
+      user: 1000 * node.cpuMs - before.user,
+      system: 0,
+    }));
+    node.command(300 * MIB);
+    t.ok(node.isFull);
+    node.hasOpenSnapshot = snapshotMs > 0;
+    for (let i = 0; i < 300; i++) node.command(-MIB);
+    node.look(snapshotMs);
+    node.hasOpenSnapshot = false;
+    const emptiedMs = node.nowMs;
+    while (node.isFull && node.nowMs < emptiedMs + 600_000) node.look(100);
+    t.ok(node.nowMs - emptiedMs <= 5500 + waitMs, `after ${node.nowMs - emptiedMs} ms of virtual time`);
+  });
