@@ -22,6 +22,7 @@ import {
 } from '../state-machine.ts';
 import { COMBINED_VERSION, CombinedSnapshot, readSections, unknownVersion } from './combined-snapshot.ts';
 import type { QueueReport, WorkContext } from '../work-report.ts';
+import { withRecipe } from '../recipes.ts';
 
 /**
  * One of several machines in one log, see `combine`. A part is a state machine whose commands and queries are msgpack
@@ -94,7 +95,9 @@ export function combine<Commands, Queries>(
 ): TypedMachine<Commands, Queries>;
 export function combine(options: CombineOptions): StateMachine;
 export function combine(options: CombineOptions): StateMachine {
-  return new CombinedMachine(options);
+  const machine = new CombinedMachine(options);
+  const { name, base, parts } = options;
+  return withRecipe(machine, (remake) => combine({ name, base: base && remake(base), parts: parts.map(remake) }), [base, ...parts]);
 }
 
 /** The base or a part. */

@@ -21,6 +21,7 @@ import {
   type WholeStateDefinition,
   WholeStateMachine,
 } from './whole-state-machine.ts';
+import { withRecipe } from '../recipes.ts';
 
 /**
  * Declares a collection of a machine. In TypeScript, its type parameter is the type of the values.
@@ -90,10 +91,12 @@ export function defineMachine(definition: unknown): StateMachine {
     throw invalid('Give a definition: { name, collections, commands, queries }.');
   if ('collections' in definition) {
     checkCollectionDefinition(definition as CollectionDefinition);
-    return new CollectionMachine(definition as CollectionDefinition);
+    const make = (): StateMachine => new CollectionMachine(definition as CollectionDefinition);
+    return withRecipe(make(), make);
   }
   checkWholeStateDefinition(definition as WholeStateDefinition);
-  return new WholeStateMachine(definition as WholeStateDefinition);
+  const make = (): StateMachine => new WholeStateMachine(definition as WholeStateDefinition);
+  return withRecipe(make(), make);
 }
 
 /** @internal */

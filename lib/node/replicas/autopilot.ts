@@ -5,6 +5,7 @@ import { canElect, isVoter } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import { pause, throwIfAborted } from '../../util/runtime.ts';
+import { namedNodes } from '../../util/text.ts';
 import type { AddedAnswer } from '../auto-id/joining-nodes.ts';
 import { STOPPING, type WaitLimits } from '../loop/turn-loop.ts';
 import { isChanging } from '../members/config-change.ts';
@@ -41,6 +42,7 @@ class Autopilot implements NodeService {
   #isSettled = false;
   /** When to check next whether the replica would be of more use with another directory. */
   #uselessAtMs: number;
+  #loggedAdvice: string | null = null;
   #cancelTimer: () => void = () => undefined;
 
   constructor(deps: ServiceDeps, slot: ReplicaSlot) {
@@ -128,7 +130,27 @@ class Autopilot implements NodeService {
         `no replica can get a vote while the voters ${silent.join(', ')} are away: start replicas with their data. ` +
           'If that data is lost, stop all replicas and run cordwood recover (docs/recovery.md, “Quorum lost”)',
       );
+    const advice = this.#adviceOnClosedVoters();
+    if (advice !== null) messages.push(advice);
     return messages.map((message) => warning('members', 'REPLICAS', message));
+  }
+
+  /** Says how to scale down, if voters have been closed for a while and are needed for a majority. */
+  #adviceOnClosedVoters(): string | null {
+    const { core } = this.#deps;
+    if (core.leader !== 0) return null;
+    const closed = core.config.voters.filter((id) => this.#locator.hasStopped(id) && !this.#locator.isExcused(id));
+    if (closed.length === 0 || canElect(core.config, (id) => !closed.includes(id))) return null;
+    const areOnVolume = closed.every((id) => this.#slot.hasStopped(id));
+    if (areOnVolume && this.#slot.standIns !== null) return null;
+    const cure =
+      areOnVolume
+        ? 'pass a function that creates the machine as `machine`, and restart this replica'
+        : 'start them again, restart all replicas with a `cluster` of only those that stay, and close the others when they no longer vote';
+    return (
+      `the majority was closed (${namedNodes(closed)}) and has kept its votes, because a whole cluster stops in the ` +
+      `same way. To go on with fewer replicas, ${cure} (docs/replicas.md, “Scaling down to one”)`
+    );
   }
 
   async #hasFinalRole(deadlineMs: number): Promise<boolean> {
@@ -219,6 +241,9 @@ class Autopilot implements NodeService {
     this.#locator.sweep();
     this.#steering.look();
     this.#lastReplica.look();
+    const advice = this.#adviceOnClosedVoters();
+    if (advice !== null && advice !== this.#loggedAdvice) this.#deps.logger.warn({}, advice);
+    this.#loggedAdvice = advice;
     this.#giveWayToVoter().catch((err: unknown) => this.#deps.logger.warn({ err }, 'cannot read the volume'));
   }
 

@@ -220,7 +220,10 @@ function spareOf(voters: readonly SeenMember[]): number {
  * the present voters either, and then any step towards it is allowed.
  */
 function staysAnchored(members: readonly SeenMember[], next: readonly SeenMember[]): boolean {
-  const excessOf = (voters: readonly SeenMember[]): number =>
-    voters.filter(({ isNoticed }) => !isNoticed).length - majority(voters.length);
-  return excessOf(next) < Math.max(0, excessOf(members.filter(({ votes }) => votes)));
+  const unnoticed = (voters: readonly SeenMember[]): number => voters.filter(({ isNoticed }) => !isNoticed).length;
+  const excessOf = (voters: readonly SeenMember[]): number => unnoticed(voters) - majority(voters.length);
+  const present = members.filter(({ votes }) => votes);
+  if (excessOf(next) < Math.max(0, excessOf(present))) return true;
+  // From four voters to three, the majority shrinks as well. Without this step, five could never become one.
+  return excessOf(next) === excessOf(present) && unnoticed(next) < unnoticed(present);
 }

@@ -26,8 +26,8 @@ export interface ReplicaOptions extends Omit<
   /** Instead of `voters`: the peer addresses of the voters. Each replica takes one that is on its host and free. */
   readonly cluster?: readonly string[] | undefined;
   /**
-   * The state machine, or better a function that creates one: only with that can a single replica go on after the others
-   * were closed. Default in `cordwood`: `builtInMachine`, with stacks, maps, queues, locks and counters.
+   * The state machine, or a function that creates one. A class of your own needs the function, or a single replica cannot
+   * go on after the others were closed. Default in `cordwood`: `builtInMachine`, with stacks, maps, queues, locks and counters.
    */
   readonly machine?: StateMachine | (() => StateMachine) | undefined;
   /**

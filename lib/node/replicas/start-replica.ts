@@ -4,6 +4,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { NodeId } from '../../core/types.ts';
 import { unusable } from '../../log/directory/data-directory.ts';
 import type { Identity } from '../../log/directory/identity.ts';
+import { factoryOf } from '../../machine/recipes.ts';
 import { loggerOf } from '../../util/logger.ts';
 import { chooseId, type Outlook, type OwnId } from '../auto-id/choose-id.ts';
 import { positionOf } from '../auto-id/next-step.ts';
@@ -211,8 +212,8 @@ class ReplicaStart<Node extends Closable> {
 
   #standInsFor(own: SlotClaim, id: NodeId): VolumeStandIns | null {
     const { options, placement, volume } = this.#deps;
-    const { machine } = options;
-    if (this.#runFor !== null || typeof machine !== 'function' || !placement.isTogether) return null;
+    const machine = typeof options.machine === 'function' ? options.machine : factoryOf(this.#common.machine);
+    if (this.#runFor !== null || machine === null || !placement.isTogether) return null;
     // A stand-in has the process with this replica, but neither its port nor its instance.
     const host =
       placement.hasNames && options.peerListen !== undefined && parseAddress(options.peerListen).host;

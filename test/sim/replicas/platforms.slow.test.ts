@@ -28,13 +28,18 @@ t.test('every event happens on some platform', { skip: chosen !== undefined }, a
       'scale up',
       'the voters are killed',
     ],
-    StatefulSet: ['rolling update with new disks', 'a copy runs beside the original', 'a host is cut off'],
+    StatefulSet: ['rolling update with new disks', 'a copy runs beside the original', 'a host is cut off', 'scale down to one on separate disks'],
     'a person with hosts': ['the first host is replaced by one at the end of the list', 'restart of all'],
     'a person with terminals': ['a directory is wiped, and its replica starts first', 'two more voters'],
   };
   t.strictSame([...new Set(Object.values(scenarios).flat())].sort(), Object.keys(EVENTS).sort());
   for (const [platform, events] of Object.entries(scenarios))
     t.equal(await outcomeOf(replicaRun(1, { platform, voters: 3, events })), 'holds', platform);
+});
+
+t.test('a list of five is shortened to one', { skip: chosen !== undefined }, async (t) => {
+  const events = ['scale down to one on separate disks'];
+  t.equal(await outcomeOf(replicaRun(4, { platform: 'StatefulSet', voters: 5, events })), 'holds');
 });
 
 t.test('a leader that has moved finds a learner that has taken its address', async (t) => {

@@ -21,6 +21,7 @@ import { dueMs, tick } from './upkeep.ts';
 import * as workerCommands from './worker-commands.ts';
 import type { QueueReport, WorkContext } from '../../../machine/work-report.ts';
 import { QueueReports } from './queue-reports.ts';
+import { withRecipe } from '../../../machine/recipes.ts';
 
 /*
  * The rules in this folder follow those of BullMQ's Redis store: see NOTICE.md.
@@ -226,6 +227,7 @@ export class RulesPart extends CollectionPart {
 export const BullPart: new () => MachinePart = class BullPart extends RulesPart {
   constructor() {
     super(COMMANDS_BY_RULES);
+    if (new.target === BullPart) withRecipe(this, () => new BullPart());
   }
 };
 

@@ -13,6 +13,7 @@ import { DueTimes } from '../../../machine/shared/due-times.ts';
 import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import type { ChangeMeta, DryRun, SnapshotView, TickMeta } from '../../../machine/state-machine.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
+import { withRecipe } from '../../../machine/recipes.ts';
 
 /** Below level 3, the limit for the size of all names and values. It affects results, so it must never change. */
 const MAX_BYTES: number = 256 * 1024 ** 2;
@@ -66,6 +67,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
 
   constructor() {
     super(new Level(3, SINCE_RELEASE_2));
+    if (new.target === CounterPart) withRecipe(this, () => new CounterPart());
   }
 
   get storedBytes(): number {

@@ -29,6 +29,7 @@ import { topicOf, type Topics } from '../../../machine/topics.ts';
 import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { ClaimKey, ZERO_IN_NAME } from './claim.ts';
 import { LockTable } from './lock-table.ts';
+import { withRecipe } from '../../../machine/recipes.ts';
 
 const TOPIC = topicOf(new Uint8Array(0), 0, 0, LockOp.claim);
 
@@ -93,6 +94,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
 
   constructor() {
     super(new Level(2, SINCE_RELEASE_2));
+    if (new.target === LockPart) withRecipe(this, () => new LockPart());
   }
 
   get storedBytes(): number {

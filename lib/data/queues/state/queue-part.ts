@@ -25,6 +25,7 @@ import { QueueQueries } from './queue-queries.ts';
 import { isExtended, readRule } from './schedules/schedule-rule.ts';
 import type { QueueReport, WorkContext } from '../../../machine/work-report.ts';
 import { reportQueues } from './queue-reports.ts';
+import { withRecipe } from '../../../machine/recipes.ts';
 
 /**
  * Queues of jobs, for `combine`. A worker takes a job for a limited time, its lease, and acknowledges the job when it
@@ -48,6 +49,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
 
   constructor() {
     super(new Level(3, SINCE_RELEASE_2), [MAX_TAKEN]);
+    if (new.target === QueuePart) withRecipe(this, () => new QueuePart());
   }
 
   levelOf(bytes: Uint8Array, start: number, end: number): number {

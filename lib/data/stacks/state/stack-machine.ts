@@ -31,6 +31,7 @@ import { itemBytes, itemBytesOf, pushValues, type SlabStack } from './slab-stack
 import { overLimit, StackDryRun, writePeek } from './stack-dry-run.ts';
 import { readStacks, StackSnapshot } from './stack-snapshot.ts';
 import { stackBytes, StackTable } from './stack-table.ts';
+import { withRecipe } from '../../../machine/recipes.ts';
 
 /**
  * Limits of the stack machine. They affect results, so **they must be the same on every node of a cluster, and never
@@ -87,6 +88,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   /** @throws CordwoodError `BAD_OPTION` */
   constructor(limits: { readonly [Name in keyof StackLimits]?: StackLimits[Name] | undefined } = {}) {
     super(new Level(3, SINCE_RELEASE_2));
+    if (new.target === StackMachine) withRecipe(this, () => new StackMachine(limits));
     // The limits affect the results of commands and can never change, so a misspelt one must be refused.
     for (const name of Object.keys(limits))
       if (!Object.hasOwn(defaultStackLimits, name))

@@ -15,6 +15,7 @@ import { refuseWith } from '../../../machine/shared/refusals.ts';
 import type { ChangeMeta, DryRun, SnapshotView } from '../../../machine/state-machine.ts';
 import { MAX_STEPS, TRANSACTION_OPS, TransactionOp, Transactions } from '../operations.ts';
 import { Reservations } from './reservations.ts';
+import { withRecipe } from '../../../machine/recipes.ts';
 
 /** The reader has checked the depth of the whole list. */
 const ANY_DEPTH = 128;
@@ -57,6 +58,7 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
 
   constructor() {
     super(new Level(2));
+    if (new.target === TransactionPart) withRecipe(this, () => new TransactionPart());
   }
 
   join(siblings: Siblings): void {

@@ -98,6 +98,34 @@ export const EVENTS: Readonly<Record<string, FleetEvent>> = {
       for (const replica of leaving) fleet.start(replica);
     },
   },
+  'scale down to one on separate disks': {
+    fits: (fleet) => hasThreeVoters(fleet) && !fleet.platform.isShared,
+    async run(fleet) {
+      const { replicas, simulation, site } = fleet;
+      const [stays] = site.listed as [number];
+      const leaving = [...replicas.keys()].filter((replica) => replica !== stays);
+      const isAdvised = (): boolean =>
+        replicas
+          .get(stays)!
+          .node!.explain()
+          .findings.some(({ message }) => message.includes('Scaling down to one'));
+      // An operator who has not read the manual is told how to do it.
+      if (replicas.size === 3 && simulation.random.next() < 0.5) {
+        for (const replica of leaving) await fleet.terminate(fleet.dismiss([replica]));
+        await fleet.until('the advice', isAdvised);
+        for (const replica of leaving) fleet.start(replica);
+        await fleet.check();
+      }
+      site.listed = [stays];
+      await roll(fleet, false);
+      await fleet.check();
+      // In terminals, any replica may have taken the one address of the list.
+      const learners = [...replicas.keys()].filter((replica) => replicas.get(replica) !== fleet.leader);
+      await fleet.terminate(fleet.dismiss(learners));
+      await fleet.check();
+      for (const replica of learners) site.volumes.delete(replica);
+    },
+  },
   'the voters are killed': {
     fits: ({ platform, replicas, site }) => platform.isShared && replicas.size >= 2 * site.listed.length,
     async run(fleet) {

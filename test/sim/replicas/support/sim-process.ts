@@ -107,7 +107,7 @@ export class SimProcess {
     const common = {
       autopilot: true,
       dataDir: '/data',
-      machine: () => new StackMachine(),
+      machine: new StackMachine(),
       runtime: this.runtime,
       logger,
     } as const;
