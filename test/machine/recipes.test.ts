@@ -14,8 +14,14 @@ t.test('whatever the package has made, it can make again', async (t) => {
   for (const machine of [
     new StackMachine(),
     defineMachine(definition),
-    builtInMachine({ parts: [defineMachine(definition), definePart({ ...definition, name: 'own', op: 900 })] }),
-    combine({ name: 'stack', base: new StackMachine(), parts: [new MapPart({ locks }), locks, new QueuePart()] }),
+    builtInMachine({
+      parts: [defineMachine(definition), definePart({ ...definition, name: 'own', op: 900 })],
+    }),
+    combine({
+      name: 'stack',
+      base: new StackMachine(),
+      parts: [new MapPart({ locks }), locks, new QueuePart()],
+    }),
   ]) {
     const other = factoryOf(machine)!();
     t.not(other, machine);
@@ -31,7 +37,9 @@ t.test('a subclass is not made again, nor a machine that contains one', async (t
 
 t.test('a shared part is made once for each new machine', async (t) => {
   const shared = new LockPart();
-  const factory = factoryOf(withRecipe([shared, shared], (remake) => [remake(shared), remake(shared)], [shared]))!;
+  const factory = factoryOf(
+    withRecipe([shared, shared], (remake) => [remake(shared), remake(shared)], [shared]),
+  )!;
   const [one, two] = [factory(), factory()];
   t.equal(one[0], one[1]);
   t.equal(new Set([shared, one[0], two[0]]).size, 3);

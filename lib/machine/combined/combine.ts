@@ -97,7 +97,11 @@ export function combine(options: CombineOptions): StateMachine;
 export function combine(options: CombineOptions): StateMachine {
   const machine = new CombinedMachine(options);
   const { name, base, parts } = options;
-  return withRecipe(machine, (remake) => combine({ name, base: base && remake(base), parts: parts.map(remake) }), [base, ...parts]);
+  return withRecipe(
+    machine,
+    (remake) => combine({ name, base: base && remake(base), parts: parts.map(remake) }),
+    [base, ...parts],
+  );
 }
 
 /** The base or a part. */

@@ -139,14 +139,15 @@ class Autopilot implements NodeService {
   #adviceOnClosedVoters(): string | null {
     const { core } = this.#deps;
     if (core.leader !== 0) return null;
-    const closed = core.config.voters.filter((id) => this.#locator.hasStopped(id) && !this.#locator.isExcused(id));
+    const closed = core.config.voters.filter(
+      (id) => this.#locator.hasStopped(id) && !this.#locator.isExcused(id),
+    );
     if (closed.length === 0 || canElect(core.config, (id) => !closed.includes(id))) return null;
     const areOnVolume = closed.every((id) => this.#slot.hasStopped(id));
     if (areOnVolume && this.#slot.standIns !== null) return null;
-    const cure =
-      areOnVolume
-        ? 'pass a function that creates the machine as `machine`, and restart this replica'
-        : 'start them again, restart all replicas with a `cluster` of only those that stay, and close the others when they no longer vote';
+    const cure = areOnVolume
+      ? 'pass a function that creates the machine as `machine`, and restart this replica'
+      : 'start them again, restart all replicas with a `cluster` of only those that stay, and close the others when they no longer vote';
     return (
       `the majority was closed (${namedNodes(closed)}) and has kept its votes, because a whole cluster stops in the ` +
       `same way. To go on with fewer replicas, ${cure} (docs/replicas.md, “Scaling down to one”)`

@@ -220,7 +220,8 @@ function spareOf(voters: readonly SeenMember[]): number {
  * the present voters either, and then any step towards it is allowed.
  */
 function staysAnchored(members: readonly SeenMember[], next: readonly SeenMember[]): boolean {
-  const unnoticed = (voters: readonly SeenMember[]): number => voters.filter(({ isNoticed }) => !isNoticed).length;
+  const unnoticed = (voters: readonly SeenMember[]): number =>
+    voters.filter(({ isNoticed }) => !isNoticed).length;
   const excessOf = (voters: readonly SeenMember[]): number => unnoticed(voters) - majority(voters.length);
   const present = members.filter(({ votes }) => votes);
   if (excessOf(next) < Math.max(0, excessOf(present))) return true;

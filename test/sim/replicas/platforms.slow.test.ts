@@ -28,7 +28,12 @@ t.test('every event happens on some platform', { skip: chosen !== undefined }, a
       'scale up',
       'the voters are killed',
     ],
-    StatefulSet: ['rolling update with new disks', 'a copy runs beside the original', 'a host is cut off', 'scale down to one on separate disks'],
+    StatefulSet: [
+      'rolling update with new disks',
+      'a copy runs beside the original',
+      'a host is cut off',
+      'scale down to one on separate disks',
+    ],
     'a person with hosts': ['the first host is replaced by one at the end of the list', 'restart of all'],
     'a person with terminals': ['a directory is wiped, and its replica starts first', 'two more voters'],
   };

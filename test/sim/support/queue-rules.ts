@@ -178,7 +178,9 @@ export class QueueRules {
       (job) => job.group === group && job.token > 0 && (isSure || timeMs < job.endMs),
     );
     const sinceMs = timeMs - MINUTE_MS - (isSure ? ROUNDING_MS : 0);
-    const started = [...this.#starts, ...(isSure ? this.#recounted : [])].filter((start) => start.group === group && start.timeMs > sinceMs);
+    const started = [...this.#starts, ...(isSure ? this.#recounted : [])].filter(
+      (start) => start.group === group && start.timeMs > sinceMs,
+    );
     return held.length < this.#maxTaken && started.length < this.#perMinute;
   }
 

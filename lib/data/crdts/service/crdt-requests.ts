@@ -260,7 +260,14 @@ export class CrdtRequests {
     const { batch } = open.journal;
     const at = batch.changes.position;
     body.clear();
-    const { status, change, displacedMs } = open.data.applyKeyed(bytes, start, end, timeMs, body, batch.changes);
+    const { status, change, displacedMs } = open.data.applyKeyed(
+      bytes,
+      start,
+      end,
+      timeMs,
+      body,
+      batch.changes,
+    );
     open.sync.madeHere(at);
     const run = { node: this.#deps.id, timeMs, change, displacedMs, isUndone: false };
     const runs = status === Status.ok ? [run] : [];

@@ -120,10 +120,10 @@ export class LocalChanges {
     this.#name.set(name);
     this.#nameEnd = name.length;
     this.#change(kind, correction.op, changes, () => {
-      if (correction.op === ChangeOp.add) return writeBig(changes, correction.by);
-      const isPut = correction.op === ChangeOp.put;
-      writeKeyChange(changes, isPut ? correction.stamp : 0, key, 0, key.length, correction.replaced);
-      if (isPut) changes.bytes(correction.value);
+      const stamp = correction.op === ChangeOp.put ? correction.stamp : 0;
+      if (correction.op === ChangeOp.add) writeBig(changes, correction.by);
+      else writeKeyChange(changes, stamp, key, 0, key.length, correction.replaced);
+      if (correction.op === ChangeOp.put) changes.bytes(correction.value);
     });
   }
 

@@ -148,7 +148,8 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   constructor({ recentBytes, locks }: MapPartOptions = {}) {
     super(new Level(3, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
-    if (new.target === MapPart) withRecipe(this, (remake) => new MapPart({ recentBytes, locks: locks && remake(locks) }), [locks]);
+    if (new.target === MapPart)
+      withRecipe(this, (remake) => new MapPart({ recentBytes, locks: locks && remake(locks) }), [locks]);
     this.#changes = new WatchHistory(() => {
       const budgetBytes = this.#entries.store.pool.pager?.budgetBytes ?? Infinity;
       return recentBytes ?? Math.min(RECENT_BYTES, Math.max(MIN_RECENT_BYTES, budgetBytes / 8));

@@ -181,7 +181,9 @@ t.test('changes of sets and maps that were repeated at nodes which had not heard
   for (const id of [1, 3]) await cluster.boot(id);
   for (const round of ['met', 'restarted']) {
     await until('equal data', () =>
-      [...cluster.nodes.values()].every((node) => node.merged()!.peers.every(({ standing }) => standing === 'equal')),
+      [...cluster.nodes.values()].every((node) =>
+        node.merged()!.peers.every(({ standing }) => standing === 'equal'),
+      ),
     );
     await t.resolves(allShow(STORIES), round);
     for (const id of [1, 2, 3]) await cluster.stop(id);
