@@ -1,6 +1,7 @@
 /**
  * `npm run bench:crowd`: whether idle things make work more expensive. A producer and a worker pass one job at a time through a
- * node that also has N idle things of one kind. The node's CPU for a job should be the same for all N.
+ * node that also has N idle things of one kind. With each job, a key is put and a lock is acquired and released. The node's CPU
+ * for all that should be the same for all N.
  */
 import path from 'node:path';
 import { setMaxListeners } from 'node:events';
@@ -37,6 +38,17 @@ const KINDS: Readonly<Record<string, (crowd: Crowd, n: number) => unknown>> = {
   pops: ({ client, signal }, n) => void client.pop(`idle-${n}`, { waitMs: DAY_MS, signal }).catch(ignore),
   watchers: ({ client, signal }, n) =>
     void client.map(`idle-${n}`).watch('', { signal }).next().catch(ignore),
+  'watchers-of-the-map': ({ client, signal }, n) =>
+    void client.map('busy').watch(`idle-${n}`, { signal }).next().catch(ignore),
+  'lock-waiters': async ({ client, signal }, n) => {
+    const lock = client.lock(`idle-${n}`);
+    await lock.acquire({ ttlMs: DAY_MS });
+    lock.acquire({ ttlMs: DAY_MS, signal }).catch(ignore);
+  },
+  'results-of-the-queue': async ({ client, signal }, n) => {
+    const queue = client.queue('busy');
+    queue.result(await queue.push(n, { delayMs: DAY_MS, keepResultMs: DAY_MS }), { signal }).catch(ignore);
+  },
 };
 
 const USAGE = `
@@ -83,11 +95,15 @@ async function measure(kind: string): Promise<number[]> {
   const { signal } = stop;
   setMaxListeners(0, signal);
   const crowd = { client: await connect(), connect, signal };
-  const queue = (await connect()).queue('busy');
+  const producer = await connect();
+  const [queue, map, lock] = [producer.queue('busy'), producer.map('busy'), producer.lock('busy')];
   void (await connect()).queue('busy').work(ignore, { signal });
   const round = async (): Promise<number> => {
     const beforeMs = sumCpuMs(usageOf(cluster.pids));
-    for (let i = 0; i < jobs; i++) await queue.run(i, { keepResultMs: 1000 });
+    for (let i = 0; i < jobs; i++) {
+      const [held] = await Promise.all([lock.acquire(), map.put('key', i)]);
+      await Promise.all([held.release(), queue.run(i, { keepResultMs: 1000 })]);
+    }
     return ((sumCpuMs(usageOf(cluster.pids)) - beforeMs) * 1000) / jobs;
   };
   for (let i = 0; i < WARM_ROUNDS; i++) await round();

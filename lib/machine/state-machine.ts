@@ -25,6 +25,12 @@ export interface ChangeMeta extends ApplyMeta {
   readonly revision: number;
 }
 
+/** Facts about a query. */
+export interface QueryMeta extends ChangeMeta {
+  /** @internal If the query has waited: the revision up to which there was nothing new for it. */
+  readonly checked?: number;
+}
+
 /** @internal The facts for a query whose caller is not a node, and passes none. */
 export const NO_CHANGE: ChangeMeta = { index: 0, timeMs: 0, revision: 0 };
 
@@ -97,6 +103,8 @@ export interface MachineContext {
   readonly effects: Effects | null;
   /** @internal See `StateMachine.topicOf`. */
   readonly topics: Topics;
+  /** @internal The session of the command that is being applied; 0 if it has none. Only for monitoring. */
+  readonly sessionId: number;
 }
 
 /** What one namespace holds and has served. */

@@ -1,6 +1,7 @@
 import { headerBytes, msgpackEnd, opOf, strLength } from '../bytes/msgpack-in-place.ts';
 
 const MAX_NAME_BYTES = 255;
+const SEED = 0x811c9dc5;
 
 /** Is told that something which it waits for may have changed. */
 export interface Subscriber {
@@ -12,9 +13,19 @@ export interface Subscriber {
  * have the same one, a waiting request is checked in vain. `kind` tells data types apart: any of their ops will do.
  */
 export function topicOf(bytes: Uint8Array, start: number, end: number, kind = 0): number {
-  let hash = Math.imul(0x811c9dc5 ^ kind, 0x01000193);
-  for (let at = start; at < end; at++) hash = Math.imul(hash ^ bytes[at]!, 0x01000193);
+  let hash = mix(SEED, kind);
+  for (let at = start; at < end; at++) hash = mix(hash, bytes[at]!);
   return hash >>> 2;
+}
+
+/** Returns the topic for a whole number, such as the id of a job. */
+export function topicOfNumber(number: number, kind: number): number {
+  return mix(mix(SEED, kind), number) & 0x3fff_ffff;
+}
+
+/** A step of FNV-1a. */
+function mix(hash: number, byte: number): number {
+  return Math.imul(hash ^ byte, 0x01000193);
 }
 
 /** Returns the topic for the name in a command or query `[op, name, …]`; null if it has none. It reads no further. */
@@ -39,6 +50,10 @@ export function inScope(scope: number, topic: number): number {
 export class Topics {
   /** The topic of the name of the namespace whose machine is being changed; 0: none. */
   scope = 0;
+  /** How often a machine has asked that all waiting queries be checked, whatever their topics are. */
+  recalls = 0;
+  /** A bit for the length of each prefix that has had a topic, modulo 32. */
+  #prefixLengths = 0;
   readonly #subscribers = new Map<number, Set<Subscriber>>();
   readonly #changed = new Set<number>();
 
@@ -52,6 +67,22 @@ export class Topics {
     if (this.#subscribers.size === 0) return;
     const topic = inScope(this.scope, own);
     if (this.#subscribers.has(topic)) this.#changed.add(topic);
+  }
+
+  /** Returns the topic for all names that begin with `bytes[start, end)`. */
+  topicOfPrefix(bytes: Uint8Array, start: number, end: number, kind: number): number {
+    this.#prefixLengths |= 1 << ((end - start) & 31);
+    return topicOf(bytes, start, end, kind);
+  }
+
+  /** Same as `touch`, for the topics of all prefixes of the name. */
+  touchPrefixes(bytes: Uint8Array, start: number, end: number, kind: number): void {
+    const lengths = this.#prefixLengths;
+    if (lengths === 0 || this.#subscribers.size === 0) return;
+    for (let at = start, hash = mix(SEED, kind); at < end;) {
+      hash = mix(hash, bytes[at++]!);
+      if ((lengths & (1 << ((at - start) & 31))) !== 0) this.touchTopic(hash >>> 2);
+    }
   }
 
   /** Called when anything may have changed. */

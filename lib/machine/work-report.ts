@@ -16,6 +16,8 @@ export interface QueueReport {
   readonly oldestWaitingMs: number;
   /** Absent where only the leader knows it, and this node does not lead. */
   readonly workers?: number | undefined;
+  /** @internal Whether one of them waits for a job. Absent if only their number is known. */
+  readonly hasIdleWorker?: boolean | undefined;
   /** When a worker last took a job. */
   readonly lastTakenMs?: number | undefined;
   /** When a job last failed permanently. Only for data types in which failed jobs normally stay for ever. */
@@ -41,6 +43,8 @@ export interface ScheduleReport {
 export interface CommandWaiters {
   readonly command: Uint8Array;
   readonly count: number;
+  /** The sessions of those that have named theirs. */
+  readonly sessionIds?: readonly number[] | undefined;
 }
 
 /** What only the node knows. */

@@ -8,6 +8,7 @@ import {
   frameRequestId,
   frameSession,
 } from '../../protocol/client/client-codec.ts';
+import { MAX_TICKET_LENGTH, sessionIdIn, ticketOf } from '../../protocol/client/wait-ticket.ts';
 import { FRAME_HEADER_BYTES, Kind, Limits, Status, WRITE_HEADER_BYTES } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { decodeFields, decodeValue } from '../../protocol/msgpack/msgpack.ts';
@@ -50,7 +51,6 @@ const NOT_IN_MACHINE: Refusal = {
 
 /** Runs are at most 1 MiB and one frame. */
 const KEPT_BYTES = 2 << 20;
-const MAX_TICKET_LENGTH = 64;
 /** A node copies frames before it returns, so all views share one buffer. Null while it is in use. */
 let spare: ByteWriter | null = null;
 
@@ -254,7 +254,10 @@ export class NamespaceView {
     };
     if (scope.user !== undefined) translate('idempotencyKey', Limits.maxIdempotencyKeyBytes);
     if (isWait) {
+      const { ticket } = request;
       translate('ticket', MAX_TICKET_LENGTH);
+      if (request['ticket'] !== ticket)
+        request['ticket'] = ticketOf(request['ticket'] as string, sessionIdIn(ticket as string));
       translate('key', Limits.maxIdempotencyKeyBytes);
     }
     const { command } = request;

@@ -115,7 +115,7 @@ export class MovableClock implements TestClock {
     for (const queue of state.machine.work?.({ timeMs: this.now(), waiters: waiters.waiting() }) ?? []) {
       const { namespace, type, name, jobs, totals, workers = 0 } = queue;
       const key = `${namespace}/${type}/${name}`;
-      if (workers > jobs.taken) this.#served.add(key);
+      if (queue.hasIdleWorker ?? workers > jobs.taken) this.#served.add(key);
       const isDue = jobs.waiting > 0 && !queue.paused && !queue.limited && this.#served.has(key);
       // The workers of BullMQ go by their own clocks.
       running += jobs.taken + Number(isDue && type === 'queues');

@@ -1,4 +1,5 @@
 import { createHash } from 'node:crypto';
+import { ticketOf } from '../../../protocol/client/wait-ticket.ts';
 import { Limits, MAX_ADMIN_WAIT_MS, Status } from '../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { pause, type Runtime } from '../../util/runtime.ts';
@@ -147,17 +148,19 @@ export interface PlaceInLine {
   readonly command: Uint8Array;
   readonly sinceMs: number;
   readonly untilMs: number;
+  /** The session of a worker, which may have jobs while it waits for more. */
+  readonly sessionId?: number | undefined;
 }
 
 /** Resolves to true when the leader calls this client, or to false when the time is over. */
 export async function waitForCall(
   calls: Pick<TakeCalls, 'runtime' | 'timeoutMs' | 'ask'>,
-  { command, sinceMs, untilMs }: PlaceInLine,
+  { command, sinceMs, untilMs, sessionId }: PlaceInLine,
   key: string,
   { signal, timeoutMs = calls.timeoutMs }: CallOptions,
 ): Promise<boolean> {
   const { runtime } = calls;
-  const ticket = [runtime.random(), runtime.random(), runtime.random()].join('-');
+  const ticket = ticketOf([runtime.random(), runtime.random(), runtime.random()].join('-'), sessionId);
   for (;;) {
     const nowMs = runtime.now();
     const waitMs = Math.max(0, Math.ceil(untilMs - nowMs));

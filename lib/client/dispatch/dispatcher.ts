@@ -64,6 +64,10 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.#outcomes = new CallOutcomes(this);
   }
 
+  get sessionId(): number | undefined {
+    return this.#sessions.id;
+  }
+
   close(reason: CordwoodError): void {
     if (this.calls.closed) return;
     this.calls.close(reason);

@@ -81,8 +81,13 @@ export class RequestWriter {
     sinceMs: number,
     writeBody: WriteBody,
   ): Promise<boolean> {
-    const { runtime, settings } = this.#dispatcher;
-    const place = { command: encodeBody(writeBody), sinceMs, untilMs: runtime.now() + options.waitMs };
+    const { runtime, settings, sessionId } = this.#dispatcher;
+    const place = {
+      command: encodeBody(writeBody),
+      sinceMs,
+      untilMs: runtime.now() + options.waitMs,
+      sessionId,
+    };
     return waitForCall({ runtime, timeoutMs: settings.timeoutMs, ask: this.#askLeader }, place, '', options);
   }
 

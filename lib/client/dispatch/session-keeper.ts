@@ -66,6 +66,11 @@ export class SessionKeeper {
     this.#ttlMs = Math.min(queue.settings.sessionTtlMs ?? DEFAULT_TTL_MS, MAX_TTL_MS);
   }
 
+  /** Unlike `session`, this opens none. */
+  get id(): number | undefined {
+    return this.#session?.id;
+  }
+
   /** The current session for commands; null while one is being opened. */
   session(): ClientSession | null {
     if (this.#session === null) this.#open();

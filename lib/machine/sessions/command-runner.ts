@@ -94,6 +94,7 @@ export class CommandRunner {
         writeNil(out);
         return Status.sessionExpired;
       }
+      this.#changes.sessionId = sessionId;
       const charged = session.chargedBytes;
       const status =
         kind === Kind.keepAlive
@@ -106,7 +107,13 @@ export class CommandRunner {
       }
       return status;
     }
-    if (kind === Kind.command) return this.#changes.apply(bytes, at + WRITE_HEADER_BYTES, end, out, meta);
+    this.#changes.sessionId = 0;
+    if (kind === Kind.command) {
+      const status = this.#changes.apply(bytes, at + WRITE_HEADER_BYTES, end, out, meta);
+      // The short path of `run` may follow.
+      this.#changes.sessionId = this.#session?.id ?? 0;
+      return status;
+    }
     // This frame may end the current session.
     this.#leaveSession();
     return this.#other(kind, bytes, at, end, out, meta);

@@ -26,6 +26,7 @@ export class MachineChanges implements MachineContext {
   engineLevel = 1;
   /** Index of the last entry at which a new version of a defined machine began; 0 if none has been applied here. */
   versionIndex = 0;
+  sessionId = 0;
   readonly effects: Effects | null;
   readonly topics: Topics = new Topics();
   readonly #machine: StateMachine;

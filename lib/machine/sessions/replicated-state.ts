@@ -14,7 +14,7 @@ import { type Effects, mix } from '../effects.ts';
 import { hashSnapshot } from '../shared/snapshot-stream.ts';
 import {
   type ApplyMeta,
-  type ChangeMeta,
+  type QueryMeta,
   type SnapshotView,
   type StateMachine,
   type Stock,
@@ -295,12 +295,12 @@ export class ReplicatedState {
 
   /**
    * Answers one whole query frame, `frames[start, end)`, with a response frame. If the machine throws, only the client
-   * that asked is affected, and gets the error. Throws `MACHINE_FAILED` after an earlier failure.
+   * that asked is affected, and gets the error. Throws `MACHINE_FAILED` after an earlier failure. `checked`: see `waitMs`.
    */
-  query(frames: Uint8Array, start: number, end: number, out: ByteWriter): void {
+  query(frames: Uint8Array, start: number, end: number, out: ByteWriter, checked = 0): void {
     this.#failure.check();
     const header = out.position;
-    answerQuery(this.machine, this.#plain.of(frames), start, end, out, new Asked(this));
+    answerQuery(this.machine, this.#plain.of(frames), start, end, out, new Asked(this, checked));
     if (!this.pager.needsMaintenance) return;
     try {
       this.pager.maintain();
@@ -540,15 +540,21 @@ function withhold(out: ByteWriter, header: number): number {
 }
 
 /** Facts about the state that a query reads. Most queries don't ask for the time, and looking at a clock takes some. */
-class Asked implements ChangeMeta {
+class Asked implements QueryMeta {
   readonly index: number;
   readonly revision: number;
+  readonly #checked: number;
   readonly #state: ReplicatedState;
 
-  constructor(state: ReplicatedState) {
+  constructor(state: ReplicatedState, checked: number) {
+    this.#checked = checked;
     this.index = state.appliedIndex;
     this.revision = state.revision;
     this.#state = state;
+  }
+
+  get checked(): number {
+    return this.#checked;
   }
 
   get timeMs(): number {

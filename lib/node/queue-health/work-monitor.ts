@@ -78,7 +78,7 @@ export class WorkMonitor {
     let partial = false;
     this.#currentUntilMs = Infinity;
     try {
-      for (const queue of state.machine.work?.(context) ?? []) {
+      for (const { hasIdleWorker: _, ...queue } of state.machine.work?.(context) ?? []) {
         if ((partial = queues.length === MAX_CHECKED || loop.stopped)) break;
         if (queues.push({ ...queue, troubles: troublesOf(queue, timeMs) }) % SLICE === 0)
           await yieldToIo(runtime);

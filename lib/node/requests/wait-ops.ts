@@ -1,4 +1,5 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
+import { MAX_TICKET_LENGTH } from '../../../protocol/client/wait-ticket.ts';
 import { Limits, MAX_ADMIN_WAIT_MS } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
@@ -13,7 +14,6 @@ import type { Waiters } from './waiters.ts';
 
 /** The longest command for which a client can wait. */
 const MAX_COMMAND_BYTES = 4096;
-const MAX_TICKET_LENGTH = 64;
 
 export interface WaitOpsDeps extends Pick<CommonDeps, 'core' | 'loop' | 'replies'> {
   readonly waiters: Waiters;

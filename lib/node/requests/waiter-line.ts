@@ -1,3 +1,4 @@
+import { sessionIdIn } from '../../../protocol/client/wait-ticket.ts';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { CommandWaiters } from '../../machine/work-report.ts';
@@ -47,8 +48,13 @@ export class WaiterLine {
   }
 
   waiting(): CommandWaiters {
-    const count = this.#waiters.filter((waiter) => !waiter.isOver && !waiter.isGone()).length;
-    return { command: this.#command, count: count + this.#called.length + this.#calledEarly.length };
+    const present = this.#waiters.filter((waiter) => !waiter.isOver && !waiter.isGone());
+    const count = present.length + this.#called.length + this.#calledEarly.length;
+    return {
+      command: this.#command,
+      count,
+      sessionIds: present.flatMap(({ ticket }) => sessionIdIn(ticket) ?? []),
+    };
   }
 
   /** Adds a client after those that have waited longer. */

@@ -22,6 +22,8 @@ interface WaitingQuery {
   readonly dueMs: number;
   /** The revision up to which the machine had nothing new. */
   checked: number;
+  /** Whether its answer is due, and waits for a client that does not read. */
+  isHeld: boolean;
 }
 
 /**
@@ -33,6 +35,9 @@ export class WaitingQueries {
   readonly #queries: Watchlist<WaitingQuery>;
   #bytes = 0;
   #sweptMs = -Infinity;
+  #recalls = 0;
+  /** The revision at the last review. Up to it, there was nothing new for the queries that were not checked either. */
+  #reviewed = 0;
 
   constructor(deps: WaitingDeps) {
     this.#deps = deps;
@@ -59,7 +64,7 @@ export class WaitingQueries {
     }
     const dueMs = clock.now + waitMs;
     const frame = copyOf(bytes, start, end);
-    const query = { frame, recipient: recipientOf(sink), dueMs, checked: state.revision };
+    const query = { frame, recipient: recipientOf(sink), dueMs, checked: state.revision, isHeld: false };
     this.#queries.add(query, state.topicOf(frame, FRAME_HEADER_BYTES, frame.length), dueMs);
     this.#bytes += end - start + OVERHEAD_BYTES;
     return true;
@@ -68,18 +73,25 @@ export class WaitingQueries {
   /** Answers the queries that are due. Called in each turn, after entries were applied. */
   turn(nowMs: number): void {
     if (this.#queries.size === 0) return;
-    const { revision } = this.#deps.state;
+    this.#review(nowMs);
+    const { recalls } = this.#deps.state.topics;
     // A query whose topic does not change would stay until its time is over, even if its client is gone.
-    if (this.#bytes > MAX_BYTES / 2 && nowMs >= this.#sweptMs + SWEEP_MS) {
-      this.#sweptMs = nowMs;
-      this.#queries.markAll();
-    }
+    const isCrowded = this.#bytes > MAX_BYTES / 2 && nowMs >= this.#sweptMs + SWEEP_MS;
+    if (!isCrowded && recalls === this.#recalls) return;
+    this.#sweptMs = nowMs;
+    this.#recalls = recalls;
+    this.#queries.markAll();
+    this.#review(nowMs);
+  }
+
+  #review(nowMs: number): void {
     this.#queries.review(nowMs, Infinity, (query) => {
-      const wakeMs = this.#serve(query, revision, nowMs);
+      const wakeMs = this.#serve(query, nowMs);
       if (wakeMs > 0) return wakeMs;
       this.#bytes -= query.frame.length + OVERHEAD_BYTES;
       return null;
     });
+    this.#reviewed = this.#deps.state.revision;
   }
 
   /** Refuses all queries, because the node stops. */
@@ -92,8 +104,9 @@ export class WaitingQueries {
   }
 
   /** Answers a query if it is due. Returns when to check it again; 0 if it is done. */
-  #serve(query: WaitingQuery, revision: number, nowMs: number): number {
+  #serve(query: WaitingQuery, nowMs: number): number {
     const { core, replies, state } = this.#deps;
+    if (!query.isHeld) query.checked = Math.max(query.checked, this.#reviewed);
     const { frame, recipient, dueMs, checked } = query;
     const { sink } = recipient;
     if (sink === null) return 0;
@@ -103,17 +116,18 @@ export class WaitingQueries {
       return 0;
     }
     if (nowMs < dueMs && state.waitMs(frame, 0, frame.length, checked) > 0) {
-      query.checked = revision;
+      query.isHeld = false;
       return dueMs;
     }
     // Answers that a slow client does not read must not pile up here.
-    if (sink.full === true) return nowMs + FULL_MS;
+    query.isHeld = sink.full === true;
+    if (query.isHeld) return nowMs + FULL_MS;
     // "Nothing has changed" would be false on a node that is cut off: its clients must look for another one.
     if (nowMs >= dueMs && core.leader === 0) {
       replies.refuseRun(frame, 0, frame.length, sink, Status.noLeader, 'this node may miss changes');
       return 0;
     }
-    state.query(frame, 0, frame.length, sink.out);
+    state.query(frame, 0, frame.length, sink.out, checked);
     replies.touch(sink);
     return 0;
   }

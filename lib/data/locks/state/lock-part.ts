@@ -27,11 +27,9 @@ import type {
 } from '../../../machine/state-machine.ts';
 import { topicOf, type Topics } from '../../../machine/topics.ts';
 import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
-import { ClaimKey, ZERO_IN_NAME } from './claim.ts';
+import { ClaimKey, TIME_BYTES, ZERO_IN_NAME } from './claim.ts';
 import { LockTable } from './lock-table.ts';
 import { withRecipe } from '../../../machine/recipes.ts';
-
-const TOPIC = topicOf(new Uint8Array(0), 0, 0, LockOp.claim);
 
 /** Limit for the size of all claims. It affects results, so it must never change. */
 const MAX_BYTES: number = 256 * 1024 ** 2;
@@ -143,7 +141,6 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
     this.#revision = meta.revision;
-    this.#topics?.touchTopic(TOPIC);
     this.#steps = MAX_STEPS;
     const op = this.#reader.command(bytes, start, end);
     if (op < 0) return this.#reader.refuse(out);
@@ -216,9 +213,12 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     this.#topics = topics;
   }
 
-  /** @internal All locks share one. */
-  topicOf(): number | null {
-    return this.#topics && TOPIC;
+  /** @internal A waiting client is concerned only by its own claim, however long the line is. */
+  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+    const op = opOf(bytes, start, end);
+    if (this.#topics === null || (op !== LockOp.holders && op !== LockOp.claim)) return null;
+    if (this.#reader.query(bytes, start, end) < 0 || !this.#completeKey(op)) return null;
+    return topicOf(this.#key.bytes, TIME_BYTES, this.#key.end, op);
   }
 
   dueMs(): number | null {
@@ -228,7 +228,6 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   tick(meta: TickMeta): void {
     const { timeMs, newLeader } = meta;
     this.#revision = meta.revision;
-    this.#topics?.touchTopic(TOPIC);
     if (newLeader) this.#ledSinceMs = timeMs;
     const table = this.#table;
     const key = this.#key;
@@ -298,14 +297,17 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     claim.vanished = false;
     if (this.#value.isGiven) table.addWithValue(key, bytes, this.#value.start, this.#value.end);
     else table.add(key);
+    this.#touch(key, isFree);
     if (isFree) this.#acquired++;
     return this.#answer(out, revision);
   }
 
   #release(out: ByteWriter, meta: ChangeMeta): number {
     const table = this.#table;
-    if (!table.removeFresh(this.#key)) {
+    if (table.removeFresh(this.#key)) this.#touch(this.#key, true);
+    else {
       if (!table.findClaim(this.#key) || table.claim.vanished) return notFound(out);
+      this.#touch(this.#key, table.claim.token > 0);
       table.remove(this.#key);
       if (table.waiting > 0) this.#serve(meta);
     }
@@ -321,6 +323,12 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     return this.#answer(out, this.#revision);
   }
 
+  /** Wakes the client that waits for a claim, and if that has or had the lock, those that observe its holders. */
+  #touch({ bytes, nameEnd, end }: ClaimKey, isHolder: boolean): void {
+    this.#topics?.touch(bytes, TIME_BYTES, end, LockOp.claim);
+    if (isHolder) this.#topics?.touch(bytes, TIME_BYTES, nameEnd + 1, LockOp.holders);
+  }
+
   /** Writes the selected claim. */
   #answer(out: ByteWriter, revision: number): number {
     const { token, endMs } = this.#table.claim;
@@ -333,9 +341,14 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   }
 
   /** Completes the key of a query for one lock. Returns false if it is not valid. */
-  #select(op: number): boolean {
+  #completeKey(op: number): boolean {
     const [name, owner] = this.#slots;
-    if (!this.#key.complete(name, op === LockOp.claim ? owner : null)) return false;
+    return this.#key.complete(name, op === LockOp.claim ? owner : null);
+  }
+
+  /** The same, and makes the lock ready to be read. */
+  #select(op: number): boolean {
+    if (!this.#completeKey(op)) return false;
     this.#table.settle(this.#key);
     return true;
   }
@@ -402,6 +415,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     const table = this.#table;
     const { delayMs, token, vanished } = table.claim;
     this.#ended++;
+    this.#touch(this.#key, token > 0);
     if (token > 0 && !vanished && delayMs > 0) {
       table.vanish(this.#key, meta.timeMs + delayMs);
       return;
@@ -417,6 +431,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
     while (this.#steps-- > 0 && table.findNext(this.#key, next)) {
       // Do not give the lock to a claim that has expired while it was waiting.
       if (this.#hasEnded(next, timeMs)) {
+        this.#touch(next, false);
         table.remove(next);
         continue;
       }
@@ -425,6 +440,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
       // Each change grants a lock only once, so that no two clients get the same token.
       if (table.lastToken === revision) break;
       table.grant(next, revision);
+      this.#touch(next, true);
       this.#acquired++;
     }
     table.findLock(this.#key);

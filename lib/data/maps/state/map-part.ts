@@ -35,8 +35,8 @@ import type {
   SnapshotView,
   TickMeta,
   MachineContext,
+  QueryMeta,
 } from '../../../machine/state-machine.ts';
-import { topicOf, type Topics } from '../../../machine/topics.ts';
 import {
   countKeys,
   EntryKey,
@@ -69,7 +69,6 @@ const RECENT_BYTES = 16 << 20;
 const MIN_RECENT_BYTES = 1 << 20;
 const NO_LOCKS = 'These maps know no locks, so a change cannot name one.';
 const NOTHING = new Uint8Array(0);
-const TOPIC = topicOf(NOTHING, 0, 0, MapOp.changes);
 /**
  * A snapshot:
  * ```
@@ -144,7 +143,6 @@ export class MapPart extends LeveledMachine implements MachinePart {
   #puts = 0;
   #deletions = 0;
   #ended = 0;
-  #topics: Topics | null = null;
 
   constructor({ recentBytes, locks }: MapPartOptions = {}) {
     super(new Level(3, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
@@ -224,7 +222,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
     }
   }
 
-  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, { revision }: ChangeMeta): number {
+  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
     const reader = this.#reader;
     switch (reader.query(bytes, start, end)) {
       case MapOp.get:
@@ -232,10 +230,10 @@ export class MapPart extends LeveledMachine implements MachinePart {
         return this.#get(out);
       case MapOp.changes:
         if (!this.#completeKey(this.#prefix)) break;
-        return this.#listChanges(out, revision);
+        return this.#listChanges(out, meta);
       case MapOp.list:
         if (!this.#completeKey(this.#prefix)) break;
-        listEntries(this.#entries, this.#key, reader, out, revision);
+        listEntries(this.#entries, this.#key, reader, out, meta.revision);
         return Status.ok;
       case MapOp.count:
         if (!this.#completeKey(this.#prefix)) break;
@@ -314,12 +312,13 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   attach({ topics }: MachineContext): void {
-    this.#topics = topics;
+    this.#changes.topics = topics;
   }
 
-  /** @internal A watcher must learn its new position before the history drops the old one, whichever map has changed. */
-  topicOf(): number | null {
-    return this.#topics && TOPIC;
+  /** @internal */
+  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+    const isWatch = opOf(bytes, start, end) === MapOp.changes && this.#reader.query(bytes, start, end) >= 0;
+    return isWatch && this.#completeKey(this.#prefix) ? this.#changes.topicOf(this.#key) : null;
   }
 
   dueMs(): number | null {
@@ -341,7 +340,6 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   beginAt(revision: number): void {
     this.#changes.restart(revision);
-    this.#topics?.touchTopic(TOPIC);
   }
 
   snapshot(): SnapshotView {
@@ -382,8 +380,8 @@ export class MapPart extends LeveledMachine implements MachinePart {
     return Status.ok;
   }
 
-  #listChanges(out: ByteWriter, revision: number): number {
-    const after = this.#position.isGiven ? this.#position.number : revision;
+  #listChanges(out: ByteWriter, { revision, checked = 0 }: QueryMeta): number {
+    const after = this.#position.isGiven ? Math.max(this.#position.number, checked) : revision;
     if (after >= this.#changes.since) {
       this.#changes.write(out, this.#key, after, revision);
       return Status.ok;
@@ -522,14 +520,12 @@ export class MapPart extends LeveledMachine implements MachinePart {
     const { start, end } = this.#value;
     const endMs = this.#ttl.isGiven ? timeMs + this.#ttl.number : 0;
     this.#changes.add(revision, this.#key, bytes, start, end, endMs);
-    this.#topics?.touchTopic(TOPIC);
     this.#puts++;
     this.#entries.put(this.#key, bytes, start, end, revision, endMs);
   }
 
   #delete(revision: number): void {
     this.#changes.add(revision, this.#key, NOTHING, 0, -1, 0);
-    this.#topics?.touchTopic(TOPIC);
     this.#entries.delete(this.#key);
   }
 

@@ -7,6 +7,8 @@ import {
   writeWideArrayHeader,
 } from '../../../bytes/msgpack-in-place.ts';
 import { copyWords, LastView } from '../../../bytes/short-copy.ts';
+import type { Topics } from '../../../machine/topics.ts';
+import { MapOp } from '../operations.ts';
 import { type EntryKey, TIME_BYTES, writeEnd } from './map-entries.ts';
 
 /**
@@ -37,6 +39,8 @@ interface Block {
 
 /** The latest changes of all maps, for watchers. They are not part of the state: each node has its own. */
 export class WatchHistory {
+  /** Is told which watchers a change concerns; null without a node. */
+  topics: Topics | null = null;
   readonly #maxBytes: () => number;
   #blocks: Block[] = [];
   #newest: Block | undefined;
@@ -44,6 +48,8 @@ export class WatchHistory {
   /** All changes after this revision are stored here. */
   #since = 0;
   #last = 0;
+  /** Size of the blocks that were begun since all watchers were last checked. */
+  #newBytes = 0;
 
   constructor(maxBytes: () => number) {
     this.#maxBytes = maxBytes;
@@ -83,6 +89,12 @@ export class WatchHistory {
     if (end >= 0) copyWords(values.of(source), start, end, view, at + HEADER_BYTES + keyBytes);
     block.end = at + bytes;
     block.lastRevision = this.#last = revision;
+    this.topics?.touchPrefixes(key.bytes, TIME_BYTES, key.end, MapOp.changes);
+  }
+
+  /** Returns the topic for watchers of the keys that begin with `key`. */
+  topicOf(key: EntryKey): number | null {
+    return this.topics?.topicOfPrefix(key.bytes, TIME_BYTES, key.end, MapOp.changes) ?? null;
   }
 
   /**
@@ -174,6 +186,12 @@ export class WatchHistory {
     this.#blocks.push(block);
     this.#newest = block;
     this.#bytes += memory.length;
+    this.#newBytes += memory.length;
+    // Watchers that no change concerns must learn their new positions, too, before the old ones are dropped.
+    if (this.topics !== null && this.#newBytes >= this.#maxBytes() / 8) {
+      this.#newBytes = 0;
+      this.topics.recalls++;
+    }
     return block;
   }
 }

@@ -128,12 +128,12 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
 
   *work({ timeMs, waiters: all }: WorkContext): Generator<QueueReport> {
     const byName = new Map<string, CommandWaiters[]>();
-    for (const { command, count } of all ?? []) {
+    for (const { command, ...others } of all ?? []) {
       const inner = this.#wrapper.read(command, 0, command.length);
       if (inner < 0) continue;
       const name = this.#wrapper.name(command, inner);
       if (!byName.has(name)) byName.set(name, []);
-      byName.get(name)!.push({ command: command.subarray(inner), count });
+      byName.get(name)!.push({ command: command.subarray(inner), ...others });
     }
     for (const { name: namespace, machine } of this.#tenants.byName.values()) {
       const waiters = all && (byName.get(namespace) ?? []);

@@ -1,11 +1,13 @@
 import { ByteWriter, getU64, setU64 } from '../../../../protocol/byte-writer.ts';
 import { MAX_TRIES } from '../limits.ts';
+import { QueueOp } from '../operations.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
-import type { Topics } from '../../../machine/topics.ts';
+import { topicOfNumber, type Topics } from '../../../machine/topics.ts';
 import { cleared, JobCursor } from './job-cursor.ts';
 import { EXTRAS_HEAD_BYTES } from './job-extras.ts';
 import { JobGroups, Rule } from './job-groups.ts';
+import { type Holders, JobHolders } from './job-holders.ts';
 import { ID_AT, JOB_AT, JobKey, KEY_END, NameIndex, type Text } from './job-key.ts';
 import {
   DEFAULTS,
@@ -53,8 +55,9 @@ export class JobStore {
   level = 1;
   /** The last queue number that was assigned. */
   lastQueue = 0;
-  /** Is told of each queue that is opened to be changed; null without a node. */
+  /** Is told of each queue that is opened to be changed, and of each job; null without a node. */
   topics: Topics | null = null;
+  readonly holders: JobHolders = new JobHolders();
 
   /** Snapshots contain the maps in the order in which they are created here. */
   readonly store: KeyedStore = new KeyedStore();
@@ -136,6 +139,11 @@ export class JobStore {
     return this.openQueue(job, { bytes: name.buffer, start: 0, end: name.position });
   }
 
+  /** Wakes those who wait for the result or the progress of a job. */
+  touchJob({ id }: JobKey): void {
+    this.topics?.touchTopic(topicOfJob(id));
+  }
+
   /** Same as `openQueue`, only to read. */
   findQueue({ key, queue }: JobCursor, { bytes, start, end }: Text): boolean {
     if (!this.queues.find(bytes, start, end)) return false;
@@ -171,15 +179,16 @@ export class JobStore {
     let most = CLEANED_AT_ONCE;
     /** Empties a map. `timeAt`: where the heads contain the time of a timer. */
     const empty = (map: KeyedMap, timeAt?: number): void => {
+      const hasJobs = map === this.ranked || STATES.some((state) => map === this.mapOf(state));
       for (; most > 0 && map.seek(key.bytes, JOB_AT, ID_AT); most--) {
         const { page, keyAt, headAt } = map.entry;
         if (page.getUint32(keyAt) !== queue) return;
         const found = cleared(this.#scratch);
         map.entry.copyKey(found);
-        if (timeAt !== undefined) {
-          key.copyFrom(page, keyAt);
-          this.timers.delete(key, getU64(page, headAt + timeAt));
-        }
+        if (timeAt !== undefined || hasJobs) key.copyFrom(page, keyAt);
+        if (timeAt !== undefined) this.timers.delete(key, getU64(page, headAt + timeAt));
+        if (hasJobs) this.touchJob(key);
+        if (map === this.#taken) this.holders.release(getU64(page, headAt + 10));
         map.delete(found.buffer, 0, found.position);
       }
     };
@@ -207,6 +216,19 @@ export class JobStore {
     if (this.read(job, State.taken)) return Timer.lease;
     if (this.read(job, State.delayed)) return Timer.delay;
     return this.readResult(job) ? Timer.result : Timer.schedule;
+  }
+
+  /** Returns who holds taken jobs, by the name of their queue. */
+  holdersByName(): Map<string, Holders> {
+    const key = new JobKey();
+    const byName = new Map<string, Holders>();
+    for (const [queue, holders] of this.holders.byQueue()) {
+      const name = cleared(this.#scratch);
+      key.queue = queue;
+      if (this.names.get(name, key.bytes, JOB_AT, ID_AT))
+        byName.set(name.buffer.toString('utf8', 0, name.position), holders);
+    }
+    return byName;
   }
 
   /** Returns the groups, after giving the queue its second head if it has none. */
@@ -272,6 +294,7 @@ export class JobStore {
     start: number,
     end: number,
   ): void {
+    this.touchJob(job.key);
     job.tries = 0;
     job.isKeyed = false;
     if (job.extras.isStored) job.extras.write();
@@ -286,6 +309,8 @@ export class JobStore {
    */
   move(job: JobCursor, to: State | null, timeMs = 0, reason: Uint8Array = NO_REASON): void {
     const { body } = job;
+    this.touchJob(job.key);
+    if (job.state === State.taken) this.holders.release(job.token);
     if (to !== null || job.isKeyed) this.readBody(job);
     this.#leave(job);
     if (to === null) this.#forget(job);
@@ -431,6 +456,10 @@ export class JobStore {
     if (job.isKeyed) this.keys.delete(job.key.queue, job.prefix);
     job.isKeyed = false;
   }
+}
+
+export function topicOfJob(id: number): number {
+  return topicOfNumber(id, QueueOp.job);
 }
 
 /** Reads the job that was just found in `map`. */

@@ -51,7 +51,7 @@ export class QueueChanges {
       case QueueOp.pushMany:
         return this.#pushes.apply(job, op, command, bytes, isThere, out, meta.timeMs);
       case QueueOp.take:
-        if (isThere && this.#workers.lease(job, command, out, meta, command.asksForDetails)) return Status.ok;
+        if (isThere && this.#workers.leaseOne(job, command, out, meta)) return Status.ok;
         writeNil(out);
         return Status.empty;
       case QueueOp.takeMany:

@@ -16,7 +16,7 @@ import type {
 import { readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { topicOfName } from '../../../machine/topics.ts';
 import { CronCalendar } from './schedules/cron-calendar.ts';
-import { JobStore } from './job-store.ts';
+import { JobStore, topicOfJob } from './job-store.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueDryRun } from './queue-dry-run.ts';
 import { QueueCommand } from './queue-command.ts';
@@ -112,7 +112,9 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   }
 
   work(context: WorkContext): Iterable<QueueReport> {
-    return this.#jobs.queues.count === 0 ? [] : reportQueues(this, this.#command, context);
+    return this.#jobs.queues.count === 0
+      ? []
+      : reportQueues(this, this.#command, this.#jobs.holdersByName(), context);
   }
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
@@ -145,12 +147,15 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  attach({ topics }: MachineContext): void {
-    this.#jobs.topics = topics;
+  attach(context: MachineContext): void {
+    this.#jobs.topics = context.topics;
+    this.#jobs.holders.context = context;
   }
 
   topicOf(bytes: Uint8Array, start: number, end: number): number | null {
-    return this.#jobs.topics && topicOfName(bytes, start, end);
+    if (this.#jobs.topics === null) return null;
+    const isOfJob = opOf(bytes, start, end) === QueueOp.job && this.#command.query(bytes, start, end) >= 0;
+    return isOfJob ? topicOfJob(this.#command.id.number) : topicOfName(bytes, start, end);
   }
 
   supplies(bytes: Uint8Array, start: number, end: number): number {
@@ -188,6 +193,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     const jobs = new JobStore();
     jobs.store.pageLike(this.#jobs.store);
     jobs.topics = this.#jobs.topics;
+    jobs.holders.context = this.#jobs.holders.context;
     const changes = new QueueChanges(jobs);
     await readSnapshot(chunks, 'queues', this.level.newest, async (reader, format) => {
       changes.moves.lastId = await reader.u64();

@@ -5,6 +5,7 @@ import type { ChangeMeta, Stock } from '../../../machine/state-machine.ts';
 import type { QueueReport, WorkContext } from '../../../machine/work-report.ts';
 import type { QueueStats } from '../client/job-types.ts';
 import { QueueOp, Queues } from '../operations.ts';
+import type { Holders } from './job-holders.ts';
 import type { QueueCommand } from './queue-command.ts';
 
 interface Asked {
@@ -14,19 +15,21 @@ interface Asked {
 
 /**
  * Describes the queues for monitoring, with the query that clients use. A worker is known only while it waits for a job or
- * has one, so `workers` counts it once for its wait and once for each job.
+ * has one. `workers` counts each wait, each client that has jobs and does not wait, and each job whose client is unknown.
  */
 export function* reportQueues(
   part: Asked,
   reader: QueueCommand,
+  holders: ReadonlyMap<string, Holders>,
   { timeMs, waiters }: WorkContext,
 ): Generator<QueueReport> {
   const idle = new Map<string, number>();
-  for (const { command, count } of waiters ?? []) {
+  for (const { command, count, sessionIds = [] } of waiters ?? []) {
     const op = reader.command(command, 0, command.length);
     if (op !== QueueOp.take && op !== QueueOp.takeMany) continue;
     const name = reader.name.text.toString();
     idle.set(name, count + (idle.get(name) ?? 0));
+    for (const id of sessionIds) holders.get(name)?.sessionIds.delete(id);
   }
   const isLimited = (name: string): boolean => {
     const take = encode(Queues.take, { name });
@@ -34,6 +37,8 @@ export function* reportQueues(
   };
   for (const stats of allQueues(part, timeMs)) {
     const { name, waiting, delayed, taken, failed, paused, totals } = stats;
+    const known = holders.get(name);
+    const busy = (known?.sessionIds.size ?? 0) + Math.max(0, taken - (known?.jobs ?? 0));
     yield {
       type: 'queues',
       name,
@@ -41,7 +46,8 @@ export function* reportQueues(
       paused,
       limited: waiting > 0 && !paused && isLimited(name),
       oldestWaitingMs: stats.oldestWaitingMs,
-      workers: waiters === null ? undefined : taken + (idle.get(name) ?? 0),
+      workers: waiters === null ? undefined : busy + (idle.get(name) ?? 0),
+      hasIdleWorker: (idle.get(name) ?? 0) > 0,
       lastTakenMs: stats.lastTakenMs,
       totals,
       schedules: stats.schedules,

@@ -36,7 +36,7 @@ export class WorkerCommands {
   }
 
   /** Gives the next job to a worker, and writes it. Returns false if none can be taken. */
-  lease(
+  #lease(
     job: JobCursor,
     { leaseMs }: QueueCommand,
     out: ByteWriter,
@@ -82,12 +82,23 @@ export class WorkerCommands {
     while (
       count < command.count.number &&
       out.position - start < MAX_BATCH_BYTES &&
-      this.lease(job, command, out, meta, true)
+      this.#lease(job, command, out, meta, true)
     )
       count++;
-    if (count > 0) patchWideArrayHeader(out, start, count);
-    else out.position = start;
-    return count > 0;
+    if (count === 0) {
+      out.position = start;
+      return false;
+    }
+    patchWideArrayHeader(out, start, count);
+    this.#jobs.holders.add(job.key.queue, meta.revision, count);
+    return true;
+  }
+
+  /** Like `lease`, for a `take`. Only the library asks for details: the callers of other APIs share a gateway's session. */
+  leaseOne(job: JobCursor, command: QueueCommand, out: ByteWriter, meta: ChangeMeta): boolean {
+    if (!this.#lease(job, command, out, meta, command.asksForDetails)) return false;
+    if (command.asksForDetails) this.#jobs.holders.add(job.key.queue, meta.revision, 1);
+    return true;
   }
 
   /** Carries out a worker's command about a job, if the worker still has the job. */
@@ -112,6 +123,7 @@ export class WorkerCommands {
     else if (extras.isCancelled) return refuseWith(out, Status.notFound, 'jobCancelled', job.key.id);
     else if (op === QueueOp.extend) nextMs = moves.extend(job, nowMs, command.leaseMs.number || job.leaseMs);
     else {
+      jobs.touchJob(job.key);
       extras.reports++;
       extras.note({ progress: bytes.subarray(command.value.start, command.value.end) });
     }
