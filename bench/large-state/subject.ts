@@ -129,8 +129,13 @@ export class Subject implements AsyncDisposable {
   async start(): Promise<number> {
     const startedMs = performance.now();
     await this.node.process.start();
-    this.#client = await Client.connect({ addresses: [this.node.process.address], timeoutMs: TIMEOUT_MS });
-    if (this.count > 0) await this.kind.ask(this.#client);
+    const client = await Client.connect({ addresses: [this.node.process.address], timeoutMs: TIMEOUT_MS });
+    this.#client = client;
+    // Its calls would wait for an hour.
+    void this.node.process.exited.then(() => {
+      if (this.#client === client) throw new Error('the node has ended, perhaps killed for lack of memory');
+    });
+    if (this.count > 0) await this.kind.ask(client);
     return (performance.now() - startedMs) / 1000;
   }
 
@@ -167,6 +172,8 @@ export class Subject implements AsyncDisposable {
   /** Kills the node, so that a later run begins with a restart after a crash. */
   async [Symbol.asyncDispose](): Promise<void> {
     writeFileSync(`${this.directory}/ledger.json`, JSON.stringify(this.ledger));
-    await Promise.all([this.#client?.close(), this.node[Symbol.asyncDispose]()]);
+    const client = this.#client;
+    this.#client = null;
+    await Promise.all([client?.close(), this.node[Symbol.asyncDispose]()]);
   }
 }

@@ -78,6 +78,11 @@ export class ClusterNode {
     return this.#child?.pid ?? 0;
   }
 
+  /** Resolves when the process has ended. */
+  get exited(): Promise<void> {
+    return this.#exited;
+  }
+
   /** Resolves when the node serves. */
   async start(): Promise<void> {
     const log = openSync(this.#logFile, 'a');

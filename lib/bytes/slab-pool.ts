@@ -1,4 +1,4 @@
-import { copyBytes, copyOf } from '../../protocol/byte-writer.ts';
+import { copyBytes } from '../../protocol/byte-writer.ts';
 import { allocate, Chunk, chunkBytesOf, NO_SLAB, OpenChunks, type SlabHolder } from './paging/chunk.ts';
 import { Loans } from './paging/loans.ts';
 import type { Checkpoint } from './paging/checkpoint.ts';
@@ -12,6 +12,7 @@ import {
   SLAB_BYTES,
   UNUSED_NUMBER,
 } from './paging/slab-sizes.ts';
+import { PLACE_BYTES, SlabPlaces } from './paging/slab-places.ts';
 import { SlabTable, type TabledPool } from './paging/slab-table.ts';
 
 export { MAX_SLAB_BYTES, MIN_SLAB_BYTES, type Slab, type SlabHolder };
@@ -30,8 +31,6 @@ type Frame = number;
 const USED = 1;
 const CHUNK_SHIFT = 9;
 const PLACE_MASK = 0xff;
-/** Size of a slab's frame, address and size class. */
-const TABLE_ENTRY_BYTES = 9;
 
 /** The pools without a pager that may have slabs to reclaim. */
 const unsettled = new Set<WeakRef<SlabPool>>();
@@ -59,10 +58,8 @@ export class SlabPool implements PagedPool, TabledPool {
   allocatedBytes = 0;
   /** Whether any slab has ever been written to disk. */
   hasSpilled = false;
-  // The table, by slab. The address of a number that is not in use is the next such number plus one.
-  #frames = new Int32Array(0);
-  #addresses = new Uint32Array(0);
-  #sizeClasses = new Uint8Array(0);
+  /** The address of a number that is not in use is the next such number plus one. */
+  readonly #places = new SlabPlaces();
   /** How many numbers have been given out, how many are in use, and the last one that came back, or −1. */
   #numbers = 0;
   #slabCount = 0;
@@ -100,7 +97,7 @@ export class SlabPool implements PagedPool, TabledPool {
   }
 
   get usedTableBytes(): number {
-    return TABLE_ENTRY_BYTES * this.#slabCount;
+    return PLACE_BYTES * this.#slabCount;
   }
 
   /** Lets `pager` move slabs to disk. Does nothing if it is null, or if the pool has a pager. */
@@ -108,7 +105,7 @@ export class SlabPool implements PagedPool, TabledPool {
     if (pager === null || this.#pager !== null) return;
     this.#pager = pager;
     this.#number = pager.addPool(this);
-    pager.tableBytes += TABLE_ENTRY_BYTES * this.#frames.length;
+    pager.tableBytes += PLACE_BYTES * this.#places.length;
     pager.slabBytes += this.#slabBytes();
     for (const chunk of this.#chunks) if (chunk !== undefined) pager.addChunk(chunk, this);
   }
@@ -117,7 +114,7 @@ export class SlabPool implements PagedPool, TabledPool {
     if (this.#pager === null) return;
     this.#pager.removePool(this);
     this.#pager.slabBytes -= this.#slabBytes();
-    this.#pager.tableBytes -= TABLE_ENTRY_BYTES * this.#frames.length;
+    this.#pager.tableBytes -= PLACE_BYTES * this.#places.length;
     this.#pager = null;
   }
 
@@ -133,17 +130,17 @@ export class SlabPool implements PagedPool, TabledPool {
 
   /** Returns the length of a slab. */
   bytes(slab: Slab): number {
-    return SLAB_BYTES[this.#sizeClasses[slab]!]!;
+    return SLAB_BYTES[this.#places.sizeClass(slab)]!;
   }
 
   isInMemory(slab: Slab): boolean {
-    return this.#frames[slab] !== 0;
+    return this.#places.frame(slab) !== 0;
   }
 
   /** Like `isInMemory`. During `Pager.prefetch`, a slab that is not there is asked for. */
   isAtHand(slab: Slab): boolean {
-    if (this.#frames[slab] !== 0) return true;
-    this.#pager!.prefetching?.want(this, slab, this.#addresses[slab]!, this.bytes(slab));
+    if (this.#places.frame(slab) !== 0) return true;
+    this.#pager!.prefetching?.want(this, slab, this.#places.address(slab), this.bytes(slab));
     return false;
   }
 
@@ -154,9 +151,9 @@ export class SlabPool implements PagedPool, TabledPool {
   bytesOf(slab: Slab, start: number, count: number, isScan = false): Uint8Array {
     const bytes = this.bytes(slab);
     const end = Math.min(start + count, bytes);
-    let frame = this.#frames[slab]!;
+    let frame = this.#places.frame(slab);
     if (frame === 0 && (isScan || !this.#pager!.hasRoom))
-      return this.#pager!.read(this.#addresses[slab]!, bytes).subarray(start, end);
+      return this.#pager!.read(this.#places.address(slab), bytes).subarray(start, end);
     if (!isScan) frame = this.#frameOf(slab);
     const base = placeOf(frame) * bytes;
     return this.#chunks[frame >>> CHUNK_SHIFT]!.memory.subarray(base + start, base + end);
@@ -164,7 +161,7 @@ export class SlabPool implements PagedPool, TabledPool {
 
   /** Loads a slab, and forgets its copy on disk. */
   willChange(slab: Slab): void {
-    if (!this.hasSpilled || this.#addresses[slab] === 0) return;
+    if (!this.hasSpilled || this.#places.address(slab) === 0) return;
     this.#frameOf(slab);
     this.#freeCopy(slab);
   }
@@ -186,24 +183,24 @@ export class SlabPool implements PagedPool, TabledPool {
   takeFitting(bytes: number): Slab {
     this.settle();
     let slab = this.#freeNumber;
-    if (slab >= 0) this.#freeNumber = this.#addresses[slab]! - 1;
-    else if ((slab = this.#numbers++) === this.#frames.length) this.#growTable(64 + Math.ceil(1.25 * slab));
+    if (slab >= 0) this.#freeNumber = this.#places.address(slab) - 1;
+    else if ((slab = this.#numbers++) === this.#places.length) this.#growTable();
     this.#slabCount++;
-    this.#addresses[slab] = 0;
-    this.#sizeClasses[slab] = sizeClassOf(bytes);
-    this.#frames[slab] = this.#place(slab, this.#views.lastId) | USED;
+    this.#places.setAddress(slab, 0);
+    this.#places.setSizeClass(slab, sizeClassOf(bytes));
+    this.#places.setFrame(slab, this.#place(slab, this.#views.lastId) | USED);
     if (this.#pager !== null) this.#pager.slabBytes += this.bytes(slab);
     return slab;
   }
 
   /** Takes back a slab that is no longer referred to. It is not loaded for that. */
   give(slab: Slab): void {
-    const frame = this.#frames[slab]!;
+    const frame = this.#places.frame(slab);
     if (frame === 0) this.allocatedBytes -= this.bytes(slab);
     else this.#vacate(this.#chunks[frame >>> CHUNK_SHIFT]!, placeOf(frame));
-    if (this.#addresses[slab] !== 0) this.#freeCopy(slab);
+    if (this.#places.address(slab) !== 0) this.#freeCopy(slab);
     if (this.#pager !== null) this.#pager.slabBytes -= this.bytes(slab);
-    this.#frames[slab] = 0;
+    this.#places.setFrame(slab, 0);
     this.#releaseNumber(slab);
     this.#slabCount--;
   }
@@ -265,20 +262,21 @@ export class SlabPool implements PagedPool, TabledPool {
     if (pager === null || this.#views.anyOpen(0, this.#views.lastId)) return;
     for (const chunk of this.#chunks) if (chunk !== undefined) this.#release(chunk);
     for (let slab = 0; slab < this.#numbers; slab++)
-      if (this.#sizeClasses[slab] !== UNUSED_NUMBER && this.#addresses[slab] !== 0) this.#freeCopy(slab);
+      if (this.#places.sizeClass(slab) !== UNUSED_NUMBER && this.#places.address(slab) !== 0)
+        this.#freeCopy(slab);
     this.#due.length = 0;
     this.leavePager();
   }
 
   evict(chunk: Chunk, mayWrite: boolean): void {
-    const frames = this.#frames;
+    const places = this.#places;
     const { slabs, slabBytes, memory } = chunk;
     let used = 0;
     let stays = false;
     for (const slab of slabs) {
       if (slab === NO_SLAB) continue;
-      used += frames[slab]! & USED;
-      if (!mayWrite && this.#addresses[slab] === 0) stays = true;
+      used += places.frame(slab) & USED;
+      if (!mayWrite && this.#places.address(slab) === 0) stays = true;
     }
     this.#views.slabsMoved?.();
     // Moving most of a chunk's slabs would free little.
@@ -287,16 +285,16 @@ export class SlabPool implements PagedPool, TabledPool {
     if (!isHot && !stays) this.#open[chunk.sizeClass]!.remove(chunk);
     for (const [place, slab] of slabs.entries()) {
       if (slab === NO_SLAB) continue;
-      const wasUsed = (frames[slab]! & USED) !== 0;
-      frames[slab]! &= ~USED;
+      const wasUsed = (places.frame(slab) & USED) !== 0;
+      places.setFrame(slab, places.frame(slab) & ~USED);
       // A holder's accesses are seen only if it has to ask again.
       chunk.holders?.[place]?.slabMoved(slab);
-      if (isHot || (stays && (wasUsed || this.#addresses[slab] === 0))) continue;
+      if (isHot || (stays && (wasUsed || this.#places.address(slab) === 0))) continue;
       const start = place * slabBytes;
-      if (wasUsed) this.#fill((frames[slab] = this.#place(slab, chunk.takenAt[place]!)), memory, start);
+      if (wasUsed) this.#fill(slab, chunk.takenAt[place]!, memory, start);
       else {
-        if (this.#addresses[slab] === 0) this.#write(slab, memory, start);
-        frames[slab] = 0;
+        if (this.#places.address(slab) === 0) this.#write(slab, memory, start);
+        places.setFrame(slab, 0);
         this.allocatedBytes += slabBytes;
         if (stays) this.#vacate(chunk, place);
       }
@@ -305,7 +303,9 @@ export class SlabPool implements PagedPool, TabledPool {
   }
 
   isAt(slab: Slab, address: Address): boolean {
-    return this.#addresses[slab] === address && this.#sizeClasses[slab] !== UNUSED_NUMBER;
+    // The number is from a record, which may be of an earlier state.
+    if (slab >= this.#numbers) return false;
+    return this.#places.address(slab) === address && this.#places.sizeClass(slab) !== UNUSED_NUMBER;
   }
 
   leaveFile(slab: Slab, bytes: Uint8Array): void {
@@ -315,7 +315,7 @@ export class SlabPool implements PagedPool, TabledPool {
   }
 
   load(slab: Slab, bytes: Uint8Array): void {
-    this.#fill((this.#frames[slab] = this.#place(slab, 0)), bytes, 0);
+    this.#fill(slab, 0, bytes, 0);
     this.allocatedBytes -= bytes.length;
   }
 
@@ -326,16 +326,16 @@ export class SlabPool implements PagedPool, TabledPool {
   capture(): SlabTable | null {
     const checkpoint = this.#pager?.capturing ?? null;
     if (checkpoint === null) return null;
-    const table = new SlabTable(this, checkpoint, copyOf(this.#sizeClasses, 0, this.#numbers));
+    const table = new SlabTable(this, checkpoint, this.#places.copySizeClasses(this.#numbers));
     for (const loans of [this.#lent, ...this.#due]) loans.forEach((slab) => table.omit(slab));
     return table;
   }
 
   save(slab: Slab, bytes: number, checkpoint: Checkpoint): Address {
     if (this.bytes(slab) !== bytes) throw new Error(`slab ${slab} was reused while a view referred to it`);
-    const address = this.#addresses[slab]!;
+    const address = this.#places.address(slab);
     if (address !== 0 && !checkpoint.files.fileOf(address).isDamaged) return address;
-    const frame = this.#frames[slab]!;
+    const frame = this.#places.frame(slab);
     if (frame === 0) this.#write(slab, this.#pager!.read(address, bytes), 0);
     else {
       const chunk = this.#chunks[frame >>> CHUNK_SHIFT]!;
@@ -344,7 +344,7 @@ export class SlabPool implements PagedPool, TabledPool {
       this.#write(slab, chunk.memory, placeOf(frame) * bytes);
     }
     checkpoint.savedBytes += bytes;
-    return this.#addresses[slab]!;
+    return this.#places.address(slab);
   }
 
   beginTable(number: number, count: number): void {
@@ -354,7 +354,7 @@ export class SlabPool implements PagedPool, TabledPool {
     this.#numbers = 0;
     this.#freeNumber = -1;
     this.hasSpilled = true;
-    this.#growTable(Math.max(this.#frames.length, 64 + Math.ceil(1.05 * count)));
+    while (this.#places.length < count) this.#growTable();
   }
 
   addUnused(count: number): void {
@@ -368,29 +368,34 @@ export class SlabPool implements PagedPool, TabledPool {
     this.allocatedBytes += count * bytes;
     this.#slabCount += count;
     for (; count > 0; count--, address += units) {
-      this.#sizeClasses[this.#numbers] = sizeClass;
-      this.#addresses[this.#numbers++] = address;
+      this.#places.setSizeClass(this.#numbers, sizeClass);
+      this.#places.setAddress(this.#numbers++, address);
     }
   }
 
   #frameOf(slab: Slab): Frame {
-    const frame = this.#frames[slab]!;
+    const frame = this.#places.frame(slab);
     return (frame & USED) === USED ? frame : this.#use(slab, frame);
   }
 
   #use(slab: Slab, frame: Frame): Frame {
-    if (frame === 0) this.load(slab, this.#pager!.read(this.#addresses[slab]!, this.bytes(slab)));
-    return (this.#frames[slab]! |= USED);
+    if (frame === 0) this.load(slab, this.#pager!.read(this.#places.address(slab), this.bytes(slab)));
+    const used = this.#places.frame(slab) | USED;
+    this.#places.setFrame(slab, used);
+    return used;
   }
 
-  #fill(frame: Frame, source: Uint8Array, start: number): void {
+  /** Gives a slab a new place in memory, and its content. */
+  #fill(slab: Slab, takenAt: number, source: Uint8Array, start: number): void {
+    const frame = this.#place(slab, takenAt);
+    this.#places.setFrame(slab, frame);
     const { memory, slabBytes } = this.#chunks[frame >>> CHUNK_SHIFT]!;
     copyBytes(source, start, start + slabBytes, memory, placeOf(frame) * slabBytes);
   }
 
   /** Finds a place in memory for a slab. */
   #place(slab: Slab, takenAt: number): Frame {
-    const sizeClass = this.#sizeClasses[slab]!;
+    const sizeClass = this.#places.sizeClass(slab);
     const open = (this.#open[sizeClass] ??= new OpenChunks());
     let chunk = open.last();
     if (chunk === undefined) open.add((chunk = this.#newChunk(sizeClass)));
@@ -427,37 +432,35 @@ export class SlabPool implements PagedPool, TabledPool {
   }
 
   #freeCopy(slab: Slab): void {
-    this.#pager!.free(this.#addresses[slab]!, this.bytes(slab));
-    this.#addresses[slab] = 0;
+    this.#pager!.free(this.#places.address(slab), this.bytes(slab));
+    this.#places.setAddress(slab, 0);
   }
 
   /** Replaces the copy on disk, if there is one. */
   #write(slab: Slab, source: Uint8Array, start: number): void {
     const address = this.#pager!.write(this.#number, slab, source, start, this.bytes(slab));
-    if (this.#addresses[slab] !== 0) this.#freeCopy(slab);
-    this.#addresses[slab] = address;
+    if (this.#places.address(slab) !== 0) this.#freeCopy(slab);
+    this.#places.setAddress(slab, address);
     this.hasSpilled = true;
   }
 
   #releaseNumber(slab: Slab): void {
-    this.#sizeClasses[slab] = UNUSED_NUMBER;
-    this.#addresses[slab] = this.#freeNumber + 1;
+    this.#places.setSizeClass(slab, UNUSED_NUMBER);
+    this.#places.setAddress(slab, this.#freeNumber + 1);
     this.#freeNumber = slab;
   }
 
   #slabBytes(): number {
     let bytes = 0;
     for (let slab = 0; slab < this.#numbers; slab++)
-      if (this.#sizeClasses[slab] !== UNUSED_NUMBER) bytes += this.bytes(slab);
+      if (this.#places.sizeClass(slab) !== UNUSED_NUMBER) bytes += this.bytes(slab);
     return bytes;
   }
 
-  /** The table grows in small steps, because the old one and the new one are in memory together. */
-  #growTable(length: number): void {
-    if (this.#pager !== null) this.#pager.tableBytes += TABLE_ENTRY_BYTES * (length - this.#frames.length);
-    this.#frames = copied(this.#frames, new Int32Array(length));
-    this.#addresses = copied(this.#addresses, new Uint32Array(length));
-    this.#sizeClasses = copied(this.#sizeClasses, new Uint8Array(length));
+  #growTable(): void {
+    const { length } = this.#places;
+    this.#places.grow();
+    if (this.#pager !== null) this.#pager.tableBytes += PLACE_BYTES * (this.#places.length - length);
   }
 
   #settle(count: number): void {
@@ -471,7 +474,7 @@ export class SlabPool implements PagedPool, TabledPool {
   }
 
   #isReferenced(slab: Slab, lastView: number): boolean {
-    const frame = this.#frames[slab]!;
+    const frame = this.#places.frame(slab);
     const takenAt = frame === 0 ? 0 : this.#chunks[frame >>> CHUNK_SHIFT]!.takenAt[placeOf(frame)]!;
     return this.#views.anyOpen(takenAt, lastView);
   }
@@ -484,9 +487,4 @@ export function poolsOf({ pools = [] }: { readonly pools?: readonly object[] | u
 
 function placeOf(frame: Frame): number {
   return (frame >>> 1) & PLACE_MASK;
-}
-
-function copied<T extends Int32Array | Uint32Array | Uint8Array>(from: T, to: T): T {
-  to.set(from);
-  return to;
 }

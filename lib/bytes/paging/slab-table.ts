@@ -4,6 +4,7 @@ import { type ChunkReader, damaged } from '../chunk-reader.ts';
 import type { Checkpoint } from './checkpoint.ts';
 import type { PageFile } from './page-files.ts';
 import { type Address, addressOf, positionOf, recordBytes, slotOf, UNIT_BYTES } from './page-record.ts';
+import type { SizeClasses } from './slab-places.ts';
 import { type Slab, SLAB_BYTES, UNUSED_NUMBER } from './slab-sizes.ts';
 
 /**
@@ -40,22 +41,22 @@ export interface TabledPool {
 export class SlabTable {
   readonly #pool: TabledPool;
   readonly #checkpoint: Checkpoint;
-  readonly #sizeClasses: Uint8Array;
+  readonly #sizeClasses: SizeClasses;
 
   /** @internal Use `SlabPool.capture`. */
-  constructor(pool: TabledPool, checkpoint: Checkpoint, sizeClasses: Uint8Array) {
+  constructor(pool: TabledPool, checkpoint: Checkpoint, sizeClasses: SizeClasses) {
     this.#pool = pool;
     this.#checkpoint = checkpoint;
     this.#sizeClasses = sizeClasses;
   }
 
   has(slab: Slab): boolean {
-    return (this.#sizeClasses[slab] ?? UNUSED_NUMBER) !== UNUSED_NUMBER;
+    return slab < this.#sizeClasses.length && this.#sizeClasses.get(slab) !== UNUSED_NUMBER;
   }
 
   /** Leaves out a slab that the snapshot does not need. */
   omit(slab: Slab): void {
-    this.#sizeClasses[slab] = UNUSED_NUMBER;
+    this.#sizeClasses.set(slab, UNUSED_NUMBER);
   }
 
   /** Yields the table, and meanwhile writes the slabs that have no copy on disk. Each chunk is valid until the next. */
@@ -83,7 +84,7 @@ export class SlabTable {
     let next = 0;
     let runFile: PageFile | null = null;
     for (; slab < end && checkpoint.savedBytes < untilBytes; slab++) {
-      const sizeClass = sizeClasses[slab]!;
+      const sizeClass = sizeClasses.get(slab);
       const bytes = sizeClass === UNUSED_NUMBER ? 0 : SLAB_BYTES[sizeClass]!;
       const address = bytes === 0 ? 0 : pool.save(slab, bytes, checkpoint);
       const file = bytes === 0 ? null : files.fileOf(address);

@@ -10,6 +10,8 @@ const UNSEEN_BYTES = 96 * MIB;
 const BESIDE_CACHE_BYTES = 40 * MIB;
 /** The share of a limit that can be used, because memory is left with holes. */
 const USABLE = 0.95;
+/** The same beside a full cache, whose chunks come and go. */
+const USABLE_BY_CACHE = 0.92;
 /** The cache gets this share of what nothing else needs. The rest is for garbage, and for load that comes suddenly. */
 const CACHE_SHARE = 2 / 3;
 /** So much data is always accepted. If the program around the node has filled the memory, refusing it saves nothing. */
@@ -52,7 +54,7 @@ export function firstCacheBytes(memory: ProcessMemory, maxMemoryBytes: number | 
 }
 
 function roomForCache(limitBytes: number, neededBytes: number): number {
-  return USABLE * limitBytes - neededBytes - BESIDE_CACHE_BYTES;
+  return USABLE_BY_CACHE * limitBytes - neededBytes - BESIDE_CACHE_BYTES;
 }
 
 function cacheBytesOf(memory: ProcessMemory, limitBytes: number, neededBytes: number): number {

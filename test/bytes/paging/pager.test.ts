@@ -193,3 +193,18 @@ t.test('small files are merged, because each start leaves one', async (t) => {
   t.ok(paged.disk.files().length < 90, `${paged.disk.files().length} files`);
   t.ok(upTo(100).every((n) => paged.holds(n)));
 });
+
+t.test('the table grows in steps that fit into the memory of a few chunks', async (t) => {
+  const { pager, store } = new Paged(Infinity);
+  const { pool } = store;
+  let largestStep = 0;
+  const slabs = Array.from({ length: 100_000 }, (_, n) => {
+    const before = pager.tableBytes;
+    const slab = pool.takeFitting(64);
+    pool.view(slab).setUint32(pool.start(slab), n);
+    largestStep = Math.max(largestStep, pager.tableBytes - before);
+    return slab;
+  });
+  t.ok(largestStep <= 72 * KIB && pager.tableBytes < 1.1 * pager.pinnedBytes);
+  t.ok(slabs.every((slab, n) => pool.view(slab).getUint32(pool.start(slab)) === n));
+});
