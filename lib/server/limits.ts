@@ -15,7 +15,8 @@ export interface ServerLimits {
   /**
    * Open client connections, HTTP and binary together. Beyond the limit, the server accepts a few more, but answers
    * only questions about health, metrics and the cluster on them. Default 10,000, and never more than the process may
-   * open (`ulimit -n`) minus 320 files, which are reserved for the node and for those few connections.
+   * open (`ulimit -n`) minus 320 files, which are reserved for the node and for those few connections. Of a limit
+   * above 10,320, the node takes up to an eighth of the rest for its page files.
    */
   readonly maxConnections: number;
   /** Open client connections from one IP address (for IPv6: from one /64 network). Default: unlimited. */

@@ -4,7 +4,7 @@ import { type Disk, readFully, removeForRoom, writeFully } from '../disk/disk.ts
 import { diskErrorCode, isDiskFull } from '../disk/disk-error.ts';
 
 /** Few, because the limit of open files is shared with clients' connections. */
-const OPEN_FILES = MAX_READS;
+const FEW_FILES = MAX_READS;
 
 const NAME = /^([1-9]\d*)\.pages$/;
 
@@ -43,10 +43,12 @@ interface Descriptor {
 export class PageDirectory {
   readonly #disk: Disk;
   readonly #path: string;
+  readonly #maxOpen: number;
   /** Descriptors by file, the least recently used first. */
   readonly #open = new Map<number, Descriptor>();
 
-  constructor(disk: Disk, dataPath: string) {
+  constructor(disk: Disk, dataPath: string, moreFiles = 0) {
+    this.#maxOpen = FEW_FILES + moreFiles;
     this.#disk = disk;
     this.#path = dataPath;
   }
@@ -108,7 +110,7 @@ export class PageDirectory {
     };
     open.delete(file);
     open.set(file, descriptor);
-    if (open.size > OPEN_FILES) this.#close(open.keys().next().value!);
+    if (open.size > this.#maxOpen) this.#close(open.keys().next().value!);
     return descriptor;
   }
 

@@ -1,8 +1,8 @@
-import { readFileSync } from 'node:fs';
 import type { Socket } from 'node:net';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { networkOf } from '../../../protocol/address.ts';
 import type { Finding } from '../../util/finding.ts';
+import { maxOpenFiles, morePageFiles } from '../../util/open-files.ts';
 import type { ServerLog } from '../server-log.ts';
 import type { ServerLimits } from '../limits.ts';
 import { remoteOf } from '../proxies.ts';
@@ -105,7 +105,7 @@ export class ClientSockets {
    */
   #maxConnections(): number {
     const openFiles = maxOpenFiles();
-    const all = openFiles - Math.min(KEPT_FOR_NODE, Math.floor(openFiles / 2));
+    const all = openFiles - Math.min(KEPT_FOR_NODE, Math.floor(openFiles / 2)) - morePageFiles(openFiles);
     const room = all - Math.min(2 * RESERVED, Math.floor(all / 2));
     const { maxConnections } = this.#limits;
     if (room >= maxConnections) return maxConnections;
@@ -119,16 +119,4 @@ export class ClientSockets {
     });
     return room;
   }
-}
-
-/** How many files and sockets this process may have open; Infinity if the system has no file that says so. */
-function maxOpenFiles(): number {
-  let limits: string;
-  try {
-    limits = readFileSync('/proc/self/limits', 'latin1');
-  } catch {
-    return Infinity;
-  }
-  const soft = Number(/^Max open files +(\d+)/m.exec(limits)?.[1]);
-  return soft > 0 ? soft : Infinity;
 }
