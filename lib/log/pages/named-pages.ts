@@ -14,8 +14,6 @@ import { isLoss, pageFilePath } from './page-directory.ts';
 const ENTRY_BYTES = 20;
 export const MAX_PAGE_LIST_BYTES: number = ENTRY_BYTES * SLOTS;
 const PIECE_BYTES = 1 << 20;
-/** A file is synced each time this much has been written. The log's next sync would wait for a larger amount. */
-export const SYNC_BYTES: number = 4 << 20;
 
 export function encodePageList(files: readonly NamedPageFile[]): Uint8Array {
   const out = new ByteWriter(64);
@@ -156,7 +154,10 @@ export class PageStreamReader {
   }
 }
 
-/** Writes that run of bytes to new files. Each is synced and read back when it is complete. */
+/**
+ * Writes that run of bytes to new files. Each is synced and read back when it is complete. Smaller syncs would spare the
+ * log, but take a third longer, and no commit waits for a node that lacks the data.
+ */
 export class PageStreamWriter {
   readonly #disk: Disk;
   readonly #dataPath: string;
@@ -165,7 +166,6 @@ export class PageStreamWriter {
   #index = 0;
   #fd: number | null = null;
   #position = 0;
-  #syncedTo = 0;
 
   constructor(disk: Disk, dataPath: string, files: readonly NamedPageFile[]) {
     this.#disk = disk;
@@ -189,14 +189,12 @@ export class PageStreamWriter {
       const piece = bytes.subarray(0, file.bytes - this.#position);
       bytes = bytes.subarray(piece.length);
       this.#position += writeFully(disk, this.#fd, [piece], this.#position);
-      if (this.#position < file.bytes && this.#position - this.#syncedTo < SYNC_BYTES) continue;
-      disk.datasync(this.#fd);
-      this.#syncedTo = this.#position;
       if (this.#position < file.bytes) continue;
+      disk.datasync(this.#fd);
       this.close();
       verifyPageFile(disk, this.#dataPath, file);
       this.#index++;
-      this.#position = this.#syncedTo = 0;
+      this.#position = 0;
     }
   }
 

@@ -7,13 +7,7 @@ import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import type { SnapshotMeta } from '../../core/types.ts';
 import { type Disk, readAt, readFully, writeFully } from '../disk/disk.ts';
 import type { StoredSnapshot } from '../log-store.ts';
-import {
-  decodePageList,
-  encodePageList,
-  pageBytesOf,
-  PageStreamReader,
-  SYNC_BYTES,
-} from '../pages/named-pages.ts';
+import { decodePageList, encodePageList, pageBytesOf, PageStreamReader } from '../pages/named-pages.ts';
 import {
   CHUNK_BYTES,
   CHUNK_HEADER_BYTES,
@@ -28,6 +22,9 @@ import {
   snapshotHeaderBytes,
   type SnapshotOrigin,
 } from './snapshot-format.ts';
+
+/** A file is synced each time this much has been written. The log's next sync would wait for a larger amount. */
+const SYNC_BYTES = 4 << 20;
 
 export interface FilePart {
   readonly start: number;

@@ -21,6 +21,8 @@ const PAGE_CHUNK_BYTES = 4 * CHUNK_BYTES;
  * busy while this node has a long turn.
  */
 const WINDOW_BYTES = 16 * CHUNK_BYTES;
+/** This node reads on while the follower syncs a page file. A follower drops what exceeds 16 MiB. */
+const PAGE_WINDOW_BYTES = 12 * PAGE_CHUNK_BYTES;
 
 export type SendingDeps = Pick<
   CommonDeps,
@@ -195,10 +197,12 @@ export class SnapshotTransfers {
     const sizeBytes = streamBytesOf(reader.snapshot);
     while (!transfer.isReading) {
       const offset = transfer.next;
-      if (offset === null || offset >= sizeBytes || offset - transfer.acked >= WINDOW_BYTES) return;
+      if (offset === null || offset >= sizeBytes) return;
+      const isInPages = offset >= reader.snapshot.sizeBytes;
+      if (offset - transfer.acked >= (isInPages ? PAGE_WINDOW_BYTES : WINDOW_BYTES)) return;
       const askedMs = runtime.now();
       transfer.isReading = true;
-      const maxBytes = offset < reader.snapshot.sizeBytes ? CHUNK_BYTES : PAGE_CHUNK_BYTES;
+      const maxBytes = isInPages ? PAGE_CHUNK_BYTES : CHUNK_BYTES;
       const spare = transfer.spare.pop();
       const memory = spare?.byteLength === maxBytes ? spare : new SharedArrayBuffer(maxBytes);
       const content = await reader.read(offset, maxBytes, memory).catch(() => null);
