@@ -5,11 +5,13 @@ import type { Client } from '../../../lib/built-in/client.ts';
 import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { pause, until } from '../../support/until.ts';
 import { programOptions } from '../../support/program-options.ts';
+import { outgrowDisks, PAGED_ARGS, PAGED_DISK_MIB } from './disk-full-paged.ts';
 import { SmallDisks } from './small-disks.ts';
 
 const USAGE = `npm run chaos:disk-full -- [--mib=64]
 
-Each node has a disk of so many MiB (tmpfs). Where nothing may be mounted, it says so and does nothing.
+Each node has a disk of so many MiB (tmpfs), and then one of ${PAGED_DISK_MIB} for more data than memory.
+Where nothing may be mounted, it says so and does nothing.
 `;
 const { values } = programOptions(USAGE, { mib: { type: 'string', default: '64' } });
 const IDS = [1, 2, 3];
@@ -133,27 +135,36 @@ async function main(disks: SmallDisks, cluster: TestCluster): Promise<void> {
   await pause(0);
 }
 
-let disks: SmallDisks;
-try {
-  disks = new SmallDisks(IDS.length, Number(values.mib));
-} catch (error) {
-  say(`mounting is not permitted here: ${(error as Error).message.trim()}`);
-  process.exit(0);
+async function onSmallDisks(
+  mib: number,
+  args: readonly string[],
+  run: (disks: SmallDisks, cluster: TestCluster) => Promise<void>,
+): Promise<void> {
+  let disks: SmallDisks;
+  try {
+    disks = new SmallDisks(IDS.length, mib);
+  } catch (error) {
+    say(`mounting is not permitted here: ${(error as Error).message.trim()}`);
+    process.exit(0);
+  }
+  const cluster = await TestCluster.open({
+    nodes: IDS.length,
+    args: ['--log-level', 'info', ...args],
+    prepare: (dir) => {
+      disks.link(dir);
+    },
+  });
+  try {
+    await run(disks, cluster);
+    say('passed');
+  } catch (error) {
+    process.exitCode = 1;
+    say(`${(error as Error).stack ?? ''}\n${cluster.logs()}`);
+  } finally {
+    await cluster.close();
+    disks.close();
+  }
 }
-const cluster = await TestCluster.open({
-  nodes: IDS.length,
-  args: ['--log-level', 'info'],
-  prepare: (dir) => {
-    disks.link(dir);
-  },
-});
-try {
-  await main(disks, cluster);
-  say('passed');
-} catch (error) {
-  process.exitCode = 1;
-  say(`${(error as Error).stack ?? ''}\n${cluster.logs()}`);
-} finally {
-  await cluster.close();
-  disks.close();
-}
+
+await onSmallDisks(Number(values.mib), [], main);
+await onSmallDisks(PAGED_DISK_MIB, PAGED_ARGS, (_, cluster) => outgrowDisks(cluster, say));
