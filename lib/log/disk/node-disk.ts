@@ -4,6 +4,7 @@ import { DirectFile, DirectStage } from './direct-file.ts';
 import { diskErrorCode, isOutOfFiles, systemError, withPath } from './disk-error.ts';
 import { honoursOpenFlags, spaceOf, syncNames } from './file-system.ts';
 import { type Disk, type DiskSpace, type OpenMode, withFile } from './disk.ts';
+import type { GradualRemoval } from './gradual-removal.ts';
 import { whenUnshared } from './sharing.ts';
 
 /** The host's file system. Files are readable and writable by their owner only. */
@@ -13,6 +14,8 @@ export class NodeDisk implements Disk {
    * nothing else to do, because the thread is blocked meanwhile.
    */
   patient = false;
+  /** Set by a thread that lives long enough to take its steps. */
+  removal: GradualRemoval | null = null;
   /** Called once, for the first directory whose names the file system cannot make durable. */
   onUnsynced: (directory: string, answer: Error) => void = () => {};
   #reportedUnsynced = false;
@@ -115,7 +118,10 @@ export class NodeDisk implements Disk {
   }
 
   unlink(path: string): void {
-    whenUnshared(() => fs.unlinkSync(path), this.patient ? FILES_PATIENCE_MS : undefined);
+    const unlink = (): void =>
+      whenUnshared(() => fs.unlinkSync(path), this.patient ? FILES_PATIENCE_MS : undefined);
+    if (this.removal === null) unlink();
+    else this.removal.remove(path, unlink);
   }
 
   readdir(path: string): string[] {

@@ -128,10 +128,13 @@ export class Scrubber {
         length = this.#offset < reader.snapshot.sizeBytes ? reader.read(this.#offset, PIECE_BYTES).length : 0;
         yield;
       }
-      return null;
+    } catch (error) {
+      // A removed file is cut short, see `GradualRemoval`.
+      if (this.#disk.exists(path)) throw error;
     } finally {
       reader.close();
     }
+    return null;
   }
 
   /** Reads the page files of the newest snapshot. Damage counts only while that still names the file. */

@@ -4,6 +4,7 @@ import { type MessagePort, receiveMessageOnPort } from 'node:worker_threads';
 import { diskError } from '../disk/disk-error.ts';
 import { LogScheduler, type LogSchedulerEvents } from '../engine/log-scheduler.ts';
 import type { LogSizes, LogSlice } from '../log-store.ts';
+import { GradualRemoval } from '../disk/gradual-removal.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { type DiskSpace, isWorthReporting, lowMark } from '../disk/disk.ts';
 import { SMALL_SHARE } from '../segments/segment-writer.ts';
@@ -77,6 +78,7 @@ class LogThread {
   readonly #engine: LogEngine;
   readonly #scheduler: LogScheduler;
   readonly #scrubber: Scrubber;
+  readonly #removal = new GradualRemoval();
   readonly #done: () => void;
   readonly #shared = new Map<number, SharedArrayBuffer>();
   #loose: Uint8Array[] = [];
@@ -104,6 +106,7 @@ class LogThread {
     this.#ring = new RingReader(ring);
     this.#sizes = sizes;
     this.#disk = disk;
+    disk.removal = this.#removal;
     this.#engine = engine;
     this.#done = done;
     const events: LogSchedulerEvents = {
@@ -184,6 +187,7 @@ class LogThread {
         // After an idle time, the next check may be ten seconds away, and writes can fill the disk sooner.
         this.#spaceChecks.hurry(now);
       }
+      if (now >= this.#removal.dueMs) this.#removal.step();
       const isPreparing = this.#scheduler.next === 'prepare';
       if (isPreparing && this.#mayPrepare(now)) {
         // No caller waits for preparation, but appends would have to wait for it.
@@ -193,7 +197,11 @@ class LogThread {
         continue;
       }
       const taskMs = Math.min(now + MAX_SLEEP_MS, this.#scrubbing.dueMs, this.#spaceChecks.dueMs);
-      const wakeMs = isPreparing ? Math.min(taskMs, this.#workedMs + QUIET_MS) : taskMs;
+      const wakeMs = Math.min(
+        taskMs,
+        this.#removal.dueMs,
+        isPreparing ? this.#workedMs + QUIET_MS : Infinity,
+      );
       asleep = wakeMs <= now || (this.#ring.sleep(wakeMs - now) && performance.now() >= taskMs);
     }
     for (const task of [this.#scrubbing, this.#spaceChecks]) task.runIfDue(performance.now());
@@ -271,6 +279,7 @@ class LogThread {
   #finish(): void {
     this.#scrubber.close();
     this.#scheduler.close();
+    this.#removal.finish();
     // Deno's ports have no such method.
     if ('removeAllListeners' in this.#port) this.#port.removeAllListeners();
     this.#port.close();

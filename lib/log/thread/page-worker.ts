@@ -1,4 +1,7 @@
+import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
+import { maxOpenFiles, morePageFiles } from '../../util/open-files.ts';
+import { GradualRemoval } from '../disk/gradual-removal.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { PageDirectory } from '../pages/page-directory.ts';
 import { JOB_RANGE, PageChannel, type PageThreadTask, Stage, Word } from './page-channel.ts';
@@ -14,7 +17,8 @@ export default async function servePages({ port, path, memory }: PageThreadTask)
   const { words } = channel;
   const disk = new NodeDisk();
   disk.patient = true;
-  const directory = new PageDirectory(disk, path);
+  const removal = (disk.removal = new GradualRemoval());
+  const directory = new PageDirectory(disk, path, morePageFiles(maxOpenFiles()));
   const reads = new PageReads(directory);
 
   const read = (): number => {
@@ -48,12 +52,17 @@ export default async function servePages({ port, path, memory }: PageThreadTask)
   for (;;) {
     const bell = Atomics.load(words, Word.bell);
     if (Atomics.load(words, Word.isClosed) === 1) break;
+    const untilStepMs = removal.dueMs - performance.now();
+    if (untilStepMs <= 0) removal.step();
     // A command waits for a read.
-    if (serve(Word.read, read) || serve(Word.job, perform)) {
+    else if (serve(Word.read, read) || serve(Word.job, perform)) {
       if (reads.hints > 0) await setImmediate();
-    } else if (!channel.waitWhile(Word.bell, bell, reads.hints > 0 ? HINTS_MS : Infinity))
+    } else if (
+      !channel.waitWhile(Word.bell, bell, Math.min(untilStepMs, reads.hints > 0 ? HINTS_MS : Infinity))
+    )
       await setImmediate();
   }
+  removal.finish();
   directory.close();
   port.close();
 }

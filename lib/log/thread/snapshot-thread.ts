@@ -39,8 +39,11 @@ export class SnapshotThread {
   /** Memory of content that has been written, reused for the next piece. */
   #spare: SharedArrayBuffer | null = null;
 
-  /** @param idleMs a thread without work ends after this, if another can start later: it takes 15 MB of memory */
-  constructor(path: string, owner: number, onDamage: OnSnapshotDamage, idleMs: number = 10_000) {
+  /**
+   * @param idleMs a thread without work ends after this, if another can start later: it takes 15 MB of memory. A start takes
+   *   a tenth of a second of CPU from commits, so a busy node keeps it from one snapshot to the next
+   */
+  constructor(path: string, owner: number, onDamage: OnSnapshotDamage, idleMs: number = 60_000) {
     this.store = new RemoteSnapshots((call) => this.#call(call), onDamage);
     this.#idleMs = idleMs;
     this.#nextTask = { path, owner, firstHandle: 1 };

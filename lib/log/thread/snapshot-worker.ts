@@ -1,3 +1,6 @@
+import { performance } from 'node:perf_hooks';
+import { clearTimeout, setTimeout } from 'node:timers';
+import { GradualRemoval } from '../disk/gradual-removal.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
 import { performSnapshotCall, type SnapshotCall } from '../snapshots/remote-snapshots.ts';
 import { SnapshotFiles, removeUnfinished } from '../snapshots/snapshot-files.ts';
@@ -18,6 +21,13 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
   disk.patient = true;
   if (task.firstHandle > 1) removeUnfinished(disk, task.path);
   const files = new SnapshotFiles(disk, task.path, task.owner, null, task.firstHandle);
+  const removal = (disk.removal = new GradualRemoval());
+  let nextStep: NodeJS.Timeout | undefined;
+  const stepIfDue = (): void => {
+    clearTimeout(nextStep);
+    if (performance.now() >= removal.dueMs) removal.step();
+    if (removal.dueMs < Infinity) nextStep = setTimeout(stepIfDue, removal.dueMs - performance.now());
+  };
   const answer = (id: number, call: SnapshotCall): void => {
     let outcome: CallOutcome;
     try {
@@ -29,12 +39,15 @@ export default function serveSnapshots(task: SnapshotThreadTask): Promise<void> 
     const buffer = outcome.result instanceof DataView ? outcome.result.buffer : null;
     const transfer = buffer instanceof ArrayBuffer ? [buffer] : [];
     port.postMessage({ ...outcome, hasOpenFiles: files.hasOpenFiles } satisfies FromSnapshotThread, transfer);
+    stepIfDue();
   };
   return new Promise((resolve) => {
     const finish = (): void => {
       // Deno's ports have no such method.
       if ('removeAllListeners' in port) port.removeAllListeners();
       files.close();
+      clearTimeout(nextStep);
+      removal.finish();
       port.close();
       resolve();
     };
