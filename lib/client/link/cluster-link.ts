@@ -167,6 +167,9 @@ export class ClusterLink implements ConnectionEvents, DialState {
     else if (status === Status.noLeader) this.#lacksLeader(connection);
     else if (status === Status.shuttingDown && !connection.leaving) {
       connection.leaving = true;
+      // A node may say so for long, as while it repairs its data. Without a pause, the client would switch between two such
+      // addresses without end. Within one process, it would not even let the event loop run.
+      this.book.failed(connection.address, this.#runtime.now(), 'it takes no requests now');
       this.pump();
     }
   };

@@ -68,6 +68,23 @@ t.test('a local client learns of new leaders, and waiting calls continue', async
   t.strictSame(leaders, [{ id: 1, address: '' }, null, { id: 2, address: 'elsewhere:1' }]);
 });
 
+t.test('a node that refuses requests for a while does not make its client block the process', async (t) => {
+  const node = new FakeRequests();
+  await using client = Client.local(node);
+  // The leader's address is a second one that the client can try, and it leads to the same node.
+  node.setLeader({ id: 2, address: 'elsewhere:1' });
+  await client.create('a');
+  let connections = 0;
+  client.on('connect', () => {
+    if (++connections === 100) node.refuseWith = 0;
+  });
+  node.refuseWith = Status.shuttingDown;
+  await t.rejects(client.size('a', { timeoutMs: 100 }), { code: 'SHUTTING_DOWN' });
+  t.ok(connections < 100, `${connections} connections`);
+  node.refuseWith = 0;
+  t.equal(await client.size('a'), 0);
+});
+
 t.test('closing ends calls in flight', async (t) => {
   const node = new FakeRequests();
   const client = Client.local(node);
