@@ -92,11 +92,12 @@ export interface ChunkResult extends Chunk {
   readonly failures: readonly Failure[];
 }
 
-export async function runChunk(chunk: Chunk): Promise<ChunkResult> {
+export async function runChunk(chunk: Chunk, onSeed: (seed: number) => void): Promise<ChunkResult> {
   const { kind, first, count, filter } = chunk;
   const failures: Failure[] = [];
   let virtualMs = 0;
   for (let seed = first; seed < first + count; seed++) {
+    onSeed(seed);
     try {
       virtualMs += await kinds[kind]!.run(seed, filter);
     } catch (error) {

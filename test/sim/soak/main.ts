@@ -5,14 +5,18 @@
  *   npm run soak -- --kind cluster --seed 480 --trace [--faults 3,7]
  *   npm run soak -- --kind pairs --workload cron --event 'leader frozen'
  */
+import { once } from 'node:events';
 import { availableParallelism } from 'node:os';
 import { Worker } from 'node:worker_threads';
 import { shrink } from '../../../lib/testing/checks/shrink.ts';
 import { programOptions } from '../../support/program-options.ts';
-import { type ChunkResult, type Failure, kinds, pairOf, pairsOf } from './kinds.ts';
+import { type Chunk, type ChunkResult, type Failure, kinds, pairOf, pairsOf } from './kinds.ts';
 
 const SHRINK_MS = 60_000;
 const PROGRESS_MS = 10_000;
+/** A run that needs more of either is in an endless loop. */
+const MAX_HEAP_MIB = 1024;
+const MAX_CHUNK_MS = 20 * 60_000;
 
 const DEFAULT_MINUTES = 5;
 const names = Object.keys(kinds);
@@ -122,36 +126,44 @@ async function soak(chosen: readonly string[]): Promise<number> {
     if (kind === 'pairs' && round !== null) return from + round - next.get(kind)!;
     return performance.now() < endMs ? Infinity : 0;
   };
-  const work = (): Promise<void> =>
-    new Promise((resolve, reject) => {
-      const worker = new Worker(new URL('worker.js', import.meta.url));
-      const give = (): void => {
-        const open = chosen.filter((kind) => leftOf(kind) > 0);
-        if (open.length === 0) {
-          void worker.terminate();
-          resolve();
-          return;
-        }
-        const kind = open[chunks++ % open.length]!;
-        const first = next.get(kind)!;
-        const count = Math.min(kinds[kind]!.chunk, leftOf(kind));
-        next.set(kind, first + count);
-        worker.postMessage({ kind, first, count, filter });
-      };
-      worker.on('message', (result: ChunkResult) => {
-        done(result);
-        give();
-      });
-      worker.once('error', reject);
-      give();
-    });
+  const nextChunk = (): Chunk | null => {
+    const open = chosen.filter((kind) => leftOf(kind) > 0);
+    if (open.length === 0) return null;
+    const kind = open[chunks++ % open.length]!;
+    const first = next.get(kind)!;
+    const count = Math.min(kinds[kind]!.chunk, leftOf(kind));
+    next.set(kind, first + count);
+    return { kind, first, count, filter };
+  };
+  const work = async (): Promise<void> => {
+    const running = new Float64Array(new SharedArrayBuffer(8));
+    const options = { workerData: running, resourceLimits: { maxOldGenerationSizeMb: MAX_HEAP_MIB } };
+    let worker: Worker | null = null;
+    for (let chunk = nextChunk(); chunk !== null; chunk = nextChunk()) {
+      worker ??= new Worker(new URL('worker.js', import.meta.url), options);
+      running[0] = chunk.first;
+      worker.postMessage(chunk);
+      try {
+        const [result] = await once(worker, 'message', { signal: AbortSignal.timeout(MAX_CHUNK_MS) });
+        done(result as ChunkResult);
+      } catch (error) {
+        await worker.terminate();
+        worker = null;
+        const seed = running[0];
+        const message = `seed ${seed} did not end: ${(error as Error).message}`;
+        const failure = { kind: chunk.kind, seed, message, faults: 0 };
+        done({ ...chunk, count: seed - chunk.first + 1, virtualMs: 0, failures: [failure] });
+      }
+    }
+    await worker?.terminate();
+  };
 
   say(`seeds from ${from} on, ${jobs} at a time`);
   const progress = setInterval(report, PROGRESS_MS);
   await Promise.all(Array.from({ length: jobs }, work));
   clearInterval(progress);
   report();
-  for (const failure of failures.filter(({ kind }) => shrinks(kind)).slice(0, 3)) await explain(failure);
+  for (const failure of failures.filter(({ faults, kind }) => shrinks(kind) && faults > 0).slice(0, 3)) await explain(failure);
   return failures.length === 0 ? 0 : 1;
 }
 
