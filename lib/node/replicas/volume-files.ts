@@ -8,7 +8,7 @@ import { claimAlone, claimedSinceMs } from '../../log/directory-lock/lock-claim.
 import { identityIn, refuseForeign } from '../../log/directory/data-directory.ts';
 import type { Identity } from '../../log/directory/identity.ts';
 import { inheritedJournal, REMOVED_SUFFIX } from '../../log/directory/journal-files.ts';
-import { diskErrorCode, readError } from '../../log/disk/disk-error.ts';
+import { diskErrorCode, isDiskFull, readError } from '../../log/disk/disk-error.ts';
 import { makeDirectory, NodeDisk } from '../../log/disk/node-disk.ts';
 import { renameWhenUnshared } from '../../log/disk/sharing.ts';
 import { badOption } from '../../util/check-options.ts';
@@ -123,12 +123,20 @@ export class SystemVolumeFiles implements VolumeFiles {
   }
 
   async writeNote(slot: number, text: string): Promise<void> {
-    const draft = this.#file(slot, 'note.new');
-    await fs.writeFile(draft, text);
+    const [note, draft] = [this.#file(slot, 'note'), this.#file(slot, 'note.new')];
+    let written = draft;
+    try {
+      await fs.writeFile(draft, text);
+    } catch (error) {
+      // Replicas must be able to start on a full volume, or nobody could remove data. The old note has its block already.
+      const old = isDiskFull(error) ? await fs.stat(note).catch(ifMissing(null)) : null;
+      if (old === null) throw error;
+      await fs.writeFile((written = note), text.padEnd(old.size), { flag: 'r+' });
+    }
     const sinceMs = this.#lockedSinceMs.get(slot) ?? 0;
     // The clock may have been set back since.
-    if ((await fs.stat(draft)).mtimeMs < sinceMs) await fs.utimes(draft, sinceMs / 1000, sinceMs / 1000 + 1);
-    await renameWhenUnshared(draft, this.#file(slot, 'note'));
+    if ((await fs.stat(written)).mtimeMs < sinceMs) await fs.utimes(written, sinceMs / 1000, sinceMs / 1000 + 1);
+    if (written === draft) await renameWhenUnshared(draft, note);
   }
 
   async agreeOn(proposal: string): Promise<string> {
