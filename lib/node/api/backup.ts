@@ -109,8 +109,8 @@ export class Backups {
       machine,
       machineVersion,
     };
-    const view = viewOf(state);
     const journal = this.#deps.services.backup();
+    const view = viewOf(state);
     let isOpen = true;
     let hasBegun = false;
 

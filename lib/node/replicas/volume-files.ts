@@ -135,7 +135,8 @@ export class SystemVolumeFiles implements VolumeFiles {
     }
     const sinceMs = this.#lockedSinceMs.get(slot) ?? 0;
     // The clock may have been set back since.
-    if ((await fs.stat(written)).mtimeMs < sinceMs) await fs.utimes(written, sinceMs / 1000, sinceMs / 1000 + 1);
+    if ((await fs.stat(written)).mtimeMs < sinceMs)
+      await fs.utimes(written, sinceMs / 1000, sinceMs / 1000 + 1);
     if (written === draft) await renameWhenUnshared(draft, note);
   }
 

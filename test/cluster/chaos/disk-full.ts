@@ -69,6 +69,23 @@ async function main(disks: SmallDisks, cluster: TestCluster): Promise<void> {
   disks.empty(first.id);
   await cluster.converged();
 
+  say('a node whose CRDT journal waits for room can be stopped and started');
+  const atSecond = (await cluster.client({ addresses: [second.address] })).merged.map('large');
+  await atSecond.put('key', 0);
+  const atFirst = (await cluster.client({ addresses: [first.address] })).merged.map('large');
+  await until('the first change to arrive', async () => (await atFirst.get('key')) === 0);
+  disks.fill(first.id, 0);
+  for (let i = 0; i < 20; i++) {
+    await atSecond.put('key', new Uint8Array(500_000));
+    disks.topUp(first.id);
+  }
+  assert.equal((await first.signal('SIGTERM')).code, 0);
+  first.start();
+  await cluster.settled();
+  disks.empty(first.id);
+  await atSecond.drop();
+  await cluster.converged();
+
   say('all disks are full: writes are refused, reads are not, nobody dies');
   for (const id of IDS) disks.fill(id, PAGE_BYTES);
   await until('a refusal', async () => {

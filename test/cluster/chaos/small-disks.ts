@@ -1,7 +1,16 @@
 import { execFileSync } from 'node:child_process';
-import { mkdirSync, mkdtempSync, rmSync, statfsSync, symlinkSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  mkdirSync,
+  mkdtempSync,
+  rmSync,
+  statfsSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
+import { isDiskFull } from '../../../lib/log/disk/disk-error.ts';
 
 const BALLAST = 'ballast';
 
@@ -32,6 +41,15 @@ export class SmallDisks {
     this.empty(id);
     const bytes = this.freeBytes(id) - leaveBytes;
     if (bytes > 0) writeFileSync(path.join(this.#path(id), BALLAST), Buffer.alloc(bytes, 1));
+  }
+
+  /** Takes the space that the node has released since. */
+  topUp(id: number): void {
+    try {
+      appendFileSync(path.join(this.#path(id), BALLAST), Buffer.alloc(this.freeBytes(id), 1));
+    } catch (error) {
+      if (!isDiskFull(error)) throw error;
+    }
   }
 
   /** Takes that away again. */

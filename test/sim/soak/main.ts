@@ -163,7 +163,8 @@ async function soak(chosen: readonly string[]): Promise<number> {
   await Promise.all(Array.from({ length: jobs }, work));
   clearInterval(progress);
   report();
-  for (const failure of failures.filter(({ faults, kind }) => shrinks(kind) && faults > 0).slice(0, 3)) await explain(failure);
+  for (const failure of failures.filter(({ faults, kind }) => shrinks(kind) && faults > 0).slice(0, 3))
+    await explain(failure);
   return failures.length === 0 ? 0 : 1;
 }
 

@@ -185,6 +185,8 @@ export class AntiEntropy {
       this.#answer(from, copyOf(bytes, content, end));
       return;
     }
+    // The next comparison shows what is missing.
+    if (this.#stored.journal.isCongested) return;
     if (kind === PeerKind.mergedKeys) {
       this.hearKeys(bytes.subarray(content, end));
       return;

@@ -40,6 +40,10 @@ const NOT_JOINED: WriteRefusal = {
   message: 'this node has a new data directory, and the cluster has not accepted it yet',
 };
 const DISK_LOW: WriteRefusal = { status: Status.diskFull, message: 'the disk of this node is nearly full' };
+export const NO_ROOM: WriteRefusal = {
+  status: Status.diskFull,
+  message: 'this node cannot open its CRDT data until its disk has room',
+};
 const NO_FILES: WriteRefusal = { status: Status.unsupported, message: 'this node cannot keep CRDT data' };
 const TOO_MANY: WriteRefusal = {
   status: Status.busy,
@@ -78,6 +82,7 @@ export class CrdtRequests {
   #empty: CrdtState | null = null;
   #isAccepted = false;
   #isClosed = false;
+  #waitsForRoom = false;
   readonly #waiting: { readonly frame: Uint8Array; readonly recipient: Recipient }[] = [];
   #waitingBytes = 0;
   readonly #soon = new HeldAnswers();
@@ -95,11 +100,22 @@ export class CrdtRequests {
     this.replies = new Replies(deps.id);
   }
 
+  get waitsForRoom(): boolean {
+    return this.#waitsForRoom;
+  }
+
+  /** Refuses all requests until `open` is called. Reads would miss data that this node has, or knows of. */
+  waitForRoom(): void {
+    this.#waitsForRoom = true;
+    this.#handleWaiting();
+  }
+
   /** Why this node accepts no changes now; null if it does. */
   get refusal(): WriteRefusal | null {
     const { space } = this.#deps;
     if (this.#isClosed) return STOPPING;
     if (this.#drain.isClosed) return LEAVING;
+    if (this.#waitsForRoom) return NO_ROOM;
     return this.#whyNotMember() ?? (space.low ? DISK_LOW : null);
   }
 
@@ -108,7 +124,7 @@ export class CrdtRequests {
     const isRead = frameKind(bytes, start) === Kind.mergedRead;
     const open = this.#open;
     // A read must not create files on every node.
-    const waits = open === null && (!isRead || this.#waiting.length > 0);
+    const waits = open === null && (!isRead || this.#waiting.length > 0 || this.#waitsForRoom);
     // A change that cannot be made may still be the repeat of one that was, so `#write` decides about that.
     const outsider = isRead || open === null ? this.#whyNotMember() : null;
     const refusal = outsider ?? (this.#isClosed ? STOPPING : waits ? this.#whyNoWait() : null);
@@ -126,6 +142,7 @@ export class CrdtRequests {
   open(data: OpenData): void {
     this.#open = data;
     this.#empty = null;
+    this.#waitsForRoom = false;
     this.#handleWaiting();
   }
 
@@ -135,6 +152,7 @@ export class CrdtRequests {
   }
 
   #handleWaiting(): void {
+    this.#waitingBytes = 0;
     for (const { frame, recipient } of this.#waiting.splice(0))
       if (recipient.sink !== null) this.handle(frame, 0, frame.length, recipient.sink);
   }
@@ -168,6 +186,7 @@ export class CrdtRequests {
 
   #whyNoWait(): WriteRefusal | null {
     if (this.#openSoon === null) return NO_FILES;
+    if (this.#waitsForRoom) return NO_ROOM;
     return this.#waitingBytes > MAX_WAITING_BYTES ? TOO_MANY : null;
   }
 
@@ -198,7 +217,6 @@ export class CrdtRequests {
   }
 
   #write(open: OpenData, bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { answers } = open.journal.batch;
     const requestId = frameRequestId(bytes, start);
     const body = start + FRAME_HEADER_BYTES;
     const isKeyed = frameKind(bytes, start) === Kind.keyedMergedWrite;
@@ -206,6 +224,9 @@ export class CrdtRequests {
     const outcome = isKeyed
       ? this.#applyOnce(open, bytes, body + 2, command, end)
       : (this.#refusalOf(bytes, body, end) ?? this.#apply(open, bytes, body, end));
+    // On a full disk, the changes of other nodes wait for room. A refusal or a first answer must not wait behind them.
+    const mustWait = typeof outcome === 'number' && (!this.#deps.space.low || open.journal.isOwnBehind);
+    const answers = mustWait ? open.journal.batch.answers : this.#answersSoon();
     if (typeof outcome === 'number') this.#respond(answers.out, outcome, requestId);
     else {
       const { status, code = errorCodeOfStatus(status) ?? 'MALFORMED', message } = outcome;

@@ -12,10 +12,13 @@ import {
 } from '../../../../protocol/peer/peer-merged.ts';
 import type { NodeId } from '../../../core/types.ts';
 import type { JournalFiles } from '../../../log/directory/journal-files.ts';
+import { isDiskFull } from '../../../log/disk/disk-error.ts';
+import type { LogEvents, LogStore } from '../../../log/log-store.ts';
 import { MERGED } from '../../../machine/features.ts';
 import { MAX_MERGED_NAME_BYTES, MergedKind } from '../operations.ts';
 import { encodeDrop, type CrdtView, replicaId } from '../state/index.ts';
 import { type Finding, info, problem, warning } from '../../../util/finding.ts';
+import { pause } from '../../../util/runtime.ts';
 import type { CommonDeps } from '../../../node/common-deps.ts';
 import type { WaitLimits } from '../../../node/loop/turn-loop.ts';
 import { badValue } from '../../../node/members/membership-plan.ts';
@@ -30,9 +33,12 @@ import { Journal } from './journal.ts';
 import { MemberDrain, type MemberDrainDeps } from './member-drain.ts';
 import { type CrdtDecisionsDeps, CrdtDecisions } from './crdt-decisions.ts';
 import { emptyCrdts, JournalCompaction, recoverCrdts, saveCrdts, type StoredCrdts } from './crdt-files.ts';
-import { CrdtRequests, type CrdtRequestsDeps } from './crdt-requests.ts';
+import { CrdtRequests, type CrdtRequestsDeps, NO_ROOM } from './crdt-requests.ts';
 import { AntiEntropy, crdtPeers, OLDER_COPY } from './anti-entropy.ts';
 import { salvageCrdts } from './salvage-crdts.ts';
+
+/** How often a node looks whether its disk is still full. */
+const ROOM_EVERY_MS = 500;
 
 /** Stores and replicates the CRDTs of a node. */
 export const crdtService: ServiceDefinition = {
@@ -89,7 +95,9 @@ class CrdtService implements NodeService {
   /** Null as long as this node has never heard of CRDT data. */
   #opening: Promise<OpenCrdts> | null = null;
   #inheritance: Inheritance | null = null;
-  #isClosed = false;
+  /** Lets the start of the node go on while the journal waits for room. */
+  #onNoRoom: () => void = () => undefined;
+  readonly #closed = new AbortController();
 
   /** Without `files`, this node can have no CRDT data. */
   constructor(deps: CrdtServiceDeps, files: JournalFiles | undefined) {
@@ -108,13 +116,15 @@ class CrdtService implements NodeService {
     const files = this.#files;
     const inherited = files?.inherited?.() ?? null;
     if (files === undefined || (!files.exists() && inherited === null)) return;
-    await (this.#opening = this.#begin(files));
+    const opening = (this.#opening = this.#begin(files));
+    await Promise.race([opening, new Promise<void>((resolve) => (this.#onNoRoom = resolve))]);
+    opening.catch(this.#failed);
     if (inherited !== null) this.#inheritance = await Inheritance.read(this.#deps, inherited);
   }
 
   /** Handles a frame of another node. Throws `PROTOCOL_ERROR`. */
   #handlePeerFrame(from: NodeId, kind: number, bytes: Uint8Array, start: number, end: number): void {
-    const { failed, loop, transport } = this.#deps;
+    const { loop, transport } = this.#deps;
     const sync = this.#open?.sync;
     // A removal or an inheritance may be waiting for this frame.
     if (loop.watched || this.#inheritance !== null) loop.wake();
@@ -124,7 +134,7 @@ class CrdtService implements NodeService {
       else transport.send(from, Lane.control, peerFrame(encodeMergedProbe, { lane, confirms: true }));
       transport.flush();
     } else if (kind === PeerKind.mergedClose) {
-      this.#drain.close(from, decodeMergedClose(bytes, start, end)).catch(failed);
+      this.#drain.close(from, decodeMergedClose(bytes, start, end)).catch(this.#failed);
     } else if (kind === PeerKind.mergedClosed) {
       const question = copyOf(bytes, decodeMerged(bytes, start, end), end);
       if (question.length > 0) this.#openSoon();
@@ -135,11 +145,13 @@ class CrdtService implements NodeService {
   }
 
   checkRemoval(leaving: readonly NodeId[]): void {
+    if (leaving.length > 0) this.#checkRoom();
     this.#drain.mustReach(leaving);
   }
 
-  prepareRemoval(leaving: readonly NodeId[], limits: WaitLimits): Promise<void> {
-    return this.#drain.collect(leaving, limits);
+  async prepareRemoval(leaving: readonly NodeId[], limits: WaitLimits): Promise<void> {
+    if (leaving.length > 0) this.#checkRoom();
+    await this.#drain.collect(leaving, limits);
   }
 
   peerUp(peer: NodeId): void {
@@ -198,6 +210,7 @@ class CrdtService implements NodeService {
 
   /** Returns a view of the current data, for a backup; null if there is none. */
   backup(): CrdtView | null {
+    this.#checkRoom();
     return this.#open && saveCrdts(this.#open);
   }
 
@@ -217,29 +230,78 @@ class CrdtService implements NodeService {
     if (this.#deps.core.role !== 'leader') throw new CordwoodError('NOT_LEADER', 'this node does not lead');
     // Even if this node has no CRDT data, another one may have the name, and would bring it back.
     this.#openSoon();
+    this.#checkRoom();
     await this.#opening;
-    if (this.#isClosed) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
+    if (this.#closed.signal.aborted) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
     await this.#open?.decisions.drop(what, since);
   }
 
-  /** Waits until everything is on the disk, and closes the files. */
+  /** Waits until everything is on the disk, unless that is full, and closes the files. */
   async close(): Promise<void> {
-    this.#isClosed = true;
+    const { runtime, space } = this.#deps;
+    this.#closed.abort();
     this.#requests.close();
     await this.#opening?.catch(() => undefined);
     const open = this.#open;
     if (open === null) return;
     this.#open = null;
     open.sync.close();
-    await open.journal.synced();
+    const synced = new AbortController();
+    void open.journal.synced().then(() => synced.abort());
+    do await pause(runtime, ROOM_EVERY_MS, synced.signal);
+    while (!synced.signal.aborted && !space.low);
+    // A write waits for room until its store is closed. It has not been acknowledged.
+    if (!synced.signal.aborted) {
+      await open.store.close();
+      this.#abandon(open);
+    }
     await open.compaction.close();
     await open.store.close();
   }
 
+  /** Nothing more reaches the disk, so no client and no other node may be told what is in memory. */
+  #abandon(open: OpenCrdts | null): void {
+    const { replies } = this.#requests;
+    this.#requests.close();
+    open?.sync.close();
+    open?.journal.abandon(({ answers }) =>
+      answers.refuse(replies, Status.unknown, 'the disk of this node has failed'),
+    );
+    replies.flush();
+  }
+
+  readonly #failed = (error: Error): void => {
+    if (!this.#closed.signal.aborted) this.#deps.failed(error);
+  };
+
+  /** @throws CordwoodError `DISK_FULL` while the journal cannot be opened */
+  #checkRoom(): void {
+    if (this.#requests.waitsForRoom) throw new CordwoodError('DISK_FULL', NO_ROOM.message);
+  }
+
   #openSoon(): void {
-    if (this.#opening !== null || this.#isClosed || this.#files === undefined) return;
+    if (this.#opening !== null || this.#closed.signal.aborted || this.#files === undefined) return;
     this.#opening = this.#begin(this.#files);
-    this.#opening.catch(this.#deps.failed);
+    this.#opening.catch(this.#failed);
+  }
+
+  /** A cluster's first CRDT may come while one disk is full. That node must go on, and be able to restart. */
+  async #openStore(files: JournalFiles, events: LogEvents): Promise<LogStore> {
+    const { logger, runtime, space } = this.#deps;
+    const { signal } = this.#closed;
+    for (;;) {
+      try {
+        return await files.open(events);
+      } catch (error) {
+        if (!isDiskFull(error)) throw error;
+        if (!this.#requests.waitsForRoom) logger.error({ err: error }, NO_ROOM.message);
+        this.#requests.waitForRoom();
+        this.#onNoRoom();
+      }
+      do await pause(runtime, ROOM_EVERY_MS, signal);
+      while (space.low && !signal.aborted);
+      if (signal.aborted) throw new CordwoodError('SHUTTING_DOWN', 'the node is stopping');
+    }
   }
 
   async #begin(files: JournalFiles): Promise<OpenCrdts> {
@@ -247,17 +309,11 @@ class CrdtService implements NodeService {
     const { id, logger, runtime } = deps;
     const { replies } = this.#requests;
     let open: OpenCrdts | null = null;
-    const store = await files.open({
+    const store = await this.#openStore(files, {
       onDurable: (ticket) => open?.journal.durable(ticket),
       onFailure: (error) => {
-        // Nothing more reaches the disk, so no client and no other node may be told what is in memory.
-        this.#requests.close();
-        open?.sync.close();
-        open?.journal.abandon(({ answers }) =>
-          answers.refuse(replies, Status.unknown, 'the disk of this node has failed'),
-        );
-        replies.flush();
-        deps.failed(error);
+        this.#abandon(open);
+        if (!isDiskFull(error) || !this.#closed.signal.aborted) deps.failed(error);
       },
       onDamage: (damage) => {
         logger.error({ ...damage }, 'CRDT data on the disk is damaged, and is being rewritten');

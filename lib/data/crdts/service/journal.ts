@@ -16,6 +16,8 @@ const SLAB_BYTES = 1 << 20;
 const HEARD_DELAY_MS = 100;
 /** The most bytes of such changes that wait. */
 const MAX_HEARD_BYTES: number = 256 << 10;
+/** With so much on its way to the disk, the journal is congested. */
+const MAX_UNWRITTEN_BYTES: number = 16 << 20;
 /** Most bytes to read from the journal at once. */
 const READ_BYTES = 1 << 20;
 
@@ -31,6 +33,8 @@ class JournalBatch {
   /** The parts of `changes` that this node made itself, as pairs of start and end. */
   readonly #own: number[] = [];
   ticket = 0;
+  /** The size of its record. */
+  bytes = 0;
   slab: ArenaSlab | null = null;
 
   /** Whether this node has made some of the changes itself. */
@@ -67,6 +71,7 @@ class JournalBatch {
     this.waiting.length = 0;
     this.#own.length = 0;
     this.slab = null;
+    this.bytes = 0;
   }
 }
 
@@ -129,6 +134,7 @@ export class Journal {
   #lastIndex: Index;
   #hasTerm: boolean;
   #bytes = 0;
+  #unwrittenBytes = 0;
 
   /** `lastIndex` is the index of the last record in the store. */
   constructor(
@@ -157,6 +163,11 @@ export class Journal {
   /** Whether there are changes that are not on the disk yet. */
   get isBehind(): boolean {
     return this.#open !== null || this.#written.length > 0;
+  }
+
+  /** Whether the disk is full or too slow, so that what other nodes send would pile up in memory. */
+  get isCongested(): boolean {
+    return this.#unwrittenBytes >= MAX_UNWRITTEN_BYTES;
   }
 
   /** Whether this node has made changes that are not on its disk yet. */
@@ -200,6 +211,7 @@ export class Journal {
     if (done === 0) return;
     const batches = this.#written.splice(0, done);
     for (const batch of batches) {
+      this.#unwrittenBytes -= batch.bytes;
       this.#events.durable(batch);
       for (const resolve of batch.waiting) resolve();
       if (batch.slab !== null) this.#arena.release(batch.slab);
@@ -275,7 +287,9 @@ export class Journal {
     });
     batch.slab = slab;
     batch.ticket = ++this.#ticket;
+    batch.bytes = length;
     this.#bytes += length;
+    this.#unwrittenBytes += length;
     this.#arena.writing(batch.ticket);
     this.#store.append({
       ticket: batch.ticket,
