@@ -24,13 +24,14 @@ export class JobFeed<Value> {
   onOver: (() => void) | undefined;
   /** Number of jobs that are not over. */
   held = 0;
+  /** Whether the client is closing. No more handlers should start then. */
+  isClosing = false;
   readonly #slots: FreeSlots<Value>;
   readonly #listener: SlotListener<Value>;
   readonly #graceMs: number;
   readonly #stop = new AbortController();
   /** The jobs of each answer, as long as one of them is not over. */
   readonly #answers = new Set<{ jobs: readonly Job[] }>();
-  #isClosing = false;
   #isDone = false;
   #onIdle: (() => void) | undefined;
   readonly #leaveClient: (() => void) | undefined;
@@ -69,7 +70,7 @@ export class JobFeed<Value> {
 
   #accept(jobs: Job<Value>[], slots: number): void {
     this.#hold(jobs);
-    if (!this.#isClosing) this.#listener.onJobs(jobs, slots);
+    if (!this.isClosing) this.#listener.onJobs(jobs, slots);
     else void giveBack(jobs).then(() => this.#listener.onStopped(slots));
   }
 
@@ -119,7 +120,7 @@ export class JobFeed<Value> {
   }
 
   async #close(): Promise<void> {
-    this.#isClosing = true;
+    this.isClosing = true;
     this.stop();
     const reason = new CordwoodError(
       'CLOSED',

@@ -7,6 +7,7 @@ import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
 import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
 import { eachElement } from '../../../machine/shared/operation-codec.ts';
+import { soon } from '../../../util/runtime.ts';
 import { MAX_BATCH_BYTES, MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { DETAILED_TAKE, QueueOp } from '../operations.ts';
 import { Cancellations } from './cancellations.ts';
@@ -41,6 +42,11 @@ export class JobSource<Value> {
   /** The clock of `waitForJob`. */
   get nowMs(): number {
     return this.#calls.runtime.now();
+  }
+
+  /** Runs a task after the commands that this turn of the event loop makes have been sent. */
+  afterSending(task: () => void): void {
+    soon(() => this.#calls.runtime.defer(task));
   }
 
   /**

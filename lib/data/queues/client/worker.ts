@@ -20,6 +20,12 @@ export interface Routine<Value> {
   readonly onError: OnError<Value>;
 }
 
+/**
+ * Further handlers start in the next turn of the event loop. By then the acks of these have left, so the cluster works while
+ * the client does. With a thousand at once, each would wait for the other.
+ */
+const STARTS_PER_TURN = 500;
+
 /** The async context in which this module was loaded, and so that of no request. */
 const CLEAN = new AsyncResource('CordwoodWorker');
 
@@ -36,6 +42,8 @@ export class Worker<Value> {
   #pending: number;
   /** What ends this worker, once the other handlers have finished their jobs. */
   #failure: { readonly error: unknown } | null = null;
+  /** The jobs of the slots whose handlers have not started yet, oldest first. */
+  readonly #unstarted: (readonly Job<Value>[])[] = [];
   /** The jobs whose acks will share a command, and what their handlers have returned. */
   #done: Job<Value>[] = [];
   #results: unknown[] = [];
@@ -78,12 +86,19 @@ export class Worker<Value> {
 
   #startAll(jobs: readonly Job<Value>[]): void {
     const { batchSize = 1 } = this.#routine;
+    const isBehind = this.#unstarted.length > 0;
     for (let at = 0; at < jobs.length; at += batchSize)
-      this.#start(batchSize === 1 ? [jobs[at]!] : jobs.slice(at, at + batchSize));
+      this.#unstarted.push(batchSize === 1 ? [jobs[at]!] : jobs.slice(at, at + batchSize));
+    if (!isBehind) this.#startSome();
   }
 
+  readonly #startSome = (): void => {
+    for (const jobs of this.#unstarted.splice(0, STARTS_PER_TURN)) this.#start(jobs);
+    if (this.#unstarted.length > 0) this.#source.afterSending(this.#startSome);
+  };
+
   #start(jobs: readonly Job<Value>[]): void {
-    if (this.#failure !== null) {
+    if (this.#failure !== null || this.#feed.isClosing) {
       this.#fillAfter(giveBack(jobs));
       return;
     }

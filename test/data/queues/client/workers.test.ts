@@ -300,3 +300,38 @@ t.test('cron names the part that a machine lacks', async (t) => {
     await t.rejects(lacking.cron('@daily', never), { message: /QueuePart for queues and cron/ });
   }
 });
+
+t.test('a thousand jobs start in their order, over more than one turn of the event loop', async (t) => {
+  const queue = client.queue('thousand');
+  const all = Array.from({ length: 1000 }, (_, n) => n);
+  const started: unknown[] = [];
+  let inFirstTurn = 0;
+  const handler = ({ value }: Job): void => {
+    if (value === 'first') return;
+    if (started.push(value) === 1) setImmediate(() => (inFirstTurn = started.length));
+  };
+  working(t, queue, handler, { concurrency: 1000 });
+  // Only after a job does a worker know that it can take many at once.
+  await queue.run('first');
+  await queue.pushMany(all);
+  await until('all are done', () => isIdle(queue));
+  t.strictSame(started, all);
+  t.ok(inFirstTurn < all.length, `${inFirstTurn} in the first turn`);
+});
+
+t.test('jobs that have not started when the client closes are given back', async (t) => {
+  const own = Client.local(node);
+  const queue = client.queue('unstarted');
+  let started = 0;
+  let closed: Promise<void> | undefined;
+  const handler = ({ value }: Job): void => {
+    if (value !== 'first' && ++started === 1) closed = own.close();
+  };
+  const ended = own.queue('unstarted').work(handler, { concurrency: 1000 });
+  await queue.run('first');
+  await queue.pushMany(new Array<number>(1000).fill(0));
+  await ended;
+  await closed;
+  t.ok(started < 1000);
+  t.hasStrict(await queue.status(), { waiting: 1000 - started, taken: 0 });
+});
