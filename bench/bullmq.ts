@@ -38,7 +38,8 @@ npm run bench:bullmq -- [options]
   --value=100          bytes of a job's data
   --idle=0             other queues, each with a worker and a reader of events that have nothing to do
   --secs=1             seconds for each figure
-  --rounds=5           turns after one for warming up; the tables show medians
+  --rounds=5           turns; the tables show medians
+  --heat=3             turns before those, in which V8 compiles the code
   --log-ahead=256      MiB of room that nodes of \`cordwood start\` make ready ahead of their logs
   --data=DIR           where all data goes
 
@@ -53,6 +54,7 @@ const args = new Arguments(USAGE, {
   idle: '0',
   secs: '1',
   rounds: '5',
+  heat: '3',
   'log-ahead': '256',
   data: '',
 });
@@ -101,10 +103,10 @@ try {
     rounds.set(store, []);
     for (let n = 0; n < args.number('idle'); n++) idlers.push(...(await openIdle(store, `idle-${n}`)));
   }
-  for (let round = 0; round <= args.number('rounds', 1); round++) {
+  for (let round = -args.number('heat'); round < args.number('rounds', 1); round++) {
     for (const [store, figures] of rounds) {
       const measured = await measureAll(store);
-      if (round > 0) figures.push(measured);
+      if (round >= 0) figures.push(measured);
     }
   }
   process.stdout.write(`${hardware()}\n\nJobs each second, and compared with the first store:\n\n`);
