@@ -65,6 +65,12 @@ export function decodeValue(
 function shortArray(bytes: Uint8Array, start: number, count: number, end: number): unknown[] {
   const values: unknown[] = [];
   for (let at = start; values.length < count;) {
+    const type = bytes[at]!;
+    if (type < 0x80 || type === 0xc0) {
+      values.push(type === 0xc0 ? null : type);
+      at++;
+      continue;
+    }
     const next = msgpackEnd(bytes, at, end, MAX_DEPTH);
     const scan = lastScan();
     const scalar = scalarValue(bytes, at, next);

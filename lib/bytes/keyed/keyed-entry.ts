@@ -1,7 +1,7 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import type { LongValues } from '../long-values.ts';
 import { bytesOf, copyWords } from '../short-copy.ts';
-import { CELL_HEADER_BYTES, isMarked, keyBytesAt, tailBytesAt } from './page.ts';
+import { CELL_HEADER_BYTES, MARK } from './page.ts';
 
 /**
  * Size of the reference that a cell contains instead of a long value: the value's length and the number of its first
@@ -18,12 +18,10 @@ export class KeyedEntry {
   page: DataView = new DataView(new ArrayBuffer(0));
   keyAt = 0;
   headAt = 0;
-  /**
-   * Whether the value is stored outside the page, and the size of the cell's tail: head and value, or head and
-   * reference.
-   */
+  valueBytes = 0;
+  /** Whether the value is stored outside the page. The cell then has a reference in its place. */
   #isLong = false;
-  #tailBytes = 0;
+  #valueAt = 0;
   readonly #headBytes: number;
   readonly #longValues: LongValues;
   readonly #isScan: boolean;
@@ -36,19 +34,21 @@ export class KeyedEntry {
 
   /** @internal */
   moveTo(page: DataView, cell: number): void {
-    this.page = page;
+    const header = page.getInt32(cell, true);
+    const headAt = cell + CELL_HEADER_BYTES + (header & 0xffff);
+    const tailBytes = header >>> 16;
+    const headBytes = this.#headBytes;
+    // Storing an object costs a write barrier.
+    if (page !== this.page) this.page = page;
     this.keyAt = cell + CELL_HEADER_BYTES;
-    this.headAt = this.keyAt + keyBytesAt(page, cell);
-    this.#tailBytes = tailBytesAt(page, cell);
-    this.#isLong = isMarked(page, cell);
+    this.headAt = headAt;
+    this.#valueAt = headAt + headBytes;
+    this.#isLong = tailBytes >= MARK;
+    this.valueBytes = tailBytes >= MARK ? page.getUint32(headAt + headBytes, true) : tailBytes - headBytes;
   }
 
   get keyBytes(): number {
     return this.headAt - this.keyAt;
-  }
-
-  get valueBytes(): number {
-    return this.#isLong ? this.page.getUint32(this.#valueAt, true) : this.#tailBytes - this.#headBytes;
   }
 
   copyKey(out: ByteWriter): void {
@@ -64,6 +64,13 @@ export class KeyedEntry {
     const bytes = this.valueBytes;
     if (this.#isLong) this.#longValues.copyTo(out, this.#firstSlab, bytes, this.#isScan);
     else this.#copy(out, at, bytes);
+  }
+
+  /** @internal Copies key, head and value, one after the other. */
+  copyAll(out: ByteWriter): void {
+    const isLong = this.#isLong;
+    this.#copy(out, this.keyAt, this.#valueAt - this.keyAt + (isLong ? 0 : this.valueBytes));
+    if (isLong) this.copyValue(out);
   }
 
   /** Yields the value in pieces, without copying it. Each is valid until any map is accessed. */
@@ -88,13 +95,9 @@ export class KeyedEntry {
    * @internal Overwrites a value that is in the page and has the same length. Returns false if that is not the case.
    */
   overwrite(source: DataView, start: number, end: number): boolean {
-    if (this.#isLong || this.#tailBytes - this.#headBytes !== end - start) return false;
+    if (this.#isLong || this.valueBytes !== end - start) return false;
     copyWords(source, start, end, this.page, this.#valueAt);
     return true;
-  }
-
-  get #valueAt(): number {
-    return this.headAt + this.#headBytes;
   }
 
   get #firstSlab(): number {

@@ -1,4 +1,4 @@
-import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { copyWords, LastView } from '../short-copy.ts';
 import { KeyedCursor, type KeyRange } from './keyed-cursor.ts';
 import { KeyedEntry, LONG_VALUE_BYTES } from './keyed-entry.ts';
@@ -6,14 +6,15 @@ import type { KeyedMemory } from './keyed-memory.ts';
 import {
   CELL_HEADER_BYTES,
   cellAt,
-  countOf,
   insertCell,
   markCell,
   MAX_CELL_BYTES,
   removeCell,
+  resizeCell,
   search,
 } from './page.ts';
 import { baseOf, PageTree } from './page-tree.ts';
+import type { UndoLog } from './undo-log.ts';
 
 /** Keys of this length still leave space for a few others in a page. */
 export const MAX_KEY_BYTES = 1024;
@@ -68,15 +69,10 @@ export class KeyedMap {
   /** Points `entry` to the first entry whose key is not below `bytes[start, end)`. Returns false if there is none. */
   seek(bytes: Uint8Array, start = 0, end: number = bytes.length): boolean {
     const { tree } = this;
-    const found = tree.find(keys.of(bytes), start, end);
-    const index = found >= 0 ? found : ~found;
-    if (index < countOf(tree.page, tree.base)) {
-      this.entry.moveTo(tree.page, cellAt(tree.page, tree.base, index));
-      return true;
-    }
-    // If there is such an entry, it is the first one of the next page.
-    const cursor = this.cursor({ from: bytes.subarray(start, end) });
-    return cursor.next() && this.find(cursor.key.buffer, 0, cursor.key.position);
+    const index = tree.seek(keys.of(bytes), start, end);
+    if (index < 0) return false;
+    this.entry.moveTo(tree.page, cellAt(tree.page, tree.base, index));
+    return true;
   }
 
   /** Same as `find`, but afterwards the head may be changed. */
@@ -99,46 +95,64 @@ export class KeyedMap {
     end: number,
   ): boolean {
     if (keyEnd - keyStart > MAX_KEY_BYTES) throw new RangeError(`A key has at most ${MAX_KEY_BYTES} bytes.`);
-    const { tree, entry } = this;
+    const { tree, entry, headBytes } = this;
     const keyView = keys.of(key);
     const valueView = end > start ? values.of(value) : keyView;
-    let index = tree.open(keyView, keyStart, keyEnd);
-    const isNew = index < 0;
-    if (isNew) {
-      if (this.#journal.isOpen) this.#journal.keepAbsence(this, key, keyStart, keyEnd);
-      index = ~index;
-      this.count++;
-      this.bytes += keyEnd - keyStart + this.headBytes + end - start;
-    } else {
-      entry.moveTo(tree.page, cellAt(tree.page, tree.base, index));
-      if (this.#journal.isOpen) this.#journal.keepEntry(this);
-      const before = entry.valueBytes;
-      this.bytes += end - start - before;
-      if (entry.overwrite(valueView, start, end)) return false;
-      if (this.headBytes > 0) copyWords(entry.page, entry.headAt, entry.headAt + this.headBytes, head, 0);
-      entry.freeValue();
-      removeCell(tree.page, tree.base, index);
-    }
     const keyBytes = keyEnd - keyStart;
     const isLong =
       end - start > MAX_VALUE_BYTES_IN_PAGE ||
-      CELL_HEADER_BYTES + keyBytes + this.headBytes + end - start > MAX_CELL_BYTES;
-    const tailBytes = this.headBytes + (isLong ? LONG_VALUE_BYTES : end - start);
-    let cell = insertCell(tree.page, tree.base, index, keyView, keyStart, keyEnd, tailBytes);
-    if (cell < 0) cell = tree.splitLeaf(index, keyView, keyStart, keyEnd, tailBytes);
-    const { page } = tree;
-    let at = cell + CELL_HEADER_BYTES + keyBytes;
-    if (this.headBytes > 0) {
-      copyWords(isNew ? noHead : head, 0, this.headBytes, page, at);
-      at += this.headBytes;
+      CELL_HEADER_BYTES + keyBytes + headBytes + end - start > MAX_CELL_BYTES;
+    const tailBytes = headBytes + (isLong ? LONG_VALUE_BYTES : end - start);
+    const index = tree.open(keyView, keyStart, keyEnd);
+    let cell: number;
+    if (index < 0) {
+      if (this.#journal.isOpen) this.#journal.keepAbsence(this, keyView, keyStart, keyEnd);
+      this.count++;
+      this.bytes += keyBytes + headBytes + end - start;
+      cell = this.#insert(~index, keyView, keyStart, keyEnd, tailBytes, noHead);
+    } else {
+      entry.moveTo(tree.page, cellAt(tree.page, tree.base, index));
+      if (this.#journal.isOpen) this.#journal.keepEntry(this);
+      this.bytes += end - start - entry.valueBytes;
+      if (entry.overwrite(valueView, start, end)) return false;
+      cell = this.#resize(index, keyView, keyStart, keyEnd, tailBytes);
     }
+    const { page } = tree;
+    const at = cell + CELL_HEADER_BYTES + keyBytes + headBytes;
     if (isLong) {
       page.setUint32(at, end - start, true);
       page.setUint32(at + 4, this.memory.longValues.write(valueView, start, end), true);
       markCell(page, cell);
-    } else copyWords(valueView, start, end, page, at);
+    } else if (end > start) copyWords(valueView, start, end, page, at);
     entry.moveTo(page, cell);
-    return isNew;
+    return index < 0;
+  }
+
+  /** Adds a cell with a key and a head to the open leaf. Returns its offset in `tree.page`. */
+  #insert(
+    index: number,
+    key: DataView,
+    start: number,
+    end: number,
+    tailBytes: number,
+    head: DataView,
+  ): number {
+    const { tree, headBytes } = this;
+    let cell = insertCell(tree.page, tree.base, index, key, start, end, tailBytes);
+    if (cell < 0) cell = tree.splitLeaf(index, key, start, end, tailBytes);
+    if (headBytes > 0) copyWords(head, 0, headBytes, tree.page, cell + CELL_HEADER_BYTES + end - start);
+    return cell;
+  }
+
+  /** Makes room for another value of `entry`. Returns the offset of its cell in `tree.page`. */
+  #resize(index: number, key: DataView, start: number, end: number, tailBytes: number): number {
+    const { tree, entry, headBytes } = this;
+    entry.freeValue();
+    const cell = resizeCell(tree.page, tree.base, index, headBytes, tailBytes);
+    if (cell >= 0) return cell;
+    copyWords(entry.page, entry.headAt, entry.headAt + headBytes, keptHead, 0);
+    removeCell(tree.page, tree.base, index);
+    return this.#insert(index, key, start, end, tailBytes, keptHead);
   }
 
   /** Removes the entry with the key `bytes[start, end)`. Returns false if there is none. */
@@ -184,83 +198,5 @@ export class KeyedMap {
   }
 }
 
-const head = new DataView(new ArrayBuffer(MAX_HEAD_BYTES));
+const keptHead = new DataView(new ArrayBuffer(MAX_HEAD_BYTES));
 const noHead = new DataView(new ArrayBuffer(MAX_HEAD_BYTES));
-
-/** A larger buffer is released after the command. */
-const KEPT_BYTES = 1 << 20;
-/** Numbers per change: the offsets at which its key, head and value begin, and the offset at which it ends. */
-const FIELDS = 4;
-
-/** Copies of entries from before they changed. To restore them, the changes are undone in reverse order. */
-export class UndoLog {
-  #bytes = new ByteWriter(256);
-  readonly #maps: KeyedMap[] = [];
-  /** If there was no entry before, its head begins at −1. */
-  readonly #places: number[] = [];
-
-  /** Whether changes are recorded. */
-  isOpen = false;
-
-  /** Records all changes from now on. */
-  begin(): void {
-    this.#clear();
-    this.isOpen = true;
-  }
-
-  #clear(): void {
-    if (this.#maps.length === 0) return;
-    this.#maps.length = 0;
-    this.#places.length = 0;
-    if (this.#bytes.buffer.length > KEPT_BYTES) this.#bytes = new ByteWriter(4096);
-    this.#bytes.clear();
-  }
-
-  /** Records that a map has no entry with the key `bytes[start, end)`. */
-  keepAbsence(map: KeyedMap, bytes: Uint8Array, start: number, end: number): void {
-    const key = this.#bytes.position;
-    this.#bytes.bytes(bytes, start, end);
-    this.#add(map, key, -1, this.#bytes.position);
-  }
-
-  /** Records the entry that `map.entry` points to. */
-  keepEntry(map: KeyedMap): void {
-    const out = this.#bytes;
-    const key = out.position;
-    map.entry.copyKey(out);
-    const head = out.position;
-    map.entry.copyHead(out);
-    const value = out.position;
-    map.entry.copyValue(out);
-    this.#add(map, key, head, value);
-  }
-
-  /** Undoes the changes since `begin`. */
-  undo(): void {
-    this.isOpen = false;
-    const places = this.#places;
-    const { buffer, view } = this.#bytes;
-    for (let i = this.#maps.length - 1; i >= 0; i--) {
-      const map = this.#maps[i]!;
-      const [key, head, value, end] = places.slice(i * FIELDS, (i + 1) * FIELDS) as [
-        number,
-        number,
-        number,
-        number,
-      ];
-      if (head < 0) {
-        map.delete(buffer, key, value);
-        continue;
-      }
-      map.set(buffer, key, head, buffer, value, end);
-      const { page, headAt } = map.entry;
-      for (let at = head; at < value; at++) page.setUint8(headAt + at - head, view.getUint8(at));
-    }
-    this.#clear();
-  }
-
-  #add(map: KeyedMap, key: number, head: number, value: number): void {
-    this.#maps.push(map);
-    this.#places.push(key, head, value, this.#bytes.position);
-  }
-}

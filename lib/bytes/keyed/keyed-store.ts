@@ -1,8 +1,9 @@
 import type { SlabPool } from '../slab-pool.ts';
-import { UndoLog, KeyedMap, MAX_HEAD_BYTES } from './keyed-map.ts';
+import { KeyedMap, MAX_HEAD_BYTES } from './keyed-map.ts';
 import { KeyedMemory } from './keyed-memory.ts';
 import { KeyedCursor, type KeyRange } from './keyed-cursor.ts';
 import type { TreeRoot } from './page-tree.ts';
+import { UndoLog } from './undo-log.ts';
 
 const ENTRY_BYTES = 16;
 

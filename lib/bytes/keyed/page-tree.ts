@@ -10,14 +10,12 @@ import {
   compact,
   copyPage,
   countOf,
-  ELSEWHERE,
   insertCell,
   keyBytesAt,
   PAGE_BYTES,
   removeCell,
   ROOM_BYTES,
   search,
-  searchHere,
   setChild,
   setStamp,
   SLOT_BYTES,
@@ -68,8 +66,11 @@ export class PageTree implements TreeRoot {
   #isOwned = false;
   /** Index of the last search's key in the leaf. */
   #near = 0;
-  /** Whether that leaf is the last one. Jobs and times are added there, and then need no search from the root. */
+  /** Whether that leaf is the first or the last one. Jobs and times are taken and added there, without a search from the root. */
+  #isFirst = false;
   #isLast = false;
+  /** That leaf is too full to be merged unless it has fewer bytes in use. */
+  #sparseBytes = 0;
   /** Number of searches in a row whose key was not in the leaf of the previous search. */
   #misses = 0;
 
@@ -99,6 +100,29 @@ export class PageTree implements TreeRoot {
     return this.#find(key, start, end, false);
   }
 
+  /** Finds the first key that is not below this one. Returns its index in the leaf, or −1 if there is none. */
+  seek(key: DataView, start: number, end: number): number {
+    const found = this.#find(key, start, end, false);
+    const index = found >= 0 ? found : ~found;
+    return index < countOf(this.page, this.base) ? index : this.#toNextLeaf();
+  }
+
+  /** Moves to the leaf that follows, by the key that separates the two. Returns 0, or −1 if there is none. */
+  #toNextLeaf(): number {
+    const pool = this.#pool;
+    for (let level = this.height - 1; level >= 0; level--) {
+      const page = pool.view(this.#path[level]!);
+      const base = baseOf(pool, this.#path[level]!);
+      const index = this.#at[level]! + 1;
+      if (index === countOf(page, base)) continue;
+      const cell = cellAt(page, base, index);
+      const from = cell + CELL_HEADER_BYTES;
+      this.#descend(page, from, from + keyBytesAt(page, cell), false);
+      return 0;
+    }
+    return -1;
+  }
+
   /** Same as `find`, but afterwards the leaf may be changed. */
   open(key: DataView, start: number, end: number): number {
     this.#pool.settle();
@@ -107,14 +131,21 @@ export class PageTree implements TreeRoot {
   }
 
   #find(key: DataView, start: number, end: number, isToChange: boolean): number {
-    const { newest, epoch } = this.#views;
-    if (this.#pathAt === epoch && (this.#isOwned || !isToChange) && this.#misses <= MISSES) {
-      const index = searchHere(this.page, this.base, key, start, end, this.#near, this.#isLast);
-      if (index !== ELSEWHERE) {
+    if (this.#pathAt === this.#views.epoch && (this.#isOwned || !isToChange) && this.#misses <= MISSES) {
+      const { page, base } = this;
+      const index = search(page, base, key, start, end, this.#near);
+      // A key below or above all of this leaf may belong to another.
+      if (index >= 0 || ((this.#isFirst || index < ~0) && (this.#isLast || ~index < countOf(page, base)))) {
         this.#misses = 0;
-        return this.#keep(index);
+        this.#near = index < 0 ? ~index : index;
+        return index;
       }
     }
+    return this.#descend(key, start, end, isToChange);
+  }
+
+  #descend(key: DataView, start: number, end: number, isToChange: boolean): number {
+    const { newest, epoch } = this.#views;
     if (++this.#misses === 2 * MISSES) this.#misses = MISSES;
     const pool = this.#pool;
     let slab = isToChange ? this.#own(this.root) : this.root;
@@ -122,9 +153,10 @@ export class PageTree implements TreeRoot {
     let page = pool.view(slab);
     let base = baseOf(pool, slab);
     this.#path[0] = slab;
-    this.#isLast = true;
+    this.#isFirst = this.#isLast = true;
     for (let level = 0; level < this.height; level++) {
       const index = childIndex(search(page, base, key, start, end));
+      if (index >= 0) this.#isFirst = false;
       if (index < countOf(page, base) - 1) this.#isLast = false;
       const child = childAt(page, base, index);
       slab = isToChange ? this.#own(child) : child;
@@ -138,7 +170,10 @@ export class PageTree implements TreeRoot {
     this.base = base;
     this.#pathAt = epoch;
     this.#isOwned = isToChange || (newest === 0 && !pool.hasSpilled);
-    return this.#keep(search(page, base, key, start, end));
+    this.#sparseBytes = SPARSE_BYTES;
+    const index = search(page, base, key, start, end);
+    this.#near = index < 0 ? ~index : index;
+    return index;
   }
 
   /** Returns the leaf for a key, or −1 if it or a page above it is not `isAtHand`. It loads nothing. */
@@ -152,12 +187,6 @@ export class PageTree implements TreeRoot {
       slab = childAt(page, base, childIndex(search(page, base, key, start, end)));
     }
     return -1;
-  }
-
-  /** Remembers the index at which a key was found or would be inserted. */
-  #keep(index: number): number {
-    this.#near = index < 0 ? ~index : index;
-    return index;
   }
 
   /**
@@ -197,8 +226,7 @@ export class PageTree implements TreeRoot {
 
   /** Removes a cell of the leaf that `open` found. */
   removeFromLeaf(index: number): void {
-    removeCell(this.page, this.base, index);
-    this.#shrink(this.height);
+    if (removeCell(this.page, this.base, index) < this.#sparseBytes) this.#shrink(this.height);
   }
 
   /** Returns a page that may be changed: `slab` itself, or a copy that replaces it because a view may refer to it. */
@@ -332,7 +360,11 @@ export class PageTree implements TreeRoot {
       usedBytes(rightPage, rightBase) +
       (isInner ? CHILD_CELL_BYTES + keyBytes : 0);
     // The path stays valid until here: the head of a queue is sparse beside a full neighbour for a third of its removals.
-    if (bytes > JOINED_BYTES) return;
+    if (bytes > JOINED_BYTES) {
+      if (!isInner)
+        this.#sparseBytes = Math.max(1, usedBytes(this.page, this.base) - (bytes - JOINED_BYTES) + 1);
+      return;
+    }
     this.#pathAt = -1;
     const left = this.#own(leftBefore);
     if (left !== leftBefore) setChild(parent, parentBase, between - 1, left);

@@ -31,7 +31,7 @@ const SLOTS = 20;
 export const CELL_HEADER_BYTES = 4;
 export const SLOT_BYTES = 4;
 /** Flag in the length of a tail. */
-const MARK = 0x8000;
+export const MARK = 0x8000;
 
 /** Maximum size of a cell. Three such cells always fit into a page, so half a page has space for one more. */
 export const MAX_CELL_BYTES: number = Math.floor((PAGE_BYTES - SLOTS) / 3) - SLOT_BYTES;
@@ -75,20 +75,13 @@ export function keyBytesAt(page: DataView, cell: number): number {
   return page.getUint16(cell, true);
 }
 
-export function tailBytesAt(page: DataView, cell: number): number {
-  return page.getUint16(cell + 2, true) & ~MARK;
-}
-
-export function isMarked(page: DataView, cell: number): boolean {
-  return page.getUint16(cell + 2, true) >= MARK;
-}
-
 export function markCell(page: DataView, cell: number): void {
   page.setUint16(cell + 2, page.getUint16(cell + 2, true) | MARK, true);
 }
 
 function cellBytesAt(page: DataView, cell: number): number {
-  return CELL_HEADER_BYTES + page.getUint16(cell, true) + tailBytesAt(page, cell);
+  const header = page.getInt32(cell, true);
+  return CELL_HEADER_BYTES + (header & 0xffff) + ((header >>> 16) & ~MARK);
 }
 
 /** Returns the child of the cell `index`; for −1, the child with the keys below the first cell. */
@@ -120,6 +113,7 @@ export function search(
 ): number {
   let high = page.getUint16(base + COUNT, true);
   if (high === 0) return ~0;
+  if (near >= high) near = 0;
   const first = compare(key, start, end, page, cellAt(page, base, near));
   if (first === 0) return near;
   const prefix = page.getUint16(base + PREFIX, true);
@@ -140,27 +134,6 @@ export function search(
     middle = (low + high) >>> 1;
   }
   return ~low;
-}
-
-/** Returned by `searchHere` if the key may belong to another page. */
-export const ELSEWHERE = -0x10000;
-
-/**
- * Same as `search`, but only if the key certainly belongs to this page: the page contains the key, or keys on both
- * sides of it. The last page of a tree (`isLast`) also has all higher keys.
- */
-export function searchHere(
-  page: DataView,
-  base: number,
-  key: DataView,
-  start: number,
-  end: number,
-  near: number,
-  isLast: boolean,
-): number {
-  const count = countOf(page, base);
-  const found = search(page, base, key, start, end, near < count ? near : 0);
-  return found >= 0 || (found < ~0 && (isLast || ~found < count)) ? found : ELSEWHERE;
 }
 
 /** Returns the two bytes of a key from `at` on. Bytes beyond its end count as zeros. */
@@ -184,20 +157,23 @@ function compare(key: DataView, start: number, end: number, page: DataView, cell
   const cellLength = page.getUint16(cell, true);
   const at = cell + CELL_HEADER_BYTES;
   const both = length < cellLength ? length : cellLength;
-  let i = from;
-  for (; i + 4 <= both; i += 4) {
-    const ours = key.getInt32(start + i);
-    const other = page.getInt32(at + i);
-    if (ours === other) continue;
-    shared = i + (Math.clz32(ours ^ other) >>> 3);
-    return ours >>> 0 < other >>> 0 ? -1 : 1;
-  }
-  for (; i < both; i++) {
-    const order = key.getUint8(start + i) - page.getUint8(at + i);
-    if (order === 0) continue;
-    shared = i;
-    return order;
-  }
+  if (both >= 4)
+    for (let i = from; i < both; i += 4) {
+      // The last word may overlap with bytes that are known to be equal.
+      if (i > both - 4) i = both - 4;
+      const ours = key.getInt32(start + i);
+      const other = page.getInt32(at + i);
+      if (ours === other) continue;
+      shared = i + (Math.clz32(ours ^ other) >>> 3);
+      return ours >>> 0 < other >>> 0 ? -1 : 1;
+    }
+  else
+    for (let i = from; i < both; i++) {
+      const order = key.getUint8(start + i) - page.getUint8(at + i);
+      if (order === 0) continue;
+      shared = i;
+      return order;
+    }
   shared = both;
   return length - cellLength;
 }
@@ -227,7 +203,8 @@ export function insertCell(
   }
   let prefix = page.getUint16(base + PREFIX, true);
   if (count === 0) page.setUint16(base + PREFIX, (prefix = keyBytes), true);
-  else if (prefix > 0) {
+  // A key between two others has their prefix.
+  else if (prefix > 0 && (index === 0 || index === count)) {
     compare(key, start, end, page, cellAt(page, base, index > 0 ? index - 1 : 0));
     if (shared < prefix) setPrefix(page, base, (prefix = shared));
   }
@@ -236,13 +213,41 @@ export function insertCell(
   for (let at = base + slotsEnd - SLOT_BYTES; at > place; at -= SLOT_BYTES)
     page.setInt32(at, page.getInt32(at - SLOT_BYTES, true), true);
   page.setInt32(place, (startOf(key, start + prefix, end) << 16) | heap, true);
-  page.setUint16(base + COUNT, count + 1, true);
-  page.setUint16(base + HEAP, heap, true);
+  page.setInt32(base + COUNT, (heap << 16) | (count + 1), true);
   page.setUint16(base + LAST, index, true);
   const cell = base + heap;
-  page.setUint16(cell, keyBytes, true);
-  page.setUint16(cell + 2, tailBytes, true);
+  page.setInt32(cell, (tailBytes << 16) | keyBytes, true);
   copyWords(key, start, end, page, cell + CELL_HEADER_BYTES);
+  return cell;
+}
+
+/**
+ * Gives the cell at `index` a tail of another size, without moving any slot. Its key and the first `keptBytes` of its tail
+ * stay. Returns its new offset in the buffer, or −1 if the page would have to be compacted or split.
+ */
+export function resizeCell(
+  page: DataView,
+  base: number,
+  index: number,
+  keptBytes: number,
+  tailBytes: number,
+): number {
+  const place = base + SLOTS + index * SLOT_BYTES;
+  let cell = base + page.getUint16(place, true);
+  const keyBytes = page.getUint16(cell, true);
+  const bytes = CELL_HEADER_BYTES + keyBytes + tailBytes;
+  let freed = cellBytesAt(page, cell);
+  if (bytes <= freed) freed -= bytes;
+  else {
+    const heap = page.getUint16(base + HEAP, true) - bytes;
+    if (heap < SLOTS + countOf(page, base) * SLOT_BYTES) return -1;
+    copyWords(page, cell, cell + CELL_HEADER_BYTES + keyBytes + keptBytes, page, base + heap);
+    cell = base + heap;
+    page.setUint16(place, heap, true);
+    page.setUint16(base + HEAP, heap, true);
+  }
+  page.setUint16(cell + 2, tailBytes, true);
+  page.setUint16(base + UNUSED, page.getUint16(base + UNUSED, true) + freed, true);
   return cell;
 }
 
@@ -258,14 +263,19 @@ function setPrefix(page: DataView, base: number, prefix: number): void {
   }
 }
 
-export function removeCell(page: DataView, base: number, index: number): void {
-  const cell = cellAt(page, base, index);
-  const unused = page.getUint16(base + UNUSED, true) + cellBytesAt(page, cell);
-  const count = page.getUint16(base + COUNT, true) - 1;
+/** Returns the `usedBytes` that are left. */
+export function removeCell(page: DataView, base: number, index: number): number {
   const at = base + SLOTS + index * SLOT_BYTES;
-  copyWords(page, at + SLOT_BYTES, base + SLOTS + (count + 1) * SLOT_BYTES, page, at);
-  page.setUint16(base + COUNT, count, true);
-  page.setUint16(base + UNUSED, unused, true);
+  const offset = page.getUint16(at, true);
+  const bytes = cellBytesAt(page, base + offset);
+  const count = page.getUint16(base + COUNT, true) - 1;
+  let heap = page.getUint16(base + HEAP, true);
+  let unused = page.getUint16(base + UNUSED, true);
+  if (offset === heap) heap += bytes;
+  else page.setUint16(base + UNUSED, (unused += bytes), true);
+  page.setInt32(base + COUNT, (heap << 16) | count, true);
+  if (index < count) copyWords(page, at + SLOT_BYTES, base + SLOTS + (count + 1) * SLOT_BYTES, page, at);
+  return PAGE_BYTES - heap - unused + count * SLOT_BYTES;
 }
 
 /**

@@ -1,4 +1,3 @@
-import { asBuffer } from '../../../protocol/byte-writer.ts';
 import { isPlainObject } from '../../../protocol/msgpack/encodable.ts';
 import { arrayLength, headerBytes, msgpackEnd, strLength } from '../../bytes/msgpack-in-place.ts';
 import {
@@ -128,5 +127,5 @@ export function commandName(bytes: Uint8Array, start: number, end: number): stri
   if (length < 0) return null;
   const from = at + headerBytes(bytes[at]!);
   const to = Math.min(from + length, end);
-  return (readPlain(asBuffer(bytes), at, to) as string | undefined) ?? names.decode(bytes.subarray(from, to));
+  return (readPlain(bytes, at, to) as string | undefined) ?? names.decode(bytes.subarray(from, to));
 }

@@ -1,6 +1,6 @@
 // Imported because the global `Buffer` is a getter, which would run at each use.
 import { Buffer } from 'node:buffer';
-import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { asBuffer, type ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import {
   writeArrayHeader,
@@ -36,6 +36,14 @@ class PlainReader {
    */
   readonly #recent = new Array<string>(RECENT_TEXTS).fill('');
   readonly #recentBytes = new Uint8Array(RECENT_TEXTS * SHORT_TEXT);
+  #lastArray: Uint8Array = NO_BYTES;
+  #lastBuffer: Buffer = NO_BYTES;
+
+  /** The commands of many entries are in the same array. */
+  bufferOf(array: Uint8Array): Buffer {
+    if (array !== this.#lastArray) this.#lastBuffer = asBuffer((this.#lastArray = array));
+    return this.#lastBuffer;
+  }
 
   read(bytes: Buffer, start: number, end: number): unknown {
     this.#bytes = bytes;
@@ -131,10 +139,15 @@ class PlainReader {
   #list(length: number, depth: number): unknown[] | undefined {
     if (depth >= MAX_DEPTH || length > this.#end - this.#at) return undefined;
     const list = new Array<unknown>(length);
+    const bytes = this.#bytes;
     for (let i = 0; i < length; i++) {
-      const item = this.#value(depth + 1);
-      if (item === undefined) return undefined;
-      list[i] = item;
+      if (this.#at >= this.#end) return undefined;
+      // Most items are of one byte, and V8 cannot inline the recursive call.
+      const tag = bytes[this.#at]!;
+      if (tag < 0x80 || tag === 0xc0) {
+        list[i] = tag < 0x80 ? tag : null;
+        this.#at++;
+      } else if ((list[i] = this.#value(depth + 1)) === undefined) return undefined;
     }
     return list;
   }
@@ -154,8 +167,8 @@ class PlainReader {
 const reader = new PlainReader();
 
 /** Decodes `bytes[start, end)`. Returns undefined if that is not one plain value, whether or not it is valid. */
-export function readPlain(bytes: Buffer, start: number, end: number): unknown {
-  return reader.read(bytes, start, end);
+export function readPlain(bytes: Uint8Array, start: number, end: number): unknown {
+  return reader.read(Buffer.isBuffer(bytes) ? bytes : reader.bufferOf(bytes), start, end);
 }
 
 function asciiOf(source: Buffer, start: number, stop: number): string | undefined {
@@ -215,7 +228,12 @@ function writeText(out: ByteWriter, text: string): boolean {
 function writeList(out: ByteWriter, list: readonly unknown[], depth: number): boolean {
   const { length } = list;
   writeArrayHeader(out, length);
-  for (let i = 0; i < length; i++) if (!writeValue(out, list[i], depth)) return false;
+  for (let i = 0; i < length; i++) {
+    const item = list[i];
+    if (item === null) out.u8(0xc0);
+    else if (typeof item === 'number' && Object.is(item, item & 0x7f)) out.u8(item);
+    else if (!writeValue(out, item, depth)) return false;
+  }
   return true;
 }
 

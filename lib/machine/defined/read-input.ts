@@ -1,5 +1,5 @@
 import { Decoder, ExtensionCodec } from '@msgpack/msgpack';
-import { asBuffer, copyOf } from '../../../protocol/byte-writer.ts';
+import { copyOf } from '../../../protocol/byte-writer.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { lastScan, Scan } from '../../../protocol/msgpack/msgpack-scan.ts';
 import { ownBytes } from '../../../protocol/msgpack/msgpack-decode.ts';
@@ -16,7 +16,7 @@ import { readPlain } from './plain-values.ts';
  * @throws CommandError if `bytes[start, end)` are not one msgpack value that a state can hold
  */
 export function readInput(bytes: Uint8Array, start: number, end: number, keepsMarks = true): unknown {
-  const plain = readPlain(asBuffer(bytes), start, end);
+  const plain = readPlain(bytes, start, end);
   if (plain !== undefined) return plain;
   try {
     // Check the depth first: a value that is nested too deeply for the encoder must not get into the state.

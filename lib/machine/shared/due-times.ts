@@ -111,7 +111,9 @@ export class DueTimes {
 }
 
 export function set48(view: DataView, at: number, value: number): void {
-  view.setUint16(at, value < HIGH ? 0 : Math.floor(value / HIGH));
+  // V8 does not inline a method of a DataView whose arguments contain a condition.
+  const high = value < HIGH ? 0 : Math.floor(value / HIGH);
+  view.setUint16(at, high);
   view.setUint32(at + 2, value >>> 0);
 }
 

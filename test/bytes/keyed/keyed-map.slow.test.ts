@@ -124,6 +124,29 @@ t.test('cursors stay within their range in both directions, even while the map c
   }
 });
 
+t.test('seek finds the next key across leaves, and a head outlives values of other sizes', async (t) => {
+  const random = randomFrom(9);
+  const make = maker(random);
+  const map = new KeyedStore().map(4);
+  const heads = new Map<string, number>();
+  let wrong = 0;
+  for (let step = 1; step <= 3000; step++) {
+    const key = make.key();
+    if (set(map, key, 'v'.repeat(random(600)))) {
+      map.entry.page.setUint32(map.entry.headAt, step);
+      heads.set(key, step);
+    }
+    // The key right after an entry is often beyond the end of its leaf.
+    const from = bytes([`${key}\0`, make.key(), '', '\xff'][random(4)]!);
+    const [[expected] = []] = read(map.cursor({ from }), 1);
+    const head = map.seek(from) ? map.entry.page.getUint32(map.entry.headAt) : undefined;
+    if (head !== (expected === undefined ? undefined : heads.get(expected))) wrong++;
+    if (expected !== undefined && random(3) === 0) map.delete(bytes(expected));
+  }
+  t.ok(map.tree.height >= 2);
+  t.equal(wrong, 0);
+});
+
 t.test('a rollback restores values and heads, and removes new entries', async (t) => {
   const random = randomFrom(6);
   const make = maker(random);

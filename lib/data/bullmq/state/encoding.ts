@@ -135,7 +135,12 @@ export function encodeQueue(queue: QueueRecord): ByteWriter {
   const length = queue.eventSize > 0 ? 23 : 22;
   value.clear();
   value.u8(0xdc).u8(0).u8(length);
-  for (let at = 0; at < length; at++) writeNumber(value, row[at]!);
+  for (let at = 0; at < length; at++) {
+    const number = row[at]!;
+    // A call would allocate each number. Most are 0 or −1, which are their own byte.
+    if (number === -1 || Object.is(number, number & 0x7f)) value.u8(number & 0xff);
+    else writeNumber(value, number);
+  }
   return value;
 }
 
@@ -205,37 +210,35 @@ export function storeRun(
 
 /** Returns false unless all fields are numbers, null, or short strings of printable ASCII. */
 function appendRun(run: readonly QueueEvent[]): boolean {
-  let before = OPEN;
-  for (const event of run) {
-    value.u8(before);
-    before = OPEN;
-    for (const field of event) {
-      value.u8(before);
-      before = COMMA;
-      if (typeof field === 'string') {
-        if (field.length > MAX_LOOPED || !appendQuoted(field)) return false;
-      } else if (field === null || Number.isFinite(field)) appendAscii(value, String(field));
-      else return false;
-    }
-    value.u8(CLOSE);
-  }
-  value.u8(CLOSE);
-  return true;
-}
-
-function appendQuoted(text: string): boolean {
-  const { length } = text;
-  value.ensure(2 * length + 2);
-  const { buffer } = value;
   let at = value.position;
-  buffer[at++] = QUOTE;
-  for (let i = 0; i < length; i++) {
-    const code = text.charCodeAt(i);
-    if (code < 0x20 || code > 0x7f) return false;
-    if (code === QUOTE || code === BACKSLASH) buffer[at++] = BACKSLASH;
-    buffer[at++] = code;
+  let before = OPEN;
+  for (let n = 0; n < run.length; n++) {
+    const event = run[n]!;
+    value.position = at;
+    value.ensure(event.length * (2 * MAX_LOOPED + 3) + 3);
+    const { buffer } = value;
+    buffer[at++] = before;
+    before = OPEN;
+    for (let i = 0; i < event.length; i++) {
+      const field = event[i];
+      const isText = typeof field === 'string';
+      if (!isText && field !== null && !Number.isFinite(field)) return false;
+      const text = isText ? field : String(field);
+      if (text.length > MAX_LOOPED) return false;
+      buffer[at++] = before;
+      before = COMMA;
+      if (isText) buffer[at++] = QUOTE;
+      for (let k = 0; k < text.length; k++) {
+        const code = text.charCodeAt(k);
+        if (code < 0x20 || code > 0x7f) return false;
+        if (code === QUOTE || code === BACKSLASH) buffer[at++] = BACKSLASH;
+        buffer[at++] = code;
+      }
+      if (isText) buffer[at++] = QUOTE;
+    }
+    buffer[at++] = CLOSE;
   }
-  buffer[at++] = QUOTE;
   value.position = at;
+  value.u8(CLOSE);
   return true;
 }

@@ -414,7 +414,8 @@ export class JobStore {
     const map = this.#mapOfJob(job, state);
     map.set(key.bytes, JOB_AT, KEY_END, source, start, end);
     const { page, headAt } = map.entry;
-    page.setUint16(headAt, job.isKeyed ? job.tries | KEYED : job.tries, true);
+    const tries = job.isKeyed ? job.tries | KEYED : job.tries;
+    page.setUint16(headAt, tries, true);
     job.state = state;
     job.hasBody = false;
     queue.addCount(state, 1);

@@ -111,7 +111,7 @@ export class QueueHead {
   }
 
   get hasRules(): boolean {
-    return this.get(Head.hasRules) === 1;
+    return this.#page.getUint16(this.#at + Head.hasRules.at, true) === 1;
   }
 
   /** Whether `maxJobs` allows this many more jobs. */
