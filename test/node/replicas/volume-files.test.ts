@@ -10,7 +10,9 @@ t.test('a replica can replace its note on a full volume', async (t) => {
   await files.writeNote(1, '{"peerAddress":"the old one, which is longer"}');
   const { writeFile } = fs;
   t.capture(fs, 'writeFile', (...args: Parameters<typeof writeFile>) =>
-    String(args[0]).endsWith('.new') ? Promise.reject(systemError('ENOSPC', 'no space')) : writeFile(...args),
+    (args[0] as string).endsWith('.new')
+      ? Promise.reject(systemError('ENOSPC', 'no space'))
+      : writeFile(...args),
   );
   await files.writeNote(1, '{"peerAddress":"new"}');
   t.strictSame(JSON.parse((await files.readNote(1))!.text), { peerAddress: 'new' });

@@ -11,6 +11,8 @@ import { writeAnswer } from './remembered-keys.ts';
 
 /** Pause between two comparisons with a node that is not known to be equal. */
 const COMPARE_EVERY_MS = 3_000;
+/** The least time between two searches for the keys that a node lacks. */
+const RELAY_EVERY_MS = 250;
 /** The most that one answer to a question carries. The next question asks for the rest. */
 const ANSWER_BYTES: number = 256 << 10;
 /**
@@ -37,13 +39,15 @@ interface Standing {
   told: number;
   /** The version at which both nodes had the same data. */
   equal: number;
+  /** When it was last sent the keys of third nodes. */
+  relayedMs?: number;
 }
 
 type DataKind = Parameters<typeof encodeMerged>[1];
 
 export type AntiEntropyDeps = Pick<
   CommonDeps,
-  'id' | 'runtime' | 'logger' | 'transport' | 'registry' | 'connected' | 'electionTimeoutMs'
+  'id' | 'core' | 'runtime' | 'logger' | 'transport' | 'registry' | 'connected' | 'electionTimeoutMs'
 >;
 
 /** Is called with a description of what a node has. For this node itself, that covers only data on the disk. */
@@ -76,6 +80,7 @@ export class AntiEntropy {
   readonly #haveKeys = new Set<NodeId>();
   #cancelPause: (() => void) | null = null;
   #version = 1;
+  #lastReachedMs = -Infinity;
   #cancelTimer: (() => void) | null = null;
   /** By peer and lane: ends the wait for the confirmation of a probe, and how often none has come. */
   readonly #probes = new Map<string, { cancel: (() => void) | null; missed: number }>();
@@ -152,9 +157,23 @@ export class AntiEntropy {
     transport.flush();
   }
 
+  /** Sends the keys of the changes that a node lacks. It may not be connected to the nodes that made them. */
+  #relayKeys(peer: NodeId, question: Uint8Array): void {
+    const { id: own, registry, runtime, transport } = this.#deps;
+    const standing = this.#standingOf(peer);
+    // A node that catches up asks many times in a row.
+    if (runtime.now() - (standing.relayedMs ?? -Infinity) < RELAY_EVERY_MS) return;
+    standing.relayedMs = runtime.now();
+    if (!registry.supports(peer, KEYS_FEATURE)) return;
+    const isLacked = this.#stored.data.lackedBy(question);
+    const keys = this.#stored.keys.encode((run) => run.node !== own && isLacked(run));
+    if (keys.length > 0) transport.send(peer, Lane.bulk, [this.#encode(PeerKind.mergedKeys, [keys])]);
+  }
+
   /** Called when a connection to a node has been made. */
   reached(peer: NodeId): void {
     this.#standings.set(peer, { told: 0, equal: 0 });
+    this.#lastReachedMs = this.#deps.runtime.now();
     this.ask(peer);
     this.#compareLater();
   }
@@ -244,10 +263,12 @@ export class AntiEntropy {
       logger.warn({ peer }, `${OLDER_COPY}: ${text}`);
     }
     this.#heard(peer, question);
+    const hadKeys = this.#haveKeys.has(peer);
     this.#sendAllKeys(peer);
     const standing = this.#standingOf(peer);
     const missing = data.answer(question, ANSWER_BYTES);
     if (missing !== null) {
+      if (hadKeys) this.#relayKeys(peer, question);
       transport.send(peer, Lane.bulk, [this.#encode(PeerKind.mergedChanges, [missing])]);
       this.#probe(peer, Lane.bulk);
       transport.flush();
@@ -286,9 +307,14 @@ export class AntiEntropy {
   readonly #compare = (): void => {
     this.#cancelTimer = null;
     if (this.#isClosed) return;
-    const { batch } = this.#stored.journal;
+    const { connected, core, id: own, runtime } = this.#deps;
+    const { data, journal, keys } = this.#stored;
+    const { batch } = journal;
     const at = batch.changes.position;
-    const hasMore = this.#stored.data.step(batch.changes, this.#stored.keys.repeated());
+    // Only the keys of all members tell which changes were repeats. Those of a node that is back may be on their way.
+    const isSettling = runtime.now() - this.#lastReachedMs < COMPARE_EVERY_MS;
+    const hasAllKeys = !isSettling && core.config.members.every(({ id }) => id === own || connected.has(id));
+    const hasMore = data.step(batch.changes, hasAllKeys ? keys.repeated() : null) || isSettling;
     batch.madeHere(at);
     const apart = crdtPeers(this.#deps).filter((peer) => !this.isEqual(peer));
     for (const peer of apart) this.ask(peer);

@@ -1,27 +1,24 @@
 import { isMember } from '../../../core/quorum.ts';
 import type { InheritedJournal } from '../../../log/directory/journal-files.ts';
-import type { CommonDeps } from '../../../node/common-deps.ts';
 import type { CrdtData } from '../state/index.ts';
 import type { CrdtState, StoredCrdts } from './crdt-files.ts';
 import { type AntiEntropy, crdtPeers, type AntiEntropyDeps } from './anti-entropy.ts';
 import { absorb, readJournalOf } from './salvage-crdts.ts';
-
-type InheritanceDeps = AntiEntropyDeps & Pick<CommonDeps, 'core'>;
 
 /**
  * The CRDTs of a removed node, on their way into those of the node that has taken its place. A cluster without CRDTs
  * removes members that are down, and cannot know that one of them has accepted the first change while it was alone.
  */
 export class Inheritance {
-  readonly #deps: InheritanceDeps;
+  readonly #deps: AntiEntropyDeps;
   readonly #source: InheritedJournal;
   readonly #old: CrdtState;
 
-  static async read(deps: InheritanceDeps, source: InheritedJournal): Promise<Inheritance> {
+  static async read(deps: AntiEntropyDeps, source: InheritedJournal): Promise<Inheritance> {
     return new Inheritance(deps, source, await readJournalOf(source.read()));
   }
 
-  private constructor(deps: InheritanceDeps, source: InheritedJournal, old: CrdtState) {
+  private constructor(deps: AntiEntropyDeps, source: InheritedJournal, old: CrdtState) {
     this.#deps = deps;
     this.#source = source;
     this.#old = old;

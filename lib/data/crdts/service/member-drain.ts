@@ -17,7 +17,7 @@ const CLOSED_MS = 20_000;
 /** How long a leader that removes itself accepts no changes after others have all its data. */
 const LEAVING_MS = 10_000;
 
-export type MemberDrainDeps = AntiEntropyDeps & Pick<CommonDeps, 'core' | 'loop' | 'liveness'>;
+export type MemberDrainDeps = AntiEntropyDeps & Pick<CommonDeps, 'loop' | 'liveness'>;
 
 type SyncedData = StoredCrdts & { readonly sync: AntiEntropy };
 

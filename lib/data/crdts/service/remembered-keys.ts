@@ -80,10 +80,11 @@ export class RememberedKeys {
     return answer;
   }
 
-  /** Returns all answers, in the format that `read` and `hear` expect. */
-  encode(): Uint8Array {
+  /** Returns all answers, or those with a `chosen` run, in the format that `read` and `hear` expect. */
+  encode(chosen?: (run: Run) => boolean): Uint8Array {
     const out = new ByteWriter(256);
-    for (const [key, answer] of this.#answers) writeAnswer(out, key, answer);
+    for (const [key, answer] of this.#answers)
+      if (chosen === undefined || answer.runs.some(chosen)) writeAnswer(out, key, answer);
     return out.take();
   }
 

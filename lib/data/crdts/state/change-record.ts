@@ -45,6 +45,7 @@ export function malformed(what: string): CordwoodError {
 export const ChangeOp = { add: 1, put: 2, remove: 3 } as const;
 export type ChangeOp = (typeof ChangeOp)[keyof typeof ChangeOp];
 
+export const REPLICA_AT = 8;
 const NAME_AT = 40;
 const REFERENCE_BYTES: number = REPLICA_BYTES + 8;
 
@@ -122,7 +123,7 @@ export class ChangeReader {
   }
 
   get replicaAt(): number {
-    return this.at + 8;
+    return this.at + REPLICA_AT;
   }
 
   get number(): number {

@@ -6,8 +6,8 @@ import { type Applied, LocalChanges } from './local-changes.ts';
 import { type CrdtView, MergeState } from './merge-state.ts';
 import { CrdtQueries } from './crdt-queries.ts';
 import { Question, writeQuestion } from './question.ts';
-import { hasArrived, Repeats, type Run, type Runs } from './repeats.ts';
-import { nodeOfReplica } from './replicas.ts';
+import { isSeen, Repeats, type Run, type Runs } from './repeats.ts';
+import { type KnownReplica, nodeOfReplica } from './replicas.ts';
 import { writeSlice } from './slice.ts';
 import { applyChange } from './apply-change.ts';
 
@@ -117,7 +117,15 @@ export class CrdtData {
 
   /** Whether the data contains the change of a run. */
   has(run: Run): boolean {
-    return hasArrived(this.state, run);
+    return isSeen(run, this.state.replicas, ({ seen }) => seen);
+  }
+
+  /** Returns a function that tells whether the asking node lacks the change of a run. */
+  lackedBy(question: Uint8Array): (run: Run) => boolean {
+    const { replicas } = this.state;
+    const { vector } = new Question(question, replicas);
+    const seenOf = (replica: KnownReplica): number => vector.seenOf(replica);
+    return (run) => !isSeen(run, replicas, seenOf);
   }
 
   /**
@@ -236,11 +244,14 @@ export class CrdtData {
   /**
    * Does a small piece of cleaning up: removes the entries of large sets and maps that were dropped, and values that
    * lost to others. May append records to `changes`. Returns whether there is more to do.
+   *
+   * @param repeated null if unknown. Values that lost then stay, because the winner may turn out to be a repeat
    */
-  step(changes: ByteWriter, repeated: Iterable<Runs> = []): boolean {
+  step(changes: ByteWriter, repeated: Iterable<Runs> | null = []): boolean {
     const { store } = this.state;
     if (store.sweep(STEP)) return true;
-    return store.contested.count > 0 && this.#local.concede(STEP, changes, new Repeats(this.state, repeated));
+    if (repeated === null || store.contested.count === 0) return false;
+    return this.#local.concede(STEP, changes, new Repeats(this.state, repeated));
   }
 
   /** Returns a view of the current state, in constant time. The data can still change while the view is open. */

@@ -1,9 +1,9 @@
-import { copyOf, viewOf } from '../../../../protocol/byte-writer.ts';
+import { copyOf, readU64, viewOf } from '../../../../protocol/byte-writer.ts';
 import { MergedKind } from '../operations.ts';
-import { ChangeOp, ChangeReader } from './change-record.ts';
+import { ChangeOp, ChangeReader, REPLICA_AT } from './change-record.ts';
 import type { MergeState } from './merge-state.ts';
 import type { Position } from './position.ts';
-import type { KnownReplica } from './replicas.ts';
+import { type KnownReplica, REPLICA_BYTES, type Replicas } from './replicas.ts';
 import type { Version } from './versions.ts';
 
 const MAX_DISPLACED_BYTES: number = 4 << 20;
@@ -91,11 +91,16 @@ function textOf({ kind, name, key }: Position): string {
   return Buffer.concat([Uint8Array.of(kind, name.length), name, key]).toString('latin1');
 }
 
-/** Whether the state contains the change of a run. */
-export function hasArrived({ replicas }: MergeState, { change }: Run): boolean {
-  if (change.length === 0) return true;
-  const reader = read(change);
-  return replicas.at(change, reader.replicaAt).seen >= reader.number;
+/** Whether a node that has seen so many changes of each replica has that of a run. */
+export function isSeen(
+  { change }: Run,
+  replicas: Replicas,
+  seenOf: (replica: KnownReplica) => number,
+): boolean {
+  return (
+    change.length === 0 ||
+    seenOf(replicas.at(change, REPLICA_AT)) >= readU64(change, REPLICA_AT + REPLICA_BYTES)
+  );
 }
 
 function read(change: Uint8Array): ChangeReader {
@@ -109,7 +114,7 @@ function read(change: Uint8Array): ChangeReader {
 export class Repeats {
   readonly #state: MergeState;
   /** The versions that repeats have written, and those that they have replaced. */
-  readonly #written = new Set<Dot>();
+  readonly #written = new Map<Dot, Run>();
   readonly #replaced = new Set<Dot>();
 
   constructor(state: MergeState, requests: Iterable<Runs>) {
@@ -117,7 +122,7 @@ export class Repeats {
     for (const [, ...repeats] of requests)
       for (const repeat of repeats) {
         const [own, ...replaced] = this.#dotsOf(repeat);
-        if (own !== undefined) this.#written.add(own);
+        if (own !== undefined) this.#written.set(own, repeat);
         for (const dot of replaced) this.#replaced.add(dot);
       }
   }
@@ -142,8 +147,8 @@ export class Repeats {
     const position = { kind, name, key: bytes.subarray(change.keyAt, change.keyEnd) };
     store.select(kind, name, 0, name.length);
     const versions = store.versions(bytes, change.keyAt, change.keyEnd);
-    const [dot, displacedDot] = this.#dotsOf(repeat) as [Dot, Dot?];
-    const [firstDot, ...replacedByFirst] = this.#dotsOf(first);
+    const [dot] = this.#dotsOf(repeat) as [Dot];
+    const [firstDot] = this.#dotsOf(first);
     const own = versions.filter((version) => dotOf(version) === dot);
     const removal = (replaced: Version[]): Correction | null =>
       replaced.length === 0 ? null : { ...position, op: ChangeOp.remove, replaced };
@@ -154,16 +159,27 @@ export class Repeats {
       if (!isRemoved || mayBeDropped || this.#replaced.has(dot)) return null;
       return removal(versions.filter((version) => dotOf(version) === firstDot));
     }
-    const hasDisplacedLater =
-      displacedDot !== undefined &&
-      repeat.displacedMs >= first.timeMs &&
-      !replacedByFirst.includes(displacedDot) &&
-      !this.#written.has(displacedDot);
-    if (!hasDisplacedLater) return removal(own);
+    const displacer = this.#displacerOfLater(repeat, first);
+    // A change may come without its key, as from an earlier version. Then a repeat can replace the first run itself.
+    if (displacer === null) return this.#replaced.has(firstDot!) ? null : removal(own);
     // Without the value, the repeat must stand: what it displaced may have replaced the first run, and nothing would be left.
-    const value = mayBeDropped ? undefined : displaced.get(position, dot);
+    const value = mayBeDropped || displacer !== repeat ? undefined : displaced.get(position, dot);
     if (value === undefined) return null;
     return { ...position, op: ChangeOp.put, replaced: own, stamp: repeat.displacedMs, value };
+  }
+
+  /** Returns the repeat that has displaced a value written after `first`: this one, or one that this one has replaced. */
+  #displacerOfLater(repeat: Run, first: Run): Run | null {
+    for (let run = repeat; ;) {
+      const [, dot, ...others] = this.#dotsOf(run);
+      if (dot === undefined) return null;
+      const earlier = this.#written.get(dot);
+      // Only the stamp of the valid version is known.
+      if (earlier !== undefined && others.length > 0) return earlier;
+      if (earlier === undefined)
+        return run.displacedMs >= first.timeMs && !this.#dotsOf(first).includes(dot, 1) ? run : null;
+      run = earlier;
+    }
   }
 
   /** Returns the dot of a run's change, and then those of the versions that it replaced, the valid one first. */

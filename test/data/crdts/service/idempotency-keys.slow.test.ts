@@ -191,6 +191,25 @@ t.test('changes of sets and maps that were repeated at nodes which had not heard
   }
 });
 
+t.test('a key reaches a node with its change, also by way of a third node', async (t) => {
+  let isBridged = false;
+  const cluster = await MemoryCluster.start(t, 3, {
+    electionTimeoutMs: 400,
+    through: (id, transport) =>
+      replacing(transport, {
+        send: (to, ...message) => (isBridged && id + to === 4) || transport.send(to, ...message),
+      }),
+  });
+  await cluster.leader();
+  const [first, far] = [1, 3].map((id) => mergedOf(t, cluster.nodes.get(id)!).counter('likes'));
+  await first!.add(100);
+  await until('the first change to arrive', async () => (await far!.get()) === 100);
+  isBridged = true;
+  await first!.add(5, { idempotencyKey: 'like' });
+  await until('the change to arrive', async () => (await far!.get()) === 105);
+  t.equal(await far!.add(5, { idempotencyKey: 'like' }), 105);
+});
+
 t.test('a drop whose leader was lost before it recorded the answer is not repeated', async (t) => {
   let isCutOff = (_id: number): boolean => false;
   const cluster = await MemoryCluster.start(t, 3, {
