@@ -22,7 +22,7 @@ export const queueBugs: readonly Bug[] = [
     name: 'a group keeps its turn as long as it has jobs',
     seenIn: 'a plausible mistake',
     file: 'data/queues/state/job-groups',
-    change: [['this.#leaveLine();\n            const windowMs', 'const windowMs']],
+    change: [['this.#leaveLine();\n            this.countAttempt', 'this.countAttempt']],
     within: 10,
     foundBy: 2,
   },
