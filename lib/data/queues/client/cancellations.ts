@@ -19,7 +19,7 @@ interface Cancellable {
 
 /**
  * Tells the running jobs of one queue that they were cancelled. One query waits for all of them, because a node checks
- * each waiting query after each change. Where it is refused, jobs find out at their next renewal.
+ * each such query after each change of the queue. Where it is refused, jobs find out at their next renewal.
  */
 export class Cancellations {
   readonly #calls: PartCalls;
