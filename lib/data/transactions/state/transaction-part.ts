@@ -50,8 +50,6 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   readonly #result = this.#reader.slot('value');
   readonly #answers = new ByteWriter(256);
   readonly #reservations = new Reservations();
-  /** The step that `#try` has refused last. */
-  #refusedStep = -1;
   #siblings = NO_SIBLINGS;
   #commits = 0;
   #refusals = 0;
@@ -119,7 +117,7 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
     if (this.#reader.query(bytes, start, end) !== TransactionOp.validate) return this.#reader.refuse(out);
-    const status = this.#try(bytes, boundsOf(bytes, this.#conditions), [], out, meta, false);
+    const { status } = this.#try(bytes, boundsOf(bytes, this.#conditions), [], out, meta, false);
     if (status === Status.ok) writeNil(out);
     return status;
   }
@@ -155,9 +153,8 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
       writeUint(out, i / 2);
       return refuseWith(out, Status.conflict, 'reserved');
     }
-    const status = this.#try(bytes, conditions, changes, out, meta, true);
+    const { status, at } = this.#try(bytes, conditions, changes, out, meta, true);
     if (ticket === 0) return status;
-    const at = 2 * this.#refusedStep;
     const isStale = status === Status.conflict && at < Math.min(2 * this.#reads.number, conditions!.length);
     if (isStale && changes!.length > 0)
       reservations.reserve(bytes, conditions![at]!, conditions![at + 1]!, ticket, meta.timeMs);
@@ -173,11 +170,11 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     out: ByteWriter,
     meta: ChangeMeta,
     isCommand: boolean,
-  ): number {
+  ): Verdict {
     if (conditions === null || changes === null)
-      return this.#reader.refuse(out, 'The conditions and the changes must be arrays.');
+      return { status: this.#reader.refuse(out, 'The conditions and the changes must be arrays.'), at: -1 };
     if (conditions.length + changes.length > 2 * MAX_STEPS)
-      return refuseWith(out, Status.limit, 'tooManySteps', MAX_STEPS);
+      return { status: refuseWith(out, Status.limit, 'tooManySteps', MAX_STEPS), at: -1 };
     const bounds = [...conditions, ...changes];
     const runs = new Map<unknown, DryRun>();
     const answer = this.#answers;
@@ -195,13 +192,12 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
       }
       status ??= refuseWith(answer, Status.badCommand, 'notInTransactions');
       if (status === Status.ok) continue;
-      this.#refusedStep = i / 2;
       writeArrayHeader(out, 2);
       writeUint(out, i / 2);
       out.bytes(answer.buffer, 0, answer.position);
-      return status;
+      return { status, at: i };
     }
-    return Status.ok;
+    return { status: Status.ok, at: -1 };
   }
 
   /**
@@ -231,6 +227,12 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
 
 /** The start and the end of each step, in turn. */
 type Bounds = readonly number[];
+
+interface Verdict {
+  readonly status: number;
+  /** Where the bounds of the refused step are among those of all steps; −1 if none was refused. */
+  readonly at: number;
+}
 
 /** Returns null if the field is no array. Of a list that is too long, it reads only enough to show that. */
 function boundsOf(bytes: Uint8Array, { start, end }: Slot): Bounds | null {
