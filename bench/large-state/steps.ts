@@ -1,5 +1,5 @@
 /** What is measured on a node that has more data than memory, and the marks that it must reach. */
-import { rmSync } from 'node:fs';
+import { renameSync, rmSync } from 'node:fs';
 import { statusOf } from '../support/cluster.ts';
 import { freePorts } from '../support/free-ports.ts';
 import { median } from '../support/report/medians.ts';
@@ -32,7 +32,15 @@ export interface Plan extends NodeLimits {
 
 type Step = (subject: Subject, plan: Plan) => AsyncGenerator<Figure, void, undefined>;
 
-export const STEPS: Readonly<Record<string, Step>> = { fill, restart, random, backlog, follower, drain };
+export const STEPS: Readonly<Record<string, Step>> = {
+  fill,
+  restart,
+  random,
+  backlog,
+  follower,
+  tools,
+  drain,
+};
 
 async function* fill(subject: Subject, { count }: Plan): ReturnType<Step> {
   const { kind, node } = subject;
@@ -140,6 +148,26 @@ async function* follower(subject: Subject, plan: Plan): ReturnType<Step> {
     await joining[Symbol.asyncDispose]();
     rmSync(joining.process.directory, { recursive: true, force: true });
   }
+}
+
+/** The node goes on with a recovery of its directory, and then with a restored backup. So `drain` checks both. */
+async function* tools(subject: Subject): ReturnType<Step> {
+  const { directory, kind, node } = subject;
+  if (kind.isEmbedded === true) return;
+  const [data, old, file] = [node.process.directory, `${directory}/old`, `${directory}/backup`];
+  const into = ['--cluster', node.peerAddress, '--id', '1', '--data', data];
+  await subject.end('stop');
+  yield { name: 'inspect, s', value: await node.runTool('inspect', data) };
+  renameSync(data, old);
+  yield { name: 'recover, s', value: await node.runTool('recover', old, ...into, '--yes', '--force') };
+  rmSync(old, { recursive: true });
+  await subject.start();
+  yield { name: 'backup, s', value: await node.runTool('backup', file, '--addr', node.process.address) };
+  await subject.end('kill');
+  rmSync(data, { recursive: true });
+  yield { name: 'restore, s', value: await node.runTool('restore', file, ...into) };
+  rmSync(file);
+  yield { name: 'first start after that, s', value: await subject.start() };
 }
 
 async function* drain(subject: Subject): ReturnType<Step> {

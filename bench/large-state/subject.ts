@@ -1,5 +1,7 @@
+import { execFile } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { Client } from '../../lib/index.ts';
 import { ClusterNode, COMMAND } from '../support/cluster.ts';
 import { freePorts } from '../support/free-ports.ts';
@@ -31,6 +33,7 @@ interface Ledger {
 export class LimitedNode implements AsyncDisposable {
   readonly process: ClusterNode;
   readonly peerAddress: string;
+  readonly #limits: NodeLimits;
   readonly #cgroup: Cgroup | null;
   #peakBytes = 0;
 
@@ -38,11 +41,12 @@ export class LimitedNode implements AsyncDisposable {
   constructor(
     kind: Kind,
     directory: string,
-    { memoryMb, cgroup }: NodeLimits,
+    limits: NodeLimits,
     id: number,
     [port, peerPort]: readonly number[],
     leader?: LimitedNode,
   ) {
+    const { memoryMb, cgroup } = (this.#limits = limits);
     const data = `${directory}/node-${id}`;
     this.peerAddress = `127.0.0.1:${peerPort}`;
     this.process = new ClusterNode(id, `127.0.0.1:${port}`, data, `${data}.log`, [
@@ -80,6 +84,16 @@ export class LimitedNode implements AsyncDisposable {
     const sizeOf = (name: string): number =>
       statSync(`${pages}/${name}`, { throwIfNoEntry: false })?.size ?? 0;
     return existsSync(pages) ? readdirSync(pages).reduce((sum, name) => sum + sizeOf(name), 0) : 0;
+  }
+
+  /** Runs `cordwood` with as much memory as the node has. Resolves to the seconds that it has taken. */
+  async runTool(...args: string[]): Promise<number> {
+    const { cgroup, memoryMb } = this.#limits;
+    const group = cgroup === null ? null : Cgroup.make(cgroup, memoryMb * MIB);
+    const [program, ...first] = group?.launcher ?? [process.execPath];
+    const startedMs = performance.now();
+    await promisify(execFile)(program, [...first, COMMAND, ...args]).finally(group?.remove);
+    return (performance.now() - startedMs) / 1000;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -128,7 +142,7 @@ export class Subject implements AsyncDisposable {
   /** Resolves, when the node has answered a query about its data, to the seconds that this has taken. */
   async start(): Promise<number> {
     const startedMs = performance.now();
-    await this.node.process.start();
+    await this.node.process.start(TIMEOUT_MS);
     const client = await Client.connect({ addresses: [this.node.process.address], timeoutMs: TIMEOUT_MS });
     this.#client = client;
     // Its calls would wait for an hour.

@@ -84,7 +84,7 @@ export class ClusterNode {
   }
 
   /** Resolves when the node serves. */
-  async start(): Promise<void> {
+  async start(timeoutMs: number = START_TIMEOUT_MS): Promise<void> {
     const log = openSync(this.#logFile, 'a');
     // The channel ties the node to this process: the node stops when the channel breaks.
     const [program, ...first] = this.launcher;
@@ -113,7 +113,7 @@ export class ClusterNode {
     const problem = await Promise.race([
       serving,
       this.#exited.then(() => 'ended'),
-      after(START_TIMEOUT_MS).then(() => 'is not ready yet'),
+      after(timeoutMs).then(() => 'is not ready yet'),
     ]);
     if (problem !== '')
       throw new Error(`node ${this.id} ${problem}; its log ends:\n${tailOf(this.#logFile)}`);
