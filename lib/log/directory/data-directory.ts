@@ -7,8 +7,9 @@ import type { Member, NodeId } from '../../core/types.ts';
 import { ADD_TO_DEFAULT, SERVER_MACHINE } from '../../util/default-machine.ts';
 import { type DirectoryLock, lockDirectory, type LockRemark } from '../directory-lock/directory-lock.ts';
 import { diskError, diskErrorCode, PATH_FAULTS } from '../disk/disk-error.ts';
-import type { Disk } from '../disk/disk.ts';
+import { type Disk, untilRoom } from '../disk/disk.ts';
 import { LogEngine } from '../engine/log-engine.ts';
+import { Reserve } from '../engine/preallocation.ts';
 import { recoverLog } from '../recovery/log-recovery.ts';
 import { makeDirectory, NodeDisk } from '../disk/node-disk.ts';
 import { ownerOfSegments, segmentsIn } from '../segments/segment-reader.ts';
@@ -112,8 +113,13 @@ export class DataDirectory {
     const { features: before = [], ...identity } = this.#identity;
     if (before.join() === features.join()) return;
     const next = features.length === 0 ? identity : { ...identity, features };
+    const disk = new NodeDisk();
     try {
-      writeIdentity(new NodeDisk(), this.path, next);
+      // A node with a full disk goes on, and so must learn what the others activate.
+      untilRoom(
+        () => writeIdentity(disk, this.path, next),
+        () => new Reserve(disk, `${this.path}/${LOG_DIRECTORY}`, 0).release(),
+      );
     } catch (error) {
       throw diskError(error);
     }

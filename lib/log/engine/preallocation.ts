@@ -71,7 +71,10 @@ export class Preallocation {
     const mark = lowMark(space, this.#sizes.lowSpaceBytes);
     this.#bytesUntilCheck = mark / CHECKS_PER_MARK;
     this.#isScarce = space.freeBytes < mark;
-    if (this.#isScarce) this.spares.giveUp();
+    if (this.#isScarce) {
+      this.spares.giveUp();
+      this.#reserve.recount();
+    }
     return space;
   }
 
@@ -171,6 +174,11 @@ export class Reserve {
 
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** Notices if the node has released the reserve, for a file outside the log. */
+  recount(): void {
+    if (this.#bytes > 0 && !this.#disk.exists(this.#path)) this.#bytes = 0;
   }
 
   /** Adds a piece. Returns false if the reserve is complete or there is no space for more. */

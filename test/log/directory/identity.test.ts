@@ -1,6 +1,8 @@
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import t from 'tap';
 import { DataDirectory } from '../../../lib/log/directory/data-directory.ts';
+import { systemError } from '../../../lib/log/disk/disk-error.ts';
+import { NodeDisk } from '../../../lib/log/disk/node-disk.ts';
 import { testDir } from '../../support/test-dir.ts';
 
 t.test('version 0.1.0 refuses a directory that uses features, with an explanation', async (t) => {
@@ -23,4 +25,20 @@ t.test('version 0.1.0 refuses a directory that uses features, with an explanatio
   again.useFeatures([]);
   t.equal(formatOf(), 1);
   await again.close();
+});
+
+t.test("on a full disk, the log's reserve makes room for the features", async (t) => {
+  const path = `${testDir(t)}/1`;
+  const directory = await DataDirectory.open({ path, clusterId: 'wood', nodeId: 1, members: [] });
+  const reserve = `${path}/log/reserve`;
+  writeFileSync(reserve, 'room');
+  let isFull = (): boolean => existsSync(reserve);
+  t.capture(NodeDisk.prototype, 'datasync', () => {
+    if (isFull()) throw systemError('ENOSPC', 'no space');
+  });
+  directory.useFeatures(['notes']);
+  t.strictSame(directory.identity.features, ['notes']);
+  isFull = () => true;
+  t.throws(() => directory.useFeatures(['notes', 'more']), { code: 'DISK_FULL' });
+  await directory.close();
 });
