@@ -1,3 +1,4 @@
+import { copyOf } from '../../../protocol/byte-writer.ts';
 import type { Address } from './page-record.ts';
 import type { Slab } from './slab-sizes.ts';
 
@@ -59,7 +60,7 @@ export class SlabPlaces {
   /** Returns the size classes of the first `count` slabs as they are now. */
   copySizeClasses(count: number): SizeClasses {
     return new SizeClasses(
-      this.#sizeClasses.map((segment) => segment.slice()),
+      this.#sizeClasses.map((segment) => copyOf(segment)),
       count,
     );
   }
