@@ -6,7 +6,7 @@ import { TestCluster } from '../../support/cluster/test-cluster.ts';
 import { pause, until } from '../../support/until.ts';
 import { programOptions } from '../../support/program-options.ts';
 import { outgrowDisks, PAGED_ARGS, PAGED_DISK_MIB } from './disk-full-paged.ts';
-import { SmallDisks } from './small-disks.ts';
+import { type FullDiskStory, SmallDisks } from './small-disks.ts';
 
 const USAGE = `npm run chaos:disk-full -- [--mib=64]
 
@@ -14,6 +14,8 @@ Each node has a disk of so many MiB (tmpfs), and then one of ${PAGED_DISK_MIB} f
 Where nothing may be mounted, it says so and does nothing.
 `;
 const { values } = programOptions(USAGE, { mib: { type: 'string', default: '64' } });
+/** Loaded by name, so that the rest compiles without that data type. */
+const OF_CRDTS = new URL('../../data/crdts/support/journal-on-full-disk.js', import.meta.url).href;
 const IDS = [1, 2, 3];
 const PAGE_BYTES = 4096;
 
@@ -70,21 +72,7 @@ async function main(disks: SmallDisks, cluster: TestCluster): Promise<void> {
   await cluster.converged();
 
   say('a node whose CRDT journal waits for room can be stopped and started');
-  const atSecond = (await cluster.client({ addresses: [second.address] })).merged.map('large');
-  await atSecond.put('key', 0);
-  const atFirst = (await cluster.client({ addresses: [first.address] })).merged.map('large');
-  await until('the first change to arrive', async () => (await atFirst.get('key')) === 0);
-  disks.fill(first.id, 0);
-  for (let i = 0; i < 20; i++) {
-    await atSecond.put('key', new Uint8Array(500_000));
-    disks.topUp(first.id);
-  }
-  assert.equal((await first.signal('SIGTERM')).code, 0);
-  first.start();
-  await cluster.settled();
-  disks.empty(first.id);
-  await atSecond.drop();
-  await cluster.converged();
+  await ((await import(OF_CRDTS)) as { default: FullDiskStory }).default(disks, cluster, first, second);
 
   say('all disks are full: writes are refused, reads are not, nobody dies');
   for (const id of IDS) disks.fill(id, PAGE_BYTES);

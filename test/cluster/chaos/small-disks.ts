@@ -11,6 +11,16 @@ import {
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { isDiskFull } from '../../../lib/log/disk/disk-error.ts';
+import type { TestCluster } from '../../support/cluster/test-cluster.ts';
+import type { TestNode } from '../../support/cluster/test-node.ts';
+
+/** What a data type adds to `npm run chaos:disk-full`. It gets two of the nodes, and leaves all disks with room. */
+export type FullDiskStory = (
+  disks: SmallDisks,
+  cluster: TestCluster,
+  first: TestNode,
+  second: TestNode,
+) => Promise<void>;
 
 const BALLAST = 'ballast';
 
