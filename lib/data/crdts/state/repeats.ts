@@ -161,11 +161,25 @@ export class Repeats {
     }
     const displacer = this.#displacerOfLater(repeat, first);
     // A change may come without its key, as from an earlier version. Then a repeat can replace the first run itself.
-    if (displacer === null) return this.#replaced.has(firstDot!) ? null : removal(own);
+    if (displacer === null && this.#replaced.has(firstDot!)) return null;
+    if (displacer === null) {
+      const [version] = own;
+      if (version === undefined || versions.length === 1 || this.#replacesNoMore(repeat, first)) return removal(own);
+      // Two repeats may each have replaced the other's first run. If both were removed, no value would be left.
+      const value = copyOf(version.bytes, version.start, version.end);
+      return { ...position, op: ChangeOp.put, replaced: own, stamp: first.timeMs, value };
+    }
     // Without the value, the repeat must stand: what it displaced may have replaced the first run, and nothing would be left.
     const value = mayBeDropped || displacer !== repeat ? undefined : displaced.get(position, dot);
     if (value === undefined) return null;
     return { ...position, op: ChangeOp.put, replaced: own, stamp: repeat.displacedMs, value };
+  }
+
+  /** Whether `first` has replaced all that `repeat` has. */
+  #replacesNoMore(repeat: Run, first: Run): boolean {
+    const [, ...byFirst] = this.#dotsOf(first);
+    const [, ...byRepeat] = this.#dotsOf(repeat);
+    return byRepeat.every((dot) => byFirst.includes(dot));
   }
 
   /** Returns the repeat that has displaced a value written after `first`: this one, or one that this one has replaced. */

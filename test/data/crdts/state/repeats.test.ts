@@ -39,9 +39,10 @@ class Node {
     this.#keys.add(`${request}`, { timeMs, command: request, status, body: out.take(), runs });
   }
 
-  learnFrom(other: Node): void {
+  /** Keys stay behind if they come by way of an earlier version, or while the journal is congested. */
+  learnFrom(other: Node, withKeys = true): void {
     const [data, keys] = [this.#data, this.#keys];
-    keys.hear(other.#keys.encode(), 1000);
+    if (withKeys) keys.hear(other.#keys.encode(), 1000);
     const missing = other.#data.answer(data.question(), 1 << 20);
     if (missing !== null) data.receive(missing);
     const due = keys.repeatsOf(this.#id).filter(({ first }) => data.has(first));
@@ -54,17 +55,19 @@ class Node {
   }
 }
 
+const ONCE_FAILED = [851, 3025, 4283];
+
 t.test('undoing repeated puts never leaves a key without a value', async (t) => {
   const lost: number[] = [];
   const seeds = Number(process.env['REPEAT_SEEDS'] ?? 60);
-  for (let seed = 1; seed <= seeds; seed++) {
+  for (const seed of [...ONCE_FAILED, ...Array.from({ length: seeds }, (_, i) => i + 1)]) {
     const random = new Random(seed);
     const nodes = [1, 2, 3].map((id) => new Node(id));
     nodes[0]!.put(1, 1);
     for (let timeMs = 2; timeMs < 14; timeMs++) {
       const [one, other] = [pick(random, nodes), pick(random, nodes)];
       if (random.next() < 0.6) one.put(pick(random, [1, 2, 3]), timeMs);
-      else if (one !== other) one.learnFrom(other);
+      else if (one !== other) one.learnFrom(other, random.next() < 0.5);
     }
     for (let round = 0; round < 4; round++)
       for (const one of nodes) {
