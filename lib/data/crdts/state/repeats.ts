@@ -164,7 +164,8 @@ export class Repeats {
     if (displacer === null && this.#replaced.has(firstDot!)) return null;
     if (displacer === null) {
       const [version] = own;
-      if (version === undefined || versions.length === 1 || this.#replacesNoMore(repeat, first)) return removal(own);
+      if (version === undefined || versions.length === 1 || this.#replacesNoMore(repeat, first))
+        return removal(own);
       // Two repeats may each have replaced the other's first run. If both were removed, no value would be left.
       const value = copyOf(version.bytes, version.start, version.end);
       return { ...position, op: ChangeOp.put, replaced: own, stamp: first.timeMs, value };
