@@ -36,6 +36,7 @@ The status is 1 if a mark is missed.
 const FULL_MB = 10_240;
 const FULL_JOBS = 100_000_000;
 const COMPARE = fileURLToPath(new URL('../compare.js', import.meta.url));
+const FITTING_LOADS = ['--ops=push,put,get,lock,job', '--conc=1,1000', '--secs=1', '--warm=0.5'];
 
 const args = new Arguments(USAGE, {
   mb: `${FULL_MB}`,
@@ -94,10 +95,10 @@ async function measure(name: string): Promise<void> {
   report({ name: 'resident memory, MiB', value: subject.node.peakMb(), atMost: limits.memoryMb });
 }
 
-/** Reports the geometric mean over the loads of `bench:compare`. */
+/** Reports the ratio for each load of `bench:compare`, and their geometric mean. */
 function compare(revision: string): void {
   process.stdout.write(`\ndata that fits, three nodes, against ${revision}\n`);
-  const lines = execFileSync(process.execPath, [COMPARE, revision, '--json'], {
+  const lines = execFileSync(process.execPath, [COMPARE, revision, ...FITTING_LOADS, '--json'], {
     stdio: ['ignore', 'pipe', 'inherit'],
   });
   const points = medians(
@@ -107,8 +108,16 @@ function compare(revision: string): void {
       .split('\n')
       .map((line) => JSON.parse(line) as Point),
   );
-  const exponents = points.map(({ peer, ops_per_s }) => (peer === 'now' ? 1 : -1) * Math.log(ops_per_s));
-  const value = Math.exp(exponents.reduce((sum, each) => sum + each) / (points.length / 2));
+  const ratios = points
+    .filter(({ peer }) => peer === 'now')
+    .map(({ op, concurrency, ops_per_s }) => {
+      const old = points.find(
+        (one) => one.peer !== 'now' && one.op === op && one.concurrency === concurrency,
+      )!;
+      return { name: `  ${op}, ${concurrency} in flight`, value: ops_per_s / old.ops_per_s };
+    });
+  ratios.forEach(report);
+  const value = ratios.reduce((product, each) => product * each.value, 1) ** (1 / ratios.length);
   report({ name: 'throughput', value, atLeast: 0.97 });
 }
 
