@@ -228,3 +228,27 @@ t.test('replicas of two versions agree, and new rules can begin when the last on
   t.match(await client.ask([BULL_OP, 'job', ['bull:q', '1']], { level: 'local' }), ['1', 'first']);
   t.ok((await client.ask<number[]>([BULL_OP, 'counts', ['bull:q', null]]))[List.wait]! >= 6);
 });
+
+t.test('a numbered job is found by each of its names, whichever rules have made it', async (t) => {
+  const part = new BullPart();
+  const send = (name: string, queue: string, ...inputs: unknown[]): unknown =>
+    (run(part, [BULL_OP, name, [queue, ...inputs]], 1) as unknown[])[1];
+  const add = (queue: string, id: string | null): unknown =>
+    send('add', queue, [[id, 'job', '{}', '{}', 1, null]]);
+  for (const queue of ['a:b', 'ä:b']) add(queue, null);
+  part.activate!(featureOfLevel(2));
+  for (const queue of ['a:b', 'ä:b']) add(queue, null);
+  add('a', 'b:3');
+  t.strictSame(add('a:b', null), ['4'], 'the key of the third is taken');
+  for (const [queue, id] of [
+    ['a:b', '1'],
+    ['a:b', '2'],
+    ['a', 'b:1'],
+    ['a', 'b:2'],
+    ['a:b', '3'],
+    ['ä:b', '1'],
+    ['ä', 'b:2'],
+  ] as const)
+    t.equal(send('setData', queue, id, '7'), 0, `${queue} ${id}`);
+  t.not(send('setData', 'a:b', '02', '7'), 0);
+});

@@ -46,6 +46,8 @@ function appendAscii(out: ByteWriter, text: string): boolean {
 }
 
 const COLON = 0x3a;
+const ZERO = 0x30;
+const MAX_DIGITS = 16;
 const afterName = new QueueKey(0);
 const afterList = new QueueKey(1);
 
@@ -58,6 +60,20 @@ export function jobKey({ name }: QueueRecord, id: string): KeyBytes | null {
   if (typeof id !== 'string' || name.length + id.length >= MAX_JOB_KEY_BYTES) return null;
   const key = afterName.of(name, COLON, id);
   if (key !== null) for (let at = name.length; at < key.position; at++) if (key.buffer[at] === 0) return null;
+  return key;
+}
+
+/**
+ * Returns a key by which the ids that BullMQ counts out sort as numbers; null for other ids. As text, "7" lies beside
+ * "70000", so each of the oldest jobs of a long backlog would have pages of its own.
+ */
+export function numberedKey(name: string, id: string): KeyBytes | string | null {
+  const { length } = id;
+  if (!(length > 0 && length <= MAX_DIGITS)) return null;
+  for (let at = 0; at < length; at++) if ((id.charCodeAt(at) ^ ZERO) > 9) return null;
+  const key = afterName.of(name, 0, '');
+  if (key === null) return `${name}\0${String.fromCharCode(ZERO + length)}${id}`;
+  appendAscii(key.u8(ZERO + length), id);
   return key;
 }
 

@@ -6,7 +6,7 @@ import * as moves from './moves.ts';
 import { type JobRecord, type QueueRecord, sortable, text, whole } from './records.ts';
 import * as removal from './removal.ts';
 import { isNextOfScheduler } from './scheduling.ts';
-import type { Store } from './store.ts';
+import { slotKey, type Store } from './store.ts';
 
 /*
  * Commands that add, change and remove single jobs. Every export is a command. A client that sends `isPaged` or `after`
@@ -31,8 +31,8 @@ export function addFlow(
 export function setData(store: Store, queue: QueueRecord, id: string, data: string): 0 | Refusal {
   const job = store.job(queue, id);
   if (job === undefined) return Refusal.noJob;
-  const [name, , options] = store.tables.contents.get(job.slot)!;
-  store.tables.contents.set(job.slot, [name, text(data), options]);
+  const [name, , options] = store.tables.contents.get(slotKey(job))!;
+  store.tables.contents.set(slotKey(job), [name, text(data), options]);
   return 0;
 }
 

@@ -106,6 +106,8 @@ export class JobRecord {
   readonly key: string;
   /** What stands for `key` in the keys of collections, see `Store.slotOf`. */
   readonly slot: string;
+  /** Whether its row and its content are under its `numberedKey` instead. */
+  isNumbered = false;
   isChanged = false;
 
   /** Null until it is put into a list, and after it was removed. */

@@ -24,6 +24,7 @@ import {
   lastEventKey,
   listKey,
   listPrefix,
+  numberedKey,
   numberIn,
   queueKey,
   storeRun,
@@ -49,9 +50,9 @@ export interface Tables {
   readonly queues: ByteCollection<readonly number[]>;
   /** queue */
   readonly settings: Collection<readonly (readonly [name: string, value: string])[]>;
-  /** job */
+  /** job, or its `numberedKey` */
   readonly jobs: ByteCollection<JobRow>;
-  /** job */
+  /** the same */
   readonly contents: ByteCollection<JobContent>;
   /** list queue · place: the id of a job or scheduler */
   readonly lists: ByteCollection<string>;
@@ -182,16 +183,17 @@ export class Store {
   }
 
   job(queue: QueueRecord, id: string): JobRecord | undefined {
-    const bytes = queue === this.queues[0] ? jobKey(queue, id) : null;
-    if (bytes === null) return this.jobAt(`${queue.name}:${id}`);
+    const key = `${queue.name}:${id}`;
+    if (queue !== this.queues[0] || jobKey(queue, id) === null) return this.jobAt(key);
     const known = this.#jobs.get(id);
     if (known !== undefined) return known.state === null ? undefined : known;
-    const row = this.tables.jobs.get(bytes);
-    if (row === undefined) return undefined;
-    const key = `${queue.name}:${id}`;
+    const numbered = this.#numberedRow(queue.name, id);
+    const row = numbered ?? this.tables.jobs.get(jobKey(queue, id)!);
     // The job `b:c` of the queue `a` has the same key as the job `c` of the queue `a:b`.
-    if (row[0] !== queue.name.length) return this.jobAt(key);
+    if (row?.[0] !== queue.name.length)
+      return id.includes(':') || row !== undefined ? this.jobAt(key) : undefined;
     const job = JobRecord.fromRow(queue, id, key, key, row);
+    job.isNumbered = numbered !== undefined;
     this.#jobs.set(id, job);
     return job;
   }
@@ -202,11 +204,21 @@ export class Store {
     const known = jobs.get(name);
     if (known !== undefined) return known.state === null ? undefined : known;
     const slot = this.slotOf(key);
-    const row = this.tables.jobs.get(slot);
+    const colon = key.lastIndexOf(':');
+    const numbered =
+      slot === key && colon >= 0 ? this.#numberedRow(key.slice(0, colon), key.slice(colon + 1)) : undefined;
+    const row = numbered ?? this.tables.jobs.get(slot);
     if (row === undefined) return undefined;
     const job = JobRecord.fromRow(this.queue(key.slice(0, row[0])), key.slice(row[0] + 1), key, slot, row);
+    job.isNumbered = numbered !== undefined;
     this.#keep(job);
     return job;
+  }
+
+  /** Jobs that were made under the first rules keep their keys, whatever their ids are. */
+  #numberedRow(name: string, id: string): JobRow | undefined {
+    const key = this.rules >= 2 ? numberedKey(name, id) : null;
+    return key === null ? undefined : this.tables.jobs.get(key);
   }
 
   #placeOf(key: string): [jobs: Map<string, JobRecord>, name: string] {
@@ -224,10 +236,15 @@ export class Store {
   /** Makes a job, which the caller must `put` into a list. */
   create(queue: QueueRecord, id: string, name: unknown, data: unknown, options: unknown): JobRecord {
     const key = `${queue.name}:${id}`;
-    const bytes = jobKey(queue, id);
-    const job = new JobRecord(queue, id, key, bytes === null ? this.slotOf(this.checked(key)) : key);
+    const job = new JobRecord(
+      queue,
+      id,
+      key,
+      jobKey(queue, id) === null ? this.slotOf(this.checked(key)) : key,
+    );
+    job.isNumbered = this.rules >= 2 && job.slot === key && numberedKey(queue.name, id) !== null;
     this.#keep(job);
-    this.tables.contents.set(bytes ?? job.slot, [text(name), text(data), text(options)]);
+    this.tables.contents.set(slotKey(job), [text(name), text(data), text(options)]);
     return job;
   }
 
@@ -323,15 +340,16 @@ export class Store {
     return this.tables.jobs.pager?.reads ?? 0;
   }
 
-  /** Loads the first jobs of a list. Ids sort as text, so "7" lies beside "70000", and each job has pages of its own. */
+  /** Loads the first jobs of a list. With ids that a program has chosen, each has pages of its own. */
   prefetch(queue: QueueRecord, list: List): void {
     const { jobs, contents, lists } = this.tables;
     const next = firstOf(lists.entries({ prefix: listPrefix(queue, list) }), PREFETCHED_JOBS);
     jobs.pager?.prefetch(() => {
       for (const [, id] of next) {
+        const numbered = this.rules >= 2 ? numberedKey(queue.name, id) : null;
+        if (numbered !== null) for (const table of [jobs, contents]) table.prefetch(numbered);
         const key = jobKey(queue, id) ?? this.slotOf(`${queue.name}:${id}`);
-        jobs.prefetch(key);
-        contents.prefetch(key);
+        for (const table of [jobs, contents]) table.prefetch(key);
       }
     });
   }
@@ -463,8 +481,9 @@ export class Store {
   }
 }
 
-function slotKey(job: JobRecord): KeyBytes | string {
-  return jobKey(job.queue, job.id) ?? job.slot;
+/** Returns the key of a job's row and content. */
+export function slotKey({ queue, id, isNumbered, slot }: JobRecord): KeyBytes | string {
+  return (isNumbered ? numberedKey(queue.name, id) : jobKey(queue, id)) ?? slot;
 }
 
 interface JobRange {
