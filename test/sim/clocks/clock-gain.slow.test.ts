@@ -1,11 +1,11 @@
 // Leases and rates rely on the cluster's clock never running ahead of real time, whoever leads.
 // CLOCK_SEEDS=200 runs more seeds.
 import t from 'tap';
-import { Random } from '../../lib/core/random.ts';
-import { combine } from '../../lib/machine/combined/combine.ts';
-import { QueuePart } from '../../lib/data/queues/state/queue-part.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
-import { pick } from '../../lib/testing/scenario.ts';
+import { Random } from '../../../lib/core/random.ts';
+import { combine } from '../../../lib/machine/combined/combine.ts';
+import { QueuePart } from '../../../lib/data/queues/state/queue-part.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { pick } from '../../../lib/testing/scenario.ts';
 
 /** What the manual promises: a thousandth, and what stamps in whole milliseconds round off. */
 const MAX_RATE = 0.001;

@@ -1,15 +1,15 @@
 import t from 'tap';
-import type { Client } from '../../lib/built-in/client.ts';
-import { combine } from '../../lib/machine/combined/combine.ts';
-import { collection } from '../../lib/machine/defined/define-machine.ts';
-import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
-import { featureOfLevel, RELEASE_2 } from '../../lib/machine/features.ts';
-import type { StateMachine } from '../../lib/machine/state-machine.ts';
-import { QueuePart } from '../../lib/data/queues/state/queue-part.ts';
-import { EPOCH_MS } from '../../lib/testing/cluster/sim-runtime.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
-import { QueueOp } from '../../lib/data/queues/operations.ts';
-import { timeFaults, timeScenario } from './support/time-scenario.ts';
+import type { Client } from '../../../lib/built-in/client.ts';
+import { combine } from '../../../lib/machine/combined/combine.ts';
+import { collection } from '../../../lib/machine/defined/define-machine.ts';
+import { defineMachine } from '../../../lib/machine/defined/define-machine.ts';
+import { featureOfLevel, RELEASE_2 } from '../../../lib/machine/features.ts';
+import type { StateMachine } from '../../../lib/machine/state-machine.ts';
+import { QueuePart } from '../../../lib/data/queues/state/queue-part.ts';
+import { EPOCH_MS } from '../../../lib/testing/cluster/sim-runtime.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { QueueOp } from '../../../lib/data/queues/operations.ts';
+import { timeFaults, timeScenario } from '../support/time-scenario.ts';
 
 t.test('clocks jump, drift and sleep: durations, cron and findings stay right', async (t) => {
   const seen = new Set<string>();

@@ -1,9 +1,9 @@
 // Locks end by the cluster's clock, and nothing depends on the wall clock of a node.
 import t from 'tap';
-import { combine } from '../../lib/machine/combined/combine.ts';
-import { LockPart } from '../../lib/data/locks/state/lock-part.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
-import { LockOp } from '../../lib/data/locks/operations.ts';
+import { combine } from '../../../lib/machine/combined/combine.ts';
+import { LockPart } from '../../../lib/data/locks/state/lock-part.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { LockOp } from '../../../lib/data/locks/operations.ts';
 
 const HOUR_MS = 3_600_000;
 const newMachine = (): ReturnType<typeof combine> => combine({ name: 'locks', parts: [new LockPart()] });

@@ -1,9 +1,9 @@
 import t from 'tap';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
-import { Status } from '../../protocol/constants.ts';
-import { StackOp } from '../../lib/data/stacks/operations.ts';
-import { Caller, type Answer } from '../node/support/caller.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import { Status } from '../../../protocol/constants.ts';
+import { StackOp } from '../../../lib/data/stacks/operations.ts';
+import { Caller, type Answer } from '../../node/support/caller.ts';
 
 t.test('a client whose log entry was replaced does not get the answer to the new entry', async (t) => {
   const simulation = new Simulation({ seed: 1, nodes: 3, machine: () => new StackMachine() });

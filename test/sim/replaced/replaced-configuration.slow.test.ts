@@ -1,7 +1,7 @@
 import t from 'tap';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { memberOf } from '../../lib/testing/cluster/sim-network.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 
 // Node 1 refused node 4 forever, being itself of entry 13, which was void: node 4 was not in it, and came with entry 10.
 t.test('a cut-off leader follows the next one, which its own last configuration does not have', async (t) => {

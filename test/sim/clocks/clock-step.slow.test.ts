@@ -1,6 +1,6 @@
 import t from 'tap';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 
 const HOUR_MS = 3_600_000;
 

@@ -1,9 +1,9 @@
 import t from 'tap';
-import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
-import type { ApplyMeta } from '../../lib/machine/state-machine.ts';
-import type { SimNode } from '../../lib/testing/cluster/sim-node.ts';
-import { Simulation } from '../../lib/testing/cluster/simulation.ts';
-import type { ByteWriter } from '../../protocol/byte-writer.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import type { ApplyMeta } from '../../../lib/machine/state-machine.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
+import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
+import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 
 const HOUR_MS = 3_600_000;
 
