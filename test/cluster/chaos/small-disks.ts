@@ -1,13 +1,5 @@
 import { execFileSync } from 'node:child_process';
-import {
-  appendFileSync,
-  mkdirSync,
-  mkdtempSync,
-  rmSync,
-  statfsSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { appendFileSync, mkdirSync, mkdtempSync, rmSync, statfsSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { isDiskFull } from '../../../lib/log/disk/disk-error.ts';
@@ -49,15 +41,16 @@ export class SmallDisks {
   /** Fills a disk with something that is not the node's until only so many bytes are free. */
   fill(id: number, leaveBytes: number): void {
     this.empty(id);
-    const bytes = this.freeBytes(id) - leaveBytes;
-    if (bytes > 0) writeFileSync(path.join(this.#path(id), BALLAST), Buffer.alloc(bytes, 1));
+    this.topUp(id, leaveBytes);
   }
 
   /** Takes the space that the node has released since. */
-  topUp(id: number): void {
+  topUp(id: number, leaveBytes = 0): void {
+    const bytes = Math.max(0, this.freeBytes(id) - leaveBytes);
     try {
-      appendFileSync(path.join(this.#path(id), BALLAST), Buffer.alloc(this.freeBytes(id), 1));
+      appendFileSync(path.join(this.#path(id), BALLAST), Buffer.alloc(bytes, 1));
     } catch (error) {
+      // The node may have written meanwhile.
       if (!isDiskFull(error)) throw error;
     }
   }
