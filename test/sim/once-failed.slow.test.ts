@@ -2,6 +2,7 @@ import t from 'tap';
 import { coreChaos } from '../../lib/testing/cores/core-chaos.ts';
 import { stackChaos } from '../../lib/testing/cluster/stack-chaos.ts';
 import { mapChaos } from './support/map-chaos.ts';
+import { waitingScenario } from './support/waiting-scenario.ts';
 
 // Seeds that failed in long runs, with what was wrong. What they do changes with the code, so most have a test of their
 // own as well; these are cheap, and the first to ask when something like it comes up again.
@@ -33,6 +34,10 @@ for (const { seed, faults, wrong } of runs) {
     t.ok(operations > 0);
   });
 }
+
+t.test('waits seed 512680034: the last check took from a queue that had never been activated', async (t) => {
+  t.ok((await waitingScenario(512680034)).taken > 0);
+});
 
 const coreRuns = [
   { seed: 7300617, wrong: 'a rejection overtaken by acks evicted a voter for good' },

@@ -144,10 +144,11 @@ export async function waitingScenario(
     step,
     last: async ({ client }) => {
       const again = async ([key, take]: [string, Take]): Promise<void> =>
-        got(key, await take(client, { waitMs: 1, idempotencyKey: key }));
+        got(key, await take(client, { waitMs: 1, idempotencyKey: key }).catch(ifNeverUsed));
       await Promise.all([...open].map(again));
       for (const { take } of SOURCES)
-        for (let value; (value = await take(client, {})) !== undefined;) got('the last client', value);
+        for (let value; (value = await take(client, {}).catch(ifNeverUsed)) !== undefined;)
+          got('the last client', value);
     },
   });
   const { virtualMs } = await scenario.run(() => {
@@ -155,6 +156,11 @@ export async function waitingScenario(
     if (lost.length > 0) throw new Error(`nobody has got ${lost.join(', ')}`);
   });
   return { virtualMs, repeated: counts.repeated, taken: taken.size, held: counts.held };
+}
+
+/** Queues that were never used cannot be activated any more if a node is gone for good. A pushed value would be missed. */
+function ifNeverUsed(error: unknown): undefined {
+  if (!CordwoodError.is(error) || error.code !== 'UNSUPPORTED') throw error;
 }
 
 /** How the server's routes send their requests. */
