@@ -155,8 +155,8 @@ export class PageStreamReader {
 }
 
 /**
- * Writes that run of bytes to new files. Each is synced and read back when it is complete. Smaller syncs would spare the
- * log, but take a third longer, and no commit waits for a node that lacks the data.
+ * Writes that run of bytes to new files. Each is synced and read back when it is complete. Smaller syncs would delay
+ * this node's log less, but take a third longer. That log matters only while the node repairs a page.
  */
 export class PageStreamWriter {
   readonly #disk: Disk;

@@ -74,7 +74,7 @@ export class WorkerCommands {
     return true;
   }
 
-  /** Like `lease`, for up to `count` jobs. */
+  /** Like `#lease`, for up to `count` jobs. */
   leaseMany(job: JobCursor, command: QueueCommand, out: ByteWriter, meta: ChangeMeta): boolean {
     const start = out.position;
     writeWideArrayHeader(out, 0);
