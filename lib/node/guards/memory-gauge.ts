@@ -30,7 +30,7 @@ const BURST_MS = 60_000;
 const STALE_MS = 5000;
 
 export interface MemoryGaugeDeps extends Pick<CommonDeps, 'log' | 'state' | 'options'> {
-  readonly snapshots: { ask(): void };
+  readonly snapshots: { ask(reason: 'measuring memory'): void };
   readonly services: { memoryBytes(): number };
 }
 
@@ -177,7 +177,7 @@ export class MemoryGauge {
         held: this.#withoutPager(held),
         serviceBytes: this.#serviceBytes,
       };
-      snapshots.ask();
+      snapshots.ask('measuring memory');
     }
     return reading;
   }

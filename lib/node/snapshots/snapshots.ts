@@ -1,45 +1,35 @@
-import { CordwoodError, type ErrorCode } from '../../../protocol/errors.ts';
-import type { Index, NodeId, SnapshotMeta } from '../../core/types.ts';
-import type { LogDamage, LogStore } from '../../log/log-store.ts';
-import { pageBytesOf } from '../../log/pages/named-pages.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Index, SnapshotMeta } from '../../core/types.ts';
+import type { LogDamage } from '../../log/log-store.ts';
 import { versionIn } from '../../machine/features.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
-import { type Finding, problem, warning } from '../../util/finding.ts';
+import { type Finding, warning } from '../../util/finding.ts';
 import { pause } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { Applier } from '../loop/applier.ts';
+import { type CompactionDeps, LogCompaction } from './log-compaction.ts';
+import { type LastAttempt, LowDiskTimer } from './low-disk-timer.ts';
+import { Renewal } from './renewal.ts';
 import { writeSnapshot } from './snapshot-content.ts';
+import { codeOf, failedSnapshots, nextStep } from './snapshot-failure.ts';
+import {
+  freesPages,
+  hasNewEntries,
+  type RequestReason,
+  type SnapshotFacts,
+  type SnapshotReason,
+  snapshotReason,
+} from './snapshot-reason.ts';
 import { SnapshotSchedule } from './snapshot-schedule.ts';
-import type { SnapshotTransfers } from './snapshot-transfers.ts';
 
 const takenChannel = eventChannel('cordwood:snapshot:taken');
 const failedChannel = eventChannel('cordwood:snapshot:failed');
 
-/** Election timeouts before the next attempt, after the failure of a snapshot that was to replace damaged data. */
-const RENEWAL_PAUSE = 5;
-/** For a member that lacks it, log of up to this share of the page files is kept: a transfer of all data would cost more. */
-const KEPT_DATA_SHARE = 1 / 2;
-/** Each entry in the log takes memory. */
-const MAX_KEPT_ENTRIES = 1 << 20;
 /** A snapshot is taken to need at least this share of the data's size, which includes allowances. */
 const CERTAIN_SHARE = 0.9;
 /** States from this size on are reported if the machine writes them in one piece. */
 const LARGE_STATE_BYTES = 10_000_000;
-
-/** The pauses between snapshots on a nearly full disk. */
-const LowDisk = {
-  /** Election timeouts before the first snapshot: clients that make room may send several commands. */
-  first: 1,
-  /** Election timeouts between two snapshots. While they fail, this doubles, up to `longest`. */
-  pause: 5,
-  longest: 40,
-  /** A pause is also at least this many times as long as the last snapshot, which leaves the disk to other work. */
-  share: 20,
-} as const;
-
-/** `spread`: there is no hurry. `last`: the node has been closed. */
-type Manner = 'spread' | 'soon' | 'last';
 
 export interface SnapshotCounts {
   readonly taken: number;
@@ -49,57 +39,33 @@ export interface SnapshotCounts {
   readonly lastDurationMs: number;
 }
 
-export interface SnapshotsDeps extends Pick<CommonDeps, 'core' | 'log' | 'state' | 'options' | 'wake'> {
+export interface SnapshotsDeps extends CompactionDeps, Pick<CommonDeps, 'state' | 'wake'> {
   readonly applier: Applier;
-  readonly connected: ReadonlySet<NodeId>;
   readonly space: SpaceGuard;
-  readonly transfers: Pick<SnapshotTransfers, 'pinned'>;
 }
 
-/** Takes the snapshots of one node, one at a time, and decides how far to compact the log. */
+/** Takes the snapshots of one node, one at a time. `snapshotReason` says when. */
 export class Snapshots {
   readonly #deps: SnapshotsDeps;
+  readonly #schedule: SnapshotSchedule;
+  readonly #compaction: LogCompaction;
+  readonly #renewal: Renewal;
+  readonly #lowDisk: LowDiskTimer;
   readonly #counts = { taken: 0, failed: 0, lastDurationMs: 0 };
   #running: Promise<void> | null = null;
-  #isAsked = false;
+  #request: RequestReason | null = null;
+  #triedIndex: Index = 0;
+  #last: LastAttempt = { endedMs: -Infinity, tookMs: 0, failure: null };
   #isClosed = false;
-  /** The last snapshot that was begun. If it fails, it must not be repeated in every turn. */
-  #lastIndex: Index = 0;
-  readonly #schedule: SnapshotSchedule;
-  /** Why the last snapshots have failed, and how many; null after a success. */
-  #failure: { readonly error: Error; readonly inARow: number } | null = null;
-  /** When the last attempt ended and how long it took, whether or not it succeeded. */
-  #ended = { atMs: -Infinity, tookMs: 0 };
   /** A large state is reported again when it has doubled, not with each snapshot. */
   #reportFromBytes = LARGE_STATE_BYTES;
-
-  /** Data on disk is damaged, or is in far too many files, and a snapshot must replace it. */
-  #renewDue = false;
-  #renewing = false;
-  /** Last entry of that data. A snapshot that does not contain it is too old to replace the data. */
-  #renewThrough: Index = 0;
-  #cancelRenewal: (() => void) | null = null;
-  /** The damaged data could be deleted, but a follower needs the entries after a snapshot that is being sent to it. */
-  #heldBack = false;
-  /** More log than usual is kept, for a member that lacks it. */
-  #keepsForAbsent = false;
-  /** The last entry at which a version of the machine began, as far as it has been seen here. A new cluster's is 2. */
-  #versionIndex: Index = 2;
-
-  /**
-   * Attempts to make room since the last success. Snapshots that failed while the disk was being filled do not count:
-   * they say nothing about the space that clients have made since.
-   */
-  #triesForRoom = 0;
-  #cancelForRoom: (() => void) | null = null;
 
   constructor(deps: SnapshotsDeps) {
     this.#deps = deps;
     this.#schedule = new SnapshotSchedule(deps);
-    if (isScattered(deps.log, deps.options.snapshotLogBytes)) {
-      this.#renewDue = true;
-      this.#renewThrough = deps.core.lastIndex;
-    }
+    this.#compaction = new LogCompaction(deps, this.#schedule);
+    this.#renewal = new Renewal(deps);
+    this.#lowDisk = new LowDiskTimer(deps.options);
   }
 
   get counts(): SnapshotCounts {
@@ -108,15 +74,16 @@ export class Snapshots {
 
   /** The reason why the log cannot be shortened; null if it can. */
   get trouble(): Finding | null {
-    if (this.#failure !== null) return failedSnapshots(this.#failure.error, this.#failure.inARow);
+    const { failure } = this.#last;
+    if (failure !== null) return failedSnapshots(failure.error, failure.inARow);
     return this.#running !== null && this.#schedule.isGrown
       ? warning('node', 'SNAPSHOT_SLOW', TOO_SLOW)
       : null;
   }
 
   /** Takes a snapshot as soon as one can be taken. */
-  ask(): void {
-    this.#isAsked = true;
+  ask(reason: RequestReason = 'requested'): void {
+    this.#request = reason;
     this.#deps.wake();
   }
 
@@ -127,49 +94,40 @@ export class Snapshots {
   renew(damage: LogDamage): void {
     const text = 'damage at rest: data on the disk is damaged, so a new snapshot is taken to replace it';
     this.#deps.options.logger.error({ ...damage }, text);
-    this.#renewDue = true;
-    this.#renewThrough = Math.max(this.#renewThrough, damage.coveredBy ?? 0);
+    this.#renewal.need('damage', damage.coveredBy);
     this.#deps.wake();
   }
 
   /** Called in each turn: takes a snapshot if one is due. */
   maybeTake(): void {
-    const { core, applier, space, state, transfers } = this.#deps;
+    const { core, applier, space, state } = this.#deps;
     if (this.#running !== null || this.#isClosed || core.installing || state.pager.failure !== null) return;
-    if (this.#heldBack && transfers.pinned === Infinity) this.#compact(true);
-    if (this.#keepsForAbsent && (space.low || this.#sharedIndex() >= this.#storedIndex)) this.#compact(false);
+    this.#compaction.turn();
     const index = applier.applied;
     // Entries that are applied but not durable here must not come back as a snapshot that is ahead of the log. The term
     // in which they were known to be committed must be durable, too: without it, the node would follow an older leader
     // whose entries differ there.
     if (index > core.durableIndex || !core.hardStateDurable) return;
-    if (state.versionIndex > this.#versionIndex) {
-      // Drop the entries of the version before. A node that joins later would run them with code that has forgotten it.
-      this.#versionIndex = state.versionIndex;
-      this.#renewDue = true;
-    }
-    if (this.#renewDue && index > 0 && index >= this.#renewThrough) {
-      this.#renewDue = false;
-      this.#renewing = true;
-      this.#begin();
-    } else if (this.#isAsked && (index > this.#storedIndex || this.#freesPages(index))) {
-      this.#isAsked = false;
-      this.#begin();
-    } else if (space.low || this.#failure !== null || this.#schedule.hasChanged()) this.#takeIfWorthIt(index);
-  }
+    this.#renewal.noteVersion(state.versionIndex);
+    const isPressed = this.#renewal.due !== null || this.#request !== null || this.#last.failure !== null;
+    // Most turns end here.
+    if (!isPressed && !space.low && !this.#schedule.hasChanged()) return;
 
-  #takeIfWorthIt(index: Index): void {
-    if (this.#isNew(index) && this.#schedule.isStartSlow) this.#begin();
-    else if (this.#isNew(index) && this.#schedule.isGrown) this.#begin('spread');
-    else if (this.#failure === null && this.#freesPages(index) && this.#schedule.freesMuch) this.#begin();
-    else if (this.#cancelForRoom === null && this.#mayMakeRoom(index)) this.#makeRoomLater(index);
+    const reason = snapshotReason(this.#factsAt(index));
+    if (reason !== null) this.#begin(reason);
+    else if (!this.#lowDisk.isSet && this.#mayMakeRoom(index))
+      this.#lowDisk.set(this.#last, () => {
+        if (!this.#mayMakeRoom(index)) return false;
+        this.ask('disk nearly full');
+        return true;
+      });
   }
 
   /** Cancels a running snapshot and waits for its end. */
   async close(): Promise<void> {
     this.#isClosed = true;
-    this.#cancelRenewal?.();
-    this.#cancelForRoom?.();
+    this.#renewal.close();
+    this.#lowDisk.close();
     await this.#running;
   }
 
@@ -196,8 +154,9 @@ export class Snapshots {
     }
     const meta = core.snapshotMetaAt(index);
     try {
-      await this.#write(meta, runtime.now(), 'last');
-      this.#compact(this.#renewDue || this.#renewing);
+      await this.#write(meta, runtime.now(), 'shutdown');
+      const renews = this.#renewal.due !== null || this.#renewal.begunFor !== null;
+      this.#compaction.compact(renews ? 'all' : 'old');
     } catch (error) {
       options.logger.warn(
         { err: error },
@@ -210,9 +169,16 @@ export class Snapshots {
     return this.#deps.log.snapshots.latest?.meta.index ?? 0;
   }
 
-  /** Whether no snapshot with the entry at `index` is stored or has been tried. */
-  #isNew(index: Index): boolean {
-    return index > this.#lastIndex && index > this.#storedIndex;
+  #factsAt(index: Index): SnapshotFacts {
+    return {
+      index,
+      storedIndex: this.#storedIndex,
+      triedIndex: this.#triedIndex,
+      hasFailed: this.#last.failure !== null,
+      renewal: this.#renewal.due,
+      request: this.#request,
+      costs: this.#schedule,
+    };
   }
 
   /**
@@ -220,50 +186,34 @@ export class Snapshots {
    * only after the next snapshot, and their few short commands would never make the log long enough for one.
    */
   #mayMakeRoom(index: Index): boolean {
+    const facts = this.#factsAt(index);
     // Without new commands, the same snapshot would find no space again.
-    if (this.#deps.space.low) return this.#isNew(index) || this.#freesPages(index);
-    return this.#failure !== null && codeOf(this.#failure.error) === 'DISK_FULL';
+    if (this.#deps.space.low) return hasNewEntries(facts) || freesPages(facts);
+    return this.#last.failure !== null && codeOf(this.#last.failure.error) === 'DISK_FULL';
   }
 
-  /** Whether a snapshot at `index` would replace the newest one, and free page files. It may be of the same entry. */
-  #freesPages(index: Index): boolean {
-    return index >= this.#storedIndex && this.#schedule.freedBytes > 0;
-  }
-
-  #makeRoomLater(index: Index): void {
-    const { electionTimeoutMs, runtime } = this.#deps.options;
-    if (this.#failure === null) this.#triesForRoom = 0;
-    const pauseMs = Math.min(LowDisk.pause * 2 ** this.#triesForRoom, LowDisk.longest) * electionTimeoutMs;
-    const dueMs = this.#ended.atMs + Math.max(pauseMs, LowDisk.share * this.#ended.tookMs);
-    const delayMs = Math.max(LowDisk.first * electionTimeoutMs, dueMs - runtime.now());
-    this.#cancelForRoom = runtime.timer(delayMs, () => {
-      this.#cancelForRoom = null;
-      if (!this.#mayMakeRoom(index)) return;
-      this.#triesForRoom++;
-      this.ask();
-    });
-  }
-
-  #begin(manner: Manner = 'soon'): void {
+  #begin(reason: SnapshotReason): void {
     const { core, applier, options } = this.#deps;
+    if (reason === this.#renewal.due?.reason) this.#renewal.begun(reason);
+    else if (reason === this.#request) this.#request = null;
     const index = applier.applied;
     const meta = core.snapshotMetaAt(index);
-    this.#lastIndex = index;
+    this.#triedIndex = index;
     this.#schedule.begun();
     const startedMs = options.runtime.now();
     const end = (report: () => void): void => {
-      const atMs = options.runtime.now();
+      const endedMs = options.runtime.now();
       this.#running = null;
-      this.#ended = { atMs, tookMs: atMs - startedMs };
+      this.#last = { ...this.#last, endedMs, tookMs: endedMs - startedMs };
       if (!this.#isClosed) report();
     };
-    this.#running = this.#write(meta, startedMs, manner).then(
-      () => end(() => this.#onWritten(meta)),
-      (error: unknown) => end(() => this.#failed(error as Error)),
+    this.#running = this.#write(meta, startedMs, reason).then(
+      () => end(() => this.#onWritten(meta, reason)),
+      (error: unknown) => end(() => this.#onFailed(error as Error, reason)),
     );
   }
 
-  async #write(meta: SnapshotMeta, startedMs: number, manner: Manner): Promise<void> {
+  async #write(meta: SnapshotMeta, startedMs: number, reason: SnapshotReason): Promise<void> {
     const { log, space, state } = this.#deps;
     const { logger, runtime } = this.#deps.options;
     this.#checkRoom();
@@ -281,9 +231,10 @@ export class Snapshots {
     await writeSnapshot(log.snapshots, meta, view, {
       runtime,
       checkpoint,
+      // Only the usual reason leaves time.
       pauseMs:
-        checkpoint !== undefined && manner === 'spread' && !space.low ? this.#schedule.pace() : undefined,
-      isCancelled: () => this.#isClosed && manner !== 'last',
+        checkpoint !== undefined && reason === 'long log' && !space.low ? this.#schedule.pace() : undefined,
+      isCancelled: () => this.#isClosed && reason !== 'shutdown',
     });
     this.#schedule.written(checkpoint?.savedBytes ?? 0);
   }
@@ -307,120 +258,31 @@ export class Snapshots {
     );
   }
 
-  #onWritten({ index, term }: SnapshotMeta): void {
+  #onWritten({ index, term }: SnapshotMeta, reason: SnapshotReason): void {
     const { id, logger } = this.#deps.options;
-    this.#failure = null;
+    this.#last = { ...this.#last, failure: null };
     this.#counts.taken++;
-    this.#counts.lastDurationMs = this.#ended.tookMs;
-    logger.info({ index }, 'snapshot taken');
+    this.#counts.lastDurationMs = this.#last.tookMs;
+    logger.info({ index, reason }, 'snapshot taken');
     if (takenChannel.hasSubscribers) takenChannel.publish({ node: id, index, term });
-    this.#compact(this.#renewing);
-    this.#cancelRenewal?.();
-    this.#renewing = false;
+    this.#compaction.compact(this.#renewal.begunFor === null ? 'old' : 'all');
+    this.#renewal.succeeded();
   }
 
   /** The log keeps all entries that the snapshot would cover. The next attempt comes on request, or with the next full log. */
-  #failed(error: Error): void {
-    const { electionTimeoutMs, id, logger, runtime } = this.#deps.options;
+  #onFailed(error: Error, reason: SnapshotReason): void {
+    const { id, logger } = this.#deps.options;
     // It is not the snapshot that failed, and the state that it was of will be replaced.
     if (this.#deps.state.pager.lost !== null) return;
-    this.#failure = { error, inARow: 1 + (this.#failure?.inARow ?? 0) };
+    this.#last = { ...this.#last, failure: { error, inARow: 1 + (this.#last.failure?.inARow ?? 0) } };
     this.#counts.failed++;
     logger.error(
-      { err: error },
+      { err: error, reason },
       `snapshot failed, and the log grows until one can be taken: ${nextStep(error)}`,
     );
     if (failedChannel.hasSubscribers) failedChannel.publish({ node: id, error });
-    if (!this.#renewing) return;
-    // The damaged data is still needed, and its damage is not reported a second time. Without another attempt, an idle
-    // node would keep running in memory but could not start again.
-    this.#cancelRenewal?.();
-    this.#cancelRenewal = runtime.timer(RENEWAL_PAUSE * electionTimeoutMs, () => {
-      this.#renewDue = true;
-      this.#deps.wake();
-    });
+    this.#renewal.failed();
   }
-
-  /** Returns the last entry that all members have. Only a leader knows; to others, a member is here or lacks everything. */
-  #sharedIndex(): Index {
-    const { connected, core, options } = this.#deps;
-    const hasUpTo = (id: NodeId): Index =>
-      core.role === 'leader' ? (core.progressOf(id)?.match ?? 0) : connected.has(id) ? Infinity : 0;
-    return Math.min(...core.config.members.map(({ id }) => (id === options.id ? Infinity : hasUpTo(id))));
-  }
-
-  /**
-   * Drops entries that the newest snapshot covers, except for the last ones: a follower that was away for a moment
-   * should get entries, not a whole snapshot. The limit in bytes keeps a dead peer from preventing compaction.
-   */
-  #compact(whole: boolean): void {
-    const { applier, core, log, options, space, transfers } = this.#deps;
-    const snapshot = log.snapshots.latest;
-    if (snapshot === null) return;
-    // The newest snapshot may be a leader's that arrived while this node was writing its own, and may not be installed
-    // yet. The entries that it covers beyond the commit index may still have another term here, and those that are not
-    // applied must still be read.
-    let through: Index = Math.min(snapshot.meta.index, core.commitIndex, core.durableIndex, applier.applied);
-    let kept = 0;
-    const { roomForLog } = this.#schedule;
-    const keepBytes = whole ? 0 : Math.min(options.snapshotLogBytes, roomForLog) / 4;
-    while (through > core.prevIndex && kept < keepBytes) kept += core.sizeAt(through--);
-    const usual = through;
-    const mostBytes =
-      whole || space.low ? 0 : Math.min(KEPT_DATA_SHARE * pageBytesOf(snapshot), roomForLog / 2);
-    const lowest = Math.max(core.prevIndex, this.#sharedIndex(), through - MAX_KEPT_ENTRIES);
-    while (through > lowest && kept < mostBytes) kept += core.sizeAt(through--);
-    this.#keepsForAbsent = through < usual;
-    // A snapshot that is being sent is useless without the entries after it.
-    if (whole) this.#heldBack = transfers.pinned < through;
-    through = Math.min(through, transfers.pinned);
-    // The core may have been compacted to this index already, while the segment that ends there was still being
-    // written.
-    if (through <= core.prevIndex && !whole) return;
-    core.compact(through);
-    log.compact(through);
-  }
-}
-
-/** A log with this many segments may be scattered, whatever its size. */
-const MANY_SEGMENTS = 64;
-/** The size of the first segment; later ones are larger, unless a crash ended them. */
-const SMALL_SEGMENT_BYTES = 4 << 20;
-
-/**
- * Whether the log consists of many small files, as after many crashes: each start after a crash begins a new segment.
- * Otherwise, a node that crashes every few seconds and writes little would fill its disk with them, long before its log
- * has grown enough for a snapshot.
- */
-function isScattered(log: LogStore, snapshotLogBytes: number): boolean {
-  const expectedBytes = Math.max(snapshotLogBytes, log.snapshots.latest?.sizeBytes ?? 0);
-  return log.stats.segments > MANY_SEGMENTS + expectedBytes / SMALL_SEGMENT_BYTES;
-}
-
-/** The next step after a failed snapshot, by the code of the error. */
-const NEXT_STEPS: ReadonlyMap<ErrorCode, string> = new Map<ErrorCode, string>([
-  ['DISK_FULL', 'free up space on the disk of this node'],
-  ['LOG_FAILED', 'look at the disk of this node, then restart it'],
-  ['SNAPSHOT_DAMAGED', 'look at the disk of this node: what it reads back differs from what it wrote'],
-  ['MACHINE_FAILED', 'change the state machine so that its state can be saved'],
-]);
-
-/** An error without a code comes from the state machine. */
-function codeOf(failure: Error): ErrorCode {
-  return CordwoodError.is(failure) ? failure.code : 'MACHINE_FAILED';
-}
-
-/** Returns what must be done so that the next snapshot can succeed. */
-function nextStep(failure: Error): string {
-  return NEXT_STEPS.get(codeOf(failure)) ?? 'restart this node';
-}
-
-/** Describes failed snapshots. `inARow` is how many have failed since the last successful one. */
-function failedSnapshots(failure: Error, inARow: number): Finding {
-  const what = inARow === 1 ? 'the last snapshot' : `the last ${inARow} snapshots`;
-  const message = `${what} could not be taken: ${failure.message}. The log grows until one can: ${nextStep(failure)}`;
-  // A single failure may go away by itself.
-  return (inARow > 1 ? problem : warning)('node', 'SNAPSHOT_FAILED', message);
 }
 
 const TOO_SLOW =

@@ -109,7 +109,7 @@ export class StateRepair {
     const { core, log, snapshots, transfers } = this.#deps;
     if (core.role !== 'leader') return;
     if ((log.snapshots.latest?.meta.index ?? 0) >= index) transfers.send(peer);
-    else if (!snapshots.counts.running) snapshots.ask();
+    else if (!snapshots.counts.running) snapshots.ask('repair of a peer');
   }
 
   /** Returns the failure of a node that no other can help. */

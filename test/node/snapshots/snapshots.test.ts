@@ -57,6 +57,7 @@ function nodeThatTakesASnapshot(commitIndex: number = OWN.index): {
     core,
     log: { snapshots, compact: (through: number) => compacted.push(through), stats: { segments: 1 } },
     state: {
+      versionIndex: 0,
       pager: new Pager(),
       snapshot: () => ({ chunks: () => [new Uint8Array(8)], release: () => undefined }),
     },

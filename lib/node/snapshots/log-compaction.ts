@@ -1,0 +1,82 @@
+import type { Index, NodeId } from '../../core/types.ts';
+import { pageBytesOf } from '../../log/pages/named-pages.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { Applier } from '../loop/applier.ts';
+import type { SnapshotSchedule } from './snapshot-schedule.ts';
+import type { SnapshotTransfers } from './snapshot-transfers.ts';
+
+/** For a member that lacks it, log of up to this share of the page files is kept: a transfer of all data would cost more. */
+const KEPT_DATA_SHARE = 1 / 2;
+/** Each entry in the log takes memory. */
+const MAX_KEPT_ENTRIES = 1 << 20;
+
+export interface CompactionDeps extends Pick<CommonDeps, 'core' | 'log' | 'options' | 'connected'> {
+  readonly applier: Pick<Applier, 'applied'>;
+  readonly space: Pick<SpaceGuard, 'low'>;
+  readonly transfers: Pick<SnapshotTransfers, 'pinned'>;
+}
+
+/** Decides how many of the entries that the newest snapshot covers are dropped from the log. */
+export class LogCompaction {
+  readonly #deps: CompactionDeps;
+  readonly #schedule: Pick<SnapshotSchedule, 'roomForLog'>;
+  /** Damaged data could be deleted, but a follower needs the entries after a snapshot that is being sent to it. */
+  #isHeldBack = false;
+  /** More log than usual is kept, for a member that lacks it. */
+  #keepsForAbsent = false;
+
+  constructor(deps: CompactionDeps, schedule: Pick<SnapshotSchedule, 'roomForLog'>) {
+    this.#deps = deps;
+    this.#schedule = schedule;
+  }
+
+  /** Called in each turn: drops what was kept for others, once they no longer need it or the disk does. */
+  turn(): void {
+    const { log, space, transfers } = this.#deps;
+    if (this.#isHeldBack && transfers.pinned === Infinity) this.compact('all');
+    if (!this.#keepsForAbsent) return;
+    if (space.low || this.#sharedIndex() >= (log.snapshots.latest?.meta.index ?? 0)) this.compact('old');
+  }
+
+  /**
+   * Drops entries that the newest snapshot covers. `old` keeps the last ones: a follower that was away for a moment
+   * should get entries, not a whole snapshot. The limit in bytes keeps a dead peer from preventing compaction.
+   */
+  compact(which: 'all' | 'old'): void {
+    const { applier, core, log, options, space, transfers } = this.#deps;
+    const snapshot = log.snapshots.latest;
+    if (snapshot === null) return;
+    const isAll = which === 'all';
+    // The newest snapshot may be a leader's that arrived while this node was writing its own, and may not be installed
+    // yet. The entries that it covers beyond the commit index may still have another term here, and those that are not
+    // applied must still be read.
+    let through: Index = Math.min(snapshot.meta.index, core.commitIndex, core.durableIndex, applier.applied);
+    let kept = 0;
+    const { roomForLog } = this.#schedule;
+    const keepBytes = isAll ? 0 : Math.min(options.snapshotLogBytes, roomForLog) / 4;
+    while (through > core.prevIndex && kept < keepBytes) kept += core.sizeAt(through--);
+    const usual = through;
+    const mostBytes =
+      isAll || space.low ? 0 : Math.min(KEPT_DATA_SHARE * pageBytesOf(snapshot), roomForLog / 2);
+    const lowest = Math.max(core.prevIndex, this.#sharedIndex(), through - MAX_KEPT_ENTRIES);
+    while (through > lowest && kept < mostBytes) kept += core.sizeAt(through--);
+    this.#keepsForAbsent = through < usual;
+    // A snapshot that is being sent is useless without the entries after it.
+    if (isAll) this.#isHeldBack = transfers.pinned < through;
+    through = Math.min(through, transfers.pinned);
+    // The core may have been compacted to this index already, while the segment that ends there was still being
+    // written.
+    if (through <= core.prevIndex && !isAll) return;
+    core.compact(through);
+    log.compact(through);
+  }
+
+  /** Returns the last entry that all members have. Only a leader knows; to others, a member is here or lacks everything. */
+  #sharedIndex(): Index {
+    const { connected, core, options } = this.#deps;
+    const hasUpTo = (id: NodeId): Index =>
+      core.role === 'leader' ? (core.progressOf(id)?.match ?? 0) : connected.has(id) ? Infinity : 0;
+    return Math.min(...core.config.members.map(({ id }) => (id === options.id ? Infinity : hasUpTo(id))));
+  }
+}

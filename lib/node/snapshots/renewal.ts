@@ -1,0 +1,84 @@
+import type { Index } from '../../core/types.ts';
+import type { LogStore } from '../../log/log-store.ts';
+import type { CommonDeps } from '../common-deps.ts';
+import type { RenewalReason, SnapshotFacts } from './snapshot-reason.ts';
+
+/** Election timeouts before the next attempt, after a failure. */
+const RETRY_PAUSE = 5;
+/** A log with this many segments may be scattered, whatever its size. */
+const MANY_SEGMENTS = 64;
+/** The size of the first segment; later ones are larger, unless a crash ended them. */
+const SMALL_SEGMENT_BYTES = 4 << 20;
+
+type RenewalDeps = Pick<CommonDeps, 'core' | 'log' | 'options' | 'wake'>;
+
+/** Remembers that all data on disk must be replaced, until a snapshot has done so. */
+export class Renewal {
+  /** Null unless a snapshot should be begun for this. */
+  due: SnapshotFacts['renewal'] = null;
+  /** Why a snapshot was begun, until one has succeeded. */
+  begunFor: RenewalReason | null = null;
+  readonly #deps: RenewalDeps;
+  #through: Index = 0;
+  /** The last entry at which a version of the machine began, as far as it has been seen here. A new cluster's is 2. */
+  #versionIndex: Index = 2;
+  #cancelRetry: (() => void) | null = null;
+
+  constructor(deps: RenewalDeps) {
+    this.#deps = deps;
+    if (isScattered(deps.log, deps.options.snapshotLogBytes)) this.need('scattered log', deps.core.lastIndex);
+  }
+
+  /** `through` is the last entry of the data to replace. */
+  need(reason: RenewalReason, through: Index = 0): void {
+    this.#through = Math.max(this.#through, through);
+    this.due = { reason, through: this.#through };
+  }
+
+  /** Called with the entry at which the machine's present version began. */
+  noteVersion(index: Index): void {
+    if (index <= this.#versionIndex) return;
+    this.#versionIndex = index;
+    this.need('new machine version');
+  }
+
+  begun(reason: RenewalReason): void {
+    this.due = null;
+    this.begunFor = reason;
+  }
+
+  /** Called after any snapshot that has succeeded. */
+  succeeded(): void {
+    this.close();
+    this.begunFor = null;
+  }
+
+  /**
+   * Called after any snapshot that has failed. Damage is not reported a second time, so without another attempt, an idle
+   * node would keep running in memory but could not start again.
+   */
+  failed(): void {
+    const { begunFor } = this;
+    if (begunFor === null) return;
+    const { electionTimeoutMs, runtime } = this.#deps.options;
+    this.#cancelRetry?.();
+    this.#cancelRetry = runtime.timer(RETRY_PAUSE * electionTimeoutMs, () => {
+      this.need(begunFor);
+      this.#deps.wake();
+    });
+  }
+
+  close(): void {
+    this.#cancelRetry?.();
+  }
+}
+
+/**
+ * Whether the log consists of many small files, as after many crashes: each start after a crash begins a new segment.
+ * Otherwise, a node that crashes every few seconds and writes little would fill its disk with them, long before its log
+ * has grown enough for a snapshot.
+ */
+function isScattered(log: LogStore, snapshotLogBytes: number): boolean {
+  const expectedBytes = Math.max(snapshotLogBytes, log.snapshots.latest?.sizeBytes ?? 0);
+  return log.stats.segments > MANY_SEGMENTS + expectedBytes / SMALL_SEGMENT_BYTES;
+}
