@@ -69,19 +69,59 @@ import type { LogNews } from '../start/early-events.ts';
 import { NodeView } from '../status/node-view.ts';
 import type { Summaries } from '../telemetry/summaries.ts';
 import { Telemetry } from '../telemetry/telemetry.ts';
+import { Components } from './components.ts';
 import { MachineTimer, WallTimer } from './machine-timer.ts';
 import { RoleWatcher } from './role-watcher.ts';
 
-/** A class of its own, because the fields of `Driver` are built before its constructor runs, and need these. */
+/**
+ * What a node is given, by the program and by its start. A class of its own, because the fields of `Driver` are built
+ * before its constructor runs, and need these.
+ */
 class Foundation {
   readonly options: ResolvedOptions;
   readonly opened: OpenedNode;
   readonly definitions: readonly ServiceDefinition[];
+  readonly id: NodeId;
+  readonly runtime: Runtime;
+  readonly logger: Logger;
+  readonly electionTimeoutMs: number;
+  readonly startedMs: number;
+  readonly environment: Environment;
+  readonly clusterId: string;
+  readonly incarnation: string;
+  readonly introduce: Introduce;
+  readonly journalFiles: JournalFiles | undefined;
+  readonly log: LogStore;
+  readonly core: RaftCore;
+  readonly transport: Transport;
+  readonly state: ReplicatedState;
+  readonly machine: StateMachine;
+  readonly clock: ClusterClock;
+  readonly registry: PeerRegistry;
+  readonly joiningNodes: JoiningNodes;
+  readonly answerRecorder: AnswerRecorder | null;
+  /** The values of the fields above. They are no components: a program's machine may have a `close` of its own. */
+  protected readonly given: ReadonlySet<unknown>;
 
   constructor(options: ResolvedOptions, opened: OpenedNode, definitions: readonly ServiceDefinition[]) {
     this.options = options;
     this.opened = opened;
     this.definitions = definitions;
+    ({ id: this.id, runtime: this.runtime, logger: this.logger } = options);
+    this.electionTimeoutMs = options.electionTimeoutMs;
+    this.startedMs = options.runtime.now();
+    const { environment } = opened;
+    this.environment = environment;
+    ({ clusterId: this.clusterId, incarnation: this.incarnation, introduce: this.introduce } = environment);
+    ({ journal: this.journalFiles, log: this.log } = environment);
+    ({ core: this.core, transport: this.transport, state: this.state, clock: this.clock } = opened);
+    ({
+      registry: this.registry,
+      joiningNodes: this.joiningNodes,
+      answerRecorder: this.answerRecorder,
+    } = opened);
+    this.machine = opened.state.machine;
+    this.given = new Set(Object.values(this));
   }
 }
 
@@ -89,29 +129,10 @@ class Foundation {
  * All parts of a node, which together carry out what the core decides. `Turn` and `PeerEvents` drive them.
  *
  * A part is given this object, but knows it only by an interface of its own that names what it uses. Parts are built
- * from top to bottom: a constructor may use only those above it, and calls no callback.
+ * from top to bottom: a constructor may use only those above it, and calls no callback. A part with a
+ * deadline or with something to release has the hooks of `Component`, and is in no further list.
  */
 export class Driver extends Foundation implements CommonDeps, LogNews {
-  readonly id: NodeId = this.options.id;
-  readonly runtime: Runtime = this.options.runtime;
-  readonly logger: Logger = this.options.logger;
-  readonly electionTimeoutMs: number = this.options.electionTimeoutMs;
-  readonly startedMs: number = this.runtime.now();
-
-  readonly environment: Environment = this.opened.environment;
-  readonly clusterId: string = this.environment.clusterId;
-  readonly core: RaftCore = this.opened.core;
-  readonly log: LogStore = this.environment.log;
-  readonly transport: Transport = this.opened.transport;
-  readonly state: ReplicatedState = this.opened.state;
-  readonly machine: StateMachine = this.state.machine;
-  readonly clock: ClusterClock = this.opened.clock;
-  readonly registry: PeerRegistry = this.opened.registry;
-  readonly joiningNodes: JoiningNodes = this.opened.joiningNodes;
-  readonly incarnation: string = this.environment.incarnation;
-  readonly introduce: Introduce = this.environment.introduce;
-  readonly journalFiles: JournalFiles | undefined = this.environment.journal;
-
   readonly failed = (error: Error): void => this.onFailure(error);
   readonly wake = (): void => this.loop.wake();
   readonly loop: TurnLoop = new TurnLoop(this);
@@ -142,7 +163,6 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly batchSize: BatchSize = new BatchSize(this.options.maxBatchBytes);
   readonly pipeline: Pipeline = new Pipeline(this);
   readonly proposals: Proposals = this.pipeline.proposals;
-  readonly answerRecorder: AnswerRecorder | null = this.opened.answerRecorder;
   readonly replayedBytes: number = this.opened.replayedBytes;
   readonly applier: Applier = new Applier(this);
   readonly peerSender: PeerSender = new PeerSender(this);
@@ -180,6 +200,8 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly admin: Admin = new Admin(this);
   readonly requests: ClientRequests = new ClientRequests(this);
   readonly backups: Backups = new Backups(this);
+
+  readonly components: Components = new Components(Object.values(this).filter((one) => !this.given.has(one)));
 
   /** Why the node stopped by itself; null if it has not. */
   failure: NodeFailure | null = null;
@@ -260,11 +282,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
       ...(transfer && this.failure === null ? [() => this.#resign()] : []),
       () => this.#stop(),
       () => this.leaderWatch.stepDown(),
-      () => this.snapshots.close(),
-      () => this.receiver.close(),
-      () => this.services.close(),
-      () => this.effectsExchange.close(),
-      () => this.repair.close(),
+      () => this.components.close(),
       () => this.transport.close(),
       // A state that may be wrong must not replace the entries from which the next start could compute the right one.
       () => (this.failure === null && !this.answers.isInDoubt ? this.snapshots.takeLast() : undefined),

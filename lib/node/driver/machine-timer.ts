@@ -94,9 +94,8 @@ interface WallTimerDeps extends Pick<CommonDeps, 'core' | 'machine' | 'clock' | 
  * the answers before it asks the calendar again.
  */
 export class WallTimer {
-  /** When the calendar needs the next turn, on the node's own clock. */
-  nextTurnMs: number = Infinity;
   readonly #deps: WallTimerDeps;
+  #dueMs = Infinity;
   /** The term in which commands are in flight; 0: none are. */
   #sentTerm = 0;
   #pausedUntilMs = 0;
@@ -105,10 +104,15 @@ export class WallTimer {
     this.#deps = deps;
   }
 
+  /** When the calendar needs the next turn, on the node's own clock. */
+  nextTurnMs(): number {
+    return this.#dueMs;
+  }
+
   /** Called in each turn, after entries were applied. */
   turn(now: number): void {
     const { pager } = this.#deps.state;
-    this.nextTurnMs = Infinity;
+    this.#dueMs = Infinity;
     try {
       if (pager.lost === null) this.#ask(now);
     } catch (error) {
@@ -124,12 +128,12 @@ export class WallTimer {
       const wallMs = wallClocks.read();
       const commands = calendar.commandsAt(wallMs, this.#deps.clock.read());
       if (commands.length > 0) this.#send(commands, now);
-      else this.nextTurnMs = now + Math.max(1, calendar.nextMs - wallMs);
+      else this.#dueMs = now + Math.max(1, calendar.nextMs - wallMs);
     }
     // The answers come in a turn, and the commands that follow them must not wait for the next heartbeat.
     const isAwaited = this.#sentTerm === core.term;
-    if (now < this.#pausedUntilMs || isAwaited) this.nextTurnMs = Math.max(this.#pausedUntilMs, now + 50);
-    this.nextTurnMs = Math.min(this.nextTurnMs, now + LONGEST_MS);
+    if (now < this.#pausedUntilMs || isAwaited) this.#dueMs = Math.max(this.#pausedUntilMs, now + 50);
+    this.#dueMs = Math.min(this.#dueMs, now + LONGEST_MS);
   }
 
   #send(commands: readonly Uint8Array[], now: number): void {

@@ -80,26 +80,12 @@ export class Turn implements TurnSteps {
     const readsDueMs = unserved === 'stalled' ? now + STALLED_READS_MS : Infinity;
     // No turn is needed for the sweep alone: heartbeats cause turns, and without heartbeats, the election timeout does.
     driver.log.announce(core.awaitsDisk || driver.admission.awaited);
-    const machineDueMs = driver.machineTimer.nextTurnMs(now);
-    const waitersDueMs = Math.min(driver.waiting.nextMs, driver.waiters.nextMs);
-    this.#timer.arm(
-      Math.min(
-        effects.nextDeadlineMs,
-        driver.health.wakeMs,
-        readsDueMs,
-        machineDueMs,
-        driver.wallTimer.nextTurnMs,
-        waitersDueMs,
-        pipeline.dueMs(now),
-        driver.services.nextTurnMs(),
-      ),
-    );
+    this.#timer.arm(Math.min(effects.nextDeadlineMs, readsDueMs, driver.components.nextTurnMs(now)));
   }
 
   /** Called when there are no more turns. */
   cancel(): void {
     this.#timer.cancel();
-    this.#driver.summaries.close();
   }
 
   #advanceClock(now: number): void {
@@ -173,13 +159,13 @@ export class Turn implements TurnSteps {
   #sweep(now: number): void {
     const { admin, admission, forwarder, options, reads, receiver, transfers } = this.#driver;
     const { deadConnections, records, reportSender, wallClocks } = this.#driver;
-    const patienceMs = 5 * options.electionTimeoutMs;
+    const timeoutMs = 5 * options.electionTimeoutMs;
     this.#sweepDueMs = now + options.electionTimeoutMs;
     admission.expire(now);
-    forwarder.expire(now - patienceMs);
-    reads.expire(now - patienceMs);
-    admin.relay.expire(now, patienceMs);
-    transfers.sweep(patienceMs);
+    forwarder.expire(now - timeoutMs);
+    reads.expire(now - timeoutMs);
+    admin.relay.expire(now, timeoutMs);
+    transfers.sweep(timeoutMs);
     receiver.sweep();
     reportSender.sendIfDue(now);
     wallClocks.check();

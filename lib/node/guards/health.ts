@@ -48,7 +48,7 @@ export class Health {
   /**
    * When `check` needs a turn of its own. Heartbeats bring turns anyway, and an idle node should sleep between them.
    */
-  get wakeMs(): number {
+  nextTurnMs(): number {
     if (this.#writes.length === 0 && this.#pagingSinceMs === Infinity) return Infinity;
     return this.#checkDueMs + this.#electionTimeoutMs / 4;
   }

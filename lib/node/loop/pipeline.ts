@@ -91,7 +91,7 @@ export class Pipeline {
   }
 
   /** When a waiting batch is proposed if nothing happens before. */
-  dueMs(now: number): number {
+  nextTurnMs(now: number): number {
     if (this.batcher.queuedBytes === 0 || this.#deps.core.transferring) return Infinity;
     return now < this.holdUntilMs ? this.holdUntilMs : this.#returning.untilMs;
   }

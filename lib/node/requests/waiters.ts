@@ -44,7 +44,7 @@ export class Waiters {
   }
 
   /** When a waiting client needs the next turn. */
-  get nextMs(): number {
+  nextTurnMs(): number {
     return this.#deps.core.termCommitted ? this.#watchlist.nextMs : Infinity;
   }
 

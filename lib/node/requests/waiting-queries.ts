@@ -48,7 +48,7 @@ export class WaitingQueries {
    * When a waiting query needs the next turn. None is answered while a snapshot is installed, so one that is overdue
    * would cause turn after turn, and each would look like a stall. A turn follows the installation anyway.
    */
-  get nextMs(): number {
+  nextTurnMs(): number {
     return this.#deps.core.installing ? Infinity : this.#queries.nextMs;
   }
 

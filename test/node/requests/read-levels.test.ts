@@ -223,9 +223,9 @@ t.test('a waiting query asks for no turn while a snapshot is installed', async (
   const sink = { out: new ByteWriter(64), flush: () => undefined };
   t.ok(waiting.park(frame.buffer, 0, frame.position, sink, { now: 1000 }));
   core.installing = true;
-  t.equal(waiting.nextMs, Infinity);
+  t.equal(waiting.nextTurnMs(), Infinity);
   core.installing = false;
-  t.equal(waiting.nextMs, 1100);
+  t.equal(waiting.nextTurnMs(), 1100);
 });
 
 t.test('a query is answered at once if the machine does not know how long it should wait', async (t) => {

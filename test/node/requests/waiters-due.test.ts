@@ -25,14 +25,14 @@ t.test('a wait that was cancelled asks for no turn after its time', async (t) =>
   const { state, waiters, wait } = leader();
   const waiting = wait('a', 1000);
   waiters.turn(0);
-  t.equal(waiters.nextMs, 1000);
+  t.equal(waiters.nextTurnMs(), 1000);
   waiters.leave('a');
   t.equal(await waiting, false);
   state.appliedIndex++;
   waiters.turn(10);
   waiters.turn(1000);
   t.equal(
-    waiters.nextMs,
+    waiters.nextTurnMs(),
     Infinity,
     'a time in the past would cause turn after turn, each of which looks like a stall',
   );

@@ -25,7 +25,11 @@ const CASES: [string, Partial<SnapshotFacts>, SnapshotReason | null][] = [
   ['a slow start is more urgent', { costs: { ...grown, isStartSlow: true } }, 'slow start'],
   ['a request', { request: 'requested', costs: grown }, 'requested'],
   ['a request with nothing to save', { request: 'requested', storedIndex: 20 }, null],
-  ['a request that frees files', { request: 'disk nearly full', storedIndex: 20, costs: frees }, 'disk nearly full'],
+  [
+    'a request that frees files',
+    { request: 'disk nearly full', storedIndex: 20, costs: frees },
+    'disk nearly full',
+  ],
   ['unused files', { storedIndex: 20, costs: frees }, 'unused page files'],
   ['unused files after a failure', { costs: frees, hasFailed: true }, null],
   ['damage comes first', { renewal: { reason: 'damage', through: 20 }, request: 'requested' }, 'damage'],
