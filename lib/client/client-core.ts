@@ -1,8 +1,9 @@
 import { copyOf } from '../../protocol/byte-writer.ts';
-import type { LeaderHint } from '../../protocol/client/client-codec.ts';
+import type { LeaderHint, Levels } from '../../protocol/client/client-codec.ts';
 import { badArgument, CordwoodError } from '../../protocol/errors.ts';
 import { isBytes } from '../../protocol/msgpack/encodable.ts';
 import { writeValue } from '../../protocol/msgpack/msgpack.ts';
+import { levelsIn } from '../machine/features.ts';
 import { type Holdings, holds, lacking } from '../machine/holdings.ts';
 import { decodeAnswerValue } from '../machine/shared/answer-value.ts';
 import type { NodeStatus } from '../node/status/status.ts';
@@ -18,6 +19,7 @@ import { runningTimer } from './calls/running-clock.ts';
 import { ClusterAdmin } from './cluster-admin.ts';
 import { Dispatcher } from './dispatch/dispatcher.ts';
 import { RequestWriter } from './dispatch/request-writer.ts';
+import { KnownLevels } from './known-levels.ts';
 import type { OpenChannel } from './link/channel.ts';
 import {
   type CallOptions,
@@ -68,6 +70,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   readonly closeHooks: CloseHooks = new CloseHooks();
   readonly #dispatcher: Dispatcher;
   readonly #requests: RequestWriter;
+  readonly #levels: KnownLevels;
   /** @internal The option `timeoutMs`, if it was given. */
   readonly givenTimeoutMs: number | undefined;
   /** Ends the wait for the first connection: with null if there is one, or with the reason why there will be none. */
@@ -79,6 +82,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     // Users of other libraries expect `new Client({ addresses })` to work. Such a client would never connect.
     if (typeof openChannel !== 'function')
       throw badArgument(new TypeError('create a client with Client.connect() or Client.local()'));
+    this.#levels = new KnownLevels(runtime, () => this.#askLevels());
     this.#dispatcher = new Dispatcher(clientSettings(options), openChannel, runtime, {
       onConnect: ({ address, welcome }) => {
         this.#endWait(null);
@@ -91,6 +95,9 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       },
       onLeader: (leader) => {
         this.emitEvent('leader', leader);
+      },
+      onLevels: (clusterId, levels) => {
+        this.#levels.hear(clusterId, levels);
       },
       onUnreachable: (error) => {
         this.#endWait(error);
@@ -164,6 +171,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   /** @internal Like `close`, but calls reject with the message and cause of `reason`. */
   end(reason: CordwoodError): void {
     this.#endWait(reason);
+    this.#levels.endWaits();
     this.#dispatcher.close(reason);
   }
 
@@ -253,6 +261,8 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
     return {
       runtime: this.#dispatcher.runtime,
       beforeClose: this.closeHooks.add,
+      level: this.#levels.of,
+      whenLevelsKnown: (maxMs = this.#dispatcher.settings.timeoutMs) => this.#levels.whenKnown(maxMs),
       turnNow: () => this.#dispatcher.turnNow(false),
       answeredMs: () => this.#dispatcher.answeredMs,
       write: (options, decode, writeBody) =>
@@ -266,6 +276,11 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   /** @internal For a node in the same process, whose machine is known before its welcome arrives. */
   protected knowMachine({ name, keeps }: Holdings): void {
     this.#dispatcher.holdings = { name, keeps };
+  }
+
+  /** @internal Likewise for its levels. */
+  protected knowLevels(clusterId: string, levels: Levels | null | undefined): void {
+    this.#levels.hear(clusterId, levels);
   }
 
   /** @internal Returns why requests for a data type, such as `maps`, must not be sent; null if they may be. */
@@ -309,6 +324,13 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       if (signal !== undefined) forgetAbort(signal, listener);
     }
     if (this.#dispatcher.holdings.name === undefined) await this.#askMachine(signal);
+  }
+
+  /** Nodes before version 0.3.0 do not name the levels in their welcome. */
+  async #askLevels(): Promise<Levels | null> {
+    const { leader, commitIndex, config } = await this.status();
+    // The levels of a new cluster come with its first entries.
+    return leader === null || commitIndex === 0 ? null : levelsIn(config.features ?? []);
   }
 
   /** Nodes of version 0.1.0 do not name their machine in their welcome. */

@@ -71,6 +71,7 @@ export class Client extends ClientCore {
     };
     const client = new Class({ ...options, ...local }, () => new LocalChannel(requests));
     client.knowMachine(holdingsOf(requests));
+    client.knowLevels(requests.clusterId, requests.levels);
     client.start();
     // When the node closes, waiting calls end with an error, and nothing keeps the process alive any more.
     client.#leaveNode = closeWithNode(requests.whole ?? requests, client);

@@ -27,6 +27,17 @@ export interface PartCalls {
   readonly answeredMs: () => number;
   /** Lets `close` of the client, or of its node, wait for a hook. Returns a function that removes it. */
   readonly beforeClose?: ((hook: CloseHook) => () => void) | undefined;
+  /**
+   * Returns the level of a part that is in force, by the part's name, or that of `engine` or `machine` (the base). It is 0
+   * while it is not known or the part is not active. It may lag, but is never too high and never goes down. What the
+   * library does by itself must stay within it, because a command of a higher level finalizes an upgrade.
+   */
+  readonly level: (component: string) => number;
+  /**
+   * Returns null if a node has named the levels. Otherwise it resolves when one has, when the client closes, or after
+   * `maxMs` (default: the client's `timeoutMs`). It never rejects.
+   */
+  readonly whenLevelsKnown: (maxMs?: number) => Promise<void> | null;
   readonly write: <T>(
     options: CommandOptions | undefined,
     decode: Decode<T>,

@@ -1,3 +1,4 @@
+import type { Levels } from '../../protocol/client/client-codec.ts';
 import { crc32 } from '../../protocol/crc.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { MachineVersion, StateMachine } from './state-machine.ts';
@@ -45,6 +46,7 @@ export const RELEASE_2 = 'release-2';
 export type OldNames = readonly string[];
 /** The old names of stacks, maps, queues, locks and counters. */
 export const SINCE_RELEASE_2: OldNames = [RELEASE_2];
+const PARTS_OF_RELEASE_2: readonly string[] = ['stack', 'map', 'queue', 'lock', 'counter'];
 
 const LEVEL = 'level:';
 const ENGINE = `engine-${LEVEL}`;
@@ -75,6 +77,19 @@ export function engineLevelIn(features: readonly string[] = []): number {
 export function levelIn(features: readonly string[], oldNames: OldNames): number {
   const byOldName = oldNames.findLastIndex((name) => features.includes(name)) + 2;
   return Math.max(byOldName, highest(features, LEVEL));
+}
+
+/** Returns the levels where `features` are active, as clients are told them. */
+export function levelsIn(features: readonly string[]): Levels {
+  const floor = features.includes(RELEASE_2) ? 2 : 1;
+  const parts = features.filter((name) => !/[.:]/.test(name) && !isOfEngine(name) && !isShared(name));
+  const levelOf = (part: string): number =>
+    Math.max(PARTS_OF_RELEASE_2.includes(part) ? floor : 1, highest(features, `${part}.${LEVEL}`));
+  return {
+    ...Object.fromEntries(parts.map((part) => [part, levelOf(part)])),
+    machine: Math.max(floor, highest(features, LEVEL)),
+    engine: engineLevelIn(features),
+  };
 }
 
 /** Returns the names that announce all levels up to `newest`. */

@@ -1,3 +1,4 @@
+import type { Levels } from '../../protocol/client/client-codec.ts';
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { RaftCore } from '../core/raft-core.ts';
@@ -138,6 +139,16 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
 
   get leader(): LeaderInfo | null {
     return this.#driver.leaderWatch.leader;
+  }
+
+  /** @internal See `Requests.levels`. */
+  get levels(): Levels | null {
+    return this.#driver.levelWatch.levels;
+  }
+
+  /** @internal See `Requests.onLevels`. */
+  onLevels(listener: () => void): () => void {
+    return this.#driver.levelWatch.on(listener);
   }
 
   get saturated(): boolean {

@@ -332,6 +332,10 @@ export function nodeWithin(node: Requests, scope: Scope): Requests {
     get leader() {
       return node.leader;
     },
+    get levels() {
+      return node.levels;
+    },
+    onLevels: (listener) => node.onLevels?.(listener) ?? (() => undefined),
     ...givenOf({ replica: node.replica, keeps: node.keeps }),
     whole: node,
     clusterId: node.clusterId,

@@ -157,6 +157,10 @@ class ClientServer extends ServerState implements Server {
       for (const connection of this.#connections) connection.tellLeader(leader);
     });
     this.#stops.push(stopLeaderNews);
+    const stopLevelNews = this.node.onLevels?.(() => {
+      for (const connection of this.#connections) connection.tellLeader(this.node.leader);
+    });
+    if (stopLevelNews !== undefined) this.#stops.push(stopLevelNews);
     this.#reportProblems();
     this.#recordReloads();
     reportClients(this.node, this);

@@ -23,6 +23,9 @@ export interface LeaderHint {
   readonly address: string;
 }
 
+/** The levels in force, by component: `engine`, `machine`, or the name of a part. One that is not active is absent. */
+export type Levels = Readonly<Record<string, number>>;
+
 export interface Welcome {
   /** The protocol version that both sides use from now on. */
   readonly version: number;
@@ -44,6 +47,8 @@ export interface Welcome {
    * identities; it then does not know the `login` frame either.
    */
   readonly auth?: 'optional' | 'required' | undefined;
+  /** Null until the node knows them, or the client has logged in. Nodes before version 0.3.0 do not send the field. */
+  readonly levels?: Levels | null | undefined;
 }
 
 /** The result of a successful `login`: the identity under which the node knows the client. */
@@ -54,6 +59,8 @@ export interface LoggedIn {
   readonly leader: LeaderHint | null;
   /** The namespace that the client has chosen or is confined to. Nodes without namespaces ignore a choice, and omit this. */
   readonly namespace?: string | undefined;
+  /** As in the welcome. */
+  readonly levels?: Levels | null | undefined;
 }
 
 /** Writes a frame whose body is one value. */
@@ -87,6 +94,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     ...(fields.flag('keepsNothing') ? { keepsNothing: true } : {}),
     ...(fields.has('keeps') ? { keeps: fields.strings('keeps') } : {}),
     ...(fields.has('auth') ? { auth: fields.string('auth') === 'required' ? 'required' : 'optional' } : {}),
+    ...levelsOf(fields),
   };
 }
 
@@ -143,11 +151,22 @@ export function decodeLoggedIn(bytes: Uint8Array, start: number, end: number): L
     rights: fields.strings('rights'),
     leader: leaderOf(fields.fields('leader')),
     ...(fields.has('namespace') ? { namespace: fields.string('namespace') } : {}),
+    ...levelsOf(fields),
   };
 }
 
-export function encodeLeader(out: ByteWriter, leader: LeaderHint | null): void {
-  encodeValueFrame(out, Kind.leader, 0, 0, { leader });
+/** Writes the frame that says what has changed since the welcome: the leader, or the levels in force. */
+export function encodeLeader(out: ByteWriter, leader: LeaderHint | null, levels?: Levels | null): void {
+  encodeValueFrame(out, Kind.leader, 0, 0, { leader, levels });
+}
+
+/**
+ * Returns the levels in a `leader` frame, as in the welcome.
+ *
+ * @throws CordwoodError `PROTOCOL_ERROR`
+ */
+export function decodeLevels(bytes: Uint8Array, start: number, end: number): Welcome['levels'] {
+  return levelsOf(decodeFields(bytes, start + FRAME_HEADER_BYTES, end, 'leader')).levels;
 }
 
 /** @throws CordwoodError `PROTOCOL_ERROR` */
@@ -229,6 +248,13 @@ export function negotiateVersion(
 
 function rangeText(lowest: number, highest: number): string {
   return lowest === highest ? `version ${lowest}` : `versions ${lowest} to ${highest}`;
+}
+
+function levelsOf(fields: DecodedMap): Pick<Welcome, 'levels'> {
+  const told = fields.get('levels');
+  if (told === undefined) return {};
+  const levels = fields.fields('levels');
+  return { levels: levels && Object.fromEntries(Object.keys(told!).map((name) => [name, levels.integer(name)])) };
 }
 
 function leaderOf(fields: DecodedMap | null): LeaderHint | null {

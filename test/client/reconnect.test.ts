@@ -115,6 +115,7 @@ function hear(parts: readonly Uint8Array[]): string[] {
         heard.push(`answer to ${call.requestId}: ${end - start}`),
       onTooLarge: (_connection, call, bytes) => heard.push(`too large for ${call.requestId}: ${bytes}`),
       onLeader: () => heard.push('leader'),
+      onLevels: () => undefined,
       onDrain: () => undefined,
       onEnd: (_connection, error) => heard.push(error.code),
     },

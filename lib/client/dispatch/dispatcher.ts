@@ -1,4 +1,4 @@
-import type { LeaderHint } from '../../../protocol/client/client-codec.ts';
+import type { LeaderHint, Welcome } from '../../../protocol/client/client-codec.ts';
 import { Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
@@ -22,6 +22,7 @@ export interface DispatcherEvents {
   onConnect(connection: NodeConnection): void;
   onDisconnect(connection: NodeConnection, error: CordwoodError): void;
   onLeader(leader: LeaderHint | null): void;
+  readonly onLevels: LinkEvents['onLevels'];
   onUnreachable(error: CordwoodError): void;
 }
 
@@ -174,6 +175,10 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     }
     for (const place of batch.places()) this.#outcomes.lost(this.calls.separate(call, batch, place), error);
     this.calls.release(call);
+  }
+
+  onLevels(clusterId: string, levels: Welcome['levels']): void {
+    this.#events.onLevels(clusterId, levels);
   }
 
   onLeader(leader: LeaderHint | null): void {

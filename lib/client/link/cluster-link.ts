@@ -31,6 +31,8 @@ export interface LinkEvents extends Pick<ConnectionEvents, 'onAnswer'> {
   onAbandoned(connection: NodeConnection): void;
   onTooLarge(call: Call, bytes: number, place: number): void;
   onLeader(leader: LeaderHint | null): void;
+  /** See `KnownLevels.hear`. */
+  onLevels(clusterId: string, levels: Welcome['levels']): void;
   onDrain(): void;
   /**
    * No node is connected, and every address has failed with an error that would come again. `error` is the last one.
@@ -185,6 +187,10 @@ export class ClusterLink implements ConnectionEvents, DialState {
     this.pump();
   }
 
+  onLevels(connection: NodeConnection, levels: Welcome['levels']): void {
+    if (connection === this.active) this.#events.onLevels(connection.welcome!.clusterId, levels);
+  }
+
   onDrain(connection: NodeConnection): void {
     if (connection === this.active) this.#events.onDrain();
   }
@@ -268,6 +274,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
       }
       this.settle(old);
     }
+    this.onLevels(connection, welcome.levels);
     this.#setLeader(welcome.leader);
     // A listener may have closed the client.
     if (!connection.closed) this.#events.onReady(connection);

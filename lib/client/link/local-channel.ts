@@ -3,6 +3,7 @@ import {
   encodeErrorResponse,
   encodeLeader,
   encodeWelcome,
+  type LeaderHint,
   type Welcome,
 } from '../../../protocol/client/client-codec.ts';
 import { RequestReader } from '../../../protocol/client/request-reader.ts';
@@ -38,7 +39,7 @@ export class LocalChannel implements Channel {
   readonly #sink: Sink;
   readonly #reader: RequestReader;
   #events: ChannelEvents | null = null;
-  #stopListening: (() => void) | null = null;
+  #stops: readonly ((() => void) | undefined)[] = [];
   /** Bytes that the node has not taken yet, because it is saturated. */
   #waiting: Uint8Array[] = [];
   #waitingBytes = 0;
@@ -62,10 +63,12 @@ export class LocalChannel implements Channel {
     const { out } = this.#sink;
     this.#events = events;
     encodeWelcome(out, welcomeOf(this.#requests, PROTOCOL_VERSION));
-    this.#stopListening = this.#requests.onLeader((leaderNow) => {
-      encodeLeader(out, leaderNow);
+    const node = this.#requests;
+    const tell = (leader: LeaderHint | null): void => {
+      encodeLeader(out, leader, node.levels);
       this.#deliverSoon();
-    });
+    };
+    this.#stops = [node.onLeader(tell), node.onLevels?.(() => tell(node.leader))];
     events.onOpen();
     this.#deliverSoon();
   }
@@ -105,7 +108,7 @@ export class LocalChannel implements Channel {
   close(): void {
     if (this.#events === null) return;
     this.#events = null;
-    this.#stopListening?.();
+    for (const stop of this.#stops) stop?.();
     this.#stopWaiting?.();
     this.#requests.detach(this.#sink);
     this.#waiting = [];
@@ -202,5 +205,6 @@ export function welcomeOf(node: Requests, version: number): Welcome {
     maxWindow: Limits.maxSessionWindow,
     leader: node.leader,
     ...announce(holdingsOf(node)),
+    levels: node.levels,
   };
 }

@@ -3,6 +3,7 @@ import {
   decodeErrorBody,
   decodeLeader,
   decodeLoggedIn,
+  decodeLevels,
   decodeWelcome,
   encodeLogin,
   encodePing,
@@ -44,6 +45,7 @@ export interface ConnectionEvents {
   /** Like `onAnswer`, for an answer that is larger than the client accepts. */
   onTooLarge(connection: NodeConnection, call: Call, bytes: number, place: number): void;
   onLeader(connection: NodeConnection, leader: LeaderHint | null): void;
+  onLevels(connection: NodeConnection, levels: Welcome['levels']): void;
   onDrain(connection: NodeConnection): void;
   /** The connection has ended, not by `close`. Its calls are still in `requests`. */
   onEnd(connection: NodeConnection, error: CordwoodError): void;
@@ -294,6 +296,7 @@ export class NodeConnection {
       this.welcome = welcome;
       this.#events.onWelcome(this, welcome);
     } else if (kind === Kind.leader) {
+      this.#events.onLevels(this, decodeLevels(bytes, at, end));
       this.#events.onLeader(this, decodeLeader(bytes, at, end));
     } else if (KNOWN_KINDS.has(kind)) {
       // Unknown kinds are ignored: they are for clients newer than this one (PROTOCOL.md, 1).
@@ -354,7 +357,7 @@ export class NodeConnection {
       // An earlier version ignores the choice, and would carry out all requests in `default`.
       if (namespace !== undefined && (login?.namespace ?? DEFAULT_NAMESPACE) !== namespace)
         throw new CordwoodError('UNAUTHENTICATED', `${this.address} has no namespaces: upgrade it`);
-      return { ...welcome, leader: login === null ? welcome.leader : login.leader };
+      return login === null ? welcome : { ...welcome, leader: login.leader, levels: login.levels };
     }
     const { message } = decodeErrorBody(bytes, at, end);
     const code = frameFlags(bytes, at) === Status.busy ? 'BUSY' : 'UNAUTHENTICATED';

@@ -1,3 +1,4 @@
+import type { Levels } from '../../../protocol/client/client-codec.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { Holdings } from '../../machine/holdings.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
@@ -45,6 +46,10 @@ export interface Requests {
    * leads.
    */
   readonly leader: LeaderInfo | null;
+  /** @internal The levels in force; null until the node knows them. If it is absent, clients read them from the status. */
+  readonly levels?: Levels | null | undefined;
+  /** @internal Calls `listener` whenever `levels` change. Returns a function that removes it. */
+  onLevels?(listener: () => void): () => void;
   /** Returns the current state of this node. */
   status(): NodeStatus;
   /** See `RaftNode.metrics`. Absent if this object counts nothing. */

@@ -38,6 +38,7 @@ import { Replies } from '../loop/replies.ts';
 import { STOPPING, TurnLoop } from '../loop/turn-loop.ts';
 import { Activation } from '../members/activation.ts';
 import { HandOver } from '../members/hand-over.ts';
+import { LevelWatch } from '../members/level-watch.ts';
 import { LeaderWatch } from '../members/leader-watch.ts';
 import { Leadership } from '../members/leadership.ts';
 import { Membership } from '../members/membership.ts';
@@ -186,6 +187,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
 
   // Leaders and members.
   readonly leaderWatch: LeaderWatch = new LeaderWatch(this);
+  readonly levelWatch: LevelWatch = new LevelWatch(this);
   readonly leadership: Leadership = new Leadership(this);
   readonly membership: Membership = new Membership(this);
   readonly roleWatcher: RoleWatcher = new RoleWatcher(this);

@@ -61,6 +61,7 @@ export class Turn implements TurnSteps {
     const unserved = this.#apply();
     this.#page();
     roleWatcher.followRole();
+    driver.levelWatch.follow();
     driver.quarantine.turn(now);
     driver.wallTimer.turn(now);
     driver.memory.turn(now);

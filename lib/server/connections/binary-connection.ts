@@ -46,7 +46,7 @@ export class BinaryConnection extends Connection {
 
   override tellLeader(leader: LeaderInfo | null): void {
     if (this.flow.has(Hold.ending) || this.auth?.needsLogin === true) return;
-    this.#send((out) => encodeLeader(out, leader));
+    this.#send((out) => encodeLeader(out, leader, this.server.node.levels));
   }
 
   protected sendAnswers(frames: ByteWriter): void {
@@ -68,7 +68,7 @@ export class BinaryConnection extends Connection {
     const { auth } = this;
     const welcome = welcomeOf(this.server.node, version);
     // The address of another node is only for clients that may use the cluster.
-    if (auth?.needsLogin === true) return { ...welcome, leader: null, auth: 'required' };
+    if (auth?.needsLogin === true) return { ...welcome, leader: null, levels: welcome.levels && null, auth: 'required' };
     return auth === null || auth.isOpen ? welcome : { ...welcome, auth: 'optional' };
   }
 }

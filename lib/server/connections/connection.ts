@@ -91,7 +91,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
     return this.pendingBytes === 0;
   }
 
-  /** Called when the leader has changed, for protocols that can tell their clients. */
+  /** Called when the leader or the levels in force have changed, for protocols that can tell their clients. */
   tellLeader(_leader: LeaderInfo | null): void {}
 
   onPermissionsChange(_hasShrunk: boolean): void {}

@@ -348,6 +348,7 @@ export class Intake implements RequestHandler {
       // The address of another node is only for clients that may use the cluster.
       leader: auth?.needsLogin === true ? null : node.leader,
       namespace: this.#ownNamespace ?? this.#chosenNamespace,
+      levels: auth?.needsLogin === true ? undefined : node.levels,
     });
     this.#hasAnswered = true;
   }

@@ -65,6 +65,7 @@ function setUp(t: Test, ...addresses: string[]): Setup {
     onAbandoned: nothing,
     onTooLarge: nothing,
     onLeader: nothing,
+    onLevels: nothing,
     onDrain: nothing,
     onUnreachable: nothing,
     onAnswer: nothing,

@@ -20,7 +20,9 @@ const calls: PartCalls = {
   turnNow: () => systemRuntime.now(),
   answeredMs: () => systemRuntime.now(),
   waitToTake: () => Promise.resolve(false),
-  beforeNextCall: (makeCall) => makeCall(),
+  level: () => 0,
+whenLevelsKnown: () => null,
+beforeNextCall: (makeCall) => makeCall(),
   write: async (options, decode, write) => {
     const { status, body } = await client.command(bodyOf(write), options);
     return decode(status, body, 0, body.length);

@@ -19,7 +19,9 @@ async function claim(waitMs: number, answerMs: number[] = []): Promise<[GrantedC
     turnNow: () => TURN_BEGAN_MS,
     answeredMs: () => nowMs,
     waitToTake: () => Promise.resolve(false),
-    beforeNextCall: (makeCall) => makeCall(),
+    level: () => 0,
+whenLevelsKnown: () => null,
+beforeNextCall: (makeCall) => makeCall(),
     write: async (_options, decode, writeBody) => {
       writeBody(new ByteWriter());
       nowMs += answerMs[asked++] ?? 0;
@@ -52,7 +54,9 @@ t.test('a wait without a limit lasts for months', async (t) => {
     turnNow: () => nowMs,
     answeredMs: () => nowMs,
     waitToTake: () => Promise.resolve(false),
-    beforeNextCall: (makeCall) => makeCall(),
+    level: () => 0,
+whenLevelsKnown: () => null,
+beforeNextCall: (makeCall) => makeCall(),
     write: async (_options, decode) => {
       const isFree = nowMs >= 100 * DAY_MS;
       if (!isFree) nowMs += DAY_MS;

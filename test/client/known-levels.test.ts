@@ -1,0 +1,69 @@
+import t from 'tap';
+import { Client } from '../../lib/built-in/client.ts';
+import { builtInMachine } from '../../lib/built-in/machine.ts';
+import { ENGINE_LEVEL, levelsIn, supportedFeatures } from '../../lib/machine/features.ts';
+import type { Requests } from '../../lib/node/api/requests.ts';
+import { Scope } from '../../lib/operations/scope.ts';
+import { nodeWithin } from '../../lib/operations/namespace-view.ts';
+import { Deployment } from '../sim/pairs/deployment.ts';
+import { BEFORE_LEVELS, RELEASE_0_2 } from '../sim/pairs/releases.ts';
+import { replacing } from '../node/support/memory-cluster.ts';
+
+const newest = levelsIn(supportedFeatures(builtInMachine()));
+
+t.test('the names of features become levels', async (t) => {
+  t.strictSame(levelsIn([]), { machine: 1, engine: 1 });
+  t.strictSame(levelsIn(BEFORE_LEVELS.features), { map: 2, lock: 2, counter: 2, queue: 2, bullmq: 1, machine: 2, engine: 1 });
+  t.strictSame(levelsIn(RELEASE_0_2.features), {
+    map: 3, lock: 2, counter: 3, queue: 3, bullmq: 2, transaction: 2, namespace: 2, machine: 3, engine: 3,
+  });
+});
+
+t.test('every kind of client is told the levels, and hears of an activation', async (t) => {
+  const deployment = new Deployment({ seed: 1, features: BEFORE_LEVELS.features });
+  await deployment.run(async () => {
+    await deployment.ready();
+    for (const node of deployment.nodes) {
+      await deployment.stop(node);
+      deployment.upgraded.add(node.id);
+      deployment.start(node);
+      await deployment.ready();
+    }
+    const leader = await deployment.ready();
+    const follower = deployment.nodes.find((node) => node !== leader)!;
+    const { addresses } = deployment;
+    const remote = await deployment.within(deployment.newProcess().runtime, () =>
+      Promise.all([Client.connect({ addresses }), Client.connect({ addresses, namespace: 'shop' })]),
+    );
+    const local = await deployment.inNode(follower, async (raft) => [
+      Client.local(raft),
+      Client.local(nodeWithin(raft, new Scope({ namespace: 'shop' }))),
+    ]);
+    const all = [...remote, ...local].map(({ partCalls }) => partCalls);
+    await deployment.until('levels', () => all.every(({ level }) => level('engine') > 0));
+    for (const { level, whenLevelsKnown } of all)
+      t.strictSame([level('queue'), level('transaction'), whenLevelsKnown()], [2, 0, null]);
+    await deployment.administer(({ admin }) => admin.activateFeatures());
+    await deployment.until('news', () => all.every(({ level }) => level('engine') === ENGINE_LEVEL));
+    for (const { level } of all) t.equal(level('queue'), newest['queue']);
+  });
+});
+
+t.test('a client of a new cluster can wait for the levels, also of a node that does not tell them', async (t) => {
+  const deployment = new Deployment({ seed: 1 });
+  await deployment.run(async () => {
+    const node = deployment.nodes[0]!;
+    await deployment.until('a node', () => Boolean(node.raft));
+    const heard = await deployment.inNode(node, (raft) =>
+      Promise.all(
+        [raft, replacing<Requests>(raft, { levels: undefined })].map(async (requests) => {
+          const { level, whenLevelsKnown } = Client.local(requests).partCalls;
+          const before = level('queue');
+          await whenLevelsKnown();
+          return [before, level('queue')];
+        }),
+      ),
+    );
+    t.strictSame(heard, [[0, newest['queue']], [0, newest['queue']]]);
+  });
+});
