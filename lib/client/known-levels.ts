@@ -81,7 +81,9 @@ export class KnownLevels {
           this.#learn(levels);
           this.#cancelPause();
           if (levels === null)
-            this.#cancelPause = runningTimer(this.#runtime, ASK_AGAIN_MS, () => this.hear(clusterId, undefined));
+            this.#cancelPause = runningTimer(this.#runtime, ASK_AGAIN_MS, () =>
+              this.hear(clusterId, undefined),
+            );
         },
         // A client that may not see the status uses the plain forms.
         () => this.endWaits(),

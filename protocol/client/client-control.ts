@@ -254,7 +254,9 @@ function levelsOf(fields: DecodedMap): Pick<Welcome, 'levels'> {
   const told = fields.get('levels');
   if (told === undefined) return {};
   const levels = fields.fields('levels');
-  return { levels: levels && Object.fromEntries(Object.keys(told!).map((name) => [name, levels.integer(name)])) };
+  return {
+    levels: levels && Object.fromEntries(Object.keys(told!).map((name) => [name, levels.integer(name)])),
+  };
 }
 
 function leaderOf(fields: DecodedMap | null): LeaderHint | null {

@@ -13,9 +13,25 @@ const newest = levelsIn(supportedFeatures(builtInMachine()));
 
 t.test('the names of features become levels', async (t) => {
   t.strictSame(levelsIn([]), { machine: 1, engine: 1 });
-  t.strictSame(levelsIn(BEFORE_LEVELS.features), { map: 2, lock: 2, counter: 2, queue: 2, bullmq: 1, machine: 2, engine: 1 });
+  t.strictSame(levelsIn(BEFORE_LEVELS.features), {
+    map: 2,
+    lock: 2,
+    counter: 2,
+    queue: 2,
+    bullmq: 1,
+    machine: 2,
+    engine: 1,
+  });
   t.strictSame(levelsIn(RELEASE_0_2.features), {
-    map: 3, lock: 2, counter: 3, queue: 3, bullmq: 2, transaction: 2, namespace: 2, machine: 3, engine: 3,
+    map: 3,
+    lock: 2,
+    counter: 3,
+    queue: 3,
+    bullmq: 2,
+    transaction: 2,
+    namespace: 2,
+    machine: 3,
+    engine: 3,
   });
 });
 
@@ -49,21 +65,27 @@ t.test('every kind of client is told the levels, and hears of an activation', as
   });
 });
 
-t.test('a client of a new cluster can wait for the levels, also of a node that does not tell them', async (t) => {
-  const deployment = new Deployment({ seed: 1 });
-  await deployment.run(async () => {
-    const node = deployment.nodes[0]!;
-    await deployment.until('a node', () => Boolean(node.raft));
-    const heard = await deployment.inNode(node, (raft) =>
-      Promise.all(
-        [raft, replacing<Requests>(raft, { levels: undefined })].map(async (requests) => {
-          const { level, whenLevelsKnown } = Client.local(requests).partCalls;
-          const before = level('queue');
-          await whenLevelsKnown();
-          return [before, level('queue')];
-        }),
-      ),
-    );
-    t.strictSame(heard, [[0, newest['queue']], [0, newest['queue']]]);
-  });
-});
+t.test(
+  'a client of a new cluster can wait for the levels, also of a node that does not tell them',
+  async (t) => {
+    const deployment = new Deployment({ seed: 1 });
+    await deployment.run(async () => {
+      const node = deployment.nodes[0]!;
+      await deployment.until('a node', () => Boolean(node.raft));
+      const heard = await deployment.inNode(node, (raft) =>
+        Promise.all(
+          [raft, replacing<Requests>(raft, { levels: undefined })].map(async (requests) => {
+            const { level, whenLevelsKnown } = Client.local(requests).partCalls;
+            const before = level('queue');
+            await whenLevelsKnown();
+            return [before, level('queue')];
+          }),
+        ),
+      );
+      t.strictSame(heard, [
+        [0, newest['queue']],
+        [0, newest['queue']],
+      ]);
+    });
+  },
+);

@@ -1,10 +1,10 @@
 import t from 'tap';
 import { builtInMachine } from '../../lib/built-in/machine.ts';
 import { Simulation } from '../../lib/testing/cluster/simulation.ts';
-import { PREVIOUS_RELEASE } from './pairs/events.ts';
+import { BEFORE_LEVELS } from './pairs/releases.ts';
 
 t.test('a worker may wait with a command that the upgraded cluster has not activated yet', async (t) => {
-  let features: readonly string[] | undefined = PREVIOUS_RELEASE;
+  let features: readonly string[] | undefined = BEFORE_LEVELS.features;
   const simulation = new Simulation({ seed: 1, nodes: 1, machine: builtInMachine, features: () => features });
   const queue = simulation.client({ timeoutMs: 20_000 }).queue('q');
   const outcomeOf = async (call: Promise<unknown>): Promise<unknown> => {

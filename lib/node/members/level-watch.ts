@@ -38,7 +38,8 @@ export class LevelWatch {
     const { applier, core, state } = this.#deps;
     if (state.features === this.#features) return;
     const { applied } = applier;
-    const hasCaughtUp = core.leader !== 0 && applied >= core.configIndex && core.termAt(applied) === core.term;
+    const hasCaughtUp =
+      core.leader !== 0 && applied >= core.configIndex && core.termAt(applied) === core.term;
     if (this.#levels === null && !hasCaughtUp) return;
     this.#features = state.features;
     this.#levels = levelsIn(state.features);

@@ -68,7 +68,8 @@ export class BinaryConnection extends Connection {
     const { auth } = this;
     const welcome = welcomeOf(this.server.node, version);
     // The address of another node is only for clients that may use the cluster.
-    if (auth?.needsLogin === true) return { ...welcome, leader: null, levels: welcome.levels && null, auth: 'required' };
+    if (auth?.needsLogin === true)
+      return { ...welcome, leader: null, levels: welcome.levels && null, auth: 'required' };
     return auth === null || auth.isOpen ? welcome : { ...welcome, auth: 'optional' };
   }
 }

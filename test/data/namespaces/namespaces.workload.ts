@@ -1,6 +1,7 @@
 import { replacing } from '../../node/support/memory-cluster.ts';
 import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
 import { type Program, unless } from '../../sim/pairs/program.ts';
+import { BEFORE_LEVELS } from '../../sim/pairs/releases.ts';
 import type { Workload } from '../../sim/pairs/workload.ts';
 import { workloads as locks } from '../locks/locks.workload.ts';
 import { workloads as maps } from '../maps/maps.workload.ts';
@@ -33,12 +34,12 @@ function twice(workload: Workload): Workload {
   return {
     ...workload,
     name: `namespaces: two apps, ${workload.name}`,
-    isNew: true,
+    since: '0.2.0',
     create() {
       const apps = NAMESPACES.map((namespace) => ({ namespace, run: workload.create() }));
       return {
         async main(program) {
-          if (program.costs.features !== undefined) await upgraded(program);
+          if (program.costs.release === BEFORE_LEVELS) await upgraded(program);
           await Promise.all(apps.map(({ namespace, run }) => run.main(within(program, namespace))));
         },
         async verify(program) {

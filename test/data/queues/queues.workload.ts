@@ -77,7 +77,7 @@ const workers: Workload = {
 /** Bursts of short jobs for idle workers with many slots: they are called early, and share their takes and acks. */
 const bursts: Workload = {
   name: 'queues: bursts for idle workers, in groups',
-  isNew: true,
+  since: '0.2.0',
   create() {
     const ledger = new Ledger();
     /** By group: the id of the job that began last. */
@@ -119,7 +119,7 @@ const bursts: Workload = {
 /** Each replica keeps saving a document of its own. Its runs never overlap, and the last version is always processed. */
 const debounced: Workload = {
   name: 'queues: debouncing, batches and pauses',
-  isNew: true,
+  since: '0.2.0',
   create() {
     const saved = new Map<string, number>();
     const processed = new Map<string, number>();

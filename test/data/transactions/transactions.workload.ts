@@ -8,7 +8,7 @@ const APPLES = 1_000_000;
 /** A shop: no apple is sold twice, each order has one mail job, and each job has its effect once. */
 const shop: Workload = {
   name: 'transactions: a shop',
-  isNew: true,
+  since: '0.2.0',
   create() {
     const answered = new Set<string>();
     return {

@@ -10,6 +10,7 @@ import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
 import { pick } from '../../../lib/testing/scenario.ts';
 import { type Deployment, MIN_FREE_BYTES } from './deployment.ts';
 import type { ClusterEvent } from './pair-run.ts';
+import { BEFORE_LEVELS, type Release, RELEASE_0_2 } from './releases.ts';
 
 /** Longer than a call may take by default. */
 const PAST_CALLS_MS = 8000;
@@ -19,12 +20,6 @@ const PAST_LEASES_MS = 65_000;
 const PAST_SESSIONS_MS = 11 * 60_000;
 
 const UNAVAILABLE = ['TIMEOUT', 'NO_LEADER', 'CONNECTION_LOST', 'OUTCOME_UNKNOWN'];
-
-/** What the nodes of the previous release announce. */
-export const PREVIOUS_RELEASE: readonly string[] = [
-  ...'revisions timers quorums merged-data release-2'.split(' '),
-  ...'map map.ifLock lock counter queue queue.maxTaken bullmq'.split(' '),
-];
 
 /** Every entry meets every workload. */
 export const events: readonly ClusterEvent[] = [
@@ -123,22 +118,8 @@ export const events: readonly ClusterEvent[] = [
       );
     },
   },
-  {
-    name: 'rolling upgrade',
-    isBrief: true,
-    features: PREVIOUS_RELEASE,
-    losesNodes: true,
-    async happen(deployment) {
-      for (const node of deployment.nodes) {
-        await deployment.stop(node);
-        deployment.upgraded.add(node.id);
-        await deployment.sleep(deployment.rng.between(0, 500));
-        deployment.start(node);
-        await deployment.ready();
-      }
-      await deployment.administer(({ admin }) => admin.activateFeatures());
-    },
-  },
+  rollingUpgrade('rolling upgrade', BEFORE_LEVELS),
+  rollingUpgrade('rolling upgrade from 0.2', RELEASE_0_2),
   {
     name: 'scaling up and down',
     losesNodes: true,
@@ -189,6 +170,25 @@ export const events: readonly ClusterEvent[] = [
     },
   },
 ];
+
+function rollingUpgrade(name: string, release: Release): ClusterEvent {
+  return {
+    name,
+    isBrief: true,
+    release,
+    losesNodes: true,
+    async happen(deployment) {
+      for (const node of deployment.nodes) {
+        await deployment.stop(node);
+        deployment.upgraded.add(node.id);
+        await deployment.sleep(deployment.rng.between(0, 500));
+        deployment.start(node);
+        await deployment.ready();
+      }
+      await deployment.administer(({ admin }) => admin.activateFeatures());
+    },
+  };
+}
 
 function noMajority(name: string, ms: number): ClusterEvent {
   return {

@@ -7,6 +7,7 @@ import { touchEveryApi } from './apis.ts';
 import { isNodeFailure } from './node-failure.ts';
 import { Deployment } from './deployment.ts';
 import { type Costs, Program, type ProgramDeps } from './program.ts';
+import { isBefore } from './releases.ts';
 import type { Workload, WorkloadRun } from './workload.ts';
 
 /** Something that happens in the life of a cluster. */
@@ -57,7 +58,9 @@ export class PairRun implements ProgramDeps {
     this.deployment = deployment;
     this.costs = event;
     this.#workload = workload.create();
-    this.#awaitsUpgrade = workload.isNew === true && event.features !== undefined;
+    const { since } = workload;
+    this.#awaitsUpgrade =
+      since !== undefined && event.release !== undefined && isBefore(event.release, since);
     this.#goal = workload.steps ?? 10;
   }
 
@@ -158,7 +161,7 @@ export async function runPair(
   trace?: (line: string) => void,
 ): Promise<number> {
   await (loaded ??= loadServer());
-  const deployment = new Deployment({ seed, trace, features: event.features });
+  const deployment = new Deployment({ seed, trace, features: event.release?.features });
   const { simulation } = deployment;
   try {
     await deployment.run(() => new PairRun(deployment, workload, event).script());

@@ -7,6 +7,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Deployment } from './deployment.ts';
 import type { Endpoint } from './host/virtual-sockets.ts';
 import { timersOf } from './host/virtual-time.ts';
+import type { Release } from './releases.ts';
 
 /** How a call has ended. */
 export type Outcome<T> =
@@ -23,8 +24,8 @@ export interface Costs {
   readonly endsLeases?: boolean;
   /** Reads are answered while the log takes no entries, so they show what should have expired. */
   readonly stopsExpiry?: boolean;
-  /** The cluster begins with an earlier release, which announces these features and keeps only its own promises. */
-  readonly features?: readonly string[];
+  /** The cluster begins with this earlier release, which keeps only its own promises. */
+  readonly release?: Release;
   /** It begins with the loss of a disk, and of any change that needed no quorum and had not left that node yet. */
   readonly losesDisk?: boolean;
 }

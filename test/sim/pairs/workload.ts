@@ -1,12 +1,13 @@
 import type { Program } from './program.ts';
+import type { Version } from './releases.ts';
 
 /** What users do with a cluster, and what they may rely on. Any file `test/…/x.workload.ts` exports `workloads`. */
 export interface Workload {
   readonly name: string;
   /** How often the programs must report progress before the event, and again after it. Default 10. */
   readonly steps?: number;
-  /** It uses what the previous release lacks, so its calls fail with `UNSUPPORTED` until an upgrade is over. */
-  readonly isNew?: boolean;
+  /** The first version that has all it uses. From an earlier one, its calls fail with `UNSUPPORTED` until the upgrade is over. */
+  readonly since?: Version;
   /** The events that it does not meet, by name, each with the reason. */
   readonly excludes?: Readonly<Record<string, string>>;
   /** Called once for each run. What the programs were told is kept in its closure, where it outlives them. */

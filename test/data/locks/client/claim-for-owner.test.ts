@@ -21,8 +21,8 @@ const calls: PartCalls = {
   answeredMs: () => systemRuntime.now(),
   waitToTake: () => Promise.resolve(false),
   level: () => 0,
-whenLevelsKnown: () => null,
-beforeNextCall: (makeCall) => makeCall(),
+  whenLevelsKnown: () => null,
+  beforeNextCall: (makeCall) => makeCall(),
   write: async (options, decode, write) => {
     const { status, body } = await client.command(bodyOf(write), options);
     return decode(status, body, 0, body.length);

@@ -20,8 +20,8 @@ async function claim(waitMs: number, answerMs: number[] = []): Promise<[GrantedC
     answeredMs: () => nowMs,
     waitToTake: () => Promise.resolve(false),
     level: () => 0,
-whenLevelsKnown: () => null,
-beforeNextCall: (makeCall) => makeCall(),
+    whenLevelsKnown: () => null,
+    beforeNextCall: (makeCall) => makeCall(),
     write: async (_options, decode, writeBody) => {
       writeBody(new ByteWriter());
       nowMs += answerMs[asked++] ?? 0;
@@ -55,8 +55,8 @@ t.test('a wait without a limit lasts for months', async (t) => {
     answeredMs: () => nowMs,
     waitToTake: () => Promise.resolve(false),
     level: () => 0,
-whenLevelsKnown: () => null,
-beforeNextCall: (makeCall) => makeCall(),
+    whenLevelsKnown: () => null,
+    beforeNextCall: (makeCall) => makeCall(),
     write: async (_options, decode) => {
       const isFree = nowMs >= 100 * DAY_MS;
       if (!isFree) nowMs += DAY_MS;
