@@ -3,7 +3,7 @@
  * which makes a regular expression backtrack, or a loop start over.
  */
 import t from 'tap';
-import { Cron } from '../lib/data/queues/state/schedules/cron.ts';
+import { Cron } from '../lib/data/queues/recurrence/cron.ts';
 import { VOCABULARY } from '../lib/built-in/vocabulary.ts';
 import { sessionSecret } from '../lib/server/access/browser-sessions.ts';
 import { readIdentities } from '../lib/server/access/identities.ts';

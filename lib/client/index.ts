@@ -44,7 +44,7 @@ export { Election } from '../data/locks/client/election.ts';
 export { HeldLock } from '../data/locks/client/held-lock.ts';
 export { type AcquireOptions, Lock } from '../data/locks/client/lock.ts';
 export type * from '../data/queues/client/job-types.ts';
-export type { Recurrence } from '../data/queues/state/schedules/recurrence.ts';
+export type { Recurrence } from '../data/queues/recurrence/recurrence.ts';
 export { JobQueue } from '../data/queues/client/job-queue.ts';
 export type { Job } from '../data/queues/client/job.ts';
 export { UnrecoverableError } from '../data/queues/client/failure.ts';

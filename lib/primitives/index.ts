@@ -48,7 +48,7 @@ export type {
   Schedule,
   TakeJobOptions,
 } from '../data/queues/client/job-types.ts';
-export type { Recurrence } from '../data/queues/state/schedules/recurrence.ts';
+export type { Recurrence } from '../data/queues/recurrence/recurrence.ts';
 export { JobQueue } from '../data/queues/client/job-queue.ts';
 export type { Job } from '../data/queues/client/job.ts';
 export { UnrecoverableError } from '../data/queues/client/failure.ts';

@@ -6,7 +6,7 @@ import { malformed } from '../../operations/operation-request.ts';
 import { type RunOptions, sendOperation } from '../../operations/run-operation.ts';
 import { systemRuntime } from '../../util/runtime.ts';
 import { jobFailed, Queues, resultLost } from './operations.ts';
-import { nextTimeOf, ruleOf, type SentRule, warningOf } from './state/schedules/recurrence.ts';
+import { nextTimeOf, ruleOf, type SentRule, warningOf } from './recurrence/recurrence.ts';
 
 /** With `waitMs`, the answer waits until the job is done or has failed permanently. */
 export async function job(

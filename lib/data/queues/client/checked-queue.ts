@@ -1,7 +1,7 @@
 import type { CommandOptions } from '../../../client/options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
-import type { Recurrence } from '../state/schedules/recurrence.ts';
+import type { Recurrence } from '../recurrence/recurrence.ts';
 import { JobQueue } from './job-queue.ts';
 import type { JobOptions, PushOptions, ScheduleOptions } from './job-types.ts';
 

@@ -5,7 +5,7 @@ import { DEFAULT_KEEP_RESULT_MS, MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { jobFailed, QUEUE_SETTINGS, QueueOp, Queues, resultLost } from '../operations.ts';
 import { recurrenceOf } from '../schedule-operations.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import { nextTimeOf, type Recurrence, ruleOf, warningOf } from '../state/schedules/recurrence.ts';
+import { nextTimeOf, type Recurrence, ruleOf, warningOf } from '../recurrence/recurrence.ts';
 import {
   assertKnown,
   callback,

@@ -1,4 +1,4 @@
-import type { Recurrence } from '../state/schedules/recurrence.ts';
+import type { Recurrence } from '../recurrence/recurrence.ts';
 import type { CallOptions, CommandOptions } from '../../../client/options.ts';
 
 /* What programs give to a queue and get from it. */

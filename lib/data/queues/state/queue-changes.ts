@@ -14,7 +14,7 @@ import { FULL, refuse, writeUintOrNil } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
 import { Head, readSettings, RULE_SETTINGS, Stat, State } from './queue-head.ts';
 import { Timer } from './queue-timers.ts';
-import { isExtended, readRule } from './schedules/schedule-rule.ts';
+import { isExtended, readRule } from '../recurrence/schedule-rule.ts';
 import { MAX_SCHEDULES, Schedules } from './schedules/schedules.ts';
 import { WorkerCommands } from './worker-commands.ts';
 

@@ -22,7 +22,7 @@ import { QueueDryRun } from './queue-dry-run.ts';
 import { QueueCommand } from './queue-command.ts';
 import { levelOfSettings, MAX_TAKEN, needsMaxTaken, State } from './queue-head.ts';
 import { QueueQueries } from './queue-queries.ts';
-import { isExtended, readRule } from './schedules/schedule-rule.ts';
+import { isExtended, readRule } from '../recurrence/schedule-rule.ts';
 import type { QueueReport, WorkContext } from '../../../machine/work-report.ts';
 import { reportQueues } from './queue-reports.ts';
 import { withRecipe } from '../../../machine/recipes.ts';

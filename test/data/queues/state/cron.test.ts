@@ -1,6 +1,6 @@
 import t from 'tap';
-import { Cron } from '../../../../lib/data/queues/state/schedules/cron.ts';
-import { warningOf } from '../../../../lib/data/queues/state/schedules/recurrence.ts';
+import { Cron } from '../../../../lib/data/queues/recurrence/cron.ts';
+import { warningOf } from '../../../../lib/data/queues/recurrence/recurrence.ts';
 
 const next = (text: string, after: string): string | null => {
   const timeMs = new Cron(text).next(Date.parse(after));

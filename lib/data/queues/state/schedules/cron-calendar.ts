@@ -4,7 +4,7 @@ import { decodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
 import type { KeyedEntry } from '../../../../bytes/keyed/keyed-entry.ts';
 import { writeArrayHeader, writeStrBytes, writeUint } from '../../../../bytes/msgpack-in-place.ts';
 import type { Calendar } from '../../../../machine/state-machine.ts';
-import { type CronRule, plan, readRule, UNPLANNED } from './schedule-rule.ts';
+import { type CronRule, plan, readRule, UNPLANNED } from '../../recurrence/schedule-rule.ts';
 import { Run } from './schedule-runs.ts';
 import { ruleRange, type Schedules } from './schedules.ts';
 

@@ -17,7 +17,14 @@ import type { JobMoves } from '../job-moves.ts';
 import { JOB_BYTES, type JobStore } from '../job-store.ts';
 import type { QueueCommand } from '../queue-command.ts';
 import { Head, Stat, State } from '../queue-head.ts';
-import { type CronRule, nextOf, plan, readRule, type ScheduleRule, UNPLANNED } from './schedule-rule.ts';
+import {
+  type CronRule,
+  nextOf,
+  plan,
+  readRule,
+  type ScheduleRule,
+  UNPLANNED,
+} from '../../recurrence/schedule-rule.ts';
 import { Run } from './schedule-runs.ts';
 
 /** Maximum number per queue, because a list contains all of them at once. */

@@ -1,4 +1,4 @@
-import { badArgument } from '../../../../../protocol/errors.ts';
+import { badArgument } from '../../../../protocol/errors.ts';
 import { Cron } from './cron.ts';
 import { plan, UNPLANNED } from './schedule-rule.ts';
 

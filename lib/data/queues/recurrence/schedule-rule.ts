@@ -1,5 +1,5 @@
-import { MAX_DELAY_MS } from '../../limits.ts';
-import { decodeValue } from '../../../../../protocol/msgpack/msgpack.ts';
+import { MAX_DELAY_MS } from '../limits.ts';
+import { decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { Cron } from './cron.ts';
 
 /** The next time of a cron schedule for which the leader has not computed one yet. */

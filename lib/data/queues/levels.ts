@@ -1,0 +1,10 @@
+/** The levels of the queues, each named for the main thing that it added. The number is also that of the snapshot format. */
+export const QueueLevel = {
+  first: 1,
+  /** Groups, priorities, options of single jobs, results, cancelling, late acks, and cron by the wall clock. */
+  groups: 2,
+  /** Debouncing, pauses, several jobs in one take or ack, statistics, and no limit on the size of all queues. */
+  debounce: 3,
+  /** A job pays only for its own failures, and keeps a record of its attempts and, when it fails, its key. */
+  attempts: 4,
+} as const;
