@@ -1,6 +1,6 @@
 /**
  * The CPU time of applying a job of BullMQ, against one of the package's own queues:
- * `node dist/bench/bullmq-apply.js [own|bullmq|batched]`.
+ * `npm run bench -- bullmq-apply`.
  *
  * A thousand jobs of 100 bytes are added, and then taken and completed, over and over. BullMQ's are not kept.
  */
@@ -10,9 +10,17 @@ import { QueueOp } from '../lib/data/queues/operations.ts';
 import { ByteWriter } from '../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../protocol/msgpack/msgpack.ts';
 import { median } from './support/report/medians.ts';
+import { Arguments } from './support/arguments.ts';
 
+const USAGE = `
+npm run bench -- bullmq-apply [options]
+
+  --kinds=own,bullmq,batched   which jobs; the first is the measure for the others
+  --rounds=60                  of a thousand jobs; the first half only warms up
+`;
+const args = new Arguments(USAGE, { kinds: 'own,bullmq,batched', rounds: '60' });
+const ROUNDS = args.number('rounds', 2);
 const JOBS = 1000;
-const ROUNDS = 60;
 /** Calls in each batch: what a worker with a concurrency of 100 sends. */
 const BATCH = 50;
 const NOW_MS = Date.UTC(2030, 0, 1);
@@ -87,7 +95,7 @@ const programs = Object.entries({
   own,
   bullmq: (send: Send) => bullmq(send, 1),
   batched: (send: Send) => bullmq(send, BATCH),
-}).filter(([name]) => name === (process.argv[2] ?? name));
+}).filter(([name]) => args.list('kinds').includes(name));
 const runs = programs.map(([, program]) => prepare(program));
 const rounds = Array.from({ length: ROUNDS }, () => runs.map((run) => run())).slice(ROUNDS / 2);
 const costs = runs.map((_, at) => median(rounds.map((round) => round[at]!)));

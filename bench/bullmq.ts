@@ -1,5 +1,5 @@
 /**
- * `npm run bench:bullmq`: the same program of BullMQ on its Redis store, its PostgreSQL store and Cordwood. Every store
+ * `npm run bench -- bullmq`: the same program of BullMQ on its Redis store, its PostgreSQL store and Cordwood. Every store
  * syncs each write before it answers. All are up, and are measured in turn.
  */
 import { mkdirSync } from 'node:fs';
@@ -29,7 +29,7 @@ import { grouped, hardware } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:bullmq -- [options]
+npm run bench -- bullmq [options]
 
   --stores=redis,postgres,embedded,one,three
                        embedded: a node in the program's process; one, three: nodes of \`cordwood start\`

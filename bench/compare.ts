@@ -1,5 +1,5 @@
 /**
- * `npm run bench:compare -- REV`: compares this checkout with another revision, in turn, round by round, under the same
+ * `npm run bench -- compare REV`: compares this checkout with another revision, in turn, round by round, under the same
  * load. Look at CPU per operation first: on a machine that also does other work, it varies least.
  *
  * REV is checked out and built in a temporary directory, unless it names the directory of a checkout that is built
@@ -22,11 +22,12 @@ import { hardware, ratioTable, throughputTable } from './support/report/report.t
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:compare -- REV [options]
+npm run bench -- compare REV [options]
 
   REV                  a revision, or the directory of a checkout that is built
   --ops=push --conc=1,256,1000,10000 --conns=1 --values=64   the load, as in npm run bench
   --secs=2 --warm=1    seconds measured, and before that
+  --heat=3             seconds of load before all that
   --rounds=6           turns; the table shows medians
   --clusters=3         pairs of clusters that share the rounds: one lasts, and two of the same code differ by 8 %
   --log-ahead=256      MiB of room that the nodes make ready ahead of their logs
@@ -48,6 +49,7 @@ const args = new Arguments(USAGE, {
   values: '64',
   secs: '2',
   warm: '1',
+  heat: '3',
   rounds: '6',
   clusters: '3',
   'log-ahead': '256',
@@ -63,7 +65,7 @@ if (unknown !== undefined) {
 }
 
 const OURS = 'now';
-const HEAT_S = 3;
+const heatS = args.number('heat');
 /** The checkout in which this file was built: dist/bench is two directories below it. */
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const directory = scratchDirectory(args.text('data'));
@@ -88,7 +90,7 @@ const measureS = args.number('secs', 0.01);
 const logAheadMb = args.number('log-ahead');
 const rounds = args.number('rounds', 1);
 const pairs = Math.min(rounds, args.number('clusters', 1));
-const progress = new Progress(30 + pairs * 2 * HEAT_S + rounds * loads.length * 2 * (warmS + measureS));
+const progress = new Progress(30 + pairs * 2 * heatS + rounds * loads.length * 2 * (warmS + measureS));
 const points: Point[] = [];
 
 if (!isBuilt) {
@@ -129,7 +131,7 @@ async function runNodes(): Promise<void> {
  */
 async function runPair(name: string, loaders: Loaders, from: number, to: number): Promise<void> {
   const disk = new DiskCounters(directory);
-  progress.step(`${name}: starting and heating both`, 2 * HEAT_S);
+  progress.step(`${name}: starting and heating both`, 2 * heatS);
   await using theirs = await Cluster.start({
     nodes: 3,
     directory: path.join(directory, name, 'theirs'),
@@ -143,7 +145,7 @@ async function runPair(name: string, loaders: Loaders, from: number, to: number)
     logAheadMb,
   });
   for (const cluster of [theirs, ours]) {
-    await heat(cluster, loaders, HEAT_S);
+    await heat(cluster, loaders, heatS);
     // Each operation has code of its own, which V8 would otherwise compile during the first round.
     for (const [operation, load] of new Map(loads.map((one) => [one.operation, one])))
       if (operation !== 'push')

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:dapr`: how many values a Dapr state store sets and gets each second, compared with a Redis that syncs
+ * `npm run bench -- dapr`: how many values a Dapr state store sets and gets each second, compared with a Redis that syncs
  * its log. Both get the requests of a sidecar, but without one: Cordwood gets gRPC on a Unix socket, and Redis its own
  * commands.
  */
@@ -18,7 +18,7 @@ import { scratchDirectory } from './support/scratch-directory.ts';
 import { until } from './support/until.ts';
 
 const USAGE = `
-npm run bench:dapr -- [options]
+npm run bench -- dapr [options]
 
   --calls=1,64         calls under way at a time
   --value=100          bytes of a value

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:embedded`: the cost for an application with an embedded node. Three processes have a node each, and a
+ * `npm run bench -- embedded`: the cost for an application with an embedded node. Three processes have a node each, and a
  * client without a connection makes the load inside the leader's process. Other libraries are measured in the same way,
  * in turn.
  */
@@ -27,7 +27,7 @@ import { roomAhead } from './support/room-ahead.ts';
 import { until } from './support/until.ts';
 
 const USAGE = `
-npm run bench:embedded -- [options]
+npm run bench -- embedded [options]
 
   --machine=stacks         or count: cordwood/engine with a machine that only counts, as that of Raft in C does
   --ops=push,many          a call for each command, or one for up to 1,000 (\`pushMany\`, \`sendMany\`)

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:endurance`: millions of pushes and pops, and the resources of the nodes meanwhile. Directory size,
+ * `npm run bench -- endurance`: millions of pushes and pops, and the resources of the nodes meanwhile. Directory size,
  * open files and memory must not grow with the number of calls, nor with the number of stacks that existed for a short
  * time.
  */
@@ -15,7 +15,7 @@ import { scratchDirectory } from './support/scratch-directory.ts';
 import { ValueMaker } from './support/load/values.ts';
 
 const USAGE = `
-npm run bench:endurance -- [options]
+npm run bench -- endurance [options]
 
   --calls=20000000  pushes and pops in turn
   --conc=1000       calls outstanding

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:failover`: how long no write is acknowledged when the leader dies, freezes or is stopped.
+ * `npm run bench -- failover`: how long no write is acknowledged when the leader dies, freezes or is stopped.
  *
  * A client pushes once a millisecond. In each round, the leader is killed (`kill -9`), frozen (SIGSTOP) or asked to
  * stop (SIGTERM). The result is the time until a push that was made after that is acknowledged. Then the node comes
@@ -22,7 +22,7 @@ import { round } from './support/load/measure.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:failover -- [options]
+npm run bench -- failover [options]
 
   --faults=kill,freeze,stop   what happens to the leader
   --rounds=20                 times each

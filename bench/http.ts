@@ -1,5 +1,5 @@
 /**
- * `npm run bench:http`: what an HTTP request costs a node, with and without a login. One node each, with eight clients
+ * `npm run bench -- http`: what an HTTP request costs a node, with and without a login. One node each, with eight clients
  * that keep their connection and wait for each answer.
  */
 import { writeFileSync } from 'node:fs';
@@ -14,7 +14,7 @@ import { hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:http -- [options]
+npm run bench -- http [options]
 
   --path=/sTop         what is asked for, with POST
   --body=jobs          what is sent; the stack "jobs" has one value

@@ -1,4 +1,4 @@
-/** `npm run bench:idle`: the resources of a cluster without requests: CPU in percent of one core, flushes, memory. */
+/** `npm run bench -- idle`: the resources of a cluster without requests: CPU in percent of one core, flushes, memory. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { Arguments } from './support/arguments.ts';
 import { Cluster } from './support/cluster.ts';
@@ -11,7 +11,7 @@ import { scratchDirectory } from './support/scratch-directory.ts';
 import { createStacks, openWatchers } from './support/load/watchers.ts';
 
 const USAGE = `
-npm run bench:idle -- [options]
+npm run bench -- idle [options]
 
   --nodes=5         nodes of the cluster; a list makes a row each: 1,3,5
   --secs=20         how long it is watched

@@ -1,21 +1,25 @@
 /**
  * The cost of the log thread: an append with one outstanding, from the call to `onDurable`, compared with a bare write
  * + fdatasync of the same bytes on this thread; then with many outstanding.
- *
- *   node dist/bench/log-append.js [directory] [--json]
  */
 import fs from 'node:fs';
-import os from 'node:os';
-import path from 'node:path';
 import { DataDirectory } from '../lib/log/directory/data-directory.ts';
 import { openLogStore } from '../lib/log/thread/thread-log-store.ts';
 import type { LogStore, LogWrite } from '../lib/log/log-store.ts';
 import { encodeRecord } from '../lib/log/segments/log-record.ts';
+import { Arguments } from './support/arguments.ts';
+import { scratchDirectory } from './support/scratch-directory.ts';
 
-const json = process.argv.includes('--json');
-const parent = process.argv.slice(2).find((argument) => !argument.startsWith('--')) ?? os.tmpdir();
-const ROUNDS = 5;
-const SECONDS_MS = 400;
+const USAGE = `
+npm run bench -- log-append [options]
+
+  --secs=0.4   seconds for each figure
+  --rounds=5   turns; the one with the median p50 is shown
+  --data=DIR   where the log goes
+  --json       a line of JSON in place of the table
+`;
+const args = new Arguments(USAGE, { secs: '0.4', rounds: '5', data: '', json: '' });
+const measureMs = args.number('secs', 0.01) * 1000;
 
 interface Row {
   readonly what: string;
@@ -51,7 +55,7 @@ function bare(directory: string, bodyBytes: number): Row {
   const times: number[] = [];
   const start = performance.now();
   let now = start;
-  for (let at = 0; now - start < SECONDS_MS && at + 32 + record.length < 64 << 20; at += 32 + record.length) {
+  for (let at = 0; now - start < measureMs && at + 32 + record.length < 64 << 20; at += 32 + record.length) {
     fs.writevSync(fd, [header, record], at);
     fs.fdatasyncSync(fd);
     const end = performance.now();
@@ -106,7 +110,7 @@ async function appends(directory: string, bodyBytes: number, outstanding: number
     onDurable = (ticket) => {
       const now = performance.now();
       for (; answered < ticket; answered++) times.push(now - sentAt[answered + 1]!);
-      const over = now - start > SECONDS_MS;
+      const over = now - start > measureMs;
       while (!over && next - answered < outstanding) send();
       if (over && next === answered) resolve(now);
     };
@@ -118,29 +122,25 @@ async function appends(directory: string, bodyBytes: number, outstanding: number
   return row(`log thread, ${outstanding} outstanding`, bodyBytes, times, end - start);
 }
 
-const directory = fs.mkdtempSync(path.join(parent, 'cordwood-log-'));
+const directory = scratchDirectory(args.text('data'));
 const rows = new Map<string, Row[]>();
-try {
-  for (let round = 0; round < ROUNDS; round++) {
-    for (const bodyBytes of [128, 65_536]) {
-      const measured = [
-        bare(directory, bodyBytes),
-        await appends(directory, bodyBytes, 1),
-        await appends(directory, bodyBytes, 16),
-        ...(bodyBytes < 1000 ? [await appends(directory, bodyBytes, 256)] : []),
-      ];
-      for (const one of measured) {
-        const key = `${one.what} ${one.bodyBytes}`;
-        rows.set(key, [...(rows.get(key) ?? []), one]);
-      }
+for (let round = 0; round < args.number('rounds', 1); round++) {
+  for (const bodyBytes of [128, 65_536]) {
+    const measured = [
+      bare(directory, bodyBytes),
+      await appends(directory, bodyBytes, 1),
+      await appends(directory, bodyBytes, 16),
+      ...(bodyBytes < 1000 ? [await appends(directory, bodyBytes, 256)] : []),
+    ];
+    for (const one of measured) {
+      const key = `${one.what} ${one.bodyBytes}`;
+      rows.set(key, [...(rows.get(key) ?? []), one]);
     }
   }
-} finally {
-  fs.rmSync(directory, { recursive: true, force: true });
 }
 /** The round with the median p50 is reported. */
 const medians = [...rows.values()].map((list) => list.sort((a, b) => a.p50Us - b.p50Us)[list.length >> 1]!);
-if (json) {
+if (args.flag('json')) {
   process.stdout.write(`${JSON.stringify(medians)}\n`);
 } else {
   for (const { what, bodyBytes, perSecond, p50Us, p99Us } of medians) {

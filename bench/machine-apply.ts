@@ -1,5 +1,5 @@
 /**
- * The cost of applying a push, a lock or a job: `node --expose-gc dist/bench/machine-apply.js [--json]`.
+ * The cost of applying a push, a lock or a job: `npm run bench -- machine-apply [--json]`.
  *
  * Batches of 500 pushes of 64-byte values in one session, 1,000 outstanding, as a leader (responses are written) and as
  * a follower (they are not). Then the memory for each item and each stack, and the duration of a snapshot of a million
@@ -16,7 +16,16 @@ import { REVISIONS, TIMERS } from '../lib/machine/features.ts';
 import type { ReplyRun } from '../lib/machine/sessions/response-frame.ts';
 import { ReplicatedState } from '../lib/machine/sessions/replicated-state.ts';
 import { StackMachine } from '../lib/data/stacks/state/stack-machine.ts';
+import { Arguments } from './support/arguments.ts';
 
+const USAGE = `
+npm run bench -- machine-apply [options]
+
+  --scale=1   millions of commands for each figure
+  --json      a line of JSON in place of the table
+`;
+const args = new Arguments(USAGE, { scale: '1', json: '' });
+const COMMANDS = Math.round(args.number('scale', 0.02) * 1_000_000);
 const BATCH = 500;
 const OUTSTANDING = 1000;
 const VALUE_BYTES = 64;
@@ -140,14 +149,14 @@ function memoryOf<T>(make: () => T): { made: T; bytes: number } {
 
 const { made: full, bytes: itemBytes } = memoryOf(() => {
   const state = fresh();
-  run(state, 0, pushes, 1_000_000, false);
+  run(state, 0, pushes, COMMANDS, false);
   return state;
 });
-report('memory for an item of 64 bytes', itemBytes / 1_000_000, 'bytes');
+report('memory for an item of 64 bytes', itemBytes / COMMANDS, 'bytes');
 const { made: wide, bytes: stackBytes } = memoryOf(() => {
   const machine = new StackMachine();
   const state = new ReplicatedState(machine);
-  for (let from = 0; from < 500_000; from += 10_000) {
+  for (let from = 0; from < COMMANDS / 2; from += 10_000) {
     const stacks = Array.from({ length: 10_000 }, (_, i) => body(StackOp.push, `stack-${from + i}`, 32));
     run(state, 0, stacks, 10_000, false);
   }
@@ -156,25 +165,25 @@ const { made: wide, bytes: stackBytes } = memoryOf(() => {
 report('memory for a stack with one item of 32 bytes', stackBytes / wide.stackCount, 'bytes');
 
 for (let pass = 0; pass < 3; pass++) {
-  run(fresh(), SESSION, pushes, 200_000, true);
-  run(fresh(), SESSION, pushes, 200_000, false);
+  run(fresh(), SESSION, pushes, COMMANDS / 5, true);
+  run(fresh(), SESSION, pushes, COMMANDS / 5, false);
 }
-report('push, leader', run(fresh(), SESSION, pushes, 1_000_000, true), 'ns');
-report('push, follower', run(fresh(), SESSION, pushes, 1_000_000, false), 'ns');
-report('push without session, leader', run(fresh(), 0, pushes, 1_000_000, true), 'ns');
-report('push over 10,000 stacks, leader', run(fresh(), SESSION, many, 1_000_000, true), 'ns');
+report('push, leader', run(fresh(), SESSION, pushes, COMMANDS, true), 'ns');
+report('push, follower', run(fresh(), SESSION, pushes, COMMANDS, false), 'ns');
+report('push without session, leader', run(fresh(), 0, pushes, COMMANDS, true), 'ns');
+report('push over 10,000 stacks, leader', run(fresh(), SESSION, many, COMMANDS, true), 'ns');
 
 const both = fresh();
-run(both, SESSION, pushes, 1_000_000, false);
+run(both, SESSION, pushes, COMMANDS, false);
 const emptied = new ByteWriter(64);
 emptied.bytes(openFrame());
 both.applyBatch(emptied.buffer, 0, emptied.position, { index: both.appliedIndex + 1, timeMs: NOW_MS }, []);
-report('pop, leader', run(both, SESSION + 1, pops, 1_000_000, true), 'ns');
+report('pop, leader', run(both, SESSION + 1, pops, COMMANDS, true), 'ns');
 
 for (const clients of [250, 10_000]) {
   const bodies = lockBodies(clients);
-  run(fresh(), SESSION, bodies, 200_000, true);
-  const ns = run(fresh(), SESSION, bodies, 1_000_000, true);
+  run(fresh(), SESSION, bodies, COMMANDS / 5, true);
+  const ns = run(fresh(), SESSION, bodies, COMMANDS, true);
   report(`lock acquired and released, ${clients} at a time, leader`, 2 * ns, 'ns');
 }
 
@@ -193,8 +202,8 @@ function runJobs(count: number): number {
     throw new Error('not all jobs were acknowledged');
   return pushNs + takeNs + ackNs;
 }
-runJobs(100_000);
-report('job pushed, taken and acknowledged, leader', runJobs(200_000), 'ns');
+runJobs(COMMANDS / 10);
+report('job pushed, taken and acknowledged, leader', runJobs(COMMANDS / 5), 'ns');
 
 run(full, 0, many, 10_000, false);
 
@@ -225,6 +234,6 @@ await copy.restore(
 );
 report('restoring it', performance.now() - restoring, 'ms');
 
-if (process.argv.includes('--json')) process.stdout.write(`${JSON.stringify(results)}\n`);
+if (args.flag('json')) process.stdout.write(`${JSON.stringify(results)}\n`);
 else
   for (const { name, value, unit } of results) process.stdout.write(`${name.padEnd(56)} ${value} ${unit}\n`);

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:peers`: compares Cordwood with other systems that store pushed values durably, in one run. All systems
+ * `npm run bench -- peers`: compares Cordwood with other systems that store pushed values durably, in one run. All systems
  * are up, and each point is measured on one after the other, round by round. A system that is not installed is skipped,
  * with a line that says so.
  */
@@ -22,7 +22,7 @@ import { hardware, ratioTable, throughputTable } from './support/report/report.t
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:peers -- [options]
+npm run bench -- peers [options]
 
   --peers=etcd,redis,redis+wait,zookeeper,bare   who takes part beside Cordwood; only when named:
                        antietcd, antietcd+interval (npm ci --prefix bench/peers)
@@ -32,6 +32,7 @@ npm run bench:peers -- [options]
                        beside etcd alone: put, get
   --values=64          bytes of a value
   --secs=2 --warm=1    seconds measured, and before that
+  --heat=3             seconds under load before all that
   --log-ahead=512      MiB of room that Cordwood's nodes make ready ahead of their logs; 0: their default
   --rounds=5           turns; the tables show medians
   --data=DIR           where all data goes
@@ -45,13 +46,13 @@ const args = new Arguments(USAGE, {
   values: '64',
   secs: '2',
   warm: '1',
+  heat: '3',
   'log-ahead': '512',
   rounds: '5',
   data: '',
   json: '',
 });
 const OURS = 'cordwood';
-const HEAT_S = 3;
 
 const directory = scratchDirectory(args.text('data'));
 const disk = new DiskCounters(directory);
@@ -148,7 +149,7 @@ async function ours(): Promise<Contestant> {
     logAheadMb: args.number('log-ahead'),
   });
   const loaders = new Loaders(1);
-  await heat(cluster, loaders, HEAT_S);
+  await heat(cluster, loaders, args.number('heat'));
   let turn = 0;
   return {
     name: OURS,

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:recovery`: how long a cluster with much data on its stacks takes to serve again after all its nodes
+ * `npm run bench -- recovery`: how long a cluster with much data on its stacks takes to serve again after all its nodes
  * were killed, and how much memory and disk space it uses.
  */
 import { readdirSync, statSync } from 'node:fs';
@@ -15,7 +15,7 @@ import { grouped, hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:recovery -- [options]
+npm run bench -- recovery [options]
 
   --items=1000000   values on the stack; a list makes a row each: 1000000,10000000
   --values=64       bytes of a value

@@ -1,4 +1,4 @@
-/** `npm run bench:resp`: pushes of `redis-benchmark`, beside the binary protocol and a Redis that syncs its log. */
+/** `npm run bench -- resp`: pushes of `redis-benchmark`, beside the binary protocol and a Redis that syncs its log. */
 import { execFile } from 'node:child_process';
 import { promisify } from 'node:util';
 import { Client } from '../lib/client/index.ts';
@@ -14,13 +14,14 @@ import { hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:resp -- [options]
+npm run bench -- resp [options]
 
   --loads=1x1,1x256,16x64,4x1000   connections x pipelined commands of each
   --secs=2               about how long each figure is measured
   --rounds=5             turns; the table shows medians
   --nodes=3              nodes of the cluster
   --profile=DIR          CPU profiles of the nodes
+  --log-ahead=512        MiB that the nodes preallocate for their logs
   --data=DIR             where the data goes
 `;
 
@@ -30,6 +31,7 @@ const args = new Arguments(USAGE, {
   rounds: '5',
   nodes: '3',
   profile: '',
+  'log-ahead': '512',
   data: '',
 });
 const VALUE_BYTES = 64;
@@ -43,7 +45,7 @@ const profileDirectory = args.text('profile') || undefined;
 await using cluster = await Cluster.start({
   nodes: args.number('nodes', 1),
   directory,
-  logAheadMb: 512,
+  logAheadMb: args.number('log-ahead'),
   profileDirectory,
 });
 await using loaders = new Loaders(1, []);

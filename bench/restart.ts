@@ -1,5 +1,5 @@
 /**
- * `npm run bench:restart`: how long one node takes to serve again after a kill -9, compared with a process that only
+ * `npm run bench -- restart`: how long one node takes to serve again after a kill -9, compared with a process that only
  * reads the same files and calculates their checksum.
  */
 import { execFileSync, spawn } from 'node:child_process';
@@ -17,7 +17,7 @@ import { grouped, hardware } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:restart -- [options]
+npm run bench -- restart [options]
 
   --items=1000000    values of 64 bytes in the snapshot
   --entries=100000   log entries behind it, of one push each

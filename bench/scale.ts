@@ -1,5 +1,5 @@
 /**
- * `npm run bench:scale`: the cost of pushes with more nodes, and with a longer log, a deeper stack, more stacks and
+ * `npm run bench -- scale`: the cost of pushes with more nodes, and with a longer log, a deeper stack, more stacks and
  * more sessions. None of the last four should add more than a few percent. The two sides of a comparison run in turn,
  * round by round, each on a cluster of its own.
  */
@@ -18,7 +18,7 @@ import { grouped, hardware, table } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:scale -- [options]
+npm run bench -- scale [options]
 
   --of=nodes,log,depth,stacks,sessions   what grows
   --nodes=1,3,5,7          nodes of the cluster

@@ -20,7 +20,7 @@ import { hardware, ratioTable, throughputTable } from './support/report/report.t
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench -- [options]
+npm run bench -- throughput [options]
 
   --ops=push             push, pop, mixed (half and half), top (linearizable),
                          many (pushes handed over together, up to 1,000 at a time),

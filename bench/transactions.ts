@@ -1,5 +1,5 @@
 /**
- * `npm run bench:transactions`: a shop's order on Cordwood and on PostgreSQL. It reads an item's stock, writes it back,
+ * `npm run bench -- transactions`: a shop's order on Cordwood and on PostgreSQL. It reads an item's stock, writes it back,
  * stores the order and adds a job, serializable and synced before the answer. Both are up, and are measured in turn.
  */
 import { createRequire } from 'node:module';
@@ -15,18 +15,26 @@ import { grouped, hardware } from './support/report/report.ts';
 import { scratchDirectory } from './support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:transactions -- [options]
+npm run bench -- transactions [options]
 
   --callers=100        orders under way at a time
   --items=100          items that the callers share out; 1: all contend for one key
   --secs=2             seconds for each figure
   --rounds=5           turns after one for warming up; the table shows medians
+  --log-ahead=256      MiB that the nodes preallocate for their logs
   --data=DIR           where all data goes
 
 PostgreSQL takes part if it is installed, and only after: npm ci --prefix bench/peers
 `;
 
-const args = new Arguments(USAGE, { callers: '100', items: '100', secs: '2', rounds: '5', data: '' });
+const args = new Arguments(USAGE, {
+  callers: '100',
+  items: '100',
+  secs: '2',
+  rounds: '5',
+  'log-ahead': '256',
+  data: '',
+});
 const ITEMS = args.number('items', 1);
 const STOCK = 1e9;
 const directory = scratchDirectory(args.text('data'));
@@ -83,7 +91,7 @@ async function cordwood(): Promise<Shop> {
   const cluster = await Cluster.start({
     nodes: 3,
     directory: path.join(directory, 'nodes'),
-    logAheadMb: 256,
+    logAheadMb: args.number('log-ahead'),
   });
   const client = await Client.connect({ addresses: cluster.addresses, timeoutMs: 30_000 });
   return {

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:crowd`: whether idle things make work more expensive. A producer and a worker pass one job at a time through a
+ * `npm run bench -- crowd`: whether idle things make work more expensive. A producer and a worker pass one job at a time through a
  * node that also has N idle things of one kind. With each job, a key is put and a lock is acquired and released. The node's CPU
  * for all that should be the same for all N.
  */
@@ -52,7 +52,7 @@ const KINDS: Readonly<Record<string, (crowd: Crowd, n: number) => unknown>> = {
 };
 
 const USAGE = `
-npm run bench:crowd -- [options]
+npm run bench -- crowd [options]
 
   --kinds=${Object.keys(KINDS).join(',')}
   --counts=0,300,3000  idle things, ascending

@@ -1,13 +1,14 @@
 /**
- * `npm run bench:jobs`: jobs that are pushed, delivered to a worker and acknowledged, beside three nodes of RabbitMQ with a
- * quorum queue. All systems are up, and are measured in turn. Latency runs from the push to the start of the handler.
+ * `npm run bench -- jobs`: jobs that are pushed, delivered to a worker and acknowledged, beside three nodes of RabbitMQ with a
+ * quorum queue, or beside BullMQ on a Redis that syncs its log. All systems are up, and are measured in turn. Latency runs from the push to the start of the handler.
  */
 import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { Client } from '../../lib/client/index.ts';
 import { LoadTimer, Meter, present } from '../peers/contestant.ts';
-import type { JobBroker } from '../peers/queues/job-system.ts';
+import type { JobBroker } from '../peers/queues/job-broker.ts';
+import { startBullMq } from '../peers/queues/bullmq.ts';
 import { startRabbitMq } from '../peers/queues/rabbitmq.ts';
 import { Arguments } from '../support/arguments.ts';
 import { throughputChart } from '../support/report/chart.ts';
@@ -22,16 +23,17 @@ import { NumberSet } from '../support/load/values.ts';
 import { paced } from './paced.ts';
 
 const USAGE = `
-npm run bench:jobs -- [options]
+npm run bench -- jobs [options]
 
   --conc=1,100,1000    jobs between push and handler: each handler pushes the next job
   --rates=200          jobs a second for a worker with 100 slots, which is idle in between
   --conns=1            1: producer and worker share a client; 2: each has its own, as with RabbitMQ
   --value=200          bytes of a job
+  --groups=0           Cordwood's jobs belong to this many groups
   --secs=2 --warm=0.5  seconds measured, and before that
   --heat=5             seconds under load before all that
   --rounds=5           turns; the table shows medians
-  --beside=rabbitmq    who takes turns with it: rabbitmq, the directory of a built checkout, or none
+  --beside=rabbitmq    who takes turns with it: rabbitmq, bullmq, the directory of a built checkout, or none
   --log-ahead=512      MiB of room that the nodes make ready ahead of their logs
   --chart=FILE         draw throughput and latency as SVG
   --profile=DIR        write CPU profiles of the nodes
@@ -43,6 +45,9 @@ RabbitMQ takes part if it is installed (Debian: rabbitmq-server), and its client
 
 const args = new Arguments(USAGE, {
   conc: '1,100,1000',
+  // The earlier name of `conc`.
+  calls: '',
+  groups: '0',
   rates: '200',
   conns: '1',
   value: '200',
@@ -58,6 +63,10 @@ const args = new Arguments(USAGE, {
   json: '',
 });
 const OURS = 'Cordwood';
+const PEERS = new Map([
+  ['rabbitmq', startRabbitMq],
+  ['bullmq', startBullMq],
+]);
 const PACED_SLOTS = 100;
 const DRAIN_TIMEOUT_MS = 60_000;
 
@@ -72,7 +81,9 @@ const disk = new DiskCounters(directory);
 const valueBytes = args.number('value', 12);
 const connections = args.number('conns', 1);
 const loads: Load[] = [
-  ...args.numbers('conc', 1).map((outstanding) => ({ outstanding, ratePerS: 0 })),
+  ...args
+    .numbers(args.text('calls') === '' ? 'conc' : 'calls', 1)
+    .map((outstanding) => ({ outstanding, ratePerS: 0 })),
   ...args.numbers('rates', 1).map((ratePerS) => ({ outstanding: PACED_SLOTS, ratePerS })),
 ];
 const brokers: JobBroker[] = [];
@@ -80,10 +91,11 @@ const points: Point[] = [];
 try {
   brokers.push(await startCordwood(OURS, null));
   for (const name of args.list('beside').filter((one) => one !== 'none')) {
+    const start = PEERS.get(name);
     const other =
-      name === 'rabbitmq'
-        ? present(await startRabbitMq(path.join(directory, name)))
-        : await startCordwood(path.basename(path.resolve(name)), name);
+      start === undefined
+        ? await startCordwood(path.basename(path.resolve(name)), name)
+        : present(await start(path.join(directory, name)));
     if (other !== null) brokers.push(other);
   }
   for (const broker of brokers)
@@ -124,10 +136,13 @@ async function startCordwood(name: string, checkout: string | null): Promise<Job
   const producer = await connect();
   const worker = connections === 1 ? producer : await connect();
   const queue = producer.queue('bench');
+  const groups = args.number('groups');
+  let pushed = 0;
+  const options = () => (groups === 0 ? undefined : { group: `group-${pushed++ % groups}` });
   return {
     name,
     pids: cluster.pids,
-    push: (value, onError) => void queue.push(value).catch(onError),
+    push: (value, onError) => void queue.push(value, options()).catch(onError),
     work: (concurrency, handler) => {
       const stop = new AbortController();
       const working = worker

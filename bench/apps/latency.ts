@@ -1,5 +1,5 @@
 /**
- * `npm run bench:latency`: the tail of the latency of puts at a fixed rate, timed from when each was due. Cordwood runs
+ * `npm run bench -- latency`: the tail of the latency of puts at a fixed rate, timed from when each was due. Cordwood runs
  * with snapshots and without, beside one Redis that syncs its log. All are up, and are measured in turn.
  */
 import { createRequire } from 'node:module';
@@ -19,7 +19,7 @@ import { until } from '../support/until.ts';
 import { paced } from './paced.ts';
 
 const USAGE = `
-npm run bench:latency -- [options]
+npm run bench -- latency [options]
 
   --rate=10000         puts a second
   --keys=200000        keys that they go round; all are written once before

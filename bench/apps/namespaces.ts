@@ -1,4 +1,4 @@
-/** `npm run bench:namespaces`: the nodes' CPU for a push in one namespace and in many, and the memory of empty ones. */
+/** `npm run bench -- namespaces`: the nodes' CPU for a push in one namespace and in many, and the memory of empty ones. */
 import { readdirSync } from 'node:fs';
 import { Client } from '../../lib/index.ts';
 import { Arguments } from '../support/arguments.ts';
@@ -9,21 +9,23 @@ import { hardware } from '../support/report/report.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:namespaces -- [options]
+npm run bench -- namespaces [options]
 
   --secs=1             seconds for each figure
   --rounds=7           turns after one for warming up; the figures are medians
+  --empty=100          nearly empty namespaces whose memory is measured
+  --log-ahead=128      MiB that the nodes preallocate for their logs
   --data=DIR           where all data goes
 `;
 const CONNECTIONS = 16;
 const OUTSTANDING = 16;
-const EMPTY = 100;
 
-const args = new Arguments(USAGE, { secs: '1', rounds: '7', data: '' });
+const args = new Arguments(USAGE, { secs: '1', rounds: '7', empty: '100', 'log-ahead': '128', data: '' });
+const EMPTY = args.number('empty', 1);
 const cluster = await Cluster.start({
   nodes: 3,
   directory: scratchDirectory(args.text('data')),
-  logAheadMb: 128,
+  logAheadMb: args.number('log-ahead'),
 });
 const pids = cluster.nodes.map(({ pid }) => pid);
 const opened: Client[] = [];

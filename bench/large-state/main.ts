@@ -1,5 +1,5 @@
 /**
- * `npm run bench:large-state`: a node gets twenty times as much data as it has memory, in each data type. Every figure
+ * `npm run bench -- large-state`: a node gets twenty times as much data as it has memory, in each data type. Every figure
  * is printed beside its mark, and every value is checked when it comes back. Needs Linux.
  */
 import { execFileSync } from 'node:child_process';
@@ -16,7 +16,7 @@ import { type Figure, STEPS } from './steps.ts';
 import { MIB, Subject } from './subject.ts';
 
 const USAGE = `
-npm run bench:large-state -- [options]
+npm run bench -- large-state [options]
 
   --mb=10240        MiB of values in each data type. The disk needs three times that
   --jobs=N          small jobs. Default: 100 million for 10 GiB, and fewer in proportion
@@ -25,7 +25,7 @@ npm run bench:large-state -- [options]
   --steps=${Object.keys(STEPS).join()}
   --secs=8          how long random gets and puts are measured
   --sample-mb=256   how much of a backlog is timed against one in memory
-  --against=3158201a   the revision with which data that fits is compared, as in bench:compare; empty: none
+  --against=3158201a   the revision with which data that fits is compared, as in the benchmark compare; empty: none
   --cgroup=DIR      where the node's memory cgroup is made. Default: below that of this process, if allowed; off: none
   --data=DIR        where the data goes
   --keep            leave the data in DIR, and go on with what is there: the steps can be run one at a time
@@ -95,7 +95,7 @@ async function measure(name: string): Promise<void> {
   report({ name: 'resident memory, MiB', value: subject.node.peakMb(), atMost: limits.memoryMb });
 }
 
-/** Reports the ratio for each load of `bench:compare`, and their geometric mean. */
+/** Reports the ratio for each load of `compare`, and their geometric mean. */
 function compare(revision: string): void {
   process.stdout.write(`\ndata that fits, three nodes, against ${revision}\n`);
   const lines = execFileSync(process.execPath, [COMPARE, revision, ...FITTING_LOADS, '--json'], {

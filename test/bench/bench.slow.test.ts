@@ -114,28 +114,6 @@ t.test('npm run bench works', async (t) => {
   t.match(readFileSync(chart, 'utf8'), /^<svg /);
 });
 
-t.test('the benchmarks of jobs, latency and idle things work', async (t) => {
-  const directory = testDir(t);
-  const outputOf = async (name: string, flags: string): Promise<string> => {
-    const program = path.resolve(import.meta.dirname, `../../bench/apps/${name}.js`);
-    const { code, stdout, stderr } = await run(process.execPath, [
-      program,
-      ...flags.split(' '),
-      '--rounds=1',
-      `--data=${directory}`,
-    ]);
-    t.equal(code, 0, stderr);
-    return stdout;
-  };
-  const jobs = await outputOf(
-    'jobs',
-    '--conc=8 --rates= --secs=0.2 --warm=0 --heat=0 --log-ahead=0 --beside=none --json',
-  );
-  t.ok((JSON.parse(jobs) as Point).verified >= 8);
-  t.match(await outputOf('latency', '--systems=cordwood --rate=100 --keys=100 --secs=0.2'), /^cordwood +\d/m);
-  t.match(await outputOf('crowd', '--kinds=workers --counts=10 --jobs=5'), /^workers +\d/m);
-});
-
 t.test('npm run bench works with other operations', async (t) => {
   const load = [
     '--ops=many,put,get,watch,lock,job,merged',
@@ -163,19 +141,3 @@ t.test('npm run bench works with other operations', async (t) => {
     t.equal(verified > 0, op !== 'lock' && op !== 'job', op);
   }
 });
-
-t.test(
-  'npm run bench:large-state works',
-  { skip: process.platform !== 'linux' && 'it needs Linux' },
-  async (t) => {
-    const program = path.resolve(import.meta.dirname, '../../bench/large-state/main.js');
-    const small = ['--mb=1', '--kinds=collection,small-jobs', '--steps=fill,random,drain', '--secs=0.1'];
-    const args = [program, ...small, '--cgroup=off', '--against=', `--data=${testDir(t)}`];
-    const { code, stdout, stderr } = await run(process.execPath, args);
-    t.strictSame([stderr, code], ['', stdout.includes('MISSED') ? 1 : 0]);
-    t.match(
-      stdout,
-      /collection[^]*random gets a second +[\d,.]+ {2}at least 10,000[^]*small-jobs[^]*resident memory/,
-    );
-  },
-);

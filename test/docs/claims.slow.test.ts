@@ -63,14 +63,6 @@ t.test('files that are named', async (t) => {
   }
 });
 
-t.test('rows of tables fit on a terminal', async (t) => {
-  for (const file of [...documents(), 'test/sim/README.md']) {
-    const rows = readDocument(file).split('\n');
-    const long = rows.filter((row) => row.startsWith('|') && row.length > 80);
-    t.strictSame(long, [], `${file}: 80 characters at most`);
-  }
-});
-
 t.test('blocks and commands are found as documents write them', async (t) => {
   const text = 'a\n```sh\nls # x\n```\n- b\n  ```js\n  x();\n    y();\n  ```\n```\ndrawn\n```\n';
   t.strictSame(

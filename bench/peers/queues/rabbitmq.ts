@@ -4,7 +4,7 @@ import path from 'node:path';
 import { freePorts } from '../../support/free-ports.ts';
 import { until } from '../../support/until.ts';
 import type { Absent } from '../contestant.ts';
-import type { JobBroker } from './job-system.ts';
+import type { JobBroker } from './job-broker.ts';
 import { NOT_INSTALLED, npmPeer } from '../npm-peer.ts';
 import { installed, PeerProcess } from '../peer-process.ts';
 

@@ -1,21 +1,21 @@
 /**
- * `npm run bench:stalls`: how long a single request blocks a node. Each kind of request is sent alone, as large as a
+ * `npm run bench -- pauses requests`: how long a single request blocks a node. Each kind of request is sent alone, as large as a
  * node accepts it. The result is the longest time in which a node's main thread did nothing else.
  */
 import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { Client } from '../lib/client/index.ts';
-import { Arguments } from './support/arguments.ts';
-import { Cluster } from './support/cluster.ts';
-import { HEAVY_PARTS } from './support/load/heavy-parts.ts';
-import { HEAVY_REQUESTS } from './support/load/heavy-requests.ts';
-import { Progress } from './support/report/progress.ts';
-import { hardware, table } from './support/report/report.ts';
-import { scratchDirectory } from './support/scratch-directory.ts';
+import { Client } from '../../lib/client/index.ts';
+import { Arguments } from '../support/arguments.ts';
+import { Cluster } from '../support/cluster.ts';
+import { HEAVY_PARTS } from '../support/load/heavy-parts.ts';
+import { HEAVY_REQUESTS } from '../support/load/heavy-requests.ts';
+import { Progress } from '../support/report/progress.ts';
+import { hardware, table } from '../support/report/report.ts';
+import { scratchDirectory } from '../support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:stalls -- [options]
+npm run bench -- pauses requests [options]
 
   --nodes=3         nodes of the cluster
   --rounds=3        times that each request is sent; the median counts
@@ -44,7 +44,7 @@ const requests = [...HEAVY_REQUESTS, ...HEAVY_PARTS].filter(({ name }) => name.i
 const progress = new Progress(requests.length * rounds);
 const directory = scratchDirectory(args.text('data'));
 const file = path.join(directory, 'stalls');
-const probe = `${new URL('support/probes/stall-probe.js', import.meta.url).href}?file=${encodeURIComponent(file)}`;
+const probe = `${new URL('../support/probes/stall-probe.js', import.meta.url).href}?file=${encodeURIComponent(file)}`;
 const cluster = await Cluster.start({
   nodes: args.number('nodes', 1),
   directory,

@@ -1,27 +1,27 @@
 /**
- * `npm run bench:snapshot`: how much snapshots of a large state slow down pushes and pops. A closed loop keeps the
+ * `npm run bench -- pauses snapshots`: how much snapshots of a large state slow down pushes and pops. A closed loop keeps the
  * depth of the stack constant, and its log makes snapshots due. Calls are divided into those during which a node was
  * taking a snapshot, and all others.
  */
 import { setTimeout as delay } from 'node:timers/promises';
-import { Client } from '../lib/client/index.ts';
-import { Arguments } from './support/arguments.ts';
-import { Cluster } from './support/cluster.ts';
-import { fill } from './support/load/fill.ts';
-import { Histogram } from './support/report/histogram.ts';
-import { round } from './support/load/measure.ts';
-import { Progress } from './support/report/progress.ts';
-import { grouped, hardware, table } from './support/report/report.ts';
-import { scratchDirectory } from './support/scratch-directory.ts';
-import { ValueMaker } from './support/load/values.ts';
+import { Client } from '../../lib/client/index.ts';
+import { Arguments } from '../support/arguments.ts';
+import { Cluster } from '../support/cluster.ts';
+import { fill } from '../support/load/fill.ts';
+import { Histogram } from '../support/report/histogram.ts';
+import { round } from '../support/load/measure.ts';
+import { Progress } from '../support/report/progress.ts';
+import { grouped, hardware, table } from '../support/report/report.ts';
+import { scratchDirectory } from '../support/scratch-directory.ts';
+import { ValueMaker } from '../support/load/values.ts';
 
 const USAGE = `
-npm run bench:snapshot -- [options]
+npm run bench -- pauses snapshots [options]
 
   --items=1000000   values on the stack
   --values=64       bytes of a value
   --conc=256        calls outstanding, pushes and pops in turn
-  --secs=60         how long
+  --secs=60 --warm=3   seconds measured, and before that
   --nodes=3         nodes of the cluster
   --data=DIR        where the nodes' data goes
   --json            a line of JSON in place of the table
@@ -32,13 +32,14 @@ const args = new Arguments(USAGE, {
   values: '64',
   conc: '256',
   secs: '60',
+  warm: '3',
   nodes: '3',
   data: '',
   json: '',
 });
 const STACK = 'snapshot';
 const FILL_PER_S = 100_000;
-const WARM_MS = 3000;
+const WARM_MS = args.number('warm') * 1000;
 /** Time between two checks whether the nodes are taking a snapshot. */
 const LOOK_MS = 25;
 const TIMEOUT_MS = 120_000;
@@ -154,7 +155,7 @@ function report(): void {
 function figures({ latencies, ms }: Side): Record<string, number> {
   return {
     seconds: round(ms / 1000, 1),
-    calls_per_s: Math.round((latencies.count / ms) * 1000),
+    calls_per_s: ms === 0 ? 0 : Math.round((latencies.count / ms) * 1000),
     p50_ms: round(latencies.percentile(0.5), 3),
     p99_ms: round(latencies.percentile(0.99), 3),
     p999_ms: round(latencies.percentile(0.999), 3),

@@ -1,12 +1,3 @@
-/** A system with a queue. */
-export interface JobSystem {
-  readonly name: string;
-  push(value: string): Promise<unknown>;
-  /** Takes a job and acknowledges it. Resolves to false if there is none. `worker` is the number of the caller. */
-  work(worker: number): Promise<boolean>;
-  stop(): Promise<void>;
-}
-
 /** A system that delivers jobs to a worker. */
 export interface JobBroker {
   readonly name: string;

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:pauses`: how long a large state of collections blocks its node. Commands change random entries:
+ * `npm run bench -- pauses collections`: how long a large state of collections blocks its node. Commands change random entries:
  * alone, while a snapshot is written, and while the node restarts from that snapshot and the log after it.
  */
 import { spawnSync } from 'node:child_process';
@@ -16,7 +16,7 @@ import { runAsNode } from '../support/run-as-node.ts';
 import { scratchDirectory } from '../support/scratch-directory.ts';
 
 const USAGE = `
-npm run bench:pauses -- [options]
+npm run bench -- pauses collections [options]
 
   --mb=100,1000     sizes of the state
   --values=200      bytes of a value

@@ -1,24 +1,24 @@
 /**
- * `npm run bench:overload`: clients that push without a limit, and then all vanish at once. The nodes must slow them
+ * `npm run bench -- pauses overload`: clients that push without a limit, and then all vanish at once. The nodes must slow them
  * down and continue as before: no election, no refusal, limited memory, no pause, and new clients are answered soon.
  */
 import { type ChildProcess, fork } from 'node:child_process';
 import { setPriority } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { Client, CordwoodError } from '../lib/client/index.ts';
-import { Arguments } from './support/arguments.ts';
-import { Cluster, statusOf } from './support/cluster.ts';
-import type { FloodJob, FloodReport } from './support/load/flood-process.ts';
-import { usageOf } from './support/probes/process-usage.ts';
-import type { Pause } from './support/probes/loop-watch.ts';
-import { Progress } from './support/report/progress.ts';
-import { grouped, hardware, table } from './support/report/report.ts';
-import { scratchDirectory } from './support/scratch-directory.ts';
-import type { WorkTimes } from './support/probes/work-watch.ts';
+import { Client, CordwoodError } from '../../lib/client/index.ts';
+import { Arguments } from '../support/arguments.ts';
+import { Cluster, statusOf } from '../support/cluster.ts';
+import type { FloodJob, FloodReport } from '../support/load/flood-process.ts';
+import { usageOf } from '../support/probes/process-usage.ts';
+import type { Pause } from '../support/probes/loop-watch.ts';
+import { Progress } from '../support/report/progress.ts';
+import { grouped, hardware, table } from '../support/report/report.ts';
+import { scratchDirectory } from '../support/scratch-directory.ts';
+import type { WorkTimes } from '../support/probes/work-watch.ts';
 
 const USAGE = `
-npm run bench:overload -- [options]
+npm run bench -- pauses overload [options]
 
   --secs=30         how long they push; at most 600
   --after=10        how long the nodes are watched when they are gone
@@ -46,7 +46,7 @@ const args = new Arguments(USAGE, {
   data: '',
   json: '',
 });
-const FLOOD = fileURLToPath(new URL('support/load/flood-process.js', import.meta.url));
+const FLOOD = fileURLToPath(new URL('../support/load/flood-process.js', import.meta.url));
 const MAX_SECS = 600;
 const MAX_CONNS = 10_000;
 /** The statuses that are not refusals. */

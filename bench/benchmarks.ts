@@ -1,0 +1,152 @@
+/** One benchmark: a program that takes `--help`. */
+export interface Benchmark {
+  /** Relative to this folder, without its extension. */
+  readonly program: string;
+  readonly measures: string;
+  /** Arguments with which it ends within seconds. The tests run it so, and its figures then mean nothing. */
+  readonly short: string;
+  readonly nodeFlags?: readonly string[];
+}
+
+const MOMENT = '--secs=0.1 --warm=0 --rounds=1';
+
+/** By the words that follow `npm run bench --`. */
+export const BENCHMARKS: Readonly<Record<string, Benchmark>> = {
+  throughput: {
+    program: 'throughput',
+    measures: 'stacks, maps, locks, jobs and CRDTs; also over TLS',
+    short: `${MOMENT} --conc=8 --heat=0 --nodes=1 --log-ahead=0`,
+  },
+  compare: {
+    program: 'compare',
+    measures: 'this checkout against another revision, in turn',
+    short: `${MOMENT} --conc=8 --heat=0 --log-ahead=0`,
+  },
+  peers: {
+    program: 'peers',
+    measures: 'pushes, beside etcd, Redis, ZooKeeper and a bare pipeline',
+    short: `${MOMENT} --peers=bare --loads=8x1 --heat=0 --log-ahead=0`,
+  },
+  embedded: {
+    program: 'embedded',
+    measures: 'calls inside the leader, beside Raft in C and in Go',
+    short: `${MOMENT} --conc=8 --nodes=1 --heat=0 --log-ahead=0 --beside=none`,
+  },
+  jobs: {
+    program: 'apps/jobs',
+    measures: 'jobs with a worker, beside RabbitMQ or BullMQ',
+    short: `${MOMENT} --conc=8 --rates= --heat=0 --log-ahead=0 --beside=none`,
+  },
+  latency: {
+    program: 'apps/latency',
+    measures: 'puts at a fixed rate, beside Redis',
+    short: '--systems=cordwood --rate=100 --keys=100 --secs=0.2 --rounds=1',
+  },
+  crowd: {
+    program: 'apps/crowd',
+    measures: 'a job beside idle queues, workers and connections',
+    short: '--kinds=workers --counts=10 --jobs=5 --rounds=1',
+  },
+  bullmq: {
+    program: 'bullmq',
+    measures: 'BullMQ on Redis, PostgreSQL and Cordwood',
+    short: '--stores=embedded --calls=4 --bulk=10 --secs=0.05 --rounds=1 --heat=0',
+  },
+  transactions: {
+    program: 'transactions',
+    measures: 'transactions, beside PostgreSQL',
+    short: '--callers=4 --secs=0.1 --rounds=1 --log-ahead=0',
+  },
+  namespaces: {
+    program: 'apps/namespaces',
+    measures: 'what namespaces cost',
+    short: '--secs=0.05 --rounds=1 --empty=3 --log-ahead=0',
+  },
+  resp: {
+    program: 'resp',
+    measures: '`redis-benchmark`, beside the binary protocol and Redis',
+    short: '--loads=1x8 --secs=0.1 --rounds=1 --nodes=1 --log-ahead=0',
+  },
+  dapr: {
+    program: 'dapr',
+    measures: 'a state store of Dapr, beside Redis',
+    short: '--calls=4 --keys=10 --secs=0.1 --rounds=1 --log-ahead=0',
+  },
+  http: {
+    program: 'http',
+    measures: "a node's CPU for an HTTP request, with and without a token",
+    short: '--requests=50 --rounds=1',
+  },
+  failover: {
+    program: 'failover',
+    measures: 'the leader killed, frozen or stopped under load',
+    short: '--faults=kill --rounds=1 --every=20',
+  },
+  recovery: {
+    program: 'recovery',
+    measures: 'all nodes killed with a million values',
+    short: '--items=1000 --rounds=1 --nodes=1',
+  },
+  restart: {
+    program: 'restart',
+    measures: 'one node killed, beside a program that only reads its files',
+    short: '--items=1000 --entries=10 --rounds=1',
+  },
+  scale: {
+    program: 'scale',
+    measures: '1 to 7 nodes, longer logs, more stacks and sessions',
+    short: `${MOMENT} --of=nodes --nodes=1 --conc=8`,
+  },
+  endurance: {
+    program: 'endurance',
+    measures: 'memory, files and disk during twenty million calls',
+    short: '--calls=2000 --conc=8 --stacks=4 --nodes=1',
+  },
+  'large-state': {
+    program: 'large-state/main',
+    measures: 'twenty times as much data as memory',
+    short:
+      '--mb=1 --kinds=collection,small-jobs --steps=fill,random,drain --secs=0.1 --cgroup=off --against=',
+  },
+  'pauses requests': {
+    program: 'pauses/requests',
+    measures: 'how long the largest request of each kind blocks a node',
+    short: '--nodes=1 --rounds=1 --stacks=10 --only=list --limit=60000',
+  },
+  'pauses collections': {
+    program: 'pauses/collections',
+    measures: 'how long commands, a snapshot and a restart block a large machine of your own',
+    short: '--mb=1 --conc=1 --secs=1 --limit=60000',
+  },
+  'pauses snapshots': {
+    program: 'pauses/snapshots',
+    measures: 'calls during snapshots of a million values',
+    short: '--items=1000 --conc=1 --warm=0 --secs=1 --nodes=1',
+  },
+  'pauses overload': {
+    program: 'pauses/overload',
+    measures: 'a thousand connections that push without a bound',
+    short: '--secs=1 --after=1 --conns=1 --nodes=1',
+  },
+  idle: {
+    program: 'idle',
+    measures: 'what an idle cluster uses, also while dashboards watch it',
+    short: '--nodes=1 --secs=1 --settle=0',
+  },
+  'log-append': {
+    program: 'log-append',
+    measures: 'the log thread, beside a bare write and sync',
+    short: '--secs=0.02 --rounds=1',
+  },
+  'machine-apply': {
+    program: 'machine-apply',
+    measures: 'the CPU and memory for applying a push, a lock or a job',
+    short: '--scale=0.02',
+    nodeFlags: ['--expose-gc'],
+  },
+  'bullmq-apply': {
+    program: 'bullmq-apply',
+    measures: "the CPU for applying a job of BullMQ, beside one of the package's own",
+    short: '--rounds=2',
+  },
+};

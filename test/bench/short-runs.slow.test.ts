@@ -1,0 +1,54 @@
+// Every benchmark runs for a moment, so that none stops working unnoticed.
+import { spawnSync } from 'node:child_process';
+import { existsSync, readFileSync } from 'node:fs';
+import path from 'node:path';
+import t from 'tap';
+import { BENCHMARKS } from '../../bench/benchmarks.ts';
+import { root } from '../support/root.ts';
+import { run } from '../support/run-program.ts';
+import { testDir } from '../support/test-dir.ts';
+
+const MAIN = path.resolve(import.meta.dirname, '../../bench/main.js');
+const bench = (...args: string[]) => run(process.execPath, [MAIN, ...args]);
+/** They keep nothing on disk. */
+const IN_MEMORY = ['machine-apply', 'bullmq-apply'];
+/** Why a benchmark cannot run here. */
+const LACKS: Record<string, string | false> = {
+  compare: !existsSync(path.join(root, 'dist/bin/cordwood.js')) && 'the checkout is not built',
+  resp: spawnSync('redis-benchmark', ['--version']).status !== 0 && 'it needs redis-benchmark',
+  dapr: process.platform === 'win32' && 'it needs Unix sockets',
+  'large-state': process.platform !== 'linux' && 'it needs Linux',
+};
+/** What shows that it has measured something, where a row that ends in a number would not. */
+const SHOWS: Record<string, RegExp> = {
+  'large-state':
+    /collection[^]*random gets a second +[\d,.]+ {2}at least 10,000[^]*small-jobs[^]*resident memory/,
+  latency: /^cordwood +\d/m,
+  crowd: /^workers +\d/m,
+  jobs: /^ *job +8 +1 +200 +[1-9]/m,
+};
+
+for (const name of Object.keys(BENCHMARKS))
+  t.test(name, { skip: LACKS[name] ?? false }, async (t) => {
+    const data = IN_MEMORY.includes(name) ? [] : [`--data=${testDir(t)}`];
+    const revision = name === 'compare' ? [root] : [];
+    const { code, stdout, stderr } = await bench(...name.split(' '), ...revision, '--short', ...data);
+    // So short a run may miss a mark of speed, or see memory grow.
+    const hasMissed = stdout.includes('MISSED') || /^grew: [\w, ]+\n$/.test(stderr);
+    t.equal(code, hasMissed ? 1 : 0, stderr);
+    t.match(stdout, SHOWS[name] ?? /\S.*[ |] *[1-9][\d,.]*\b.*\n/);
+    t.notMatch(stdout, /NaN|undefined/);
+  });
+
+t.test('the list, and a name that is not in it', async (t) => {
+  t.match((await bench('--help')).stdout, /^ {2}pauses requests +how long/m);
+  t.match(await bench('pauses'), { code: 2, stderr: /no benchmark "pauses"[^]*pauses overload/ });
+});
+
+t.test('the scripts bench:NAME lead to benchmarks', async (t) => {
+  const { scripts } = JSON.parse(readFileSync(path.join(root, 'package.json'), 'utf8')) as {
+    scripts: Record<string, string>;
+  };
+  for (const [script, command] of Object.entries(scripts).filter(([name]) => name.startsWith('bench:')))
+    t.ok(Object.hasOwn(BENCHMARKS, /bench -- (.*?)( --.*)?$/.exec(command)![1]!), script);
+});
