@@ -1,5 +1,6 @@
 import type { Command } from 'commander';
 import { retry } from '../../client/retry.ts';
+import { markMore } from './client/watch-map.ts';
 import { MapChanges, typeOf } from './map-changes.ts';
 import { cellOf, jsonText } from '../../operations/show-result.ts';
 import { systemRuntime } from '../../util/runtime.ts';
@@ -34,7 +35,7 @@ function runWatch(map: string, prefix: string, options: WatchOptions): Promise<v
     await changes.begin(options.after, call);
     for (;;) {
       const next = await retry(systemRuntime, undefined, () => changes.next());
-      const lines = next.map((change) => {
+      const lines = markMore(next).map((change) => {
         const { revision, key, value } = change;
         const type = typeOf(change);
         if (options.json === true) return jsonText({ type, ...change });

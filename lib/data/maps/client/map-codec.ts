@@ -73,14 +73,28 @@ export interface MapPage<Value = unknown> {
 
 /** A change that a watch reports. Each type names `key` and `value`, so that a loop can destructure them. */
 export type MapEvent<Value = unknown> =
-  | ({ readonly type: 'put' } & MapEntry<Value>)
-  | { readonly type: 'delete'; readonly key: string; readonly value?: undefined; readonly revision: number }
+  | ({
+      readonly type: 'put';
+      /**
+       * Further events belong with this one: the rest of its transaction, or of the `initial` entries. A watch that
+       * began after its revision would miss them, so store the revision only of events that lack this.
+       */
+      readonly more?: true;
+    } & MapEntry<Value>)
+  | {
+      readonly type: 'delete';
+      readonly key: string;
+      readonly value?: undefined;
+      readonly revision: number;
+      readonly more?: true;
+    }
   /** Everything up to this revision has been reported. Comes only if the watch asks for `progress`. */
   | {
       readonly type: 'progress';
       readonly key?: undefined;
       readonly value?: undefined;
       readonly revision: number;
+      readonly more?: undefined;
     };
 
 /** Writes `[op, map, key]`, or the beginning of an array with more `elements`. */

@@ -210,7 +210,7 @@ function staysForever(change: MapTransaction['changes'][number]): boolean {
 
 const TRANSACTION = ['conditions', 'changes', 'ifLock'];
 /** Fields of entries and events have no effect in a change or a condition, but programs make these from such objects. */
-const OF_ENTRIES = ['map', 'key', 'value', 'revision', 'endMs', 'type'];
+const OF_ENTRIES = ['map', 'key', 'value', 'revision', 'endMs', 'type', 'more'];
 const CHANGE = [...OF_ENTRIES, 'ttlMs', 'delete'];
 
 /**

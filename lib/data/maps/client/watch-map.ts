@@ -22,6 +22,8 @@ export interface WatchOptions {
 /** How long a node waits for a change before it answers that there is none. */
 const WAIT_MS = 20_000;
 const PAGE_LENGTH = 1000;
+/** Not enumerable, because programs compare and pass on the initial entries as they have always been. */
+const HIDDEN_TRUE = { value: true };
 
 interface Changes {
   readonly position: number;
@@ -68,16 +70,17 @@ export function watchMap<Value>(
         const pages = listPages<MapPage<Value>>(persistent, Maps.list, fields, { signal });
         for await (const { revision, entries } of pages) {
           listed.add(revision, entries.at(-1)?.key);
-          for (const entry of entries) yield { type: 'put', ...entry };
+          for (const entry of entries)
+            yield Object.defineProperty({ type: 'put', ...entry }, 'more', HIDDEN_TRUE);
         }
         position = listed.first;
         if (options.progress === true) yield { type: 'progress', revision: position };
       } else if (now !== null) position = (await now).position;
       for (;;) {
         const { position: next, changes } = await ask(position);
-        for (const change of changes)
-          if (change.revision > listed.revisionOf(change.key))
-            yield { type: 'value' in change ? 'put' : 'delete', ...change } as MapEvent<Value>;
+        const news = changes.filter(({ key, revision }) => revision > listed.revisionOf(key));
+        for (const change of markMore(news))
+          yield { type: 'value' in change ? 'put' : 'delete', ...change } as MapEvent<Value>;
         position = next;
         if (position >= listed.last) listed.clear();
         if (options.progress === true) yield { type: 'progress', revision: position };
@@ -86,6 +89,13 @@ export function watchMap<Value>(
       if (!leaving.signal.aborted) throw error;
     }
   }
+}
+
+/** Gives `more` to each change that is not the last one of its revision. */
+export function markMore<Change extends { readonly revision: number }>(changes: readonly Change[]): Change[] {
+  return changes.map((change, i) =>
+    changes[i + 1]?.revision === change.revision ? { ...change, more: true } : change,
+  );
 }
 
 /**

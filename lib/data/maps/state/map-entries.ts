@@ -90,8 +90,15 @@ export class MapEntries {
     return getU64(page, headAt + 8);
   }
 
-  /** Sets the entry of a key to the value `source[start, end)`. `endMs`: when it expires, or 0. */
-  put(key: EntryKey, source: Uint8Array, start: number, end: number, revision: number, endMs: number): void {
+  /** Sets the entry of a key to the value `source[start, end)`. `endMs`: when it expires, or 0. Returns whether the key is new. */
+  put(
+    key: EntryKey,
+    source: Uint8Array,
+    start: number,
+    end: number,
+    revision: number,
+    endMs: number,
+  ): boolean {
     const { entries } = this;
     this.#forgetTime(key);
     const isNew = entries.set(key.bytes, TIME_BYTES, key.end, source, start, end);
@@ -100,6 +107,7 @@ export class MapEntries {
     setU64(page, headAt + 8, endMs);
     if (isNew) this.#count(key, 1);
     if (endMs > 0) this.times.add(key, endMs);
+    return isNew;
   }
 
   /** Deletes the entry of a key, which must exist. */

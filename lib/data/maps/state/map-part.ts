@@ -519,9 +519,9 @@ export class MapPart extends LeveledMachine implements MachinePart {
     }
     const { start, end } = this.#value;
     const endMs = this.#ttl.isGiven ? timeMs + this.#ttl.number : 0;
-    this.#changes.add(revision, this.#key, bytes, start, end, endMs);
+    const isNew = this.#entries.put(this.#key, bytes, start, end, revision, endMs);
+    this.#changes.add(revision, this.#key, bytes, start, end, endMs, isNew);
     this.#puts++;
-    this.#entries.put(this.#key, bytes, start, end, revision, endMs);
   }
 
   #delete(revision: number): void {

@@ -16,11 +16,13 @@ import { type EntryKey, TIME_BYTES, writeEnd } from './map-entries.ts';
  * ```
  * | bytes u32 | keyBytes u32 | revision u64 | endMs u64 | key … | value … |
  * ```
- * A mark in `keyBytes` means that the change is a deletion. `key` is the `EntryKey`, which includes the name of the
- * map.
+ * Marks in `keyBytes` say that the change is a deletion, or that it made a new key. `key` is the `EntryKey`, which
+ * includes the name of the map.
  */
 const HEADER_BYTES = 24;
 const DELETION = 0x8000_0000;
+const CREATION = 0x4000_0000;
+const KEY_BYTES = 0xffff;
 /** Small, because a search reads whole blocks. */
 const BLOCK_BYTES = 16 * 1024;
 /** An answer ends after the revision with which it reaches this size. */
@@ -35,6 +37,12 @@ interface Block {
   readonly bytes: Uint8Array;
   end: number;
   lastRevision: number;
+}
+
+/** A stored change. */
+interface Place {
+  readonly block: Block;
+  readonly at: number;
 }
 
 /** The latest changes of all maps, for watchers. They are not part of the state: each node has its own. */
@@ -74,7 +82,15 @@ export class WatchHistory {
   }
 
   /** Adds a change: the entry of `key` got the value `source[start, end)`, or was deleted if `end` is −1. */
-  add(revision: number, key: EntryKey, source: Uint8Array, start: number, end: number, endMs: number): void {
+  add(
+    revision: number,
+    key: EntryKey,
+    source: Uint8Array,
+    start: number,
+    end: number,
+    endMs: number,
+    isNew = false,
+  ): void {
     const keyBytes = key.end - TIME_BYTES;
     const bytes = HEADER_BYTES + keyBytes + (end < 0 ? 0 : end - start);
     let block = this.#newest;
@@ -82,7 +98,11 @@ export class WatchHistory {
     const { view } = block;
     const at = block.end;
     view.setUint32(at, bytes, true);
-    view.setUint32(at + 4, end < 0 ? (keyBytes | DELETION) >>> 0 : keyBytes, true);
+    view.setUint32(
+      at + 4,
+      end < 0 ? (keyBytes | DELETION) >>> 0 : isNew ? keyBytes | CREATION : keyBytes,
+      true,
+    );
     setU64(view, at + 8, revision);
     setU64(view, at + 16, endMs);
     copyWords(key.view, TIME_BYTES, key.end, view, at + HEADER_BYTES);
@@ -124,7 +144,7 @@ export class WatchHistory {
 
   /**
    * Writes `[position, [change, …]]` with the changes after `revision` to keys that begin with `key`. The changes of
-   * one revision stay together. `now` is the revision of the state, which becomes the position if nothing is left out.
+   * one revision stay together, with one for each key. `now` is the revision of the state, which becomes the position if nothing is left out.
    */
   write(out: ByteWriter, key: EntryKey, revision: number, now: number): void {
     const keyStart = key.nameEnd + 1 - TIME_BYTES;
@@ -138,28 +158,29 @@ export class WatchHistory {
     let count = 0;
     let position = Math.max(now, revision);
     let previous = revision;
+    const ofRevision: Place[] = [];
+    const writeRevision = (): void => {
+      for (const place of netChanges(ofRevision)) {
+        writeChange(out, place, keyStart);
+        count++;
+      }
+      ofRevision.length = 0;
+    };
     search: for (const block of this.#after(revision)) {
-      const { bytes, view } = block;
+      const { view } = block;
       for (let at = 0; at < block.end; at += view.getUint32(at, true)) {
         const changed = getU64(view, at + 8);
         if (changed <= revision) continue;
+        if (changed !== previous && ofRevision.length > 0) writeRevision();
         if (changed !== previous && out.position - header > MAX_ANSWER_BYTES) {
           position = previous;
           break search;
         }
         previous = changed;
-        if (!begins(block, at, key)) continue;
-        const mark = view.getUint32(at + 4, true);
-        const valueAt = at + HEADER_BYTES + (mark & ~DELETION);
-        writeArrayHeader(out, mark >= DELETION ? 2 : 4);
-        writeStrBytes(out, bytes, at + HEADER_BYTES + keyStart, valueAt);
-        writeUint(out, changed);
-        count++;
-        if (mark >= DELETION) continue;
-        writeEnd(out, getU64(view, at + 16));
-        out.bytes(bytes, valueAt, at + view.getUint32(at, true));
+        if (begins(block, at, key)) ofRevision.push({ block, at });
       }
     }
+    writeRevision();
     patchWideArrayHeader(out, header, count);
     out.view.setUint32(positionAt + 1, Math.floor(position / 4_294_967_296));
     out.view.setUint32(positionAt + 5, position >>> 0);
@@ -196,10 +217,48 @@ export class WatchHistory {
   }
 }
 
+/**
+ * Returns the last change of each key, unless the key was absent before and is so afterwards. A transaction that debits
+ * an account and then credits it must not show the balance in between.
+ */
+function netChanges(changes: readonly Place[]): readonly Place[] {
+  if (changes.length < 2) return changes;
+  const byKey = new Map<string, { readonly last: Place; readonly isNew: boolean }>();
+  for (const place of changes) {
+    const { bytes } = place.block;
+    const keyAt = bytes.byteOffset + place.at + HEADER_BYTES;
+    const key = Buffer.from(bytes.buffer, keyAt, markOf(place) & KEY_BYTES).toString('latin1');
+    const isNew = byKey.get(key)?.isNew ?? (markOf(place) & CREATION) !== 0;
+    byKey.delete(key);
+    byKey.set(key, { last: place, isNew });
+  }
+  return [...byKey.values()].flatMap(({ last, isNew }) => (isNew && markOf(last) >= DELETION ? [] : last));
+}
+
+function markOf({ block, at }: Place): number {
+  return block.view.getUint32(at + 4, true);
+}
+
+/** Writes `[key, revision]` for a deletion, and otherwise `[key, revision, endMs, value]`. */
+function writeChange(out: ByteWriter, place: Place, keyStart: number): void {
+  const {
+    block: { bytes, view },
+    at,
+  } = place;
+  const mark = markOf(place);
+  const valueAt = at + HEADER_BYTES + (mark & KEY_BYTES);
+  writeArrayHeader(out, mark >= DELETION ? 2 : 4);
+  writeStrBytes(out, bytes, at + HEADER_BYTES + keyStart, valueAt);
+  writeUint(out, getU64(view, at + 8));
+  if (mark >= DELETION) return;
+  writeEnd(out, getU64(view, at + 16));
+  out.bytes(bytes, valueAt, at + view.getUint32(at, true));
+}
+
 /** Whether the key of the change at `at` begins with `key`. */
 function begins({ bytes, view }: Block, at: number, key: EntryKey): boolean {
   const length = key.end - TIME_BYTES;
-  if ((view.getUint32(at + 4, true) & ~DELETION) < length) return false;
+  if ((view.getUint32(at + 4, true) & KEY_BYTES) < length) return false;
   const start = at + HEADER_BYTES;
   for (let i = 0; i < length; i++) if (bytes[start + i] !== key.bytes[TIME_BYTES + i]) return false;
   return true;
