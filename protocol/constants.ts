@@ -74,6 +74,8 @@ export const Kind = {
   response: 0x90,
   /** Sent without a request when the leader has changed; body: msgpack {leader: {id, address} | nil}. */
   leader: 0x91,
+  /** Sent without a request when the terms of the connection have changed; body: msgpack {limited?, revoked?}. */
+  notice: 0x92,
   /** An error of the whole connection, which closes after it; body: msgpack {code, message}. */
   error: 0x9f,
 } as const;
@@ -83,7 +85,7 @@ export type Kind = (typeof Kind)[keyof typeof Kind];
 export const Rights = ['metrics', 'read', 'write', 'backup', 'admin'] as const;
 export type Right = (typeof Rights)[number];
 
-type AnswerName = 'welcome' | 'response' | 'leader' | 'error';
+type AnswerName = 'welcome' | 'response' | 'leader' | 'notice' | 'error';
 
 /**
  * The permissions that allow a client to send each kind of frame; any of them is enough, and an empty list means that

@@ -78,8 +78,10 @@ export interface ClientOptions {
 export interface CallOptions {
   /** Stops waiting for the answer. The command may still run: see `error.outcome`. */
   readonly signal?: AbortSignal | undefined;
-  /** How long the call may take, retries included. Default: the client's. */
+  /** How long the call may take, retries included, besides the time that a rate holds it back. Default: the client's. */
   readonly timeoutMs?: number | undefined;
+  /** @internal The command renews a lease, so it overtakes the calls that a rate holds back. */
+  readonly isRenewal?: boolean | undefined;
 }
 
 /** Options of every call that changes data. */
@@ -130,6 +132,8 @@ export interface ClientSettings {
   /** Null: connections are not encrypted. */
   readonly tls: ClientTls | null;
   readonly token: TokenSource | null;
+  /** Whether the next connection may get another token. */
+  readonly tokenMayChange?: boolean;
   readonly namespace?: string | undefined;
 }
 
@@ -179,6 +183,7 @@ export function clientSettings(options: ClientOptions): ClientSettings {
     stallMs: options.stallMs ?? 500,
     tls: clientTls(options),
     token: tokenSource(options.token, options.tokenFile),
+    tokenMayChange: options.tokenFile !== undefined || typeof options.token === 'function',
     namespace: options.namespace,
   };
 }

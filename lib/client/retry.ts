@@ -31,9 +31,20 @@ const RETRYABLE: ReadonlySet<ErrorCode> = new Set<ErrorCode>([
   'TIMEOUT',
 ]);
 
+/** Errors that pass although their code does not say so. */
+const passing = new WeakSet<CordwoodError>();
+
+/**
+ * Lets everything that lives long go on after this error: workers, cron jobs, locks and watches. That is for a login which
+ * is refused while the token is being changed.
+ */
+export function markRetryable(error: CordwoodError): void {
+  passing.add(error);
+}
+
 /** Whether a request may be repeated after this error. */
 export function isRetryable(error: unknown): boolean {
-  return CordwoodError.is(error) && RETRYABLE.has(error.code);
+  return CordwoodError.is(error) && (RETRYABLE.has(error.code) || passing.has(error));
 }
 
 /**

@@ -50,6 +50,8 @@ export interface DataType<Part extends MachinePart = MachinePart> {
   readonly commandPages?: Readonly<Record<string, Pages>> | undefined;
   /** Returns what an operation with `removes` has taken, if its caller has left. It gets the fields of the result. */
   readonly giveBack?: Operation | undefined;
+  /** @internal Without a table: the bytes that a command begins with if it `renews` a lease. */
+  readonly renewal?: Uint8Array | undefined;
 
   /** Returns the lines for it in the answer to `GET /`, where `url` is the node's. */
   readonly examples?: ((url: string) => readonly string[]) | undefined;

@@ -49,6 +49,8 @@ export interface Welcome {
   readonly auth?: 'optional' | 'required' | undefined;
   /** Null until the node knows them, or the client has logged in. Nodes before version 0.3.0 do not send the field. */
   readonly levels?: Levels | null | undefined;
+  /** Set if a rate applies to the connection. The client should then ask for an `allowance` before it sends requests. */
+  readonly limited?: true | undefined;
 }
 
 /** The result of a successful `login`: the identity under which the node knows the client. */
@@ -61,6 +63,8 @@ export interface LoggedIn {
   readonly namespace?: string | undefined;
   /** As in the welcome. */
   readonly levels?: Levels | null | undefined;
+  /** As in the welcome, for the new identity. */
+  readonly limited?: true | undefined;
 }
 
 /** Writes a frame whose body is one value. */
@@ -95,6 +99,7 @@ export function decodeWelcome(bytes: Uint8Array, start: number, end: number): We
     ...(fields.has('keeps') ? { keeps: fields.strings('keeps') } : {}),
     ...(fields.has('auth') ? { auth: fields.string('auth') === 'required' ? 'required' : 'optional' } : {}),
     ...levelsOf(fields),
+    ...(fields.flag('limited') ? { limited: true } : {}),
   };
 }
 
@@ -152,6 +157,7 @@ export function decodeLoggedIn(bytes: Uint8Array, start: number, end: number): L
     leader: leaderOf(fields.fields('leader')),
     ...(fields.has('namespace') ? { namespace: fields.string('namespace') } : {}),
     ...levelsOf(fields),
+    ...(fields.flag('limited') ? { limited: true } : {}),
   };
 }
 
@@ -172,6 +178,24 @@ export function decodeLevels(bytes: Uint8Array, start: number, end: number): Wel
 /** @throws CordwoodError `PROTOCOL_ERROR` */
 export function decodeLeader(bytes: Uint8Array, start: number, end: number): LeaderHint | null {
   return leaderOf(decodeFields(bytes, start + FRAME_HEADER_BYTES, end, 'leader').fields('leader'));
+}
+
+/** What has changed for one connection, because the node has read its `--auth` file again. */
+export interface Notice {
+  /** A rate applies from now on: see `Welcome.limited`. */
+  readonly limited?: boolean;
+  /** The login is no longer valid. The node reads no further requests, and closes after the answers that are due. */
+  readonly revoked?: boolean;
+}
+
+export function encodeNotice(out: ByteWriter, notice: Notice): void {
+  encodeValueFrame(out, Kind.notice, 0, 0, notice);
+}
+
+/** @throws CordwoodError `PROTOCOL_ERROR` */
+export function decodeNotice(bytes: Uint8Array, start: number, end: number): Notice {
+  const fields = decodeFields(bytes, start + FRAME_HEADER_BYTES, end, 'notice');
+  return { limited: fields.flag('limited'), revoked: fields.flag('revoked') };
 }
 
 /** Body of error frames and of responses with an error status. */

@@ -55,6 +55,8 @@ export interface Declaration extends View {
   readonly since?: number | undefined;
   /** It is accepted while the disk or the memory is nearly full. */
   readonly makesRoom?: boolean | undefined;
+  /** It renews a lease. A caller's rate does not delay it, because the lease would run out meanwhile. */
+  readonly renews?: boolean | undefined;
   /**
    * A command can be a change of a transaction, and a query one of its conditions: it answers `ok` or `conflict`. The
    * part's `dryRun` must handle it.

@@ -117,6 +117,7 @@ function hear(parts: readonly Uint8Array[]): string[] {
       onLeader: () => heard.push('leader'),
       onLevels: () => undefined,
       onDrain: () => undefined,
+      onRevoked: () => undefined,
       onEnd: (_connection, error) => heard.push(error.code),
     },
   );

@@ -254,6 +254,7 @@ golden(
     },
     answer('12, possibly without changes of node 3', Status.ok, [12, [3]]),
     answer('logged in', Status.ok, { name: 'ci', rights: ['read', 'write'], leader }),
+    { name: 'notice of a rate', fields: { ...read('notice', { requestId: 0 }), body: { limited: true } } },
     answer('not known', Status.unauthorized, {
       code: 'UNAUTHENTICATED',
       message: 'the token is not valid',

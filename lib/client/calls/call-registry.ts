@@ -275,6 +275,7 @@ export class CallRegistry {
         this.#host.onTick(now);
         this.#ticking = false;
         if (this.#deadlines.size > 0) this.#tick();
+        else this.clock.isPaused = false;
       });
     });
   }

@@ -12,6 +12,8 @@ export type AdminRoute = Extract<keyof Routes, `admin${string}`>;
 export class Routes {
   /** Opens and keeps alive sessions. These calls go first, because commands wait for a session. */
   readonly control: CallQueue<Call> = new CallQueue({ urgent: true });
+  /** Renewals of leases, while a rate holds back other calls. Otherwise they keep their place among the `writes`. */
+  readonly renewals: CallQueue<Call> = new CallQueue({ urgent: true, needsLeader: true });
   readonly writes: CallQueue<Call> = new CallQueue({ needsLeader: true });
   readonly #reads = new CallQueue<Call>({ needsLeader: true });
   /** Reads that need no leader as long as there was one recently. */
@@ -25,7 +27,7 @@ export class Routes {
   readonly #changes = new CallQueue<Call>({ needsLeader: true, probes: false });
   /** Requests to the services of the connected node. They share a queue, so that a read that follows a change sees it. */
   readonly #ofServices = new CallQueue<Call>();
-  /** All queues but `control`. */
+  /** All queues but the urgent ones. */
   readonly ofCallers: readonly CallQueue<Call>[] = [
     this.writes,
     this.#reads,
@@ -34,12 +36,15 @@ export class Routes {
     this.#changes,
     this.#ofServices,
   ];
-  readonly queues: readonly CallQueue<Call>[] = [this.control, ...this.ofCallers];
 
   readonly openSession: CallRoute = route(this.control, Kind.openSession);
   readonly keepAlive: CallRoute = route(this.control, Kind.keepAlive);
   readonly command: CallRoute;
   readonly keyedCommand: CallRoute;
+  readonly renewal: CallRoute;
+  /** Its answer holds only for the connection on which it was asked. It has a queue of its own, which nothing holds up. */
+  readonly allowance: CallRoute = route(new CallQueue({ urgent: true }), Kind.admin, { retry: Retry.byCaller });
+  readonly queues: readonly CallQueue<Call>[] = [this.allowance.queue, this.control, this.renewals, ...this.ofCallers];
   readonly status: CallRoute = route(this.#localReads, Kind.status);
   readonly adminQuestion: CallRoute = route(this.#localReads, Kind.admin);
   /** Admin changes that may be repeated whatever happened to the first attempt, and those that may not. */
@@ -58,7 +63,14 @@ export class Routes {
   constructor(numbered: boolean) {
     const retry = numbered ? Retry.always : Retry.never;
     this.command = route(this.writes, Kind.command, { retry, numbered });
+    this.renewal = route(this.renewals, Kind.command, { retry, numbered });
     this.keyedCommand = route(this.writes, Kind.keyedCommand, { numbered });
+  }
+
+  /** Yields the commands that wait to be sent. The current one may be removed meanwhile. */
+  *commands(): Iterable<Call> {
+    yield* this.renewals;
+    yield* this.writes;
   }
 
   /** Creates the route for requests that a service of the connected node carries out, without a leader. */

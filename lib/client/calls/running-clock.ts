@@ -21,6 +21,8 @@ function longestTurnOf(timeoutMs: number): number {
  * Leases must not use it, because they run out at the cluster meanwhile.
  */
 export class RunningClock {
+  /** Set while a rate holds calls back. That slows them down, and must not fail them. */
+  isPaused = false;
   #tickMs: number;
   #nowMs: number;
   readonly #usualTurnMs: number;
@@ -44,6 +46,7 @@ export class RunningClock {
 
   /** Returns its time at `realMs` of `Runtime.now`. */
   at(realMs: number): number {
+    if (this.isPaused) return this.#nowMs;
     return this.#nowMs + Math.min(Math.max(realMs - this.#tickMs, 0), this.#turnMs);
   }
 

@@ -1,5 +1,5 @@
 import { decodeErrorBody } from '../../../protocol/client/client-codec.ts';
-import { FRAME_HEADER_BYTES, Kind, Status } from '../../../protocol/constants.ts';
+import { FRAME_HEADER_BYTES, Kind, ReadLevel, Status } from '../../../protocol/constants.ts';
 import {
   type CordwoodError,
   type ErrorCode,
@@ -13,6 +13,7 @@ import { type AnswerListener, UNSENT } from '../link/node-connection.ts';
 import { mayTellMore, Effect, effectOf } from '../calls/answer-policy.ts';
 import { type Call, Retry } from '../calls/call.ts';
 import type { CallRegistry } from '../calls/call-registry.ts';
+import { markRetryable } from '../retry.ts';
 import type { Sender } from './sender.ts';
 import type { Routes } from '../calls/routes.ts';
 import type { ClientSession } from '../calls/client-session.ts';
@@ -57,7 +58,19 @@ export class CallOutcomes {
   /** The call's time is over. */
   expired(call: Call): void {
     const { routes, link, runtime } = this.#carriers;
-    this.end(call, timeoutError(call, routes, link, runtime.now()));
+    const nowMs = runtime.now();
+    const error = timeoutError(call, routes, link, nowMs);
+    if (error.code === 'UNAUTHENTICATED' && !link.isShutOut(nowMs)) markRetryable(error);
+    this.end(call, error);
+  }
+
+  /** The client cannot log in any more. Waits and watches would learn that only when their time is over, after up to a day. */
+  endWaits(): void {
+    const { routes, link } = this.#carriers;
+    for (const route of [routes.adminWait, routes.queries[ReadLevel.local]])
+      for (const call of route.queue)
+        if (call.route === route)
+          this.end(call, call.failure('UNAUTHENTICATED', `not connected to ${link.book.describe()}`));
   }
 
   /** The call's connection ended before the answer came. */
@@ -95,6 +108,12 @@ export class CallOutcomes {
     const { link } = this.#carriers;
     const effect = effectOf(status);
     const body = decodeErrorBody(bytes, start - FRAME_HEADER_BYTES, end);
+    // Nodes before version 0.3.0 send no notice, and no node does if it has only waits to refuse.
+    if (connection.hasToken && body.code === 'UNAUTHENTICATED') link.onRevoked(connection);
+    if (connection.revoked && status === Status.unauthorized) {
+      this.#repeatAfterLogin(call, body.message);
+      return;
+    }
     const isUnsent = connection.keptToken && body.code === 'UNAUTHENTICATED';
     const text = body.message === '' ? textOfBareStatus(status) : body.message;
     const told = isUnsent ? `${text}, ${UNSENT}` : text;
@@ -157,6 +176,12 @@ export class CallOutcomes {
         this.end(call, call.failure(code, told));
     }
   };
+
+  /** A call was refused because the token of its connection is no longer valid. The next connection may have another one. */
+  #repeatAfterLogin(call: Call, why: string): void {
+    if (call.retry === Retry.byCaller) this.end(call, call.failure('CONNECTION_LOST', why));
+    else this.#tryAgain(call, Status.busy);
+  }
 
   #tryAgain(call: Call, status: number): void {
     this.#hold(call, status);

@@ -14,6 +14,7 @@ import { ClusterLink, type LinkEvents } from '../link/cluster-link.ts';
 import type { AnswerListener, NodeConnection } from '../link/node-connection.ts';
 import type { ClientSettings } from '../options.ts';
 import { type CallCarriers, CallOutcomes } from './call-outcomes.ts';
+import { Pace, type PaceDeps } from './pace.ts';
 import { Sender } from './sender.ts';
 import { type CommandQueue, SessionKeeper } from './session-keeper.ts';
 import type { Holdings } from '../../machine/holdings.ts';
@@ -31,7 +32,7 @@ export interface DispatcherEvents {
  * others that were made in the same turn of the event loop. It returns to its queue if its answer is lost or asks for
  * another attempt. In the end it settles with its result, or with an error that says correctly whether it may have run.
  */
-export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQueue {
+export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQueue, PaceDeps {
   readonly settings: ClientSettings;
   readonly runtime: Runtime;
   readonly link: ClusterLink;
@@ -60,7 +61,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.routes = new Routes(settings.session);
     this.#sessions = new SessionKeeper(this);
     this.calls = new CallRegistry(settings, runtime, this);
-    this.sender = new Sender(settings, runtime, this.calls.clock, this.routes, this.link, this.#sessions);
+    this.sender = new Sender(settings, runtime, this.calls.clock, this.routes, this.link, this.#sessions, new Pace(this));
     this.maker = new CallMaker(settings, this.calls);
     this.#outcomes = new CallOutcomes(this);
   }
@@ -127,7 +128,10 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   }
 
   onTick(nowMs: number): void {
-    this.link.watch(nowMs);
+    const { link, sender } = this;
+    link.watch(nowMs);
+    this.calls.clock.isPaused = sender.pace.holdsCalls && link.active?.stalled === false;
+    if (link.active === null && link.isShutOut(nowMs)) this.#outcomes.endWaits();
   }
 
   // Events of the link.
@@ -146,6 +150,10 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     for (const call of connection.requests.calls()) this.#lose(connection, call, error);
     if (!connection.retiring) this.#events.onDisconnect(connection, error);
     this.sender.flushSoon();
+  }
+
+  onRevoked(connection: NodeConnection, error: CordwoodError): void {
+    this.#events.onDisconnect(connection, error);
   }
 
   onAbandoned(connection: NodeConnection): void {
@@ -246,6 +254,10 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     );
   }
 
+  onAllowance(): void {
+    this.sender.flushSoon();
+  }
+
   // For the session keeper.
 
   sessionReady(): void {
@@ -256,7 +268,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     // A client without permission to write needs that message, not one about opening a session.
     const isRight = error.code === 'UNAUTHORIZED' || error.code === 'UNAUTHENTICATED';
     const message = isRight ? error.message : `no session: ${error.message}`;
-    for (const call of this.routes.writes) {
+    for (const call of this.routes.commands()) {
       if (call.wantsSession && call.session === null)
         this.#outcomes.end(call, call.failure(error.code, message, error));
     }
@@ -267,7 +279,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     if (session.ended) return;
     session.ended = true;
     this.#sessions.ended(session);
-    for (const call of this.routes.writes) if (call.session === session) this.#outcomes.leaveSession(call);
+    for (const call of this.routes.commands()) if (call.session === session) this.#outcomes.leaveSession(call);
     this.sender.flushSoon();
   }
 }

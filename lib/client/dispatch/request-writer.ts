@@ -32,7 +32,10 @@ export class RequestWriter {
     const { maker, routes } = this.#dispatcher;
     if (options?.waitMs !== undefined) return this.#writeWhenAvailable(options, decode, writeBody);
     const key = options?.idempotencyKey;
-    if (key === undefined) return maker.make(routes.command, bodyBytes, writeBody, decode, options);
+    if (key === undefined) {
+      const overtakes = options?.isRenewal === true && this.#dispatcher.sender.pace.isLimited;
+      return maker.make(overtakes ? routes.renewal : routes.command, bodyBytes, writeBody, decode, options);
+    }
     const writeKeyed = (out: ByteWriter): void => {
       writeKey(out, key);
       writeBody(out);

@@ -8,6 +8,7 @@ import type { CallQueue } from '../calls/call-queue.ts';
 import type { Routes } from '../calls/routes.ts';
 import type { RunningClock } from '../calls/running-clock.ts';
 import type { ClientSettings } from '../options.ts';
+import type { Pace } from './pace.ts';
 import type { SessionKeeper } from './session-keeper.ts';
 
 /** A refused command is not sent again in the last moments before its deadline. */
@@ -33,6 +34,8 @@ export class Sender {
 
   /** Largest session window that the node accepts. */
   maxWindow: number = Limits.maxSessionWindow;
+
+  readonly pace: Pace;
 
   readonly #settings: ClientSettings;
   readonly #runtime: Runtime;
@@ -60,7 +63,9 @@ export class Sender {
     routes: Routes,
     link: ClusterLink,
     sessions: SessionKeeper,
+    pace: Pace,
   ) {
+    this.pace = pace;
     this.#routes = routes;
     this.#settings = settings;
     this.#runtime = runtime;
@@ -122,20 +127,25 @@ export class Sender {
     const connection = this.#link.active;
     if (this.#closed || connection === null || connection.channel.bufferedBytes > HIGH_WATER_BYTES) return;
     this.#now = this.#runtime.now();
-    const { control, ofCallers: queues } = this.#routes;
-    const { inFlight } = this;
+    const { control, renewals, allowance, ofCallers: queues } = this.#routes;
+    const { inFlight, pace } = this;
+    pace.begin(connection);
     let complete = this.#sendQueue(control, connection);
+    if (renewals.head !== null) this.#sendQueue(renewals, connection);
     for (let i = 0; i < queues.length; i++) {
       const queue = queues[(this.#firstQueue + i) % queues.length]!;
       complete = this.#sendQueue(queue, connection) && complete;
     }
     // If there is more to send than fits, the queues take turns, so that no kind of call blocks the others.
-    if (!complete) this.#firstQueue = (this.#firstQueue + 1) % queues.length;
+    // Under a rate, a queue keeps its turn until the allowance has grown enough for its first call.
+    if (!complete && (!pace.holdsCalls || this.inFlight > inFlight))
+      this.#firstQueue = (this.#firstQueue + 1) % queues.length;
+    if (pace.askForMore()) this.#sendQueue(allowance.queue, connection);
     if (this.inFlight > inFlight) this.#wasAlone = this.inFlight === 1;
     connection.flush();
   }
 
-  /** Sends the calls of a queue that may leave. Returns false if some are left because the wire is full. */
+  /** Sends the calls of a queue that may leave. Returns false if some are left because the wire is full, or the allowance used up. */
   #sendQueue(queue: CallQueue<Call>, connection: NodeConnection): boolean {
     const { maxOutstanding, maxOutstandingBytes } = this.#settings;
     if (queue === this.#routes.writes) {
@@ -152,7 +162,10 @@ export class Sender {
       const bytes = this.inFlightBytes + call.bytes;
       const full = this.inFlight > 0 && (count > maxOutstanding || bytes > maxOutstandingBytes);
       if (full && !queue.urgent) return false;
+      // Before it gets a number: renewals overtake it, and an open number keeps the session's window from moving.
+      if (connection.isLimited && !this.pace.allows(call)) return false;
       if (call.wantsSession && call.session === null && !this.#giveNumber(call)) return true;
+      if (connection.isLimited) this.pace.spend(call);
       queue.remove(call);
       if (queue.probing) queue.probe = call;
       // Admin requests have no session: if they counted as its use, they would only delay the keep-alive.

@@ -1,6 +1,6 @@
 import type { LeaderHint, Welcome } from '../../../protocol/client/client-codec.ts';
 import { Kind, Status } from '../../../protocol/constants.ts';
-import type { CordwoodError } from '../../../protocol/errors.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { Effect, effectOf } from '../calls/answer-policy.ts';
 import type { Call } from '../calls/call.ts';
@@ -21,6 +21,12 @@ const LEADERLESS_MS = 200;
  */
 const PROVEN_MS = 100;
 
+/**
+ * How long a client hopes for its login to be accepted again, if its token can change. It may get a new token up to 10 s
+ * before a node reads the new `--auth` file, and it tries each node every 5 s.
+ */
+const TOKEN_PATIENCE_MS = 20_000;
+
 /** The events of a link, for the object that sends calls over it. */
 export interface LinkEvents extends Pick<ConnectionEvents, 'onAnswer'> {
   /** Requests go to `link.active` from now on. */
@@ -29,6 +35,8 @@ export interface LinkEvents extends Pick<ConnectionEvents, 'onAnswer'> {
   onLost(connection: NodeConnection, error: CordwoodError): void;
   /** `connection` does not answer, and another one is active: calls that may be sent again should move there. */
   onAbandoned(connection: NodeConnection): void;
+  /** The active connection has lost its login, and the client looks for another one. */
+  onRevoked(connection: NodeConnection, error: CordwoodError): void;
   onTooLarge(call: Call, bytes: number, place: number): void;
   onLeader(leader: LeaderHint | null): void;
   /** See `KnownLevels.hear`. */
@@ -66,6 +74,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
   readonly #dialler: Dialler;
   readonly #retiring = new Set<NodeConnection>();
   #leaderlessSince: number;
+  /** When a node first refused the login since the client was last connected. */
+  #refusedSince = Infinity;
   #closed = false;
 
   constructor(settings: ClientSettings, open: OpenChannel, runtime: Runtime, events: LinkEvents) {
@@ -82,11 +92,18 @@ export class ClusterLink implements ConnectionEvents, DialState {
     this.#dialler.pump();
   }
 
+  /** Whether nodes refuse the login, and a new token is not to be expected. */
+  isShutOut(now: number): boolean {
+    if (now - this.#refusedSince > TOKEN_PATIENCE_MS) return this.book.hasFailedWith('UNAUTHENTICATED');
+    return !this.#settings.tokenMayChange && this.book.refusal === 'UNAUTHENTICATED';
+  }
+
   /** Finds connections that are silent although requests wait on them. Called periodically. */
   watch(now: number): void {
     const stallMs = this.#settings.stallMs;
     for (const connection of this.connections()) {
-      if (connection.requests.size === 0) continue;
+      // Only a revoked connection can bring the answers to its commands, as long as there is no other.
+      if (connection.requests.size === 0 || connection.revoked) continue;
       const quietMs = now - connection.quietSince;
       // New commands wait for those on a retiring connection. A ping might be answered there although these commands
       // were lost between that node and the leader, so only their answers count.
@@ -191,6 +208,24 @@ export class ClusterLink implements ConnectionEvents, DialState {
     if (connection === this.active) this.#events.onLevels(connection.welcome!.clusterId, levels);
   }
 
+  onRevoked(connection: NodeConnection): void {
+    if (connection.revoked) return;
+    connection.revoked = true;
+    if (connection !== this.active) {
+      if (this.active !== null) this.#events.onAbandoned(connection);
+      return;
+    }
+    const error = new CordwoodError('UNAUTHENTICATED', `${connection.address} no longer accepts the login`);
+    this.active = null;
+    connection.retiring = true;
+    this.#retiring.add(connection);
+    this.book.failed(connection.address, this.#runtime.now(), error.message);
+    this.#dialler.hurry();
+    this.#events.onRevoked(connection, error);
+    this.settle(connection);
+    this.pump();
+  }
+
   onDrain(connection: NodeConnection): void {
     if (connection === this.active) this.#events.onDrain();
   }
@@ -214,6 +249,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
       this.#events.onLost(connection, error);
       if (this.leader?.id === connection.welcome?.nodeId) this.#setLeader(null);
     } else if (this.active === null) {
+      if (error.code === 'UNAUTHENTICATED') this.#refusedSince = Math.min(this.#refusedSince, now);
       this.#dialler.hurry();
       if (this.book.hopeless) this.#events.onUnreachable(error);
     }
@@ -263,6 +299,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
   #promote(connection: NodeConnection, welcome: Welcome): void {
     const old = this.active;
     this.active = connection;
+    this.#refusedSince = Infinity;
+    for (const other of this.#retiring) if (other.revoked) this.#events.onAbandoned(other);
     connection.quietSince = connection.activeSince = this.#runtime.now();
     this.#dialler.giveUpOthers(welcome.leader === null ? null : this.book.addressOf(welcome.leader.id));
     if (old !== null) {

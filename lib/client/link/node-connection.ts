@@ -4,6 +4,7 @@ import {
   decodeLeader,
   decodeLoggedIn,
   decodeLevels,
+  decodeNotice,
   decodeWelcome,
   encodeLogin,
   encodePing,
@@ -47,6 +48,8 @@ export interface ConnectionEvents {
   onLeader(connection: NodeConnection, leader: LeaderHint | null): void;
   onLevels(connection: NodeConnection, levels: Welcome['levels']): void;
   onDrain(connection: NodeConnection): void;
+  /** The node no longer accepts the token of this connection. Answers that are due still arrive. */
+  onRevoked(connection: NodeConnection): void;
   /** The connection has ended, not by `close`. Its calls are still in `requests`. */
   onEnd(connection: NodeConnection, error: CordwoodError): void;
 }
@@ -75,6 +78,12 @@ export class NodeConnection {
   retiring = false;
   /** The client has a token and did not send it, because others could read it. */
   keptToken = false;
+  /** The client has logged in with a token. */
+  hasToken = false;
+  /** The node no longer accepts that token. */
+  revoked = false;
+  /** A rate applies: see `Pace`. */
+  isLimited = false;
   /** The connection has been silent for too long although requests wait on it. */
   stalled = false;
   /** The connection is retiring and has been silent for too long: new calls do not wait for those left on it. */
@@ -294,10 +303,15 @@ export class NodeConnection {
         before === null ? this.#readWelcome(bytes, at, end) : this.#readLogin(before, bytes, at, end);
       if (welcome === null) return;
       this.welcome = welcome;
+      this.isLimited = welcome.limited === true;
       this.#events.onWelcome(this, welcome);
     } else if (kind === Kind.leader) {
       this.#events.onLevels(this, decodeLevels(bytes, at, end));
       this.#events.onLeader(this, decodeLeader(bytes, at, end));
+    } else if (kind === Kind.notice) {
+      const { limited, revoked } = decodeNotice(bytes, at, end);
+      if (limited === true) this.isLimited = true;
+      if (revoked === true) this.#events.onRevoked(this);
     } else if (KNOWN_KINDS.has(kind)) {
       // Unknown kinds are ignored: they are for clients newer than this one (PROTOCOL.md, 1).
       throw new CordwoodError(
@@ -326,6 +340,7 @@ export class NodeConnection {
     }
     if (sent === null && namespace === undefined) return welcome;
     this.#beforeLogin = welcome;
+    this.hasToken = sent !== null;
     void this.#logIn(sent);
     return null;
   }
@@ -357,7 +372,7 @@ export class NodeConnection {
       // An earlier version ignores the choice, and would carry out all requests in `default`.
       if (namespace !== undefined && (login?.namespace ?? DEFAULT_NAMESPACE) !== namespace)
         throw new CordwoodError('UNAUTHENTICATED', `${this.address} has no namespaces: upgrade it`);
-      return login === null ? welcome : { ...welcome, leader: login.leader, levels: login.levels };
+      return login === null ? welcome : { ...welcome, leader: login.leader, levels: login.levels, limited: login.limited };
     }
     const { message } = decodeErrorBody(bytes, at, end);
     const code = frameFlags(bytes, at) === Status.busy ? 'BUSY' : 'UNAUTHENTICATED';

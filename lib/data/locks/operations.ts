@@ -118,6 +118,7 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
     renew: write([name, owner, ttlMs], {
       summary: 'keep a lock for longer',
       help: 'Renews a claim, and prints its token.',
+      renews: true,
       makesRoom: true,
       takes: [name, owner, optional(ttlMs, DEFAULT_LEASE_MS)],
       answers: claim,

@@ -351,6 +351,7 @@ export const Queues: Operations<keyof typeof QueueOp | 'result'> = operations(
       text: 'yours for {leaseMs} ms',
       http: 'POST /v1/queues/:name/jobs/:id/:action=extend',
       command: 'queue extend <name> <id> <token>',
+      renews: true,
       at: { ...AS_JSON, command: { shows: 'id nextMs=leaseMs leaseMs' } },
     }),
     progress: write(

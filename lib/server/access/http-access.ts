@@ -118,9 +118,11 @@ export function refuseFast(
   caller: Caller | null,
   address: string,
   { incoming, outgoing }: { readonly incoming: IncomingMessage; readonly outgoing: ServerResponse },
+  isRenewal = false,
 ): Reply | null {
-  const bucket = rates.bucketOf(caller, address);
-  if (bucket === null) return null;
+  const usual = rates.bucketOf(caller, address);
+  if (usual === null) return null;
+  const bucket = isRenewal ? usual.ofRenewals : usual;
   const { socket } = incoming;
   const waitMs = bucket.refusalMs;
   if (waitMs > 0) {

@@ -75,6 +75,14 @@ export class RateLimits {
   }
 }
 
+export interface Amount {
+  readonly requests: number;
+  readonly bytes: number;
+}
+
+/** Renewals of leases have a rate of their own, which is at least this. It is there only to stop a flood. */
+const MIN_RENEWALS: Rate = { requestsPerSecond: 2_000, bytesPerSecond: 1 << 20 };
+
 /** A small request has about this many bytes. */
 const REQUEST_BYTES = 30;
 const MIN_PART_BYTES = 64;
@@ -96,6 +104,7 @@ export class RateBucket {
   #bytes = Infinity;
   #atMs = 0;
   #timer: NodeJS.Timeout | null = null;
+  #ofRenewals: RateBucket | null = null;
 
   /** @param rateNow returns the current rate; null if there is none any more */
   constructor(rateNow: () => Rate | null) {
@@ -118,7 +127,29 @@ export class RateBucket {
     return Math.max(MIN_PART_BYTES, Math.floor(bytes));
   }
 
-  /** Charges the bucket with a client's input. */
+  /** The most that one request for an allowance gets: the amount of a tenth of a second. */
+  get portion(): Amount {
+    const { requestsPerSecond, bytesPerSecond } = this.#rate;
+    return { requests: Math.ceil(requestsPerSecond / 10), bytes: Math.ceil(bytesPerSecond / 10) };
+  }
+
+  /** Whether a client may take from it now without overtaking others. */
+  get isFree(): boolean {
+    return this.#waiting.size === 0 && this.emptyMs === 0;
+  }
+
+  /** The bucket for the renewals of the same clients. */
+  get ofRenewals(): RateBucket {
+    return (this.#ofRenewals ??= new RateBucket(() => {
+      const { requestsPerSecond, bytesPerSecond } = this.#rateNow() ?? UNLIMITED;
+      return {
+        requestsPerSecond: Math.max(requestsPerSecond, MIN_RENEWALS.requestsPerSecond),
+        bytesPerSecond: Math.max(bytesPerSecond, MIN_RENEWALS.bytesPerSecond),
+      };
+    }));
+  }
+
+  /** Charges the bucket with a client's input. Negative amounts are given back. */
   pay(requests: number, bytes: number): void {
     this.#fill();
     this.#requests -= requests;

@@ -2,6 +2,7 @@ import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import {
   encodeError,
   encodeLeader,
+  encodeNotice,
   encodeWelcome,
   type ErrorBody,
   frameKind,
@@ -12,6 +13,7 @@ import { Kind, PREAMBLE_BYTES } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { welcomeOf } from '../../client/link/local-channel.ts';
 import type { LeaderInfo } from '../../node/members/leader-watch.ts';
+import { REVOKED } from '../access/auth-context.ts';
 import { Connection } from './connection.ts';
 import { Hold } from './flow.ts';
 
@@ -49,6 +51,17 @@ export class BinaryConnection extends Connection {
     this.#send((out) => encodeLeader(out, leader, this.server.node.levels));
   }
 
+  override onPermissionsChange(): void {
+    if (this.flow.has(Hold.ending) || !this.flow.meter.hasBecomeLimited()) return;
+    this.#send((out) => encodeNotice(out, { limited: true }));
+  }
+
+  override end(reason?: ErrorBody): void {
+    super.end(reason);
+    // A query may keep the connection open for seconds, and the client could log in with its new token meanwhile.
+    if (reason === REVOKED && this.isBusy) this.#send((out) => encodeNotice(out, { revoked: true }));
+  }
+
   protected sendAnswers(frames: ByteWriter): void {
     this.flow.send(frames);
   }
@@ -66,7 +79,7 @@ export class BinaryConnection extends Connection {
 
   #welcome(version: number): Welcome {
     const { auth } = this;
-    const welcome = welcomeOf(this.server.node, version);
+    const welcome = { ...welcomeOf(this.server.node, version), limited: this.flow.meter.announce() };
     // The address of another node is only for clients that may use the cluster.
     if (auth?.needsLogin === true)
       return { ...welcome, leader: null, levels: welcome.levels && null, auth: 'required' };

@@ -143,6 +143,7 @@ export abstract class Connection implements FlowConnection, IntakeConnection, Li
   end(reason?: ErrorBody): void {
     this.#endReason = reason ?? this.#endReason;
     this.flow.hold(Hold.ending);
+    this.flow.meter.endAsk();
     this.#finishIfAnswered();
   }
 

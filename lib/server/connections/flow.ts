@@ -4,9 +4,9 @@ import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers';
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { readShared } from '../../transport/read-buffer.ts';
-import type { AuthContext } from '../access/auth-context.ts';
 import type { RateBucket } from '../access/rate-limits.ts';
 import { UnfinishedInput, type UnsentOutput } from './budget.ts';
+import { type MeteredConnection, RateMeter } from './rate-meter.ts';
 import type { ServerState } from './server-state.ts';
 
 /** Why a connection is not read at the moment. Reading continues when no reason is left. */
@@ -35,8 +35,6 @@ const READ_BYTES = 32 << 10;
 const SLICE_MS = 5;
 /** Chunks smaller than this are served without checking the time. */
 const UNCLOCKED_BYTES = 4 << 10;
-/** A partial request of this size is a write, and its bytes count for the rate before the rest has arrived. */
-const LARGE_BYTES = 4 << 10;
 
 /** A buffer for answers returns to this size after a large one. */
 const OUT_BYTES = 16 << 10;
@@ -49,13 +47,9 @@ const KEEP_BYTES = 256 << 10;
 const COPIED_BYTES = 4 << 10;
 
 /** The connection of a flow. See `Connection` for the members. */
-export interface FlowConnection {
+export interface FlowConnection extends MeteredConnection {
   readonly socket: Socket;
-  readonly address: string;
   readonly isEncrypted: boolean;
-  readonly auth: AuthContext | null;
-  readonly requests: number;
-  readonly pendingBytes: number;
   read(chunk: Buffer, maxMs: number): number;
   beginsRequestForData(chunk: Buffer): boolean;
   end(): void;
@@ -68,13 +62,12 @@ export interface FlowConnection {
  * it may not be. What has been read and cannot be served yet waits here.
  */
 export class Flow {
+  readonly meter: RateMeter;
   readonly #server: ServerState;
   readonly #connection: FlowConnection;
   readonly #socket: Socket;
   readonly #unfinished: UnfinishedInput;
   readonly #unsent: UnsentOutput;
-  /** False if no rate can ever apply, because identities are not checked and addresses have no limit. */
-  readonly #mayHaveRate: boolean;
   /** Whether the budgets count bytes of this connection. Most connections hold none, and need not ask them. */
   #holdsInput = false;
   #holdsOutput = false;
@@ -91,8 +84,6 @@ export class Flow {
   #servedMs = 0;
   /** Whether the next chunk may be served however much work other connections have in progress. */
   #hasTurn = false;
-  #paidRequests = 0;
-  #unpaidBytes = 0;
   #stopAwaitingTurn: (() => void) | null = null;
   #stopAwaitingRate: (() => void) | null = null;
 
@@ -100,7 +91,7 @@ export class Flow {
     this.#server = server;
     this.#connection = connection;
     this.#socket = connection.socket;
-    this.#mayHaveRate = connection.auth !== null || server.rates.limitsAddresses;
+    this.meter = new RateMeter(server, connection);
     const cutOff = (why: string): void => connection.cutOff(why);
     this.#unfinished = new UnfinishedInput(server.input, cutOff);
     this.#unsent = server.output.watch(this.#socket, cutOff);
@@ -126,6 +117,7 @@ export class Flow {
   close(): void {
     this.#stopAwaitingTurn?.();
     this.#stopAwaitingRate?.();
+    this.meter.close();
     this.#unfinished.close();
   }
 
@@ -164,7 +156,7 @@ export class Flow {
 
   /** Returns whether the client was slowed down by its own behaviour since the last call. */
   resetHeldBack(): boolean {
-    const wasHeld = (this.#pastHolds & (Hold.output | Hold.rate)) !== 0;
+    const wasHeld = (this.#pastHolds & (Hold.output | Hold.rate)) !== 0 || this.meter.isAsking;
     this.#pastHolds = this.#holds;
     return wasHeld;
   }
@@ -266,14 +258,13 @@ export class Flow {
   /** Serves as much of `chunk` as the slice and the client's rate allow, and the rest later. */
   #serve(chunk: Buffer): void {
     const connection = this.#connection;
-    const bucket = this.#mayHaveRate
-      ? this.#server.rates.bucketOf(connection.auth?.caller ?? null, connection.address)
-      : null;
+    const { meter } = this;
+    const bucket = meter.begin();
     if (bucket === null && chunk.length < UNCLOCKED_BYTES) {
       connection.read(chunk, Infinity);
       return;
     }
-    if (bucket !== null && connection.beginsRequestForData(chunk) && bucket.emptyMs > 0) {
+    if (bucket !== null && connection.beginsRequestForData(chunk) && bucket.emptyMs > 0 && !meter.isCovered(chunk)) {
       this.#keep(chunk);
       this.#awaitRate(bucket);
       return;
@@ -282,30 +273,15 @@ export class Flow {
     const sinceMs = performance.now();
     const taken = connection.read(part, SLICE_MS - this.#servedMs);
     this.#servedMs += performance.now() - sinceMs;
-    const isWithinRate = bucket === null || this.#pay(bucket, taken);
-    if (isWithinRate && taken === chunk.length && this.#servedMs < SLICE_MS) return;
+    const empty = bucket && meter.pay(taken);
+    if (empty === null && taken === chunk.length && this.#servedMs < SLICE_MS) return;
     this.#keep(chunk.subarray(taken));
-    if (!isWithinRate) this.#awaitRate(bucket);
+    if (empty !== null) this.#awaitRate(empty);
     this.hold(Hold.slice);
     setImmediate(() => {
       this.#servedMs = 0;
       this.release(Hold.slice);
     });
-  }
-
-  /** Charges the input that was just served. Returns whether the connection may continue. */
-  #pay(bucket: RateBucket, bytes: number): boolean {
-    const { requests, pendingBytes } = this.#connection;
-    this.#unpaidBytes += bytes;
-    // Questions about the node and the cluster cost nothing.
-    if (requests === this.#paidRequests && pendingBytes < LARGE_BYTES) {
-      if (pendingBytes === 0) this.#unpaidBytes = 0;
-      return true;
-    }
-    bucket.pay(requests - this.#paidRequests, this.#unpaidBytes);
-    this.#paidRequests = requests;
-    this.#unpaidBytes = 0;
-    return bucket.emptyMs === 0;
   }
 
   #awaitRate(bucket: RateBucket): void {

@@ -5,6 +5,7 @@ import {
   decodeLoginFields,
   encodeErrorResponse,
   encodeLoggedIn,
+  encodeValueFrame,
   type ErrorBody,
   frameFlags,
   frameKind,
@@ -76,7 +77,7 @@ export interface IntakeConnection extends Sink {
  * against the caller's permissions, recorded and submitted as a whole; only an audit of writes looks at its single frames.
  * What a connection needs of all this is decided when it opens, logs in, or its permissions change.
  *
- * Every frame gets exactly one response frame. `login` is answered here.
+ * Every frame gets exactly one response frame. `login` and `allowance` are answered here.
  */
 export class Intake implements RequestHandler {
   /** Number of writes and queries so far: requests other than questions about the node and the cluster. */
@@ -162,6 +163,7 @@ export class Intake implements RequestHandler {
   onWrites(bytes: Uint8Array, start: number, end: number, frames: number): void {
     this.#count(frames);
     this.dataRequests += frames;
+    this.#connection.flow.meter.note(bytes, start, end);
     if (this.#isOverflow()) {
       this.#refuseOverflow(bytes, start, end, frames);
       return;
@@ -180,10 +182,15 @@ export class Intake implements RequestHandler {
     const kind = frameKind(bytes, start);
     const isData = kind === Kind.query || isMergedKind(kind);
     this.#count(1);
-    if (isData) this.dataRequests++;
+    if (isData) {
+      this.dataRequests++;
+      connection.flow.meter.note(bytes, start, end);
+    }
     if (isData && this.#isOverflow()) this.#refuseOverflow(bytes, start, end, 1);
     else if (this.#displaced !== null) this.#refuseUnauthorized(bytes, start, end, 1, null);
     else if (kind === Kind.login && this.#failedLogin === null) this.#logIn(bytes, start, end);
+    else if (kind === Kind.admin && this.#failedLogin === null && this.#asksForAllowance(bytes, start, end))
+      this.#allow(bytes.subarray(start, end));
     else if (this.#auth === null) this.#target.query(bytes, start, end, connection);
     else this.#queryAs(this.#auth, bytes, start, end);
     // Some requests are answered at once, and a chunk holds thousands of them.
@@ -249,6 +256,25 @@ export class Intake implements RequestHandler {
     if (this.#auth?.may('admin') === true) places.letAdminIn(socket);
     this.#mayBeOverflow = places.has(socket);
     return this.#mayBeOverflow;
+  }
+
+  #asksForAllowance(bytes: Uint8Array, start: number, end: number): boolean {
+    return this.#connection.flow.meter.mayHaveRate && adminOpOf(bytes, start, end) === 'allowance';
+  }
+
+  #allow(frame: Uint8Array): void {
+    const connection = this.#connection;
+    const requestId = frameRequestId(frame, 0);
+    try {
+      connection.flow.meter.ask(frame, (granted) => {
+        if (this.#isClosed) return;
+        encodeValueFrame(connection.out, Kind.response, Status.ok, requestId, granted);
+        connection.flush();
+      });
+    } catch (error) {
+      if (!CordwoodError.is(error)) throw error;
+      this.#refuse(requestId, Status.malformed, { code: 'MALFORMED', message: error.message });
+    }
   }
 
   #queryAs(auth: AuthContext, bytes: Uint8Array, start: number, end: number): void {
@@ -349,6 +375,7 @@ export class Intake implements RequestHandler {
       leader: auth?.needsLogin === true ? null : node.leader,
       namespace: this.#ownNamespace ?? this.#chosenNamespace,
       levels: auth?.needsLogin === true ? undefined : node.levels,
+      limited: this.#connection.flow.meter.announce(),
     });
     this.#hasAnswered = true;
   }

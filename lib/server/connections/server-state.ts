@@ -6,6 +6,7 @@ import type { Access } from '../access/access.ts';
 import { rateOf } from '../access/caller.ts';
 import type { AuthContext } from '../access/auth-context.ts';
 import { RateLimits } from '../access/rate-limits.ts';
+import { Renewals } from '../access/renewals.ts';
 import type { ServerLog } from '../server-log.ts';
 import { resolveLimits, type ServerLimits } from '../limits.ts';
 import { FrameTotals, HttpTotals } from '../metrics/server-counts.ts';
@@ -46,6 +47,7 @@ export class ServerState {
   readonly output: OutputBudget;
   readonly turns: ReadTurns;
   readonly rates: RateLimits;
+  readonly renewals: Renewals;
   /** See `discardInput`. */
   readonly discarding: RoundQueue = new RoundQueue();
   readonly clients: ClientTable = new ClientTable();
@@ -79,6 +81,7 @@ export class ServerState {
     this.input = new Budget(limits.maxTotalInputBytes, 'incomplete requests are held');
     this.output = new OutputBudget(limits);
     this.turns = new ReadTurns(this.node, limits.maxUnansweredRequests);
+    this.renewals = new Renewals(dataTypes);
     this.rates = new RateLimits(
       access,
       rateOf(limits.requestsPerSecondPerAddress, limits.bytesPerSecondPerAddress),

@@ -18,6 +18,8 @@ export interface Route {
    * cluster, which users without `only` may see. They are refused all other routes that need a permission.
    */
   readonly reaches?: 'data' | 'members';
+  /** Whether a request for this address renews a lease. Its caller's rate does not apply then. */
+  readonly renews?: (url: string) => boolean;
   handle(request: Request): Reply | Promise<Reply>;
 }
 

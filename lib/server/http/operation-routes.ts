@@ -91,10 +91,16 @@ export function operationRoutes<Name extends string>(
       return errorReply(404, 'NOT_FOUND', `no such path; this one takes ${known}`);
     };
     const { method, path } = address;
-    return { method, path, right: operation.right, handle: all.length === 1 ? handle : choose };
+    const route = { method, path, right: operation.right, handle: all.length === 1 ? handle : choose };
+    const renewal = all.find((one) => one.operation.renews === true)?.address;
+    return renewal === undefined ? route : { ...route, renews: (url) => hasSegment(url, renewal) };
   });
   // The order is that of the header `Allow`.
   return routes.sort((a, b) => METHODS.indexOf(a.method) - METHODS.indexOf(b.method));
+}
+
+function hasSegment(url: string, { segment }: HttpAddress): boolean {
+  return segment === undefined || url.split('?')[0]!.split('/')[segment.at + 1] === segment.text;
 }
 
 function handlerOf(operation: Operation, address: HttpAddress, refinement: Refinement = {}): Route['handle'] {

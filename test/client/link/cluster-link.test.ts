@@ -67,6 +67,7 @@ function setUp(t: Test, ...addresses: string[]): Setup {
     onLeader: nothing,
     onLevels: nothing,
     onDrain: nothing,
+    onRevoked: () => undefined,
     onUnreachable: nothing,
     onAnswer: nothing,
   };

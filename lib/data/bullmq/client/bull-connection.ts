@@ -170,7 +170,8 @@ export class BullConnection {
     inputs: InputsOf<Commands[Name]>,
     options: CallOptions,
   ): Promise<ReturnType<Commands[Name]>> {
-    return this.#batcher.send(name, queue, inputs, options, this.#rules >= 2) as Promise<
+    const how = name === 'extendLocks' ? { ...options, isRenewal: true } : options;
+    return this.#batcher.send(name, queue, inputs, how, this.#rules >= 2) as Promise<
       ReturnType<Commands[Name]>
     >;
   }

@@ -120,7 +120,7 @@ export class KeptEntry<Value = unknown> implements AsyncDisposable {
   #renewLater(): void {
     if (this.#released !== null) return;
     this.#timer = setTimeout(() => {
-      this.#put({ timeoutMs: this.#ttlMs }).catch((error: unknown) => {
+      this.#put({ timeoutMs: this.#ttlMs, isRenewal: true }).catch((error: unknown) => {
         if (isRetryable(error)) return;
         clearTimeout(this.#timer);
         this.#over.abort(error);

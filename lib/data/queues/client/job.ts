@@ -157,7 +157,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
     const sentMs = performance.now();
     const askedMs = leaseMs ?? this.#chosenMs;
     const wantedMs = askedMs ?? this.#leaseMs;
-    const extendedMs = (await this.#send(options, QueueOp.extend, fieldsOf(askedMs)))!;
+    const extendedMs = (await this.#send({ ...options, isRenewal: true }, QueueOp.extend, fieldsOf(askedMs)))!;
     const reachesLimit = this.#limitMs < Infinity && extendedMs < wantedMs;
     if (!reachesLimit) {
       this.#leaseMs = extendedMs;

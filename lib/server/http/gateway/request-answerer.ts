@@ -122,7 +122,7 @@ export class RequestAnswerer {
     refused = auth && refuseConfined(auth, route);
     refused ??= this.#refuseUnderBackpressure(incoming, route);
     if (refused !== null) return refused;
-    if (this.#isAboutData(route)) this.#charge(exchange);
+    if (this.#isAboutData(route)) this.#charge(exchange, route);
     const { maxBodyBytes } = this;
     const request = new Request(incoming, limits, this.#closing.signal);
     const reservation = this.#bodies.open(outgoing, request.call.timeoutMs);
@@ -162,13 +162,14 @@ export class RequestAnswerer {
   }
 
   /** Counts a request against its caller's rate limit. Throws if there are too many. */
-  #charge(exchange: Exchange): void {
+  #charge(exchange: Exchange, route: Route): void {
     const { connection } = exchange;
     const refused = refuseFast(
       this.#server.rates,
       connection.auth?.caller ?? null,
       connection.address,
       exchange,
+      route.renews?.(exchange.incoming.url!) === true,
     );
     if (refused === null) return;
     connection.isHeldBack = true;

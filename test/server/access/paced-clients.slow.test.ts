@@ -1,0 +1,85 @@
+// The client library under a rate: its calls take longer, none fails, and leases are renewed in time.
+import t from 'tap';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { BUILT_IN } from '../../../lib/built-in/data-types.ts';
+import { BULL_OP } from '../../../lib/data/bullmq/state/calls.ts';
+import { StackOp } from '../../../lib/data/stacks/operations.ts';
+import { Renewals } from '../../../lib/server/access/renewals.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { encodeCommand } from '../../../protocol/client/client-codec.ts';
+import { shareOneNode } from '../../data/namespaces/support/tenants.ts';
+import { until } from '../../support/until.ts';
+
+const shared = await shareOneNode(t);
+const { file } = shared;
+const operator = await (await shared.user('operator')).connect();
+const upTo = (count: number): number[] => Array.from({ length: count }, (_, i) => i + 1);
+
+async function liftRate(name: string): Promise<void> {
+  delete file.users[name]!.requestsPerSecond;
+  delete file.users[name]!.bytesPerSecond;
+  await shared.reload();
+}
+
+t.test('calls outlast their timeout, in order, and renewals overtake them', async (t) => {
+  const user = await shared.user('bursty', { requestsPerSecond: 50 });
+  const app = await user.connect({ timeoutMs: 2_000 });
+  const held = await app.lock('import').acquire({ ttlMs: 4_000 });
+  await operator.queue('mail').push('x');
+  const job = (await app.queue('mail').take())!;
+  const count = 100_000;
+  const sizes = Promise.all(upTo(count).map((i) => app.push('burst', i)));
+  await until('a timeout and a lease have passed', async () => ((await operator.size('burst')) ?? 0) > 270);
+  await job.extend();
+  t.notOk(held.signal.aborted, 'the lock is still held');
+  t.ok((await operator.size('burst'))! < count / 10, 'the rate holds');
+  const renew = { method: 'POST', body: JSON.stringify({ token: job.token }) };
+  const renewed = await Promise.all(upTo(30).map(() => user.http(`/v1/queues/mail/jobs/${job.id}/extend`, renew)));
+  t.strictSame(new Set(renewed.map(({ status }) => status)), new Set([200]), 'nor does HTTP refuse a renewal');
+  await liftRate('bursty');
+  t.ok((await sizes).every((size, i) => size === i + 1));
+});
+
+t.test('a call that is aborted while it is held back has not run, and never will', async (t) => {
+  const app = await (await shared.user('patient', { bytesPerSecond: 1_000 })).connect();
+  await app.push('large', 'first');
+  const stop = new AbortController();
+  const pushed = app.push('large', 'x'.repeat(100_000), { signal: stop.signal });
+  await app.status();
+  stop.abort();
+  await t.rejects(pushed, { code: 'ABORTED', outcome: 'not_applied' });
+  t.equal(await app.push('large', 'second'), 2);
+});
+
+t.test('a batch larger than the rate leaves when it is paid for, and clients of one name take turns', async (t) => {
+  const user = await shared.user('twins', { requestsPerSecond: 200 });
+  const [one, two] = await Promise.all([user.connect({ timeoutMs: 1_000 }), user.connect({ timeoutMs: 1_000 })]);
+  await Promise.all([one, two].map((client) => client.push('twins', 0, { timeoutMs: 30_000 })));
+  const batch = one.sendMany(upTo(500).map((i) => [StackOp.push, 'batch', i]));
+  await two.push('twins', 1);
+  t.equal(await operator.exists('batch'), false);
+  t.strictSame(await batch, upTo(500));
+});
+
+t.test('a client learns of a rate that it gets while it is connected', async (t) => {
+  const app = await (await shared.user('later')).connect();
+  await app.push('later', 0);
+  file.users['later']!.requestsPerSecond = 1;
+  await shared.reload();
+  await app.status();
+  const stop = new AbortController();
+  const pushed = upTo(1000).map((i) => app.push('later', i, { signal: stop.signal }));
+  await pushed[0];
+  stop.abort();
+  await Promise.allSettled(pushed);
+  await t.rejects(pushed.at(-1)!, { code: 'ABORTED', outcome: 'not_applied' });
+});
+
+t.test("BullMQ's renewals are recognized, and its other commands are not", async (t) => {
+  const isRenewal = (name: string): boolean => {
+    const out = new ByteWriter();
+    encodeCommand(out, 1, 0, 0, 0, encodeValue([BULL_OP, name, ['bull:mail', ['1'], ['token'], 1000]]));
+    return new Renewals(BUILT_IN).has(out.buffer, 0, out.position);
+  };
+  t.strictSame(['extendLocks', 'add'].map(isRenewal), [true, false]);
+});
