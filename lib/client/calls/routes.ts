@@ -43,8 +43,15 @@ export class Routes {
   readonly keyedCommand: CallRoute;
   readonly renewal: CallRoute;
   /** Its answer holds only for the connection on which it was asked. It has a queue of its own, which nothing holds up. */
-  readonly allowance: CallRoute = route(new CallQueue({ urgent: true }), Kind.admin, { retry: Retry.byCaller });
-  readonly queues: readonly CallQueue<Call>[] = [this.allowance.queue, this.control, this.renewals, ...this.ofCallers];
+  readonly allowance: CallRoute = route(new CallQueue({ urgent: true }), Kind.admin, {
+    retry: Retry.byCaller,
+  });
+  readonly queues: readonly CallQueue<Call>[] = [
+    this.allowance.queue,
+    this.control,
+    this.renewals,
+    ...this.ofCallers,
+  ];
   readonly status: CallRoute = route(this.#localReads, Kind.status);
   readonly adminQuestion: CallRoute = route(this.#localReads, Kind.admin);
   /** Admin changes that may be repeated whatever happened to the first attempt, and those that may not. */

@@ -70,7 +70,7 @@ export class CallOutcomes {
     for (const route of [routes.adminWait, routes.queries[ReadLevel.local]])
       for (const call of route.queue)
         if (call.route === route)
-          this.end(call, call.failure('UNAUTHENTICATED', `not connected to ${link.book.describe()}`));
+          this.end(call, call.failure('UNAUTHENTICATED', `the login is refused: ${link.book.describe()}`));
   }
 
   /** The call's connection ended before the answer came. */

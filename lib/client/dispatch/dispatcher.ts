@@ -61,7 +61,15 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     this.routes = new Routes(settings.session);
     this.#sessions = new SessionKeeper(this);
     this.calls = new CallRegistry(settings, runtime, this);
-    this.sender = new Sender(settings, runtime, this.calls.clock, this.routes, this.link, this.#sessions, new Pace(this));
+    this.sender = new Sender(
+      settings,
+      runtime,
+      this.calls.clock,
+      this.routes,
+      this.link,
+      this.#sessions,
+      new Pace(this),
+    );
     this.maker = new CallMaker(settings, this.calls);
     this.#outcomes = new CallOutcomes(this);
   }
@@ -279,7 +287,8 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
     if (session.ended) return;
     session.ended = true;
     this.#sessions.ended(session);
-    for (const call of this.routes.commands()) if (call.session === session) this.#outcomes.leaveSession(call);
+    for (const call of this.routes.commands())
+      if (call.session === session) this.#outcomes.leaveSession(call);
     this.sender.flushSoon();
   }
 }

@@ -88,7 +88,9 @@ export class Pace {
     };
     this.#isAsking = true;
     maker
-      .make(routes.allowance, 64, (out) => writeValue(out, request), decodeAnswerValue, { timeoutMs: MAX_TIMER_MS })
+      .make(routes.allowance, 64, (out) => writeValue(out, request), decodeAnswerValue, {
+        timeoutMs: MAX_TIMER_MS,
+      })
       .then(
         (granted) => this.#add(connection, granted as Granted),
         // The connection is gone. If it is not, the node will slow it down.

@@ -189,12 +189,6 @@ export class AddressBook {
     return this.hopeless && REFUSALS.has(first!.lasting) ? first!.lasting : null;
   }
 
-  /** Whether the last attempt at some address has failed with this lasting error. */
-  hasFailedWith(code: ErrorCode): boolean {
-    for (const entry of this.#entries.values()) if (entry.lasting === code) return true;
-    return false;
-  }
-
   /** Describes what happened at each address, for error messages. */
   describe(): string {
     return [...this.#entries.values()]

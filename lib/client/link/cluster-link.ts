@@ -74,7 +74,8 @@ export class ClusterLink implements ConnectionEvents, DialState {
   readonly #dialler: Dialler;
   readonly #retiring = new Set<NodeConnection>();
   #leaderlessSince: number;
-  /** When a node first refused the login since the client was last connected. */
+  /** Since the client was last connected: when it lost its login, and when a node first refused a new one. */
+  #revokedSince = Infinity;
   #refusedSince = Infinity;
   #closed = false;
 
@@ -94,8 +95,10 @@ export class ClusterLink implements ConnectionEvents, DialState {
 
   /** Whether nodes refuse the login, and a new token is not to be expected. */
   isShutOut(now: number): boolean {
-    if (now - this.#refusedSince > TOKEN_PATIENCE_MS) return this.book.hasFailedWith('UNAUTHENTICATED');
-    return !this.#settings.tokenMayChange && this.book.refusal === 'UNAUTHENTICATED';
+    const patienceMs = this.#settings.tokenMayChange === true ? TOKEN_PATIENCE_MS : 0;
+    // Nodes answer many failed logins from one address so late that the client gives up without hearing why.
+    if (now - this.#revokedSince >= patienceMs) return true;
+    return now - this.#refusedSince >= patienceMs && this.book.refusal === 'UNAUTHENTICATED';
   }
 
   /** Finds connections that are silent although requests wait on them. Called periodically. */
@@ -217,6 +220,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
     }
     const error = new CordwoodError('UNAUTHENTICATED', `${connection.address} no longer accepts the login`);
     this.active = null;
+    this.#revokedSince = this.#runtime.now();
     connection.retiring = true;
     this.#retiring.add(connection);
     this.book.failed(connection.address, this.#runtime.now(), error.message);
@@ -299,7 +303,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
   #promote(connection: NodeConnection, welcome: Welcome): void {
     const old = this.active;
     this.active = connection;
-    this.#refusedSince = Infinity;
+    this.#revokedSince = this.#refusedSince = Infinity;
     for (const other of this.#retiring) if (other.revoked) this.#events.onAbandoned(other);
     connection.quietSince = connection.activeSince = this.#runtime.now();
     this.#dialler.giveUpOthers(welcome.leader === null ? null : this.book.addressOf(welcome.leader.id));

@@ -372,7 +372,9 @@ export class NodeConnection {
       // An earlier version ignores the choice, and would carry out all requests in `default`.
       if (namespace !== undefined && (login?.namespace ?? DEFAULT_NAMESPACE) !== namespace)
         throw new CordwoodError('UNAUTHENTICATED', `${this.address} has no namespaces: upgrade it`);
-      return login === null ? welcome : { ...welcome, leader: login.leader, levels: login.levels, limited: login.limited };
+      return login === null
+        ? welcome
+        : { ...welcome, leader: login.leader, levels: login.levels, limited: login.limited };
     }
     const { message } = decodeErrorBody(bytes, at, end);
     const code = frameFlags(bytes, at) === Status.busy ? 'BUSY' : 'UNAUTHENTICATED';

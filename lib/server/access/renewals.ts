@@ -21,7 +21,9 @@ export class Renewals {
     if (kind !== Kind.command || body >= end) return false;
     return (
       this.#ops.has(opOf(bytes, body, end)) ||
-      this.#beginnings.some((begin) => body + begin.length <= end && begin.every((byte, i) => bytes[body + i] === byte))
+      this.#beginnings.some(
+        (begin) => body + begin.length <= end && begin.every((byte, i) => bytes[body + i] === byte),
+      )
     );
   }
 }

@@ -264,7 +264,12 @@ export class Flow {
       connection.read(chunk, Infinity);
       return;
     }
-    if (bucket !== null && connection.beginsRequestForData(chunk) && bucket.emptyMs > 0 && !meter.isCovered(chunk)) {
+    if (
+      bucket !== null &&
+      connection.beginsRequestForData(chunk) &&
+      bucket.emptyMs > 0 &&
+      !meter.isCovered(chunk)
+    ) {
       this.#keep(chunk);
       this.#awaitRate(bucket);
       return;

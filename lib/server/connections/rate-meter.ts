@@ -102,7 +102,10 @@ export class RateMeter {
     let owedBytes = 0;
     if (saved !== null) {
       // The client counts whole requests for data. A difference would make it wait where it cannot expect that.
-      const covered = { requests: Math.min(requests, saved.requests), bytes: Math.min(this.#frameBytes, saved.bytes) };
+      const covered = {
+        requests: Math.min(requests, saved.requests),
+        bytes: Math.min(this.#frameBytes, saved.bytes),
+      };
       saved.requests -= covered.requests;
       saved.bytes -= covered.bytes;
       requests -= covered.requests;

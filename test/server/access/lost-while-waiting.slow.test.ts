@@ -68,7 +68,11 @@ t.test('a connection whose token is gone does not stay open for a waiting query'
   file.write();
   await server.reload();
   await binary.closed;
-  t.equal(binary.frames.length, 3, 'and it gets no answer');
+  t.strictSame(
+    binary.frames.slice(3).map(({ value }) => value),
+    [{ revoked: true }],
+    'it is told so, and gets no answer',
+  );
 });
 
 t.test('a request with a slow body is refused when its caller has lost the right', async (t) => {

@@ -27,15 +27,22 @@ t.test('calls outlast their timeout, in order, and renewals overtake them', asyn
   const held = await app.lock('import').acquire({ ttlMs: 4_000 });
   await operator.queue('mail').push('x');
   const job = (await app.queue('mail').take())!;
-  const count = 100_000;
+  const count = 20_000;
+  await operator.create('burst');
   const sizes = Promise.all(upTo(count).map((i) => app.push('burst', i)));
-  await until('a timeout and a lease have passed', async () => ((await operator.size('burst')) ?? 0) > 270);
+  await until('a timeout and a lease have passed', async () => (await operator.size('burst')) > 270);
   await job.extend();
   t.notOk(held.signal.aborted, 'the lock is still held');
-  t.ok((await operator.size('burst'))! < count / 10, 'the rate holds');
+  t.ok((await operator.size('burst')) < count / 10, 'the rate holds');
   const renew = { method: 'POST', body: JSON.stringify({ token: job.token }) };
-  const renewed = await Promise.all(upTo(30).map(() => user.http(`/v1/queues/mail/jobs/${job.id}/extend`, renew)));
-  t.strictSame(new Set(renewed.map(({ status }) => status)), new Set([200]), 'nor does HTTP refuse a renewal');
+  const renewed = await Promise.all(
+    upTo(30).map(() => user.http(`/v1/queues/mail/jobs/${job.id}/extend`, renew)),
+  );
+  t.strictSame(
+    new Set(renewed.map(({ status }) => status)),
+    new Set([200]),
+    'nor does HTTP refuse a renewal',
+  );
   await liftRate('bursty');
   t.ok((await sizes).every((size, i) => size === i + 1));
 });
@@ -51,15 +58,21 @@ t.test('a call that is aborted while it is held back has not run, and never will
   t.equal(await app.push('large', 'second'), 2);
 });
 
-t.test('a batch larger than the rate leaves when it is paid for, and clients of one name take turns', async (t) => {
-  const user = await shared.user('twins', { requestsPerSecond: 200 });
-  const [one, two] = await Promise.all([user.connect({ timeoutMs: 1_000 }), user.connect({ timeoutMs: 1_000 })]);
-  await Promise.all([one, two].map((client) => client.push('twins', 0, { timeoutMs: 30_000 })));
-  const batch = one.sendMany(upTo(500).map((i) => [StackOp.push, 'batch', i]));
-  await two.push('twins', 1);
-  t.equal(await operator.exists('batch'), false);
-  t.strictSame(await batch, upTo(500));
-});
+t.test(
+  'a batch larger than the rate leaves when it is paid for, and clients of one name take turns',
+  async (t) => {
+    const user = await shared.user('twins', { requestsPerSecond: 200 });
+    const [one, two] = await Promise.all([
+      user.connect({ timeoutMs: 1_000 }),
+      user.connect({ timeoutMs: 1_000 }),
+    ]);
+    await Promise.all([one, two].map((client) => client.push('twins', 0, { timeoutMs: 30_000 })));
+    const batch = one.sendMany(upTo(500).map((i) => [StackOp.push, 'batch', i]));
+    await two.push('twins', 1);
+    t.equal(await operator.exists('batch'), false);
+    t.strictSame(await batch, upTo(500));
+  },
+);
 
 t.test('a client learns of a rate that it gets while it is connected', async (t) => {
   const app = await (await shared.user('later')).connect();

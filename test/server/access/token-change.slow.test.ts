@@ -33,7 +33,11 @@ async function liveLong(t: Test, app: Client, namespace: string): Promise<{ prov
   return {
     async proves() {
       seen.runs = 0;
-      await Promise.all([other.queue('mail').push(1), other.push('inbox', 1), other.map('prices').put('tea', 1)]);
+      await Promise.all([
+        other.queue('mail').push(1),
+        other.push('inbox', 1),
+        other.map('prices').put('tea', 1),
+      ]);
       await until('all go on', () => errors.length > 0 || Object.values(seen).every((count) => count > 0));
       t.strictSame(errors, []);
       t.notOk(held.signal.aborted, 'the lock is still held');
@@ -48,24 +52,27 @@ for (const [name, isInTime] of [
   ['shop', true],
   ['blog', false],
 ] as const)
-  t.test(`everything goes on if the client gets its new token ${isInTime ? 'in time' : 'late'}`, async (t) => {
-    const tokenFile = path.join(testDir(t), 'token');
-    const user = await shared.user(name, { namespace: name });
-    writeFileSync(tokenFile, user.token);
-    const app = await user.connect({ token: undefined, tokenFile });
-    const program = await liveLong(t, app, name);
-    const second = file.add(name, ['read', 'write']);
-    Object.assign(file.users[name]!, { namespace: name, tokens: file.users[name]!.tokens.slice(1) });
-    if (isInTime) writeFileSync(tokenFile, second);
-    const left = new Promise((resolve) => app.on('disconnect', resolve));
-    await shared.reload();
-    await left;
-    if (!isInTime) {
-      await t.rejects(app.size('inbox', { timeoutMs: 500 }), { code: 'UNAUTHENTICATED' });
-      writeFileSync(tokenFile, second);
-    }
-    await program.proves();
-  });
+  t.test(
+    `everything goes on if the client gets its new token ${isInTime ? 'in time' : 'late'}`,
+    async (t) => {
+      const tokenFile = path.join(testDir(t), 'token');
+      const user = await shared.user(name, { namespace: name });
+      writeFileSync(tokenFile, user.token);
+      const app = await user.connect({ token: undefined, tokenFile });
+      const program = await liveLong(t, app, name);
+      const second = file.add(name, ['read', 'write']);
+      Object.assign(file.users[name]!, { namespace: name, tokens: file.users[name]!.tokens.slice(1) });
+      if (isInTime) writeFileSync(tokenFile, second);
+      const left = new Promise((resolve) => app.on('disconnect', resolve));
+      await shared.reload();
+      await left;
+      if (!isInTime) {
+        await t.rejects(app.size('inbox', { timeoutMs: 500 }), { code: 'UNAUTHENTICATED' });
+        writeFileSync(tokenFile, second);
+      }
+      await program.proves();
+    },
+  );
 
 t.test('a client whose token cannot change is told at once that it is shut out', async (t) => {
   const app = await (await shared.user('gone')).connect();

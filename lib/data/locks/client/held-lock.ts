@@ -101,7 +101,10 @@ export class HeldLock implements AsyncDisposable {
     try {
       const fields = { name, owner: String(owner), ttlMs };
       const timeoutMs = Math.max(1, endMs - askedMs);
-      const claim = await call<ClaimState | undefined>(this.#calls, Locks.renew, fields, { timeoutMs, isRenewal: true });
+      const claim = await call<ClaimState | undefined>(this.#calls, Locks.renew, fields, {
+        timeoutMs,
+        isRenewal: true,
+      });
       if (claim?.token !== this.token) {
         this.#lose('it had ended');
         return;

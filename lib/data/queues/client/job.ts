@@ -157,7 +157,11 @@ export class Job<Value = unknown> implements AsyncDisposable {
     const sentMs = performance.now();
     const askedMs = leaseMs ?? this.#chosenMs;
     const wantedMs = askedMs ?? this.#leaseMs;
-    const extendedMs = (await this.#send({ ...options, isRenewal: true }, QueueOp.extend, fieldsOf(askedMs)))!;
+    const extendedMs = (await this.#send(
+      { ...options, isRenewal: true },
+      QueueOp.extend,
+      fieldsOf(askedMs),
+    ))!;
     const reachesLimit = this.#limitMs < Infinity && extendedMs < wantedMs;
     if (!reachesLimit) {
       this.#leaseMs = extendedMs;
