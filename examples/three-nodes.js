@@ -13,9 +13,10 @@ const nodes = await Promise.all(
 );
 
 const client = Client.local(nodes[0]);
-await client.push('jobs', { id: 1, task: 'split logs' });
-console.log(await client.push('jobs', { id: 2, task: 'stack them' })); // 2
-console.log(await client.pop('jobs')); // { id: 2, task: 'stack them' }
+const pile = client.stack('woodpile');
+await pile.push({ wood: 'birch' });
+console.log(await pile.push({ wood: 'oak' })); // 2
+console.log(await pile.pop()); // { wood: 'oak' }
 
 await client.close();
 await Promise.all(nodes.map((node) => node.close()));

@@ -21,7 +21,7 @@ export interface BuiltInMachineOptions {
  * a part is active, the data contains only stacks, which version 0.1.0 can read.
  *
  * @example
- * const node = await RaftNode.start({ id: 'auto', dataDir, machine: builtInMachine({ parts: [shop()] }) });
+ * const node = await RaftNode.start({ autopilot: true, voters: 3, dataDir, machine: builtInMachine({ parts: [shop()] }) });
  * await Client.local(node).for(shop).send('place', order);
  */
 export function builtInMachine(): StateMachine;
