@@ -6,7 +6,7 @@ import { combine, type CombineOptions, type MachinePart } from '../machine/combi
 import type { StateMachine } from '../machine/state-machine.ts';
 import type { ServiceDefinition } from '../node/services/node-service.ts';
 import type { RunOptions } from './run-options.ts';
-import type { MetricSink } from '../server/metrics/describe-metrics.ts';
+import type { MetricSink } from './metric-sink.ts';
 import type { NodeMetrics } from '../node/status/status.ts';
 import type { OperationRequest } from './operation-request.ts';
 import { withRecipe } from '../machine/recipes.ts';

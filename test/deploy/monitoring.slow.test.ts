@@ -7,9 +7,8 @@ import {
   describeServer,
   describeMachine,
   describeNode,
-  type MetricSink,
-  type Values,
 } from '../../lib/server/metrics/describe-metrics.ts';
+import type { MetricSink, Values } from '../../lib/operations/metric-sink.ts';
 import { FrameTotals, HttpTotals } from '../../lib/server/metrics/server-counts.ts';
 import { readDocument } from '../docs/support/fences.ts';
 import { MemoryCluster } from '../node/support/memory-cluster.ts';

@@ -37,6 +37,7 @@ const forbidden: [file: string, code: string][] = [
   ['lib/node/driver/driver.ts', "import { pino } from 'pino';"],
   ['lib/node/driver/driver.ts', "import { a } from 'cordwood/client';"],
   ['lib/node/driver/driver.ts', "import { a } from '../../index.ts';"],
+  ['lib/operations/data-type.ts', "import type { A } from '../server/server.ts';"],
   ['lib/server/http.ts', "import { a } from '../testing/index.ts';"],
   ['lib/index.ts', "import '../bin/cordwood.ts';"],
   ['lib/built-in/client.ts', "import { a } from '../../test/helper.ts';"],

@@ -9,7 +9,6 @@
  */
 import fs from 'node:fs';
 import path from 'node:path';
-import { DESCRIPTOR } from './layers.js';
 
 const ROOTS = ['bin', 'lib', 'protocol'];
 const CORE = path.join('lib', 'core') + path.sep;
@@ -70,7 +69,6 @@ class ImportTree {
         const text = fs.readFileSync(path.join(root, file), 'utf8').replace(COMMENT_LINE, '');
         for (const [, , specifier] of text.matchAll(IMPORT)) {
           const imported = resolve(file, specifier);
-          if (isUpward(file, imported)) continue;
           this.files.add(file, imported);
           if (!inCore(file, imported)) this.folders.add(folderOf(file), folderOf(imported));
         }
@@ -86,11 +84,6 @@ class ImportTree {
     }
     return tree;
   }
-}
-
-/** The descriptor's type names the server's, which in turn takes descriptors. `layers.js` allows only types there. */
-function isUpward(file, imported) {
-  return file === path.normalize(DESCRIPTOR) && imported.startsWith(path.join('lib', 'server'));
 }
 
 /** A circle that leaves the core is found where it does. */
@@ -139,7 +132,7 @@ function ruleAgainst(description, message, judge) {
         const specifier = source?.value;
         if (typeof specifier !== 'string' || !specifier.startsWith('.')) return;
         const imported = resolve(file, specifier);
-        if (inCore(file, imported) || isUpward(file, imported)) return;
+        if (inCore(file, imported)) return;
         const circle = judge(ImportTree.of(context.cwd), file, imported);
         if (circle !== null)
           context.report({ node: source, messageId: 'circle', data: { way: circle.join(' > ') } });

@@ -39,8 +39,6 @@ const RANK = new Map(LAYERS.map((layer, rank) => [layer, rank]));
 const ENGINE = 'lib/engine.ts';
 const ENTRY_POINT =
   /^(lib\/(engine|((client|operations|primitives|server|testing)\/)?index)|protocol\/index)\.ts$/;
-/** The descriptor of a data type names what each layer takes from it. */
-export const DESCRIPTOR = 'lib/operations/data-type.ts';
 const TYPE_NEEDS = new Map([
   ['maps', ['locks', 'transactions']],
   ['counters', ['transactions']],
@@ -95,7 +93,6 @@ function checkLayer(file, imported, typeOnly) {
     return RANK.get(from) > RANK.get('lib/built-in') ? undefined : `${from} must not import an entry point`;
   if (from === to) return from === 'lib/data' ? checkDataTypes(file, imported) : undefined;
   if (from === 'lib/core') return 'lib/core imports nothing outside lib/core';
-  if (file === DESCRIPTOR && to === 'lib/server' && typeOnly) return undefined;
   if (RANK.get(to) > RANK.get(from)) return `${from} must not import ${to}: imports go down the layers only`;
   if (PURE.some((folder) => file.startsWith(folder)) && RANK.get(to) > RANK.get('lib/bytes'))
     return `a pure folder must not import ${to}`;

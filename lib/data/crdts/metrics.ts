@@ -1,5 +1,5 @@
 import type { NodeMetrics } from '../../node/status/status.ts';
-import type { MetricSink } from '../../server/metrics/describe-metrics.ts';
+import type { MetricSink } from '../../operations/metric-sink.ts';
 
 export function describeCrdts(to: MetricSink, { merged }: NodeMetrics): void {
   if (merged === undefined) return;

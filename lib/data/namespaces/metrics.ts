@@ -1,7 +1,7 @@
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { NodeMetrics } from '../../node/status/status.ts';
-import type { MetricSink, Values } from '../../server/metrics/describe-metrics.ts';
+import type { MetricSink, Values } from '../../operations/metric-sink.ts';
 
 export function describeNamespaces(to: MetricSink, _: NodeMetrics, machine: StateMachine | undefined): void {
   if (machine?.nested === undefined) return;

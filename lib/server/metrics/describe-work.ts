@@ -1,7 +1,7 @@
 import type { ScheduleReport } from '../../machine/work-report.ts';
 import { isFailing, type QueueHealth } from '../../node/queue-health/troubles.ts';
 import type { WorkSurvey } from '../../node/queue-health/work-monitor.ts';
-import type { Labels, MetricSink } from './describe-metrics.ts';
+import type { Labels, MetricSink } from '../../operations/metric-sink.ts';
 
 /** Programs that make a queue for each customer must not overwhelm the monitoring system. */
 const MAX_QUEUES = 200;

@@ -7,7 +7,7 @@ import {
 import { setImmediate, setTimeout } from 'node:timers';
 import { collectDefaultMetrics, type Histogram, Registry } from 'prom-client';
 import type { LatencyCounts } from '../../node/loop/latency.ts';
-import type { Labels, MetricSink, Values } from './describe-metrics.ts';
+import type { Labels, MetricSink, Values } from '../../operations/metric-sink.ts';
 
 type Kind = 'counter' | 'gauge' | 'histogram';
 

@@ -1,5 +1,5 @@
 import type { LatencyCounts } from '../../node/loop/latency.ts';
-import type { Labels, MetricSink, Values } from './describe-metrics.ts';
+import type { Labels, MetricSink, Values } from '../../operations/metric-sink.ts';
 
 /**
  * The size that fits into one Ethernet packet with its headers: a larger datagram is lost if one of its fragments is.
