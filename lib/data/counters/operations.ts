@@ -23,6 +23,14 @@ export type CounterOp = (typeof CounterOp)[keyof typeof CounterOp];
 /** All ops from 60 to 69 belong to the counters. */
 export const COUNTER_OPS = [60, 69] as const;
 
+/** The levels of the counters, each named for what it added. */
+export const CounterLevel = {
+  /** Counters with a time to live. */
+  expiry: 2,
+  /** No limit on the size of all counters. */
+  unlimited: 3,
+} as const;
+
 export const MAX_COUNTER_NAME_BYTES = 255;
 
 const name = text('name', { max: MAX_COUNTER_NAME_BYTES, help: 'name of the counter' });
@@ -67,7 +75,7 @@ export const Counters: Operations<keyof typeof CounterOp> = operations(
     addExpiring: write([name, by, ttlMs], {
       summary: 'add a number to a counter that has a time to live',
       inTransactions: true,
-      since: 2,
+      since: CounterLevel.expiry,
       answers: [value, time('remainingMs')],
       text: '{value}',
     }),

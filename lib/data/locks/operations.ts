@@ -36,6 +36,12 @@ export type LockOp = (typeof LockOp)[keyof typeof LockOp];
 /** All ops from 40 to 59 belong to the locks. */
 export const LOCK_OPS = [40, 59] as const;
 
+/** The levels of the locks, each named for what it added. */
+export const LockLevel = {
+  /** Has `withdraw`. Every release with this level also has a clock that runs by elapsed time. */
+  withdrawal: 2,
+} as const;
+
 export const MAX_LOCK_NAME_BYTES = 255;
 export const MAX_LOCK_OWNER_BYTES = 128;
 export const MAX_LOCK_VALUE_BYTES = 4096;
@@ -141,7 +147,7 @@ export const Locks: Operations<keyof typeof LockOp> = operations(
     }),
     withdraw: write([name, owner, integer('endMs')], {
       summary: 'end a claim that still waits, and that nobody has renewed since it got this end',
-      since: 2,
+      since: LockLevel.withdrawal,
       makesRoom: true,
       confirms: 'withdrawn',
       notFound,

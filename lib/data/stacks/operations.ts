@@ -18,6 +18,13 @@ import {
   write,
 } from '../../../protocol/operations/operation.ts';
 
+/** The levels of the stacks, each named for what it added. */
+export const StackLevel = {
+  rename: 2,
+  /** No default limit on the size of all stacks, and pops that drop an empty stack. */
+  unlimited: 3,
+} as const;
+
 /** Operations of the stack machine. The body of a command or query is a msgpack array that begins with one of these. */
 export const StackOp = {
   create: 1,
@@ -52,7 +59,7 @@ const waitMs = time('waitMs', {
   help: 'how long to wait for a value; whoever has waited longest gets the next one',
 });
 /** For the commands of Redis, where a list ends with its last value. */
-const dropsEmpty = optional(flag('dropsEmpty', { since: 3 }));
+const dropsEmpty = optional(flag('dropsEmpty', { since: StackLevel.unlimited }));
 const size = integer('size');
 const notFound = 'stack {name} does not exist';
 const empty = 'stack {name} is empty';
@@ -176,7 +183,7 @@ export const Stacks: Operations<keyof typeof StackOp> = operations(
     rename: write([name, text('to', { max: MAX_STACK_NAME_BYTES, names: 'own', help: 'its new name' })], {
       summary: 'give a stack another name',
       help: 'Gives a stack another name, in one step. Exit status 1 if it does not exist, or if that name is taken.',
-      since: 2,
+      since: StackLevel.rename,
       answers: size,
       confirms: 'renamed',
       notFound,

@@ -101,14 +101,11 @@ export class CordwoodBackend extends WorkerCalls implements IQueueBackend {
   async #addInPieces(jobs: FlowJobs): Promise<(string | number)[] | null> {
     const pieces = flowPieces(jobs);
     if (pieces.length <= 1) return null;
+    await this.connection.whenLevelsKnown();
+    if (!this.connection.hasBoundedSteps) return null;
     const flowId = randomUUID();
-    try {
-      for (const [number, piece] of pieces.entries())
-        if (!(await this.send('stageFlow', flowId, number, piece))) return await this.#addInPieces(jobs);
-    } catch (error) {
-      if (CordwoodError.is(error) && error.code === 'UNSUPPORTED') return null;
-      throw error;
-    }
+    for (const [number, piece] of pieces.entries())
+      if (!(await this.send('stageFlow', flowId, number, piece))) return this.#addInPieces(jobs);
     let added = await this.send('addStagedFlow', flowId, Date.now());
     // The pieces were dropped during an outage.
     if (added === null) return this.#addInPieces(jobs);

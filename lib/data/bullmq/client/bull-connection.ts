@@ -5,10 +5,11 @@ import { Client } from '../../../client/client.ts';
 import { type AbortListener, forgetAbort, listenForAbort } from '../../../client/calls/abort-signals.ts';
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import type { CallOptions, ClientOptions, QueryOptions } from '../../../client/options.ts';
+import type { PartCalls } from '../../../client/part-calls.ts';
 import { MAX_TIMER_MS } from '../../../util/check-options.ts';
 import { systemRuntime } from '../../../util/runtime.ts';
 import type { Commands, Queries } from '../state/bull-part.ts';
-import { BULL_OP } from '../state/calls.ts';
+import { BULL_OP, BullLevel } from '../state/calls.ts';
 import { Batcher } from './batcher.ts';
 import { isUnknownCommand } from './large-call.ts';
 
@@ -50,8 +51,8 @@ export class BullConnection {
   );
   #client: Client | null;
   #connecting: { readonly client: Promise<Client>; readonly stop: AbortController } | null = null;
-  /** The version of the rules that was last seen in force. */
-  #rules = 1;
+  /** Of `#client`. One from an earlier copy of this package knows no levels. */
+  #calls: Partial<PartCalls> | undefined;
   #cancelWatch = (): void => undefined;
 
   private constructor(given: ConnectionOption) {
@@ -73,6 +74,17 @@ export class BullConnection {
     return connection;
   }
 
+  /** Whether that level is known to be in force. Its commands would otherwise finalize an upgrade. */
+  get hasBoundedSteps(): boolean {
+    return ((this.#calls ??= this.#client?.partCalls)?.level?.('bullmq') ?? 0) >= BullLevel.boundedSteps;
+  }
+
+  /** Resolves when `hasBoundedSteps` can be trusted, or when the cluster has not answered in time. */
+  async whenLevelsKnown(): Promise<void> {
+    const client = await this.connect({}).catch(() => null);
+    await (client?.partCalls as Partial<PartCalls> | undefined)?.whenLevelsKnown?.(ANSWER_MS);
+  }
+
   acquire(user: ConnectionUser): void {
     if (this.#users.add(user).size === 1) this.#watch(false);
   }
@@ -85,6 +97,7 @@ export class BullConnection {
     if (this.#options === null) return;
     const connecting = this.#connecting;
     this.#client = this.#connecting = null;
+    this.#calls = undefined;
     connecting?.stop.abort();
     await connecting?.client.then(
       (client) => client.close(),
@@ -143,19 +156,13 @@ export class BullConnection {
     }
   }
 
-  /** Looks now and then whether there is a leader, and whether the cluster has been upgraded. */
+  /** Looks now and then whether there is a leader. */
   #watch(wasLeaderless: boolean): void {
     const client = this.#client;
     const isLeaderless = client !== null && (client.leader === null || client.node === null);
     if (isLeaderless && wasLeaderless)
       this.#report(
         new CordwoodError('NO_LEADER', 'the cluster has no leader, or cannot be reached: calls wait for it'),
-      );
-    // The rules in force continue working, and calls report what is wrong.
-    if (this.#rules < 2)
-      this.#askRules().then(
-        ({ inForce }) => (this.#rules = inForce),
-        () => undefined,
       );
     this.#cancelWatch = systemRuntime.timer(REPORT_MS, () => this.#watch(isLeaderless), true);
   }
@@ -171,7 +178,7 @@ export class BullConnection {
     options: CallOptions,
   ): Promise<ReturnType<Commands[Name]>> {
     const how = name === 'extendLocks' ? { ...options, isRenewal: true } : options;
-    return this.#batcher.send(name, queue, inputs, how, this.#rules >= 2) as Promise<
+    return this.#batcher.send(name, queue, inputs, how, this.hasBoundedSteps) as Promise<
       ReturnType<Commands[Name]>
     >;
   }
@@ -222,15 +229,11 @@ export class BullConnection {
   async explain(error: unknown): Promise<unknown> {
     const isRefusal = (given: unknown): boolean => (given as CordwoodError | null)?.code === 'BAD_COMMAND';
     if (!isRefusal(error)) return error;
-    if (isRefusal(await this.#askRules().catch((other: unknown) => other))) return noPart();
+    if (isRefusal(await this.#call('ask', [BULL_OP, 'rules'], {}).catch((other: unknown) => other))) return noPart();
     if (!isUnknownCommand(error as Error)) return error;
     return new CordwoodError('UNSUPPORTED', 'This call needs a newer release: upgrade all nodes first.', {
       cause: error,
     });
-  }
-
-  #askRules(): Promise<{ readonly inForce: number }> {
-    return this.#call('ask', [BULL_OP, 'rules'], {});
   }
 }
 

@@ -379,7 +379,7 @@ export class WorkerCalls extends QueueReads {
       }
       await pause(systemRuntime, FULL_PAUSE_MS);
       // All calls that wait share one such command.
-      if (isFull)
+      if (isFull && this.connection.hasBoundedSteps)
         await (this.#dropping ??= this.send('dropOldEvents')
           .catch(ignore)
           .finally(() => (this.#dropping = null)));

@@ -6,6 +6,12 @@
 /** The number with which all commands and queries of the part begin. */
 export const BULL_OP = 130;
 
+/** The levels of the part, which are the versions of its rules (docs/internals/parts.md, "Levels"). */
+export const BullLevel = {
+  /** Work of any size is done in bounded steps: batches, staged calls, pages and long ids. It also corrects some rules. */
+  boundedSteps: 2,
+} as const;
+
 /**
  * Most bytes of `<prefix>:<queue>`, and of a `<prefix>:<queue>:<id>` that is stored as it is. A parent's key and its child's
  * must fit into one key of a collection.

@@ -1,7 +1,7 @@
 import { readInput } from '../../../machine/defined/read-input.ts';
 import type { Stock } from '../../../machine/state-machine.ts';
 import { topicOf, type Topics } from '../../../machine/topics.ts';
-import { List, type NewJob } from './calls.ts';
+import { BullLevel, List, type NewJob } from './calls.ts';
 import { queueKey } from './encoding.ts';
 import type { QueueRecord } from './records.ts';
 import type { Store } from './store.ts';
@@ -38,7 +38,7 @@ export class IdleWorkers {
       return { ready: Math.min(waiting, freeSlots(queue)), taken: watched.takes };
     }
     // Under rules 1, a queue that is stopped does not tell its workers when a job is due.
-    const dueMs = isStopped && store.rules < 2 ? null : store.firstMs(queue, List.delayed);
+    const dueMs = isStopped && store.rules < BullLevel.boundedSteps ? null : store.firstMs(queue, List.delayed);
     return { ready: dueMs === null || dueMs === watched.knownDueMs ? 0 : 1, taken: watched.takes };
   }
 

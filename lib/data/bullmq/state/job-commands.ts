@@ -1,5 +1,5 @@
 import { addOne, addPiece } from './adding.ts';
-import { type FlowJobs, List, LISTS, type NewJob, PAGE_ENTRIES, Refusal, STILL_REMOVING } from './calls.ts';
+import { BullLevel, type FlowJobs, List, LISTS, type NewJob, PAGE_ENTRIES, Refusal, STILL_REMOVING } from './calls.ts';
 import { claimKey } from './deduplication.ts';
 import * as flows from './flows.ts';
 import * as moves from './moves.ts';
@@ -65,7 +65,7 @@ export function trimLog(
   const job = store.job(queue, id);
   if (isPaged !== true) store.budget = Infinity;
   const left = job?.details?.logs === undefined ? 0 : keepLogs(store, job, whole(keep));
-  return store.rules >= 2 ? left : undefined;
+  return store.rules >= BullLevel.boundedSteps ? left : undefined;
 }
 
 function keepLogs(store: Store, job: JobRecord, keep: number): number {

@@ -1,12 +1,4 @@
-import {
-  type EventId,
-  List,
-  LISTS,
-  PAGE_ENTRIES,
-  PAGE_JOBS,
-  type Progress,
-  type QueueEvent,
-} from './calls.ts';
+import { BullLevel, type EventId, List, LISTS, PAGE_ENTRIES, PAGE_JOBS, type Progress, type QueueEvent } from './calls.ts';
 import { listPrefix } from './encoding.ts';
 import { purge, reopen } from './flows.ts';
 import { isPurging } from './queries.ts';
@@ -96,7 +88,7 @@ export function drain(
   let removed = 0;
   if (list !== List.wait && list !== List.prioritized && list !== List.delayed) return [0, 0];
   const prefix = listPrefix(queue, list);
-  if (after !== undefined && store.rules >= 2) {
+  if (after !== undefined && store.rules >= BullLevel.boundedSteps) {
     const entries = firstOf(store.tables.lists.entries({ prefix, after: after ?? undefined }), page(limit));
     for (const job of entries.map(([, id]) => store.job(queue, id)!))
       if (!isNextOfScheduler(store, job)) purge(store, job);
@@ -128,7 +120,7 @@ export function clean(
     const sinceMs = list === List.prioritized ? job.timestamp : job.processedOn || job.timestamp;
     return sinceMs <= untilMs && store.holder(job) === null && !isNextOfScheduler(store, job);
   };
-  const isPaged = resume !== undefined && store.rules >= 2;
+  const isPaged = resume !== undefined && store.rules >= BullLevel.boundedSteps;
   const most = isPaged ? Math.min(page(limit), PAGE_JOBS) : page(limit);
   const after = isPaged ? (resume[0] ?? undefined) : undefined;
   let seen: JobRecord[] = [];
@@ -168,7 +160,7 @@ export function obliterate(
     if (left === 0) return 'more';
   }
   if (isPurging(store, queue)) return 'more';
-  if (store.rules >= 2 && store.trimEvents(queue, 0, PAGE_ENTRIES) === PAGE_ENTRIES) return 'more';
+  if (store.rules >= BullLevel.boundedSteps && store.trimEvents(queue, 0, PAGE_ENTRIES) === PAGE_ENTRIES) return 'more';
   store.forget(queue);
   return 'done';
 }

@@ -1,5 +1,5 @@
 import type { EntryRange } from '../../../machine/defined/collection.ts';
-import { PAGE_ENTRIES, type Rest } from './calls.ts';
+import { BullLevel, PAGE_ENTRIES, type Rest } from './calls.ts';
 import { readLink } from './flows.ts';
 import type { Store } from './store.ts';
 
@@ -37,7 +37,7 @@ export function readRange(
       first <= length / 2 ? { reverse, offset: first - 1 } : { reverse: !reverse, offset: length - first };
     [after] = store.tables[table].keys({ prefix, ...from });
   }
-  return readPage(store, [table, prefix, after, count, reverse], isPaged && store.rules >= 2);
+  return readPage(store, [table, prefix, after, count, reverse], isPaged && store.rules >= BullLevel.boundedSteps);
 }
 
 export function readPage(

@@ -1,4 +1,4 @@
-import { List, LISTS, PAGE_JOBS, Standing } from './calls.ts';
+import { BullLevel, List, LISTS, PAGE_JOBS, Standing } from './calls.ts';
 import { dropClaim } from './deduplication.ts';
 import { childPrefix, disown, isLinked, readLink } from './flows.ts';
 import type { JobRecord } from './records.ts';
@@ -43,7 +43,7 @@ function childrenOf(store: Store, parent: JobRecord, which: Which): JobRecord[] 
 
 /** Whether a job has more descendants than one command removes. */
 export function isLarge(store: Store, root: JobRecord, which: Which): boolean {
-  if (store.rules < 2) return false;
+  if (store.rules < BullLevel.boundedSteps) return false;
   let left = PAGE_JOBS;
   const jobs = new Set([root]);
   for (const job of jobs)

@@ -7,15 +7,7 @@ import type {
   KeyBytes,
 } from '../../../machine/defined/collection.ts';
 import type { ApplyMeta } from '../../../machine/state-machine.ts';
-import {
-  type FlowPiece,
-  List,
-  type NewJob,
-  PAGE_ENTRIES,
-  PAGE_JOBS,
-  type Scheduler,
-  type StoredJob,
-} from './calls.ts';
+import { BullLevel, type FlowPiece, List, type NewJob, PAGE_ENTRIES, PAGE_JOBS, type Scheduler, type StoredJob } from './calls.ts';
 import {
   decodeQueue,
   encodeQueue,
@@ -149,13 +141,13 @@ export class Store {
 
   /** Returns what stands for an id or a job's key in the keys of collections: itself, or a hash if it does not fit there. */
   slotOf(name: string): string {
-    if (this.rules < 2 || isKeyPart(name)) return name;
+    if (this.rules < BullLevel.boundedSteps || isKeyPart(name)) return name;
     return `\0#${createHash('sha256').update(name).digest('base64')}`;
   }
 
   /** Returns an id or a job's key that a client has sent, if it can be stored. */
   checked(given: unknown): string {
-    return this.rules < 2 ? keyPart(given) : text(given);
+    return this.rules < BullLevel.boundedSteps ? keyPart(given) : text(given);
   }
 
   /** Whether as many jobs were looked at as one command should. */
@@ -217,7 +209,7 @@ export class Store {
 
   /** Jobs that were made under the first rules keep their keys, whatever their ids are. */
   #numberedRow(name: string, id: string): JobRow | undefined {
-    const key = this.rules >= 2 ? numberedKey(name, id) : null;
+    const key = this.rules >= BullLevel.boundedSteps ? numberedKey(name, id) : null;
     return key === null ? undefined : this.tables.jobs.get(key);
   }
 
@@ -242,7 +234,7 @@ export class Store {
       key,
       jobKey(queue, id) === null ? this.slotOf(this.checked(key)) : key,
     );
-    job.isNumbered = this.rules >= 2 && job.slot === key && numberedKey(queue.name, id) !== null;
+    job.isNumbered = this.rules >= BullLevel.boundedSteps && job.slot === key && numberedKey(queue.name, id) !== null;
     this.#keep(job);
     this.tables.contents.set(slotKey(job), [text(name), text(data), text(options)]);
     return job;
@@ -346,7 +338,7 @@ export class Store {
     const next = firstOf(lists.entries({ prefix: listPrefix(queue, list) }), PREFETCHED_JOBS);
     jobs.pager?.prefetch(() => {
       for (const [, id] of next) {
-        const numbered = this.rules >= 2 ? numberedKey(queue.name, id) : null;
+        const numbered = this.rules >= BullLevel.boundedSteps ? numberedKey(queue.name, id) : null;
         if (numbered !== null) for (const table of [jobs, contents]) table.prefetch(numbered);
         const key = jobKey(queue, id) ?? this.slotOf(`${queue.name}:${id}`);
         for (const table of [jobs, contents]) table.prefetch(key);
@@ -438,9 +430,9 @@ export class Store {
       const run = news.length > MAX_RUN ? news.slice(at, at + MAX_RUN) : news;
       queue.events += run.length;
       const characters = storeRun(this.tables.events, lastEventKey(queue), run);
-      if (this.rules >= 2) queue.eventSize += sizeOfRun(characters);
+      if (this.rules >= BullLevel.boundedSteps) queue.eventSize += sizeOfRun(characters);
     }
-    const most = this.rules >= 2 ? news.length + PAGE_ENTRIES : Infinity;
+    const most = this.rules >= BullLevel.boundedSteps ? news.length + PAGE_ENTRIES : Infinity;
     queue.news = [];
     if (queue.events - queue.trimmedEvents >= keep + 2 * SPARE_EVENTS)
       this.trimEvents(queue, keep + SPARE_EVENTS, most);

@@ -1,4 +1,5 @@
 import type { TickMeta } from '../../../machine/state-machine.ts';
+import { BullLevel } from './calls.ts';
 import { addNextPiece, FlowPhase, piecePrefix } from './adding.ts';
 import { numberIn } from './encoding.ts';
 import { purgeOrphan } from './flows.ts';
@@ -26,7 +27,7 @@ export function tick(store: Store, { newLeader }: TickMeta): void {
     endLease(store, key.slice(SORTABLE_LENGTH));
   }
   // See `Store.holder`. Rules 1 renewed each lock here.
-  if (newLeader && store.rules >= 2) general.set('leaderMs', store.nowMs);
+  if (newLeader && store.rules >= BullLevel.boundedSteps) general.set('leaderMs', store.nowMs);
   else if (newLeader)
     for (const job of activeJobs(store)) if (job.token !== null) job.lock(job.token, job.lockMs, store.nowMs);
 }

@@ -1,16 +1,4 @@
-import {
-  type Failure,
-  List,
-  LISTS,
-  type NoJob,
-  PAGE_JOBS,
-  type Progress,
-  Refusal,
-  type Retention,
-  Standing,
-  type StoredJob,
-  type JobConsumer,
-} from './calls.ts';
+import { BullLevel, type Failure, List, LISTS, type NoJob, PAGE_JOBS, type Progress, Refusal, type Retention, Standing, type StoredJob, type JobConsumer } from './calls.ts';
 import { endClaim } from './deduplication.ts';
 import { listPrefix } from './encoding.ts';
 import { hasChild, isLinked, reportCompletion, reportFailure, retire } from './flows.ts';
@@ -40,11 +28,11 @@ export function take(
 ): StoredJob | NoJob | { readonly jobs: readonly StoredJob[] } {
   const taken = moves.take(store, queue, whole(atMs), consumer) ?? [0, 0];
   if (taken.length !== 2)
-    return further === undefined || store.rules < 2
+    return further === undefined || store.rules < BullLevel.boundedSteps
       ? taken
       : { jobs: takeFurther(store, queue, whole(atMs), consumer, taken, further) };
   // Delayed jobs begin to wait when they are due, also while none can start. Some worker has to come back for that.
-  const isStopped = store.rules >= 2 && taken[0] === 0 && (queue.isPaused || queue.isMaxed);
+  const isStopped = store.rules >= BullLevel.boundedSteps && taken[0] === 0 && (queue.isPaused || queue.isMaxed);
   const none: NoJob = isStopped ? [0, store.firstMs(queue, List.delayed) ?? 0] : taken;
   queue.knownDueMs = none[1];
   return none;
@@ -148,7 +136,7 @@ function heldJob(store: Store, job: JobRecord | undefined, token: string): JobRe
  */
 function settledHolder(store: Store, job: JobRecord): string | null {
   const holder = store.holder(job);
-  if (holder === null && job.token !== null && store.rules >= 2) {
+  if (holder === null && job.token !== null && store.rules >= BullLevel.boundedSteps) {
     job.token = null;
     job.isChanged = true;
   }
@@ -185,7 +173,7 @@ function end(
   moves.putByTime(store, job, list, endMs);
   if (retention === null) return;
   const [count, ageMs, atOnce] = retention;
-  const most = store.rules >= 2 ? PAGE_JOBS : MAX_RETIRED;
+  const most = store.rules >= BullLevel.boundedSteps ? PAGE_JOBS : MAX_RETIRED;
   if (ageMs !== null && store.firstMs(queue, list)! <= endMs - ageMs) {
     const range = { untilMs: whole(endMs - ageMs), reverse: true };
     for (const old of store.jobs(queue, list, Math.min(atOnce, most), range)) retire(store, old);
@@ -270,7 +258,7 @@ export function giveBack(
 ): number {
   const job = heldJob(store, store.job(queue, id), token);
   if (job instanceof JobRecord) {
-    if (isUnseen === true && store.rules >= 2) {
+    if (isUnseen === true && store.rules >= BullLevel.boundedSteps) {
       job.attemptsStarted = Math.max(job.attemptsStarted - 1, 0);
       if (job.attemptsStarted === 0) job.processedOn = 0;
     }
@@ -332,7 +320,7 @@ export function rescueStalled(
   maxStalls: number,
   after?: string | null,
 ): string[] | Progress<string[]> {
-  const isPaged = after !== undefined && store.rules >= 2;
+  const isPaged = after !== undefined && store.rules >= BullLevel.boundedSteps;
   if (!isPaged || after === null) {
     if (store.nowMs < queue.nextStalledCheckMs) return [];
     queue.nextStalledCheckMs = store.nowMs + whole(intervalMs);

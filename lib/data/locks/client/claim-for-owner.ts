@@ -1,4 +1,4 @@
-import { Locks, MAX_WAITING_LEASE_MS } from '../operations.ts';
+import { LockLevel, Locks, MAX_WAITING_LEASE_MS } from '../operations.ts';
 import { type ClaimState, decodeClaim, type LockRequest, writeAcquire } from './lock-codec.ts';
 import { pause } from '../../../util/runtime.ts';
 import { ENDED, endOf, keyOfStep, type SendStep, takeStep } from '../../../client/calls/keyed-steps.ts';
@@ -82,7 +82,7 @@ export async function claimForOwner(
  */
 async function leave(calls: PartCalls, request: OwnerRequest, endMs: number | undefined): Promise<void> {
   if (request.isPrivate) await releaseLock(calls, request, undefined);
-  // If this fails, as it does until all nodes know the operation, the claim lapses.
-  else if (endMs !== undefined)
+  // Otherwise, or if this fails, the claim lapses. A caller who gives up must not finalize an upgrade.
+  else if (endMs !== undefined && calls.level('lock') >= LockLevel.withdrawal)
     await call(calls, Locks.withdraw, { ...request, endMs }, undefined).catch(() => undefined);
 }

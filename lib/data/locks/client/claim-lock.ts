@@ -1,4 +1,4 @@
-import { Locks, MAX_WAITING_LEASE_MS } from '../operations.ts';
+import { LockLevel, Locks, MAX_WAITING_LEASE_MS } from '../operations.ts';
 import type { Fields } from '../../../../protocol/operations/operation.ts';
 import { pause } from '../../../util/runtime.ts';
 import type { CallOptions } from '../../../client/options.ts';
@@ -6,35 +6,39 @@ import { call, decoderOf, type PartCalls } from '../../../client/part-calls.ts';
 import { isRetryable } from '../../../client/retry.ts';
 import { type ClaimState, decodeClaim, type LockRequest, writeAcquire, writeRelease } from './lock-codec.ts';
 
-/**
- * The share of its lease that a client relies on. Under a leader of version 0.1.0, the cluster's clock may run twice as
- * fast as real time, and clocks drift.
- */
-const SAFE_SHARE = 0.45;
+/** The share of its lease that a holder relies on. The rest is for clocks that drift, and for a timer that is late. */
+const SAFE_SHARE = 0.95;
+/** The same while a leader of version 0.1.0 is possible, under which the cluster's clock may run twice as fast. */
+const SHARE_OF_FAST_CLOCK = 0.45;
 const PAUSE_MS = 50;
 /** Extra time for the node to answer a waiting request. */
-const PATIENCE_MS = 1000;
+const ANSWER_MS = 1000;
 const decodeReleased = decoderOf<boolean>(Locks.release);
 
 /** A claim that holds its lock. */
 export interface GrantedClaim extends ClaimState {
   readonly token: number;
-  /** When the client last asked for the claim, by its own clock, and how long the claim lasts from then on. */
+  /** When the client last asked for the claim, by its own clock, and how long it certainly lasts from then on. */
   readonly askedMs: number;
-  readonly leaseMs: number;
+  readonly safeMs: number;
 }
 
 /** Turns a claim, or null if others hold the lock, into the caller's result. */
 export type ResultOf<Result> = (claim: GrantedClaim | null, request: LockRequest, calls: PartCalls) => Result;
 
+/** Returns how much of a lease its holder can rely on. */
+export function safePartOf(leaseMs: number, { level }: PartCalls): number {
+  return leaseMs * (level('lock') >= LockLevel.withdrawal ? SAFE_SHARE : SHARE_OF_FAST_CLOCK);
+}
+
 /** Returns until when a claim lasts for certain, on the client's own clock. */
-export function safeUntilMs({ askedMs, leaseMs }: Pick<GrantedClaim, 'askedMs' | 'leaseMs'>): number {
-  return askedMs + leaseMs * SAFE_SHARE;
+export function safeUntilMs({ askedMs, safeMs }: Pick<GrantedClaim, 'askedMs' | 'safeMs'>): number {
+  return askedMs + safeMs;
 }
 
 /** Returns when to renew a claim: three times as often as necessary. */
-export function renewAtMs({ askedMs, leaseMs }: Pick<GrantedClaim, 'askedMs' | 'leaseMs'>): number {
-  return askedMs + (leaseMs * SAFE_SHARE) / 3;
+export function renewAtMs({ askedMs, safeMs }: Pick<GrantedClaim, 'askedMs' | 'safeMs'>): number {
+  return askedMs + safeMs / 3;
 }
 
 /**
@@ -57,7 +61,7 @@ export function claimLock<Result>(
   const askedMs = isLimited ? calls.runtime.now() : calls.turnNow();
   return ask(calls, request, waitMs > 0, options).then(
     (claim) => {
-      const granted = grantedOf(claim, askedMs, request.ttlMs, calls.answeredMs());
+      const granted = grantedOf(claim, askedMs, safePartOf(request.ttlMs, calls), calls.answeredMs());
       if (granted !== null || (claim === null && waitMs === 0)) return resultOf(granted, request, calls);
       return persevere(calls, request, claim, askedMs, waitMs, options).then((later) =>
         resultOf(later, request, calls),
@@ -83,12 +87,12 @@ function ask(
 function grantedOf(
   claim: ClaimState | null | undefined,
   askedMs: number,
-  leaseMs: number,
+  safeMs: number,
   nowMs: number,
 ): GrantedClaim | null {
   if (!hasToken(claim)) return null;
   const { token, endMs, revision } = claim;
-  const granted = { token, endMs, revision, askedMs, leaseMs };
+  const granted = { token, endMs, revision, askedMs, safeMs };
   return nowMs < safeUntilMs(granted) ? granted : null;
 }
 
@@ -114,7 +118,7 @@ async function persevere(
         const pauseEndMs = Math.min(askedMs + waitingLeaseMs / 3, untilMs);
         if (claim?.token === null) claim = await follow(calls, request, claim, pauseEndMs, options?.signal);
         else await pause(runtime, PAUSE_MS);
-        const granted = grantedOf(claim, askedMs, waitingLeaseMs, runtime.now());
+        const granted = grantedOf(claim, askedMs, safePartOf(waitingLeaseMs, calls), runtime.now());
         if (granted !== null) return granted;
         if (!hasToken(claim) && runtime.now() >= untilMs) {
           await releaseLock(calls, request, options);
@@ -124,7 +128,7 @@ async function persevere(
       askedMs = runtime.now();
       claim = await ask(calls, request, waitMs > 0, options).catch(unlessRetryable);
       if (claim === null && waitMs === 0) return null;
-      const granted = grantedOf(claim, askedMs, request.ttlMs, runtime.now());
+      const granted = grantedOf(claim, askedMs, safePartOf(request.ttlMs, calls), runtime.now());
       if (granted !== null) return granted;
     }
   } catch (error) {
@@ -156,8 +160,8 @@ export async function follow(
     const waitMs = Math.ceil(endMs - runtime.now());
     if (waitMs <= 0) break;
     const fields: Fields = { name, owner: String(owner), revision: latest.revision, waitMs };
-    const patiently = { level: 'local', signal, timeoutMs: waitMs + PATIENCE_MS } as const;
-    const found = await call<ClaimState | undefined>(calls, Locks.claim, fields, patiently).then(
+    const waiting = { level: 'local', signal, timeoutMs: waitMs + ANSWER_MS } as const;
+    const found = await call<ClaimState | undefined>(calls, Locks.claim, fields, waiting).then(
       (still) => still ?? null,
       unlessRetryable,
     );

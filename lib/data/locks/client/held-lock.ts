@@ -3,7 +3,7 @@ import { Locks } from '../operations.ts';
 import type { Runtime } from '../../../util/runtime.ts';
 import { call, type PartCalls } from '../../../client/part-calls.ts';
 import type { ClaimState, LockRequest } from './lock-codec.ts';
-import { type GrantedClaim, releaseLock, renewAtMs, safeUntilMs } from './claim-lock.ts';
+import { type GrantedClaim, releaseLock, renewAtMs, safePartOf, safeUntilMs } from './claim-lock.ts';
 
 /** Pause before a failed renewal is repeated. */
 const PAUSE_MS = 100;
@@ -21,8 +21,8 @@ export class HeldLock implements AsyncDisposable {
   readonly #calls: PartCalls;
   /** Created when somebody asks for the signal, because that takes longer than everything else that a lock needs. */
   #lost: AbortController | null = null;
-  /** When the claim was last renewed, and how long it lasts from then on. */
-  #claim: Pick<GrantedClaim, 'askedMs' | 'leaseMs'>;
+  /** When the claim was last renewed, and how long it certainly lasts from then on. */
+  #claim: Pick<GrantedClaim, 'askedMs' | 'safeMs'>;
   #isRenewing = false;
   #timer: SharedTimer | null = null;
   /** In that timer. */
@@ -109,7 +109,7 @@ export class HeldLock implements AsyncDisposable {
         this.#lose('it had ended');
         return;
       }
-      this.#claim = { askedMs, leaseMs: ttlMs };
+      this.#claim = { askedMs, safeMs: safePartOf(ttlMs, this.#calls) };
     } catch (error) {
       if (CordwoodError.is(error) && error.code === 'CLOSED') {
         this.#lose('the client was closed', error);

@@ -20,7 +20,7 @@ const calls: PartCalls = {
   turnNow: () => systemRuntime.now(),
   answeredMs: () => systemRuntime.now(),
   waitToTake: () => Promise.resolve(false),
-  level: () => 0,
+  level: client.partCalls.level,
   whenLevelsKnown: () => null,
   beforeNextCall: (makeCall) => makeCall(),
   write: async (options, decode, write) => {
