@@ -3,11 +3,7 @@ import path from 'node:path';
 import t from 'tap';
 import { readFileSync } from 'node:fs';
 import { parse } from 'yaml';
-import {
-  describeServer,
-  describeMachine,
-  describeNode,
-} from '../../lib/server/metrics/describe-metrics.ts';
+import { describeServer, describeMachine, describeNode } from '../../lib/server/metrics/describe-metrics.ts';
 import type { MetricSink, Values } from '../../lib/operations/metric-sink.ts';
 import { FrameTotals, HttpTotals } from '../../lib/server/metrics/server-counts.ts';
 import { readDocument } from '../docs/support/fences.ts';

@@ -1,9 +1,11 @@
+import assert from 'node:assert/strict';
 import { beginningOf } from '../../../bin/files/backup.ts';
 import { firstConfig } from '../../../bin/files/new-cluster.ts';
 import { writeBeginning } from '../../../lib/log/directory/new-directory.ts';
 import { attempt } from '../../../lib/log/disk/disk-error.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
 import { BackupFile } from '../../../lib/log/snapshots/backup-file.ts';
+import { covers } from '../../../lib/machine/features.ts';
 import { memberOf } from '../../../lib/testing/cluster/sim-network.ts';
 import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { DATA_PATH } from '../../../lib/testing/cluster/sim-storage.ts';
@@ -177,7 +179,8 @@ function rollingUpgrade(name: string, release: Release): ClusterEvent {
     isBrief: true,
     release,
     losesNodes: true,
-    async happen(deployment) {
+    errors: ['MEMORY_FULL'],
+    async happen(deployment, run) {
       for (const node of deployment.nodes) {
         await deployment.stop(node);
         deployment.upgraded.add(node.id);
@@ -185,6 +188,14 @@ function rollingUpgrade(name: string, release: Release): ClusterEvent {
         deployment.start(node);
         await deployment.ready();
       }
+      // From here on, any command of a new level would succeed, and take away the way back.
+      await deployment.sleep(1000);
+      for (const { memory } of deployment.nodes) memory.fill();
+      await deployment.sleep(1500);
+      for (const { memory } of deployment.nodes) memory.empty();
+      const { features = [] } = (await deployment.ready()).core.config;
+      const added = features.filter((feature) => !covers(release.features, feature));
+      assert(run.awaitsUpgrade || added.length === 0, `nobody has asked to activate ${added.join(', ')}`);
       await deployment.administer(({ admin }) => admin.activateFeatures());
     },
   };

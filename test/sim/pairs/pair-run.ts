@@ -44,12 +44,12 @@ let emptyMachineBytes = 0;
 export class PairRun implements ProgramDeps {
   readonly deployment: Deployment;
   readonly costs: ClusterEvent;
+  /** The workload is refused until the event has upgraded the cluster. */
+  readonly awaitsUpgrade: boolean;
   programs: Program[] = [];
   isQuiet = false;
   readonly #workload: WorkloadRun;
   readonly #goal: number;
-  /** The workload is refused until the event has upgraded the cluster. */
-  readonly #awaitsUpgrade: boolean;
   #steps = 0;
   #started = 0;
   #disturbed = { fromMs: Infinity, toMs: Infinity };
@@ -59,8 +59,7 @@ export class PairRun implements ProgramDeps {
     this.costs = event;
     this.#workload = workload.create();
     const { since } = workload;
-    this.#awaitsUpgrade =
-      since !== undefined && event.release !== undefined && isBefore(event.release, since);
+    this.awaitsUpgrade = since !== undefined && event.release !== undefined && isBefore(event.release, since);
     this.#goal = workload.steps ?? 10;
   }
 
@@ -95,7 +94,7 @@ export class PairRun implements ProgramDeps {
       CordwoodError.is(error) && (errors.includes(error.code) || (losesNodes && isNodeFailure(error)));
     if (isExpected && this.deployment.simulation.nowMs >= fromMs && sinceMs <= toMs) return;
     if (!CordwoodError.is(error)) throw error;
-    if (this.#awaitsUpgrade && error.code === 'UNSUPPORTED' && sinceMs <= toMs) return;
+    if (this.awaitsUpgrade && error.code === 'UNSUPPORTED' && sinceMs <= toMs) return;
     const when = isExpected ? 'while nothing was wrong' : 'which this event does not explain';
     throw new Error(`a call has failed with ${error.code}, ${when}: ${error.message}`, { cause: error });
   }
@@ -106,7 +105,7 @@ export class PairRun implements ProgramDeps {
     if (event.startsPrograms !== true) {
       await deployment.ready();
       this.startPrograms();
-      if (!this.#awaitsUpgrade) await this.#makeProgress('before the event');
+      if (!this.awaitsUpgrade) await this.#makeProgress('before the event');
       await deployment.sleep(deployment.rng.between(0, 500));
     }
     simulation.trace(`the event begins: ${event.name}`);

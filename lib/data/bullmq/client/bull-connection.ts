@@ -229,7 +229,8 @@ export class BullConnection {
   async explain(error: unknown): Promise<unknown> {
     const isRefusal = (given: unknown): boolean => (given as CordwoodError | null)?.code === 'BAD_COMMAND';
     if (!isRefusal(error)) return error;
-    if (isRefusal(await this.#call('ask', [BULL_OP, 'rules'], {}).catch((other: unknown) => other))) return noPart();
+    if (isRefusal(await this.#call('ask', [BULL_OP, 'rules'], {}).catch((other: unknown) => other)))
+      return noPart();
     if (!isUnknownCommand(error as Error)) return error;
     return new CordwoodError('UNSUPPORTED', 'This call needs a newer release: upgrade all nodes first.', {
       cause: error,

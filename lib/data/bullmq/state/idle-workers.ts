@@ -38,7 +38,8 @@ export class IdleWorkers {
       return { ready: Math.min(waiting, freeSlots(queue)), taken: watched.takes };
     }
     // Under rules 1, a queue that is stopped does not tell its workers when a job is due.
-    const dueMs = isStopped && store.rules < BullLevel.boundedSteps ? null : store.firstMs(queue, List.delayed);
+    const dueMs =
+      isStopped && store.rules < BullLevel.boundedSteps ? null : store.firstMs(queue, List.delayed);
     return { ready: dueMs === null || dueMs === watched.knownDueMs ? 0 : 1, taken: watched.takes };
   }
 

@@ -1,5 +1,14 @@
 import { addOne, addPiece } from './adding.ts';
-import { BullLevel, type FlowJobs, List, LISTS, type NewJob, PAGE_ENTRIES, Refusal, STILL_REMOVING } from './calls.ts';
+import {
+  BullLevel,
+  type FlowJobs,
+  List,
+  LISTS,
+  type NewJob,
+  PAGE_ENTRIES,
+  Refusal,
+  STILL_REMOVING,
+} from './calls.ts';
 import { claimKey } from './deduplication.ts';
 import * as flows from './flows.ts';
 import * as moves from './moves.ts';

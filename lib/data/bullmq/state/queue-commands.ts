@@ -1,4 +1,13 @@
-import { BullLevel, type EventId, List, LISTS, PAGE_ENTRIES, PAGE_JOBS, type Progress, type QueueEvent } from './calls.ts';
+import {
+  BullLevel,
+  type EventId,
+  List,
+  LISTS,
+  PAGE_ENTRIES,
+  PAGE_JOBS,
+  type Progress,
+  type QueueEvent,
+} from './calls.ts';
 import { listPrefix } from './encoding.ts';
 import { purge, reopen } from './flows.ts';
 import { isPurging } from './queries.ts';
@@ -160,7 +169,8 @@ export function obliterate(
     if (left === 0) return 'more';
   }
   if (isPurging(store, queue)) return 'more';
-  if (store.rules >= BullLevel.boundedSteps && store.trimEvents(queue, 0, PAGE_ENTRIES) === PAGE_ENTRIES) return 'more';
+  if (store.rules >= BullLevel.boundedSteps && store.trimEvents(queue, 0, PAGE_ENTRIES) === PAGE_ENTRIES)
+    return 'more';
   store.forget(queue);
   return 'done';
 }

@@ -37,7 +37,11 @@ export function readRange(
       first <= length / 2 ? { reverse, offset: first - 1 } : { reverse: !reverse, offset: length - first };
     [after] = store.tables[table].keys({ prefix, ...from });
   }
-  return readPage(store, [table, prefix, after, count, reverse], isPaged && store.rules >= BullLevel.boundedSteps);
+  return readPage(
+    store,
+    [table, prefix, after, count, reverse],
+    isPaged && store.rules >= BullLevel.boundedSteps,
+  );
 }
 
 export function readPage(

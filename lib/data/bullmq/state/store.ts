@@ -7,7 +7,16 @@ import type {
   KeyBytes,
 } from '../../../machine/defined/collection.ts';
 import type { ApplyMeta } from '../../../machine/state-machine.ts';
-import { BullLevel, type FlowPiece, List, type NewJob, PAGE_ENTRIES, PAGE_JOBS, type Scheduler, type StoredJob } from './calls.ts';
+import {
+  BullLevel,
+  type FlowPiece,
+  List,
+  type NewJob,
+  PAGE_ENTRIES,
+  PAGE_JOBS,
+  type Scheduler,
+  type StoredJob,
+} from './calls.ts';
 import {
   decodeQueue,
   encodeQueue,
@@ -234,7 +243,8 @@ export class Store {
       key,
       jobKey(queue, id) === null ? this.slotOf(this.checked(key)) : key,
     );
-    job.isNumbered = this.rules >= BullLevel.boundedSteps && job.slot === key && numberedKey(queue.name, id) !== null;
+    job.isNumbered =
+      this.rules >= BullLevel.boundedSteps && job.slot === key && numberedKey(queue.name, id) !== null;
     this.#keep(job);
     this.tables.contents.set(slotKey(job), [text(name), text(data), text(options)]);
     return job;

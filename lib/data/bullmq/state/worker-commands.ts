@@ -1,4 +1,17 @@
-import { BullLevel, type Failure, List, LISTS, type NoJob, PAGE_JOBS, type Progress, Refusal, type Retention, Standing, type StoredJob, type JobConsumer } from './calls.ts';
+import {
+  BullLevel,
+  type Failure,
+  List,
+  LISTS,
+  type NoJob,
+  PAGE_JOBS,
+  type Progress,
+  Refusal,
+  type Retention,
+  Standing,
+  type StoredJob,
+  type JobConsumer,
+} from './calls.ts';
 import { endClaim } from './deduplication.ts';
 import { listPrefix } from './encoding.ts';
 import { hasChild, isLinked, reportCompletion, reportFailure, retire } from './flows.ts';
@@ -32,7 +45,8 @@ export function take(
       ? taken
       : { jobs: takeFurther(store, queue, whole(atMs), consumer, taken, further) };
   // Delayed jobs begin to wait when they are due, also while none can start. Some worker has to come back for that.
-  const isStopped = store.rules >= BullLevel.boundedSteps && taken[0] === 0 && (queue.isPaused || queue.isMaxed);
+  const isStopped =
+    store.rules >= BullLevel.boundedSteps && taken[0] === 0 && (queue.isPaused || queue.isMaxed);
   const none: NoJob = isStopped ? [0, store.firstMs(queue, List.delayed) ?? 0] : taken;
   queue.knownDueMs = none[1];
   return none;

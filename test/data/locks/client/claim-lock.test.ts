@@ -12,7 +12,11 @@ import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 const TURN_BEGAN_MS = 900;
 
 /** Claims a lock that is free. The answer to each request takes the time that `answerMs` says, or none. */
-async function claim(waitMs: number, answerMs: number[] = [], level = 1): Promise<[GrantedClaim | null, number]> {
+async function claim(
+  waitMs: number,
+  answerMs: number[] = [],
+  level = 1,
+): Promise<[GrantedClaim | null, number]> {
   let nowMs = 1000;
   let asked = 0;
   const calls: PartCalls = {
