@@ -12,7 +12,14 @@ export type { CertificateOptions } from './transport/certificates/certificate-st
 export { systemRuntime } from './util/runtime.ts';
 export { VERSION } from './version.ts';
 
-export { collection, combine, CommandError, defineMachine, definePart } from './machine/index.ts';
+export {
+  collection,
+  combine,
+  CommandError,
+  defineMachine,
+  definePart,
+  wrapMachine,
+} from './machine/index.ts';
 export type {
   ApplyMeta,
   Calendar,
@@ -28,8 +35,15 @@ export type {
   CommandFunctions,
   CommandMeta,
   EntryRange,
+  MachineCore,
   MachineDefinition,
+  MachineDescription,
   MachinePart,
+  MachineStorage,
+  MachineTimers,
+  MachineTransactions,
+  MachineUpgrades,
+  MachineWaiting,
   QueryFunctions,
   ReadonlyCollection,
   ReadonlyCollections,

@@ -1,6 +1,7 @@
 import type { Levels } from '../../protocol/client/client-codec.ts';
 import { crc32 } from '../../protocol/crc.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
+import { versionsOf } from './questions.ts';
 import type { MachineVersion, StateMachine } from './state-machine.ts';
 
 /*
@@ -244,7 +245,7 @@ export function supportedFeatures(machine: StateMachine): readonly string[] {
     REVISIONS,
     ...(machine.tick === undefined ? [] : [TIMERS]),
     ...own,
-    ...versionFeatures(machine.versions),
+    ...versionFeatures(versionsOf(machine)),
   ];
 }
 

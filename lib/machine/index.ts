@@ -4,6 +4,13 @@ export type {
   NamedCall,
   ChangeMeta,
   DryRun,
+  MachineCore,
+  MachineDescription,
+  MachineStorage,
+  MachineTimers,
+  MachineTransactions,
+  MachineUpgrades,
+  MachineWaiting,
   SnapshotView,
   StateMachine,
   TickMeta,
@@ -32,3 +39,4 @@ export { defaultSessionLimits, type SessionLimits } from './sessions/session-tab
 export { hashSnapshot } from './shared/snapshot-stream.ts';
 export { combine, type CombineOptions, type MachinePart, type Siblings } from './combined/combine.ts';
 export { definePart, type PartDefinition } from './combined/define-part.ts';
+export { wrapMachine } from './combined/wrap-machine.ts';

@@ -1,7 +1,6 @@
 import type { ByteWriter } from '../../protocol/byte-writer.ts';
 import type { Effects } from './effects.ts';
 import type { Topics } from './topics.ts';
-import type { QueueReport, WorkContext } from './work-report.ts';
 
 /** Facts about the command that is being applied. They are the same on every replica. */
 export interface ApplyMeta {
@@ -14,7 +13,7 @@ export interface ApplyMeta {
   readonly timeMs: number;
   /**
    * Number of this change: it only increases, and is the same on every replica. Each command and each call of `tick`
-   * has its own. 0 until the cluster numbers its changes (docs/internals/parts.md, "Features"). Absent only if the
+   * has its own. 0 until the cluster numbers its changes (docs/internals/parts.md, "Levels"). Absent only if the
    * machine is called by code other than a node.
    */
   readonly revision?: number;
@@ -101,87 +100,30 @@ export interface MachineContext {
   readonly features: readonly string[];
   /** Null if the machine `isStable`. */
   readonly effects: Effects | null;
-  /** @internal See `StateMachine.topicOf`. */
+  /** @internal See `TOPIC_OF`. */
   readonly topics: Topics;
   /** @internal The session of the command that is being applied; 0 if it has none. Only for monitoring. */
   readonly sessionId: number;
 }
 
-/** What one namespace holds and has served. */
-export interface NamespaceUsage {
-  readonly name: string;
-  /** See `StateMachine.storedBytes`. */
-  readonly bytes: number;
-  /** Commands since the namespace was made, and queries that this process has answered. */
-  readonly commands: number;
-  readonly queries: number;
-}
-
-/** The whole machines that a part holds, one for each namespace. They have the features of the machine around them. */
-export interface NestedMachines {
-  usage(): NamespaceUsage[];
-  /** Cheap enough for each run of requests. */
-  bytesOf(namespace: string): number;
-  /** Like the members of `StateMachine`, with the names that the features have in the machine around the part. */
-  featureOf(bytes: Uint8Array, start: number, end: number): string | null;
-  activate(feature: string): void;
-  restoreFeatures(features: readonly string[]): void;
-  attach(context: MachineContext, prefix: string): void;
-}
-
 /**
- * The state machine that a cluster replicates. Every replica applies the same commands in the same order and must reach
- * the same state, so `apply` uses no clock, no randomness and no I/O.
+ * What every state machine has. Every replica applies the same commands in the same order and must reach the same state,
+ * so `apply` uses no clock, no randomness and no I/O.
  *
  * The bytes passed in belong to the caller and change after the call: copy what you keep (`slice` does).
- * `examples/large-state.ts` is an example. This interface is for advanced use: most machines are made with
- * `defineMachine`.
  */
-export interface StateMachine {
+export interface MachineCore {
   /**
    * Stored with the machine's data. A node refuses the data of a machine with another name, so never change it. 1 to
    * 255 bytes.
    */
   readonly name: string;
+
   /**
    * Format of the machine's snapshots, from 0 to 2^32 − 1. Raise it when the format changes. What a command does must
    * never change, because newer code runs old log entries again (docs/embedding.md, "Changing a machine").
    */
   readonly version: number;
-  /** The oldest version whose snapshots `restore` accepts. Default: `version`. */
-  readonly oldestVersion?: number | undefined;
-
-  /**
-   * The kinds of data in this machine for which this package has methods and commands, as plural nouns: `maps`. Empty:
-   * every request means something of its own to this machine, so clients refuse to send it those for maps, locks, queues
-   * or counters. If it is absent, they send them, because the machine may pass them on to a part of this package.
-   */
-  readonly keeps?: readonly string[] | undefined;
-  /**
-   * For a machine that keeps its data in buffers: at most how many bytes its state takes in the JavaScript heap, apart
-   * from the objects that manage those buffers. A node reserves no memory for the rest of the heap, which belongs to the
-   * program around it. If it is absent, the node estimates from the size of a snapshot.
-   */
-  readonly heapBytes?: number | undefined;
-  /**
-   * The size of the data without that of namespaces, for quotas. It must fall when data is removed, and be cheap. No
-   * answer to a command may depend on it: versions count differently.
-   */
-  readonly storedBytes?: number | undefined;
-  /** @internal */
-  readonly nested?: NestedMachines | undefined;
-  /**
-   * The memory of this package's data types and collections, which a node moves to disk when it does not fit. A machine
-   * that wraps another passes this on with a getter, because `restore` replaces the pools. It must then restore into that
-   * same machine, whose snapshots may refer to files of the node.
-   */
-  readonly pools?: readonly object[] | undefined;
-  /** At most how many bytes of its state are in buffers other than `pools`. Default: 0 with pools, otherwise unknown. */
-  readonly unpagedBytes?: number | undefined;
-  /** The commands and queries of the form `[name, input]`, which Redis clients can then call by name. */
-  readonly calls?: readonly NamedCall[] | undefined;
-  /** The descriptors of the data types in this machine (`defineDataType`). The engine only hands them to the server. */
-  readonly dataTypes?: readonly object[] | undefined;
 
   /**
    * Applies the command in `bytes[start, end)`, writes the result's body to `out` and returns the status (`Status.ok`
@@ -190,20 +132,6 @@ export interface StateMachine {
    * clear its contents, or move back before its initial position.
    */
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ApplyMeta): number;
-
-  /**
-   * Announces the commands that `apply` will get next: `count` of them, which begin at `starts` in `bytes`. A machine
-   * whose state is scattered in memory can read the data for all of them in advance, so that the processor does not
-   * wait for each separately. This method must not change anything; errors are ignored. The bytes may be anything, and
-   * not every command is announced. Returns whether this is useful: if not, the rest of the batch is not announced.
-   */
-  lookAhead?(bytes: Uint8Array, starts: Int32Array, count: number): boolean;
-
-  /**
-   * @internal Asks for the pages that the command or query in `bytes[start, end)` will need, with `KeyedMap.prefetch`. It is
-   * called only after a miss, and perhaps several times, so it must not change anything. The bytes may be anything.
-   */
-  prefetch?(bytes: Uint8Array, start: number, end: number): void;
 
   /**
    * Answers a query about the state, and must not change anything. It follows the conventions of `apply`, but an error
@@ -215,55 +143,20 @@ export interface StateMachine {
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number;
 
   /**
-   * Returns for how long the answer to the query in `bytes[start, end)` should wait for something new, in milliseconds;
-   * 0: not at all. Called for queries of the level `local`, and again after changes. `checked` is the revision at the
-   * previous call, at first 0. This allows clients to follow changes without polling. An error counts as 0.
+   * Returns an immutable view of the current state, if possible in a time that does not depend on the state's size. The
+   * node reads the view piece by piece, and continues to call `apply` meanwhile.
    */
-  waitMs?(bytes: Uint8Array, start: number, end: number, checked: number): number;
+  snapshot(): SnapshotView;
 
   /**
-   * Returns how much is available for the command in `bytes[start, end)`; null if clients cannot wait for it. The
-   * leader calls this for clients that wait until there is something to take (`waitMs` of a call), so it must be cheap.
+   * Replaces the state with that of a snapshot made by a machine of `version`. The checksums of the snapshot have been
+   * verified. If this method throws, the node stops with `MACHINE_FAILED`.
    */
-  stock?(bytes: Uint8Array, start: number, end: number): Stock | null;
+  restore(chunks: AsyncIterable<Uint8Array>, version: number): Promise<void>;
+}
 
-  /**
-   * @internal Returns the topic of a command or query; null if it has none. `stock` and `waitMs` are then called again only
-   * after the machine has touched that topic (`MachineContext.topics`), and not after each entry. A stock that is not
-   * empty needs no touch.
-   */
-  topicOf?(bytes: Uint8Array, start: number, end: number): number | null;
-
-  /**
-   * @internal Returns how much a command would probably add to the stock of its topic. The leader calls that many waiting
-   * clients before the command is committed. A wrong guess costs a command in vain.
-   */
-  supplies?(bytes: Uint8Array, start: number, end: number): number;
-
-  /**
-   * Whether the command in `bytes[start, end)` adds no data, but only removes or changes some. When disks or memory
-   * are full, a leader still accepts such commands, so that clients can make room. It must not throw.
-   *
-   * Without this method, each kind of command is accepted until it has been seen to add data. A full disk can see that only
-   * for collections, and otherwise refuses all commands.
-   */
-  makesRoom?(bytes: Uint8Array, start: number, end: number): boolean;
-
-  /** @internal For a machine that consists of others: whether the one that gets this command has no `makesRoom`. */
-  lacksMakesRoom?(bytes: Uint8Array, start: number, end: number): boolean;
-
-  /**
-   * Lets the machine take part in transactions. Called once for each transaction that has a step for it. What it returns
-   * follows the rules of `apply`, and changes nothing.
-   */
-  dryRun?(meta: ChangeMeta): DryRun;
-
-  /**
-   * Whether the command in `bytes[start, end)` is one of several attempts at a request, which differ in their bytes. An
-   * idempotency key then remembers only the attempt that succeeded, and answers every later one with its result.
-   */
-  isAttempt?(bytes: Uint8Array, start: number, end: number): boolean;
-
+/** Optional members with which a machine acts when no client does. */
+export interface MachineTimers {
   /**
    * Returns when `tick` is due, on the cluster's clock in milliseconds since 1970; null if nothing is due. Called after
    * each entry, so it must be cheap. A machine must have both methods or neither.
@@ -280,6 +173,89 @@ export interface StateMachine {
 
   /** Lets things happen by the wall clock, such as cron jobs. */
   readonly calendar?: Calendar | undefined;
+}
+
+/** Optional members with which clients wait instead of polling. */
+export interface MachineWaiting {
+  /**
+   * Returns for how long the answer to the query in `bytes[start, end)` should wait for something new, in milliseconds;
+   * 0: not at all. Called for queries of the level `local`, and again after changes. `checked` is the revision at the
+   * previous call, at first 0. This allows clients to follow changes without polling. An error counts as 0.
+   */
+  waitMs?(bytes: Uint8Array, start: number, end: number, checked: number): number;
+
+  /**
+   * Returns how much is available for the command in `bytes[start, end)`; null if clients cannot wait for it. The
+   * leader calls this for clients that wait until there is something to take (`waitMs` of a call), so it must be cheap.
+   */
+  stock?(bytes: Uint8Array, start: number, end: number): Stock | null;
+}
+
+/** Optional members that tell a node about the size and the layout of the data. */
+export interface MachineStorage {
+  /**
+   * For a machine that keeps its data in buffers: at most how many bytes its state takes in the JavaScript heap, apart
+   * from the objects that manage those buffers. A node reserves no memory for the rest of the heap, which belongs to the
+   * program around it. If it is absent, the node estimates from the size of a snapshot.
+   */
+  readonly heapBytes?: number | undefined;
+
+  /**
+   * The size of the data without that of namespaces, for quotas. It must fall when data is removed, and be cheap. No
+   * answer to a command may depend on it: versions count differently.
+   */
+  readonly storedBytes?: number | undefined;
+
+  /**
+   * The memory of this package's data types and collections, which a node moves to disk when it does not fit. A wrapper
+   * that is written by hand passes this on with a getter, because `restore` replaces the pools. It must then restore into
+   * that same machine, whose snapshots may refer to files of the node.
+   */
+  readonly pools?: readonly object[] | undefined;
+
+  /** At most how many bytes of its state are in buffers other than `pools`. Default: 0 with pools, otherwise unknown. */
+  readonly unpagedBytes?: number | undefined;
+
+  /**
+   * Whether the command in `bytes[start, end)` adds no data, but only removes or changes some. When disks or memory
+   * are full, a leader still accepts such commands, so that clients can make room. It must not throw.
+   *
+   * Without this method, each kind of command is accepted until it has been seen to add data. A full disk can see that only
+   * for collections, and otherwise refuses all commands.
+   */
+  makesRoom?(bytes: Uint8Array, start: number, end: number): boolean;
+
+  /**
+   * Announces the commands that `apply` will get next: `count` of them, which begin at `starts` in `bytes`. A machine
+   * whose state is scattered in memory can read the data for all of them in advance, so that the processor does not
+   * wait for each separately. This method must not change anything; errors are ignored. The bytes may be anything, and
+   * not every command is announced. Returns whether this is useful: if not, the rest of the batch is not announced.
+   */
+  lookAhead?(bytes: Uint8Array, starts: Int32Array, count: number): boolean;
+}
+
+/** Optional members for transactions and namespaces. */
+export interface MachineTransactions {
+  /**
+   * Lets the machine take part in transactions. Called once for each transaction that has a step for it. What it returns
+   * follows the rules of `apply`, and changes nothing.
+   */
+  dryRun?(meta: ChangeMeta): DryRun;
+
+  /**
+   * Whether the command in `bytes[start, end)` is one of several attempts at a request, which differ in their bytes. An
+   * idempotency key then remembers only the attempt that succeeded, and answers every later one with its result.
+   */
+  isAttempt?(bytes: Uint8Array, start: number, end: number): boolean;
+
+  /** Called on an empty machine that replaces a deleted one: who follows changes from before `revision` has missed some. */
+  beginAt?(revision: number): void;
+}
+
+/** Optional members for a machine whose code changes while a cluster runs. */
+export interface MachineUpgrades {
+  /** The oldest version whose snapshots `restore` accepts. Default: `version`. */
+  readonly oldestVersion?: number | undefined;
 
   /**
    * Names of the features that this machine has in addition to its first version, at most 32 characters each. Nodes
@@ -301,9 +277,6 @@ export interface StateMachine {
    */
   activate?(feature: string): void;
 
-  /** Called on an empty machine that replaces a deleted one: who follows changes from before `revision` has missed some. */
-  beginAt?(revision: number): void;
-
   /** Called before `restore`, with the features that are active in the snapshot. */
   restoreFeatures?(features: readonly string[]): void;
 
@@ -313,34 +286,46 @@ export interface StateMachine {
    * snapshot when it is closed.
    */
   readonly isStable?: boolean | undefined;
+}
 
-  /** @internal The defined machines in this one. */
-  readonly versions?: readonly MachineVersion[] | undefined;
-
-  /** @internal Called once by a node, before anything is applied. `prefix` is that of `MachineVersion`. */
-  attach?(context: MachineContext, prefix: string): void;
-
+/** Optional members that describe a machine to clients and to monitoring. */
+export interface MachineDescription {
   /**
-   * Returns an immutable view of the current state, if possible in a time that does not depend on the state's size. The
-   * node reads the view piece by piece, and continues to call `apply` meanwhile.
+   * The kinds of data in this machine for which this package has methods and commands, as plural nouns: `maps`. Empty:
+   * every request means something of its own to this machine, so clients refuse to send it those for maps, locks, queues
+   * or counters. If it is absent, they send them, because the machine may pass them on to a part of this package.
    */
-  snapshot(): SnapshotView;
+  readonly keeps?: readonly string[] | undefined;
+
+  /** The commands and queries of the form `[name, input]`, which Redis clients can then call by name. */
+  readonly calls?: readonly NamedCall[] | undefined;
+
+  /** The descriptors of the data types in this machine (`defineDataType`). The engine only hands them to the server. */
+  readonly dataTypes?: readonly object[] | undefined;
 
   /**
    * Numbers for monitoring, by name in snake_case. `_total` at the end of a name means that the number only increases.
    * They are not part of the state. The node reads them regularly, so they must be cheap to compute.
    */
   counts?(): Readonly<Record<string, number>>;
-
-  /** @internal Describes its queues of jobs for monitoring. It changes nothing. Commands may run between two items. */
-  work?(context: WorkContext): Iterable<QueueReport>;
-
-  /**
-   * Replaces the state with that of a snapshot made by a machine of `version`. The checksums of the snapshot have been
-   * verified. If this method throws, the node stops with `MACHINE_FAILED`.
-   */
-  restore(chunks: AsyncIterable<Uint8Array>, version: number): Promise<void>;
 }
+
+/**
+ * The state machine that a cluster replicates: the six members of `MachineCore`, and any of the optional ones. No later
+ * version will give a meaning to another name, so a class is free to have members of its own.
+ *
+ * `examples/large-state.ts` is an example. This interface is for advanced use: most machines are made with
+ * `defineMachine`. To put code around another machine, use `wrapMachine`.
+ */
+export interface StateMachine
+  extends
+    MachineCore,
+    MachineTimers,
+    MachineWaiting,
+    MachineStorage,
+    MachineTransactions,
+    MachineUpgrades,
+    MachineDescription {}
 
 /**
  * Passes a query to a machine, with the facts about its state. `StateMachine.query` does not declare them, because

@@ -19,6 +19,7 @@ import type { Sink } from '../node/loop/replies.ts';
 import { givenOf } from '../util/check-options.ts';
 import type { Scope } from './scope.ts';
 import { SessionOwners } from './session-owners.ts';
+import { nestedIn } from '../machine/questions.ts';
 
 /** Why a request does not reach the node. It is certainly not carried out. */
 export interface Refusal extends ErrorBody {
@@ -140,7 +141,7 @@ export class NamespaceView {
     if (maxBytes === Infinity) return false;
     const machine = this.#node.replica?.machine;
     const bytes =
-      namespace === DEFAULT_NAMESPACE ? machine?.storedBytes : machine?.nested?.bytesOf(namespace);
+      namespace === DEFAULT_NAMESPACE ? machine?.storedBytes : nestedIn(machine)?.bytesOf(namespace);
     return (bytes ?? 0) >= maxBytes;
   }
 
@@ -275,7 +276,7 @@ export class NamespaceView {
   /** Returns why the scope does not allow a command or query. */
   #refusalOf(bytes: Uint8Array, start: number, end: number): Refusal | null {
     const { prefix, user, permissions } = this.scope;
-    if (prefix.length > 0 && this.#node.replica?.machine.nested === undefined) return NO_NAMESPACES;
+    if (prefix.length > 0 && nestedIn(this.#node.replica?.machine) === undefined) return NO_NAMESPACES;
     if (user === undefined) return null;
     if (isAboutNamespaces(bytes, start, end)) return this.#denied('other namespaces');
     return permissions === undefined || permissions.allows(bytes, start, end) ? null : this.#denied('this');

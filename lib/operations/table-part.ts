@@ -10,6 +10,7 @@ import {
 } from '../../protocol/operations/operation.ts';
 import { CommandReader } from '../bytes/command-reader.ts';
 import { opOf, writeText } from '../bytes/msgpack-in-place.ts';
+import { PREFETCH } from '../machine/abilities.ts';
 import type { MachinePart } from '../machine/combined/combine.ts';
 import { CollectionMachine } from '../machine/defined/collection-machine.ts';
 import { synchronous } from '../machine/defined/defined-machine.ts';
@@ -95,9 +96,10 @@ class TablePart extends CollectionMachine implements MachinePart {
     return this.#run('query', this.#reader.query(bytes, start, end), bytes.subarray(start, end), out, meta);
   }
 
-  override prefetch(bytes: Uint8Array, start: number, end: number): void {
+  /** @internal */
+  override [PREFETCH](bytes: Uint8Array, start: number, end: number): void {
     const call = callOf(opOf(bytes, start, end), bytes.subarray(start, end));
-    super.prefetch(call.buffer, 0, call.position);
+    super[PREFETCH](call.buffer, 0, call.position);
   }
 
   /** With the table's name in front, because `combine` puts the counts of all parts together. */

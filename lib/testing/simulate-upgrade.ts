@@ -3,6 +3,7 @@ import type { ChangeEffect } from '../../protocol/peer/peer-effects.ts';
 import type { Client } from '../built-in/client.ts';
 import { Random } from '../core/random.ts';
 import type { Index, NodeId } from '../core/types.ts';
+import { versionsOf } from '../machine/questions.ts';
 import { firstDifference } from '../machine/effects.ts';
 import { covers, versionFeatures } from '../machine/features.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
@@ -11,6 +12,7 @@ import { callback, checkOptions, required, type Rules, wholeNumber } from '../ut
 import { SafetyViolation } from './checks/core-checker.ts';
 import type { SimNode } from './cluster/sim-node.ts';
 import { Simulation } from './cluster/simulation.ts';
+import { adapt } from '../machine/published/adapt.ts';
 
 /** A simulated client of `simulateUpgrade`. */
 export interface UpgradeActor {
@@ -120,7 +122,7 @@ class RollOut {
   async run(): Promise<void> {
     const simulation = this.#simulation;
     const { last, to } = this.#options;
-    const { versions = [] } = to();
+    const versions = versionsOf(adapt(to()));
     await this.#settle('the old version runs');
     for (let i = 0; i < CLIENTS; i++) this.#stepLater(this.#actor());
     await this.#pass(LOAD_MS);

@@ -3,6 +3,7 @@ import { CordwoodError } from '../../protocol/errors.ts';
 import type { ServiceDefinition, ServiceDeps } from '../node/services/node-service.ts';
 import { checkOptions, required, type Rules } from '../util/check-options.ts';
 import { pause, type Runtime, systemRuntime } from '../util/runtime.ts';
+import { workOf } from '../machine/questions.ts';
 
 export interface AdvanceOptions {
   /**
@@ -112,7 +113,7 @@ export class MovableClock implements TestClock {
   #countJobs(): { running: number; ended: number } {
     const { state, waiters } = this.#node;
     let [running, ended] = [0, 0];
-    for (const queue of state.machine.work?.({ timeMs: this.now(), waiters: waiters.waiting() }) ?? []) {
+    for (const queue of workOf(state.machine, { timeMs: this.now(), waiters: waiters.waiting() })) {
       const { namespace, type, name, jobs, totals, workers = 0 } = queue;
       const key = `${namespace}/${type}/${name}`;
       if (queue.hasIdleWorker ?? workers > jobs.taken) this.#served.add(key);

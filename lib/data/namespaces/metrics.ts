@@ -1,15 +1,16 @@
 import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
+import { nestedIn } from '../../machine/questions.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { NodeMetrics } from '../../node/status/status.ts';
 import type { MetricSink, Values } from '../../operations/metric-sink.ts';
 
 export function describeNamespaces(to: MetricSink, _: NodeMetrics, machine: StateMachine | undefined): void {
-  if (machine?.nested === undefined) return;
-  const usage = machine.nested.usage();
+  const usage = nestedIn(machine)?.usage();
+  if (usage === undefined) return;
   const each = (figure: 'bytes' | 'commands' | 'queries'): Exclude<Values, number> =>
     usage.map((one) => [{ namespace: one.name }, one[figure]]);
   to.gauge('cordwood_namespace_bytes', 'Size of the data, as quotas count it.', [
-    [{ namespace: DEFAULT_NAMESPACE }, machine.storedBytes ?? 0],
+    [{ namespace: DEFAULT_NAMESPACE }, machine!.storedBytes ?? 0],
     ...each('bytes'),
   ]);
   to.counter('cordwood_namespace_commands_total', 'Commands since the namespace was made.', each('commands'));

@@ -3,6 +3,9 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { arrayLength, headerBytes, readUint, strLength, writeText } from '../../bytes/msgpack-in-place.ts';
 import type { TypedMachine } from '../defined/machine-types.ts';
+import { ATTACH, NESTED, type NestedMachines, VERSIONS, type Abilities } from '../abilities.ts';
+import { attach, nestedIn, versionsOf } from '../questions.ts';
+import { CONTENTS, type Child, type Contents, NOBODY, type Route } from '../router.ts';
 import { isLevel, isShared, SINCE_RELEASE_2 } from '../features.ts';
 import {
   type ApplyMeta,
@@ -12,24 +15,24 @@ import {
   type MachineContext,
   type MachineVersion,
   type NamedCall,
-  type NestedMachines,
   NO_CHANGE,
   type SnapshotView,
   type StateMachine,
-  type Stock,
+  thrownText,
   type TickMeta,
-  unpagedBytesOf,
 } from '../state-machine.ts';
 import { COMBINED_VERSION, CombinedSnapshot, readSections, unknownVersion } from './combined-snapshot.ts';
-import type { QueueReport, WorkContext } from '../work-report.ts';
 import { withRecipe } from '../recipes.ts';
+import { adapt } from '../published/adapt.ts';
+import { INSIDE, offerFormerNames, offerMembersOfChildren } from '../published/offered-members.ts';
+import { warnOnce } from '../../util/warn-once.ts';
 
 /**
  * One of several machines in one log, see `combine`. A part is a state machine whose commands and queries are msgpack
  * arrays `[op, …]`, and that gets only those whose op is in its range. Its methods are called only after it has been
  * activated, so revisions and timers are always available. For advanced use: most programs need only `defineMachine`.
  */
-export interface MachinePart extends Omit<StateMachine, 'apply' | 'query'> {
+export interface MachinePart extends Omit<StateMachine, 'apply' | 'query'>, Abilities {
   /**
    * Identifies the part in snapshots, and is the name of the feature that all members must have. At most 32 characters;
    * must never change.
@@ -107,7 +110,16 @@ export function combine(options: CombineOptions): StateMachine {
 /** The base or a part. */
 type Member = StateMachine | MachinePart;
 
+/**
+ * It keeps what needs a state of its own: which parts are active, their features and timers, and the snapshot. For all
+ * other questions it only says which part gets a request.
+ */
 class CombinedMachine implements StateMachine {
+  static {
+    offerMembersOfChildren(this.prototype);
+    offerFormerNames(this.prototype);
+  }
+
   readonly name: string;
   readonly version = COMBINED_VERSION;
   readonly oldestVersion: number;
@@ -115,10 +127,17 @@ class CombinedMachine implements StateMachine {
   readonly keeps: readonly string[] | undefined;
   readonly calls: readonly NamedCall[];
   readonly dataTypes: readonly object[];
-  readonly nested: NestedMachines | undefined;
   readonly calendar: Calendar | undefined;
   readonly isStable: boolean;
-  readonly versions: readonly MachineVersion[];
+  readonly [NESTED]: NestedMachines | undefined;
+  readonly [VERSIONS]: readonly MachineVersion[];
+  readonly [CONTENTS]: Contents = {
+    children: (onlyActive) => (onlyActive ? this.#active : this.#all).map((machine): Child => ({ machine })),
+    route: (to, bytes, end) => this.#route(to, bytes, end),
+  };
+  readonly [INSIDE] = { [CONTENTS]: this[CONTENTS] };
+  /** The part that holds the namespaces. */
+  readonly #nesting: MachinePart | undefined;
   readonly #base: StateMachine | null;
   readonly #parts: readonly MachinePart[];
   /** The base, if there is one, and then the parts. */
@@ -138,9 +157,10 @@ class CombinedMachine implements StateMachine {
 
   constructor(options: CombineOptions) {
     checkMembers(options);
-    const { name, base, parts: given } = CombinedMachine.#flattened(options);
+    const { name, base: givenBase, parts: given } = CombinedMachine.#flattened(options);
+    const base = givenBase && adapt(givenBase);
     // A machine with named calls lacks only `ops`, which `opsOf` supplies.
-    const parts = given as readonly MachinePart[];
+    const parts = given.map(adapt) as readonly MachinePart[];
     this.name = name;
     this.#base = base ?? null;
     this.#parts = parts;
@@ -158,12 +178,15 @@ class CombinedMachine implements StateMachine {
     this.keeps = keeps.length > 0 ? keeps : undefined;
     this.calls = this.#all.flatMap((machine) => machine.calls ?? []);
     this.dataTypes = this.#all.flatMap((machine) => machine.dataTypes ?? []);
-    this.nested = parts.find((part) => part.nested !== undefined)?.nested;
+    this.#nesting = parts.find((part) => nestedIn(part) !== undefined);
+    this[NESTED] = nestedIn(this.#nesting);
     this.calendar = together(this.#all.flatMap((machine) => machine.calendar ?? []));
     this.isStable = this.#all.every((machine) => machine.isStable === true);
-    this.versions = this.#all.flatMap((machine) =>
-      (machine.versions ?? []).map((own) => ({ ...own, prefix: this.#prefixOf(machine) + own.prefix })),
+    this[VERSIONS] = this.#all.flatMap((machine) =>
+      versionsOf(machine).map((own) => ({ ...own, prefix: this.#prefixOf(machine) + own.prefix })),
     );
+    // Their former names, see `adapt.ts`.
+    Object.assign(this, { nested: this[NESTED], versions: this[VERSIONS] });
     const names = new Set([name]);
     for (const part of parts) {
       if (names.has(part.name) || part.name.includes('.'))
@@ -173,9 +196,9 @@ class CombinedMachine implements StateMachine {
     }
     this.#follow();
     for (const part of parts)
-      part.join?.({
+      introduce(part, {
         ownerOf: (bytes, start, end) => this.#partFor(bytes, start, end) ?? this.#base,
-        isActive: (member) => this.#active.includes(member),
+        isActive: (member) => this.#active.includes(adapt(member)),
       });
   }
 
@@ -189,9 +212,9 @@ class CombinedMachine implements StateMachine {
     return { name, base: base.#base, parts: [...kept, ...parts] };
   }
 
-  attach(context: MachineContext, prefix: string): void {
-    this.nested?.attach(context, prefix);
-    for (const machine of this.#all) machine.attach?.(context, prefix + this.#prefixOf(machine));
+  [ATTACH](context: MachineContext, prefix: string): void {
+    this[NESTED]?.attach(context, prefix);
+    for (const machine of this.#all) attach(machine, context, prefix + this.#prefixOf(machine));
   }
 
   #prefixOf(machine: Member): string {
@@ -221,39 +244,10 @@ class CombinedMachine implements StateMachine {
     return this.#base === null ? unknown(out) : askMachine(this.#base, bytes, start, end, out, meta);
   }
 
-  waitMs(bytes: Uint8Array, start: number, end: number, checked: number): number {
-    const machine = this.#partFor(bytes, start, end) ?? this.#base;
-    return machine?.waitMs?.(bytes, start, end, checked) ?? 0;
-  }
-
-  stock(bytes: Uint8Array, start: number, end: number): Stock | null {
-    const machine = this.#partFor(bytes, start, end) ?? this.#base;
-    return machine?.stock?.(bytes, start, end) ?? null;
-  }
-
-  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
-    return (this.#partFor(bytes, start, end) ?? this.#base)?.topicOf?.(bytes, start, end) ?? null;
-  }
-
-  supplies(bytes: Uint8Array, start: number, end: number): number {
-    return (this.#partFor(bytes, start, end) ?? this.#base)?.supplies?.(bytes, start, end) ?? 0;
-  }
-
-  makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    const machine = this.#partFor(bytes, start, end) ?? this.#base;
-    return machine?.makesRoom?.(bytes, start, end) ?? false;
-  }
-
-  isAttempt(bytes: Uint8Array, start: number, end: number): boolean {
-    const part = end - start > 1 ? find(this.#activePartOf, bytes, start, end) : undefined;
-    return (part ?? this.#base)?.isAttempt?.(bytes, start, end) ?? false;
-  }
-
-  lacksMakesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    const machine = this.#partFor(bytes, start, end) ?? this.#base;
-    return (
-      machine !== null && (machine.lacksMakesRoom?.(bytes, start, end) ?? machine.makesRoom === undefined)
-    );
+  #route(to: Route, bytes: Uint8Array, end: number): void {
+    const partOf = to.onlyActive ? this.#activePartOf : this.#partOf;
+    const part = end - to.start > 1 ? find(partOf, bytes, to.start, end) : undefined;
+    to.machine = part ?? this.#base ?? NOBODY;
   }
 
   lookAhead(bytes: Uint8Array, starts: Int32Array, count: number): boolean {
@@ -272,10 +266,6 @@ class CombinedMachine implements StateMachine {
       if (own > 0 && machine.lookAhead(bytes, this.#starts, own)) isOfUse = true;
     }
     return isOfUse;
-  }
-
-  prefetch(bytes: Uint8Array, start: number, end: number): void {
-    (this.#partFor(bytes, start, end) ?? this.#base)?.prefetch?.(bytes, start, end);
   }
 
   dueMs(): number | null {
@@ -297,8 +287,8 @@ class CombinedMachine implements StateMachine {
 
   featureOf(bytes: Uint8Array, start: number, end: number): string | null {
     const part = this.#partFor(bytes, start, end);
-    if (part?.nested !== undefined && this.#activated.has(part.name))
-      return part.nested.featureOf(bytes, start, end);
+    if (part !== undefined && part === this.#nesting && this.#activated.has(part.name))
+      return this[NESTED]!.featureOf(bytes, start, end);
     const feature = (part ?? this.#base)?.featureOf?.(bytes, start, end) ?? null;
     // The base was there before flags, so it has only levels.
     if (part === undefined)
@@ -326,7 +316,7 @@ class CombinedMachine implements StateMachine {
   }
 
   activate(feature: string): void {
-    this.nested?.activate(feature);
+    this[NESTED]?.activate(feature);
     if (isShared(feature)) {
       this.#hasShared = true;
       for (const machine of this.#all) if (machine.features?.includes(feature)) machine.activate?.(feature);
@@ -346,41 +336,13 @@ class CombinedMachine implements StateMachine {
   }
 
   restoreFeatures(features: readonly string[]): void {
-    this.nested?.restoreFeatures(features);
+    this[NESTED]?.restoreFeatures(features);
     const shared = features.filter(isShared);
     this.#base?.restoreFeatures?.(features.filter((feature) => !feature.includes('.')));
     for (const part of this.#parts) {
       const own = features.filter((feature) => feature.startsWith(`${part.name}.`));
       part.restoreFeatures?.([...shared, ...own.map((feature) => feature.slice(part.name.length + 1))]);
     }
-  }
-
-  get heapBytes(): number {
-    return this.#active.reduce((bytes, { heapBytes = Infinity }) => bytes + heapBytes, 0);
-  }
-
-  get storedBytes(): number {
-    return this.#active.reduce((bytes, { storedBytes = 0 }) => bytes + storedBytes, 0);
-  }
-
-  beginAt(revision: number): void {
-    for (const machine of this.#all) machine.beginAt?.(revision);
-  }
-
-  get unpagedBytes(): number {
-    return this.#active.reduce((bytes, machine) => bytes + unpagedBytesOf(machine), 0);
-  }
-
-  get pools(): readonly object[] {
-    return this.#all.flatMap((machine) => machine.pools ?? []);
-  }
-
-  counts(): Readonly<Record<string, number>> {
-    return Object.fromEntries(this.#all.flatMap((machine) => Object.entries(machine.counts?.() ?? {})));
-  }
-
-  *work(context: WorkContext): Generator<QueueReport> {
-    for (const machine of this.#all) yield* machine.work?.(context) ?? [];
   }
 
   snapshot(): SnapshotView {
@@ -417,7 +379,7 @@ class CombinedMachine implements StateMachine {
   #follow(): void {
     const parts = this.#parts.filter((part) => this.#activated.has(part.name));
     this.#active = this.#base === null ? parts : [this.#base, ...parts];
-    this.#somePartLooks = parts.some((part) => part.lookAhead !== undefined && part.nested === undefined);
+    this.#somePartLooks = parts.some((part) => part.lookAhead !== undefined && part !== this.#nesting);
     this.#activePartOf = this.#partOf.map((part) => (part && parts.includes(part) ? part : undefined));
   }
 
@@ -435,6 +397,19 @@ class CombinedMachine implements StateMachine {
       if (other !== undefined) throw badOption(`op ${op} belongs to "${other.name}" and to "${part.name}"`);
       this.#partOf[op] = part;
     }
+  }
+}
+
+/** Calls `join`. Parts from before that name had a meaning may have a method of their own with it, which then throws. */
+function introduce(part: MachinePart, siblings: Siblings): void {
+  try {
+    part.join?.(siblings);
+  } catch (error) {
+    if (part.stepsOf !== undefined) throw error;
+    warnOnce(
+      'CORDWOOD_MEMBER_IGNORED',
+      `combine: join(siblings) of the part "${part.name}" threw ${thrownText(error)}. If the method is meant for something else, rename it.`,
+    );
   }
 }
 

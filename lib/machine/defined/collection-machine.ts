@@ -7,6 +7,7 @@ import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 import { ADD_TO_DEFAULT, SERVER_MACHINE } from '../../util/default-machine.ts';
+import { ATTACH, PREFETCH } from '../abilities.ts';
 import {
   type ApplyMeta,
   type ChangeMeta,
@@ -167,8 +168,9 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
       );
   }
 
-  override attach(context: MachineContext, prefix: string): void {
-    super.attach(context, prefix);
+  /** @internal */
+  override [ATTACH](context: MachineContext, prefix: string): void {
+    super[ATTACH](context, prefix);
     const { effects } = context;
     if (effects === null || this.isStable) return;
     this.#access.effects = effects;
@@ -239,7 +241,7 @@ export class CollectionMachine extends DefinedMachine implements StateMachine {
   }
 
   /** @internal */
-  prefetch(bytes: Uint8Array, start: number, end: number): void {
+  [PREFETCH](bytes: Uint8Array, start: number, end: number): void {
     if (end - start > MAX_PREFETCHED_CALL_BYTES) return;
     const [name, input] = this.#callIn(bytes, start, end);
     if (

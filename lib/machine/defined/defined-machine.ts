@@ -1,8 +1,10 @@
 import { types } from 'node:util';
+import { ATTACH, VERSIONS } from '../abilities.ts';
 import { commandsIn, versionIn } from '../features.ts';
 import type { MachineContext, MachineVersion, StateMachine, TickMeta } from '../state-machine.ts';
 import { type CommandFacts, factsWith } from './command-facts.ts';
 import { readInput } from './read-input.ts';
+import { offerFormerNames } from '../published/offered-members.ts';
 
 interface InForce {
   readonly features: readonly string[];
@@ -13,6 +15,10 @@ interface InForce {
 
 /** What both kinds of machines that `defineMachine` makes have in common: their names, versions and timers. */
 export abstract class DefinedMachine {
+  static {
+    offerFormerNames(this.prototype);
+  }
+
   readonly name: string;
   readonly version: number;
   readonly oldestVersion: number;
@@ -36,7 +42,13 @@ export abstract class DefinedMachine {
     this.#inForce = { features: [], version, hasCommand: () => true, Facts: factsWith(version) };
   }
 
-  attach(context: MachineContext, prefix: string): void {
+  /** @internal */
+  get [VERSIONS](): readonly MachineVersion[] {
+    return this.versions;
+  }
+
+  /** @internal */
+  [ATTACH](context: MachineContext, prefix: string): void {
     this.#context = context;
     this.#prefix = prefix;
   }

@@ -2,6 +2,7 @@ import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
+import { attach } from '../questions.ts';
 import { Effects } from '../effects.ts';
 import {
   covers,
@@ -14,9 +15,23 @@ import {
   REVISIONS,
   TIMERS,
 } from '../features.ts';
-import { type ApplyMeta, type MachineContext, type StateMachine, thrownText } from '../state-machine.ts';
+import {
+  type ApplyMeta,
+  type MachineContext,
+  type StateMachine,
+  thrownText,
+  type TickMeta,
+} from '../state-machine.ts';
 import { Topics } from '../topics.ts';
 import { checksumOf, isMachineStatus } from './response-frame.ts';
+
+/** Is told of each change of a machine. If it throws, the node stops as if the machine had. */
+export interface ChangeObserver {
+  onCommand(command: Uint8Array, status: number, answer: Uint8Array, meta: ApplyMeta): void;
+  onTick(meta: TickMeta): void;
+  /** The state has been replaced by that of a snapshot. */
+  onRestore(): void;
+}
 
 /** Makes all calls that change the machine. Numbers the changes once the cluster has activated that feature. */
 export class MachineChanges implements MachineContext {
@@ -27,6 +42,7 @@ export class MachineChanges implements MachineContext {
   /** Index of the last entry at which a new version of a defined machine began; 0 if none has been applied here. */
   versionIndex = 0;
   sessionId = 0;
+  observer: ChangeObserver | null = null;
   readonly effects: Effects | null;
   readonly topics: Topics = new Topics();
   readonly #machine: StateMachine;
@@ -45,7 +61,7 @@ export class MachineChanges implements MachineContext {
     this.#failure = failure;
     this.#hasEarlyOps = this.#lacksShared([]);
     this.effects = machine.isStable === true ? null : new Effects();
-    machine.attach?.(this, '');
+    attach(machine, this, '');
   }
 
   /** Active features, in the order of their activation. */
@@ -68,10 +84,11 @@ export class MachineChanges implements MachineContext {
   restore(revision: number, features: readonly string[]): void {
     this.revision = revision;
     this.effects?.forget();
+    this.observer?.onRestore();
     this.#follow(features);
     // No machine records levels in its snapshots. A part leaves its flags to the snapshots of `combine`, too, but a program
     // may run one alone.
-    const isPart = 'ops' in this.#machine;
+    const isPart = Array.isArray(Reflect.get(this.#machine, 'ops'));
     for (const feature of features)
       if (!isOfEngine(feature) && (isPart || isShared(feature) || isLevel(feature)))
         this.#tellMachine(feature);
@@ -90,6 +107,12 @@ export class MachineChanges implements MachineContext {
     let status: number;
     try {
       status = this.#machine.apply(bytes, start, end, out, change);
+      this.observer?.onCommand(
+        bytes.subarray(start, end),
+        status,
+        out.buffer.subarray(body, out.position),
+        change,
+      );
     } catch (error) {
       throw this.#threw('apply', error);
     }
@@ -113,7 +136,9 @@ export class MachineChanges implements MachineContext {
       const { dueMs } = this;
       if (!newLeader && (dueMs === null || dueMs > timeMs)) return;
       this.effects?.beginChange();
-      machine.tick!({ index, timeMs, revision: ++this.revision, newLeader });
+      const meta = { index, timeMs, revision: ++this.revision, newLeader };
+      machine.tick!(meta);
+      this.observer?.onTick(meta);
     } catch (error) {
       throw this.#threw('tick', error);
     }

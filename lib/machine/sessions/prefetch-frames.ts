@@ -1,6 +1,8 @@
 import { FRAME_HEADER_BYTES, Kind, WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
 import { PREFETCH_GROUP } from '../../bytes/paging/prefetch.ts';
+import { PREFETCH } from '../abilities.ts';
+import { ask } from '../router.ts';
 import type { StateMachine } from '../state-machine.ts';
 import { keyEnd } from './command-runner.ts';
 
@@ -25,7 +27,7 @@ export function prefetchFrames(
     start = frameEnd;
   }
   pager.prefetch(() => {
-    for (let i = 0; i < bounds.length; i += 2) machine.prefetch?.(bytes, bounds[i]!, bounds[i + 1]!);
+    for (let i = 0; i < bounds.length; i += 2) ask(machine, PREFETCH, bytes, bounds[i]!, bounds[i + 1]!);
   });
   return start;
 }

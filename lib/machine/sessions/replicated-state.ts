@@ -10,6 +10,9 @@ import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import { Pager } from '../../bytes/paging/pager.ts';
 import { LastView } from '../../bytes/short-copy.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
+import { SUPPLIES } from '../abilities.ts';
+import { topicIn } from '../questions.ts';
+import { ask } from '../router.ts';
 import { type Effects, mix } from '../effects.ts';
 import { hashSnapshot } from '../shared/snapshot-stream.ts';
 import {
@@ -32,10 +35,11 @@ import {
 } from './response-frame.ts';
 import type { Topics } from '../topics.ts';
 import { CommandRunner } from './command-runner.ts';
-import { MachineChanges, StateFailure } from './machine-changes.ts';
+import { type ChangeObserver, MachineChanges, StateFailure } from './machine-changes.ts';
 import { prefetchFrames } from './prefetch-frames.ts';
 import { defaultSessionLimits, type SessionLimits } from './session-table.ts';
 import { readState, StateSnapshot } from './state-snapshot.ts';
+import { adapt } from '../published/adapt.ts';
 
 /** An allowance for the objects of a session, and for its buffers while its answers are small. */
 const HEAP_BYTES_PER_SESSION = 768;
@@ -79,11 +83,16 @@ export class ReplicatedState {
   readonly #lookahead: Lookahead;
 
   constructor(machine: StateMachine, limits: Partial<SessionLimits> = {}) {
-    this.machine = machine;
+    this.machine = adapt(machine);
     this.limits = { ...defaultSessionLimits, ...limits };
-    this.#changes = new MachineChanges(machine, this.#failure);
+    this.#changes = new MachineChanges(this.machine, this.#failure);
     this.#runner = new CommandRunner(this.#changes, this.limits, this.#failure);
-    this.#lookahead = new Lookahead(machine);
+    this.#lookahead = new Lookahead(this.machine);
+  }
+
+  /** @internal Lets `observer` see each change of the machine from now on. */
+  observe(observer: ChangeObserver): void {
+    this.#changes.observer = observer;
   }
 
   /** Index of the last entry applied. */
@@ -361,20 +370,20 @@ export class ReplicatedState {
     }
   }
 
-  /** @internal See `StateMachine.topicOf`. */
+  /** @internal See `TOPIC_OF`. */
   get topics(): Topics {
     return this.#changes.topics;
   }
 
   /** @internal */
   topicOf(bytes: Uint8Array, start: number, end: number): number | null {
-    return this.#failure.isSet ? null : (this.machine.topicOf?.(bytes, start, end) ?? null);
+    return this.#failure.isSet ? null : topicIn(this.machine, bytes, start, end);
   }
 
-  /** @internal See `StateMachine.supplies`. */
+  /** @internal See `SUPPLIES`. */
   supplies(command: Uint8Array): number {
     try {
-      return this.machine.supplies?.(command, 0, command.length) ?? 0;
+      return ask(this.machine, SUPPLIES, command, 0, command.length) ?? 0;
     } catch (error) {
       if (this.pager.failure === null) throw error;
       return 0;

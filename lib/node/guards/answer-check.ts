@@ -2,6 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
+import { versionsOf } from '../../machine/questions.ts';
 import { engineFeature, versionIn } from '../../machine/features.ts';
 import { type Finding, warning } from '../../util/finding.ts';
 import { setNewest } from '../../util/recently-used.ts';
@@ -180,7 +181,7 @@ export class AnswerCheck {
   /** Whether this node runs a version of the machine that has not begun. */
   get #isAhead(): boolean {
     const { features, machine } = this.#deps.state;
-    return machine.versions?.some(({ prefix, version }) => versionIn(features, prefix) < version) === true;
+    return versionsOf(machine).some(({ prefix, version }) => versionIn(features, prefix) < version);
   }
 
   #byMajority({ report, difference }: Dispute): string | null {
@@ -232,7 +233,7 @@ export class AnswerCheck {
   /** Earlier releases announce no versions. */
   #runsSameVersion(id: NodeId): boolean {
     const { registry, state } = this.#deps;
-    const { versions = [] } = state.machine;
+    const versions = versionsOf(state.machine);
     if (versions.length === 0 || !registry.supports(id, engineFeature(3))) return true;
     const { features } = registry.factsOf(id)!;
     return versions.every(({ prefix, version }) => versionIn(features, prefix) === Math.max(1, version));

@@ -2,6 +2,7 @@ import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { RaftCore } from '../../core/raft-core.ts';
 import type { Config, NodeId } from '../../core/types.ts';
+import { versionsOf } from '../../machine/questions.ts';
 import {
   CLUSTER_FEATURES,
   covers,
@@ -114,7 +115,7 @@ export class Activation {
 
   #propose(added: readonly string[]): ReturnType<RaftCore['proposeFeatures']> {
     const { core, loop, machine } = this.#deps;
-    const index = core.proposeFeatures(withFeatures(core.config.features ?? [], added, machine.versions));
+    const index = core.proposeFeatures(withFeatures(core.config.features ?? [], added, versionsOf(machine)));
     if (typeof index === 'number') loop.wake();
     this.#follow();
     return index;
@@ -211,7 +212,7 @@ export class Activation {
     const { machine } = this.#deps;
     const { features } = this.#deps.options;
     const isPlain = machine.tick === undefined && machine.features === undefined;
-    return isPlain ? [...CLUSTER_FEATURES, ...versionFeatures(machine.versions)] : features;
+    return isPlain ? [...CLUSTER_FEATURES, ...versionFeatures(versionsOf(machine))] : features;
   }
 
   /** Whether node `id` has said in its handshake that it does not have `feature`. */
@@ -293,7 +294,7 @@ export class Activation {
     this.#missing = inactive.filter((feature) => !CLUSTER_FEATURES.includes(feature) && !isVersion(feature));
     const { features = [] } = config;
     this.#hasOtherCommands =
-      withFeatures(features, [], this.#deps.machine.versions).join() !== features.join();
+      withFeatures(features, [], versionsOf(this.#deps.machine)).join() !== features.join();
   }
 }
 

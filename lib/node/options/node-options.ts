@@ -5,6 +5,7 @@ import type { RecoveryProgress } from '../../log/log-store.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import type { ChangeObserver } from '../../machine/sessions/machine-changes.ts';
 
 /** How a node encrypts its connections with the other nodes. */
 export interface NodeTlsOptions extends CertificateOptions {
@@ -90,6 +91,8 @@ export interface NodeOptions {
   readonly slot?: ReplicaSlot | undefined;
   /** The state machine to replicate. It holds the state, so each start needs a new one. */
   readonly machine: StateMachine;
+  /** @internal For the simulator, which compares what replicas apply. */
+  readonly observer?: ChangeObserver | undefined;
   /**
    * `host:port` where clients reach this node. The node announces it to its peers, and to clients that look for the
    * leader.

@@ -31,6 +31,7 @@ import { type Logger, loggerOf } from '../../util/logger.ts';
 import { type Runtime, systemRuntime } from '../../util/runtime.ts';
 import { JoinAdvice } from './join-advice.ts';
 import type { NodeOptions, NodeTlsOptions, ReplicaSlot } from './node-options.ts';
+import { adapt } from '../../machine/published/adapt.ts';
 
 /** `NodeOptions`, checked and with every default in place. */
 export interface ResolvedOptions {
@@ -113,6 +114,7 @@ const RULES: Rules<NodeOptions> = {
   minFreeBytes: positive,
   maxMemoryBytes: positive,
   onProgress: callback,
+  observer: having('left out: it is internal', 'onCommand'),
   logger,
   runtime: having('a runtime', 'now', 'wallNow', 'defer', 'timer', 'random'),
 };
@@ -176,7 +178,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   return {
     id,
     members,
-    checksList: options.checksList ?? hasAlwaysCheckedList(options.machine),
+    checksList: options.checksList ?? hasAlwaysCheckedList(adapt(options.machine)),
     peerAddress,
     listenAddress,
     listenWait: {
@@ -208,7 +210,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     logAheadBytes: options.logAheadBytes ?? 0,
     minFreeBytes: options.minFreeBytes ?? 0,
     maxMemoryBytes: options.maxMemoryBytes,
-    features: [...supportedFeatures(options.machine), ...CLUSTER_FEATURES],
+    features: [...supportedFeatures(adapt(options.machine)), ...CLUSTER_FEATURES],
     logger: log,
     runtime: options.runtime ?? systemRuntime,
   };

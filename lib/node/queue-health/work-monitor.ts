@@ -1,3 +1,4 @@
+import { workOf } from '../../machine/questions.ts';
 import type { QueueReport } from '../../machine/work-report.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -78,7 +79,7 @@ export class WorkMonitor {
     let partial = false;
     this.#currentUntilMs = Infinity;
     try {
-      for (const { hasIdleWorker: _, ...queue } of state.machine.work?.(context) ?? []) {
+      for (const { hasIdleWorker: _, ...queue } of workOf(state.machine, context)) {
         if ((partial = queues.length === MAX_CHECKED || loop.stopped)) break;
         if (queues.push({ ...queue, troubles: troublesOf(queue, timeMs) }) % SLICE === 0)
           await yieldToIo(runtime);

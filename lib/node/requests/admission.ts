@@ -4,6 +4,7 @@ import { GIVE_BACK_KEY_PREFIX, Kind, Status, WRITE_HEADER_BYTES } from '../../..
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { canElect } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
+import { lacksMakesRoom } from '../../machine/questions.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -226,7 +227,7 @@ export class Admission {
     }
     if (makesRoom(bytes, at, next, machine)) return command < 0 || !isTooLong;
     if (command < 0 || isTooLong) return false;
-    const isUnknown = machine.lacksMakesRoom?.(bytes, command, next) ?? machine.makesRoom === undefined;
+    const isUnknown = lacksMakesRoom(machine, bytes, command, next);
     return isUnknown && (isDisk ? space : memory).admitsUnknown(bytes, command, next);
   }
 

@@ -1,6 +1,7 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Index, SnapshotMeta } from '../../core/types.ts';
 import type { LogDamage } from '../../log/log-store.ts';
+import { versionsOf } from '../../machine/questions.ts';
 import { versionIn } from '../../machine/features.ts';
 import { eventChannel } from '../../util/diagnostics.ts';
 import { type Finding, warning } from '../../util/finding.ts';
@@ -141,7 +142,7 @@ export class Snapshots {
     if ((state.savesByReference ? index : (effects?.changedIndex ?? 0)) <= this.#storedIndex) return;
     if (core.installing || index !== applier.applied) return;
     // The way back to the version in force must stay open.
-    if (machine.versions?.some((own) => !own.savesEarlier && versionIn(features, own.prefix) < own.version))
+    if (versionsOf(machine).some((own) => !own.savesEarlier && versionIn(features, own.prefix) < own.version))
       return;
     const { electionTimeoutMs, runtime } = options;
     const untilMs = runtime.now() + electionTimeoutMs;

@@ -94,7 +94,9 @@ export async function openNode(
 ): Promise<OpenedNode> {
   const { machine } = options;
   claimMachine(machine);
-  const restoration = new RestoreOnStart(new ReplicatedState(machine), resolved.runtime, options.onProgress);
+  const empty = new ReplicatedState(machine);
+  if (options.observer !== undefined) empty.observe(options.observer);
+  const restoration = new RestoreOnStart(empty, resolved.runtime, options.onProgress);
   let environment: Environment | null = null;
   try {
     environment = await open(
@@ -329,7 +331,7 @@ export function isInUse(machine: StateMachine): boolean {
  *
  * @throws CordwoodError `BAD_OPTION`
  */
-export function claimMachine(machine: StateMachine): void {
+function claimMachine(machine: StateMachine): void {
   if (claimed.has(machine)) {
     throw badOption(
       'machine',

@@ -7,6 +7,7 @@ import { Scope } from '../../operations/scope.ts';
 import type { Finding } from '../../util/finding.ts';
 import type { Caller } from './caller.ts';
 import { everybody, type Identities, isConfinedInVain } from './identities.ts';
+import { nestedIn } from '../../machine/questions.ts';
 
 /** Callers who may choose can name any number of namespaces. */
 const MAX_KEPT = 4096;
@@ -60,7 +61,8 @@ export class Scopes {
     const identities = this.#follow();
     const faults = identities.confined.flatMap((caller) => {
       const { namespace, permissions } = this.of(caller, undefined)!;
-      const isMissing = namespace !== DEFAULT_NAMESPACE && this.#node.replica?.machine.nested === undefined;
+      const isMissing =
+        namespace !== DEFAULT_NAMESPACE && nestedIn(this.#node.replica?.machine) === undefined;
       const own = [
         ...(permissions?.faults ?? []),
         ...(isMissing ? ['the state machine has no namespaces'] : []),

@@ -4,9 +4,8 @@ import { Random } from '../../core/random.ts';
 import type { NodeId } from '../../core/types.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import { givenOf } from '../../util/check-options.ts';
-import { claimMachine } from '../../node/start/bootstrap.ts';
 import type { NodeOptions } from '../../node/options/node-options.ts';
-import { CheckedMachine, type AppliedLog } from './checked-machine.ts';
+import { AppliedChecker, type AppliedLog } from './applied-checker.ts';
 import { SafetyViolation } from '../checks/core-checker.ts';
 import { checkLinearizable, type Operation, type SequentialModel } from '../checks/linearizability.ts';
 import { Nemesis, type FaultName } from './nemesis.ts';
@@ -107,7 +106,12 @@ export class ClusterScenario<I, O> {
       seed,
       nodes,
       clockDrift: pick(rng, [0, 0, 0.05]),
-      machine: (id) => this.#watched(id, applied),
+      machine: (id) => options.machine(id),
+      observerOf: (id, machine) =>
+        new AppliedChecker(applied, {
+          onEntry: (index) => this.simulation.node(id)!.applied(index),
+          onApplied: (index) => options.onApplied?.(machine, id, index),
+        }),
       options: {
         snapshotLogBytes: pick(rng, [4 << 10, 16 << 10, 1 << 20]),
         maxBatchBytes: pick(rng, [300, 64 << 10]),
@@ -219,16 +223,6 @@ export class ClusterScenario<I, O> {
     const returnMs = output === undefined ? Infinity : this.simulation.nowMs;
     this.history.push({ client, input, output, callMs, returnMs });
     return output;
-  }
-
-  #watched(id: NodeId, applied: AppliedLog): CheckedMachine {
-    const { machine, onApplied } = this.#options;
-    const inner = machine(id);
-    claimMachine(inner);
-    return new CheckedMachine(inner, applied, {
-      onEntry: (index) => this.simulation.node(id)!.applied(index),
-      onApplied: (index) => onApplied?.(inner, id, index),
-    });
   }
 
   // --- after faults -------------------------------------------------------------------------------------------------

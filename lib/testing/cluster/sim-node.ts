@@ -50,7 +50,7 @@ export interface SimWorld extends World<SimNode> {
   processAt(id: NodeId): SimNode | undefined;
   readonly clusterId: string;
   readonly memoryBytes: number | undefined;
-  makeMachine(id: NodeId): StateMachine;
+  makeMachine(id: NodeId): Pick<NodeOptions, 'machine' | 'observer'>;
   /** Returns the features of the release that a node starts with; undefined for this one. */
   featuresOf(id: NodeId): readonly string[] | undefined;
   /** Returns how long a step of the disk takes. */
@@ -188,7 +188,7 @@ export class SimNode {
       ...own,
       id: this.id,
       dataDir: DATA_PATH,
-      machine: stranger?.machine ?? simulation.makeMachine(this.id),
+      ...(stranger === undefined ? simulation.makeMachine(this.id) : { machine: stranger.machine }),
       runtime,
       logger: { debug: () => undefined, info: say('info'), warn: say('warn'), error: say('error') },
     };

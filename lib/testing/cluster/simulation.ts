@@ -19,6 +19,8 @@ export interface SimulationOptions extends WorldOptions {
   readonly nodes: number;
   /** Creates the state machine of one process; called again at each start. */
   readonly machine: (node: NodeId) => StateMachine;
+  /** @internal Creates what observes the machine of one process. */
+  readonly observerOf?: ((node: NodeId, machine: StateMachine) => NodeOptions['observer']) | undefined;
   /** Node options that override the simulator's own defaults. */
   readonly options?: Partial<NodeOptions> | undefined;
   /** @internal Returns the features of an earlier release that a node is to start with; undefined for this one. */
@@ -217,8 +219,9 @@ export class Simulation extends World<SimNode> {
   // --- asked by the nodes -------------------------------------------------------------------------------------------
 
   /** @internal */
-  makeMachine(id: NodeId): StateMachine {
-    return this.#options.machine(id);
+  makeMachine(id: NodeId): Pick<NodeOptions, 'machine' | 'observer'> {
+    const machine = this.#options.machine(id);
+    return { machine, observer: this.#options.observerOf?.(id, machine) };
   }
 
   /** @internal */

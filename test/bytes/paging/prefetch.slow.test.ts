@@ -9,6 +9,8 @@ import { collection, defineMachine } from '../../../lib/index.ts';
 import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
 import { keyed } from '../../machine/support/run-machine.ts';
 import { checkPrefetch, checkWaits, dueMsOf, keyOf, scattered, Twins, valueOf } from './twins.ts';
+import { PREFETCH } from '../../../lib/machine/abilities.ts';
+import type { Askable } from '../../../lib/machine/router.ts';
 
 const put = (n: number): unknown[] => [MapOp.put, 'm', keyOf(n), valueOf(n)];
 const get = (n: number): unknown[] => [MapOp.get, 'm', keyOf(n)];
@@ -82,11 +84,10 @@ t.test(
   'a disk that fails during a prefetch fails the state, and a machine that throws does not',
   async (t) => {
     const twins = new Twins(put);
-    const { machine } = twins.paged;
-    const { prefetch } = machine as Required<typeof machine>;
-    machine.prefetch = () => assert.fail('a bug');
+    const machine: Askable = twins.paged.machine;
+    machine[PREFETCH] = () => assert.fail('a bug');
     twins.apply(scattered.slice(0, 10).map(put));
-    machine.prefetch = prefetch;
+    Reflect.deleteProperty(machine, PREFETCH);
     twins.disk.device.readMany = () => assert.fail('the disk is gone');
     t.throws(() => twins.apply(scattered.map(put)), /the disk is gone/);
     t.throws(() => twins.paged.snapshot(), /the disk is gone/);

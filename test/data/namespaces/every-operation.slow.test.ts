@@ -5,6 +5,7 @@ import { OPERATIONS } from '../../../lib/built-in/tables.ts';
 import { VOCABULARY } from '../../../lib/built-in/vocabulary.ts';
 import { Client, CordwoodError } from '../../../lib/client/index.ts';
 import { Queues } from '../../../lib/data/queues/operations.ts';
+import { nestedIn } from '../../../lib/machine/questions.ts';
 import { hashSnapshot } from '../../../lib/machine/index.ts';
 import { dataTypeOf } from '../../../lib/operations/data-type.ts';
 import { parseField, requestOf } from '../../../lib/operations/operation-request.ts';
@@ -73,7 +74,9 @@ t.test('a namespace answers as a cluster of its own does, and leaves the others 
   const atHome = await apisOf(await alone.user('shop'));
   const neighbours = [Client.local(shared.node), Client.local(shared.node, { namespace: 'blog' })];
   const commandsOfBlog = (): unknown =>
-    shared.node.replica.machine.nested!.usage().find(({ name }) => name === 'blog')?.commands;
+    nestedIn(shared.node.replica.machine)!
+      .usage()
+      .find(({ name }) => name === 'blog')?.commands;
   for (const operation of OPERATIONS) {
     const { name: kind, send } = dataTypeOf(operation)!;
     const refusal = kind === 'namespaces' ? 'UNAUTHORIZED' : send === undefined ? undefined : 'UNSUPPORTED';

@@ -1,5 +1,6 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { arrayLength, headerBytes, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
+import { ATTACH, PREFETCH, SUPPLIES, TOPIC_OF, WORK } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { CollectionPart, commandName } from '../../../machine/combined/define-part.ts';
 import type { CollectionDefinition } from '../../../machine/defined/collection-machine.ts';
@@ -160,19 +161,20 @@ export class RulesPart extends CollectionPart {
     return super.apply(bytes, start, end, out, meta);
   }
 
-  /** A take says nothing of the jobs that it will get. So `Store.prefetch` follows the list of waiting jobs instead. */
-  override prefetch(): void {}
+  /** @internal A take says nothing of the jobs that it will get. So `Store.prefetch` follows the list of waiting jobs instead. */
+  override [PREFETCH](): void {}
 
   override readonly makesRoom = (bytes: Uint8Array, start: number, end: number): boolean =>
     this.#reserve.admits(commandName(bytes, start, end), end - start, super.counts()['key_and_value_bytes']!);
 
-  override attach(context: MachineContext, prefix: string): void {
-    super.attach(context, prefix);
+  /** @internal */
+  override [ATTACH](context: MachineContext, prefix: string): void {
+    super[ATTACH](context, prefix);
     this.#idle.topics = context.topics;
   }
 
-  /** It is the name of the queue. */
-  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+  /** @internal It is the name of the queue. */
+  [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
     const name = this.#idle.topics === null ? null : queueIn(bytes, start, end);
     return name === null ? null : topicOfQueue(name);
   }
@@ -183,7 +185,8 @@ export class RulesPart extends CollectionPart {
     return name === null ? null : this.#look(name, (store, queue) => this.#idle.stock(store, queue));
   }
 
-  supplies(bytes: Uint8Array, start: number, end: number): number {
+  /** @internal */
+  [SUPPLIES](bytes: Uint8Array, start: number, end: number): number {
     const command = commandName(bytes, start, end);
     const name = command === 'add' || command === 'batch' ? queueIn(bytes, start, end) : null;
     return name === null ? 0 : this.#look(name, (store, queue) => supplies(store, queue, bytes, start, end));
@@ -196,7 +199,8 @@ export class RulesPart extends CollectionPart {
     });
   }
 
-  *work({ timeMs }: WorkContext): Generator<QueueReport> {
+  /** @internal */
+  *[WORK]({ timeMs }: WorkContext): Generator<QueueReport> {
     for (let after: string | undefined; ;) {
       const page = this.read((tables) => {
         const store = new Store(tables as unknown as Tables, { index: 0, timeMs }, this.#level.inForce);

@@ -6,6 +6,7 @@ import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { opOf, writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader } from '../../../bytes/command-reader.ts';
+import { PREFETCH } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -156,7 +157,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  prefetch(bytes: Uint8Array, start: number, end: number): void {
+  [PREFETCH](bytes: Uint8Array, start: number, end: number): void {
     const op = opOf(bytes, start, end);
     const read = op === CounterOp.get || op === CounterOp.expect ? 'query' : 'command';
     if (this.#reader[read](bytes, start, end) >= 0) this.#prefetchName(this.#key, this.#name.end);

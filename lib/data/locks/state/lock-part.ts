@@ -13,6 +13,7 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf } from '../../../bytes/command-reader.ts';
 import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
+import { ATTACH, TOPIC_OF } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -209,12 +210,12 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   }
 
   /** @internal */
-  attach({ topics }: MachineContext): void {
+  [ATTACH]({ topics }: MachineContext): void {
     this.#topics = topics;
   }
 
   /** @internal A waiting client is concerned only by its own claim, however long the line is. */
-  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+  [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
     const op = opOf(bytes, start, end);
     if (this.#topics === null || (op !== LockOp.holders && op !== LockOp.claim)) return null;
     if (this.#reader.query(bytes, start, end) < 0 || !this.#completeKey(op)) return null;

@@ -23,6 +23,7 @@ import {
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, type Slot } from '../../../bytes/command-reader.ts';
+import { ATTACH, PREFETCH, TOPIC_OF } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import type { LockHolders } from '../../locks/state/lock-part.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
@@ -287,7 +288,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  prefetch(bytes: Uint8Array, start: number, end: number): void {
+  [PREFETCH](bytes: Uint8Array, start: number, end: number): void {
     const op = opOf(bytes, start, end);
     const isQuery = op === MapOp.get || op === MapOp.expect;
     if (!isQuery && op !== MapOp.put && op !== MapOp.delete && op !== MapOp.transact) return;
@@ -311,12 +312,12 @@ export class MapPart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  attach({ topics }: MachineContext): void {
+  [ATTACH]({ topics }: MachineContext): void {
     this.#changes.topics = topics;
   }
 
   /** @internal */
-  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+  [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
     const isWatch = opOf(bytes, start, end) === MapOp.changes && this.#reader.query(bytes, start, end) >= 0;
     return isWatch && this.#completeKey(this.#prefix) ? this.#changes.topicOf(this.#key) : null;
   }

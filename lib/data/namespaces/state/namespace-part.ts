@@ -10,6 +10,9 @@ import { CommandReader, limitOf } from '../../../bytes/command-reader.ts';
 import { writeArrayHeader, writeNil, writeText, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { NamespaceReader } from '../../../bytes/namespace-reader.ts';
 import { poolsOf, SlabPool } from '../../../bytes/slab-pool.ts';
+import { NESTED, type NamespaceUsage, type NestedMachines } from '../../../machine/abilities.ts';
+import { attach } from '../../../machine/questions.ts';
+import { CONTENTS, type Askable, type Child, type Contents, type Route } from '../../../machine/router.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { CombinedSnapshot, readSections, type Section } from '../../../machine/combined/combined-snapshot.ts';
 import { isOfEngine } from '../../../machine/features.ts';
@@ -19,18 +22,13 @@ import {
   askMachine,
   type Calendar,
   type ChangeMeta,
-  type NamespaceUsage,
-  type NestedMachines,
   type SnapshotView,
   type StateMachine,
-  type Stock,
   type TickMeta,
-  unpagedBytesOf,
 } from '../../../machine/state-machine.ts';
-import { inScope, topicOf, Topics } from '../../../machine/topics.ts';
+import { topicOf, Topics } from '../../../machine/topics.ts';
 import { NamespaceOp, Namespaces } from '../operations.ts';
 import { Tenant, Tenants } from './tenants.ts';
-import type { QueueReport, CommandWaiters, WorkContext } from '../../../machine/work-report.ts';
 
 /** The objects of an empty machine. */
 const HEAP_BYTES_PER_MACHINE = 256 << 10;
@@ -46,7 +44,15 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
   readonly name = 'namespace';
   readonly version = 1;
   readonly ops: readonly [number, number] = NAMESPACE_OPS;
-  readonly nested: NestedMachines;
+  /** Each namespace has a quota of its own, so its data does not count for the machine around it. */
+  readonly storedBytes: number = 0;
+  /** @internal */
+  readonly [NESTED]: NestedMachines;
+  /** @internal */
+  readonly [CONTENTS]: Contents = {
+    children: () => this.#children(),
+    route: (to, bytes, end) => this.#route(to, bytes, end),
+  };
   readonly calendar: Calendar;
   #newMachine: () => StateMachine;
   readonly #reader = new CommandReader(Namespaces, this.level);
@@ -62,12 +68,14 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
   #starts = new Int32Array(64);
   /** It stays empty. Through it, machines that are made later find the node's pager. */
   readonly #pool = new SlabPool({ lastId: 0, anyOpen: () => false });
+  /** The child that stands for the namespaces themselves: it gets the requests that list and drop them. */
+  readonly #own: Askable;
 
   constructor(newMachine: () => StateMachine) {
     // A numbered level activates all parts at once, and the inner machines need them.
     super(new Level(2));
     this.#newMachine = newMachine;
-    this.nested = {
+    this[NESTED] = {
       usage: () => [...this.#tenants.byName.values()].map(usageOf),
       bytesOf: (name) => bytesOf(this.#tenants.byName.get(name)),
       featureOf: (bytes, start, end) => {
@@ -79,7 +87,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
         this.#empty = null;
         this.#newMachine = () => {
           const machine = newMachine();
-          machine.attach?.(context, prefix);
+          attach(machine, context, prefix);
           return machine;
         };
       },
@@ -90,6 +98,13 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
       },
     };
     const tenants = (): Tenants => this.#tenants;
+    this.#own = {
+      get heapBytes() {
+        return HEAP_BYTES_PER_MACHINE * tenants().byName.size;
+      },
+      pools: [this.#pool],
+      makesRoom: (bytes, start, end) => this.#reader.makesRoom(bytes, start, end),
+    };
     this.calendar = {
       get isEmpty() {
         return tenants().isEmpty;
@@ -105,40 +120,28 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
     return 2;
   }
 
-  get heapBytes(): number {
-    let bytes = 0;
-    for (const { machine } of this.#tenants.byName.values())
-      bytes += HEAP_BYTES_PER_MACHINE + (machine.heapBytes ?? Infinity);
-    return bytes;
+  *#children(): Generator<Child> {
+    yield { machine: this.#own };
+    for (const { machine, name } of this.#tenants.byName.values()) yield { machine, namespace: name };
   }
 
-  get unpagedBytes(): number {
-    let bytes = 0;
-    for (const { machine } of this.#tenants.byName.values()) bytes += unpagedBytesOf(machine);
-    return bytes;
+  #route(to: Route, bytes: Uint8Array, end: number): void {
+    const inner = this.#wrapper.read(bytes, to.start, end);
+    if (inner < 0) {
+      to.machine = this.#own;
+      return;
+    }
+    const { nameAt } = this.#wrapper;
+    const tenant = this.#tenants.find(bytes, nameAt, inner);
+    to.machine = tenant?.machine ?? this.#machineAt(bytes, inner);
+    to.start = inner;
+    to.namespace = tenant?.name ?? this.#wrapper.name(bytes, inner);
+    to.scope = tenant?.scope ?? topicOf(bytes, nameAt, inner);
   }
 
-  get pools(): readonly object[] {
-    return [this.#pool, ...[...this.#tenants.byName.values()].flatMap(({ machine }) => poolsOf(machine))];
-  }
-
+  /** Those of the machines inside would replace the counts of the machine around this part. */
   counts(): Readonly<Record<string, number>> {
     return { namespaces: this.#tenants.byName.size };
-  }
-
-  *work({ timeMs, waiters: all }: WorkContext): Generator<QueueReport> {
-    const byName = new Map<string, CommandWaiters[]>();
-    for (const { command, ...others } of all ?? []) {
-      const inner = this.#wrapper.read(command, 0, command.length);
-      if (inner < 0) continue;
-      const name = this.#wrapper.name(command, inner);
-      if (!byName.has(name)) byName.set(name, []);
-      byName.get(name)!.push({ command: command.subarray(inner), ...others });
-    }
-    for (const { name: namespace, machine } of this.#tenants.byName.values()) {
-      const waiters = all && (byName.get(namespace) ?? []);
-      for (const queue of machine.work?.({ timeMs, waiters }) ?? []) yield { ...queue, namespace };
-    }
   }
 
   apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
@@ -176,51 +179,6 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
     const tenant = this.#tenants.find(bytes, this.#wrapper.nameAt, inner);
     if (tenant !== undefined) tenant.queries++;
     return askMachine(tenant?.machine ?? this.#machineAt(bytes, inner), bytes, inner, end, out, meta);
-  }
-
-  waitMs(bytes: Uint8Array, start: number, end: number, checked: number): number {
-    const inner = this.#wrapper.read(bytes, start, end);
-    return inner < 0 ? 0 : (this.#machineAt(bytes, inner).waitMs?.(bytes, inner, end, checked) ?? 0);
-  }
-
-  stock(bytes: Uint8Array, start: number, end: number): Stock | null {
-    const inner = this.#wrapper.read(bytes, start, end);
-    return inner < 0 ? null : (this.#machineAt(bytes, inner).stock?.(bytes, inner, end) ?? null);
-  }
-
-  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
-    const inner = this.#wrapper.read(bytes, start, end);
-    if (inner < 0) return null;
-    const scope = topicOf(bytes, this.#wrapper.nameAt, inner);
-    const topic = this.#machineAt(bytes, inner).topicOf?.(bytes, inner, end) ?? null;
-    return topic === null ? null : inScope(scope, topic);
-  }
-
-  supplies(bytes: Uint8Array, start: number, end: number): number {
-    const inner = this.#wrapper.read(bytes, start, end);
-    return inner < 0 ? 0 : (this.#machineAt(bytes, inner).supplies?.(bytes, inner, end) ?? 0);
-  }
-
-  makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    const inner = this.#wrapper.read(bytes, start, end);
-    if (inner < 0) return this.#reader.makesRoom(bytes, start, end);
-    return this.#machineAt(bytes, inner).makesRoom?.(bytes, inner, end) ?? false;
-  }
-
-  lacksMakesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    const inner = this.#wrapper.read(bytes, start, end);
-    return inner >= 0 && this.#machineAt(bytes, inner).lacksMakesRoom?.(bytes, inner, end) === true;
-  }
-
-  isAttempt(bytes: Uint8Array, start: number, end: number): boolean {
-    const inner = this.#wrapper.read(bytes, start, end);
-    return inner >= 0 && this.#machineAt(bytes, inner).isAttempt?.(bytes, inner, end) === true;
-  }
-
-  /** @internal */
-  prefetch(bytes: Uint8Array, start: number, end: number): void {
-    const inner = this.#wrapper.read(bytes, start, end);
-    if (inner >= 0) this.#machineAt(bytes, inner).prefetch?.(bytes, inner, end);
   }
 
   /** Announces the commands of one namespace that follow each other, as those of one connection do. */
@@ -323,7 +281,7 @@ export class NamespacePart extends LeveledMachine implements MachinePart {
 
   #list(out: ByteWriter): number {
     const [prefix, after] = ['prefix', 'after'].map((field) => this.#reader.slot(field).text.toString());
-    const listed = this.nested
+    const listed = this[NESTED]
       .usage()
       .filter(({ name }) => name.startsWith(prefix!) && name > after!)
       .sort((a, b) => (a.name < b.name ? -1 : 1))

@@ -1,6 +1,7 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { DETAILED_TAKE, QUEUE_OPS, QueueOp } from '../operations.ts';
 import { arrayLength, opOf } from '../../../bytes/msgpack-in-place.ts';
+import { ATTACH, SUPPLIES, TOPIC_OF, WORK } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -111,7 +112,8 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     };
   }
 
-  work(context: WorkContext): Iterable<QueueReport> {
+  /** @internal */
+  [WORK](context: WorkContext): Iterable<QueueReport> {
     return this.#jobs.queues.count === 0
       ? []
       : reportQueues(this, this.#command, this.#jobs.holdersByName(), context);
@@ -147,18 +149,20 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  attach(context: MachineContext): void {
+  [ATTACH](context: MachineContext): void {
     this.#jobs.topics = context.topics;
     this.#jobs.holders.context = context;
   }
 
-  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+  /** @internal */
+  [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
     if (this.#jobs.topics === null) return null;
     const isOfJob = opOf(bytes, start, end) === QueueOp.job && this.#command.query(bytes, start, end) >= 0;
     return isOfJob ? topicOfJob(this.#command.id.number) : topicOfName(bytes, start, end);
   }
 
-  supplies(bytes: Uint8Array, start: number, end: number): number {
+  /** @internal */
+  [SUPPLIES](bytes: Uint8Array, start: number, end: number): number {
     const op = opOf(bytes, start, end);
     const isPush =
       (op === QueueOp.push || op === QueueOp.pushMany) && this.#command.command(bytes, start, end) >= 0;

@@ -15,6 +15,7 @@ import {
   writeWideArrayHeader,
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf, type Slot } from '../../../bytes/command-reader.ts';
+import { ATTACH, TOPIC_OF } from '../../../machine/abilities.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
@@ -209,12 +210,12 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   }
 
   /** @internal */
-  attach({ topics }: MachineContext): void {
+  [ATTACH]({ topics }: MachineContext): void {
     this.#topics = topics;
   }
 
   /** @internal It is touched when a stack may have got its first value, so other pushes pay nothing. */
-  topicOf(bytes: Uint8Array, start: number, end: number): number | null {
+  [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
     return this.#topics !== null && opOf(bytes, start, end) === StackOp.pop
       ? topicOfName(bytes, start, end, StackOp.pop)
       : null;

@@ -9,6 +9,8 @@ import {
   writeNil,
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
+import { PREFETCH } from '../../../machine/abilities.ts';
+import { ask } from '../../../machine/router.ts';
 import type { MachinePart, Siblings } from '../../../machine/combined/combine.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
@@ -89,11 +91,11 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   }
 
   /** @internal */
-  prefetch(bytes: Uint8Array, start: number, end: number): void {
+  [PREFETCH](bytes: Uint8Array, start: number, end: number): void {
     const bounds = this.stepsOf(bytes, start, end);
     for (let i = 0; i < bounds.length; i += 2) {
       const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
-      if (owner?.dryRun !== undefined) owner.prefetch?.(bytes, bounds[i]!, bounds[i + 1]!);
+      if (owner?.dryRun !== undefined) ask(owner, PREFETCH, bytes, bounds[i]!, bounds[i + 1]!);
     }
   }
 

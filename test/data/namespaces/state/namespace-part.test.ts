@@ -7,6 +7,7 @@ import { NamespaceOp } from '../../../../lib/data/namespaces/operations.ts';
 import { NamespacePart } from '../../../../lib/data/namespaces/state/namespace-part.ts';
 import { QueueOp } from '../../../../lib/data/queues/operations.ts';
 import { StackOp } from '../../../../lib/data/stacks/operations.ts';
+import { nestedIn } from '../../../../lib/machine/questions.ts';
 import { combine } from '../../../../lib/machine/combined/combine.ts';
 import { hashSnapshot } from '../../../../lib/machine/index.ts';
 import { askMachine, type StateMachine } from '../../../../lib/machine/state-machine.ts';
@@ -134,7 +135,7 @@ t.test('cron schedules of each namespace reach the leader', async (t) => {
 
 t.test('the size of a namespace counts every data type, and falls when it is emptied', async (t) => {
   const run = new Run();
-  const size = (): number => run.machine.nested!.bytesOf('a');
+  const size = (): number => nestedIn(run.machine)!.bytesOf('a');
   for (const [add, remove] of [
     [
       [StackOp.create, 's'],

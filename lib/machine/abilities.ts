@@ -1,0 +1,92 @@
+import type { MachineContext, MachineVersion } from './state-machine.ts';
+import type { QueueReport, WorkContext } from './work-report.ts';
+
+/*
+ * What the engine can ask of a part besides the members of `StateMachine`. The keys are symbols, because any new name may
+ * be one that a user's class has already, as `attach` and `versions` were. A machine that contains others passes none of
+ * them on: `router.ts` finds the part (docs/internals/parts.md, "Add an ability").
+ *
+ * Members with these keys are marked as internal, in classes too, where `isolatedDeclarations` accepts them only so.
+ */
+
+export const ATTACH: unique symbol = Symbol.for('cordwood.attach');
+export const VERSIONS: unique symbol = Symbol.for('cordwood.versions');
+export const NESTED: unique symbol = Symbol.for('cordwood.nested');
+
+/** How a machine follows the cluster's features. */
+export interface UpgradeAbilities {
+  /** @internal Called once by a node, before anything is applied. `prefix` is that of `MachineVersion`. */
+  [ATTACH]?(context: MachineContext, prefix: string): void;
+
+  /** @internal The defined machines in this one. */
+  readonly [VERSIONS]?: readonly MachineVersion[] | undefined;
+
+  /** @internal The namespaces in this machine. */
+  readonly [NESTED]?: NestedMachines | undefined;
+}
+
+export const TOPIC_OF: unique symbol = Symbol.for('cordwood.topicOf');
+export const SUPPLIES: unique symbol = Symbol.for('cordwood.supplies');
+
+/** What makes `MachineWaiting` cheap and fast. */
+export interface WaitingAbilities {
+  /**
+   * @internal Returns the topic of a command or query; null if it has none. `stock` and `waitMs` are then called again only
+   * after the machine has touched that topic (`MachineContext.topics`), and not after each entry. A stock that is not
+   * empty needs no touch.
+   */
+  [TOPIC_OF]?(bytes: Uint8Array, start: number, end: number): number | null;
+
+  /**
+   * @internal Returns how much a command would probably add to the stock of its topic. The leader calls that many waiting
+   * clients before the command is committed. A wrong guess costs a command in vain.
+   */
+  [SUPPLIES]?(bytes: Uint8Array, start: number, end: number): number;
+}
+
+export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
+export const LACKS_MAKES_ROOM: unique symbol = Symbol.for('cordwood.lacksMakesRoom');
+
+/** For paging, and for full disks or memory. */
+export interface StorageAbilities {
+  /**
+   * @internal Asks for the pages that the command or query in `bytes[start, end)` will need, with `KeyedMap.prefetch`. It is
+   * called only after a miss, and perhaps several times, so it must not change anything. The bytes may be anything.
+   */
+  [PREFETCH]?(bytes: Uint8Array, start: number, end: number): void;
+
+  /** @internal Only for wrappers: whether their `makesRoom` knows nothing about this command. */
+  [LACKS_MAKES_ROOM]?(bytes: Uint8Array, start: number, end: number): boolean;
+}
+
+export const WORK: unique symbol = Symbol.for('cordwood.work');
+
+export interface MonitoringAbilities {
+  /** @internal Describes its queues of jobs. It changes nothing. Commands may run between two items. */
+  [WORK]?(context: WorkContext): Iterable<QueueReport>;
+}
+
+export interface Abilities
+  extends UpgradeAbilities, WaitingAbilities, StorageAbilities, MonitoringAbilities {}
+
+/** What one namespace holds and has served. */
+export interface NamespaceUsage {
+  readonly name: string;
+  /** See `StateMachine.storedBytes`. */
+  readonly bytes: number;
+  /** Commands since the namespace was made, and queries that this process has answered. */
+  readonly commands: number;
+  readonly queries: number;
+}
+
+/** The whole machines that a part holds, one for each namespace. They have the features of the machine around them. */
+export interface NestedMachines {
+  usage(): NamespaceUsage[];
+  /** Cheap enough for each run of requests. */
+  bytesOf(namespace: string): number;
+  /** Like the members of `StateMachine`, with the names that the features have in the machine around the part. */
+  featureOf(bytes: Uint8Array, start: number, end: number): string | null;
+  activate(feature: string): void;
+  restoreFeatures(features: readonly string[]): void;
+  attach(context: MachineContext, prefix: string): void;
+}

@@ -1,0 +1,55 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { LACKS_MAKES_ROOM, TOPIC_OF } from '../abilities.ts';
+import { adapt } from '../published/adapt.ts';
+import { having, MEMBER_FORMS } from '../published/member-forms.ts';
+import { type Askable, CONTENTS, type Contents } from '../router.ts';
+import type { StateMachine } from '../state-machine.ts';
+import type { MachinePart } from './combine.ts';
+
+const METHODS = ['apply', 'query', 'snapshot', 'restore'];
+const MEMBERS = ['name', 'version', ...METHODS, ...Object.keys(MEMBER_FORMS)];
+
+/**
+ * Returns a machine or part that is like `inner`, except for the members in `own`. All else reaches `inner`, including
+ * what later versions of this package will ask of a machine. A member of `own` should pass on all its arguments, and must
+ * leave the bytes of the requests for `inner` as they are.
+ *
+ * @throws CordwoodError `BAD_OPTION` if `own` has something that is not a member of a machine
+ * @example
+ * const inner = builtInMachine();
+ * const machine = wrapMachine(inner, { apply: (...args) => (commands++, inner.apply(...args)) });
+ */
+export function wrapMachine(inner: MachinePart, own: Partial<MachinePart>): MachinePart;
+export function wrapMachine(inner: StateMachine, own: Partial<StateMachine>): StateMachine;
+export function wrapMachine(inner: StateMachine | MachinePart, own: Askable): Askable {
+  if (!having(...METHODS)(inner)) throw badOption('give a machine; if a function makes it, call it first');
+  const unknown = Object.keys(own).find((name) => !MEMBERS.includes(name));
+  if (unknown !== undefined) throw badOption(`a machine has no member "${unknown}"`);
+  const child: Askable = adapt(inner);
+  const contents: Contents = {
+    children: () => [{ machine: child }],
+    route: (to) => void (to.machine = child),
+  };
+  const wrapper: Askable = { [CONTENTS]: contents };
+  for (const name of MEMBERS) passOn(wrapper, name, Reflect.get(own, name) === undefined ? child : own);
+  // What `inner` says about its own answers does not hold for others.
+  if (own.makesRoom !== undefined) wrapper[LACKS_MAKES_ROOM] = () => false;
+  if (own.stock !== undefined || own.waitMs !== undefined) wrapper[TOPIC_OF] = () => null;
+  return wrapper;
+}
+
+/** A member that is absent stays so, because nodes check whether methods exist. */
+function passOn(wrapper: object, name: string, source: object): void {
+  const value: unknown = Reflect.get(source, name);
+  if (typeof value === 'function') Reflect.set(wrapper, name, value.bind(source));
+  else if (value !== undefined)
+    Object.defineProperty(wrapper, name, {
+      get: (): unknown => Reflect.get(source, name),
+      enumerable: true,
+      configurable: true,
+    });
+}
+
+function badOption(message: string): CordwoodError {
+  return new CordwoodError('BAD_OPTION', `wrapMachine: ${message}`);
+}

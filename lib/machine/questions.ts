@@ -1,0 +1,61 @@
+import {
+  ATTACH,
+  LACKS_MAKES_ROOM,
+  NESTED,
+  type NestedMachines,
+  TOPIC_OF,
+  VERSIONS,
+  WORK,
+} from './abilities.ts';
+import { type Askable, descend, holdersOf, NOBODY, route } from './router.ts';
+import type { MachineContext, MachineVersion } from './state-machine.ts';
+import { inScope } from './topics.ts';
+import type { CommandWaiters, QueueReport, WorkContext } from './work-report.ts';
+
+/* The questions to a whole machine whose answers take more than `ask`. */
+
+/** See `ATTACH`. */
+export function attach(machine: Askable, context: MachineContext, prefix: string): void {
+  for (const holder of holdersOf(machine, ATTACH)) holder.machine[ATTACH](context, prefix);
+}
+
+/** Returns the defined machines in this one. */
+export function versionsOf(machine: Askable): readonly MachineVersion[] {
+  return machine[VERSIONS] ?? [...holdersOf(machine, VERSIONS)].flatMap((holder) => holder.machine[VERSIONS]);
+}
+
+/** Returns the namespaces of a machine; undefined if it cannot have any. */
+export function nestedIn(machine: Askable | undefined): NestedMachines | undefined {
+  if (machine === undefined || machine[NESTED] !== undefined) return machine?.[NESTED];
+  for (const holder of holdersOf(machine, NESTED)) return holder.machine[NESTED];
+  return undefined;
+}
+
+/** Returns the topic that a request has for the node, see `TOPIC_OF`. */
+export function topicIn(machine: Askable, bytes: Uint8Array, start: number, end: number): number | null {
+  const to = route(machine, TOPIC_OF, bytes, start, end);
+  if (to === null) return null;
+  const { scope } = to;
+  const topic = to.machine[TOPIC_OF](bytes, to.start, end);
+  return topic === null ? null : inScope(scope, topic);
+}
+
+/** Whether the part that gets a command has no `makesRoom`. */
+export function lacksMakesRoom(machine: Askable, bytes: Uint8Array, start: number, end: number): boolean {
+  const { machine: part, start: inner } = descend(machine, LACKS_MAKES_ROOM, bytes, start, end);
+  return part !== NOBODY && (part[LACKS_MAKES_ROOM]?.(bytes, inner, end) ?? part.makesRoom === undefined);
+}
+
+/** Describes the queues of all parts, see `WORK`. Each part learns of those clients that wait for it. */
+export function* workOf(machine: Askable, { timeMs, waiters: all }: WorkContext): Generator<QueueReport> {
+  const byPart = new Map<Askable, CommandWaiters[]>();
+  for (const { command, ...others } of all ?? []) {
+    const to = route(machine, WORK, command, 0, command.length);
+    if (to === null) continue;
+    if (!byPart.has(to.machine)) byPart.set(to.machine, []);
+    byPart.get(to.machine)!.push({ command: command.subarray(to.start), ...others });
+  }
+  for (const { machine: part, namespace } of holdersOf(machine, WORK))
+    for (const queue of part[WORK]({ timeMs, waiters: all && (byPart.get(part) ?? []) }))
+      yield namespace === undefined ? queue : { ...queue, namespace };
+}

@@ -1,0 +1,133 @@
+// Whatever stands between a node and its parts, each question reaches the part that can answer it.
+import t from 'tap';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { Client } from '../../../lib/client/index.ts';
+import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
+import { QueueOp } from '../../../lib/data/queues/operations.ts';
+import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { PREFETCH, SUPPLIES, WORK } from '../../../lib/machine/abilities.ts';
+import {
+  collection,
+  combine,
+  defineMachine,
+  ReplicatedState,
+  type StateMachine,
+  wrapMachine,
+} from '../../../lib/machine/index.ts';
+import { adapt } from '../../../lib/machine/published/adapt.ts';
+import { MEMBER_FORMS } from '../../../lib/machine/published/member-forms.ts';
+import { lacksMakesRoom, versionsOf } from '../../../lib/machine/questions.ts';
+import { ask, holdersOf, route } from '../../../lib/machine/router.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { IN_NAMESPACE_OP } from '../../../protocol/namespaces.ts';
+import { MemoryCluster } from '../../node/support/memory-cluster.ts';
+import { until } from '../../support/until.ts';
+
+const NAMES_OF_0_2 = [
+  ...'name version apply query snapshot restore'.split(' '),
+  ...Object.keys(MEMBER_FORMS),
+  ...'attach versions nested topicOf supplies prefetch lacksMakesRoom work'.split(' '),
+];
+
+function memberOf(inner: object, key: string | symbol): unknown {
+  const value: unknown = Reflect.get(inner, key);
+  return typeof value === 'function' ? value.bind(inner) : value;
+}
+
+const WRAPPERS: Record<string, (inner: StateMachine) => StateMachine> = {
+  wrapMachine: (inner) => wrapMachine(inner, { apply: (...args) => inner.apply(...args) }),
+  'a proxy': (inner) => new Proxy(inner, { get: (_, key) => memberOf(inner, key) }),
+  'a proxy that takes keys for texts': (inner) =>
+    new Proxy(inner, { get: (_, key) => memberOf(inner, (key as string).trim()) }),
+  'a list of all names of version 0.2.0': (inner) =>
+    Object.defineProperties(
+      {} as StateMachine,
+      Object.fromEntries(NAMES_OF_0_2.map((name) => [name, { get: () => memberOf(inner, name) }])),
+    ),
+};
+
+const requestOf = (value: unknown): [Uint8Array, number, number] => {
+  const bytes = encodeValue(value);
+  return [bytes, 0, bytes.length];
+};
+
+const shop = (): StateMachine =>
+  defineMachine({
+    name: 'shop',
+    version: 2,
+    collections: { items: collection() },
+    commands: { add: () => 1 },
+  });
+
+for (const [kind, wrap] of Object.entries(WRAPPERS)) {
+  t.test(`${kind}: namespaces, transactions with a key, and monitoring`, async (t) => {
+    const cluster = await MemoryCluster.start(t, 1, { machineOf: () => wrap(builtInMachine()) });
+    const node = await cluster.leader();
+    await node.ready();
+    const [plain, blog] = [Client.local(node), Client.local(node, { namespace: 'blog' })];
+    for (const client of [plain, blog]) {
+      let attempts = 0;
+      await client.transaction(
+        async (tx) => {
+          const stock = await tx.map<number>('stock').get('apple');
+          if (attempts++ === 0) await client.map('stock').put('apple', 5);
+          tx.queue('mail').push(stock);
+        },
+        { idempotencyKey: 'order' },
+      );
+      t.equal(attempts, 2);
+    }
+    const taken = blog.queue('idle').take({ waitMs: 60_000 });
+    await blog.queue('idle').set({ maxTries: 2 });
+    await until('the taker waits', () => node.surveyWork().queues.some(({ workers }) => workers === 1));
+    t.strictSame(
+      node
+        .surveyWork()
+        .queues.map(({ namespace, name, jobs, workers }) => [namespace, name, jobs.waiting, workers])
+        .sort(),
+      [
+        [undefined, 'mail', 1, 0],
+        ['blog', 'idle', 0, 1],
+        ['blog', 'mail', 1, 0],
+      ],
+    );
+    await blog.queue('idle').push('wakes');
+    t.equal((await taken)?.value, 'wakes');
+    await Promise.all([plain.close(), blog.close()]);
+  });
+
+  t.test(`${kind}: topics and versions are those of the machine inside`, async (t) => {
+    const take = requestOf([IN_NAMESPACE_OP, 'blog', [QueueOp.take, 'mail', 1000]]);
+    const topic = new ReplicatedState(builtInMachine()).topicOf(...take);
+    t.type(topic, 'number');
+    t.equal(new ReplicatedState(wrap(builtInMachine())).topicOf(...take), topic);
+    t.match(versionsOf(adapt(wrap(shop()))), [{ version: 2, commands: ['add'] }]);
+    const combined = combine({ name: 'shop', base: wrap(shop()), parts: [new MapPart()] });
+    t.match(versionsOf(combined), [{ version: 2 }]);
+    t.ok(lacksMakesRoom(adapt(wrap(combined)), ...requestOf(['add'])));
+  });
+}
+
+t.test('an ability is found through wrappers and namespaces, which know nothing of it', async (t) => {
+  const machine = wrapMachine(builtInMachine(), {});
+  const push = requestOf([IN_NAMESPACE_OP, 'blog', [QueueOp.push, 'mail', 1]]);
+  t.match(route(machine, SUPPLIES, ...push), { machine: { name: 'queue' }, namespace: 'blog' });
+  t.equal(route(machine, PREFETCH, ...push), null, 'queues lack this one');
+  t.equal(ask(machine, PREFETCH, ...push), undefined);
+  t.strictSame(
+    [...holdersOf(machine, WORK)].map((holder) => holder.machine.name),
+    ['queue', 'bullmq'],
+  );
+});
+
+t.test('wrapMachine replaces only what it is given', async (t) => {
+  const inner = new StackMachine();
+  const machine = wrapMachine(inner, { counts: () => ({ mine: 1 }), stock: () => null });
+  t.strictSame(machine.counts!(), { mine: 1 });
+  t.strictSame([machine.name, machine.pools, 'tick' in machine], [inner.name, inner.pools, false]);
+  t.notOk(lacksMakesRoom(wrapMachine(shop(), { makesRoom: () => true }), ...requestOf(['add'])));
+  t.throws(() => wrapMachine(inner, { aply: () => 0 } as object), { code: 'BAD_OPTION', message: /"aply"/ });
+  t.throws(() => wrapMachine(builtInMachine as never, {}), { code: 'BAD_OPTION', message: /call it first/ });
+  const part = wrapMachine(new MapPart(), {});
+  t.strictSame(combine({ name: 'one', parts: [part] }).keeps, ['maps']);
+});
