@@ -1,7 +1,7 @@
 import { Limits } from '../../protocol/constants.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { type Field, roundedUp } from '../../protocol/operations/fields.ts';
-import type { ApiView, Fields, Operation, Result } from '../../protocol/operations/operation.ts';
+import type { ApiView, Fields, Operation } from '../../protocol/operations/operation.ts';
 import { decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { encodeJsonText } from '../../protocol/msgpack/json-reader.ts';
 import { textValue } from './encoded-value.ts';
@@ -12,7 +12,7 @@ import { textValue } from './encoded-value.ts';
 export type Api = 'http' | 'command' | 'line';
 
 /** A function, or texts and the names of fields in turn. */
-export type Template = readonly string[] | ((result: Result) => string);
+export type Template = readonly string[] | Exclude<ApiView['text'], string | undefined>;
 
 /** How an API shows the results of an operation, with the defaults filled in. */
 export interface ResultView extends ApiView {

@@ -94,7 +94,7 @@ export function textLines(request: OperationRequest, result: Result, cell: Cell 
 
 /** A field that the result lacks is taken from the request. One that both lack takes the tab before it along. */
 function filled(template: Template, result: Result, cell: Cell, fields: Fields = {}): string {
-  if (typeof template === 'function') return template(result);
+  if (typeof template === 'function') return template(result, cell);
   let line = template[0]!;
   for (let i = 1; i < template.length; i += 2) {
     const name = template[i]!;

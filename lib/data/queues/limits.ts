@@ -22,3 +22,9 @@ export const MAX_LEASE_MS: number = 7 * 24 * 60 * 60 * 1000;
 export const MAX_TRIES = 0x7fff;
 /** How many failed jobs a command retries or discards if it names no limit. */
 export const MOVED_AT_ONCE = 1000;
+/** Maximum length of the name with which a worker takes jobs. */
+export const MAX_WORKER_BYTES = 100;
+/** Maximum size of the lines that one command logs, and of those that one attempt keeps. */
+export const MAX_LOG_BYTES = 4096;
+/** Maximum size of the record of a job's attempts. It affects results, so it must never change. */
+export const MAX_ATTEMPTS_BYTES: number = 16 * 1024;

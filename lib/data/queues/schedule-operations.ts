@@ -10,6 +10,7 @@ import {
 } from '../../../protocol/operations/fields.ts';
 import { type Declared, read, type Result, write } from '../../../protocol/operations/operation.ts';
 import { AS_JSON, details, name } from './common-fields.ts';
+import { QueueLevel } from './levels.ts';
 import { MAX_DELAY_MS, MAX_JOB_KEY_BYTES } from './limits.ts';
 
 /** How the last attempt of a schedule's job has ended. */
@@ -21,7 +22,7 @@ const maxIdleMs = optional(
   time('maxIdleMs', {
     min: 1,
     max: MAX_DELAY_MS,
-    since: 3,
+    since: QueueLevel.debounce,
     help: 'if no worker takes its job for this long, remove the schedule, and the queue if that has no other work',
   }),
 );
@@ -94,7 +95,7 @@ export const scheduleOperations: Readonly<
     [name, scheduleName, rule, ...['lastMs', 'nextMs'].map((field) => integer(field, { max: 2 ** 48 - 1 }))],
     {
       summary: 'move a cron schedule on to its next time; sent by the leader',
-      since: 2,
+      since: QueueLevel.groups,
     },
   ),
 };

@@ -1,8 +1,10 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
-import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
+import { JobRecord } from './attempts/job-record.ts';
+import { GroupCursor } from './groups/group-cursor.ts';
 import { JobExtras } from './job-extras.ts';
 import { JobKey, type Text } from './job-key.ts';
 import { type QueueHead, State } from './queue-head.ts';
+import type { JobTables } from './job-tables.ts';
 
 /** A larger buffer is released after the job. */
 const KEPT_BYTES = 1 << 20;
@@ -21,6 +23,10 @@ export class JobCursor {
   readonly queue: QueueHead;
   readonly key: JobKey = new JobKey();
   readonly extras: JobExtras;
+  /** To change it, use `editRecord`. */
+  readonly record: JobRecord;
+  /** Points to a group only once `JobGroups` has opened one. */
+  readonly group: GroupCursor;
   /** Filled by `JobStore.readBody`, and by each move from one state to another. */
   readonly body: ByteWriter = new ByteWriter(4096);
   /** Whether `body` is known to be what is stored. */
@@ -37,9 +43,21 @@ export class JobCursor {
   isResultLost = false;
 
   /** @internal Use `JobStore.cursor`. */
-  constructor(extras: KeyedMap, queue: QueueHead) {
+  constructor(tables: JobTables, queue: QueueHead) {
     this.queue = queue;
-    this.extras = new JobExtras(extras, this.key);
+    this.extras = new JobExtras(tables.extras, this.key);
+    this.record = new JobRecord(tables.records, this.key);
+    this.group = new GroupCursor(queue.rules);
+  }
+
+  /** Whether the job that was read has a record. For a plain job, that needs no lookup. */
+  get hasRecord(): boolean {
+    return (this.extras.isStored || this.state === null) && this.record.exists;
+  }
+
+  editRecord(): JobRecord {
+    if (this.state !== null && !this.extras.isStored) this.extras.write();
+    return this.record;
   }
 
   /** Offset of the value in `body`. */

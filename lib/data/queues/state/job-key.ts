@@ -68,6 +68,10 @@ export interface Text {
   readonly end: number;
 }
 
+export function textOf(bytes: Uint8Array): Text {
+  return { bytes, start: 0, end: bytes.length };
+}
+
 const TEXT_AT = 5;
 
 /**

@@ -1,10 +1,15 @@
 import type { RUN_OUTCOMES } from '../schedule-operations.ts';
+import { QueueLevel } from '../levels.ts';
+import { type Backoff, pauseMs } from './attempts/backoff.ts';
+import { isToBlame, nextAtOnce, smaller } from './attempts/blame.ts';
+import { Note, NOTHING } from './attempts/job-record.ts';
 import type { JobCursor } from './job-cursor.ts';
-import { JOB_AT, KEY_END, type Text } from './job-key.ts';
+import { JOB_AT, KEY_END, type Text, textOf } from './job-key.ts';
 import type { JobStore } from './job-store.ts';
 import { PushTimes } from './push-times.ts';
 import { Head, type QueueHead, Stat, State } from './queue-head.ts';
 import { HELD_MS } from './successors.ts';
+import { Policy } from './queue-policies.ts';
 
 /**
  * Minimum time that workers get after a new leader has taken over, because they could not renew their leases before.
@@ -14,7 +19,8 @@ const GRACE_MS = 5000;
 const RENEWALS = 3;
 const LEASE_ENDED = Buffer.from('the lease ended: the worker died, or was too slow');
 const TOO_LONG = Buffer.from('the job took longer than its time limit');
-const NO_REASON = new Uint8Array(0);
+/** The longest pause after a batch has failed. Most of its jobs have done nothing wrong. */
+const BATCH_PAUSE_MS = 1000;
 
 /** Decides where a job goes when it is pushed, taken or fails, and when its lease ends. */
 export class JobMoves {
@@ -51,7 +57,7 @@ export class JobMoves {
   ): void {
     const jobs = this.#jobs;
     job.key.id = ++this.lastId;
-    if (jobs.level >= 2) this.pushTimes.note(this.lastId, nowMs);
+    if (jobs.level >= QueueLevel.groups) this.pushTimes.note(this.lastId, nowMs);
     this.totals.queue_push_total++;
     job.queue.increment(Stat.pushed);
     jobs.add(job, delayMs > 0 ? State.delayed : State.waiting, nowMs + delayMs, key, source, start, end);
@@ -94,19 +100,38 @@ export class JobMoves {
     else jobs.move(job, State.waiting, job.timeMs);
   }
 
-  /** Gives the next job of the cursor's queue to a worker, and leaves the cursor on it. Returns false if there is none. */
-  leaseNext(job: JobCursor, nowMs: number, token: number, leaseMs: number): boolean {
+  /** Ends the delay of a job now. Returns false if it waits for nothing but another job with its key. */
+  promote(job: JobCursor, nowMs: number): boolean {
     const jobs = this.#jobs;
-    const { groups } = jobs;
-    const { extras, key, queue } = job;
-    if (queue.ready === 0 || (queue.hasRules && !groups.beginTurn(nowMs, jobs.level))) return false;
-    const rankedId = queue.hasRules ? groups.firstRanked(jobs.mapOf(State.waiting)) : 0;
+    if (job.timeMs === HELD_MS) return false;
+    if (jobs.successors.partnerOf(job.key) > 0) jobs.move(job, State.delayed, HELD_MS);
+    else jobs.move(job, State.waiting, nowMs);
+    return true;
+  }
+
+  /** Reads the job of the cursor's queue that is to be taken next. Returns false if there is none. */
+  readNext(job: JobCursor): boolean {
+    const jobs = this.#jobs;
+    const { key, queue } = job;
+    if (queue.ready === 0) return false;
+    const group = queue.hasRules ? jobs.groups.openNext(job) : null;
+    if (queue.hasRules && group === null) return false;
+    const rankedId = group === null ? 0 : jobs.groups.firstRanked(group, jobs.mapOf(State.waiting));
     key.id = rankedId || queue.get(Head.first);
-    if (rankedId === 0) {
-      jobs.readNext(job, State.waiting);
-      queue.set(Head.first, key.id + 1);
-    } else jobs.read(job, State.waiting);
-    const timeLimitMs = jobs.timeLimitMsOf(job);
+    return rankedId === 0 ? jobs.readNext(job, State.waiting) : jobs.read(job, State.waiting);
+  }
+
+  /**
+   * Gives the job of `readNext` to a worker. One that `keepsTime` knows when the handler starts, and reports the end of
+   * the time limit itself.
+   */
+  lease(job: JobCursor, nowMs: number, token: number, leaseMs: number, keepsTime: boolean): void {
+    const jobs = this.#jobs;
+    const { extras, key, queue } = job;
+    if (queue.hasRules) jobs.groups.useTurn(job.group, nowMs, jobs.level);
+    if (!extras.isRanked) queue.set(Head.first, key.id + 1);
+    if (job.hasRecord) job.record.set(Note.firstPushMs, null);
+    const timeLimitMs = keepsTime ? 0 : jobs.timeLimitMsOf(job);
     if (timeLimitMs > 0 || extras.isStored) {
       extras.deadlineMs = timeLimitMs > 0 ? nowMs + timeLimitMs : 0;
       extras.lateToken = 0;
@@ -118,7 +143,6 @@ export class JobMoves {
     job.token = token;
     job.leaseMs = leaseMs;
     jobs.move(job, State.taken, nowMs + withinLimit(job, nowMs, leaseMs));
-    return true;
   }
 
   /**
@@ -129,7 +153,7 @@ export class JobMoves {
     const jobs = this.#jobs;
     const { groups } = jobs;
     this.leaderMs = nowMs;
-    if (jobs.level < 3 || groups.rules.map.count === 0) return;
+    if (jobs.level < QueueLevel.debounce || groups.isEmpty) return;
     const { key } = job;
     const taken = jobs.mapOf(State.taken);
     for (key.queue = 0, key.id = 0; taken.seek(key.bytes, JOB_AT, KEY_END); key.queue++, key.id = 0) {
@@ -137,9 +161,9 @@ export class JobMoves {
       if (!jobs.openQueueOf(job) || !job.queue.hasRules) continue;
       for (; key.seekIn(taken); key.id++) {
         jobs.read(job, State.taken);
-        groups.open(job.extras.group);
-        groups.countAttempt(nowMs + GRACE_MS, jobs.level);
-        groups.refresh();
+        const group = groups.open(job, job.extras.group);
+        groups.countAttempt(group, nowMs + GRACE_MS, jobs.level);
+        groups.refresh(group);
       }
     }
   }
@@ -159,70 +183,101 @@ export class JobMoves {
     this.totals.queue_ack_total++;
   }
 
-  /** Returns a taken job to its queue. This does not count as an attempt. */
-  giveBack(job: JobCursor, nowMs: number, delayMs: number): void {
+  /** Returns a taken job to its queue. This does not count as an attempt. A `reason` goes into its record. */
+  giveBack(job: JobCursor, nowMs: number, delayMs: number, reason: Uint8Array): void {
+    const { attempts } = this.#jobs;
+    const hasReason = reason.length > 0;
+    if (hasReason || attempts.lastOutcome(job) === 'running') attempts.end(job, 'givenBack', nowMs, reason);
     job.tries--;
-    this.#requeue(job, nowMs, delayMs);
+    // A queue without a backoff keeps its order: a pause would let the next job overtake.
+    this.#requeue(job, nowMs, hasReason && this.#backoffOf(job).backoffMs === 0 ? 0 : delayMs);
+  }
+
+  /** The same after its lease has ended. Its worker lives, so the job has not taken it down, and gets its attempt back. */
+  giveBackLate(job: JobCursor, nowMs: number, delayMs: number, reason: Uint8Array): void {
+    const jobs = this.#jobs;
+    if (jobs.attempts.lastOutcome(job) === 'lost' && job.tries > 0) job.tries--;
+    jobs.attempts.end(job, 'givenBack', nowMs, reason);
+    job.record.set(Note.atOnce, null);
+    job.extras.lateToken = 0;
+    job.extras.write();
+    if (job.state === State.failed) this.#revive(job, nowMs);
+    else this.#requeue(job, nowMs, delayMs);
   }
 
   /**
    * Handles a failed attempt: the job is tried again after a pause, or moved to the failed jobs. Returns the length of
-   * the pause, or null.
+   * the pause, or null. `together`: how many jobs have failed as one batch.
    */
-  fail(job: JobCursor, nowMs: number, reason: Uint8Array, isFinal = false): number | null {
-    const { extras, queue, tries } = job;
-    if (extras.isCancelled) {
+  fail(job: JobCursor, nowMs: number, reason: Uint8Array, isFinal = false, together = 1): number | null {
+    if (job.extras.isCancelled) {
       this.#remove(job, nowMs);
       return null;
     }
     this.totals.queue_fail_total++;
-    const backoffMs = extras.backoffMs < 0 ? queue.get(Head.backoffMs) : extras.backoffMs;
-    // A job that asks for a pause of a day must not get the queue's longest pause of an hour.
-    const maxMs = Math.max(queue.get(Head.maxBackoffMs), extras.backoffMs);
-    const delayMs = Math.min(backoffMs * 2 ** Math.min(tries - 1, 32), maxMs);
-    return this.#endTry(job, nowMs, reason, isFinal ? null : delayMs) ? delayMs : null;
+    const delayMs = pauseMs(this.#backoffOf(job), job.key.id, job.tries);
+    const maxBatch = together > 1 ? job.record.get(Note.maxBatch) : 1;
+    // A job that was handed out by itself pays even if its worker has batched it again, or it would be tried forever.
+    if (maxBatch === 1) return this.#endTry(job, nowMs, reason, isFinal ? null : delayMs) ? delayMs : null;
+    job.editRecord().set(Note.maxBatch, smaller(together, maxBatch));
+    const shortMs = Math.min(delayMs, BATCH_PAUSE_MS);
+    return this.#excuse(job, nowMs, reason, shortMs) ? shortMs : null;
   }
 
   /** Ends the lease of a job. If there was no leader to renew it with, prolongs it instead. */
   endLease(job: JobCursor, nowMs: number): void {
     const jobs = this.#jobs;
-    const { extras } = job;
-    const graceEndMs = this.leaderMs + Math.max(GRACE_MS, Math.ceil(job.leaseMs / RENEWALS));
-    if (nowMs < graceEndMs) jobs.extend(job, graceEndMs);
-    else if (extras.isCancelled) this.#remove(job, nowMs);
+    const { extras, token } = job;
+    const { leaderMs } = this;
+    const graceEndMs = leaderMs + Math.max(GRACE_MS, Math.ceil(job.leaseMs / RENEWALS));
+    if (nowMs < graceEndMs) {
+      jobs.extend(job, graceEndMs);
+      return;
+    }
+    // Whatever becomes of this job, the others of its worker must learn that they had its company.
+    const take = jobs.takes.find(token);
+    const lease = take && { take, company: jobs.takes.companyOf(token, take), atOnce: job.record.get(Note.atOnce), leaderMs };
+    if (extras.isCancelled) this.#remove(job, nowMs);
     else if (extras.deadlineMs > 0 && extras.deadlineMs <= job.timeMs) this.fail(job, nowMs, TOO_LONG);
     else {
       this.totals.queue_lease_ended_total++;
-      if (jobs.level >= 2) extras.lateToken = job.token;
-      this.#endTry(job, nowMs, LEASE_ENDED, 0);
+      if (jobs.level >= QueueLevel.groups) extras.lateToken = token;
+      if (lease === null || isToBlame(lease)) this.#endTry(job, nowMs, LEASE_ENDED, 0, 'lost');
+      else {
+        job.editRecord().set(Note.atOnce, nextAtOnce(lease));
+        this.#excuse(job, nowMs, LEASE_ENDED, 0);
+      }
     }
   }
 
-  /** Moves a failed job back to the waiting ones, with its count of attempts reset. */
-  retry(job: JobCursor, nowMs: number): void {
+  /** Moves a failed job back to the waiting ones, with its count of attempts reset. Returns false if it is superseded. */
+  retry(job: JobCursor, nowMs: number): boolean {
     job.tries = 0;
-    this.#jobs.move(job, State.waiting, nowMs);
+    // After an outage, a whole backlog would otherwise be taken one by one.
+    job.record.set(Note.maxBatch, null);
+    return this.#revive(job, nowMs);
   }
 
   /**
-   * Cancels a job. If a worker has it, its key is free at once, but it counts as taken until the worker has stopped:
-   * otherwise the next job of a group that allows only one would overlap with it.
+   * Cancels a job. If a worker has it, it counts as taken until the worker has stopped: otherwise the next job of a group
+   * that allows only one would overlap with it. For the same reason it keeps its key, from the level `attempts` on.
    */
   cancel(job: JobCursor, nowMs: number): void {
     const jobs = this.#jobs;
     const { extras, key, state } = job;
+    const keepsKey = jobs.level >= QueueLevel.attempts;
     if (state !== State.failed && !extras.isCancelled) job.queue.increment(Stat.cancelled);
     this.#recordEnd(job, 'cancelled', nowMs);
     if (state === State.taken) {
-      jobs.setKey(job, null);
+      if (!keepsKey) jobs.setKey(job, null);
       extras.isCancelled = true;
       extras.write();
-      if (jobs.level >= 3) jobs.cancelled.set(key.bytes, JOB_AT, KEY_END, key.bytes, 0, 0);
+      if (jobs.level >= QueueLevel.debounce) jobs.cancelled.set(key.bytes, JOB_AT, KEY_END, key.bytes, 0, 0);
       return;
     }
     const predecessor = this.#unlink(job, State.taken);
-    if (predecessor === null || predecessor.extras.isCancelled) {
-      jobs.move(job, null);
+    if (predecessor === null || (predecessor.extras.isCancelled && !keepsKey)) {
+      this.#remove(job, nowMs);
       return;
     }
     // Without its key, the next debounced push would not find the running job, and would overlap with it.
@@ -232,11 +287,14 @@ export class JobMoves {
     jobs.setKey(predecessor, prefix);
   }
 
-  /** Removes a job whose try has ended. */
+  /** Removes a job that no worker has any more. */
   #remove(job: JobCursor, nowMs: number): void {
-    if (job.extras.isCancelled) this.#jobs.cancelled.delete(job.key.bytes, JOB_AT, KEY_END);
-    this.#jobs.move(job, null);
+    const jobs = this.#jobs;
+    const wantedKey = job.isKeyed && jobs.formerKeys.hasWaiters ? jobs.keyOf(job) : null;
+    if (job.extras.isCancelled) jobs.cancelled.delete(job.key.bytes, JOB_AT, KEY_END);
+    jobs.move(job, null);
     this.#releaseSuccessor(job, nowMs);
+    if (wantedKey !== null) this.#passKey(job, wantedKey, nowMs);
   }
 
   /** Returns a job to its queue, and true. One that was cancelled, or that a successor replaces, is removed instead. */
@@ -249,20 +307,88 @@ export class JobMoves {
   }
 
   /** Records why an attempt has failed. Returns whether another one follows after `delayMs`; null allows none. */
-  #endTry(job: JobCursor, nowMs: number, reason: Uint8Array, delayMs: number | null): boolean {
+  #endTry(job: JobCursor, nowMs: number, reason: Uint8Array, delayMs: number | null, outcome: 'failed' | 'lost' = 'failed'): boolean {
     const jobs = this.#jobs;
     const { extras, queue } = job;
     const hasAnother = delayMs !== null && job.tries < maxTriesOf(job);
     queue.increment(Stat.failedTries);
     this.#recordEnd(job, 'failed', nowMs);
+    if (jobs.level >= QueueLevel.attempts) jobs.attempts.end(job, outcome, nowMs, reason);
     // A job that has failed permanently has its reason in its body.
-    if (jobs.level >= 2 && (hasAnother || extras.isStored || extras.lateToken > 0))
-      extras.note({ reason: hasAnother ? reason : NO_REASON });
+    if (jobs.level >= QueueLevel.groups && (hasAnother || extras.isStored || extras.lateToken > 0))
+      extras.note({ reason: hasAnother ? reason : NOTHING });
     if (hasAnother) return this.#requeue(job, nowMs, delayMs);
     queue.increment(Stat.failed);
-    jobs.move(job, State.failed, nowMs, reason);
+    if (jobs.level >= QueueLevel.attempts) this.#bury(job, nowMs, reason);
+    else jobs.move(job, State.failed, nowMs, reason);
     this.#releaseSuccessor(job, nowMs);
     return false;
+  }
+
+  /** Ends an attempt that does not count, because the fault may be another job's. Returns whether another one follows. */
+  #excuse(job: JobCursor, nowMs: number, reason: Uint8Array, delayMs: number): boolean {
+    this.#jobs.attempts.end(job, 'excused', nowMs, reason);
+    job.extras.note({ reason });
+    job.tries--;
+    return this.#requeue(job, nowMs, delayMs);
+  }
+
+  /** Moves a job to the failed ones, with what it needs to be found and retried. */
+  #bury(job: JobCursor, nowMs: number, reason: Uint8Array): void {
+    const jobs = this.#jobs;
+    const { isKeyed } = job;
+    const key = jobs.keyOf(job);
+    const dueMs = jobs.dueMsOf(job);
+    jobs.move(job, State.failed, nowMs, reason);
+    jobs.formerKeys.keep(job, { ...job.record.read(), key });
+    job.editRecord().set(Note.dueMs, dueMs);
+    if (isKeyed && dueMs === null) jobs.formerKeys.noteLastFailed(job, key);
+    jobs.addNotice(job);
+    jobs.bounds.add(job);
+    if (isKeyed) this.#passKey(job, key, nowMs);
+  }
+
+  /**
+   * Lets a failed job wait again, as soon as its key is free. If a newer job has had that key, it removes the job instead
+   * and returns false, so that the last value wins.
+   */
+  #revive(job: JobCursor, nowMs: number): boolean {
+    const jobs = this.#jobs;
+    const { formerKeys } = jobs;
+    const { key } = job.record.read();
+    if (key.length === 0) jobs.move(job, State.waiting, nowMs);
+    else if (formerKeys.isSuperseded(job)) jobs.move(job, null);
+    else if (jobs.keys.idOf(job.key.queue, textOf(key)) === 0) jobs.setKey(job, textOf(formerKeys.forget(job)), nowMs);
+    else {
+      // A late `giveBack` would let it start without its key.
+      job.extras.lateToken = 0;
+      job.extras.write();
+      formerKeys.addWaiter(job, key);
+      jobs.move(job, State.delayed, HELD_MS);
+    }
+    return job.state !== null;
+  }
+
+  /** Gives a key that has just become free to the first retried job that waits for it. */
+  #passKey({ key: { queue } }: JobCursor, key: Uint8Array, nowMs: number): void {
+    const jobs = this.#jobs;
+    const waiter = this.#partner;
+    waiter.key.queue = queue;
+    for (let id; (id = jobs.formerKeys.firstWaiter(queue, key)) < Infinity; ) {
+      waiter.key.id = id;
+      jobs.read(waiter, State.delayed);
+      if (this.#revive(waiter, nowMs)) return;
+    }
+  }
+
+  #backoffOf(job: JobCursor): Backoff {
+    const { extras, key, queue, record } = job;
+    return {
+      backoffMs: extras.backoffMs < 0 ? queue.get(Head.backoffMs) : extras.backoffMs,
+      // A job that asks for a pause of a day must not get the queue's longest pause of an hour.
+      maxBackoffMs: record.get(Note.maxBackoffMs) ?? Math.max(queue.get(Head.maxBackoffMs), extras.backoffMs),
+      jitterPercent: record.get(Note.jitterPercent) ?? this.#jobs.policies.find(key)?.get(Policy.jitterPercent) ?? 0,
+    };
   }
 
   #releaseSuccessor(job: JobCursor, nowMs: number): void {

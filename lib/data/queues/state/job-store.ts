@@ -1,18 +1,26 @@
 import { ByteWriter, getU64, setU64 } from '../../../../protocol/byte-writer.ts';
+import { QueueLevel } from '../levels.ts';
 import { MAX_TRIES } from '../limits.ts';
 import { QueueOp } from '../operations.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { topicOfNumber, type Topics } from '../../../machine/topics.ts';
+import { AttemptLog } from './attempts/attempt-log.ts';
+import { type Holders, JobHolders } from './attempts/job-holders.ts';
+import { Note, NOTHING } from './attempts/job-record.ts';
+import { Takes } from './attempts/takes.ts';
+import { FailedBounds } from './failed/failed-bounds.ts';
+import { FailureNotices } from './failed/failure-notices.ts';
+import { FormerKeys } from './failed/former-keys.ts';
+import { type GroupCursor, Rule } from './groups/group-cursor.ts';
+import { JobGroups, readyOf } from './groups/job-groups.ts';
 import { cleared, JobCursor } from './job-cursor.ts';
-import { EXTRAS_HEAD_BYTES } from './job-extras.ts';
-import { JobGroups, Rule } from './job-groups.ts';
-import { type Holders, JobHolders } from './job-holders.ts';
+import { createTables, sectionsAt } from './job-tables.ts';
+import { QueuePolicies } from './queue-policies.ts';
 import { ID_AT, JOB_AT, JobKey, KEY_END, NameIndex, type Text } from './job-key.ts';
 import {
   DEFAULTS,
   Head,
-  QUEUE_HEAD_BYTES,
   QueueHead,
   Stat,
   State,
@@ -23,28 +31,23 @@ import { kindOfRuleTimer, QueueTimers, Timer } from './queue-timers.ts';
 import { ScheduleRuns } from './schedules/schedule-runs.ts';
 import { Successors } from './successors.ts';
 
-/**
- * The head of a job. Each state stores only as much of its beginning as it needs:
- * ```
- * | tries u16 | time u64 | token u64 | leaseMs u32 |
- * ```
- * A mark in `tries` means that the job has a key. `JobCursor` describes the body.
- */
-const TRIES_BYTES = 2;
-const TIME_BYTES = 10;
-const LEASE_BYTES = 22;
+/** A mark in the `tries` of a job's head (`job-tables.ts`): the job has a key. `JobCursor` describes the body. */
 const KEYED = 0x8000;
 /** The same mark in a result, see `JobCursor.isResultLost`. */
 const LOST = 0x8000;
-/** Below level 3, the limit for the size of all jobs and queues. It affects results, so it must never change. */
+/** Below the level `debounce`, the limit for the size of all jobs and queues. It affects results, so it must never change. */
 const MAX_BYTES: number = 4 * 1024 ** 3;
-/** Number of maps in the snapshots of each level. The later ones are empty until then. */
-const MAPS_BY_LEVEL = [0, 10, 18, 21];
 const NO_STATS = new Uint8Array(STATS_BYTES);
 /** Size of a job in addition to its value. */
 export const JOB_BYTES = 64;
 const CLEANED_AT_ONCE = 2000;
-const NO_REASON = new Uint8Array(0);
+/** The other maps from which a dropped queue is removed, in this order. Timers that are left find their queue gone. */
+const WITHOUT_TIMERS = [
+  'keys', 'ranked', 'extras', 'rules', 'groups', 'groupIds', 'turns', 'ranks', 'successors', 'cancelled', 'runs',
+  'records', 'pausedGroups', 'policies', 'formerNames', 'lastFailed', 'retriedRuns', 'unreported', 'claimed', 'failedOrder',
+] as const;
+/** That of all who wait for a notice. With the topic of its queue, a push would call them instead of a worker. */
+export const TOPIC_OF_NOTICES: number = topicOfNumber(0, QueueOp.failed);
 
 /**
  * The jobs of all queues, by state. Callers point a `JobCursor` to a queue and read a job into it. `add` and `move` then
@@ -52,48 +55,54 @@ const NO_REASON = new Uint8Array(0);
  */
 export class JobStore {
   /** The level of the queues that is in force. */
-  level = 1;
+  level: number = QueueLevel.first;
   /** The last queue number that was assigned. */
   lastQueue = 0;
   /** Is told of each queue that is opened to be changed, and of each job; null without a node. */
   topics: Topics | null = null;
   readonly holders: JobHolders = new JobHolders();
 
-  /** Snapshots contain the maps in the order in which they are created here. */
   readonly store: KeyedStore = new KeyedStore();
+  readonly #tables = createTables(this.store);
   /** By name: the head of each queue. */
-  readonly queues: KeyedMap = this.store.map(QUEUE_HEAD_BYTES);
+  readonly queues: KeyedMap = this.#tables.queues;
   /** By number: the names of the queues. */
-  readonly names: KeyedMap = this.store.map();
-  readonly #waiting = this.store.map(TRIES_BYTES);
-  readonly #delayed = this.store.map(TIME_BYTES);
-  readonly #taken = this.store.map(LEASE_BYTES);
-  readonly #failed = this.store.map(TIME_BYTES);
+  readonly names: KeyedMap = this.#tables.names;
+  readonly #waiting = this.#tables.waiting;
+  readonly #delayed = this.#tables.delayed;
+  readonly #taken = this.#tables.taken;
+  readonly #failed = this.#tables.failed;
   /** The ids of jobs with keys. */
-  readonly keys: NameIndex = new NameIndex(this.store.map());
-  readonly scheduleIds: NameIndex = new NameIndex(this.keys.map, 1);
-  readonly timers: QueueTimers = new QueueTimers(this.store.map());
+  readonly keys: NameIndex = new NameIndex(this.#tables.keys);
+  readonly scheduleIds: NameIndex = new NameIndex(this.#tables.keys, 1);
+  readonly timers: QueueTimers = new QueueTimers(this.#tables.timers);
   /** By `JobKey`: | name | rule | value |, as received. The head is the time of the next job. */
-  readonly schedules: KeyedMap = this.store.map(8);
+  readonly schedules: KeyedMap = this.#tables.schedules;
   /** Numbers of dropped queues whose jobs have not all been removed yet. */
-  readonly dropped: KeyedMap = this.store.map();
+  readonly dropped: KeyedMap = this.#tables.dropped;
   /** Waiting jobs that have a group or a priority. They are kept apart, so that the first plain job is found at once. */
-  readonly ranked: KeyedMap = this.store.map(TRIES_BYTES);
+  readonly ranked: KeyedMap = this.#tables.ranked;
   /** By `JobKey`: the results of jobs that are done. The time in the head is when the result is removed. */
-  readonly results: KeyedMap = this.store.map(TIME_BYTES);
+  readonly results: KeyedMap = this.#tables.results;
   /** By `JobKey`: see `JobExtras`. */
-  readonly extras: KeyedMap = this.store.map(EXTRAS_HEAD_BYTES);
-  readonly groups: JobGroups = new JobGroups(this.store, this.timers);
-  readonly successors: Successors = new Successors(this.store.map());
+  readonly extras: KeyedMap = this.#tables.extras;
+  readonly groups: JobGroups = new JobGroups(this.#tables, this.timers);
+  readonly successors: Successors = new Successors(this.#tables.successors);
   /** By `JobKey`: the cancelled jobs that workers still have. */
-  readonly cancelled: KeyedMap = this.store.map();
-  readonly runs: ScheduleRuns = new ScheduleRuns(this.store, this.scheduleIds);
+  readonly cancelled: KeyedMap = this.#tables.cancelled;
+  readonly runs: ScheduleRuns = new ScheduleRuns(this.#tables.runs, this.scheduleIds);
+  readonly takes: Takes = new Takes(this.#tables.takes);
+  readonly attempts: AttemptLog = new AttemptLog(this.takes);
+  readonly policies: QueuePolicies = new QueuePolicies(this.#tables.policies);
+  readonly formerKeys: FormerKeys = new FormerKeys(this.#tables);
+  readonly notices: FailureNotices = new FailureNotices(this.#tables, this.timers);
+  readonly bounds: FailedBounds = new FailedBounds(this.#tables, this.policies, this.timers);
   /** Buffer in which bodies are assembled. */
   readonly #scratch = new ByteWriter(4096);
 
   /** Number of maps that may have entries. */
   get usedMaps(): number {
-    return MAPS_BY_LEVEL[this.level]!;
+    return sectionsAt(this.level);
   }
 
   /** Size of everything in the store. */
@@ -102,14 +111,14 @@ export class JobStore {
   }
 
   hasRoomFor(bytes: number): boolean {
-    if (this.level >= 3) return true;
+    if (this.level >= QueueLevel.debounce) return true;
     // The memory is never smaller than its content, and adding up all maps for each push takes longer.
     return this.store.allocatedBytes + bytes <= MAX_BYTES || this.bytes + bytes <= MAX_BYTES;
   }
 
   /** Cursors that share a `queue` point to jobs of the same queue. */
   cursor(queue: QueueHead = new QueueHead()): JobCursor {
-    return new JobCursor(this.extras, queue);
+    return new JobCursor(this.#tables, queue);
   }
 
   /** Returns the map of a state. For waiting jobs there is also `ranked`. */
@@ -120,15 +129,16 @@ export class JobStore {
   }
 
   /** Points the cursor to the queue with a name, to change it. Returns false if there is none. */
-  openQueue({ key, queue }: JobCursor, { bytes, start, end }: Text): boolean {
+  openQueue(job: JobCursor, { bytes, start, end }: Text): boolean {
+    const { key, queue } = job;
     this.topics?.touch(bytes, start, end);
     if (!this.queues.touch(bytes, start, end)) return false;
     key.queue = queue.open(this.queues.entry).get(Head.number);
-    if (!queue.hasStats && this.level >= 3) {
+    if (!queue.hasStats && this.level >= QueueLevel.debounce) {
       this.queues.set(bytes, start, end, NO_STATS, 0, STATS_BYTES);
       queue.open(this.queues.entry);
     }
-    if (queue.hasRules) this.groups.openQueue(key.queue);
+    if (queue.hasRules) this.groups.openRules(job);
     return true;
   }
 
@@ -144,18 +154,25 @@ export class JobStore {
     this.topics?.touchTopic(topicOfJob(id));
   }
 
+  /** Adds the notice that a job has failed permanently, and wakes those who wait for one. */
+  addNotice({ key }: JobCursor): void {
+    this.notices.add(key);
+    this.topics?.touchTopic(TOPIC_OF_NOTICES);
+  }
+
   /** Same as `openQueue`, only to read. */
-  findQueue({ key, queue }: JobCursor, { bytes, start, end }: Text): boolean {
+  findQueue(job: JobCursor, { bytes, start, end }: Text): boolean {
+    const { key, queue } = job;
     if (!this.queues.find(bytes, start, end)) return false;
     key.queue = queue.open(this.queues.entry).get(Head.number);
-    if (queue.hasRules) this.groups.findQueue(key.queue);
+    if (queue.hasRules) this.groups.findRules(job);
     return true;
   }
 
   /** Creates a queue, and points the cursor to it. */
   createQueue({ key, queue }: JobCursor, { bytes, start, end }: Text): void {
     key.queue = ++this.lastQueue;
-    this.queues.set(bytes, start, end, NO_STATS, 0, this.level >= 3 ? STATS_BYTES : 0);
+    this.queues.set(bytes, start, end, NO_STATS, 0, this.level >= QueueLevel.debounce ? STATS_BYTES : 0);
     queue.open(this.queues.entry).set(Head.number, key.queue);
     queue.change(DEFAULTS);
     this.names.set(key.bytes, JOB_AT, ID_AT, bytes, start, end);
@@ -188,7 +205,7 @@ export class JobStore {
         if (timeAt !== undefined || hasJobs) key.copyFrom(page, keyAt);
         if (timeAt !== undefined) this.timers.delete(key, getU64(page, headAt + timeAt));
         if (hasJobs) this.touchJob(key);
-        if (map === this.#taken) this.holders.release(getU64(page, headAt + 10));
+        if (map === this.#taken) this.#release(getU64(page, headAt + 10));
         map.delete(found.buffer, 0, found.position);
       }
     };
@@ -196,8 +213,7 @@ export class JobStore {
       empty(this.mapOf(state), state === State.delayed || state === State.taken ? 2 : undefined);
     empty(this.schedules, 0);
     empty(this.results, 2);
-    for (const map of [this.keys.map, this.ranked, this.extras, ...this.groups.maps]) empty(map);
-    for (const map of [this.successors.map, this.cancelled, this.runs.map]) empty(map);
+    for (const section of WITHOUT_TIMERS) empty(this.#tables[section]);
     if (most > 0) dropped.delete(key.bytes, JOB_AT, ID_AT);
   }
 
@@ -215,6 +231,7 @@ export class JobStore {
     if (kind !== null) return kind;
     if (this.read(job, State.taken)) return Timer.lease;
     if (this.read(job, State.delayed)) return Timer.delay;
+    if (this.notices.tokenOf(job.key) !== null) return Timer.notice;
     return this.readResult(job) ? Timer.result : Timer.schedule;
   }
 
@@ -232,24 +249,49 @@ export class JobStore {
   }
 
   /** Returns the groups, after giving the queue its second head if it has none. */
-  withRules({ queue }: JobCursor): JobGroups {
-    if (!queue.hasRules) this.groups.addQueue(queue);
+  withRules(job: JobCursor): JobGroups {
+    if (!job.queue.hasRules) this.groups.addQueue(job);
     return this.groups;
   }
 
   /** Returns how many jobs of the queue workers can take now. */
   available({ queue }: JobCursor): number {
-    return queue.hasRules ? Math.min(queue.ready, this.groups.ready) : queue.ready;
+    return queue.hasRules ? Math.min(queue.ready, readyOf(queue.rules)) : queue.ready;
   }
 
   /** Returns the time limit of each attempt of a job; 0: none. */
   timeLimitMsOf({ extras, queue }: JobCursor): number {
-    return extras.timeLimitMs || (queue.hasRules ? this.groups.rules.get(Rule.timeLimitMs) : 0);
+    return extras.timeLimitMs || (queue.hasRules ? queue.rules.get(Rule.timeLimitMs) : 0);
   }
 
   /** Returns how long the result of a job is to be kept; 0: nobody has asked for it. */
   keepResultMsOf({ extras, queue }: JobCursor): number {
-    return extras.keepResultMs || (queue.hasRules ? this.groups.rules.get(Rule.keepResultMs) : 0);
+    return extras.keepResultMs || (queue.hasRules ? queue.rules.get(Rule.keepResultMs) : 0);
+  }
+
+  /** Whether a job was cancelled, and a worker still has it. */
+  isCancelled({ bytes }: JobKey): boolean {
+    return this.cancelled.count > 0 && this.cancelled.find(bytes, JOB_AT, KEY_END);
+  }
+
+  /** Returns the time for which a schedule has added a job whose body was read; null if none has. */
+  dueMsOf(job: JobCursor): number | null {
+    return (job.hasRecord ? job.record.get(Note.dueMs) : null) ?? this.runs.dueMsOf(job);
+  }
+
+  /** Returns a copy of the key that a job was pushed with, also if it has passed the key on; empty if there is none. */
+  keyOf(job: JobCursor): Uint8Array {
+    if (job.isKeyed) {
+      this.readBody(job);
+      return Buffer.from(job.body.buffer.subarray(job.prefix.start, job.valueAt));
+    }
+    const successorId = job.state === State.taken ? this.successors.partnerOf(job.key) : 0;
+    if (successorId === 0) return job.hasRecord ? job.record.read().key : NOTHING;
+    const successor = this.cursor(job.queue);
+    successor.key.queue = job.key.queue;
+    successor.key.id = successorId;
+    this.read(successor, State.delayed);
+    return this.keyOf(successor);
   }
 
   /** Reads the head and the extras of the job `job.key`. Returns false if it is not in that state. */
@@ -298,6 +340,7 @@ export class JobStore {
     job.tries = 0;
     job.isKeyed = false;
     if (job.extras.isStored) job.extras.write();
+    if (key !== null) this.formerKeys.noteHolder(job.key.queue, key);
     this.#enterWithKey(job, state, timeMs, key, source, start, end);
   }
 
@@ -307,13 +350,13 @@ export class JobStore {
    * @param timeMs when its delay or lease ends, or when it failed or began to wait
    * @param reason why it failed
    */
-  move(job: JobCursor, to: State | null, timeMs = 0, reason: Uint8Array = NO_REASON): void {
+  move(job: JobCursor, to: State | null, timeMs = 0, reason: Uint8Array = NOTHING): void {
     const { body } = job;
     this.touchJob(job.key);
-    if (job.state === State.taken) this.holders.release(job.token);
+    if (job.state === State.taken) this.#release(job.token);
     if (to !== null || job.isKeyed) this.readBody(job);
-    this.#leave(job);
-    if (to === null) this.#forget(job);
+    const group = this.#leave(job);
+    if (to === null) this.#forget(job, group);
     else if (to === State.failed) {
       const failed = cleared(this.#scratch).u16(reason.length).bytes(reason);
       failed.bytes(body.buffer, job.valueAt, body.position);
@@ -324,13 +367,15 @@ export class JobStore {
       this.#enter(job, to, timeMs, body.buffer, job.state === State.failed ? job.valueAt : 0, body.position);
   }
 
-  /** Gives a taken job that was read another key, which must be free, or none. */
-  setKey(job: JobCursor, key: Text | null): void {
+  /** Gives a job that was read another key, which must be free, or none. It stays taken, or was not and begins to wait. */
+  setKey(job: JobCursor, key: Text | null, timeMs: number = job.timeMs): void {
+    const to = job.state === State.taken ? State.taken : State.waiting;
+    if (to !== job.state) this.touchJob(job.key);
     this.readBody(job);
     const { body, valueAt } = job;
     this.#leave(job);
     this.#freeKey(job);
-    this.#enterWithKey(job, State.taken, job.timeMs, key, body.buffer, valueAt, body.position);
+    this.#enterWithKey(job, to, timeMs, key, body.buffer, valueAt, body.position);
   }
 
   /** Changes when the lease of a taken job ends. Unlike `move`, it does not copy the value. */
@@ -367,7 +412,9 @@ export class JobStore {
   }
 
   /** Removes a result that was read. */
-  removeResult({ key, timeMs }: JobCursor): void {
+  removeResult(job: JobCursor): void {
+    const { key, timeMs } = job;
+    this.#removeRecord(job);
     this.timers.delete(key, timeMs);
     this.results.delete(key.bytes, JOB_AT, KEY_END);
   }
@@ -376,17 +423,23 @@ export class JobStore {
     return state === State.waiting && extras.isRanked ? this.ranked : this.mapOf(state);
   }
 
-  #leave(job: JobCursor): void {
-    const { extras, key, queue } = job;
+  #release(token: number): void {
+    this.holders.release(token);
+    this.takes.release(token);
+  }
+
+  /** Returns the job's group, which must be refreshed; null in a queue without rules. */
+  #leave(job: JobCursor): GroupCursor | null {
+    const { key, queue } = job;
     const state = job.state!;
     this.#mapOfJob(job, state).delete(key.bytes, JOB_AT, KEY_END);
     if (state === State.taken || state === State.delayed) this.timers.delete(key, job.timeMs);
     queue.addCount(state, -1);
-    if (!queue.hasRules) return;
-    const { groups } = this;
-    groups.open(extras.group);
-    groups.count(state, -1);
-    if (state === State.waiting && extras.isRanked) groups.removeRanked(extras.priority, key.id);
+    if (state === State.failed) {
+      this.notices.remove(key);
+      this.bounds.remove(job);
+    }
+    return queue.hasRules ? this.groups.count(job, state, -1) : null;
   }
 
   #enterWithKey(
@@ -419,7 +472,7 @@ export class JobStore {
     job.state = state;
     job.hasBody = false;
     queue.addCount(state, 1);
-    if (queue.hasRules) this.#enterGroup(job, state);
+    if (queue.hasRules) this.groups.refresh(this.groups.count(job, state, 1));
     if (state === State.waiting) {
       const { id } = key;
       if (id < queue.get(Head.first)) queue.set(Head.first, id);
@@ -435,22 +488,21 @@ export class JobStore {
     this.timers.add(key, timeMs);
   }
 
-  #enterGroup({ extras, key }: JobCursor, state: State): void {
-    const { groups } = this;
-    groups.open(extras.group);
-    groups.count(state, 1);
-    if (state === State.waiting && extras.isRanked) groups.addRanked(extras.priority, key.id);
-    groups.refresh();
-  }
-
   /** Removes what remains of a job that has left its state. */
-  #forget(job: JobCursor): void {
+  #forget(job: JobCursor, group: GroupCursor | null): void {
     this.#freeKey(job);
+    this.#removeRecord(job);
     job.state = null;
     job.extras.remove();
-    if (!job.queue.hasRules) return;
-    this.groups.countJobs(-1);
-    this.groups.refresh();
+    if (group === null) return;
+    group.countJobs(-1);
+    this.groups.refresh(group);
+  }
+
+  #removeRecord(job: JobCursor): void {
+    if (!job.hasRecord) return;
+    this.formerKeys.forget(job);
+    job.record.remove();
   }
 
   #freeKey(job: JobCursor): void {

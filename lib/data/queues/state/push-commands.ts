@@ -1,7 +1,9 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../../protocol/constants.ts';
+import { QueueLevel } from '../levels.ts';
 import { QueueOp } from '../operations.ts';
 import { msgpackEnd, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import { Note } from './attempts/job-record.ts';
 import type { JobCursor } from './job-cursor.ts';
 import type { JobMoves } from './job-moves.ts';
 import { JOB_BYTES, type JobStore } from './job-store.ts';
@@ -39,11 +41,11 @@ export class PushCommands {
     const isDebounced = isOne && command.debounce.number === 1;
     const fault = faultOfPush(op, command);
     if (fault !== null) return refuse(out, Status.badCommand, fault);
-    const delayMs = runAtMs.isGiven ? Math.max(0, runAtMs.number - nowMs) : command.delayMs.number;
+    let delayMs = runAtMs.isGiven ? Math.max(0, runAtMs.number - nowMs) : command.delayMs.number;
     const sameId = key !== null && isThere ? jobs.keys.idOf(job.key.queue, key) : 0;
     if (sameId > 0) {
       job.key.id = sameId;
-      if (!isDebounced) return this.#join(job, command, out);
+      if (!isDebounced && !jobs.isCancelled(job.key)) return this.#join(job, command, out);
       jobs.readAny(job);
     }
     if (!jobs.hasRoomFor(value.end - value.start + count * JOB_BYTES)) return refuse(out, Status.limit, FULL);
@@ -53,14 +55,22 @@ export class PushCommands {
     if (isNew && !queue.hasRoomFor(count))
       return refuse(out, Status.limit, `the queue has reached its limit of ${queue.get(Head.maxJobs)} jobs`);
     writeUint(out, isNew ? moves.lastId + 1 : sameId);
+    let firstPushMs: number | null = null;
+    if (isOne && command.maxWaitMs.isGiven) {
+      firstPushMs = (isNew ? null : job.record.get(Note.firstPushMs)) ?? nowMs;
+      delayMs = Math.max(0, Math.min(delayMs, firstPushMs + command.maxWaitMs.number - nowMs));
+    }
+    const hasNotes = firstPushMs !== null || command.maxBackoffMs.isGiven || command.jitterPercent.isGiven;
     if (sameId > 0) {
       this.#debounce(job, command, bytes, nowMs, delayMs);
+      if (hasNotes) noteOptions(job, command, firstPushMs);
       return Status.ok;
     }
     this.#readOptions(job, command, count);
     for (let at = value.start, i = 0; i < count; i++) {
       const next = count === 1 ? value.end : msgpackEnd(bytes, at, value.end, Limits.maxValueDepth);
       moves.push(job, nowMs, delayMs, key, bytes, at, next);
+      if (hasNotes) noteOptions(job, command, firstPushMs);
       at = next;
     }
     return Status.ok;
@@ -69,7 +79,7 @@ export class PushCommands {
   /** Answers a push with the job that has its key. If the push asks for the result, that job now keeps it. */
   #join(job: JobCursor, { keepResultMs }: QueueCommand, out: ByteWriter): number {
     const jobs = this.#jobs;
-    const mayAsk = keepResultMs.isGiven && jobs.level >= 3;
+    const mayAsk = keepResultMs.isGiven && jobs.level >= QueueLevel.debounce;
     if (mayAsk && jobs.readAny(job) && keepResultMs.number > jobs.keepResultMsOf(job)) {
       job.extras.keepResultMs = keepResultMs.number;
       job.extras.write();
@@ -78,7 +88,7 @@ export class PushCommands {
     return Status.ok;
   }
 
-  /** Replaces the job that was read, or adds its successor. */
+  /** Replaces the job that was read, or adds its successor. Any push does that for a cancelled job that is still running. */
   #debounce(job: JobCursor, command: QueueCommand, bytes: Uint8Array, nowMs: number, delayMs: number): void {
     const { extras } = job;
     const { keepResultMs } = extras;
@@ -111,13 +121,23 @@ export class PushCommands {
     extras.keepResultMs = keepResultMs.number;
     if (isRanked) jobs.withRules(job);
     if (!group.isGiven) return;
-    extras.group = jobs.groups.openNamed(group);
-    jobs.groups.countJobs(count);
+    const row = jobs.groups.openNamed(job, group);
+    extras.group = row.key.id;
+    row.countJobs(count);
   }
 }
 
+/** Gives the job that was just added those options for which its extras have no place. */
+function noteOptions(job: JobCursor, { jitterPercent, maxBackoffMs }: QueueCommand, firstPushMs: number | null): void {
+  const record = job.editRecord();
+  record.set(Note.firstPushMs, firstPushMs);
+  if (maxBackoffMs.isGiven) record.set(Note.maxBackoffMs, maxBackoffMs.number);
+  if (jitterPercent.isGiven) record.set(Note.jitterPercent, jitterPercent.number);
+}
+
 /** Says which options of a push do not go together; null if all do. */
-export function faultOfPush(op: number, { debounce, delayMs, key, runAtMs }: QueueCommand): string | null {
+export function faultOfPush(op: number, { debounce, delayMs, key, maxWaitMs, runAtMs }: QueueCommand): string | null {
   if (op === QueueOp.push && debounce.number === 1 && !key.isGiven) return 'A debounced job needs a key.';
+  if (op === QueueOp.push && maxWaitMs.isGiven && debounce.number === 0) return 'Only a debounced job has a longest wait.';
   return runAtMs.isGiven && delayMs.isGiven ? 'Give either a delay or a time to run at.' : null;
 }

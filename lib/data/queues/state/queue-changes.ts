@@ -1,14 +1,15 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import { MOVED_AT_ONCE } from '../limits.ts';
+import { QueueLevel } from '../levels.ts';
 import { QueueOp } from '../operations.ts';
-import { writeNil, writeUint } from '../../../bytes/msgpack-in-place.ts';
-import { refuseWith } from '../../../machine/shared/refusals.ts';
+import { writeNil } from '../../../bytes/msgpack-in-place.ts';
 import type { ChangeMeta, TickMeta } from '../../../machine/state-machine.ts';
 import type { JobCursor } from './job-cursor.ts';
-import { Group, Rule } from './job-groups.ts';
+import { Group, Rule } from './groups/group-cursor.ts';
 import { JobMoves } from './job-moves.ts';
 import { JOB_BYTES, type JobStore } from './job-store.ts';
+import { OperatorCommands } from './operator-commands.ts';
+import { Policy, POLICY_SETTINGS } from './queue-policies.ts';
 import { PushCommands } from './push-commands.ts';
 import { FULL, refuse, writeUintOrNil } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
@@ -20,6 +21,8 @@ import { WorkerCommands } from './worker-commands.ts';
 
 /** How many timers are handled in one step, so that the node can do other work in between. */
 const TIMERS_AT_ONCE = 500;
+/** The same for the takes that are searched when leases end. */
+const TAKES_AT_ONCE = 50_000;
 const NOT_YET = 'This cron expression can be used once all nodes have been upgraded.';
 
 /** Changes the jobs of all queues, by commands and over time. */
@@ -31,6 +34,7 @@ export class QueueChanges {
   readonly schedules: Schedules;
   readonly #pushes: PushCommands;
   readonly #workers: WorkerCommands;
+  readonly #operators: OperatorCommands;
   readonly #jobs: JobStore;
 
   constructor(jobs: JobStore) {
@@ -40,6 +44,7 @@ export class QueueChanges {
     this.schedules = new Schedules(jobs, this.moves);
     this.#pushes = new PushCommands(jobs, this.moves);
     this.#workers = new WorkerCommands(jobs, this.moves);
+    this.#operators = new OperatorCommands(jobs, this.moves);
   }
 
   /** Carries out a command, writes its answer and returns the status. */
@@ -55,12 +60,12 @@ export class QueueChanges {
         writeNil(out);
         return Status.empty;
       case QueueOp.takeMany:
-        if (isThere && this.#workers.leaseMany(job, command, out, meta)) return Status.ok;
+        if (isThere && this.#takeMany(job, command, out, meta)) return Status.ok;
         writeNil(out);
         return Status.empty;
       case QueueOp.pause:
         if (!isThere) this.#jobs.createQueue(job, command.name);
-        job.queue.setStat(Stat.isPaused, 1);
+        this.#setPaused(job, command, true);
         writeNil(out);
         return Status.ok;
       case QueueOp.set:
@@ -74,9 +79,9 @@ export class QueueChanges {
     switch (op) {
       case QueueOp.retry:
       case QueueOp.discard:
-        return this.#retryOrDiscard(job, op, command, out, meta.timeMs);
+        return this.#operators.move(job, op, command, out, meta.timeMs);
       case QueueOp.cancel:
-        return this.#cancel(job, command, out, meta.timeMs);
+        return this.#operators.cancel(job, command, out, meta.timeMs);
       case QueueOp.unschedule:
         if (!this.schedules.remove(job, command.schedule))
           return refuse(out, Status.notFound, 'there is no such schedule');
@@ -85,7 +90,7 @@ export class QueueChanges {
         this.schedules.advance(job, command, bytes, meta.timeMs);
         break;
       case QueueOp.resume:
-        job.queue.setStat(Stat.isPaused, 0);
+        this.#setPaused(job, command, false);
         break;
       case QueueOp.drop:
         this.#jobs.dropQueue(job);
@@ -110,10 +115,12 @@ export class QueueChanges {
   tick({ timeMs, newLeader }: TickMeta): void {
     const jobs = this.#jobs;
     if (newLeader) this.moves.noteLeader(this.cursor, timeMs);
-    // A review is a whole step's work by itself.
+    jobs.takes.searched = 0;
     for (let i = 0; i < TIMERS_AT_ONCE && jobs.timers.isDue(timeMs); i++) {
       jobs.timers.prefetch(timeMs, jobs.prefetchTimer);
-      if (this.#fireTimer(this.cursor, timeMs) === Timer.review) break;
+      const kind = this.#fireTimer(this.cursor, timeMs);
+      // Each of these is a whole step's work by itself.
+      if (kind === Timer.review || kind === Timer.bounds || jobs.takes.searched > TAKES_AT_ONCE) break;
     }
     if (jobs.dropped.count > 0) jobs.removeDropped();
   }
@@ -139,11 +146,20 @@ export class QueueChanges {
         break;
       case Timer.queueRate:
       case Timer.groupRate:
-        groups.endRate(kind, job.key, dueMs);
+        groups.endRate(job, kind, dueMs);
         break;
       case Timer.review:
         timers.delete(job.key, dueMs);
-        groups.review(groups.rules.get(Rule.reviewFrom));
+        groups.review(job, job.queue.rules.get(Rule.reviewFrom));
+        break;
+      case Timer.notice:
+        jobs.addNotice(job);
+        break;
+      case Timer.bounds:
+        jobs.bounds.step(job, nowMs, () => {
+          jobs.read(job, State.failed);
+          jobs.move(job, null);
+        });
         break;
       case Timer.dropped:
         timers.delete(job.key, dueMs);
@@ -151,48 +167,17 @@ export class QueueChanges {
     return kind;
   }
 
-  /** Cancels the job with a key or an id, and writes its id. */
-  #cancel(job: JobCursor, { id: { number: id }, key }: QueueCommand, out: ByteWriter, nowMs: number): number {
-    const jobs = this.#jobs;
-    const isKeyed = key.isGiven;
-    if (isKeyed === id > 0)
-      return refuse(out, Status.badCommand, 'Give either the key or the number of the job.');
-    job.key.id = isKeyed ? jobs.keys.idOf(job.key.queue, key) : id;
-    if (!jobs.readAny(job))
-      return isKeyed
-        ? refuseWith(out, Status.notFound, 'noJobWithKey')
-        : refuseWith(out, Status.notFound, 'noJob', id);
-    writeUint(out, job.key.id);
-    // A key stands for a debounced job and for the running one that it follows.
-    const runningId = isKeyed ? jobs.successors.partnerOf(job.key) : 0;
-    this.moves.cancel(job, nowMs);
-    job.key.id = runningId;
-    if (runningId > 0 && jobs.read(job, State.taken)) this.moves.cancel(job, nowMs);
-    return Status.ok;
+  #takeMany(job: JobCursor, command: QueueCommand, out: ByteWriter, meta: ChangeMeta): boolean {
+    return command.ofFailed.number === 1
+      ? this.#workers.claimNotices(job, command, out, meta)
+      : this.#workers.leaseMany(job, command, out, meta);
   }
 
-  /** Retries or discards one job, or several failed ones. Writes how many. */
-  #retryOrDiscard(job: JobCursor, op: number, command: QueueCommand, out: ByteWriter, nowMs: number): number {
-    const jobs = this.#jobs;
-    const id = command.id.number;
-    const isRetry = op === QueueOp.retry;
-    const move = (): void => (isRetry ? this.moves.retry(job, nowMs) : this.moves.cancel(job, nowMs));
-    let moved = 0;
-    job.key.id = id;
-    if (id === 0) {
-      const most = command.limit.number || MOVED_AT_ONCE;
-      for (; moved < most && jobs.readNext(job, State.failed); moved++) move();
-    } else {
-      const state = jobs.readAny(job) ? job.state : null;
-      if (state === State.taken)
-        return refuse(out, Status.conflict, `job ${id} belongs to the worker that has taken it`);
-      if (state === null || (isRetry && state !== State.failed))
-        return refuse(out, Status.notFound, `there is no ${isRetry ? 'failed ' : ''}job ${id}`);
-      move();
-      moved = 1;
-    }
-    writeUint(out, moved);
-    return Status.ok;
+  #setPaused(job: JobCursor, { group }: QueueCommand, isPaused: boolean): void {
+    const { groups } = this.#jobs;
+    if (!group.isGiven) job.queue.setStat(Stat.isPaused, Number(isPaused));
+    else if (isPaused || groups.ids.idOf(job.key.queue, group) > 0)
+      groups.setPaused(this.#jobs.withRules(job).openNamed(job, group), isPaused);
   }
 
   #set(job: JobCursor, command: QueueCommand, bytes: Uint8Array, isThere: boolean, out: ByteWriter): number {
@@ -200,7 +185,8 @@ export class QueueChanges {
       bytes,
       command.settings.start,
       command.settings.end,
-      this.knowsMaxTaken || this.#jobs.level >= 2,
+      this.#jobs.level,
+      this.knowsMaxTaken,
     );
     if (typeof settings === 'string') return refuse(out, Status.badCommand, settings);
     if (!isThere) this.#jobs.createQueue(job, command.name);
@@ -208,12 +194,18 @@ export class QueueChanges {
     job.queue.change(settings);
     if (RULE_SETTINGS.some((name) => name in settings)) {
       const groups = jobs.withRules(job);
+      const { rules } = job.queue;
       const differs = (name: (typeof RULE_SETTINGS)[number]): boolean =>
-        settings[name] !== undefined && settings[name] !== groups.rules.get(Rule[name]);
+        settings[name] !== undefined && settings[name] !== rules.get(Rule[name]);
       // Programs set their settings at each start.
       const concernsGroups = differs('groupMaxTaken') || differs('groupPerMinute');
-      for (const name of RULE_SETTINGS.filter(differs)) groups.rules.set(Rule[name], settings[name]!);
-      if (concernsGroups) groups.review();
+      for (const name of RULE_SETTINGS.filter(differs)) rules.set(Rule[name], settings[name]!);
+      if (concernsGroups) groups.review(job);
+    }
+    if (POLICY_SETTINGS.some((name) => name in settings)) {
+      const policy = jobs.policies.open(job.key);
+      for (const name of POLICY_SETTINGS) policy.set(Policy[name], settings[name] ?? policy.get(Policy[name]));
+      jobs.bounds.plan(job);
     }
     writeNil(out);
     return Status.ok;
@@ -225,10 +217,10 @@ export class QueueChanges {
     if (!this.#jobs.hasRoomFor(JOB_BYTES)) return refuse(out, Status.limit, FULL);
     if (!isThere) this.#jobs.createQueue(job, command.name);
     const groups = this.#jobs.withRules(job);
-    groups.openNamed(group);
-    groups.group.set(Group.maxTaken, maxTaken.isGiven ? maxTaken.number + 1 : 0);
-    groups.group.set(Group.perMinute, perMinute.isGiven ? perMinute.number + 1 : 0);
-    groups.refresh();
+    const row = groups.openNamed(job, group);
+    row.set(Group.maxTaken, maxTaken.isGiven ? maxTaken.number + 1 : 0);
+    row.set(Group.perMinute, perMinute.isGiven ? perMinute.number + 1 : 0);
+    groups.refresh(row);
     writeNil(out);
     return Status.ok;
   }
@@ -245,7 +237,7 @@ export class QueueChanges {
     const jobs = this.#jobs;
     const rule = readRule(bytes, place.start, place.end);
     if (typeof rule === 'string') return refuse(out, Status.badCommand, rule);
-    if (isExtended(rule) && jobs.level < 3) return refuse(out, Status.badCommand, NOT_YET);
+    if (isExtended(rule) && jobs.level < QueueLevel.debounce) return refuse(out, Status.badCommand, NOT_YET);
     if (!isThere) this.#jobs.createQueue(job, command.name);
     const isNew = jobs.scheduleIds.idOf(job.key.queue, command.schedule) === 0;
     if (isNew && job.queue.get(Head.schedules) >= MAX_SCHEDULES)

@@ -39,6 +39,18 @@ export class QueueCommand extends CommandReader {
   readonly prefix: Slot = this.slot('prefix');
   readonly after: Slot = this.slot('after');
   readonly limit: Slot = this.slot('limit');
+  readonly maxBackoffMs: Slot = this.slot('maxBackoffMs');
+  readonly jitterPercent: Slot = this.slot('jitterPercent');
+  readonly maxWaitMs: Slot = this.slot('maxWaitMs');
+  readonly worker: Slot = this.slot('worker');
+  readonly begins: Slot = this.slot('begins');
+  readonly together: Slot = this.slot('together');
+  readonly lines: Slot = this.slot('lines');
+  readonly ofFailed: Slot = this.slot('ofFailed');
+  readonly ofDelayed: Slot = this.slot('ofDelayed');
+  readonly onlyRetries: Slot = this.slot('onlyRetries');
+  readonly from: Slot = this.slot('from');
+  readonly pattern: Slot = this.slot('pattern');
 
   /** Whether the command that is being applied begins with `DETAILED_TAKE`. */
   asksForDetails = false;

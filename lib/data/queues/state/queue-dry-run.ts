@@ -1,11 +1,13 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { opOf } from '../../../bytes/msgpack-in-place.ts';
-import { verdict } from '../../../machine/shared/refusals.ts';
+import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 import type { DryRun } from '../../../machine/state-machine.ts';
+import { QueueLevel } from '../levels.ts';
 import { QueueOp } from '../operations.ts';
 import type { JobCursor } from './job-cursor.ts';
 import type { JobStore } from './job-store.ts';
+import { faultOfCancel } from './operator-commands.ts';
 import { faultOfPush } from './push-commands.ts';
 import { FULL, refuse } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
@@ -22,6 +24,7 @@ interface Pending {
   addedJobs: number;
   hasKeyedPush: boolean;
   readonly acknowledged: Set<number>;
+  readonly cancelled: Set<number>;
 }
 
 /** The queues' share of one transaction. */
@@ -53,6 +56,7 @@ export class QueueDryRun implements DryRun {
   change(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number | null {
     const command = this.#command;
     const op = opOf(bytes, start, end);
+    if (op === QueueOp.cancel && this.#jobs.level >= QueueLevel.attempts) return this.#cancel(bytes, start, end, out);
     if (op !== QueueOp.push && op !== QueueOp.pushMany && op !== QueueOp.ack) return null;
     if (command.command(bytes, start, end) < 0) return command.refuse(out);
     const fault =
@@ -64,14 +68,38 @@ export class QueueDryRun implements DryRun {
     if (!addsNothing && !this.#jobs.hasRoomFor(this.#addedBytes)) return refuse(out, Status.limit, FULL);
     if (!this.#jobs.findQueue(this.#job, command.name))
       return op === QueueOp.ack ? refuse(out, Status.notFound, 'there is no such queue') : Status.ok;
+    const pending = this.#pendingOfQueue();
+    return op === QueueOp.ack ? this.#ack(pending, out) : this.#push(pending, op, count, out);
+  }
+
+  #pendingOfQueue(): Pending {
     const number = this.#job.key.queue;
     const pending = this.#pending.get(number) ?? {
       addedJobs: 0,
       hasKeyedPush: false,
       acknowledged: new Set(),
+      cancelled: new Set(),
     };
     this.#pending.set(number, pending);
-    return op === QueueOp.ack ? this.#ack(pending, out) : this.#push(pending, op, count, out);
+    return pending;
+  }
+
+  /** A job that is not there is no failure. */
+  #cancel(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number {
+    const [command, jobs, job] = [this.#command, this.#jobs, this.#job];
+    if (command.command(bytes, start, end) < 0) return command.refuse(out);
+    const fault = faultOfCancel(command);
+    if (fault !== null) return refuse(out, Status.badCommand, fault);
+    if (!jobs.findQueue(job, command.name)) return Status.ok;
+    const pending = this.#pendingOfQueue();
+    const { acknowledged, cancelled } = pending;
+    const id = (job.key.id = command.key.isGiven ? jobs.keys.idOf(job.key.queue, command.key) : command.id.number);
+    if (!jobs.readAny(job)) return Status.ok;
+    // A job that a worker has keeps its place.
+    if (job.state !== State.taken && !acknowledged.has(id) && !cancelled.has(id)) pending.addedJobs--;
+    cancelled.add(id);
+    if (command.key.isGiven) cancelled.add(jobs.successors.partnerOf(job.key));
+    return Status.ok;
   }
 
   #push(pending: Pending, op: number, count: number, out: ByteWriter): number {
@@ -81,8 +109,10 @@ export class QueueDryRun implements DryRun {
       pending.hasKeyedPush = true;
       const id = this.#jobs.keys.idOf(place.queue, key);
       place.id = id;
-      const isSuccessor = debounce.number === 1 && this.#jobs.read(this.#job, State.taken);
-      if (id > 0 && !pending.acknowledged.has(id) && !isSuccessor) return Status.ok;
+      const isSuccessor = (debounce.number === 1 && this.#jobs.read(this.#job, State.taken)) || this.#jobs.isCancelled(place);
+      // Cancelling a successor hands its key back to the running job.
+      const mayBeFree = pending.acknowledged.has(id) || pending.cancelled.size > 0;
+      if (id > 0 && !mayBeFree && !isSuccessor) return Status.ok;
     }
     if (queue.hasRoomFor((pending.addedJobs += count))) return Status.ok;
     return refuse(out, Status.limit, `the queue has reached its limit of ${queue.get(Head.maxJobs)} jobs`);
@@ -95,6 +125,9 @@ export class QueueDryRun implements DryRun {
       return refuse(out, Status.badCommand, `job ${id} is acknowledged twice`);
     const refusal = refusalOfReport(this.#jobs, job, QueueOp.ack, this.#command, out);
     if (refusal !== null) return refusal;
+    // Whoever cancelled it was told so, and relies on it that the job's effects are not committed.
+    if ((job.extras.isCancelled && this.#jobs.level >= QueueLevel.attempts) || pending.cancelled.has(id))
+      return refuseWith(out, Status.notFound, 'jobCancelled', id);
     // A job whose lease has ended may be the one that such a push replaces.
     if (pending.hasKeyedPush && job.state !== State.taken)
       return refuse(out, Status.conflict, `the lease of job ${id} has ended: the job is no longer yours`);

@@ -1,7 +1,10 @@
 import { getU64, setU64 } from '../../../../protocol/byte-writer.ts';
-import { FIRST_SETTINGS, QUEUE_SETTINGS } from '../operations.ts';
+import { EARLIER_SETTINGS, FIRST_SETTINGS, QUEUE_SETTINGS } from '../job-fields.ts';
+import { QueueLevel } from '../levels.ts';
 import { decodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { KeyedEntry } from '../../../bytes/keyed/keyed-entry.ts';
+import { NumberRow } from './number-row.ts';
+import type { POLICY_SETTINGS } from './queue-policies.ts';
 
 export const QUEUE_HEAD_BYTES = 56;
 
@@ -32,7 +35,7 @@ export const Head = {
 } as const;
 
 /**
- * What is recorded about a queue from level 3 on: the offsets of f64 numbers in the value of its entry, which is empty
+ * What is recorded about a queue from the level `debounce` on: the offsets of f64 numbers in the value of its entry, which is empty
  * until then. That value lies right after the head, so a push needs no second lookup for it.
  */
 export const Stat = {
@@ -70,6 +73,8 @@ export const STATES: readonly State[] = Object.values(State);
 
 /** Refers to the head of a queue. It is valid until a queue is added or removed. */
 export class QueueHead {
+  /** The second head, if the queue `hasRules`. */
+  readonly rules: NumberRow = new NumberRow();
   #page: DataView = new DataView(new ArrayBuffer(QUEUE_HEAD_BYTES));
   #at = 0;
   #hasStats = false;
@@ -159,7 +164,7 @@ export const RULE_SETTINGS = [
   'timeLimitMs',
   'keepResultMs',
 ] as const;
-type Setting = keyof typeof DEFAULTS | (typeof RULE_SETTINGS)[number];
+type Setting = keyof typeof DEFAULTS | (typeof RULE_SETTINGS | typeof POLICY_SETTINGS)[number];
 type Settings = Partial<Record<Setting, number>>;
 
 /**
@@ -175,7 +180,8 @@ export function needsMaxTaken(count: number): boolean {
 
 /** Returns the level that an array of this many settings needs. */
 export function levelOfSettings(count: number): number {
-  return count > FIRST_SETTINGS + 1 ? 2 : 1;
+  if (count > EARLIER_SETTINGS) return QueueLevel.attempts;
+  return count > FIRST_SETTINGS + 1 ? QueueLevel.groups : QueueLevel.first;
 }
 
 /**
@@ -186,9 +192,11 @@ export function readSettings(
   bytes: Uint8Array,
   start: number,
   end: number,
+  level: number,
   knowsMaxTaken: boolean,
 ): Settings | string {
-  const known = knowsMaxTaken ? QUEUE_SETTINGS : QUEUE_SETTINGS.slice(0, FIRST_SETTINGS);
+  const earlier = knowsMaxTaken || level >= QueueLevel.groups ? EARLIER_SETTINGS : FIRST_SETTINGS;
+  const known = level >= QueueLevel.attempts ? QUEUE_SETTINGS : QUEUE_SETTINGS.slice(0, earlier);
   let values: unknown;
   try {
     values = decodeValue(bytes, start, end);

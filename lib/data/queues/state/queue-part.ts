@@ -1,5 +1,6 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
-import { DETAILED_TAKE, QUEUE_OPS, QueueOp } from '../operations.ts';
+import { QueueLevel } from '../levels.ts';
+import { DETAILED_TAKE, QUEUE_OPS, QueueOp, Queues } from '../operations.ts';
 import { arrayLength, opOf } from '../../../bytes/msgpack-in-place.ts';
 import { ATTACH, SUPPLIES, TOPIC_OF, WORK } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
@@ -17,7 +18,7 @@ import type {
 import { readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { topicOfName } from '../../../machine/topics.ts';
 import { CronCalendar } from './schedules/cron-calendar.ts';
-import { JobStore, topicOfJob } from './job-store.ts';
+import { JobStore, TOPIC_OF_NOTICES, topicOfJob } from './job-store.ts';
 import { QueueChanges } from './queue-changes.ts';
 import { QueueDryRun } from './queue-dry-run.ts';
 import { QueueCommand } from './queue-command.ts';
@@ -49,7 +50,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   #queries = new QueueQueries(this.#jobs, this.#changes);
 
   constructor() {
-    super(new Level(3, SINCE_RELEASE_2), [MAX_TAKEN]);
+    super(new Level(QueueLevel.attempts, SINCE_RELEASE_2), [MAX_TAKEN]);
     if (new.target === QueuePart) withRecipe(this, () => new QueuePart());
   }
 
@@ -63,8 +64,8 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     if (op === QueueOp.set)
       return Math.max(level, levelOfSettings(arrayLength(bytes, command.settings.start, end)));
     const hasZone = arrayLength(bytes, command.rule.start, end) >= 0;
-    if (isExtended(readRule(bytes, command.rule.start, command.rule.end))) return 3;
-    return Math.max(level, hasZone ? 2 : 1);
+    if (isExtended(readRule(bytes, command.rule.start, command.rule.end))) return QueueLevel.debounce;
+    return Math.max(level, hasZone ? QueueLevel.groups : QueueLevel.first);
   }
 
   override featureOf(bytes: Uint8Array, start: number, end: number): string | null {
@@ -145,7 +146,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   stock(bytes: Uint8Array, start: number, end: number): Stock | null {
     const command = this.#command;
     const op = command.command(bytes, start, end);
-    return op === QueueOp.take || op === QueueOp.takeMany ? this.#queries.stock(command) : null;
+    return op === QueueOp.take || op === QueueOp.takeMany ? this.#queries.stock(op, command) : null;
   }
 
   /** @internal */
@@ -157,7 +158,11 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   /** @internal */
   [TOPIC_OF](bytes: Uint8Array, start: number, end: number): number | null {
     if (this.#jobs.topics === null) return null;
-    const isOfJob = opOf(bytes, start, end) === QueueOp.job && this.#command.query(bytes, start, end) >= 0;
+    const op = opOf(bytes, start, end);
+    // Only the longest form of `takeMany` can ask for notices, so the others need not be read.
+    const mayWantNotices = op === QueueOp.takeMany && arrayLength(bytes, start, end) > Queues.takeMany.sends.length;
+    if (mayWantNotices && this.#command.command(bytes, start, end) >= 0 && this.#command.ofFailed.number === 1) return TOPIC_OF_NOTICES;
+    const isOfJob = op === QueueOp.job && this.#command.query(bytes, start, end) >= 0;
     return isOfJob ? topicOfJob(this.#command.id.number) : topicOfName(bytes, start, end);
   }
 
@@ -179,17 +184,17 @@ export class QueuePart extends LeveledMachine implements MachinePart {
 
   /**
    * ```
-   * | level u32 | lastId u64 | lastQueue u64 | leaderMs u64 | lastGroup u64 | PushTimes | the maps of JobStore |
+   * | level u32 | lastId u64 | lastQueue u64 | leaderMs u64 | lastGroup u64 | PushTimes | the sections |
    * ```
-   * Each map is in the format of `keyed-snapshot.ts`. Level 1 lacks `lastGroup` and `PushTimes`, and each level the maps
-   * of later ones.
+   * `job-tables.ts` lists the sections, each a map in the format of `keyed-snapshot.ts`. The first level lacks `lastGroup`
+   * and `PushTimes`.
    */
   snapshot(): SnapshotView {
     const { moves } = this.#changes;
     const { groups, lastQueue, level, store, usedMaps } = this.#jobs;
     const header = new ByteWriter(256).u32(level);
     header.u64(moves.lastId).u64(lastQueue).u64(moves.leaderMs);
-    if (level >= 2) moves.pushTimes.write(header.u64(groups.lastGroup));
+    if (level >= QueueLevel.groups) moves.pushTimes.write(header.u64(groups.lastGroup));
     return snapshotOf(store, header, usedMaps);
   }
 
@@ -204,7 +209,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
       jobs.lastQueue = await reader.u64();
       changes.moves.leaderMs = await reader.u64();
       jobs.level = format;
-      if (jobs.level >= 2) {
+      if (jobs.level >= QueueLevel.groups) {
         jobs.groups.lastGroup = await reader.u64();
         await changes.moves.pushTimes.load(reader);
       }

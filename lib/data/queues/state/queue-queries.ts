@@ -1,7 +1,7 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
+import { QueueLevel } from '../levels.ts';
 import { JOB_STATES, QueueOp } from '../operations.ts';
-import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { Slot } from '../../../bytes/command-reader.ts';
 import { prefixRange } from '../../../bytes/keyed/keyed-cursor.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
@@ -9,30 +9,30 @@ import {
   writeArrayHeader,
   writeBool,
   writeList,
-  writeNil,
   writePage,
   writeStrBytes,
-  writeText,
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
 import { get48 } from '../../../machine/shared/due-times.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
 import type { Stock } from '../../../machine/state-machine.ts';
-import { cleared, type JobCursor } from './job-cursor.ts';
-import { Group, Rule } from './job-groups.ts';
-import { JOB_AT, JOB_IDS_END, KEY_END, UNGROUPED } from './job-key.ts';
+import { Group, Rule } from './groups/group-cursor.ts';
+import { JobAnswers, versionOf } from './job-answers.ts';
+import type { JobCursor } from './job-cursor.ts';
+import { JOB_IDS_END } from './job-key.ts';
+import { JobSearch, mapsOf } from './job-search.ts';
 import type { JobMoves } from './job-moves.ts';
 import type { JobStore } from './job-store.ts';
 import { refuse, writeTextOrNil, writeUintOrNil } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
 import { Head, HEAD_SETTINGS, RULE_SETTINGS, Stat, State, STATES } from './queue-head.ts';
 import type { Schedules } from './schedules/schedules.ts';
-import { HELD_MS } from './successors.ts';
+import { Policy, POLICY_SETTINGS } from './queue-policies.ts';
 
 const DEFAULT_PAGE_LENGTH = 100;
 const MAX_CANCELLED = 10_000;
 const TOTALS = [Stat.pushed, Stat.done, Stat.failedTries, Stat.failed, Stat.cancelled];
-const NOTHING = new Uint8Array(0);
+const NEEDS_FROM = 'A filter needs "from".';
 const NO_STOCK: Stock = { ready: 0, taken: 0 };
 
 /** Answers the queries about queues. The table `Queues` declares the shape of each answer. */
@@ -41,12 +41,16 @@ export class QueueQueries {
   readonly #moves: JobMoves;
   readonly #schedules: Schedules;
   readonly #cursor: JobCursor;
+  readonly #answers: JobAnswers;
+  readonly #search: JobSearch;
 
   constructor(jobs: JobStore, deps: { readonly moves: JobMoves; readonly schedules: Schedules }) {
     this.#jobs = jobs;
     this.#moves = deps.moves;
     this.#schedules = deps.schedules;
     this.#cursor = jobs.cursor();
+    this.#answers = new JobAnswers(jobs, deps.moves.pushTimes);
+    this.#search = new JobSearch(jobs, this.#answers);
   }
 
   answer(op: number, command: QueueCommand, out: ByteWriter, nowMs: number): number {
@@ -61,14 +65,16 @@ export class QueueQueries {
         if (isThere) this.#writeInfo(job, out);
         break;
       case QueueOp.failed:
-        if (isThere) this.#listFailed(job, command, out);
+        if (command.group.isGiven && !command.from.isGiven) return command.refuse(out, NEEDS_FROM);
+        if (isThere && command.from.isGiven) this.#search.summarize(job, command, out);
+        else if (isThere) this.#listFailed(job, command, out);
         break;
       case QueueOp.schedules:
         if (isThere)
           this.#schedules.list(job, command.details.number === 1 ? 'details' : 'plain', out, nowMs);
         break;
       case QueueOp.cancelled:
-        if (this.#jobs.level < 3) return command.refuse(out, 'Cancelled jobs are listed from level 3 on.');
+        if (this.#jobs.level < QueueLevel.debounce) return command.refuse(out, 'Cancelled jobs are listed from level 3 on.');
         if (isThere) this.#listCancelled(job, out);
         break;
       case QueueOp.groups:
@@ -78,13 +84,16 @@ export class QueueQueries {
         const given = command.state.isGiven ? command.state.text.toString() : 'waiting';
         const state = JOB_STATES.find((one) => one === given);
         if (state === undefined) return command.refuse(out, `The state is one of ${JOB_STATES.join(', ')}.`);
-        if (isThere) this.#listJobs(job, state, command, out);
+        const { from, group, key, pattern, reason } = command;
+        if (!from.isGiven && [key, group, reason, pattern].some(({ isGiven }) => isGiven)) return command.refuse(out, NEEDS_FROM);
+        if (isThere && from.isGiven) this.#search.find(job, command.state.isGiven ? state : null, command, out, nowMs);
+        else if (isThere) this.#listJobs(job, state, command, out);
         break;
       }
       case QueueOp.job:
         job.key.id = command.id.number;
-        if (!isThere || !this.#read(job)) return refuseWith(out, Status.notFound, 'noJob', command.id.number);
-        this.#writeJob(job, out);
+        if (!isThere || !this.#answers.read(job)) return refuseWith(out, Status.notFound, 'noJob', command.id.number);
+        this.#answers.write(job, out, command.details.number === 1 ? nowMs : null);
         break;
       default:
         return command.refuse(out);
@@ -111,9 +120,11 @@ export class QueueQueries {
   }
 
   /** A worker can wait for the next job, whether or not the queue exists. */
-  stock({ name }: QueueCommand): Stock {
+  stock(op: number, { name, ofFailed }: QueueCommand): Stock {
     const job = this.#cursor;
     if (!this.#jobs.findQueue(job, name)) return NO_STOCK;
+    const { notices } = this.#jobs;
+    if (op === QueueOp.takeMany && ofFailed.number === 1) return { ready: Number(notices.findFirst(job.key)), taken: notices.claims };
     return { ready: this.#jobs.available(job), taken: job.queue.get(Head.takes) };
   }
 
@@ -129,14 +140,17 @@ export class QueueQueries {
     return queue.count(State.waiting) > 0 ? 0 : Math.min(count, queue.freeSlots);
   }
 
-  #writeInfo({ queue }: JobCursor, out: ByteWriter): void {
+  #writeInfo({ key, queue }: JobCursor, out: ByteWriter): void {
     writeArrayHeader(out, 2);
     writeArrayHeader(out, STATES.length);
     for (const state of STATES) writeUint(out, queue.count(state));
     const first = HEAD_SETTINGS.map((name) => queue.get(Head[name]));
-    const rules = queue.hasRules ? RULE_SETTINGS.map((name) => this.#jobs.groups.rules.get(Rule[name])) : [];
-    writeArrayHeader(out, first.length + rules.length);
-    for (const setting of [...first, ...rules]) writeUint(out, setting);
+    const policy = this.#jobs.policies.find(key);
+    const rules = RULE_SETTINGS.map((name) => (queue.hasRules ? queue.rules.get(Rule[name]) : 0));
+    const later = policy === null ? [] : POLICY_SETTINGS.map((name) => policy.get(Policy[name]));
+    const settings = [...first, ...(queue.hasRules || policy !== null ? rules : []), ...later];
+    writeArrayHeader(out, settings.length);
+    for (const setting of settings) writeUint(out, setting);
   }
 
   #listQueues(job: JobCursor, command: QueueCommand, out: ByteWriter, nowMs: number): void {
@@ -198,18 +212,22 @@ export class QueueQueries {
     return cancelled.count > 0 && key.seekIn(cancelled) ? queue.stat(Stat.cancelled) : 0;
   }
 
-  #listGroups({ key }: JobCursor, { after, limit, prefix }: QueueCommand, out: ByteWriter): void {
+  #listGroups(job: JobCursor, { after, limit, prefix }: QueueCommand, out: ByteWriter): void {
+    const { key } = job;
     const { groups } = this.#jobs;
     const { ids } = groups;
     const from = after.isGiven ? ids.keyOf(key.queue, after) : null;
     const names = ids.map.cursor(prefixRange(ids.keyOf(key.queue, prefix), from));
     const write = (): void => {
-      writeArrayHeader(out, 7);
-      writeTextOrNil(out, groups.find(get48(names.entry.page, names.entry.headAt)));
+      const group = groups.find(job, get48(names.entry.page, names.entry.headAt));
+      const isPaused = groups.isPaused(group);
+      writeArrayHeader(out, isPaused ? 8 : 7);
+      writeTextOrNil(out, groups.nameOf(group));
       for (const field of [Group.waiting, Group.taken, Group.jobs, Group.started])
-        writeUint(out, groups.group.get(field));
-      writeUint(out, groups.limit(Group.maxTaken, Rule.groupMaxTaken));
-      writeUint(out, groups.limit(Group.perMinute, Rule.groupPerMinute));
+        writeUint(out, group.get(field));
+      writeUint(out, group.limit(Group.maxTaken, Rule.groupMaxTaken));
+      writeUint(out, group.limit(Group.perMinute, Rule.groupPerMinute));
+      if (isPaused) writeBool(out, true);
     };
     writeQueuePage(out, limit, () => names.next(), write);
   }
@@ -233,60 +251,11 @@ export class QueueQueries {
     command: QueueCommand,
     out: ByteWriter,
   ): void {
-    const jobs = this.#jobs;
-    const maps = state === 'done' ? [jobs.results] : [jobs.mapOf(State[state])];
-    if (state === 'waiting') maps.push(jobs.ranked);
-    writeQueuePage(out, command.limit, jobsAfter(job, maps, command.after), () => {
-      this.#read(job);
-      this.#writeJob(job, out);
+    writeQueuePage(out, command.limit, jobsAfter(job, mapsOf(this.#jobs, state), command.after), () => {
+      this.#answers.read(job);
+      this.#answers.write(job, out);
     });
   }
-
-  /** Reads the job `job.key`, also if it is done: its state is null then. */
-  #read(job: JobCursor): boolean {
-    return this.#jobs.readAny(job) || this.#jobs.readResult(job);
-  }
-
-  #writeJob(job: JobCursor, out: ByteWriter): void {
-    const jobs = this.#jobs;
-    const { body, extras, key, state } = job;
-    const notes = extras.notes();
-    if (state === null) jobs.results.get(cleared(body), key.bytes, JOB_AT, KEY_END);
-    else jobs.readBody(job);
-    const prefix = body.buffer.subarray(job.prefix.start, job.valueAt);
-    const value = body.buffer.subarray(job.valueAt, body.position);
-    const isFailed = state === State.failed;
-    const isLost = state === null && job.isResultLost;
-    writeArrayHeader(out, 14);
-    writeUint(out, key.id);
-    writeText(out, JOB_STATES[indexOfState(job)]!);
-    writeUint(out, job.tries);
-    writeUint(out, versionOf(job));
-    writeUintOrNil(out, this.#moves.pushTimes.timeOf(key.id));
-    writeUintOrNil(out, state === State.waiting || isFailed || job.timeMs === HELD_MS ? null : job.timeMs);
-    writeUintOrNil(out, isFailed ? job.timeMs : null);
-    writeTextOrNil(out, isFailed ? NOTHING : prefix);
-    writeTextOrNil(out, extras.group === UNGROUPED ? NOTHING : jobs.groups.find(extras.group));
-    writeValue(out, extras.priority);
-    writeTextOrNil(out, isFailed ? prefix : isLost ? value : notes.reason);
-    for (const encoded of [
-      notes.progress,
-      ...(state === null ? [NOTHING, isLost ? NOTHING : value] : [value, NOTHING]),
-    ]) {
-      if (encoded.length === 0) writeNil(out);
-      else out.bytes(encoded);
-    }
-  }
-}
-
-/** Returns the index in `JOB_STATES`. */
-function indexOfState({ state }: JobCursor): number {
-  return state === null ? STATES.length : STATES.indexOf(state);
-}
-
-/** Returns a number that changes with the state, the attempts and the progress of a job. */
-function versionOf(job: JobCursor): number {
-  return (job.extras.reports * 2 ** 16 + job.tries) * 8 + indexOfState(job);
 }
 
 /** Returns a function that points the cursor to the next job of its queue in these maps, or returns false. */

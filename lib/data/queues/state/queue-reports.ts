@@ -5,7 +5,7 @@ import type { ChangeMeta, Stock } from '../../../machine/state-machine.ts';
 import type { QueueReport, WorkContext } from '../../../machine/work-report.ts';
 import type { QueueStats } from '../client/job-types.ts';
 import { QueueOp, Queues } from '../operations.ts';
-import type { Holders } from './job-holders.ts';
+import type { Holders } from './attempts/job-holders.ts';
 import type { QueueCommand } from './queue-command.ts';
 
 interface Asked {
@@ -26,7 +26,7 @@ export function* reportQueues(
   const idle = new Map<string, number>();
   for (const { command, count, sessionIds = [] } of waiters ?? []) {
     const op = reader.command(command, 0, command.length);
-    if (op !== QueueOp.take && op !== QueueOp.takeMany) continue;
+    if (op !== QueueOp.take && (op !== QueueOp.takeMany || reader.ofFailed.number === 1)) continue;
     const name = reader.name.text.toString();
     idle.set(name, count + (idle.get(name) ?? 0));
     for (const id of sessionIds) holders.get(name)?.sessionIds.delete(id);

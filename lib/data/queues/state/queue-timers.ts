@@ -20,12 +20,17 @@ export const Timer = {
   review: 6,
   /** Nothing: its queue was dropped. */
   dropped: 7,
+  /** A worker has not confirmed the notice of a failed job. */
+  notice: 8,
+  /** Failed jobs are beyond the bounds of their queue. */
+  bounds: 9,
 } as const;
 export type Timer = (typeof Timer)[keyof typeof Timer];
 
 /** The timers that belong to a whole queue have ids that no job or group has. */
 const QUEUE_RATE_ID = JOB_IDS_END;
 const REVIEW_ID = JOB_IDS_END + 1;
+const BOUNDS_ID = 2 ** 48 - 1;
 
 /**
  * The timers of all queues, by time and `JobKey`. Their kind is not stored: it follows from the range of the id, and for
@@ -39,9 +44,9 @@ export class QueueTimers extends DueTimes {
   }
 
   /** Returns the key of a queue's own timer. It is valid until the next call. */
-  keyOf(kind: typeof Timer.queueRate | typeof Timer.review, queue: number): JobKey {
+  keyOf(kind: typeof Timer.queueRate | typeof Timer.review | typeof Timer.bounds, queue: number): JobKey {
     this.#key.queue = queue;
-    this.#key.id = kind === Timer.review ? REVIEW_ID : QUEUE_RATE_ID;
+    this.#key.id = kind === Timer.review ? REVIEW_ID : kind === Timer.bounds ? BOUNDS_ID : QUEUE_RATE_ID;
     return this.#key;
   }
 }
@@ -50,5 +55,6 @@ export class QueueTimers extends DueTimes {
 export function kindOfRuleTimer(id: number): Timer | null {
   if (id < JOB_IDS_END) return null;
   if (id === QUEUE_RATE_ID) return Timer.queueRate;
+  if (id === BOUNDS_ID) return Timer.bounds;
   return id === REVIEW_ID ? Timer.review : Timer.groupRate;
 }

@@ -1,5 +1,6 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../../protocol/constants.ts';
+import { QueueLevel } from '../levels.ts';
 import { DEFAULT_KEEP_RESULT_MS, MAX_BATCH_BYTES } from '../limits.ts';
 import { QueueOp } from '../operations.ts';
 import {
@@ -8,21 +9,23 @@ import {
   readUint,
   writeArrayHeader,
   writeNil,
+  writeStrBytes,
   writeUint,
   writeWideArrayHeader,
 } from '../../../bytes/msgpack-in-place.ts';
 import { copyWords } from '../../../bytes/short-copy.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
 import type { ChangeMeta } from '../../../machine/state-machine.ts';
+import { Note, NOTHING } from './attempts/job-record.ts';
+import { Sign } from './attempts/takes.ts';
 import type { JobCursor } from './job-cursor.ts';
 import { JOB_IDS_END, UNGROUPED } from './job-key.ts';
 import { type JobMoves, maxTriesOf } from './job-moves.ts';
 import type { JobStore } from './job-store.ts';
 import { FULL, refuse, writeTextOrNil, writeUintOrNil } from './queue-answers.ts';
 import type { QueueCommand } from './queue-command.ts';
-import { Head, State } from './queue-head.ts';
+import { DEFAULTS, Head, State } from './queue-head.ts';
 
-const NO_TRACE = new Uint8Array(0);
 const NIL = Uint8Array.of(0xc0);
 
 /** Carries out the commands of workers. Each method takes a cursor that points to the queue. */
@@ -35,25 +38,26 @@ export class WorkerCommands {
     this.#moves = moves;
   }
 
-  /** Gives the next job to a worker, and writes it. Returns false if none can be taken. */
+  /** Gives the job of `readNext` to a worker, and writes it. */
   #lease(
     job: JobCursor,
-    { leaseMs }: QueueCommand,
+    { leaseMs, worker }: QueueCommand,
     out: ByteWriter,
     { revision, timeMs }: ChangeMeta,
     withDetails: boolean,
-  ): boolean {
+  ): void {
     const jobs = this.#jobs;
     const { body, extras } = job;
-    if (!this.#moves.leaseNext(job, timeMs, revision, leaseMs.number || job.queue.get(Head.leaseMs)))
-      return false;
+    this.#moves.lease(job, timeMs, revision, leaseMs.number || job.queue.get(Head.leaseMs), worker.isGiven);
     const timeLimitMs = jobs.timeLimitMsOf(job);
     const keepResultMs = jobs.keepResultMsOf(job);
-    const hasMaxTries = withDetails && jobs.level >= 3;
-    const dueMs = jobs.runs.dueMsOf(job);
+    const hasMaxTries = withDetails && jobs.level >= QueueLevel.debounce;
+    const dueMs = jobs.dueMsOf(job);
+    const atOnce = worker.isGiven && job.hasRecord ? job.record.get(Note.atOnce) : null;
     const isPlain = !hasMaxTries && extras.group === UNGROUPED && timeLimitMs === 0 && keepResultMs === 0;
-    const trace = extras.isStored ? extras.notes().trace : NO_TRACE;
-    writeArrayHeader(out, isPlain ? 5 : !hasMaxTries ? 8 : trace.length > 0 ? 11 : dueMs === null ? 9 : 10);
+    const trace = extras.isStored ? extras.notes().trace : NOTHING;
+    const details = atOnce !== null ? 3 : trace.length > 0 ? 2 : dueMs !== null ? 1 : 0;
+    writeArrayHeader(out, isPlain ? 5 : hasMaxTries ? 9 + details : 8);
     writeUint(out, job.key.id);
     writeUint(out, revision);
     writeUint(out, job.tries);
@@ -62,42 +66,74 @@ export class WorkerCommands {
     out.ensure(body.position - valueAt);
     copyWords(body.view, valueAt, body.position, out.view, out.position);
     out.position += body.position - valueAt;
-    if (isPlain) return true;
+    if (isPlain) return;
     if (extras.group === UNGROUPED) writeNil(out);
-    else writeTextOrNil(out, jobs.groups.find(extras.group));
+    else writeTextOrNil(out, jobs.groups.nameOfJob(job));
     writeUintOrNil(out, timeLimitMs || null);
     writeUintOrNil(out, keepResultMs || null);
-    if (!hasMaxTries) return true;
+    if (!hasMaxTries) return;
     writeUint(out, maxTriesOf(job));
-    if (dueMs !== null || trace.length > 0) writeUintOrNil(out, dueMs);
-    if (trace.length > 0) writeTextOrNil(out, trace);
-    return true;
+    if (details >= 1) writeUintOrNil(out, dueMs);
+    if (details >= 2) writeTextOrNil(out, trace);
+    if (atOnce !== null) writeUint(out, atOnce);
   }
 
-  /** Like `#lease`, for up to `count` jobs. */
+  /** Takes up to `count` jobs, and fewer if one of them is suspected. Returns false if none can be taken. */
   leaseMany(job: JobCursor, command: QueueCommand, out: ByteWriter, meta: ChangeMeta): boolean {
     const start = out.position;
     writeWideArrayHeader(out, 0);
     let count = 0;
-    while (
-      count < command.count.number &&
-      out.position - start < MAX_BATCH_BYTES &&
-      this.#lease(job, command, out, meta, true)
-    )
-      count++;
+    for (let most = command.count.number; count < most && out.position - start < MAX_BATCH_BYTES; count++) {
+      if (!this.#moves.readNext(job)) break;
+      if (job.hasRecord) most = Math.min(most, largestTakeOf(job));
+      if (count >= most) break;
+      this.#lease(job, command, out, meta, true);
+    }
     if (count === 0) {
       out.position = start;
       return false;
     }
     patchWideArrayHeader(out, start, count);
-    this.#jobs.holders.add(job.key.queue, meta.revision, count);
+    this.#noteTake(job, command, meta, count, true);
     return true;
   }
 
-  /** Like `lease`, for a `take`. Only the library asks for details: the callers of other APIs share a gateway's session. */
+  /** The same for a `take`. Only the library asks for details: the callers of other APIs share a gateway's session. */
   leaseOne(job: JobCursor, command: QueueCommand, out: ByteWriter, meta: ChangeMeta): boolean {
-    if (!this.#lease(job, command, out, meta, command.asksForDetails)) return false;
-    if (command.asksForDetails) this.#jobs.holders.add(job.key.queue, meta.revision, 1);
+    if (!this.#moves.readNext(job)) return false;
+    this.#lease(job, command, out, meta, command.asksForDetails || command.worker.isGiven);
+    this.#noteTake(job, command, meta, 1, command.asksForDetails);
+    return true;
+  }
+
+  #noteTake(job: JobCursor, { worker }: QueueCommand, meta: ChangeMeta, count: number, hasSession: boolean): void {
+    const { holders, level, takes } = this.#jobs;
+    if (hasSession) holders.add(job.key.queue, meta.revision, count);
+    if (level >= QueueLevel.attempts) takes.add(meta.revision, count, meta.timeMs, worker);
+  }
+
+  /** Claims up to `count` notices of failed jobs, and writes those jobs. Returns false if there are none. */
+  claimNotices(job: JobCursor, { count, leaseMs }: QueueCommand, out: ByteWriter, meta: ChangeMeta): boolean {
+    const jobs = this.#jobs;
+    const { body, key } = job;
+    if (!jobs.notices.findFirst(key)) return false;
+    const start = out.position;
+    writeWideArrayHeader(out, 0);
+    let claimed = 0;
+    do {
+      jobs.notices.claim(key, meta.timeMs + (leaseMs.number || DEFAULTS.leaseMs), meta.revision);
+      jobs.read(job, State.failed);
+      jobs.readBody(job);
+      writeArrayHeader(out, 10);
+      for (const number of [key.id, meta.revision, job.tries, job.timeMs]) writeUint(out, number);
+      writeStrBytes(out, body.buffer, job.prefix.start, job.valueAt);
+      out.bytes(body.buffer, job.valueAt, body.position);
+      writeTextOrNil(out, jobs.keyOf(job));
+      writeTextOrNil(out, jobs.groups.nameOfJob(job));
+      writeUintOrNil(out, jobs.dueMsOf(job));
+      writeTextOrNil(out, job.extras.notes().trace);
+    } while (++claimed < count.number && out.position - start < MAX_BATCH_BYTES && jobs.notices.findFirst(key));
+    patchWideArrayHeader(out, start, claimed);
     return true;
   }
 
@@ -113,16 +149,24 @@ export class WorkerCommands {
     const jobs = this.#jobs;
     const moves = this.#moves;
     const { extras } = job;
+    const { delayMs, lines, reason } = command;
     const refusal = refusalOfReport(jobs, job, op, command, out);
     if (refusal !== null) return refusal;
     if (op === QueueOp.ack) return this.#ack(job, command, bytes, out, nowMs);
     /** How long until the job's next event; null: there is none. */
     let nextMs: number | null = null;
-    if (op === QueueOp.fail) nextMs = moves.fail(job, nowMs, command.reason.text, command.final.number === 1);
-    else if (op === QueueOp.giveBack) moves.giveBack(job, nowMs, command.delayMs.number);
-    else if (extras.isCancelled) return refuseWith(out, Status.notFound, 'jobCancelled', job.key.id);
-    else if (op === QueueOp.extend) nextMs = moves.extend(job, nowMs, command.leaseMs.number || job.leaseMs);
-    else {
+    if (op === QueueOp.fail) nextMs = moves.fail(job, nowMs, reason.text, command.final.number === 1, command.together.number);
+    else if (op === QueueOp.giveBack) {
+      if (job.state === State.taken) moves.giveBack(job, nowMs, delayMs.number, reason.text);
+      else moves.giveBackLate(job, nowMs, delayMs.number, reason.text);
+    } else if (extras.isCancelled) return refuseWith(out, Status.notFound, 'jobCancelled', job.key.id);
+    else if (op === QueueOp.extend) {
+      jobs.takes.note(job.token, Sign.renewed | (command.begins.number === 1 ? Sign.begun : 0));
+      nextMs = moves.extend(job, nowMs, command.leaseMs.number || job.leaseMs);
+    } else if (lines.isGiven) {
+      jobs.takes.note(job.token, Sign.renewed);
+      jobs.attempts.addLines(job, lines.text);
+    } else {
       jobs.touchJob(job.key);
       extras.reports++;
       extras.note({ progress: bytes.subarray(command.value.start, command.value.end) });
@@ -133,11 +177,11 @@ export class WorkerCommands {
 
   /**
    * Acknowledges each of the jobs that the worker still has, and whose result nobody wants. Writes the places of the others,
-   * for which `ack` has more to do or to say.
+   * for which `ack` has more to do or to say. With `ofFailed`, it confirms notices in the same way.
    */
   ackMany(
     job: JobCursor,
-    { values }: QueueCommand,
+    { ofFailed, values }: QueueCommand,
     bytes: Uint8Array,
     out: ByteWriter,
     nowMs: number,
@@ -146,20 +190,33 @@ export class WorkerCommands {
     const start = out.position;
     writeWideArrayHeader(out, 0);
     let left = 0;
+    jobs.takes.gather(true);
     for (let place = 0, at = values.start; 2 * place + 1 < values.number; place++) {
       const id = readUint(bytes, at, values.end);
       at = msgpackEnd(bytes, at, values.end, Limits.maxValueDepth);
       const token = readUint(bytes, at, values.end);
       at = msgpackEnd(bytes, at, values.end, Limits.maxValueDepth);
       job.key.id = id > 0 && id < JOB_IDS_END ? id : 0;
-      if (isTakenWith(jobs, job, token) && jobs.keepResultMsOf(job) === 0) this.#moves.finish(job, nowMs);
-      else {
-        writeUint(out, place);
-        left++;
-      }
+      if (ofFailed.number === 1 ? this.#confirm(job, token) : this.#finishPlain(job, token, nowMs)) continue;
+      writeUint(out, place);
+      left++;
     }
+    jobs.takes.gather(false);
     patchWideArrayHeader(out, start, left);
     return Status.ok;
+  }
+
+  #finishPlain(job: JobCursor, token: number, nowMs: number): boolean {
+    const isPlain = isTakenWith(this.#jobs, job, token) && this.#jobs.keepResultMsOf(job) === 0;
+    if (isPlain) this.#moves.finish(job, nowMs);
+    return isPlain;
+  }
+
+  #confirm({ key }: JobCursor, token: number): boolean {
+    const { notices } = this.#jobs;
+    const isClaimed = notices.tokenOf(key) === token;
+    if (isClaimed) notices.remove(key);
+    return isClaimed;
   }
 
   /** Removes a job that was read. Keeps its result if it has one, or if one was asked for. */
@@ -168,11 +225,15 @@ export class WorkerCommands {
     const { reason, value } = command;
     if (value.isGiven && !jobs.hasRoomFor(value.end - value.start)) return refuse(out, Status.limit, FULL);
     const keepResultMs = jobs.keepResultMsOf(job);
+    const hasRecords = jobs.level >= QueueLevel.attempts;
+    // Whoever was told that the job is cancelled must not find it done afterwards.
+    const isKept = (value.isGiven || keepResultMs > 0) && !(hasRecords && job.extras.isCancelled);
     // A push with the same key has asked for the result since the worker took the job.
-    if (keepResultMs > 0 && !value.isGiven && command.hasResult.number === 1)
+    if (isKept && !value.isGiven && command.hasResult.number === 1)
       return refuseWith(out, Status.empty, 'resultWanted', job.key.id);
-    this.#moves.finish(job, nowMs);
-    if (value.isGiven || keepResultMs > 0) {
+    if (isKept && hasRecords) this.#finishWithRecord(job, nowMs);
+    else this.#moves.finish(job, nowMs);
+    if (isKept) {
       const untilMs = nowMs + (keepResultMs || DEFAULT_KEEP_RESULT_MS);
       job.isResultLost = !value.isGiven && reason.isGiven;
       if (value.isGiven) jobs.keepResult(job, untilMs, bytes, value.start, value.end);
@@ -182,6 +243,23 @@ export class WorkerCommands {
     writeNil(out);
     return Status.ok;
   }
+
+  /** A job whose result is kept also keeps its attempts, and can be found by its key and its group. */
+  #finishWithRecord(job: JobCursor, nowMs: number): void {
+    const jobs = this.#jobs;
+    const history = jobs.attempts.ended(job, 'done', nowMs);
+    const key = jobs.keyOf(job);
+    const group = job.extras.group === UNGROUPED ? NOTHING : Buffer.from(jobs.groups.nameOfJob(job));
+    const dueMs = jobs.dueMsOf(job);
+    this.#moves.finish(job, nowMs);
+    jobs.formerKeys.keep(job, { ...history, key, group });
+    if (dueMs !== null) job.record.set(Note.dueMs, dueMs);
+  }
+}
+
+/** Returns how many jobs a take may have that has this one. */
+function largestTakeOf({ record }: JobCursor): number {
+  return Math.max(1, Math.min(record.get(Note.maxBatch) ?? Infinity, record.get(Note.atOnce) ?? Infinity));
 }
 
 /** Reads the job that a worker reports on. Unless the worker still has it, writes the refusal and returns its status. */
@@ -198,7 +276,8 @@ export function refusalOfReport(
   if (!jobs.readAny(job))
     return refuse(out, Status.notFound, `there is no job ${id}: it was acknowledged or discarded`);
   // If the work is done and nobody else has begun it, there is no reason to do it again.
-  if (op === QueueOp.ack && token !== 0 && token === job.extras.lateToken) return null;
+  const mayBeLate = op === QueueOp.ack || (op === QueueOp.giveBack && jobs.level >= QueueLevel.attempts);
+  if (mayBeLate && token !== 0 && token === job.extras.lateToken) return null;
   return refuse(out, Status.conflict, `the lease of job ${id} has ended: the job is no longer yours`);
 }
 

@@ -12,6 +12,7 @@ import {
 import type { QueueStats } from '../../../../lib/data/queues/client/job-types.ts';
 import { AS_OBJECTS, readAnswer } from '../../../../lib/machine/shared/operation-codec.ts';
 import { chunked, collect } from '../../../machine/support/run-machine.ts';
+import { EARLIER_SETTINGS } from '../../../../lib/data/queues/job-fields.ts';
 
 /** A part whose every change has the next revision, at a time that the test sets. */
 export class Queues {
@@ -90,11 +91,9 @@ export class Jobs extends Queues {
   }
 
   set(settings: Readonly<Record<string, number>>): void {
-    const answer = this.run(
-      QueueOp.set,
-      'q',
-      QUEUE_SETTINGS.map(({ name }) => settings[name] ?? null),
-    );
+    const sent = QUEUE_SETTINGS.map(({ name }) => settings[name] ?? null);
+    while (sent.length > EARLIER_SETTINGS && sent.at(-1) === null) sent.pop();
+    const answer = this.run(QueueOp.set, 'q', sent);
     if (answer[0] !== Status.ok) throw new Error(String(answer[1]));
   }
 

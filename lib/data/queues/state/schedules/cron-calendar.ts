@@ -7,6 +7,7 @@ import type { Calendar } from '../../../../machine/state-machine.ts';
 import { type CronRule, plan, readRule, UNPLANNED } from '../../recurrence/schedule-rule.ts';
 import { Run } from './schedule-runs.ts';
 import { ruleRange, type Schedules } from './schedules.ts';
+import { QueueLevel } from '../../levels.ts';
 
 /** How many schedules advance in one step, so that the node can do other work in between. */
 const ADVANCED_AT_ONCE = 500;
@@ -34,7 +35,7 @@ export class CronCalendar implements Calendar {
 
   get isEmpty(): boolean {
     const { jobs } = this.#schedules();
-    return jobs.level < 2 || jobs.schedules.count === 0;
+    return jobs.level < QueueLevel.groups || jobs.schedules.count === 0;
   }
 
   get nextMs(): number {

@@ -1,10 +1,10 @@
 import type { ByteWriter } from '../../../../../protocol/byte-writer.ts';
 import { RUN_OUTCOMES } from '../../schedule-operations.ts';
-import type { KeyedStore } from '../../../../bytes/keyed/keyed-store.ts';
+import type { KeyedMap } from '../../../../bytes/keyed/keyed-map.ts';
 import { writeNil, writeText, writeUint } from '../../../../bytes/msgpack-in-place.ts';
 import type { JobCursor } from '../job-cursor.ts';
 import { JOB_AT, JobKey, KEY_END, type NameIndex } from '../job-key.ts';
-import { NumberRows } from '../number-rows.ts';
+import { NumberRow } from '../number-row.ts';
 import { writeUintOrNil } from '../queue-answers.ts';
 import { Head } from '../queue-head.ts';
 
@@ -23,25 +23,27 @@ export const Run = {
   failures: 6,
 } as const;
 
-/** What is recorded about schedules from level 3 on, by their `JobKey`. */
-export class ScheduleRuns extends NumberRows {
+/** What is recorded about schedules from the level `debounce` on, by their `JobKey`. */
+export class ScheduleRuns {
+  readonly map: KeyedMap;
+  readonly #row = new NumberRow();
   readonly #ids: NameIndex;
   readonly #key = new JobKey();
 
-  constructor(store: KeyedStore, ids: NameIndex) {
-    super(store, Run);
+  constructor(map: KeyedMap, ids: NameIndex) {
+    this.map = map;
     this.#ids = ids;
   }
 
   /** Opens the row of a schedule to change it. A schedule from an earlier level gets one now. */
-  open({ bytes }: JobKey): this {
+  open({ bytes }: JobKey): NumberRow {
     if (!this.map.touch(bytes, JOB_AT, KEY_END)) this.map.set(bytes, JOB_AT, KEY_END, bytes, 0, 0);
-    return this;
+    return this.#row.open(this.map);
   }
 
   /** Finds the row of a schedule, only to read it. */
-  find({ bytes }: JobKey): boolean {
-    return this.map.find(bytes, JOB_AT, KEY_END);
+  find({ bytes }: JobKey): NumberRow | null {
+    return this.map.find(bytes, JOB_AT, KEY_END) ? this.#row.open(this.map) : null;
   }
 
   /** Whether a schedule may have added this job, so that its body must be read for the methods below. */
@@ -51,21 +53,22 @@ export class ScheduleRuns extends NumberRows {
 
   /** Returns the time for which a schedule has added this job; null if none has. */
   dueMsOf(job: JobCursor): number | null {
-    return this.#findFor(job) ? this.get(Run.dueMs) : null;
+    return this.#findFor(job)?.get(Run.dueMs) ?? null;
   }
 
   /** Records the end of an attempt, if a schedule has added the job. */
   recordEnd(job: JobCursor, outcome: (typeof RUN_OUTCOMES)[number], nowMs: number): void {
-    if (!this.#findFor(job)) return;
-    this.open(this.#key).set(Run.endedMs, nowMs);
-    this.set(Run.outcome, RUN_OUTCOMES.indexOf(outcome) + 1);
-    if (outcome !== 'cancelled') this.set(Run.failures, outcome === 'done' ? 0 : this.get(Run.failures) + 1);
+    if (this.#findFor(job) === null) return;
+    const run = this.open(this.#key);
+    run.set(Run.endedMs, nowMs);
+    run.set(Run.outcome, RUN_OUTCOMES.indexOf(outcome) + 1);
+    if (outcome !== 'cancelled') run.set(Run.failures, outcome === 'done' ? 0 : run.get(Run.failures) + 1);
   }
 
   /** Writes the four elements `lastDueMs?, lastEndedMs?, lastOutcome?, failures`. */
   write(key: JobKey, out: ByteWriter): void {
-    const isThere = this.find(key);
-    const get = (field: number): number => (isThere ? this.get(field) : 0);
+    const run = this.find(key);
+    const get = (field: number): number => run?.get(field) ?? 0;
     writeUintOrNil(out, get(Run.dueMs) || null);
     writeUintOrNil(out, get(Run.endedMs) || null);
     if (get(Run.outcome) === 0) writeNil(out);
@@ -74,11 +77,12 @@ export class ScheduleRuns extends NumberRows {
   }
 
   /** The key of a schedule's job is the name of the schedule, but a push may have used that key too. */
-  #findFor(job: JobCursor): boolean {
-    if (!this.mayHaveAdded(job)) return false;
+  #findFor(job: JobCursor): NumberRow | null {
+    if (!this.mayHaveAdded(job)) return null;
     const key = this.#key;
     key.queue = job.key.queue;
     key.id = this.#ids.idOf(key.queue, job.prefix);
-    return this.find(key) && this.get(Run.jobId) === job.key.id;
+    const run = this.find(key);
+    return run?.get(Run.jobId) === job.key.id ? run : null;
   }
 }

@@ -26,6 +26,7 @@ import {
   UNPLANNED,
 } from '../../recurrence/schedule-rule.ts';
 import { Run } from './schedule-runs.ts';
+import { QueueLevel } from '../../levels.ts';
 
 /** Maximum number per queue, because a list contains all of them at once. */
 export const MAX_SCHEDULES = 1000;
@@ -96,7 +97,7 @@ export class Schedules {
     body.bytes(name.text).bytes(bytes, command.rule.start, command.value.end);
     schedules.set(key.bytes, JOB_AT, KEY_END, body.buffer, 0, body.position);
     this.#setNext(key, nextMs, isByLeader);
-    if (this.jobs.level >= 3) {
+    if (this.jobs.level >= QueueLevel.debounce) {
       const run = this.jobs.runs.open(key);
       // The leader plans the first job from this time, which a second program must not move past that job.
       if (!isUnchanged || nextMs !== UNPLANNED) run.set(Run.setMs, nowMs);
@@ -178,9 +179,10 @@ export class Schedules {
     const previousId = jobs.keys.idOf(job.key.queue, name);
     if (previousId > 0) this.#removeIfAbandoned(job, previousId, nowMs);
     if (previousId > 0 || !job.queue.hasRoomFor(1) || !jobs.hasRoomFor(position + JOB_BYTES)) return;
-    if (jobs.level >= 3) {
-      jobs.runs.open(job.key).set(Run.jobId, this.#moves.lastId + 1);
-      jobs.runs.set(Run.dueMs, dueMs);
+    if (jobs.level >= QueueLevel.debounce) {
+      const run = jobs.runs.open(job.key);
+      run.set(Run.jobId, this.#moves.lastId + 1);
+      run.set(Run.dueMs, dueMs);
     }
     job.extras.clear();
     this.#moves.push(job, nowMs, 0, name, buffer, valueAt, position);
@@ -189,13 +191,13 @@ export class Schedules {
   /** Removes the schedule `job.key` and its job `id` if no worker has come for `maxIdleMs`, and then an idle queue. */
   #removeIfAbandoned(job: JobCursor, id: number, nowMs: number): void {
     const { jobs } = this;
-    const { runs } = jobs;
     const { key, queue } = job;
-    const maxIdleMs = runs.find(key) ? runs.get(Run.maxIdleMs) : 0;
+    const run = jobs.runs.find(key);
+    const maxIdleMs = run?.get(Run.maxIdleMs) ?? 0;
     if (maxIdleMs === 0 || queue.stat(Stat.isPaused) === 1 || nowMs < this.#moves.leaderMs + RETURN_MS)
       return;
     const usedMs = Math.max(
-      runs.get(Run.setMs),
+      run!.get(Run.setMs),
       queue.stat(Stat.lastTakenMs),
       queue.stat(Stat.waitingSinceMs),
     );
@@ -210,7 +212,7 @@ export class Schedules {
   }
 
   #isByLeader(rule: ScheduleRule): boolean {
-    return this.jobs.level >= 2 && typeof rule !== 'number';
+    return this.jobs.level >= QueueLevel.groups && typeof rule !== 'number';
   }
 
   /** Whether the schedule that was read has the rule of the command. */

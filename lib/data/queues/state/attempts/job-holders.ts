@@ -1,4 +1,4 @@
-import type { MachineContext } from '../../../machine/state-machine.ts';
+import type { MachineContext } from '../../../../machine/state-machine.ts';
 
 /** The jobs that one command has taken, as far as they are still taken. They share a token. */
 interface Take {

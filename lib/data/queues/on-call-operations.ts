@@ -1,0 +1,173 @@
+import { type Field, flag, integer, list, optional, text, value } from '../../../protocol/operations/fields.ts';
+import { type Declared, inPieces, read, write } from '../../../protocol/operations/operation.ts';
+import { AS_JSON, details, name } from './common-fields.ts';
+import { group, id, job, jobPage, key, limit, notFound, patience, reason, state } from './job-fields.ts';
+import { describeJob } from './job-text.ts';
+import { QueueLevel } from './levels.ts';
+import { MAX_REASON_BYTES, MOVED_AT_ONCE } from './limits.ts';
+import { findJobs, moveMatching, summarizeReasons } from './on-call-runs.ts';
+import { QueueOp } from './op-numbers.ts';
+
+/** How an attempt has ended. Snapshots store the index. Only `failed` and `lost` count towards `maxTries`. */
+export const ATTEMPT_OUTCOMES = ['running', 'done', 'failed', 'lost', 'excused', 'givenBack'] as const;
+
+const inspectedJob = [
+  ...job,
+  optional(integer('dueMs')),
+  list('attempts', [
+    text('outcome', { choices: ATTEMPT_OUTCOMES }),
+    optional(integer('startedMs')),
+    optional(integer('durationMs')),
+    optional(text('worker')),
+    optional(text('reason')),
+    list('lines', text('line', { min: 0 })),
+  ]),
+  integer('omittedAttempts'),
+];
+
+const REASON = [text('pattern', { min: 0 }), integer('jobs'), text('reason', { min: 0 }), integer('lastFailedMs'), integer('lastId')];
+
+const ofGroup = optional({ ...group, help: 'only jobs of this group' });
+/** What narrows a command or a query to some jobs. */
+const FILTER: readonly Field[] = [
+  ofGroup,
+  optional(text('reason', { max: MAX_REASON_BYTES, help: 'only jobs whose last failure has this text in its reason' })),
+  optional(text('pattern', { min: 0, max: MAX_REASON_BYTES, help: 'only jobs with this pattern of `queue reasons`' })),
+];
+/** A step looks at a limited number of jobs from this id on, and answers where the next one begins. */
+const from = optional(integer('from'));
+const onlyRetries = optional(flag('onlyRetries', { help: 'only jobs that wait for another attempt' }));
+const sinceAttempts = (field: Field): Field => ({ ...field, since: QueueLevel.attempts });
+const DISCARD = [name, optional(id), limit, ...[from, ...FILTER].map(sinceAttempts)];
+const RETRY = [...DISCARD, ...[optional(flag('ofDelayed')), onlyRetries].map(sinceAttempts)];
+const JOBS = [name, optional(state), ...jobPage, from, optional(key), ...FILTER];
+const FAILED = [name, ...jobPage, from, ofGroup];
+const step = { since: QueueLevel.attempts, makesRoom: true, answers: [integer('moved'), from] };
+const forAllFailed = inPieces((_, moved) => moved < MOVED_AT_ONCE);
+
+export type OnCallOperation =
+  | 'inspect'
+  | 'find'
+  | 'findStep'
+  | 'reasons'
+  | 'reasonsStep'
+  | 'retryStep'
+  | 'discardStep'
+  | 'promote';
+
+/** The part of the table `Queues` with which people look for jobs, and retry or remove them. */
+export const onCallOperations: Readonly<
+  Record<OnCallOperation | 'jobs' | 'failed' | 'retry' | 'discard', Declared>
+> = {
+  jobs: read([name, optional(state, 'waiting'), ...JOBS.slice(2)], {
+    summary: 'list the jobs in a state',
+    help: 'Lists the jobs in a state, the oldest first.',
+    takes: [name, optional(state, 'waiting'), ...jobPage],
+    answers: [flag('more'), list('jobs', job)],
+    notFound,
+    text: '{id}\t{tries}\t{value}',
+    http: 'GET /v1/queues/:name/jobs',
+    command: 'queue jobs <name> [state]',
+  }),
+  inspect: read([name, id, patience, optional(integer('seen')), { ...details, fallback: true }], {
+    op: QueueOp.job,
+    summary: 'print a job with its attempts',
+    help: 'Prints a job with each attempt: when, on which worker, how long, why it failed, and the lines that it logged.',
+    takes: [name, id],
+    answers: inspectedJob,
+    text: describeJob,
+    http: 'GET /v1/queues/:name/jobs/:id/attempts',
+    command: 'queue inspect <name> <id>',
+    at: AS_JSON,
+  }),
+  find: read([name, ...jobPage], {
+    summary: 'find jobs by key, group, state or reason',
+    help: 'Prints the jobs that have a key, a group, a state or a reason, with their attempts, the oldest first.',
+    takes: [name, optional(key), ...FILTER, optional(state), ...jobPage],
+    answers: [flag('more'), list('jobs', inspectedJob)],
+    includes: ['jobs'],
+    notFound,
+    run: findJobs,
+    text: describeJob,
+    http: 'GET /v1/queues/:name/find',
+    command: 'queue find <name> [key]',
+  }),
+  findStep: read(JOBS, {
+    op: QueueOp.jobs,
+    summary: 'look through some jobs; sent for `find`',
+    answers: [list('jobs', inspectedJob), from],
+  }),
+  failed: read(FAILED, {
+    summary: 'list the jobs that failed permanently',
+    takes: [name, ...jobPage],
+    answers: [flag('more'), list('jobs', [id, integer('tries'), integer('failedMs'), reason, value()])],
+    text: '{id}\t{tries}\t{reason}\t{value}',
+    http: 'GET /v1/queues/:name/failed',
+    command: 'queue failed <name>',
+  }),
+  reasons: read([name, ofGroup], {
+    summary: 'count the failed jobs by their reasons',
+    help: 'Counts the failed jobs by their reasons, the most common first. Where reasons differ in an address, a number or the like, "…" stands for it.',
+    answers: list('reasons', REASON),
+    yields: [
+      list('reasons', REASON),
+      integer('otherJobs'),
+    ],
+    includes: ['failed'],
+    lists: 'reasons',
+    notFound,
+    run: summarizeReasons,
+    text: '{jobs}\t{reason}',
+    http: 'GET /v1/queues/:name/failed/reasons',
+    command: 'queue reasons <name>',
+  }),
+  reasonsStep: read(FAILED, {
+    op: QueueOp.failed,
+    summary: 'count some failed jobs; sent for `reasons`',
+    answers: [list('reasons', REASON), from],
+  }),
+  retry: write(RETRY, {
+    summary: 'retry failed jobs',
+    help: 'Retries a job that failed permanently, those with a group or a reason, or all of them. Prints how many. A job that a newer one with its key has superseded is removed instead.',
+    makesRoom: true,
+    takes: [name, optional(id), ...FILTER],
+    answers: integer('retried'),
+    run: moveMatching('retryStep', forAllFailed),
+    http: 'POST /v1/queues/:name/failed/retry',
+    command: 'queue retry <name> [id]',
+    at: { ...AS_JSON, command: { shows: 'jobs=retried retried' } },
+  }),
+  retryStep: write(RETRY, {
+    ...step,
+    op: QueueOp.retry,
+    summary: 'retry or promote some jobs; sent for `retry` and `promote`',
+  }),
+  promote: write([name, optional(id), ...FILTER, onlyRetries], {
+    summary: 'run delayed jobs now',
+    help: 'Ends the delay of a job, of those with a group or a reason, or of all. Prints how many.',
+    since: QueueLevel.attempts,
+    makesRoom: true,
+    answers: integer('promoted'),
+    includes: ['retry'],
+    run: (operation, fields, send) => moveMatching('retryStep')(operation, { ...fields, ofDelayed: true }, send),
+    http: 'POST /v1/queues/:name/delayed/promote',
+    command: 'queue promote <name> [id]',
+    at: AS_JSON,
+  }),
+  discard: write(DISCARD, {
+    summary: 'remove jobs',
+    help: 'Removes a job that failed, waits or is delayed; without an id, all that failed, or those of them with a group or a reason. Prints how many.',
+    makesRoom: true,
+    takes: [name, optional(id), ...FILTER],
+    answers: integer('discarded'),
+    run: moveMatching('discardStep', forAllFailed),
+    http: ['DELETE /v1/queues/:name/jobs/:id', 'DELETE /v1/queues/:name/failed'],
+    command: 'queue discard <name> [id]',
+    at: { ...AS_JSON, command: { shows: 'jobs=discarded discarded' } },
+  }),
+  discardStep: write(DISCARD, {
+    ...step,
+    op: QueueOp.discard,
+    summary: 'remove some failed jobs; sent for `discard`',
+  }),
+};

@@ -1,0 +1,85 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import type { Declaration, Fields, Operation, Result, Send } from '../../../protocol/operations/operation.ts';
+import { commonReason } from './reason-pattern.ts';
+
+/* Operations that go through many jobs. They do so in steps, because one long step would stop the heartbeats. */
+
+type Run = NonNullable<Declaration['run']>;
+
+const DEFAULT_PAGE_LENGTH = 100;
+const MAX_PAGE_LENGTH = 1000;
+/** A summary has at most this many rows. */
+const MAX_REASONS = 1000;
+
+/**
+ * Returns the `run` of a command for the jobs that match a filter. Without a filter it uses `plain`, if there is one, which
+ * earlier versions have too.
+ */
+export function moveMatching(step: 'retryStep' | 'discardStep', plain?: Run): Run {
+  return async (operation, fields, send) => {
+    const isFiltered = ['group', 'reason', 'pattern', 'onlyRetries'].some((name) => fields[name] !== undefined);
+    if (isFiltered && fields['id'] !== undefined)
+      throw new CordwoodError('MALFORMED', 'give either the id of a job, or what jobs must match');
+    if (!isFiltered && plain !== undefined) return plain(operation, fields, send);
+    let moved = 0;
+    for await (const piece of steps(operation, step, fields, 1, send)) moved += piece['moved'] as number;
+    return { [operation.answered[0]!.name]: moved };
+  };
+}
+
+/** Answers with one page. It is empty only if no job is left. */
+export async function findJobs(operation: Operation, given: Fields, send: Send): Promise<Result> {
+  const { after = 0, limit = DEFAULT_PAGE_LENGTH, ...filter } = given as { after?: number; limit?: number };
+  const fields = { ...filter, limit: Math.max(1, Math.min(limit, MAX_PAGE_LENGTH)) };
+  for await (const { jobs, from } of steps(operation, 'findStep', fields, after + 1, send))
+    if ((jobs as Result[]).length > 0) return { jobs, next: from === undefined ? null : (from as number) - 1 };
+  return { jobs: [], next: null };
+}
+
+export interface ReasonRow extends Result {
+  readonly pattern: string;
+  readonly jobs: number;
+  readonly reason: string;
+  readonly lastFailedMs: number;
+  readonly lastId: number;
+}
+
+export async function summarizeReasons(operation: Operation, fields: Fields, send: Send): Promise<Result> {
+  let rows = new Map<string, ReasonRow>();
+  let otherJobs = 0;
+  const trim = (most: number): ReasonRow[] => {
+    const sorted = [...rows.values()].sort((a, b) => b.jobs - a.jobs);
+    for (const { jobs } of sorted.splice(most)) otherJobs += jobs;
+    rows = new Map(sorted.map((row) => [row.pattern, row]));
+    return sorted;
+  };
+  for await (const piece of steps(operation, 'reasonsStep', fields, 1, send)) {
+    for (const row of piece['reasons'] as ReasonRow[]) rows.set(row.pattern, joined(rows.get(row.pattern), row));
+    if (rows.size > 20 * MAX_REASONS) trim(10 * MAX_REASONS);
+  }
+  return { reasons: trim(MAX_REASONS), otherJobs };
+}
+
+/** Returns one row for two with the same pattern. */
+export function joined(earlier: ReasonRow | undefined, row: ReasonRow): ReasonRow {
+  if (earlier === undefined) return row;
+  return {
+    ...(row.lastFailedMs >= earlier.lastFailedMs ? row : earlier),
+    jobs: earlier.jobs + row.jobs,
+    reason: commonReason(earlier.reason, row.reason, row.pattern),
+  };
+}
+
+async function* steps(
+  { table }: Operation,
+  step: string,
+  fields: Fields,
+  first: number,
+  send: Send,
+): AsyncGenerator<Result, void, undefined> {
+  for (let from: unknown = first; from !== undefined; ) {
+    const piece = (await send(table.operations[step]!, { ...fields, from }))!;
+    from = piece['from'];
+    yield piece;
+  }
+}

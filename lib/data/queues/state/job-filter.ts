@@ -1,0 +1,64 @@
+import { patternOf, withoutStack } from '../reason-pattern.ts';
+import type { JobCursor } from './job-cursor.ts';
+import type { JobStore } from './job-store.ts';
+import type { QueueCommand } from './queue-command.ts';
+import { State } from './queue-head.ts';
+
+/** One step looks at no more jobs than this. It affects results, so it must never change. */
+const MAX_JOBS = 2000;
+/** Nor at further jobs once their bodies add up to this. */
+const MAX_BYTES = 8 * 1024 * 1024;
+
+/** Tells which jobs of a queue have the group and the reason that a request names, and when a step has done enough. */
+export class JobFilter {
+  /** The number of the group; 0 if it has no jobs, and null if any group will do. */
+  readonly group: number | null;
+  readonly #jobs: JobStore;
+  readonly #reason: string | null;
+  readonly #pattern: string | null;
+  #seenJobs = 0;
+  #seenBytes = 0;
+
+  constructor(jobs: JobStore, queue: number, { group, reason, pattern }: Partial<QueueCommand>) {
+    this.#jobs = jobs;
+    this.group = group?.isGiven === true ? jobs.groups.ids.idOf(queue, group) : null;
+    this.#reason = reason?.isGiven === true ? reason.text.toString() : null;
+    this.#pattern = pattern?.isGiven === true ? pattern.text.toString() : null;
+  }
+
+  get isSpent(): boolean {
+    return this.#seenJobs >= MAX_JOBS || this.#seenBytes >= MAX_BYTES;
+  }
+
+  /** Counts work that is worth looking at so many jobs. */
+  spend(jobs: number): void {
+    this.#seenJobs += jobs;
+  }
+
+  /** Tests a job that was read. The caller tests the group of a job that is done. */
+  matches(job: JobCursor): boolean {
+    this.#seenJobs++;
+    if (this.group !== null && job.state !== null && job.extras.group !== this.group) return false;
+    if (this.#reason === null && this.#pattern === null) return true;
+    const reason = this.reasonOf(job);
+    if (reason === null || !reason.includes(this.#reason ?? '')) return false;
+    return this.#pattern === null || patternOf(reason) === this.#pattern;
+  }
+
+  /** Returns why a job's last attempt has failed, without the stack; null if none has, or if the job is done. */
+  reasonOf(job: JobCursor): string | null {
+    if (job.state !== State.failed) {
+      const reason = job.state !== null && job.extras.isStored ? job.extras.notes().reason : [];
+      return reason.length === 0 ? null : withoutStack(Buffer.from(reason).toString());
+    }
+    this.readBody(job);
+    return withoutStack(job.body.buffer.toString('utf8', job.prefix.start, job.valueAt));
+  }
+
+  /** Reads the body of a job, which may be large. */
+  readBody(job: JobCursor): void {
+    if (job.hasBody) return;
+    this.#jobs.readBody(job);
+    this.#seenBytes += job.body.position;
+  }
+}

@@ -1,0 +1,137 @@
+import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { Status } from '../../../../protocol/constants.ts';
+import { writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import { refuseWith } from '../../../machine/shared/refusals.ts';
+import { MOVED_AT_ONCE } from '../limits.ts';
+import { QueueOp } from '../operations.ts';
+import type { JobCursor } from './job-cursor.ts';
+import { JobFilter } from './job-filter.ts';
+import { JOB_IDS_END } from './job-key.ts';
+import type { JobMoves } from './job-moves.ts';
+import type { JobStore } from './job-store.ts';
+import { refuse, writeUintOrNil } from './queue-answers.ts';
+import type { QueueCommand } from './queue-command.ts';
+import { State } from './queue-head.ts';
+
+/** A plain `retry` removes no more superseded jobs than this. It affects results, so it must never change. */
+const MAX_SUPERSEDED = 20_000;
+
+/** Carries out `cancel`, `retry` and `discard`. Each method takes a cursor that points to the queue. */
+export class OperatorCommands {
+  readonly #jobs: JobStore;
+  readonly #moves: JobMoves;
+
+  constructor(jobs: JobStore, moves: JobMoves) {
+    this.#jobs = jobs;
+    this.#moves = moves;
+  }
+
+  /** Cancels the job with a key or an id, and writes its id. */
+  cancel(job: JobCursor, command: QueueCommand, out: ByteWriter, nowMs: number): number {
+    const jobs = this.#jobs;
+    const isKeyed = command.key.isGiven;
+    const fault = faultOfCancel(command);
+    if (fault !== null) return refuse(out, Status.badCommand, fault);
+    job.key.id = isKeyed ? jobs.keys.idOf(job.key.queue, command.key) : command.id.number;
+    if (!jobs.readAny(job) || (isKeyed && job.extras.isCancelled))
+      return isKeyed
+        ? refuseWith(out, Status.notFound, 'noJobWithKey')
+        : refuseWith(out, Status.notFound, 'noJob', command.id.number);
+    writeUint(out, job.key.id);
+    // A key stands for a debounced job and for the running one that it follows.
+    const runningId = isKeyed ? jobs.successors.partnerOf(job.key) : 0;
+    this.#moves.cancel(job, nowMs);
+    job.key.id = runningId;
+    if (runningId > 0 && jobs.read(job, State.taken)) this.#moves.cancel(job, nowMs);
+    return Status.ok;
+  }
+
+  /** Retries, promotes or discards one job or several, and writes how many. A step also writes where the next one begins. */
+  move(job: JobCursor, op: number, command: QueueCommand, out: ByteWriter, nowMs: number): number {
+    const { from, group, id, limit, ofDelayed, onlyRetries, pattern, reason } = command;
+    const isRetry = op === QueueOp.retry;
+    const isPromotion = isRetry && ofDelayed.number === 1;
+    const needsDelayed = isRetry && onlyRetries.number === 1;
+    const isFiltered = group.isGiven || reason.isGiven || pattern.isGiven || needsDelayed;
+    if (((isFiltered || isPromotion) && !from.isGiven) || (isFiltered && id.isGiven) || (needsDelayed && !isPromotion))
+      return command.refuse(out, 'A filter needs "from" and no id, and "onlyRetries" needs "ofDelayed".');
+    const moves = this.#moves;
+    const state = isPromotion ? State.delayed : State.failed;
+    const move = (): boolean => {
+      if (isPromotion) return (!needsDelayed || hasBeenTried(job)) && moves.promote(job, nowMs);
+      if (isRetry) return moves.retry(job, nowMs);
+      moves.cancel(job, nowMs);
+      return true;
+    };
+    const most = limit.number || MOVED_AT_ONCE;
+    let [moved, next]: [number, number | null] = [1, null];
+    if (id.isGiven) {
+      job.key.id = id.number;
+      const refusal = this.#refusalOfOne(job, isRetry ? state : null, out);
+      if (refusal !== null) return refusal;
+      if (!move()) return refuseWith(out, Status.conflict, 'waitsForKey', id.number);
+    } else if (from.isGiven) [moved, next] = this.#step(job, state, command, most, move);
+    else moved = this.#moveFirst(job, most, move);
+    if (from.isGiven) writeArrayHeader(out, 2);
+    writeUint(out, moved);
+    if (from.isGiven) writeUintOrNil(out, next);
+    return Status.ok;
+  }
+
+  /** Reads the job `job.key`. Unless it can be moved, writes the refusal. `needed`: the state that it must have. */
+  #refusalOfOne(job: JobCursor, needed: State | null, out: ByteWriter): number | null {
+    const jobs = this.#jobs;
+    const { id } = job.key;
+    const state = jobs.readAny(job) ? job.state : null;
+    if (needed === State.delayed) return state === needed ? null : refuseWith(out, Status.notFound, 'notDelayed', id);
+    if (state === State.taken)
+      return refuse(out, Status.conflict, `job ${id} belongs to the worker that has taken it`);
+    if (state === null || state !== (needed ?? state))
+      return refuse(out, Status.notFound, `there is no ${needed === null ? '' : 'failed '}job ${id}`);
+    if (needed === null || !jobs.formerKeys.isSuperseded(job)) return null;
+    return refuseWith(out, Status.conflict, 'superseded', id);
+  }
+
+  /** Moves the first failed jobs. Its caller repeats the command as long as the answer is `most`. */
+  #moveFirst(job: JobCursor, most: number, move: () => boolean): number {
+    let moved = 0;
+    job.key.id = 0;
+    for (let superseded = 0; moved < most && this.#jobs.readNext(job, State.failed); ) {
+      if (move()) moved++;
+      // A true count would end the repeats, and leave the other jobs failed without a word.
+      else if (++superseded === MAX_SUPERSEDED) return most;
+    }
+    return moved;
+  }
+
+  #step(
+    job: JobCursor,
+    state: State,
+    command: QueueCommand,
+    most: number,
+    move: () => boolean,
+  ): [moved: number, next: number | null] {
+    const jobs = this.#jobs;
+    const { key } = job;
+    const filter = new JobFilter(jobs, key.queue, command);
+    let moved = 0;
+    for (key.id = Math.min(command.from.number, JOB_IDS_END); key.seekIn(jobs.mapOf(state)); key.id++) {
+      if (moved === most || filter.isSpent) return [moved, key.id];
+      jobs.read(job, state);
+      if (!filter.matches(job)) continue;
+      filter.readBody(job);
+      if (move()) moved++;
+    }
+    return [moved, null];
+  }
+}
+
+/** Says what is wrong with a `cancel`; null if nothing is. */
+export function faultOfCancel({ id, key }: QueueCommand): string | null {
+  return key.isGiven === id.isGiven ? 'Give either the key or the number of the job.' : null;
+}
+
+/** An attempt that did not count leaves only its reason. */
+function hasBeenTried({ extras, tries }: JobCursor): boolean {
+  return tries > 0 || (extras.isStored && extras.notes().reason.length > 0);
+}
