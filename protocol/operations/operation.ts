@@ -25,7 +25,10 @@ export interface View {
   /** The members of the JSON object, such as `name size`; `jobs=retried` renames one. Default: the whole result. */
   readonly shows?: string | undefined;
   /** The text, such as `{size}\t{name}`; for a list, that of each item. A function shows users' text with `cell`. Default: all fields, with tabs between. */
-  readonly text?: string | ((result: Result, cell: (datum: Datum | undefined) => string) => string) | undefined;
+  readonly text?:
+    | string
+    | ((result: Result, cell: (datum: Datum | undefined) => string) => string)
+    | undefined;
 }
 
 /** Where one API has shown a result in its own way since version 0.1.0. New operations need none of this. */

@@ -1,7 +1,28 @@
 import { MAX_ADMIN_WAIT_MS } from '../../../protocol/constants.ts';
-import { type Field, flag, integer, list, optional, pageFields, record, text, time, value } from '../../../protocol/operations/fields.ts';
+import {
+  type Field,
+  flag,
+  integer,
+  list,
+  optional,
+  pageFields,
+  record,
+  text,
+  time,
+  value,
+} from '../../../protocol/operations/fields.ts';
 import { QueueLevel } from './levels.ts';
-import { MAX_DELAY_MS, MAX_JOB_KEY_BYTES, MAX_JOB_RATE, MAX_JOBS_AT_ONCE, MAX_LEASE_MS, MAX_PRIORITY, MAX_QUEUE_NAME_BYTES, MAX_TRIES, MAX_WORKER_BYTES } from './limits.ts';
+import {
+  MAX_DELAY_MS,
+  MAX_JOB_KEY_BYTES,
+  MAX_JOB_RATE,
+  MAX_JOBS_AT_ONCE,
+  MAX_LEASE_MS,
+  MAX_PRIORITY,
+  MAX_QUEUE_NAME_BYTES,
+  MAX_TRIES,
+  MAX_WORKER_BYTES,
+} from './limits.ts';
 import { lastRun } from './schedule-operations.ts';
 
 /* The fields of the operations on jobs. */
@@ -53,7 +74,10 @@ const jitterPercent = optional(
 export const waitMs: Field = optional(
   time('waitMs', { max: MAX_ADMIN_WAIT_MS, unit: 's', help: 'how long to wait for a job' }),
 );
-export const patience: Field = { ...waitMs, help: 'how long to wait until the job is done or has failed permanently' };
+export const patience: Field = {
+  ...waitMs,
+  help: 'how long to wait until the job is done or has failed permanently',
+};
 export const limit: Field = optional(integer('limit', { min: 1, max: MAX_JOBS_AT_ONCE }));
 const namePage = pageFields('name', MAX_QUEUE_NAME_BYTES);
 export const prefix: Field = namePage[0];
@@ -82,9 +106,10 @@ export const JOB_OPTIONS: readonly Field[] = [
 ].map((field) => ({ ...field, since: QueueLevel.groups }));
 
 /** What a push can say about the pauses between attempts, besides `backoffMs`. */
-export const BACKOFF_OPTIONS: readonly Field[] = [span('maxBackoffMs', 0, 'the longest pause'), jitterPercent].map(
-  (field) => ({ ...field, since: QueueLevel.attempts }),
-);
+export const BACKOFF_OPTIONS: readonly Field[] = [
+  span('maxBackoffMs', 0, 'the longest pause'),
+  jitterPercent,
+].map((field) => ({ ...field, since: QueueLevel.attempts }));
 export const maxWaitMs: Field = optional(
   time('maxWaitMs', {
     max: MAX_DELAY_MS,
@@ -122,7 +147,9 @@ export const FIRST_SETTINGS = 5;
 /** Number of settings before the level `attempts`. */
 export const EARLIER_SETTINGS = 11;
 
-export const counts: readonly Field[] = ['waiting', 'delayed', 'taken', 'failed'].map((field) => integer(field));
+export const counts: readonly Field[] = ['waiting', 'delayed', 'taken', 'failed'].map((field) =>
+  integer(field),
+);
 /** A worker sends the reason of a failure with the lines of its stack after it. */
 export const reason: Field = text('reason', {
   split: {
@@ -159,8 +186,14 @@ export const takenJob: readonly Field[] = [
   optional(text('traceparent')),
   optional(integer('atOnce')),
 ];
-export const result: Field = optional(value({ since: QueueLevel.groups, word: 'result', json: 'result', help: 'the result of the job' }));
-export const count: Field = integer('count', { min: 1, max: MAX_JOBS_AT_ONCE, help: 'take up to this many jobs' });
+export const result: Field = optional(
+  value({ since: QueueLevel.groups, word: 'result', json: 'result', help: 'the result of the job' }),
+);
+export const count: Field = integer('count', {
+  min: 1,
+  max: MAX_JOBS_AT_ONCE,
+  help: 'take up to this many jobs',
+});
 /** What `details` adds to a queue. */
 export const queueDetails: readonly Field[] = [
   flag('paused'),

@@ -1,4 +1,12 @@
-import { type Field, flag, integer, list, optional, text, value } from '../../../protocol/operations/fields.ts';
+import {
+  type Field,
+  flag,
+  integer,
+  list,
+  optional,
+  text,
+  value,
+} from '../../../protocol/operations/fields.ts';
 import { type Declared, inPieces, read, write } from '../../../protocol/operations/operation.ts';
 import { AS_JSON, details, name } from './common-fields.ts';
 import { group, id, job, jobPage, key, limit, notFound, patience, reason, state } from './job-fields.ts';
@@ -25,14 +33,31 @@ const inspectedJob = [
   integer('omittedAttempts'),
 ];
 
-const REASON = [text('pattern', { min: 0 }), integer('jobs'), text('reason', { min: 0 }), integer('lastFailedMs'), integer('lastId')];
+const REASON = [
+  text('pattern', { min: 0 }),
+  integer('jobs'),
+  text('reason', { min: 0 }),
+  integer('lastFailedMs'),
+  integer('lastId'),
+];
 
 const ofGroup = optional({ ...group, help: 'only jobs of this group' });
 /** What narrows a command or a query to some jobs. */
 const FILTER: readonly Field[] = [
   ofGroup,
-  optional(text('reason', { max: MAX_REASON_BYTES, help: 'only jobs whose last failure has this text in its reason' })),
-  optional(text('pattern', { min: 0, max: MAX_REASON_BYTES, help: 'only jobs with this pattern of `queue reasons`' })),
+  optional(
+    text('reason', {
+      max: MAX_REASON_BYTES,
+      help: 'only jobs whose last failure has this text in its reason',
+    }),
+  ),
+  optional(
+    text('pattern', {
+      min: 0,
+      max: MAX_REASON_BYTES,
+      help: 'only jobs with this pattern of `queue reasons`',
+    }),
+  ),
 ];
 /** A step looks at a limited number of jobs from this id on, and answers where the next one begins. */
 const from = optional(integer('from'));
@@ -109,10 +134,7 @@ export const onCallOperations: Readonly<
     summary: 'count the failed jobs by their reasons',
     help: 'Counts the failed jobs by their reasons, the most common first. Where reasons differ in an address, a number or the like, "…" stands for it.',
     answers: list('reasons', REASON),
-    yields: [
-      list('reasons', REASON),
-      integer('otherJobs'),
-    ],
+    yields: [list('reasons', REASON), integer('otherJobs')],
     includes: ['failed'],
     lists: 'reasons',
     notFound,
@@ -149,7 +171,8 @@ export const onCallOperations: Readonly<
     makesRoom: true,
     answers: integer('promoted'),
     includes: ['retry'],
-    run: (operation, fields, send) => moveMatching('retryStep')(operation, { ...fields, ofDelayed: true }, send),
+    run: (operation, fields, send) =>
+      moveMatching('retryStep')(operation, { ...fields, ofDelayed: true }, send),
     http: 'POST /v1/queues/:name/delayed/promote',
     command: 'queue promote <name> [id]',
     at: AS_JSON,

@@ -17,7 +17,9 @@ const MAX_REASONS = 1000;
  */
 export function moveMatching(step: 'retryStep' | 'discardStep', plain?: Run): Run {
   return async (operation, fields, send) => {
-    const isFiltered = ['group', 'reason', 'pattern', 'onlyRetries'].some((name) => fields[name] !== undefined);
+    const isFiltered = ['group', 'reason', 'pattern', 'onlyRetries'].some(
+      (name) => fields[name] !== undefined,
+    );
     if (isFiltered && fields['id'] !== undefined)
       throw new CordwoodError('MALFORMED', 'give either the id of a job, or what jobs must match');
     if (!isFiltered && plain !== undefined) return plain(operation, fields, send);
@@ -32,7 +34,8 @@ export async function findJobs(operation: Operation, given: Fields, send: Send):
   const { after = 0, limit = DEFAULT_PAGE_LENGTH, ...filter } = given as { after?: number; limit?: number };
   const fields = { ...filter, limit: Math.max(1, Math.min(limit, MAX_PAGE_LENGTH)) };
   for await (const { jobs, from } of steps(operation, 'findStep', fields, after + 1, send))
-    if ((jobs as Result[]).length > 0) return { jobs, next: from === undefined ? null : (from as number) - 1 };
+    if ((jobs as Result[]).length > 0)
+      return { jobs, next: from === undefined ? null : (from as number) - 1 };
   return { jobs: [], next: null };
 }
 
@@ -54,7 +57,8 @@ export async function summarizeReasons(operation: Operation, fields: Fields, sen
     return sorted;
   };
   for await (const piece of steps(operation, 'reasonsStep', fields, 1, send)) {
-    for (const row of piece['reasons'] as ReasonRow[]) rows.set(row.pattern, joined(rows.get(row.pattern), row));
+    for (const row of piece['reasons'] as ReasonRow[])
+      rows.set(row.pattern, joined(rows.get(row.pattern), row));
     if (rows.size > 20 * MAX_REASONS) trim(10 * MAX_REASONS);
   }
   return { reasons: trim(MAX_REASONS), otherJobs };
@@ -77,7 +81,7 @@ async function* steps(
   first: number,
   send: Send,
 ): AsyncGenerator<Result, void, undefined> {
-  for (let from: unknown = first; from !== undefined; ) {
+  for (let from: unknown = first; from !== undefined;) {
     const piece = (await send(table.operations[step]!, { ...fields, from }))!;
     from = piece['from'];
     yield piece;

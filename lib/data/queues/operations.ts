@@ -1,10 +1,64 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { data, flag, integer, list, optional, record, text, time, value, values } from '../../../protocol/operations/fields.ts';
-import { type Operations, operations, read, type Result, write } from '../../../protocol/operations/operation.ts';
+import {
+  data,
+  flag,
+  integer,
+  list,
+  optional,
+  record,
+  text,
+  time,
+  value,
+  values,
+} from '../../../protocol/operations/fields.ts';
+import {
+  type Operations,
+  operations,
+  read,
+  type Result,
+  write,
+} from '../../../protocol/operations/operation.ts';
 import { AS_JSON, details, name } from './common-fields.ts';
-import { after, BACKOFF_OPTIONS, count, counts, debounce, delayMs, FIRST_SETTINGS, group, id, job, JOB_OPTIONS, key, lease, maxWaitMs, most, notFound, pageLimit, patience, prefix, QUEUE_SETTINGS, queueDetails, reason, result, runAtMs, takenFor, takenJob, token, traceparent, waitMs, worker } from './job-fields.ts';
+import {
+  after,
+  BACKOFF_OPTIONS,
+  count,
+  counts,
+  debounce,
+  delayMs,
+  FIRST_SETTINGS,
+  group,
+  id,
+  job,
+  JOB_OPTIONS,
+  key,
+  lease,
+  maxWaitMs,
+  most,
+  notFound,
+  pageLimit,
+  patience,
+  prefix,
+  QUEUE_SETTINGS,
+  queueDetails,
+  reason,
+  result,
+  runAtMs,
+  takenFor,
+  takenJob,
+  token,
+  traceparent,
+  waitMs,
+  worker,
+} from './job-fields.ts';
 import { QueueLevel } from './levels.ts';
-import { MAX_JOB_RATE, MAX_JOBS_AT_ONCE, MAX_LOG_BYTES, MAX_PROGRESS_BYTES, MAX_REASON_BYTES } from './limits.ts';
+import {
+  MAX_JOB_RATE,
+  MAX_JOBS_AT_ONCE,
+  MAX_LOG_BYTES,
+  MAX_PROGRESS_BYTES,
+  MAX_REASON_BYTES,
+} from './limits.ts';
 import { type OnCallOperation, onCallOperations } from './on-call-operations.ts';
 import { QueueOp } from './op-numbers.ts';
 import { scheduleOperations } from './schedule-operations.ts';
@@ -23,7 +77,9 @@ const ofGroup = optional({ ...group, since, help: 'only this group' });
 /** APIs differ in what version 0.1.0 answered about a worker's job. */
 const AT_WORKERS = { http: { isJson: true }, line: { shows: 'id', text: 'ok' } } as const;
 
-export const Queues: Operations<keyof typeof QueueOp | OnCallOperation | 'result' | 'log' | 'takeFailed' | 'ackFailed'> = operations(
+export const Queues: Operations<
+  keyof typeof QueueOp | OnCallOperation | 'result' | 'log' | 'takeFailed' | 'ackFailed'
+> = operations(
   {
     name: 'queue',
     keeps: 'queues',
@@ -46,20 +102,12 @@ export const Queues: Operations<keyof typeof QueueOp | OnCallOperation | 'result
     },
   },
   {
-    push: write([name, value(), delayMs, optional(key), ...JOB_OPTIONS, runAtMs, debounce, traceparent, ...BACKOFF_OPTIONS, maxWaitMs], {
-      inTransactions: true,
-      summary: 'add jobs',
-      help: 'Adds jobs at the end, all or none, and prints their ids. Creates the queue if there is none.',
-      takes: [
+    push: write(
+      [
         name,
         value(),
-        optional(values()),
         delayMs,
-        optional({
-          ...key,
-          word: 'unique',
-          help: 'add nothing while a job with this key is waiting, delayed or taken',
-        }),
+        optional(key),
         ...JOB_OPTIONS,
         runAtMs,
         debounce,
@@ -67,15 +115,45 @@ export const Queues: Operations<keyof typeof QueueOp | OnCallOperation | 'result
         ...BACKOFF_OPTIONS,
         maxWaitMs,
       ],
-      variants: { pushMany: (fields) => 'values' in fields },
-      answers: id,
-      http: 'POST /v1/queues/:name/push',
-      wholeBody: 'any',
-      command: 'queue push <name> <value...>',
-      line: 'enqueue <name> <value>',
-    }),
+      {
+        inTransactions: true,
+        summary: 'add jobs',
+        help: 'Adds jobs at the end, all or none, and prints their ids. Creates the queue if there is none.',
+        takes: [
+          name,
+          value(),
+          optional(values()),
+          delayMs,
+          optional({
+            ...key,
+            word: 'unique',
+            help: 'add nothing while a job with this key is waiting, delayed or taken',
+          }),
+          ...JOB_OPTIONS,
+          runAtMs,
+          debounce,
+          traceparent,
+          ...BACKOFF_OPTIONS,
+          maxWaitMs,
+        ],
+        variants: { pushMany: (fields) => 'values' in fields },
+        answers: id,
+        http: 'POST /v1/queues/:name/push',
+        wholeBody: 'any',
+        command: 'queue push <name> <value...>',
+        line: 'enqueue <name> <value>',
+      },
+    ),
     pushMany: write(
-      [name, values({ min: 1, max: MAX_JOBS_AT_ONCE }), delayMs, ...JOB_OPTIONS, runAtMs, traceparent, ...BACKOFF_OPTIONS],
+      [
+        name,
+        values({ min: 1, max: MAX_JOBS_AT_ONCE }),
+        delayMs,
+        ...JOB_OPTIONS,
+        runAtMs,
+        traceparent,
+        ...BACKOFF_OPTIONS,
+      ],
       {
         inTransactions: true,
         summary: 'add several jobs',
@@ -153,7 +231,18 @@ export const Queues: Operations<keyof typeof QueueOp | OnCallOperation | 'result
       since,
       makesRoom: true,
       takes: [name, count, waitMs, takenFor],
-      answers: list('jobs', [id, token, integer('tries'), integer('failedMs'), reason, value(), optional(key), optional(group), optional(integer('dueMs')), optional(text('traceparent'))]),
+      answers: list('jobs', [
+        id,
+        token,
+        integer('tries'),
+        integer('failedMs'),
+        reason,
+        value(),
+        optional(key),
+        optional(group),
+        optional(integer('dueMs')),
+        optional(text('traceparent')),
+      ]),
       empty: 'no failure in the queue {name} waits to be reported',
     }),
     ackFailed: write([name, pairs, optional(ofFailed, true)], {
@@ -176,20 +265,17 @@ export const Queues: Operations<keyof typeof QueueOp | OnCallOperation | 'result
       renews: true,
       at: { ...AS_JSON, command: { shows: 'id nextMs=leaseMs leaseMs' } },
     }),
-    progress: write(
-      [name, id, token, progress, optional(lines)],
-      {
-        takes: [name, id, token, progress],
-        summary: 'report how far a job has got',
-        help: 'Reports how far a job has got. Exit status 1 if it was cancelled or is no longer yours.',
-        since: QueueLevel.groups,
-        makesRoom: true,
-        shows: 'id',
-        text: 'reported',
-        http: 'POST /v1/queues/:name/jobs/:id/:action=progress',
-        command: 'queue progress <name> <id> <token> <value>',
-      },
-    ),
+    progress: write([name, id, token, progress, optional(lines)], {
+      takes: [name, id, token, progress],
+      summary: 'report how far a job has got',
+      help: 'Reports how far a job has got. Exit status 1 if it was cancelled or is no longer yours.',
+      since: QueueLevel.groups,
+      makesRoom: true,
+      shows: 'id',
+      text: 'reported',
+      http: 'POST /v1/queues/:name/jobs/:id/:action=progress',
+      command: 'queue progress <name> <id> <token> <value>',
+    }),
     log: write([name, id, token, optional(progress), lines], {
       op: QueueOp.progress,
       summary: 'add lines to the record of a running attempt',
@@ -200,16 +286,27 @@ export const Queues: Operations<keyof typeof QueueOp | OnCallOperation | 'result
       http: 'POST /v1/queues/:name/jobs/:id/:action=log',
       command: 'queue log <name> <id> <token> <lines>',
     }),
-    giveBack: write([name, id, token, delayMs, optional(text('reason', { max: MAX_REASON_BYTES, since, help: 'why, for the record of its attempts' }))], {
-      summary: 'give a job back untried',
-      makesRoom: true,
-      shows: 'id',
-      text: 'given back',
-      http: 'POST /v1/queues/:name/jobs/:id/:action=back',
-      command: 'queue back <name> <id> <token>',
-      line: 'back <name> <id> <token>',
-      at: AT_WORKERS,
-    }),
+    giveBack: write(
+      [
+        name,
+        id,
+        token,
+        delayMs,
+        optional(
+          text('reason', { max: MAX_REASON_BYTES, since, help: 'why, for the record of its attempts' }),
+        ),
+      ],
+      {
+        summary: 'give a job back untried',
+        makesRoom: true,
+        shows: 'id',
+        text: 'given back',
+        http: 'POST /v1/queues/:name/jobs/:id/:action=back',
+        command: 'queue back <name> <id> <token>',
+        line: 'back <name> <id> <token>',
+        at: AT_WORKERS,
+      },
+    ),
     fail: write(
       [
         name,
@@ -217,7 +314,14 @@ export const Queues: Operations<keyof typeof QueueOp | OnCallOperation | 'result
         token,
         optional(text('reason', { min: 0, max: MAX_REASON_BYTES, help: 'why the job failed' })),
         optional(flag('final', { since: QueueLevel.debounce, help: 'do not try the job again' })),
-        optional(integer('together', { min: 1, max: MAX_JOBS_AT_ONCE, since, help: 'so many jobs have failed as one batch; none pays, and they are taken in smaller batches' })),
+        optional(
+          integer('together', {
+            min: 1,
+            max: MAX_JOBS_AT_ONCE,
+            since,
+            help: 'so many jobs have failed as one batch; none pays, and they are taken in smaller batches',
+          }),
+        ),
       ],
       {
         summary: 'say that a job has failed',

@@ -6,7 +6,7 @@ export const queueBugs: readonly Bug[] = [
     name: 'a job goes with the worker that has taken it',
     seenIn: 'go-redis #697, Redis #949',
     file: 'data/queues/state/job-moves',
-    change: [['this.#endTry(job, nowMs, LEASE_ENDED, 0, \'lost\');', 'this.#remove(job, nowMs);']],
+    change: [["this.#endTry(job, nowMs, LEASE_ENDED, 0, 'lost');", 'this.#remove(job, nowMs);']],
     within: 30,
     foundBy: 2,
   },

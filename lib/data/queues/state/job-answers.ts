@@ -80,7 +80,11 @@ function indexOfState({ state }: JobCursor): number {
   return state === null ? STATES.length : STATES.indexOf(state);
 }
 
-function writeAttempt({ outcome, startedMs, endedMs, worker, reason, log }: Attempt, out: ByteWriter, nowMs: number): void {
+function writeAttempt(
+  { outcome, startedMs, endedMs, worker, reason, log }: Attempt,
+  out: ByteWriter,
+  nowMs: number,
+): void {
   writeArrayHeader(out, 6);
   writeText(out, outcome);
   writeUintOrNil(out, startedMs || null);

@@ -236,7 +236,12 @@ export class JobMoves {
     }
     // Whatever becomes of this job, the others of its worker must learn that they had its company.
     const take = jobs.takes.find(token);
-    const lease = take && { take, company: jobs.takes.companyOf(token, take), atOnce: job.record.get(Note.atOnce), leaderMs };
+    const lease = take && {
+      take,
+      company: jobs.takes.companyOf(token, take),
+      atOnce: job.record.get(Note.atOnce),
+      leaderMs,
+    };
     if (extras.isCancelled) this.#remove(job, nowMs);
     else if (extras.deadlineMs > 0 && extras.deadlineMs <= job.timeMs) this.fail(job, nowMs, TOO_LONG);
     else {
@@ -307,7 +312,13 @@ export class JobMoves {
   }
 
   /** Records why an attempt has failed. Returns whether another one follows after `delayMs`; null allows none. */
-  #endTry(job: JobCursor, nowMs: number, reason: Uint8Array, delayMs: number | null, outcome: 'failed' | 'lost' = 'failed'): boolean {
+  #endTry(
+    job: JobCursor,
+    nowMs: number,
+    reason: Uint8Array,
+    delayMs: number | null,
+    outcome: 'failed' | 'lost' = 'failed',
+  ): boolean {
     const jobs = this.#jobs;
     const { extras, queue } = job;
     const hasAnother = delayMs !== null && job.tries < maxTriesOf(job);
@@ -358,7 +369,8 @@ export class JobMoves {
     const { key } = job.record.read();
     if (key.length === 0) jobs.move(job, State.waiting, nowMs);
     else if (formerKeys.isSuperseded(job)) jobs.move(job, null);
-    else if (jobs.keys.idOf(job.key.queue, textOf(key)) === 0) jobs.setKey(job, textOf(formerKeys.forget(job)), nowMs);
+    else if (jobs.keys.idOf(job.key.queue, textOf(key)) === 0)
+      jobs.setKey(job, textOf(formerKeys.forget(job)), nowMs);
     else {
       // A late `giveBack` would let it start without its key.
       job.extras.lateToken = 0;
@@ -374,7 +386,7 @@ export class JobMoves {
     const jobs = this.#jobs;
     const waiter = this.#partner;
     waiter.key.queue = queue;
-    for (let id; (id = jobs.formerKeys.firstWaiter(queue, key)) < Infinity; ) {
+    for (let id; (id = jobs.formerKeys.firstWaiter(queue, key)) < Infinity;) {
       waiter.key.id = id;
       jobs.read(waiter, State.delayed);
       if (this.#revive(waiter, nowMs)) return;
@@ -387,7 +399,8 @@ export class JobMoves {
       backoffMs: extras.backoffMs < 0 ? queue.get(Head.backoffMs) : extras.backoffMs,
       // A job that asks for a pause of a day must not get the queue's longest pause of an hour.
       maxBackoffMs: record.get(Note.maxBackoffMs) ?? Math.max(queue.get(Head.maxBackoffMs), extras.backoffMs),
-      jitterPercent: record.get(Note.jitterPercent) ?? this.#jobs.policies.find(key)?.get(Policy.jitterPercent) ?? 0,
+      jitterPercent:
+        record.get(Note.jitterPercent) ?? this.#jobs.policies.find(key)?.get(Policy.jitterPercent) ?? 0,
     };
   }
 

@@ -81,10 +81,16 @@ export class JobSearch {
       const reason = filter.reasonOf(job)!;
       const pattern = patternOf(reason);
       if (!rows.has(pattern)) length += pattern.length + reason.length;
-      rows.set(pattern, joined(rows.get(pattern), { pattern, jobs: 1, reason, lastFailedMs: job.timeMs, lastId: key.id }));
+      rows.set(
+        pattern,
+        joined(rows.get(pattern), { pattern, jobs: 1, reason, lastFailedMs: job.timeMs, lastId: key.id }),
+      );
     }
     writeArrayHeader(out, 2);
-    writeValue(out, Array.from(rows.values(), (row) => [row.pattern, row.jobs, row.reason, row.lastFailedMs, row.lastId]));
+    writeValue(
+      out,
+      Array.from(rows.values(), (row) => [row.pattern, row.jobs, row.reason, row.lastFailedMs, row.lastId]),
+    );
     writeUintOrNil(out, next);
   }
 
@@ -103,18 +109,24 @@ export class JobSearch {
         (from) => formerKeys.nextWithKey(queue, command.key.text, from),
       ];
     }
-    const inMap = (map: KeyedMap): Source => (from) => {
-      place.id = from;
-      return place.seekIn(map) ? place.id : Infinity;
-    };
+    const inMap =
+      (map: KeyedMap): Source =>
+      (from) => {
+        place.id = from;
+        return place.seekIn(map) ? place.id : Infinity;
+      };
     // Few jobs are taken or have failed, compared with those that wait.
-    if (filter.group === null || state === 'taken' || state === 'failed') return mapsOf(jobs, state).map(inMap);
+    if (filter.group === null || state === 'taken' || state === 'failed')
+      return mapsOf(jobs, state).map(inMap);
     const done: Source = (from) => formerKeys.nextInGroup(queue, command.group.text, from);
     const open: Source = (from) => {
       place.id = from;
       return this.#nextInGroup(place, filter);
     };
-    return [...((state ?? 'done') === 'done' ? [done] : []), ...(state === 'done' || filter.group === 0 ? [] : [open])];
+    return [
+      ...((state ?? 'done') === 'done' ? [done] : []),
+      ...(state === 'done' || filter.group === 0 ? [] : [open]),
+    ];
   }
 
   /** Groups have no index of their jobs, which every push would pay for. If the step is over first, returns where it has got. */

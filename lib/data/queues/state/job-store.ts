@@ -18,15 +18,7 @@ import { cleared, JobCursor } from './job-cursor.ts';
 import { createTables, sectionsAt } from './job-tables.ts';
 import { QueuePolicies } from './queue-policies.ts';
 import { ID_AT, JOB_AT, JobKey, KEY_END, NameIndex, type Text } from './job-key.ts';
-import {
-  DEFAULTS,
-  Head,
-  QueueHead,
-  Stat,
-  State,
-  STATES,
-  STATS_BYTES,
-} from './queue-head.ts';
+import { DEFAULTS, Head, QueueHead, Stat, State, STATES, STATS_BYTES } from './queue-head.ts';
 import { kindOfRuleTimer, QueueTimers, Timer } from './queue-timers.ts';
 import { ScheduleRuns } from './schedules/schedule-runs.ts';
 import { Successors } from './successors.ts';
@@ -43,8 +35,26 @@ export const JOB_BYTES = 64;
 const CLEANED_AT_ONCE = 2000;
 /** The other maps from which a dropped queue is removed, in this order. Timers that are left find their queue gone. */
 const WITHOUT_TIMERS = [
-  'keys', 'ranked', 'extras', 'rules', 'groups', 'groupIds', 'turns', 'ranks', 'successors', 'cancelled', 'runs',
-  'records', 'pausedGroups', 'policies', 'formerNames', 'lastFailed', 'retriedRuns', 'unreported', 'claimed', 'failedOrder',
+  'keys',
+  'ranked',
+  'extras',
+  'rules',
+  'groups',
+  'groupIds',
+  'turns',
+  'ranks',
+  'successors',
+  'cancelled',
+  'runs',
+  'records',
+  'pausedGroups',
+  'policies',
+  'formerNames',
+  'lastFailed',
+  'retriedRuns',
+  'unreported',
+  'claimed',
+  'failedOrder',
 ] as const;
 /** That of all who wait for a notice. With the topic of its queue, a push would call them instead of a worker. */
 export const TOPIC_OF_NOTICES: number = topicOfNumber(0, QueueOp.failed);

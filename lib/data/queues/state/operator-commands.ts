@@ -53,7 +53,11 @@ export class OperatorCommands {
     const isPromotion = isRetry && ofDelayed.number === 1;
     const needsDelayed = isRetry && onlyRetries.number === 1;
     const isFiltered = group.isGiven || reason.isGiven || pattern.isGiven || needsDelayed;
-    if (((isFiltered || isPromotion) && !from.isGiven) || (isFiltered && id.isGiven) || (needsDelayed && !isPromotion))
+    if (
+      ((isFiltered || isPromotion) && !from.isGiven) ||
+      (isFiltered && id.isGiven) ||
+      (needsDelayed && !isPromotion)
+    )
       return command.refuse(out, 'A filter needs "from" and no id, and "onlyRetries" needs "ofDelayed".');
     const moves = this.#moves;
     const state = isPromotion ? State.delayed : State.failed;
@@ -83,7 +87,8 @@ export class OperatorCommands {
     const jobs = this.#jobs;
     const { id } = job.key;
     const state = jobs.readAny(job) ? job.state : null;
-    if (needed === State.delayed) return state === needed ? null : refuseWith(out, Status.notFound, 'notDelayed', id);
+    if (needed === State.delayed)
+      return state === needed ? null : refuseWith(out, Status.notFound, 'notDelayed', id);
     if (state === State.taken)
       return refuse(out, Status.conflict, `job ${id} belongs to the worker that has taken it`);
     if (state === null || state !== (needed ?? state))
@@ -96,7 +101,7 @@ export class OperatorCommands {
   #moveFirst(job: JobCursor, most: number, move: () => boolean): number {
     let moved = 0;
     job.key.id = 0;
-    for (let superseded = 0; moved < most && this.#jobs.readNext(job, State.failed); ) {
+    for (let superseded = 0; moved < most && this.#jobs.readNext(job, State.failed);) {
       if (move()) moved++;
       // A true count would end the repeats, and leave the other jobs failed without a word.
       else if (++superseded === MAX_SUPERSEDED) return most;

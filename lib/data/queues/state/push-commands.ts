@@ -128,7 +128,11 @@ export class PushCommands {
 }
 
 /** Gives the job that was just added those options for which its extras have no place. */
-function noteOptions(job: JobCursor, { jitterPercent, maxBackoffMs }: QueueCommand, firstPushMs: number | null): void {
+function noteOptions(
+  job: JobCursor,
+  { jitterPercent, maxBackoffMs }: QueueCommand,
+  firstPushMs: number | null,
+): void {
   const record = job.editRecord();
   record.set(Note.firstPushMs, firstPushMs);
   if (maxBackoffMs.isGiven) record.set(Note.maxBackoffMs, maxBackoffMs.number);
@@ -136,8 +140,12 @@ function noteOptions(job: JobCursor, { jitterPercent, maxBackoffMs }: QueueComma
 }
 
 /** Says which options of a push do not go together; null if all do. */
-export function faultOfPush(op: number, { debounce, delayMs, key, maxWaitMs, runAtMs }: QueueCommand): string | null {
+export function faultOfPush(
+  op: number,
+  { debounce, delayMs, key, maxWaitMs, runAtMs }: QueueCommand,
+): string | null {
   if (op === QueueOp.push && debounce.number === 1 && !key.isGiven) return 'A debounced job needs a key.';
-  if (op === QueueOp.push && maxWaitMs.isGiven && debounce.number === 0) return 'Only a debounced job has a longest wait.';
+  if (op === QueueOp.push && maxWaitMs.isGiven && debounce.number === 0)
+    return 'Only a debounced job has a longest wait.';
   return runAtMs.isGiven && delayMs.isGiven ? 'Give either a delay or a time to run at.' : null;
 }

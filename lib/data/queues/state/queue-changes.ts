@@ -204,7 +204,8 @@ export class QueueChanges {
     }
     if (POLICY_SETTINGS.some((name) => name in settings)) {
       const policy = jobs.policies.open(job.key);
-      for (const name of POLICY_SETTINGS) policy.set(Policy[name], settings[name] ?? policy.get(Policy[name]));
+      for (const name of POLICY_SETTINGS)
+        policy.set(Policy[name], settings[name] ?? policy.get(Policy[name]));
       jobs.bounds.plan(job);
     }
     writeNil(out);

@@ -56,7 +56,8 @@ export class QueueDryRun implements DryRun {
   change(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number | null {
     const command = this.#command;
     const op = opOf(bytes, start, end);
-    if (op === QueueOp.cancel && this.#jobs.level >= QueueLevel.attempts) return this.#cancel(bytes, start, end, out);
+    if (op === QueueOp.cancel && this.#jobs.level >= QueueLevel.attempts)
+      return this.#cancel(bytes, start, end, out);
     if (op !== QueueOp.push && op !== QueueOp.pushMany && op !== QueueOp.ack) return null;
     if (command.command(bytes, start, end) < 0) return command.refuse(out);
     const fault =
@@ -93,7 +94,9 @@ export class QueueDryRun implements DryRun {
     if (!jobs.findQueue(job, command.name)) return Status.ok;
     const pending = this.#pendingOfQueue();
     const { acknowledged, cancelled } = pending;
-    const id = (job.key.id = command.key.isGiven ? jobs.keys.idOf(job.key.queue, command.key) : command.id.number);
+    const id = (job.key.id = command.key.isGiven
+      ? jobs.keys.idOf(job.key.queue, command.key)
+      : command.id.number);
     if (!jobs.readAny(job)) return Status.ok;
     // A job that a worker has keeps its place.
     if (job.state !== State.taken && !acknowledged.has(id) && !cancelled.has(id)) pending.addedJobs--;
@@ -109,7 +112,8 @@ export class QueueDryRun implements DryRun {
       pending.hasKeyedPush = true;
       const id = this.#jobs.keys.idOf(place.queue, key);
       place.id = id;
-      const isSuccessor = (debounce.number === 1 && this.#jobs.read(this.#job, State.taken)) || this.#jobs.isCancelled(place);
+      const isSuccessor =
+        (debounce.number === 1 && this.#jobs.read(this.#job, State.taken)) || this.#jobs.isCancelled(place);
       // Cancelling a successor hands its key back to the running job.
       const mayBeFree = pending.acknowledged.has(id) || pending.cancelled.size > 0;
       if (id > 0 && !mayBeFree && !isSuccessor) return Status.ok;

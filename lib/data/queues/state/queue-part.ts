@@ -160,8 +160,14 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     if (this.#jobs.topics === null) return null;
     const op = opOf(bytes, start, end);
     // Only the longest form of `takeMany` can ask for notices, so the others need not be read.
-    const mayWantNotices = op === QueueOp.takeMany && arrayLength(bytes, start, end) > Queues.takeMany.sends.length;
-    if (mayWantNotices && this.#command.command(bytes, start, end) >= 0 && this.#command.ofFailed.number === 1) return TOPIC_OF_NOTICES;
+    const mayWantNotices =
+      op === QueueOp.takeMany && arrayLength(bytes, start, end) > Queues.takeMany.sends.length;
+    if (
+      mayWantNotices &&
+      this.#command.command(bytes, start, end) >= 0 &&
+      this.#command.ofFailed.number === 1
+    )
+      return TOPIC_OF_NOTICES;
     const isOfJob = op === QueueOp.job && this.#command.query(bytes, start, end) >= 0;
     return isOfJob ? topicOfJob(this.#command.id.number) : topicOfName(bytes, start, end);
   }

@@ -74,7 +74,8 @@ export class QueueQueries {
           this.#schedules.list(job, command.details.number === 1 ? 'details' : 'plain', out, nowMs);
         break;
       case QueueOp.cancelled:
-        if (this.#jobs.level < QueueLevel.debounce) return command.refuse(out, 'Cancelled jobs are listed from level 3 on.');
+        if (this.#jobs.level < QueueLevel.debounce)
+          return command.refuse(out, 'Cancelled jobs are listed from level 3 on.');
         if (isThere) this.#listCancelled(job, out);
         break;
       case QueueOp.groups:
@@ -85,14 +86,17 @@ export class QueueQueries {
         const state = JOB_STATES.find((one) => one === given);
         if (state === undefined) return command.refuse(out, `The state is one of ${JOB_STATES.join(', ')}.`);
         const { from, group, key, pattern, reason } = command;
-        if (!from.isGiven && [key, group, reason, pattern].some(({ isGiven }) => isGiven)) return command.refuse(out, NEEDS_FROM);
-        if (isThere && from.isGiven) this.#search.find(job, command.state.isGiven ? state : null, command, out, nowMs);
+        if (!from.isGiven && [key, group, reason, pattern].some(({ isGiven }) => isGiven))
+          return command.refuse(out, NEEDS_FROM);
+        if (isThere && from.isGiven)
+          this.#search.find(job, command.state.isGiven ? state : null, command, out, nowMs);
         else if (isThere) this.#listJobs(job, state, command, out);
         break;
       }
       case QueueOp.job:
         job.key.id = command.id.number;
-        if (!isThere || !this.#answers.read(job)) return refuseWith(out, Status.notFound, 'noJob', command.id.number);
+        if (!isThere || !this.#answers.read(job))
+          return refuseWith(out, Status.notFound, 'noJob', command.id.number);
         this.#answers.write(job, out, command.details.number === 1 ? nowMs : null);
         break;
       default:
@@ -124,7 +128,8 @@ export class QueueQueries {
     const job = this.#cursor;
     if (!this.#jobs.findQueue(job, name)) return NO_STOCK;
     const { notices } = this.#jobs;
-    if (op === QueueOp.takeMany && ofFailed.number === 1) return { ready: Number(notices.findFirst(job.key)), taken: notices.claims };
+    if (op === QueueOp.takeMany && ofFailed.number === 1)
+      return { ready: Number(notices.findFirst(job.key)), taken: notices.claims };
     return { ready: this.#jobs.available(job), taken: job.queue.get(Head.takes) };
   }
 

@@ -106,7 +106,13 @@ export class WorkerCommands {
     return true;
   }
 
-  #noteTake(job: JobCursor, { worker }: QueueCommand, meta: ChangeMeta, count: number, hasSession: boolean): void {
+  #noteTake(
+    job: JobCursor,
+    { worker }: QueueCommand,
+    meta: ChangeMeta,
+    count: number,
+    hasSession: boolean,
+  ): void {
     const { holders, level, takes } = this.#jobs;
     if (hasSession) holders.add(job.key.queue, meta.revision, count);
     if (level >= QueueLevel.attempts) takes.add(meta.revision, count, meta.timeMs, worker);
@@ -132,7 +138,11 @@ export class WorkerCommands {
       writeTextOrNil(out, jobs.groups.nameOfJob(job));
       writeUintOrNil(out, jobs.dueMsOf(job));
       writeTextOrNil(out, job.extras.notes().trace);
-    } while (++claimed < count.number && out.position - start < MAX_BATCH_BYTES && jobs.notices.findFirst(key));
+    } while (
+      ++claimed < count.number &&
+      out.position - start < MAX_BATCH_BYTES &&
+      jobs.notices.findFirst(key)
+    );
     patchWideArrayHeader(out, start, claimed);
     return true;
   }
@@ -155,7 +165,8 @@ export class WorkerCommands {
     if (op === QueueOp.ack) return this.#ack(job, command, bytes, out, nowMs);
     /** How long until the job's next event; null: there is none. */
     let nextMs: number | null = null;
-    if (op === QueueOp.fail) nextMs = moves.fail(job, nowMs, reason.text, command.final.number === 1, command.together.number);
+    if (op === QueueOp.fail)
+      nextMs = moves.fail(job, nowMs, reason.text, command.final.number === 1, command.together.number);
     else if (op === QueueOp.giveBack) {
       if (job.state === State.taken) moves.giveBack(job, nowMs, delayMs.number, reason.text);
       else moves.giveBackLate(job, nowMs, delayMs.number, reason.text);

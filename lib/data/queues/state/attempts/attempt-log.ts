@@ -16,7 +16,14 @@ export class AttemptLog {
     const history = job.record.read();
     if (job.state !== State.taken || history.attempts.at(-1)?.outcome === 'running') return history;
     const { takenMs: startedMs = 0, worker = NOTHING } = this.#takes.find(job.token) ?? {};
-    history.attempts.push({ outcome: 'running', startedMs, endedMs: 0, worker, reason: NOTHING, log: NOTHING });
+    history.attempts.push({
+      outcome: 'running',
+      startedMs,
+      endedMs: 0,
+      worker,
+      reason: NOTHING,
+      log: NOTHING,
+    });
     return history;
   }
 

@@ -6,7 +6,11 @@ export interface Backoff {
 }
 
 /** Returns the pause after a job's failure. It affects results, so it must never change. */
-export function pauseMs({ backoffMs, maxBackoffMs, jitterPercent }: Backoff, id: number, tries: number): number {
+export function pauseMs(
+  { backoffMs, maxBackoffMs, jitterPercent }: Backoff,
+  id: number,
+  tries: number,
+): number {
   // Jitter comes after the ceiling: otherwise all jobs that have reached it would come in one wave again.
   const fullMs = Math.min(backoffMs * 2 ** Math.min(tries - 1, 32), maxBackoffMs);
   return fullMs - Math.floor((fullMs * jitterPercent * scatter(id, tries)) / 100);

@@ -103,7 +103,7 @@ export class JobRecord {
     history.key = text();
     history.group = text();
     history.omitted = buffer.readUInt32LE(at);
-    for (at += 4; at < position; ) {
+    for (at += 4; at < position;) {
       const outcome = ATTEMPT_OUTCOMES[buffer[at]!]!;
       const [startedMs, endedMs] = [getU64(view, at + 1), getU64(view, at + 9)];
       at += 17;

@@ -76,7 +76,11 @@ export class Takes {
     if (!this.#map.get(name, this.#keyOf(token), 0, KEY_BYTES)) return null;
     const { page, headAt } = this.#map.entry;
     const signs = page.getUint8(headAt + FLAGS_AT);
-    return { takenMs: get48(page, headAt + TIME_AT), worker: Buffer.from(name.buffer.subarray(0, name.position)), signs };
+    return {
+      takenMs: get48(page, headAt + TIME_AT),
+      worker: Buffer.from(name.buffer.subarray(0, name.position)),
+      signs,
+    };
   }
 
   note(token: number, signs: number): void {

@@ -34,7 +34,8 @@ class IdLists {
     const { entry } = this.map;
     if (!this.map.seek(this.#bytes, 0, end) || entry.keyBytes !== end) return Infinity;
     const idAt = end - ID_BYTES;
-    for (let i = 0; i < idAt; i++) if (entry.page.getUint8(entry.keyAt + i) !== this.#bytes[i]) return Infinity;
+    for (let i = 0; i < idAt; i++)
+      if (entry.page.getUint8(entry.keyAt + i) !== this.#bytes[i]) return Infinity;
     return get48(entry.page, entry.keyAt + idAt);
   }
 

@@ -8,6 +8,7 @@ import { type CronRule, plan, readRule, UNPLANNED } from '../../recurrence/sched
 import { Run } from './schedule-runs.ts';
 import { ruleRange, type Schedules } from './schedules.ts';
 import { QueueLevel } from '../../levels.ts';
+import { NumberRow } from '../number-row.ts';
 
 /** How many schedules advance in one step, so that the node can do other work in between. */
 const ADVANCED_AT_ONCE = 500;
@@ -72,9 +73,10 @@ export class CronCalendar implements Calendar {
       if (lastMs > wallMs && (lastMs <= times.latestMs || times.nextMs === UNPLANNED))
         firstMs = Math.min(firstMs, lastMs);
       else if (lastMs !== times.nextMs) {
-        const isNew = lastMs === UNPLANNED && runs.map.find(key);
+        const setMs =
+          lastMs === UNPLANNED && runs.map.find(key) ? new NumberRow().open(runs.map).get(Run.setMs) : 0;
         // Its first time may have passed since it was set, for example because the cluster was stopped right then.
-        const sinceMs = isNew && runs.get(Run.setMs) > 0 ? Math.max(0, clusterMs - runs.get(Run.setMs)) : 0;
+        const sinceMs = setMs > 0 ? Math.max(0, clusterMs - setMs) : 0;
         const queue = new ByteWriter(64);
         names.entry.copyValue(queue);
         const out = new ByteWriter(128);
