@@ -49,9 +49,9 @@ export class MachineClient<Machine, Schemas = unknown> {
     const schema = this.#schemas.get(name);
     const given = options as CommandOptions | undefined;
     if (schema === undefined) return this.#client.send(this.#toCall(name, input), given);
-    return sendChecked(schema, [input], `the command ${name}`, ([output]) =>
-      this.#client.send(this.#toCall(name, output), given),
-    );
+    const send = ([output]: unknown[]): Promise<OutputOf<CommandsOf<Machine>[Name]>> =>
+      this.#client.send(this.#toCall(name, output), given);
+    return sendChecked(schema, [input], `the command ${name}`, send, false);
   }
 
   /**
@@ -74,7 +74,7 @@ export class MachineClient<Machine, Schemas = unknown> {
         options,
       );
     const schema = this.#schemas.get(name);
-    return schema === undefined ? send(inputs) : sendChecked(schema, inputs, `the command ${name}`, send);
+    return schema === undefined ? send(inputs) : sendChecked(schema, inputs, `the command ${name}`, send, false);
   }
 
   /** Sends a query, and resolves to its answer. Options come after the input. */

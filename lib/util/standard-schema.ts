@@ -1,4 +1,5 @@
 import { CordwoodError } from '../../protocol/errors.ts';
+import { isPending, noteAsynchronous, warnOfLostTypes } from './schema-types.ts';
 import { warnOnce } from './warn-once.ts';
 
 /** A schema of any library that implements Standard Schema, such as Zod, Valibot or ArkType. */
@@ -55,35 +56,37 @@ function isSchema(given: unknown): given is StandardSchema {
  * before it returns, so calls keep their order.
  *
  * @param what names the receiver in the error: `the queue "mail"`
+ * @param isReadBack whether the receiver gets the value through this schema
  */
 export async function sendChecked<T>(
   schema: StandardSchema,
   values: readonly unknown[],
   what: string,
   send: (outputs: unknown[]) => Promise<T>,
+  isReadBack = true,
 ): Promise<T> {
   const pending = Array.from(values, (value) => schema['~standard'].validate(value));
+  if (pending.some(isPending)) noteAsynchronous(schema);
   const results = pending.some(isPending)
     ? await Promise.all(pending.map(async (result) => result))
     : (pending as SchemaResult<unknown>[]);
-  return send(
-    results.map((result, i) => outputOf(result, values.length > 1 ? `value ${i}` : 'the value', what)),
-  );
+  const outputs = results.map((result, i) => outputOf(result, values.length > 1 ? `value ${i}` : 'the value', what));
+  for (const output of outputs) warnOfLostTypes(schema, output, what, isReadBack);
+  return send(outputs);
 }
 
 /** Like `sendChecked`, for calls that return no promise. */
 export function checkNow(schema: StandardSchema | undefined, value: unknown, what: string): unknown {
   if (schema === undefined) return value;
   const result = schema['~standard'].validate(value);
-  if (!isPending(result)) return outputOf(result, 'the value', what);
+  if (!isPending(result)) {
+    const output = outputOf(result, 'the value', what);
+    warnOfLostTypes(schema, output, what, true);
+    return output;
+  }
   result.then(undefined, () => undefined);
   const message = `the schema of ${what} is asynchronous, and changes in a transaction are not: check the value first`;
   throw new CordwoodError('BAD_OPTION', message);
-}
-
-/** Under Jest, a promise may be of another realm. */
-function isPending<T extends object>(result: T | Promise<T>): result is Promise<T> {
-  return typeof (result as Partial<Promise<T>>).then === 'function';
 }
 
 function outputOf(result: SchemaResult<unknown>, which: string, what: string): unknown {

@@ -1,5 +1,6 @@
-import type { CommandOptions } from '../../../client/options.ts';
+import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
+import { eachTyped, typed, withTypedValue } from '../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
 import type { MapTransaction } from './map-codec.ts';
 import { type PutOptions, ReplicatedMap } from './replicated-map.ts';
@@ -14,6 +15,24 @@ export class CheckedMap extends ReplicatedMap {
   constructor(calls: PartCalls, name: string, schema: StandardSchema) {
     super(calls, name);
     this.#schema = schema;
+  }
+
+  override async get(key: string, options?: QueryOptions): Promise<unknown> {
+    return typed(this.#schema, await super.get(key, options));
+  }
+
+  override async entry(key: string, options?: QueryOptions): ReturnType<ReplicatedMap['entry']> {
+    return withTypedValue(this.#schema, await super.entry(key, options));
+  }
+
+  override pages(...inputs: Parameters<ReplicatedMap['pages']>): ReturnType<ReplicatedMap['pages']> {
+    return eachTyped(super.pages(...inputs), ({ entries }) => {
+      for (const entry of entries) withTypedValue(this.#schema, entry);
+    });
+  }
+
+  override watch(...inputs: Parameters<ReplicatedMap['watch']>): ReturnType<ReplicatedMap['watch']> {
+    return eachTyped(super.watch(...inputs), (event) => withTypedValue(this.#schema, event));
   }
 
   override put(key: string, value: unknown, options?: PutOptions): Promise<number> {

@@ -8,6 +8,7 @@ import { AS_BYTES, readAnswer } from '../../../machine/shared/operation-codec.ts
 import { assertKnown } from '../../../util/check-options.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
 import { Maps } from '../operations.ts';
+import { typed } from '../../../util/schema-types.ts';
 import { checkNow, type StandardSchema } from '../../../util/standard-schema.ts';
 
 interface Stored {
@@ -45,7 +46,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
   async get(key: string): Promise<Value | undefined> {
     if (!this.#written.has(key) && !this.#read.has(key)) this.#read.set(key, this.#fetch(key));
     const value = await (this.#written.has(key) ? this.#written.get(key) : this.#read.get(key));
-    return value && (decode(value) as Value);
+    return value && (typed(this.schema, decode(value)) as Value);
   }
 
   /** Sets the value of a key. With `ttlMs`, the entry expires that long after the commit. */
@@ -90,7 +91,7 @@ export class MapInTransaction<Value = unknown, Input = Value> {
         const [key, value] = order < 0 ? [stored!.key, stored!.value] : own.pop()!;
         if (order <= 0) passed.count++;
         passed.last = key;
-        if (value !== undefined) yield { key, value: decode(value) as Value };
+        if (value !== undefined) yield { key, value: typed(this.schema, decode(value)) as Value };
       }
       after = passed.last;
       if (page.more) continue;

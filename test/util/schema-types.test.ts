@@ -1,0 +1,87 @@
+import t from 'tap';
+import { startTestNode } from '../../lib/testing/test-node.ts';
+import { typed } from '../../lib/util/schema-types.ts';
+import type { StandardSchema } from '../../lib/util/standard-schema.ts';
+
+type Fields = Record<string, unknown>;
+/** Returns the output of a field, or throws. */
+type Parse = (input: unknown) => unknown;
+
+const { client } = await startTestNode({ after: (close) => t.teardown(close) });
+
+const only =
+  (type: string, transform: (input: never) => unknown = (input) => input): Parse =>
+  (input) => {
+    if (typeof input !== type) throw new Error(`not a ${type}`);
+    return transform(input as never);
+  };
+
+/** Like an object schema of a library that stops at its first issue. */
+function schemaOf(parsers: Record<string, Parse>): StandardSchema<Fields, Fields> {
+  const validate = (input: unknown): ReturnType<StandardSchema<Fields>['~standard']['validate']> => {
+    const value: Fields = {};
+    for (const [key, parse] of Object.entries(parsers))
+      try {
+        value[key] = parse((input as Fields)[key]);
+      } catch (error) {
+        return { issues: [{ message: String(error), path: [{ key }] }] };
+      }
+    return { value };
+  };
+  return { '~standard': { version: 1, vendor: 'test', validate } };
+}
+
+const schema = schemaOf({
+  cents: only('bigint'),
+  id: only('string', BigInt),
+  hook: only('string', (text: string) => new URL(text)),
+  at: only('string', (text: string) => new Date(text)),
+  price: only('number', (euros: number) => euros * 100),
+});
+const input = { cents: 500n, id: '17', hook: 'https://example.org/a', at: '2030-01-01T00:00:00.000Z', price: 3 };
+const output = { cents: 500n, id: 17n, hook: new URL(input.hook), at: new Date(input.at), price: 300 };
+const stored = { ...output, cents: 500, id: 17, hook: input.hook };
+
+async function first<Item>(items: AsyncIterable<Item>): Promise<Item> {
+  for await (const item of items) return item;
+  throw new Error('there is none');
+}
+
+t.test('every read of a map has the types of its schema, and the data that was stored', async (t) => {
+  const map = client.map('accounts', { schema });
+  const revision = await map.put('ann', input);
+  const read = [
+    await map.get('ann'),
+    (await map.entry('ann'))!.value,
+    (await first(map.list())).value,
+    (await first(map.watch('', { after: revision - 1 }))).value,
+    await client.transaction((tx) => tx.map('accounts', { schema }).get('ann')),
+    await client.transaction(async (tx) => (await first(tx.map('accounts', { schema }).list())).value),
+  ];
+  for (const value of read) t.strictSame([value, (value!['hook'] as URL).href], [output, input.hook]);
+  t.strictSame(await client.map('accounts').get('ann'), stored);
+  t.equal(await map.get('nobody'), undefined);
+});
+
+t.test('so has every read of a queue', async (t) => {
+  const queue = client.queue('payments', { schema });
+  const id = await queue.push(input);
+  await queue.schedule('yearly', { cron: '@yearly' }, input);
+  const read = [(await queue.job(id))!, await first(queue.list('waiting')), (await queue.schedules())[0]!];
+  const job = (await queue.take())!;
+  await job.fail('no', { final: true });
+  for (const { value } of [...read, job, await first(queue.failed())]) t.strictSame(value, output);
+});
+
+t.test('a value that does not fit is read as it is', async (t) => {
+  for (const value of [null, 'text', { ...stored, cents: 1.5 }, { other: 1 }])
+    t.strictSame(typed(schema, structuredClone(value)), value);
+});
+
+t.test('a schema that cannot restore its types causes a warning', async (t) => {
+  const warn = t.capture(process, 'emitWarning');
+  await client.map('fine', { schema: schemaOf({ n: only('bigint') }) }).put('a', { n: 1n });
+  t.strictSame(warn(), []);
+  await client.map('flags', { schema: schemaOf({ n: only('boolean', BigInt) }) }).put('a', { n: true });
+  t.match(warn(), [{ args: [/^value\.n of the map "flags" will be read as a number/] }]);
+});
