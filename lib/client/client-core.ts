@@ -260,7 +260,9 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
         : null;
     return {
       runtime: this.#dispatcher.runtime,
+      clusterId: () => this.clusterId,
       beforeClose: this.closeHooks.add,
+      noteWork: this.closeHooks.note,
       level: this.#levels.of,
       whenLevelsKnown: (maxMs = this.#dispatcher.settings.timeoutMs) => this.#levels.whenKnown(maxMs),
       turnNow: () => this.#dispatcher.turnNow(false),

@@ -82,6 +82,8 @@ export interface CallOptions {
   readonly timeoutMs?: number | undefined;
   /** @internal The command renews a lease, so it overtakes the calls that a rate holds back. */
   readonly isRenewal?: boolean | undefined;
+  /** @internal Once the command may have run, its timeout does not end the call: the answer exists nowhere else. */
+  readonly awaitsAnswer?: boolean | undefined;
 }
 
 /** Options of every call that changes data. */

@@ -10,7 +10,7 @@ import {
 } from '../../protocol/operations/operation.ts';
 import { machineError } from '../machine/shared/answer-value.ts';
 import { AS_OBJECTS, asRecord, readAnswer, writeRequest } from '../machine/shared/operation-codec.ts';
-import type { CloseHook } from '../util/close-hooks.ts';
+import type { CloseHook, CloseHooks } from '../util/close-hooks.ts';
 import type { Runtime } from '../util/runtime.ts';
 import type { Decode } from './calls/call.ts';
 import { cannotObey, refusalOf, warnIgnored } from './calls/check-call.ts';
@@ -21,12 +21,16 @@ import { isRetryable } from './retry.ts';
 /** How the handles of maps, locks and counters send their requests. */
 export interface PartCalls {
   readonly runtime: Runtime;
+  /** Null before the first connection. */
+  readonly clusterId?: (() => string | null) | undefined;
   /** The clock as last read in this turn of the event loop. Reading it takes longer than writing a small request. */
   readonly turnNow: () => number;
   /** When the latest answer arrived. */
   readonly answeredMs: () => number;
   /** Lets `close` of the client, or of its node, wait for a hook. Returns a function that removes it. */
   readonly beforeClose?: ((hook: CloseHook) => () => void) | undefined;
+  /** Tells a node in the same process about a worker, so that other nodes that close wait for its last jobs. */
+  readonly noteWork?: CloseHooks['note'] | undefined;
   /**
    * Returns the level of a part that is in force, by the part's name, or that of `engine` or `machine` (the base). It is 0
    * while it is not known or the part is not active. It may lag, but is never too high and never goes down. What the

@@ -13,6 +13,7 @@ import { checkListener, EventSource } from '../util/listeners.ts';
 import type { Backup, BackupOptions } from './api/backup.ts';
 import { isReadyNow, type ReadyOptions, waitUntilReady } from './api/ready.ts';
 import type { Requests } from './api/requests.ts';
+import { stayForWorkers } from './peers/stay-for-workers.ts';
 import { Driver } from './driver/driver.ts';
 import { PeerEvents } from './driver/peer-events.ts';
 import { Turn } from './driver/turn.ts';
@@ -101,6 +102,10 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
     this.keeps = driver.state.machine.keeps ?? [];
     this.#driver = driver;
     this.closed = driver.closed;
+    this.closeHooks.onPhase = (phase) => {
+      driver.reports.ownWork = phase;
+      driver.loop.wake();
+    };
     driver.leaderWatch.on((leader) => {
       this.emitEvent('leader', leader);
     });
@@ -384,11 +389,16 @@ export class RaftNode extends EventSource<NodeEvents> implements Requests {
 
   /**
    * Stops the node, answers all pending requests and releases everything it holds. Workers of its local clients first
-   * finish their jobs or give them back. Idempotent.
+   * finish their jobs or give them back, and it waits for those of other nodes that stop at the same time. Idempotent.
    */
   close(options: CloseOptions = {}): Promise<void> {
-    const close = (): Promise<void> => this.#driver.close(options.transfer ?? true);
-    return this.closeHooks.run()?.then(close) ?? close();
+    const { transfer = true } = options;
+    const driver = this.#driver;
+    const sinceMs = driver.options.runtime.now();
+    const close = (): Promise<void> => driver.close(transfer);
+    const leave = (): Promise<void> =>
+      (transfer ? stayForWorkers(driver, sinceMs) : undefined)?.then(close) ?? close();
+    return this.closeHooks.run()?.then(leave) ?? leave();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -2,6 +2,7 @@ import { performance } from 'node:perf_hooks';
 import { CordwoodError } from '../../protocol/errors.ts';
 import type { ServiceDefinition, ServiceDeps } from '../node/services/node-service.ts';
 import { checkOptions, required, type Rules } from '../util/check-options.ts';
+import { type MovableTimer, movableTimers } from '../util/movable-timer.ts';
 import { pause, type Runtime, systemRuntime } from '../util/runtime.ts';
 import { workOf } from '../machine/questions.ts';
 
@@ -18,7 +19,7 @@ export interface TestClock {
   /** The node's time, in milliseconds since 1970. `Date.now()` does not follow it. */
   now(): number;
   /**
-   * Moves the clock forward by `ms`. It stops wherever a delay, a backoff, a lease or a lifetime ends or a schedule is due,
+   * Moves the clock forward by `ms`. It stops wherever a delay, a backoff, a lease, a time limit or a lifetime ends or a schedule is due,
    * and lets workers do the jobs. So when this resolves, everything that was due has happened, in order.
    */
   advance(ms: number, options?: AdvanceOptions): Promise<void>;
@@ -46,11 +47,14 @@ export class MovableClock implements TestClock {
     name: 'test-clock',
     create: (node) => {
       this.#node = node;
-      return {};
+      movableTimers.set(node.clusterId, this.#timers);
+      return { stop: () => void movableTimers.delete(node.clusterId) };
     },
   };
   /** The queues that have had a worker during this move. One that has to renew its session is not seen for a moment. */
   readonly #served = new Set<string>();
+  /** The time limits of the jobs that run in this process. */
+  readonly #timers = new Set<MovableTimer>();
   #node!: ServiceDeps;
   #aheadMs: number;
   #moving: Promise<unknown> = Promise.resolve();
@@ -76,9 +80,13 @@ export class MovableClock implements TestClock {
     const endMs = this.now() + ms;
     this.#served.clear();
     let hanging = await this.#settle(handlerMs, 0);
-    for (let nowMs = this.now(); nowMs < endMs; nowMs = this.now()) {
+    while (this.now() < endMs) {
+      for (const timer of this.#timers) await timer.prepare();
+      const nowMs = this.now();
+      const timers = [...this.#timers];
       const { calendar } = state.machine;
       const dueTimes = [state.dueMs ?? Infinity, calendar?.isEmpty === false ? calendar.nextMs : Infinity];
+      for (const { leftMs } of timers) dueTimes.push(nowMs + Math.ceil(leftMs));
       // The cluster's clock and the wall clock round differently, and both must reach the time.
       const stepMs = Math.max(0, Math.min(endMs, ...dueTimes.filter((dueMs) => dueMs > 0)) - nowMs) + 2;
       this.#aheadMs += stepMs;
@@ -86,6 +94,7 @@ export class MovableClock implements TestClock {
       // Makes the node read its wall clock again, however small the step is.
       clock.steps++;
       wake();
+      for (const timer of timers) timer.move(stepMs);
       hanging = await this.#settle(handlerMs, hanging);
     }
   }

@@ -1,3 +1,4 @@
+import type { WorkPhase } from '../../protocol/peer/peer-report.ts';
 import { soon } from './runtime.ts';
 
 /** Work that must end before its owner closes, such as the jobs that use a client. It never rejects. */
@@ -5,6 +6,9 @@ export type CloseHook = () => Promise<void> | undefined;
 
 /** The hooks of a client or a node. */
 export class CloseHooks {
+  /** Called with the phase of all its work together. */
+  onPhase: ((phase: WorkPhase | undefined) => void) | undefined;
+  readonly #phases = new Map<object, WorkPhase>();
   readonly #hooks = new Set<CloseHook>();
   #running: Promise<void> | undefined;
 
@@ -13,6 +17,14 @@ export class CloseHooks {
     if (this.#running === undefined) this.#hooks.add(hook);
     else soon(() => void hook());
     return () => void this.#hooks.delete(hook);
+  };
+
+  /** Notes how far some work has got that needs the cluster; undefined: it has ended. */
+  readonly note = (work: object, phase: WorkPhase | undefined): void => {
+    if (phase === undefined) this.#phases.delete(work);
+    else this.#phases.set(work, phase);
+    const phases = [...this.#phases.values()];
+    this.onPhase?.(phases.includes('finishing') ? 'finishing' : phases[0]);
   };
 
   /** Calls the hooks, once. Returns undefined if there is nothing to wait for, so that the owner can close in this tick. */

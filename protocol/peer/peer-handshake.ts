@@ -30,6 +30,8 @@ export const PeerFeature = {
   memory: 'memory',
   /** The node answers `mergedClose` with `mergedClosed`, and understands that answer. */
   closed: 'closed',
+  /** The node understands the flags of a `report` about the workers in the sender's process. */
+  workers: 'workers',
 } as const;
 
 /** The features that every node of this version announces. Only `tls` depends on its settings. */

@@ -2,6 +2,9 @@ import { type ByteWriter, readU32 } from '../byte-writer.ts';
 import { PEER_HEADER_BYTES, PeerKind } from '../constants.ts';
 import { beginPeerFrame, checkPeerFrame, peerError, readField, sealPeerFrame } from './peer-frame.ts';
 
+/** `finishing`: workers have stopped taking jobs, and still have to acknowledge some. */
+export type WorkPhase = 'running' | 'finishing';
+
 /** A node's regular report to its peers: free space on its disk, its health, and a checksum of its answers. */
 export interface PeerReport {
   /** Its disk is nearly full, so it should not lead. */
@@ -18,6 +21,8 @@ export interface PeerReport {
   readonly quarantined: boolean;
   /** Its memory is full, so the data must not grow. Only for peers with the feature `memory`: others refuse the frame. */
   readonly memoryFull?: boolean | undefined;
+  /** What the workers in its process do, if it has any. Only for peers with the feature `workers`. */
+  readonly work?: WorkPhase | undefined;
   readonly freeBytes: number;
   /** Index of the entry after which `answersHash` was computed; 0: not computed yet. */
   readonly checkIndex: number;
@@ -32,13 +37,17 @@ const LOW = 1;
 const UNWELL = 2;
 const QUARANTINED = 4;
 const MEMORY_FULL = 8;
+const WORKERS = 16;
+const FINISHING = 32;
 
 export function encodeReport(out: ByteWriter, report: PeerReport): void {
   const flags =
     (report.low ? LOW : 0) |
     (report.unwell ? UNWELL : 0) |
     (report.quarantined ? QUARANTINED : 0) |
-    (report.memoryFull === true ? MEMORY_FULL : 0);
+    (report.memoryFull === true ? MEMORY_FULL : 0) |
+    (report.work === undefined ? 0 : WORKERS) |
+    (report.work === 'finishing' ? FINISHING : 0);
   const start = beginPeerFrame(out, PeerKind.report, flags, report.identities ?? 0);
   out.u64(report.freeBytes).u64(report.checkIndex).u64(report.answersHash);
   sealPeerFrame(out, start);
@@ -49,7 +58,7 @@ export function decodeReport(bytes: Uint8Array, start: number, end: number): Pee
   if (end - start !== REPORT_BYTES) throw peerError('a report has another length');
   checkPeerFrame(bytes, start, end, end);
   const flags = bytes[start + 5]!;
-  if ((flags & ~(LOW | UNWELL | QUARANTINED | MEMORY_FULL)) !== 0) throw peerError('unknown flags');
+  if ((flags & ~(LOW | UNWELL | QUARANTINED | MEMORY_FULL | WORKERS | FINISHING)) !== 0) throw peerError('unknown flags');
   const at = start + PEER_HEADER_BYTES;
   const answersHash = readField(bytes, at + 16);
   if (answersHash > 0xffffffff) throw peerError('a hash is too large');
@@ -60,6 +69,7 @@ export function decodeReport(bytes: Uint8Array, start: number, end: number): Pee
     unwell: (flags & UNWELL) !== 0,
     quarantined: (flags & QUARANTINED) !== 0,
     ...((flags & MEMORY_FULL) === 0 ? {} : { memoryFull: true }),
+    ...((flags & WORKERS) === 0 ? {} : { work: (flags & FINISHING) === 0 ? 'running' : 'finishing' }),
     freeBytes: readField(bytes, at),
     checkIndex: readField(bytes, at + 8),
     answersHash,

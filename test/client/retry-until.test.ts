@@ -4,6 +4,9 @@ import { takeWhenReady } from '../../lib/client/calls/keyed-steps.ts';
 import { retry } from '../../lib/client/retry.ts';
 import type { Job } from '../../lib/data/queues/client/job.ts';
 import { work } from '../../lib/data/queues/client/work.ts';
+import { QueueOp } from '../../lib/data/queues/operations.ts';
+import { ByteWriter } from '../../protocol/byte-writer.ts';
+import { fakeJob, fakeSource } from '../data/queues/support/fake-source.ts';
 import { systemRuntime as runtime } from '../../lib/util/runtime.ts';
 import { Status } from '../../protocol/constants.ts';
 import { CordwoodError, type ErrorCode, ErrorCodes } from '../../protocol/errors.ts';
@@ -32,26 +35,14 @@ interface Settled {
 function jobWith(answers: readonly (CordwoodError | null)[]): Settled {
   const sent: string[] = [];
   const left = [...answers];
-  const send = (what: string) => (): Promise<void> => {
-    sent.push(what);
+  const write = (_options: unknown, _decode: unknown, writeBody: (out: ByteWriter) => void): Promise<null> => {
+    const out = new ByteWriter();
+    writeBody(out);
+    sent.push(out.buffer[1] === QueueOp.ack ? 'ack' : out.buffer[1] === QueueOp.fail ? 'fail' : 'another');
     const error = left.shift() ?? null;
-    if (error !== null) return Promise.reject(error);
-    state.end = 'settled';
-    return Promise.resolve();
+    return error === null ? Promise.resolve(null) : Promise.reject(error);
   };
-  const state = { end: null as string | null, leaseMs: 30_000, signal: new AbortController().signal };
-  const keep = (): void => {};
-  const lose = (): void => void (state.end ??= 'lost');
-  const job = Object.assign(state, {
-    limitMs: Infinity,
-    finishIfWanted: send('ack'),
-    fail: send('fail'),
-    keep,
-    renewalInMs: () => 10_000,
-    renew: () => undefined,
-    lose,
-  });
-  return { job: job as unknown as Job, sent };
+  return { job: fakeJob(write as never, [1, 2, 1, 30_000, 'a'], performance.now()), sent };
 }
 
 /** Has a worker take `job`, after an error if there is one. Resolves to the errors that it reported. */
@@ -74,7 +65,7 @@ async function workOn(
     return Promise.resolve(taken);
   };
   const onError = (cause: unknown): void => void errors.push(cause);
-  await work({ take, mostAtOnce: 1 } as never, handler, { signal: stopping.signal, onError });
+  await work(fakeSource(take), handler, { signal: stopping.signal, onError });
   return errors;
 }
 

@@ -102,6 +102,7 @@ export class CallRegistry {
     if (!this.#ticking) this.clock.tick(realMs);
     if (timeoutMs !== this.#settings.timeoutMs) this.clock.allowFor(timeoutMs);
     this.#hold(call, this.clock.at(realMs) + timeoutMs, options?.signal);
+    call.awaitsAnswer = options?.awaitsAnswer === true;
     queue.append(call);
     if (!this.#ticking) this.#tick();
     this.count(queue, count, bytes);
@@ -129,6 +130,12 @@ export class CallRegistry {
     call.chunk.frames++;
     this.#deadlines.add(call, deadline);
     if (signal !== undefined) this.#signals.add(call, signal);
+  }
+
+  /** Gives a call whose time is over some more. */
+  prolong(call: Call, ms: number): void {
+    this.#deadlines.remove(call);
+    this.#deadlines.add(call, this.clock.at(this.#runtime.now()) + ms);
   }
 
   /** Settles a call that is neither queued nor on the wire with what its answer decodes to. */

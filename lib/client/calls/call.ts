@@ -80,6 +80,8 @@ export class Call implements Queued<Call>, Watched<Call> {
 
   /** A copy was sent, and no answer has ever said that this copy was not applied. */
   uncertain = false;
+  /** See `CallOptions.awaitsAnswer`. */
+  awaitsAnswer = false;
   /** Why the last copy was refused, if it was. */
   refusal: ErrorCode | null = null;
 

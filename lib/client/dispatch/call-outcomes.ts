@@ -57,8 +57,9 @@ export class CallOutcomes {
 
   /** The call's time is over. */
   expired(call: Call): void {
-    const { routes, link, runtime } = this.#carriers;
+    const { calls, routes, link, runtime } = this.#carriers;
     const nowMs = runtime.now();
+    if (call.awaitsAnswer && call.mayHaveRun && !link.isShutOut(nowMs)) return calls.prolong(call, PROLONG_MS);
     const error = timeoutError(call, routes, link, nowMs);
     if (error.code === 'UNAUTHENTICATED' && !link.isShutOut(nowMs)) markRetryable(error);
     this.end(call, error);
@@ -194,6 +195,8 @@ export class CallOutcomes {
     queue.refused(status, refusal, runtime.now(), runtime.random() / 4294967296, link.leader !== null);
   }
 }
+
+const PROLONG_MS = 1000;
 
 /** A node that does not know a leader says so at once. One that is silent for longer has accepted the call. */
 const ACCEPTED_MS = 2000;

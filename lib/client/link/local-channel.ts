@@ -157,7 +157,7 @@ export class LocalChannel implements Channel {
 }
 
 interface Closable {
-  readonly closeHooks?: Pick<CloseHooks, 'run'>;
+  readonly closeHooks?: Pick<CloseHooks, 'run' | 'onPhase'>;
   end(reason: CordwoodError): void;
 }
 
@@ -185,7 +185,9 @@ export function closeWithNode(node: Requests, client: Closable): () => void {
     });
   }
   clients.add(client);
+  if (client.closeHooks !== undefined) client.closeHooks.onPhase = (phase) => node.closeHooks?.note(client, phase);
   return () => {
+    node.closeHooks?.note(client, undefined);
     clients.delete(client);
   };
 }

@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer';
 import { clearInterval, setInterval } from 'node:timers';
 import type { Command } from 'commander';
+import { lostResult } from './client/batch-results.ts';
 import type { Job } from './client/job.ts';
 import { JobQueue } from './client/job-queue.ts';
 import { valueBytes } from '../../operations/encoded-value.ts';
@@ -90,12 +91,13 @@ async function runWork(
   };
   const handle = async (job: Job): Promise<unknown> => {
     try {
-      const { killedBy, printed } = await run(program, args, job);
-      // Ctrl-C also reaches the programs. They were stopped, and did not fail.
-      if (killedBy !== null && ending.signal.aborted) await job.giveBack();
-      else if (killedBy !== null) throw failure(`ended by ${killedBy}`);
+      const { why, printed } = await run(program, args, job);
+      // Ctrl-C also reaches the programs. They were stopped, and did not fail, also if they catch it and exit with 130.
+      if (why !== null && ending.signal.aborted) await job.giveBack();
+      else if (why !== null) throw failure(why);
       // What it has printed went to stdout, even if somebody has asked for the result meanwhile.
       if (!job.keepsResult) return undefined;
+      if (printed === null) return lostResult('the program has printed more than 1 MiB');
       return isUtf8(printed) ? printed.toString().replace(/\r?\n$/, '') : printed;
     } catch (error) {
       if (!(error instanceof UsageError)) throw error;
@@ -146,12 +148,13 @@ function failure(message: string): Error {
 }
 
 interface Ended {
-  readonly killedBy: NodeJS.Signals | null;
-  /** Its stdout, if the job's result is kept. */
-  readonly printed: Buffer;
+  /** Why it has failed; null if it has exited with 0. */
+  readonly why: string | null;
+  /** Its stdout, if the job's result is kept; null if that is too long. */
+  readonly printed: Buffer | null;
 }
 
-/** Runs the program with the value as its stdin. Rejects if it fails. */
+/** Runs the program with the value as its stdin. Rejects if it cannot be started. */
 function run(program: string, args: readonly string[], job: Job): Promise<Ended> {
   return new Promise((resolve, reject) => {
     const child = startProgram(program, args, {
@@ -194,9 +197,11 @@ function run(program: string, args: readonly string[], job: Job): Promise<Ended>
     child.on('close', (code, endedBy) => {
       const killedBy = endingSignal(code, endedBy);
       signal.removeEventListener('abort', onLost);
-      if (code === 0 && printedBytes > MAX_RESULT_BYTES) reject(failure('the result has more than 1 MiB'));
-      else if (code === 0 || killedBy !== null) resolve({ killedBy, printed: Buffer.concat(printed) });
-      else reject(failure(said.trimEnd().split('\n').at(-1) || `exit status ${code}`));
+      const lastLine = said.trimEnd().split('\n').at(-1) || `exit status ${code}`;
+      resolve({
+        why: code === 0 ? null : killedBy === null ? lastLine : `ended by ${killedBy}`,
+        printed: printedBytes > MAX_RESULT_BYTES ? null : Buffer.concat(printed),
+      });
     });
   });
 }

@@ -53,7 +53,7 @@ export class ReportSender {
   /**
    * Whether the others must hear something at once: this node went into quarantine or left it, and a change of members
    * would count on its vote, or be refused for lack of it; or the server has read its file of identities, which the
-   * others would take for a node without one; or its memory is full, or no longer. While versions of the machine are mixed, sums
+   * others would take for a node without one; or its memory is full, or no longer; or its workers begin or end. While versions of the machine are mixed, sums
    * leave with the heartbeats, so that a difference is found before the next node is restarted.
    */
   get isUrgent(): boolean {
@@ -63,6 +63,7 @@ export class ReportSender {
       (isNewSum && options.runtime.now() - this.#toldMs >= options.heartbeatMs && answers.isRollingOut) ||
       memory.full !== this.#told.memoryFull ||
       core.quarantined !== this.#told.quarantined ||
+      reports.ownWork !== this.#told.work ||
       reports.ownIdentities !== this.#told.identities
     );
   }
@@ -100,11 +101,13 @@ export class ReportSender {
       answersHash: answers.lastSum,
       identities: reports.ownIdentities,
       memoryFull: memory.full,
+      work: reports.ownWork,
     };
     for (const { id } of core.config.members) {
       if (id === options.id) continue;
       const memoryFull = memory.full && registry.supports(id, PeerFeature.memory);
-      if (transport.send(id, Lane.control, peerFrame(encodeReport, { ...this.#told, memoryFull }))) continue;
+      const work = registry.supports(id, PeerFeature.workers) ? reports.ownWork : undefined;
+      if (transport.send(id, Lane.control, peerFrame(encodeReport, { ...this.#told, memoryFull, work }))) continue;
       // The peer's queue is full, so the next check tries again. A node that is not connected gets a report when it
       // connects.
       if (connected.has(id)) this.#toldMs = -Infinity;

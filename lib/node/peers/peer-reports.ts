@@ -1,10 +1,12 @@
-import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
+import type { PeerReport, WorkPhase } from '../../../protocol/peer/peer-report.ts';
 import type { NodeId } from '../../core/types.ts';
 
 /** The last reports of the other nodes: their disk space, and whether they are well. */
 export class PeerReports {
   /** The hash of this node's client identities, which it reports to the others: see `PeerReport.identities`. */
   ownIdentities = 0;
+  /** See `PeerReport.work`. */
+  ownWork: WorkPhase | undefined;
   readonly #reports = new Map<NodeId, PeerReport>();
   #someLow = false;
   #fullOfData: readonly NodeId[] = [];

@@ -4,6 +4,7 @@ import { CordwoodError } from '../../../../protocol/errors.ts';
 import { Queues } from '../operations.ts';
 import { call, type PartCalls, whileWaiting } from '../../../client/part-calls.ts';
 import { isRetryable } from '../../../client/retry.ts';
+import { warnOnce } from '../../../util/warn-once.ts';
 
 /** Most jobs are over before this time, and need no query. */
 const BEGIN_MS = 20;
@@ -73,7 +74,14 @@ export class Cancellations {
         for (const job of this.#jobs) if (this.#ids.has(job.id)) this.#tell(job);
       } catch (error) {
         // A node that is behind may not have the queue yet.
-        if (!isRetryable(error) && !(CordwoodError.is(error) && error.code === 'NOT_FOUND')) return;
+        if (!isRetryable(error) && !(CordwoodError.is(error) && error.code === 'NOT_FOUND')) {
+          if (CordwoodError.is(error) && error.code === 'UNAUTHORIZED')
+            warnOnce(
+              'CORDWOOD_CANCELLATIONS',
+              `running jobs hear that they were cancelled only at their next renewal: ${error.message}`,
+            );
+          return;
+        }
         await sleep(PAUSE_MS, undefined, { ref: false });
       }
     }

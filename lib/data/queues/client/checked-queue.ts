@@ -1,5 +1,6 @@
-import type { CommandOptions } from '../../../client/options.ts';
+import type { CommandOptions, QueryOptions } from '../../../client/options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
+import { eachTyped, typed, withTypedValue } from '../../../util/schema-types.ts';
 import { sendChecked, type StandardSchema } from '../../../util/standard-schema.ts';
 import type { Recurrence } from '../recurrence/recurrence.ts';
 import { JobQueue } from './job-queue.ts';
@@ -11,7 +12,7 @@ export class CheckedQueue extends JobQueue {
   readonly #what = `the queue ${JSON.stringify(this.name)}`;
 
   constructor(calls: PartCalls, name: string, schema: StandardSchema) {
-    super(calls, name);
+    super(calls, name, (value) => typed(schema, value));
     this.#schema = schema;
   }
 
@@ -22,6 +23,22 @@ export class CheckedQueue extends JobQueue {
   override pushMany(values: readonly unknown[], options?: CommandOptions & JobOptions): Promise<number[]> {
     if (!Array.isArray(values)) return super.pushMany(values, options);
     return sendChecked(this.#schema, values, this.#what, (outputs) => super.pushMany(outputs, options));
+  }
+
+  override async job(id: number, options?: QueryOptions): ReturnType<JobQueue['job']> {
+    return withTypedValue(this.#schema, await super.job(id, options));
+  }
+
+  override list(...inputs: Parameters<JobQueue['list']>): ReturnType<JobQueue['list']> {
+    return eachTyped(super.list(...inputs), (job) => withTypedValue(this.#schema, job));
+  }
+
+  override failed(...inputs: Parameters<JobQueue['failed']>): ReturnType<JobQueue['failed']> {
+    return eachTyped(super.failed(...inputs), (job) => withTypedValue(this.#schema, job));
+  }
+
+  override async schedules(options?: QueryOptions): ReturnType<JobQueue['schedules']> {
+    return (await super.schedules(options)).map((schedule) => withTypedValue(this.#schema, schedule));
   }
 
   override schedule(

@@ -28,12 +28,13 @@ async function* jobsUntilLeft<Value>(
   left.addEventListener('abort', () => feed.stop());
   stopped.addEventListener('abort', () => feed.onOver?.());
   try {
-    for (;;) {
+    for (let isFirst = true; ; isFirst = false) {
       while (feed.held >= concurrency && !stopped.aborted)
         await new Promise<void>((resolve) => (feed.onOver = resolve));
       const job = await new Promise<Job<Value> | undefined>((resolve, reject) => {
         next = { resolve, reject };
-        feed.fill(1);
+        if (isFirst) feed.open(1);
+        else feed.fill(1);
       });
       if (job === undefined) return;
       // The program that left while this job was on its way would never settle it.

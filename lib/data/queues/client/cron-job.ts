@@ -1,9 +1,9 @@
 import { clearInterval, setInterval } from 'node:timers';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { assertKnown } from '../../../util/check-options.ts';
-import { call, type PartCalls } from '../../../client/part-calls.ts';
-import { isRetryable } from '../../../client/retry.ts';
-import { Queues } from '../operations.ts';
+import type { PartCalls } from '../../../client/part-calls.ts';
+import { warnOnce } from '../../../util/warn-once.ts';
+import { QueueLevel } from '../levels.ts';
 import { JobQueue } from './job-queue.ts';
 import type { Job } from './job.ts';
 
@@ -79,8 +79,9 @@ export async function startCron(
   running.add(name);
   const queue = new JobQueue<null>(calls, `cron:${name}`);
   const setSchedule = async (): Promise<number> => {
-    // The default alone must not end an upgrade: after that, no node could go back to its earlier version.
-    const mayExpire = options.maxIdleMs !== undefined || (await hasLevel3(calls, queue.name, signal));
+    await calls.whenLevelsKnown();
+    // The default alone must not finalize an upgrade: after that, no node could go back to its earlier version.
+    const mayExpire = options.maxIdleMs !== undefined || calls.level('queue') >= QueueLevel.debounce;
     const how = { maxIdleMs: mayExpire ? maxIdleMs : undefined, signal };
     const nextMs = await queue.schedule('cron', { cron, tz }, null, how);
     if (timeLimitMs !== undefined) await queue.set({ timeLimitMs }, { signal });
@@ -113,17 +114,6 @@ export async function startCron(
   return { queue, nextMs, stop, [Symbol.asyncDispose]: stop };
 }
 
-/** Asks with a query that queues answer only from that level on. */
-async function hasLevel3(calls: PartCalls, name: string, signal: AbortSignal | undefined): Promise<boolean> {
-  try {
-    await call(calls, Queues.cancelled, { name }, { signal });
-    return true;
-  } catch (error) {
-    if (isRetryable(error)) throw error;
-    return CordwoodError.is(error) && error.code === 'NOT_FOUND';
-  }
-}
-
 /**
  * A program that was suspended or cut off for `maxIdleMs` looks like one that is gone, so it sets its schedule again if
  * that has been removed. At other times it must not, because dropping the queue ends the job for all programs.
@@ -140,6 +130,10 @@ function restoreAfterAbsence(
     seenMs = Date.now();
   };
   // The next check repeats one that has failed.
+  const warnIfRefused = (error: unknown): void => {
+    if (CordwoodError.is(error) && error.code === 'UNAUTHORIZED')
+      warnOnce('CORDWOOD_CRON_CHECK', `a cron job cannot restore its schedule after an absence: ${error.message}`);
+  };
   const everyMs = Math.min(Math.max(maxIdleMs / 4, 1000), LONGEST_CHECK_MS);
-  return setInterval(() => void check().catch(() => undefined), everyMs).unref();
+  return setInterval(() => void check().catch(warnIfRefused), everyMs).unref();
 }

@@ -1,4 +1,6 @@
 import { inspect } from 'node:util';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { isRetryable } from '../../../client/retry.ts';
 import { MAX_REASON_BYTES } from '../limits.ts';
 
 /**
@@ -15,6 +17,37 @@ export class UnrecoverableError extends Error {
 export function isUnrecoverable(thrown: unknown): boolean {
   try {
     return thrown instanceof UnrecoverableError || (thrown as Error).name === 'UnrecoverableError';
+  } catch {
+    return false;
+  }
+}
+
+/** The queues refuse with sentences that can never change. Other limits, such as a counter's range, do not pass. */
+const QUEUE_IS_FULL = /\bthe queues? (?:has|have) reached (?:its|their) limit\b/;
+const ownTimeouts = new WeakSet<CordwoodError>();
+
+/** Returns a `TIMEOUT` that is about the duration of a job, and not about the cluster. */
+export function jobTimeout(message: string, outcome?: 'unknown'): CordwoodError {
+  const error = new CordwoodError('TIMEOUT', message, { outcome });
+  ownTimeouts.add(error);
+  return error;
+}
+
+/**
+ * Whether a handler has failed because Cordwood could not serve it for now: there was no leader, something was full, a rate
+ * held it back, its token was changed or its client closed. Programs wrap errors, so their causes count too.
+ */
+export function isOutage(thrown: unknown, depth = 0): boolean {
+  try {
+    if (CordwoodError.is(thrown)) {
+      if (thrown.code === 'LIMIT') return QUEUE_IS_FULL.test(thrown.message);
+      if (thrown.code === 'UNAUTHENTICATED' || thrown.code === 'CLOSED') return true;
+      return isRetryable(thrown) && !ownTimeouts.has(thrown);
+    }
+    if (typeof thrown !== 'object' || thrown === null || depth === MAX_DEPTH) return false;
+    const { cause, errors } = thrown as Record<string, unknown>;
+    const inner: unknown[] = Array.isArray(errors) && errors.length > 0 ? errors : [cause];
+    return inner.every((one) => isOutage(one, depth + 1));
   } catch {
     return false;
   }

@@ -1,18 +1,24 @@
+import { setTimeout } from 'node:timers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { isRetryable } from '../../../client/retry.ts';
 import { soon } from '../../../util/runtime.ts';
 import type { JobSource } from './job-source.ts';
 import type { TakeJobOptions } from './job-types.ts';
 import type { Job } from './job.ts';
+import { LOOK_MS, type Suspects } from './suspects.ts';
 
 export const PAUSE_MS = 200;
+/** How long a worker that has stopped waits for the answers to its takes. */
+const LAST_ANSWER_MS = 5000;
+/** How often a new worker pauses for the levels to become known. Then its takes find out what is wrong. */
+const MAX_LOOKS = 25;
 
 /** Is told what has become of free slots. Each slot is in one call of `onJobs`, `onStopped` or `onError`. */
 export interface SlotListener<Value> {
   /** Each slot gets up to this many jobs. Default: one. */
   readonly batchSize?: number | undefined;
-  /** Commands that it sends come before the next take, in the same entry of the log. */
-  readonly beforeTake?: () => void;
+  /** The name of a worker that settles every job, keeps time limits, and isolates suspects. */
+  readonly worker?: string | undefined;
   readonly onJobs: (jobs: Job<Value>[], slots: number) => void;
   readonly onStopped: (slots: number) => void;
   /** Another attempt would not help. */
@@ -22,8 +28,11 @@ export interface SlotListener<Value> {
 export interface FreeSlotsDeps<Value> extends SlotListener<Value> {
   readonly source: JobSource<Value>;
   readonly options: TakeJobOptions;
+  readonly suspects: Pick<Suspects, 'pausesTakes'>;
   /** Aborts when no more jobs are taken. */
   readonly stopped: AbortSignal;
+  /** Gets jobs whose slots have been reported as stopped. */
+  readonly onLateJobs: (jobs: Job<Value>[]) => void;
   /** Called whenever `takes` has dropped. */
   readonly onAnswer: () => void;
 }
@@ -36,16 +45,39 @@ export class FreeSlots<Value> {
   /** Commands that have no answer yet. */
   takes = 0;
   readonly #deps: FreeSlotsDeps<Value>;
+  /** A take that was given up could still run, and its jobs would be held by nobody until their leases end. */
+  readonly #takeOptions: TakeJobOptions;
+  /** Slots whose take has no answer yet; null once the worker has stopped waiting for those. */
+  #asking: number | null = 0;
   /** Slots that have just become free. */
   #fresh = 0;
   /** Slots that have found no job. As long as there are any, the worker waits at the leader. */
   #idle = 0;
   #isWaiting = false;
+  #looks = 0;
   /** Since when the worker has waited without getting a job; null: it has not. So it keeps its place in the line. */
   #sinceMs: number | null = null;
 
   constructor(deps: FreeSlotsDeps<Value>) {
+    const { options, stopped } = deps;
     this.#deps = deps;
+    this.#takeOptions = { ...options, awaitsAnswer: true };
+    const giveUp = (): void => {
+      const slots = this.#asking!;
+      this.#asking = null;
+      if (slots > 0) deps.onStopped(slots);
+    };
+    stopped.addEventListener('abort', () => {
+      if (this.takes > 0) setTimeout(giveUp, options.timeoutMs ?? LAST_ANSWER_MS).unref();
+    });
+  }
+
+  /** Like `fill`, for the first time. Which commands it may send depends on the cluster's level. */
+  open(slots: number): void {
+    const { source, stopped } = this.#deps;
+    const known = source.calls.whenLevelsKnown(PAUSE_MS);
+    if (known === null) this.fill(slots);
+    else void known.then(() => (stopped.aborted || ++this.#looks === MAX_LOOKS ? this.fill(slots) : this.open(slots)));
   }
 
   /** Takes jobs for these slots, however long that takes. The command is written in a microtask. */
@@ -55,36 +87,44 @@ export class FreeSlots<Value> {
   }
 
   readonly #fillFresh = (): void => {
-    const { source, beforeTake } = this.#deps;
+    const { source } = this.#deps;
     // One idle slot stays, so that the worker has room if the leader calls it. Otherwise the job would lie there until the
     // leader gives up on this worker.
     const joining = source.mostAtOnce > 1 ? Math.max(0, this.#idle - 1) : 0;
     const slots = this.#fresh + joining;
     this.#idle -= joining;
     this.#fresh = 0;
-    beforeTake?.();
+    // They come first in the same entry of the log, so a busy slot waits for one commit for each job instead of two.
+    source.acks.flush();
     this.#takeFor(slots);
   };
 
   /** Sends as few commands as can fill these slots. */
   #takeFor(slots: number): void {
-    const { source, batchSize = 1, stopped, onStopped } = this.#deps;
+    const { source, batchSize = 1, stopped, suspects, onStopped } = this.#deps;
     const share = Math.max(1, Math.floor(source.mostAtOnce / batchSize));
     if (stopped.aborted) onStopped(slots);
+    else if (suspects.pausesTakes) setTimeout(() => this.#takeFor(slots), LOOK_MS);
     else for (let left = slots; left > 0; left -= share) void this.#take(Math.min(left, share));
   }
 
   async #take(slots: number): Promise<void> {
-    const { source, options, batchSize, onJobs, onAnswer } = this.#deps;
+    const { source, batchSize, worker, onJobs, onLateJobs, onAnswer } = this.#deps;
     const count = batchSize === undefined && slots === 1 ? undefined : slots * (batchSize ?? 1);
     let jobs: Job<Value>[];
     this.takes++;
+    this.#asking! += slots;
     try {
-      jobs = await source.take(count, options, true);
+      jobs = await source.take(count, this.#takeOptions, true, worker);
     } catch (error) {
       this.takes--;
       onAnswer();
-      return this.#recover(slots, error);
+      return this.#stopAsking(slots) ? this.#recover(slots, error) : undefined;
+    }
+    if (!this.#stopAsking(slots)) {
+      onLateJobs(jobs);
+      this.takes--;
+      return onAnswer();
     }
     const filled = Math.ceil(jobs.length / (batchSize ?? 1));
     this.#idle += slots - filled;
@@ -95,6 +135,12 @@ export class FreeSlots<Value> {
     this.takes--;
     onAnswer();
     if (this.#idle > 0 && !this.#isWaiting) void this.#wait();
+  }
+
+  /** Returns whether the slots were still waiting for their answer. */
+  #stopAsking(slots: number): boolean {
+    if (this.#asking !== null) this.#asking -= slots;
+    return this.#asking !== null;
   }
 
   async #wait(): Promise<void> {

@@ -2,19 +2,28 @@ import { performance } from 'node:perf_hooks';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
+import type { PartCalls } from '../../../client/part-calls.ts';
 import { MAX_TIMER_MS } from '../../../util/check-options.ts';
 import { FreeSlots, type SlotListener } from './free-slots.ts';
 import type { JobSource } from './job-source.ts';
 import type { JobsOptions } from './job-types.ts';
-import type { Job } from './job.ts';
+import type { Job, JobKeeper } from './job.ts';
+import { type Suspects, suspectsOf } from './suspects.ts';
 
 const CLOSE_GRACE_MS = 3000;
+/**
+ * Signals abort when this share of the grace period is left. At its start, they would break off every handler that has
+ * passed its signal on, however little it had left to do.
+ */
+const SIGNAL_SHARE = 0.2;
 /** How long `close` waits for jobs to be given back. Without a majority, they stay taken until their leases end. */
 const GIVE_BACK_MS = 2000;
+/** A worker that is stopped by its signal has no deadline. Other nodes wait this long, and Kubernetes kills them after 30 s. */
+const AWAITED_MS = 20_000;
 
 /**
- * Gets the jobs of one worker, and renews their leases until they are over. When the client closes, it tells them, waits
- * for them, and gives back the rest.
+ * Gets the jobs of one worker, and renews their leases until they are over. When the client closes, it waits for them,
+ * tells those that are slow, and gives back the rest.
  */
 export class JobFeed<Value> {
   readonly concurrency: number;
@@ -26,6 +35,9 @@ export class JobFeed<Value> {
   held = 0;
   /** Whether the client is closing. No more handlers should start then. */
   isClosing = false;
+  readonly suspects: Suspects;
+  /** Reports that are under way. A close waits for them, also for those about jobs that are over. */
+  #reports = 0;
   readonly #slots: FreeSlots<Value>;
   readonly #listener: SlotListener<Value>;
   readonly #graceMs: number;
@@ -34,7 +46,7 @@ export class JobFeed<Value> {
   readonly #answers = new Set<{ jobs: readonly Job[] }>();
   #isDone = false;
   #onIdle: (() => void) | undefined;
-  readonly #leaveClient: (() => void) | undefined;
+  readonly #leaveClient: () => void;
 
   constructor(source: JobSource<Value>, options: JobsOptions, listener: SlotListener<Value>) {
     assertOptions(options);
@@ -43,17 +55,32 @@ export class JobFeed<Value> {
     checkWhole('closeGraceMs', closeGraceMs, 0, MAX_TIMER_MS);
     this.concurrency = concurrency;
     this.stopped = signal === undefined ? this.#stop.signal : AbortSignal.any([signal, this.#stop.signal]);
+    this.suspects = suspectsOf(source.calls);
     this.#slots = new FreeSlots({
       ...listener,
       source,
       options: others,
+      suspects: this.suspects,
       stopped: this.stopped,
       onJobs: (jobs, slots) => this.#accept(jobs, slots),
+      onLateJobs: (jobs) => void this.track(giveBack(jobs)),
       onAnswer: () => this.#checkIdle(),
     });
     this.#listener = listener;
     this.#graceMs = closeGraceMs;
-    this.#leaveClient = source.beforeClose?.(() => this.#close());
+    const removeHook = source.calls.beforeClose?.(() => this.#close());
+    const leaveSuspects = this.suspects.join(this);
+    const leaveNode = noteWork(source.calls, this.stopped, closeGraceMs);
+    this.#leaveClient = () => {
+      removeHook?.();
+      leaveSuspects();
+      leaveNode();
+    };
+  }
+
+  /** Number of its jobs that are not over, and of takes that may bring more. */
+  get busy(): number {
+    return this.held + this.#slots.takes;
   }
 
   /** Takes no more jobs. Those that it has are still renewed, and still handled at a close. */
@@ -61,6 +88,22 @@ export class JobFeed<Value> {
     this.#isDone = true;
     this.#stop.abort();
     this.#checkIdle();
+  }
+
+  /** See `FreeSlots.open`. */
+  open(slots: number): void {
+    this.#slots.open(slots);
+  }
+
+  /** Lets a close wait for a report. */
+  async track(report: Promise<void>): Promise<void> {
+    this.#reports++;
+    try {
+      await report;
+    } finally {
+      this.#reports--;
+      this.#checkIdle();
+    }
   }
 
   /** See `FreeSlots.fill`. */
@@ -89,10 +132,11 @@ export class JobFeed<Value> {
       this.onOver?.();
       this.#checkIdle();
     };
+    const keeper: JobKeeper = { alwaysSettles: this.#listener.worker !== undefined, onOver };
     const nowMs = performance.now();
     let delayMs = Infinity;
     for (const job of answer.jobs) {
-      job.keep(onOver);
+      job.keep(keeper);
       delayMs = Math.min(delayMs, job.renewalInMs(nowMs));
     }
     const renew = (): void => {
@@ -110,13 +154,13 @@ export class JobFeed<Value> {
   }
 
   get #isIdle(): boolean {
-    return this.held + this.#slots.takes === 0;
+    return this.busy + this.#reports === 0;
   }
 
   #checkIdle(): void {
     if (!this.#isIdle) return;
     this.#onIdle?.();
-    if (this.#isDone) this.#leaveClient?.();
+    if (this.#isDone) this.#leaveClient();
   }
 
   async #close(): Promise<void> {
@@ -126,10 +170,15 @@ export class JobFeed<Value> {
       'CLOSED',
       'the worker is closing: finish the job soon, or throw to give it back',
     );
+    const graceMs = this.held > 0 ? this.#graceMs : 0;
+    const lastMs = Math.ceil(graceMs * SIGNAL_SHARE);
+    if (graceMs > lastMs) await this.#idleWithin(graceMs - lastMs);
     for (const job of this.#openJobs()) job.interrupt(reason);
-    await this.#idleWithin(this.held > 0 ? this.#graceMs : 0);
-    void giveBack(this.#openJobs());
+    await this.#idleWithin(lastMs);
+    // A job whose handler has ended waits for the answer to its report, and must not run again.
+    void giveBack(this.#openJobs().filter((job) => job.counts === undefined));
     await this.#idleWithin(GIVE_BACK_MS);
+    this.#leaveClient();
   }
 
   async #idleWithin(ms: number): Promise<void> {
@@ -141,6 +190,24 @@ export class JobFeed<Value> {
     });
     clearTimeout(timer);
   }
+}
+
+/** Keeps a node in this process informed of a worker, until the returned function is called. */
+function noteWork({ noteWork: note }: PartCalls, stopped: AbortSignal, graceMs: number): () => void {
+  const work = {};
+  let timer: NodeJS.Timeout | undefined;
+  const onStop = (): void => {
+    note?.(work, 'finishing');
+    const awaitedMs = Math.min(Math.max(graceMs + GIVE_BACK_MS, AWAITED_MS), MAX_TIMER_MS);
+    timer = setTimeout(() => note?.(work, 'running'), awaitedMs).unref();
+  };
+  note?.(work, 'running');
+  stopped.addEventListener('abort', onStop);
+  return () => {
+    stopped.removeEventListener('abort', onStop);
+    clearTimeout(timer);
+    note?.(work, undefined);
+  };
 }
 
 /** Gives back jobs that are not settled. If that fails, they are no longer renewed, and return when their leases end. */

@@ -31,8 +31,9 @@ import {
 import { runningTimer } from '../../../client/calls/running-clock.ts';
 import { retry } from '../../../client/retry.ts';
 import { consume } from './consume.ts';
+import { jobTimeout } from './failure.ts';
 import { checkWhole } from './job-feed.ts';
-import { JobSource } from './job-source.ts';
+import { JobSource, type Typed } from './job-source.ts';
 import type { Job } from './job.ts';
 import { hasRules, PUSH_OPTIONS, pushFields, wholeMs } from './push-options.ts';
 import type {
@@ -85,11 +86,13 @@ const RESULT_RULES: Rules<ResultOptions> = {
 export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   readonly name: string;
   readonly #calls: PartCalls;
+  readonly #typed: Typed | undefined;
   #taker: JobSource<Value> | undefined;
 
   /** @internal Use `client.queue`. */
-  constructor(calls: PartCalls, name: string) {
+  constructor(calls: PartCalls, name: string, typed?: Typed) {
     this.#calls = calls;
+    this.#typed = typed;
     this.name = name;
   }
 
@@ -177,13 +180,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
       }
     } catch (error) {
       if (!timeUp.signal.aborted || !CordwoodError.is(error) || error.code !== 'ABORTED') throw error;
-      throw new CordwoodError(
-        'TIMEOUT',
-        `job ${id} was not done within ${timeoutMs} ms; it may still finish`,
-        {
-          outcome: 'unknown',
-        },
-      );
+      throw jobTimeout(`job ${id} was not done within ${timeoutMs} ms; it may still finish`, 'unknown');
     } finally {
       cancelTimer?.();
     }
@@ -267,8 +264,9 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
 
   /**
    * Like `work`, with up to `batchSize` jobs in each call of `handler`. It gets the jobs that wait, and no batch waits to
-   * be filled. Jobs that it has not settled itself are all acknowledged, or all fail if it throws. It may return their
-   * results as an array.
+   * be filled. Jobs that it has not settled itself are all acknowledged. If it throws, they are tried again in smaller
+   * batches, and only a job that fails alone loses an attempt. It may return their results as a `Map` from job to result,
+   * or as an array in the order in which it got them.
    */
   workInBatches(
     handler: (jobs: Job<Value>[]) => unknown,
@@ -396,7 +394,7 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   }
 
   get #source(): JobSource<Value> {
-    return (this.#taker ??= new JobSource(this.#calls, this.name));
+    return (this.#taker ??= new JobSource(this.#calls, this.name, this.#typed));
   }
 
   #push(

@@ -7,46 +7,51 @@ import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
 import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
 import { eachElement } from '../../../machine/shared/operation-codec.ts';
-import { soon } from '../../../util/runtime.ts';
+import { QueueLevel } from '../levels.ts';
 import { MAX_BATCH_BYTES, MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { DETAILED_TAKE, QueueOp } from '../operations.ts';
 import { Cancellations } from './cancellations.ts';
 import type { TakeJobOptions } from './job-types.ts';
-import { Job, type TakenJob } from './job.ts';
+import { Job, type JobOrigin, type TakenJob } from './job.ts';
 import { SharedAcks } from './shared-acks.ts';
 
 const OF_TAKE = new Set(['leaseMs']);
 const WAIT_MS = 60_000;
 
+/** Gives a stored value the types of a schema. */
+export type Typed = (value: unknown) => unknown;
+
 /** Takes the jobs of one queue. Its commands are written by hand, because every job takes this path. */
-export class JobSource<Value> {
-  /**
-   * How many jobs one command can bring, judged by the size of the last ones. It is 1 until the cluster is known to have
-   * `takeMany`.
-   */
-  mostAtOnce = 1;
-  readonly beforeClose: PartCalls['beforeClose'];
+export class JobSource<Value> implements JobOrigin {
+  readonly calls: PartCalls;
+  readonly queue: string;
   readonly acks: SharedAcks;
   readonly cancellations: Cancellations;
-  readonly #calls: PartCalls;
-  readonly #queue: string;
+  readonly typed: Typed | undefined;
+  /** How many jobs fit into an answer, judged by the size of the last ones. */
+  #fitting = MAX_JOBS_AT_ONCE;
 
-  constructor(calls: PartCalls, queue: string) {
-    this.beforeClose = calls.beforeClose;
-    this.#calls = calls;
-    this.#queue = queue;
+  constructor(calls: PartCalls, queue: string, typed?: Typed) {
+    this.typed = typed;
+    this.calls = calls;
+    this.queue = queue;
     this.acks = new SharedAcks(calls, queue);
     this.cancellations = new Cancellations(calls, queue);
   }
 
-  /** The clock of `waitForJob`. */
-  get nowMs(): number {
-    return this.#calls.runtime.now();
+  /** The level of the queues that is in force. */
+  get level(): number {
+    return this.calls.level('queue');
   }
 
-  /** Runs a task after the commands that this turn of the event loop makes have been sent. */
-  afterSending(task: () => void): void {
-    soon(() => this.#calls.runtime.defer(task));
+  /** How many jobs one command can bring. */
+  get mostAtOnce(): number {
+    return this.level >= QueueLevel.debounce ? this.#fitting : 1;
+  }
+
+  /** The clock of `waitForJob`. */
+  get nowMs(): number {
+    return this.calls.runtime.now();
   }
 
   /**
@@ -54,15 +59,18 @@ export class JobSource<Value> {
    *
    * @param renewsLate whether leases are renewed first if the answer comes late, as after a failover. It then does not
    *   show how much of them is left.
+   * @param worker the name of a worker that keeps time limits and isolates suspects by itself
    */
   async take(
     count: number | undefined,
     options: TakeJobOptions | undefined,
     renewsLate: boolean = options?.waitMs !== undefined,
+    worker?: string,
   ): Promise<Job<Value>[]> {
     assertOptions(options);
+    const name = worker !== undefined && this.level >= QueueLevel.attempts ? worker : undefined;
     let sentMs = performance.now();
-    const jobs = await this.#calls.write(
+    const jobs = await this.calls.write(
       withoutFields(options, OF_TAKE),
       (status, bytes, start, end, ageMs) => {
         // The lease begins neither before the wait nor with the answer, but when the command runs.
@@ -70,16 +78,19 @@ export class JobSource<Value> {
         if (status === Status.empty) return [];
         if (status !== Status.ok) throw machineError(status, bytes, start, end);
         const all: Job<Value>[] = [];
+        const add = (from: number, to: number): number =>
+          all.push(new Job(this, decodeOrKeep(bytes, from, to) as TakenJob, sentMs, name !== undefined));
         // One by one, so that the deepest value that can be pushed can also be taken.
-        if (count === undefined) all.push(this.#jobOf(bytes, start, end, sentMs));
-        else eachElement(bytes, start, end, (from, to) => all.push(this.#jobOf(bytes, from, to, sentMs)));
+        if (count === undefined) add(start, end);
+        else eachElement(bytes, start, end, add);
         const fitting = Math.floor((MAX_BATCH_BYTES * all.length) / (end - start));
-        this.mostAtOnce =
-          all[0]!.maxTries === undefined ? 1 : Math.max(1, Math.min(fitting, MAX_JOBS_AT_ONCE));
+        this.#fitting = Math.max(1, Math.min(fitting, MAX_JOBS_AT_ONCE));
         return all;
       },
-      (out) => this.#writeTake(out, count, options),
+      (out) => this.#writeTake(out, count, options, name),
     );
+    // Not while the answer is decoded, because a schema is code of the program.
+    if (this.typed !== undefined) for (const job of jobs) Object.assign(job, { value: this.typed(job.value) });
     if (!renewsLate) return jobs;
     const nowMs = performance.now();
     // If this fails, the signal of the job aborts in time.
@@ -92,26 +103,22 @@ export class JobSource<Value> {
   waitForJob(options: TakeJobOptions, sinceMs: number): Promise<boolean> {
     const { signal, timeoutMs } = options;
     // Whatever their leases are, all workers of a queue send the same command, and so stand in one line.
-    return this.#calls.waitToTake({ signal, timeoutMs, waitMs: WAIT_MS }, sinceMs, (out) =>
-      this.#writeTake(out, undefined, undefined),
+    return this.calls.waitToTake({ signal, timeoutMs, waitMs: WAIT_MS }, sinceMs, (out) =>
+      this.#writeTake(out),
     );
   }
 
-  #jobOf(bytes: Uint8Array, start: number, end: number, sentMs: number): Job<Value> {
-    const taken = decodeOrKeep(bytes, start, end) as TakenJob;
-    return new Job(this.#calls, this.#queue, taken, sentMs, this);
-  }
-
-  #writeTake(out: ByteWriter, count: number | undefined, options: TakeJobOptions | undefined): void {
-    if (typeof this.#queue !== 'string') throw new TypeError('the name of a queue must be a string');
+  #writeTake(out: ByteWriter, count?: number, options?: TakeJobOptions, worker?: string): void {
+    if (typeof this.queue !== 'string') throw new TypeError('the name of a queue must be a string');
     const leaseMs = options?.leaseMs;
-    const length = 2 + Number(count !== undefined) + Number(leaseMs !== undefined);
+    const length = 2 + Number(count !== undefined) + (worker === undefined ? Number(leaseMs !== undefined) : 2);
     // A repeat is recognized by its bytes, so with a key they stay those of earlier versions and of other APIs.
     if (count !== undefined || (options as CommandOptions | undefined)?.idempotencyKey !== undefined)
       out.u8(0x90 | length);
     else out.u8(DETAILED_TAKE).u8(0).u8(length);
-    writeValue(out.u8(count === undefined ? QueueOp.take : QueueOp.takeMany), this.#queue);
+    writeValue(out.u8(count === undefined ? QueueOp.take : QueueOp.takeMany), this.queue);
     if (count !== undefined) writeValue(out, count);
-    if (leaseMs !== undefined) writeValue(out, leaseMs);
+    if (leaseMs !== undefined || worker !== undefined) writeValue(out, leaseMs);
+    if (worker !== undefined) writeValue(out, worker);
   }
 }

@@ -8,9 +8,13 @@ import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value
 import { refusalOf } from '../../../client/calls/check-call.ts';
 import type { CommandOptions } from '../../../client/options.ts';
 import { type PartCalls, withoutFields } from '../../../client/part-calls.ts';
+import { isRetryable } from '../../../client/retry.ts';
+import { MAX_TIMER_MS } from '../../../util/check-options.ts';
+import { MovableTimer } from '../../../util/movable-timer.ts';
 import type { Cancellations } from './cancellations.ts';
-import { isUnrecoverable, reasonOf } from './failure.ts';
+import { isUnrecoverable, jobTimeout, reasonOf } from './failure.ts';
 import type { FailOptions } from './job-types.ts';
+import type { Standing } from './outcomes.ts';
 import { wholeMs } from './push-options.ts';
 import type { SharedAcks } from './shared-acks.ts';
 
@@ -18,9 +22,10 @@ import type { SharedAcks } from './shared-acks.ts';
 const SAFETY = 0.1;
 /** Number of renewals during a lease. With several, one of them may fail. */
 const RENEWALS = 3;
+/** A new leader waits five seconds for renewals, so one that has failed in an outage is repeated sooner than that. */
+const RENEW_AGAIN_MS = 1000;
 const OF_FAIL = new Set(['final']);
 const NO_FIELDS: readonly unknown[] = [];
-const WITHHELD = [null, null, true];
 
 /** The answer to a take. */
 export type TakenJob = readonly [
@@ -34,13 +39,23 @@ export type TakenJob = readonly [
   keepResultMs?: number | null,
   maxTries?: number,
   dueMs?: number | null,
-  traceparent?: string,
+  traceparent?: string | null,
+  atOnce?: number | null,
 ];
 
 /** What the jobs of one queue have in common. */
-interface SharedByJobs {
+export interface JobOrigin {
+  readonly calls: PartCalls;
+  readonly queue: string;
   readonly acks: SharedAcks;
   readonly cancellations: Cancellations;
+}
+
+/** Who renews a job. */
+export interface JobKeeper {
+  /** Whether the job is certain to be settled in the end. It is then renewed until the cluster refuses. */
+  readonly alwaysSettles: boolean;
+  readonly onOver: () => void;
 }
 
 /**
@@ -75,25 +90,37 @@ export class Job<Value = unknown> implements AsyncDisposable {
   readonly group: string | undefined;
   /** @internal Whether somebody has asked for the result. */
   readonly keepsResult: boolean;
-  readonly #calls: PartCalls;
-  readonly #queue: string;
-  readonly #shared: SharedByJobs | undefined;
+  /** @internal How long its handler may take; 0: there is no limit. */
+  readonly timeLimitMs: number;
+  /** @internal Set while the job is suspected of having crashed a worker: see `Suspects`. */
+  atOnce: number | undefined;
+  /** @internal Set once its handler has ended: whether the attempt counts. */
+  counts: boolean | undefined;
+  /** @internal What the program has passed to `fail`. */
+  failure: { readonly error: unknown } | undefined;
+  readonly #origin: JobOrigin;
   #leaseMs: number;
   /** The length that the program has asked for last. The cluster remembers only that of the take. */
   #chosenMs: number | undefined;
-  /** When this worker must stop unless it renews the lease, and when in any case, by this process's own clock. */
+  /** When this worker must stop unless it renews the lease, and when the cluster ends it anyway, by this process's clock. */
   #endMs: number;
   readonly #limitMs: number;
   #state: JobEnd | null = null;
-  #wasAsked = false;
-  #isInterrupted = false;
+  /** Why the program should stop. It is told through `signal` or `isOver`, if it reads them. */
+  #stopReason: CordwoodError | null = null;
   #controller: AbortController | null = null;
-  #timer: NodeJS.Timeout | undefined;
+  #wasSeenOver = false;
+  #hearsOfCancel = false;
+  #leaseTimer: NodeJS.Timeout | undefined;
+  #limitTimer: MovableTimer | undefined;
   #renewal: NodeJS.Timeout | undefined;
-  #onOver: (() => void) | undefined;
+  #keeper: JobKeeper | undefined;
 
-  /** @internal Use `JobQueue.take`. `sentMs`: when the job was asked for. */
-  constructor(calls: PartCalls, queue: string, taken: TakenJob, sentMs: number, shared?: SharedByJobs) {
+  /**
+   * @internal Use `JobQueue.take`. `sentMs`: when the job was asked for. `isNamed`: the take has named its worker, so the
+   * cluster leaves the time limit to that.
+   */
+  constructor(origin: JobOrigin, taken: TakenJob, sentMs: number, isNamed = false) {
     // An array pattern would go through an iterator.
     const {
       0: id,
@@ -107,27 +134,28 @@ export class Job<Value = unknown> implements AsyncDisposable {
       8: maxTries,
       9: dueMs,
       10: traceparent,
+      11: atOnce,
     } = taken;
-    this.#calls = calls;
-    this.#queue = queue;
+    this.#origin = origin;
     this.value = value as Value;
     this.id = id;
     this.token = token;
     this.tries = tries;
     this.maxTries = maxTries;
     this.dueMs = dueMs ?? undefined;
-    this.traceparent = traceparent;
-    this.#shared = shared;
+    this.traceparent = traceparent ?? undefined;
     this.group = group ?? undefined;
     this.keepsResult = typeof keepResultMs === 'number';
+    this.timeLimitMs = timeLimitMs ?? 0;
+    this.atOnce = atOnce ?? undefined;
     this.#leaseMs = leaseMs;
-    this.#limitMs = sentMs + (timeLimitMs ?? Infinity);
-    this.#endMs = leaseMs === timeLimitMs ? Infinity : sentMs + leaseMs * (1 - SAFETY);
+    this.#limitMs = isNamed ? Infinity : sentMs + (timeLimitMs ?? Infinity);
+    this.#endMs = !isNamed && leaseMs === timeLimitMs ? Infinity : sentMs + leaseMs * (1 - SAFETY);
   }
 
-  /** Whether the job fails permanently if this attempt fails. */
+  /** Whether the job fails permanently if this attempt fails. In `onError`, it is false if the attempt does not count. */
   get isLastTry(): boolean {
-    return this.tries >= (this.maxTries ?? Infinity);
+    return this.counts !== false && this.tries >= (this.maxTries ?? Infinity);
   }
 
   /** How long the job was taken for, or extended last. */
@@ -137,19 +165,22 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   /**
    * Aborts when the worker should stop: shortly before the lease ends or when another worker has the job (`CONFLICT`),
-   * at the job's time limit (`TIMEOUT`), when the job is cancelled (`NOT_FOUND`), and when its worker closes (`CLOSED`).
+   * at the job's time limit (`TIMEOUT`), when the job is cancelled (`NOT_FOUND`), and shortly before a closing worker's
+   * `closeGraceMs` is over (`CLOSED`).
    */
   get signal(): AbortSignal {
     this.#noteInterest();
     this.#controller ??= new AbortController();
-    this.#watch();
+    if (this.#stopReason !== null) this.#controller.abort(this.#stopReason);
+    else this.#watch();
     return this.#controller.signal;
   }
 
   /** Whether the job was acknowledged, given back or failed, or is lost. */
   get isOver(): boolean {
     this.#noteInterest();
-    return this.#state !== null;
+    if (this.#keeper?.alwaysSettles === true && this.hasLapsed()) this.#lapse();
+    return (this.#wasSeenOver = this.#state !== null || this.#stopReason?.code === 'CONFLICT');
   }
 
   /** Keeps the job for `leaseMs` from now on, but not past its time limit. Default: as long as before. */
@@ -171,10 +202,10 @@ export class Job<Value = unknown> implements AsyncDisposable {
     this.#endMs = reachesLimit ? Infinity : sentMs + extendedMs * (1 - SAFETY);
     if (this.#endMs >= earlierEndMs) return;
     // The timers of the longer lease would fire when another worker has the job already.
-    if (this.#onOver !== undefined) this.#renewLater();
-    if (this.#timer === undefined) return;
-    clearTimeout(this.#timer);
-    this.#timer = undefined;
+    if (this.#keeper !== undefined) this.#renewIn(this.#leaseMs / RENEWALS);
+    if (this.#leaseTimer === undefined) return;
+    clearTimeout(this.#leaseTimer);
+    this.#leaseTimer = undefined;
     this.#watch();
   }
 
@@ -185,22 +216,31 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   /** Acknowledges that the job is done: no worker gets it again. */
   async ack(options?: CommandOptions): Promise<void> {
-    const group = options === undefined && this.needsOnlyAck ? this.#shared?.acks.join(this) : null;
-    const place = (group?.jobs.length ?? 0) - 1;
-    if (group && (await group.answer)(place)) this.#end('settled');
-    else await this.#settle(options, QueueOp.ack, NO_FIELDS);
+    if (options !== undefined || !this.needsOnlyAck) {
+      await this.settle(QueueOp.ack, NO_FIELDS, options);
+      return;
+    }
+    const { acks } = this.#origin;
+    await new Promise<unknown>((resolve, reject) => {
+      acks.keepOrder();
+      acks.add(this, undefined, (_job, _note, isSettled, error) => {
+        if (isSettled) resolve(this.markSettled());
+        else if (error === undefined) resolve(this.settle(QueueOp.ack, NO_FIELDS));
+        else reject(error);
+      });
+    });
   }
 
   /** Like `ack`, with a result for those who wait for it. It is kept for the job's `keepResultMs`, or else an hour. */
   async finish(result: unknown, options?: CommandOptions): Promise<void> {
-    await this.#settle(options, QueueOp.ack, fieldsOf(result));
+    await this.settle(QueueOp.ack, fieldsOf(result), options);
   }
 
   /** Returns the job without counting an attempt. Another worker gets it after `delayMs`. */
   async giveBack(delayMs?: number, options?: CommandOptions): Promise<void> {
     const refusal = delayMs === undefined ? refusalOf(options, ['delayMs']) : null;
     if (refusal !== null) throw refusal;
-    await this.#settle(options, QueueOp.giveBack, fieldsOf(wholeMs(delayMs)));
+    await this.settle(QueueOp.giveBack, fieldsOf(wholeMs(delayMs)), options);
   }
 
   /**
@@ -211,7 +251,8 @@ export class Job<Value = unknown> implements AsyncDisposable {
   fail(reason: unknown = '', options?: FailOptions): Promise<number | null> {
     const isFinal = options?.final ?? isUnrecoverable(reason);
     const fields = isFinal ? [reasonOf(reason), isFinal] : [reasonOf(reason)];
-    return this.#settle(withoutFields(options, OF_FAIL), QueueOp.fail, fields);
+    this.failure = { error: reason };
+    return this.settle(QueueOp.fail, fields, withoutFields(options, OF_FAIL));
   }
 
   /** For `await using`: fails the job if its block is left before the job is settled, as by an exception. */
@@ -223,49 +264,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   /** @internal */
   get queueName(): string {
-    return this.#queue;
-  }
-
-  /** @internal Whether its ack can share a command with others. Clusters that tell `maxTries` have `ackMany`. */
-  get needsOnlyAck(): boolean {
-    return this.#state === null && !this.#isInterrupted && !this.keepsResult && this.maxTries !== undefined;
-  }
-
-  /** @internal A transaction, or a command for several jobs, has acknowledged the job. */
-  markSettled(): void {
-    this.#end('settled');
-  }
-
-  /**
-   * @internal Like `finish`, but sends the result only if somebody waits for it. That may have begun during this
-   * attempt, which only the cluster knows.
-   */
-  async finishIfWanted(result: unknown): Promise<void> {
-    const mayAsk = result !== undefined && this.maxTries !== undefined;
-    if (!this.keepsResult) await this.#settle(undefined, QueueOp.ack, mayAsk ? WITHHELD : NO_FIELDS);
-    if (this.#state !== 'settled') await this.finish(result);
-  }
-
-  /** @internal Like `ack`, and tells those who wait for the result why there is none. */
-  async finishWithout(why: string): Promise<void> {
-    await this.#settle(undefined, QueueOp.ack, this.maxTries === undefined ? NO_FIELDS : [null, why]);
-  }
-
-  /** @internal Aborts the signal, but keeps the job, so that it can still be finished or given back. */
-  interrupt(reason: CordwoodError): void {
-    if (this.#state !== null) return;
-    this.#isInterrupted = true;
-    (this.#controller ??= new AbortController()).abort(reason);
-  }
-
-  /** @internal */
-  get isInterrupted(): boolean {
-    return this.#isInterrupted;
-  }
-
-  /** @internal When its time limit is over, by this process's clock. */
-  get limitMs(): number {
-    return this.#limitMs;
+    return this.#origin.queue;
   }
 
   /** @internal How the job has ended for this worker; null: it has not. */
@@ -273,9 +272,54 @@ export class Job<Value = unknown> implements AsyncDisposable {
     return this.#state;
   }
 
-  /** @internal Whether the program has looked whether it should stop. */
-  get wasAsked(): boolean {
-    return this.#wasAsked;
+  /**
+   * @internal The job's row in the table of outcomes. A handler that has the signal may have returned because of it, as
+   * `if (job.signal.aborted) return` does. Nothing shows whether it has, and a job must rather run twice than half.
+   */
+  get standing(): Standing {
+    const state = this.#state;
+    if (state !== null && state !== 'lost') return state;
+    if (this.#stopReason === null || (this.#controller === null && !this.#wasSeenOver)) return 'held';
+    return this.#stopReason.code === 'CLOSED' ? 'toldOfClose' : 'toldOfLease';
+  }
+
+  /** @internal Whether the program has read `signal` or `isOver`. */
+  get isWatched(): boolean {
+    return this.#hearsOfCancel;
+  }
+
+  /** @internal Why the program should stop; null: it need not. */
+  get stopReason(): CordwoodError | null {
+    return this.#stopReason;
+  }
+
+  /** @internal Whether this worker can no longer be sure that it has the job. */
+  hasLapsed(nowMs: number = performance.now()): boolean {
+    return this.#state !== null || Math.min(this.#endMs, this.#limitMs) <= nowMs;
+  }
+
+  /** @internal Whether its ack can share a command with others. */
+  get needsOnlyAck(): boolean {
+    return this.#state === null && !this.keepsResult;
+  }
+
+  /** @internal Sends a command that ends the attempt. The job is not settled if the answer is `RESULT_WANTED`. */
+  async settle(op: QueueOp, fields: readonly unknown[], options?: CommandOptions): Promise<number | null> {
+    const answer = await this.#send(options, op, fields);
+    if (answer !== RESULT_WANTED) this.#end('settled');
+    return answer;
+  }
+
+  /** @internal A transaction, or a command for several jobs, has acknowledged the job. */
+  markSettled(): void {
+    this.#end('settled');
+  }
+
+  /** @internal Tells the cluster that the handler of a suspect begins. Only from then on does a crash count for it. */
+  async begin(): Promise<void> {
+    const sentMs = performance.now();
+    const extendedMs = (await this.#send(undefined, QueueOp.extend, [null, true]))!;
+    this.#endMs = sentMs + extendedMs * (1 - SAFETY);
   }
 
   /** @internal How long until a third of the lease is over; negative if the answer to the take came later than that. */
@@ -284,45 +328,49 @@ export class Job<Value = unknown> implements AsyncDisposable {
     return Math.min(this.#leaseMs / RENEWALS, leftMs - this.#leaseMs * (1 - SAFETY - 1 / RENEWALS));
   }
 
-  /**
-   * @internal Calls `onOver` when the job is over. The caller must call `renew` after `renewalInMs`: most jobs are over before that, and need no timer of their own.
-   */
-  keep(onOver: () => void): void {
-    this.#onOver = onOver;
+  /** @internal The keeper must call `renew` after `renewalInMs`: most jobs are over before that, and need no timer. */
+  keep(keeper: JobKeeper): void {
+    this.#keeper = keeper;
   }
 
-  /** @internal Renews the lease now, and from then on until the job is over, also if its lease ends anyway. */
+  /** @internal Renews the lease now, and from then on until the job is over. */
   renew(): void {
     if (this.#state !== null) return;
     clearTimeout(this.#renewal);
-    const again = (): void => this.#renewLater();
-    // If this fails, the signal of the job aborts in time.
-    this.extend().then(again, again);
-    this.#watch();
+    this.extend().then(
+      () => this.#renewIn(this.#leaseMs / RENEWALS),
+      (error: unknown) =>
+        this.#renewIn(Math.min(this.#leaseMs / RENEWALS, isRetryable(error) ? RENEW_AGAIN_MS : Infinity)),
+    );
+    if (this.#keeper?.alwaysSettles !== true) this.#watch();
+  }
+
+  /** @internal Aborts the signal, but keeps the job, so that it can still be finished or given back. */
+  interrupt(reason: CordwoodError): void {
+    if (this.#state === null) this.#tell(reason);
   }
 
   /** @internal Ends the job for this worker, and aborts its signal. */
   lose(state: JobEnd = 'lost', reason?: CordwoodError): void {
     if (this.#state !== null) return;
     this.#end(state);
-    this.#controller ??= new AbortController();
-    this.#controller.abort(reason ?? new CordwoodError('CONFLICT', `the lease of job ${this.id} has ended`));
+    this.#tell(reason ?? this.#leaseError());
+  }
+
+  #tell(reason: CordwoodError): void {
+    this.#stopReason ??= reason;
+    this.#controller?.abort(this.#stopReason);
+  }
+
+  #leaseError(): CordwoodError {
+    return new CordwoodError('CONFLICT', `the lease of job ${this.id} has ended`);
   }
 
   /** Only a program that looks whether it should stop gains from hearing of a cancellation at once. */
   #noteInterest(): void {
-    if (!this.#wasAsked && this.#state === null) this.#shared?.cancellations.add(this);
-    this.#wasAsked = true;
-  }
-
-  async #settle(
-    options: CommandOptions | undefined,
-    op: QueueOp,
-    fields: readonly unknown[],
-  ): Promise<number | null> {
-    const answer = await this.#send(options, op, fields);
-    if (answer !== RESULT_WANTED) this.#end('settled');
-    return answer;
+    if (this.#hearsOfCancel) return;
+    this.#hearsOfCancel = true;
+    if (this.#state === null) this.#origin.cancellations.add(this);
   }
 
   /** Writes its command by hand, because every job takes this path. */
@@ -332,9 +380,9 @@ export class Job<Value = unknown> implements AsyncDisposable {
     fields: readonly unknown[],
   ): Promise<number | null> {
     try {
-      return await this.#calls.write(options, decodeNumber, (out) => {
+      return await this.#origin.calls.write(options, decodeNumber, (out) => {
         out.u8(0x94 + fields.length).u8(op);
-        writeValue(out, this.#queue);
+        writeValue(out, this.#origin.queue);
         writeValue(out, this.id);
         writeValue(out, this.token);
         for (const field of fields) writeValue(out, field);
@@ -346,35 +394,38 @@ export class Job<Value = unknown> implements AsyncDisposable {
     }
   }
 
-  #renewLater(): void {
+  #renewIn(delayMs: number): void {
     if (this.#state !== null) return;
     clearTimeout(this.#renewal);
-    this.#renewal = setTimeout(() => this.renew(), this.#leaseMs / RENEWALS).unref();
+    this.#renewal = setTimeout(() => this.renew(), delayMs).unref();
   }
 
-  #leftMs(): number {
-    return Math.min(this.#endMs, this.#limitMs) - performance.now();
-  }
-
-  /** Waits for the end of the lease, which may be extended in the meantime. */
+  /** Waits for the cluster's time limit, and for the end of the lease, which may be extended in the meantime. */
   #watch(): void {
-    if (this.#timer !== undefined || this.#state !== null) return;
-    const leftMs = this.#leftMs();
-    if (leftMs > 0)
-      this.#timer = setTimeout(
-        () => {
-          this.#timer = undefined;
-          this.#watch();
-        },
-        Math.min(leftMs + 1, 2 ** 31 - 1),
-      ).unref();
-    else this.#expire();
+    if (this.#leaseTimer !== undefined || this.#state !== null) return;
+    const nowMs = performance.now();
+    if (Math.min(this.#endMs, this.#limitMs) <= nowMs) return this.#lapse();
+    if (this.#limitMs < Infinity)
+      this.#limitTimer ??= new MovableTimer(this.#origin.calls.clusterId?.(), this.#limitMs - nowMs, () =>
+        this.lose('timedOut', timeLimitError()),
+      );
+    const look = (): void => {
+      this.#leaseTimer = undefined;
+      this.#watch();
+    };
+    this.#leaseTimer = setTimeout(look, Math.min(this.#endMs - nowMs + 1, MAX_TIMER_MS)).unref();
   }
 
   /**
-   * Ends the job because its lease or its time limit is over. The cluster may find that before this process's clock does,
-   * and calls both a lease that has ended.
+   * The job's time is over by this process's clock. After an outage, the cluster still waits for a renewal, so the job is
+   * kept if that cannot hold it forever.
    */
+  #lapse(): void {
+    if (this.#keeper?.alwaysSettles === true && this.#endMs < this.#limitMs) this.interrupt(this.#leaseError());
+    else this.#expire();
+  }
+
+  /** Ends the job because its lease or its time limit is over. The cluster calls both a lease that has ended. */
   #expire(): void {
     if (this.#endMs < this.#limitMs) this.lose();
     else this.lose('timedOut', timeLimitError());
@@ -382,12 +433,13 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   #end(state: JobEnd): void {
     this.#state = state;
-    clearTimeout(this.#timer);
+    clearTimeout(this.#leaseTimer);
     clearTimeout(this.#renewal);
-    if (this.#wasAsked) this.#shared?.cancellations.delete(this);
-    this.#onOver?.();
+    this.#limitTimer?.cancel();
+    if (this.#hearsOfCancel) this.#origin.cancellations.delete(this);
+    this.#keeper?.onOver();
     // A job that was lost may still be acknowledged.
-    this.#onOver = undefined;
+    this.#keeper = undefined;
   }
 }
 
@@ -398,7 +450,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
 type JobEnd = 'settled' | 'lost' | 'cancelled' | 'timedOut';
 
 export function timeLimitError(): CordwoodError {
-  return new CordwoodError('TIMEOUT', 'the job took longer than its time limit');
+  return jobTimeout('the job took longer than its time limit');
 }
 
 function fieldsOf(last: unknown): readonly unknown[] {

@@ -1,53 +1,18 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import { isRetryable } from '../../../client/retry.ts';
+import { QueueLevel } from '../levels.ts';
+import { QueueOp } from '../operations.ts';
 import { describeFailure, isUnrecoverable, reasonOf } from './failure.ts';
 import { PAUSE_MS } from './free-slots.ts';
-import { giveBack } from './job-feed.ts';
+import type { JobSource } from './job-source.ts';
 import type { Job } from './job.ts';
-
-/* Tells the cluster how a handler has ended. These functions reject only with what `onError` throws. */
 
 export type OnError<Value> = (error: unknown, job: Job<Value>) => void;
 
-/** Settles a job whose handler has returned. `mayBeSettled`: an ack of it has had an unknown outcome. */
-export async function reportSuccess<Value>(
-  job: Job<Value>,
-  result: unknown,
-  onError: OnError<Value>,
-  mayBeSettled = false,
-): Promise<void> {
-  const { end } = job;
-  if (end === 'settled') return;
-  // A handler that watches the signal may have returned before its work was done. Any other has finished it, even if its
-  // lease has ended meanwhile.
-  const mayHaveStopped = job.wasAsked && (end === 'lost' || job.isInterrupted);
-  if (mayHaveStopped || end === 'cancelled' || end === 'timedOut')
-    return reportFailure(job, job.signal.reason, onError);
-  let fault: unknown;
-  try {
-    await settle(job, 'NOT_FOUND', mayBeSettled, async () => {
-      try {
-        if (fault === undefined) await job.finishIfWanted(result);
-      } catch (error) {
-        if (result === undefined || !isAboutResult(error)) throw error;
-        fault = error ?? String(error);
-      }
-      if (fault === undefined) return;
-      // The work is done, and must not run again because of what it has returned.
-      await job.finishWithout(reasonOf(describeFailure(fault).slice(0, MAX_FAULT_LENGTH) || 'no reason'));
-    });
-  } catch (error) {
-    return reportFailure(job, error, onError, true);
-  }
-  if (fault === undefined) return;
-  const message = `job ${job.id} is done, but its result could not be kept: ${describeFailure(fault)}`;
-  onError(
-    new CordwoodError(CordwoodError.is(fault) ? fault.code : 'BAD_OPTION', message, { cause: fault }),
-    job,
-  );
-}
-
+const NO_FIELDS: readonly unknown[] = [];
+/** An ack that says that there is a result. It is refused if somebody has begun to wait for that during the attempt. */
+const WITHHELD = [null, null, true];
 const MAX_FAULT_LENGTH = 200;
 const ABOUT_RESULT = new Set([
   'TOO_LARGE',
@@ -59,67 +24,115 @@ const ABOUT_RESULT = new Set([
   'UNSUPPORTED',
 ]);
 
+/**
+ * Sends the reports of one worker, in the forms that the cluster's level has. Afterwards the job is over: if it were still
+ * renewed after a refusal, nobody would ever get it again. The methods reject only with what `onError` throws.
+ */
+export class Reporter<Value> {
+  readonly #source: JobSource<Value>;
+  readonly #onError: OnError<Value>;
+  readonly #stopped: AbortSignal;
+
+  constructor(source: JobSource<Value>, onError: OnError<Value>, stopped: AbortSignal) {
+    this.#source = source;
+    this.#onError = onError;
+    this.#stopped = stopped;
+  }
+
+  /** `mayBeSettled`: an ack of the job has had an unknown outcome. */
+  async ack(job: Job<Value>, result: unknown, mayBeSettled = false): Promise<void> {
+    let fault: unknown;
+    const send = async (): Promise<void> => {
+      try {
+        if (fault === undefined) return await this.#ackWith(job, result);
+      } catch (error) {
+        if (result === undefined || !isAboutResult(error)) throw error;
+        fault = error ?? String(error);
+      }
+      // The work is done, and must not run again because of what it has returned.
+      const why = reasonOf(describeFailure(fault).slice(0, MAX_FAULT_LENGTH) || 'no reason');
+      await job.settle(QueueOp.ack, this.#has(QueueLevel.debounce) ? [null, why] : NO_FIELDS);
+    };
+    const refusal = await this.insist(job, send, mayBeSettled);
+    if (refusal !== null) {
+      job.lose();
+      // After an attempt with an unknown outcome, this shows that it was carried out.
+      if (!refusal.mayBeSettled || !hasCode(refusal.error, 'NOT_FOUND')) this.#onError(refusal.error, job);
+    } else if (fault !== undefined) {
+      const message = `job ${job.id} is done, but its result could not be kept: ${describeFailure(fault)}`;
+      const code = CordwoodError.is(fault) ? fault.code : 'BAD_OPTION';
+      this.#onError(new CordwoodError(code, message, { cause: fault }), job);
+    }
+  }
+
+  /** `together`: how many jobs of a batch this error has failed. */
+  fail(job: Job<Value>, error: unknown, together: number): Promise<void> {
+    const reason = reasonOf(error ?? String(error));
+    const isFinal = isUnrecoverable(error) && this.#has(QueueLevel.debounce);
+    if (this.sharesBlame(together)) return this.#end(job, QueueOp.fail, [reason, null, together]);
+    return this.#end(job, QueueOp.fail, isFinal ? [reason, true] : [reason]);
+  }
+
+  /** Whether jobs that have failed together are tried again in smaller batches, at no cost. */
+  sharesBlame(together: number): boolean {
+    return together > 1 && this.#has(QueueLevel.attempts);
+  }
+
+  giveBack(job: Job<Value>): Promise<void> {
+    return this.#end(job, QueueOp.giveBack, NO_FIELDS);
+  }
+
+  postpone(job: Job<Value>, error: unknown, delayMs: number): Promise<void> {
+    // Earlier levels would let later jobs overtake a delayed one also in a queue that must keep its order.
+    const fields = this.#has(QueueLevel.attempts) ? [delayMs, reasonOf(error)] : NO_FIELDS;
+    return this.#end(job, QueueOp.giveBack, fields);
+  }
+
+  /**
+   * Repeats a command about a job until the cluster has answered, also after the lease: until another worker takes the job,
+   * a late report still counts. Only a worker that has stopped gives up then. Resolves to null, or to why it has failed.
+   */
+  async insist(
+    job: Job<Value>,
+    send: () => Promise<unknown>,
+    mayBeSettled = false,
+  ): Promise<{ readonly error: unknown; readonly mayBeSettled: boolean } | null> {
+    for (;;) {
+      try {
+        await send();
+        return null;
+      } catch (error) {
+        if (!isRetryable(error) || (this.#stopped.aborted && job.hasLapsed())) return { error, mayBeSettled };
+        mayBeSettled ||= CordwoodError.is(error) && error.outcome === 'unknown';
+        await sleep(PAUSE_MS);
+      }
+    }
+  }
+
+  async #ackWith(job: Job<Value>, result: unknown): Promise<void> {
+    const mayAsk = result !== undefined && this.#has(QueueLevel.debounce);
+    if (!job.keepsResult) await job.settle(QueueOp.ack, mayAsk ? WITHHELD : NO_FIELDS);
+    if (job.end !== 'settled') await job.finish(result);
+  }
+
+  async #end(job: Job<Value>, op: QueueOp, fields: readonly unknown[]): Promise<void> {
+    const refusal = await this.insist(job, () => job.settle(op, fields));
+    if (refusal === null) return;
+    job.lose();
+    // These say that the attempt has ended already.
+    if (!hasCode(refusal.error, 'CONFLICT', 'NOT_FOUND', 'CLOSED')) this.#onError(refusal.error, job);
+  }
+
+  #has(level: number): boolean {
+    return this.#source.level >= level;
+  }
+}
+
 /** Whether an ack without the result may succeed. Encoding it can throw anything, for example in a getter. */
 function isAboutResult(error: unknown): boolean {
   return !CordwoodError.is(error) || ABOUT_RESULT.has(error.code);
 }
 
-/** Reports that a handler has thrown, or that its job could not be acknowledged, and stops renewing the job. */
-export async function reportFailure<Value>(
-  job: Job<Value>,
-  error: unknown,
-  onError: OnError<Value>,
-  isOfAck = false,
-): Promise<void> {
-  // It was told to stop, which is no failure. Giving a cancelled job back removes it, and frees its place at once.
-  if (!isOfAck && (job.end === 'cancelled' || (job.isInterrupted && !isUnrecoverable(error))))
-    return giveBack([job]);
-  try {
-    onError(error, job);
-  } finally {
-    await fail(job, error, onError);
-  }
-}
-
-async function fail<Value>(job: Job<Value>, error: unknown, onError: OnError<Value>): Promise<void> {
-  // A cluster that is being upgraded may not know final failures yet.
-  const send = (): Promise<unknown> =>
-    job.fail(error ?? String(error)).catch((cause: unknown) => {
-      if (!CordwoodError.is(cause) || !['UNSUPPORTED', 'BAD_COMMAND'].includes(cause.code)) throw cause;
-      return job.fail(error, { final: false });
-    });
-  try {
-    if (job.end === null) await settle(job, 'CONFLICT', false, send);
-    // This frees the job's place before its lease ends. The cluster may have done that already.
-    else if (job.end === 'timedOut') await send().catch(() => undefined);
-  } catch (cause) {
-    onError(cause, job);
-  } finally {
-    // The cluster took neither answer, for example because this worker has lost its permission. If its lease were renewed
-    // anyway, nobody would ever get the job again.
-    job.lose();
-  }
-}
-
-/**
- * Settles a job that its handler has not settled itself. It tries again as long as this worker has the job. `settled` is
- * the error for a job that is already settled. After an attempt with an unknown outcome, it shows that it was carried out.
- */
-async function settle(
-  job: Job,
-  settled: 'NOT_FOUND' | 'CONFLICT',
-  mayBeSettled: boolean,
-  send: () => Promise<unknown>,
-): Promise<void> {
-  for (;;) {
-    try {
-      await send();
-      return;
-    } catch (error) {
-      if (mayBeSettled && CordwoodError.is(error) && error.code === settled) return;
-      if (!isRetryable(error) || job.end !== null) throw error;
-      mayBeSettled ||= CordwoodError.is(error) && error.outcome === 'unknown';
-      await sleep(PAUSE_MS);
-    }
-  }
+function hasCode(error: unknown, ...codes: string[]): boolean {
+  return CordwoodError.is(error) && codes.includes(error.code);
 }

@@ -5,10 +5,11 @@ import { writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts'
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { decodeAnswerValue } from '../../../machine/shared/answer-value.ts';
 import { soon } from '../../../util/runtime.ts';
+import { QueueLevel } from '../levels.ts';
 import { QueueOp } from '../operations.ts';
 
 /** A node applies a command in one go. */
-export const MAX_SHARED_ACKS = 1000;
+const MAX_SHARED_ACKS = 1000;
 /** A single ack may still succeed after these, since it is short, or has a refusal that concerns its job. */
 const TRY_ALONE = new Set(['DISK_FULL', 'MEMORY_FULL', 'NOT_FOUND', 'UNAUTHORIZED']);
 
@@ -17,61 +18,64 @@ interface Acked {
   readonly token: number;
 }
 
-/** Returns whether the job at a place of a shared command is settled. If not, it needs an `ack` of its own. */
-type IsSettled = (place: number) => boolean;
+/**
+ * Hears what has become of an ack. Unless `isSettled`, the job needs an `ack` of its own, which finds out why. `error` is
+ * that of the shared command, if it concerns all its jobs.
+ */
+export type AckListener<Job, Note> = (job: Job, note: Note, isSettled: boolean, error?: unknown) => void;
 
-interface Group {
-  readonly jobs: Acked[];
-  readonly answer: Promise<IsSettled>;
-}
-
-/** Acknowledges jobs of one queue together. They must have no results, and be of a cluster that has `ackMany`. */
+/** Gathers the acks for one queue that are made together, and sends them in one command. They carry no results. */
 export class SharedAcks {
   readonly #calls: PartCalls;
   readonly #queue: string;
-  /** Whether there has been an ack in this round of microtasks. */
-  #isBusy = false;
-  #group: Group | null = null;
+  /** Three lists, because an object for each job would keep the garbage collector busy. */
+  #jobs: Acked[] = [];
+  #notes: unknown[] = [];
+  #listeners: AckListener<Acked, unknown>[] = [];
+  #keepsOrder = false;
 
   constructor(calls: PartCalls, queue: string) {
     this.#calls = calls;
     this.#queue = queue;
   }
 
-  async send(jobs: readonly Acked[]): Promise<IsSettled> {
-    try {
-      const places = await this.#calls.write(undefined, decodeAnswerValue, (out) => this.#write(out, jobs));
-      const left = new Set(places as number[]);
-      return (place) => !left.has(place);
-    } catch (error) {
-      if (CordwoodError.is(error) && error.outcome === 'not_applied' && TRY_ALONE.has(error.code))
-        return () => false;
-      throw error;
-    }
+  /** Sends the ack in a microtask. `note` is passed on to the listener. */
+  add<Job extends Acked, Note>(job: Job, note: Note, listener: AckListener<Job, Note>): void {
+    this.#notes.push(note);
+    this.#listeners.push(listener as AckListener<Acked, unknown>);
+    const count = this.#jobs.push(job);
+    if (count === 1) soon(this.flush);
+    else if (count === MAX_SHARED_ACKS) this.flush();
   }
 
-  /**
-   * Lets an ack share a command with those that were made right before it. The job is the last of the group that is
-   * returned. Null: it is the first for a while, and should be sent at once.
-   */
-  join(job: Acked): Group | null {
-    if (!this.#isBusy) {
-      this.#isBusy = true;
-      soon(() => (this.#isBusy = false));
-      return null;
-    }
-    if (this.#group === null || this.#group.jobs.length === MAX_SHARED_ACKS) {
-      const jobs: Acked[] = [];
-      const answer = new Promise<IsSettled>((resolve) =>
-        this.#calls.beforeNextCall(() => {
-          this.#group = null;
-          resolve(this.send(jobs));
-        }),
-      );
-      this.#group = { jobs, answer };
-    }
-    this.#group.jobs.push(job);
-    return this.#group;
+  /** Lets the acks so far keep their place in the order of the client's calls. */
+  keepOrder(): void {
+    if (this.#keepsOrder) return;
+    this.#keepsOrder = true;
+    this.#calls.beforeNextCall(() => {
+      this.#keepsOrder = false;
+      this.flush();
+    });
+  }
+
+  /** Sends the acks so far. */
+  readonly flush = (): void => {
+    const [jobs, notes, listeners] = [this.#jobs, this.#notes, this.#listeners];
+    if (jobs.length === 0) return;
+    this.#jobs = [];
+    this.#notes = [];
+    this.#listeners = [];
+    const tell = (left: ReadonlySet<number> | null, error?: unknown): void => {
+      for (let i = 0; i < jobs.length; i++) listeners[i]!(jobs[i]!, notes[i], left?.has(i) === false, error);
+    };
+    if (jobs.length === 1 || this.#calls.level('queue') < QueueLevel.debounce) tell(null);
+    else this.send(jobs).then(tell, (error: unknown) => tell(null, isAboutAll(error) ? error : undefined));
+  };
+
+  /** Resolves to the places of the jobs that the command has not settled. */
+  async send(jobs: readonly Acked[]): Promise<ReadonlySet<number>> {
+    const places = await this.#calls.write(undefined, decodeAnswerValue, (out) => this.#write(out, jobs));
+    return new Set(places as number[]);
   }
 
   #write(out: ByteWriter, jobs: readonly Acked[]): void {
@@ -82,4 +86,8 @@ export class SharedAcks {
       writeUint(out, token);
     }
   }
+}
+
+function isAboutAll(error: unknown): boolean {
+  return !CordwoodError.is(error) || error.outcome === 'unknown' || !TRY_ALONE.has(error.code);
 }

@@ -1,21 +1,14 @@
-import { ByteWriter } from '../../../../protocol/byte-writer.ts';
-import { CordwoodError } from '../../../../protocol/errors.ts';
 import type { Fields, Operation } from '../../../../protocol/operations/operation.ts';
 import type { CommandOptions } from '../../../client/options.ts';
-import { call, decoderOf, type PartCalls } from '../../../client/part-calls.ts';
-import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
-import { activeTraceparent, inSpan, SpanKind } from '../../../util/open-telemetry.ts';
+import { call, type PartCalls } from '../../../client/part-calls.ts';
+import { activeTraceparent, SpanKind, Trace } from '../../../util/open-telemetry.ts';
+import { QueueLevel } from '../levels.ts';
 import type { Job } from './job.ts';
 
 /* Spans by OpenTelemetry's conventions for messaging. A job stores the `traceparent` of the span that sent it. */
 
-/** For how long a cluster that has refused a `traceparent` is sent none. */
-const REFUSED_MS = 60_000;
-/** By client: true once its cluster has stored a `traceparent`, else until when it is sent none. */
-const support = new WeakMap<PartCalls, true | number>();
-
 /** Sends `push` or `pushMany` in a span. */
-export function tracedPush(
+export async function tracedPush(
   calls: PartCalls,
   operation: Operation,
   fields: Fields,
@@ -23,54 +16,32 @@ export function tracedPush(
 ): Promise<number> {
   const { name, values } = fields as { name: string; values?: readonly unknown[] };
   const attributes = attributesOf('send', name, values?.length);
-  return inSpan(`send ${name}`, { kind: SpanKind.producer, attributes }, [], async (span) => {
-    const id = await push(calls, operation, fields, options);
-    if (values === undefined) span.setAttribute('messaging.message.id', String(id));
-    return id;
-  });
-}
-
-async function push(
-  calls: PartCalls,
-  operation: Operation,
-  fields: Fields,
-  options: CommandOptions | undefined,
-): Promise<number> {
-  const known = support.get(calls) ?? 0;
-  // A request that is repeated with its key must have the same bytes, and is in another span.
-  const isLeftOut = options?.idempotencyKey !== undefined || (known !== true && calls.runtime.now() < known);
-  const traceparent = isLeftOut || fields['traceparent'] !== undefined ? undefined : activeTraceparent();
-  if (traceparent === undefined) return call(calls, operation, fields, options);
-  const sent = call<number>(calls, operation, { ...fields, traceparent }, options);
-  if (known === true) return sent;
-  // A cluster that is being upgraded refuses the field. By then, the caller may have changed its value.
-  const plain = new ByteWriter(256);
+  const trace = new Trace(`send ${name}`, { kind: SpanKind.producer, attributes }, []);
   try {
-    writeRequest(plain, operation, fields, AS_OBJECTS);
-  } catch {
-    return sent;
-  }
-  try {
-    const id = await sent;
-    support.set(calls, true);
+    const id = await trace.run(() => call<number>(calls, operation, withTrace(calls, fields, options), options));
+    if (values === undefined) trace.set('messaging.message.id', String(id));
+    trace.end();
     return id;
   } catch (error) {
-    if (!CordwoodError.is(error) || !['UNSUPPORTED', 'BAD_COMMAND'].includes(error.code)) throw error;
-    const id = await calls.write(
-      options,
-      decoderOf<number>(operation),
-      (out) => void out.bytes(plain.take()),
-    );
-    support.set(calls, calls.runtime.now() + REFUSED_MS);
-    return id;
+    trace.end({ error });
+    throw error;
   }
 }
 
-/** Runs one attempt at a job, or at a batch, in a span. */
-export function tracedAttempt<Value>(
-  handle: (jobs: readonly Job<Value>[]) => unknown,
-  jobs: readonly Job<Value>[],
-): Promise<unknown> {
+function withTrace(calls: PartCalls, fields: Fields, options: CommandOptions | undefined): Fields {
+  // A request that is repeated with its key must have the same bytes, and is in another span.
+  if (options?.idempotencyKey !== undefined || fields['traceparent'] !== undefined) return fields;
+  const traceparent = mayStoreTraces(calls) ? activeTraceparent() : undefined;
+  return traceparent === undefined ? fields : { ...fields, traceparent };
+}
+
+/** The program has not asked for this field, so it must not finalize an upgrade. */
+export function mayStoreTraces(calls: PartCalls): boolean {
+  return calls.level('queue') >= QueueLevel.debounce;
+}
+
+/** Begins the span of one attempt at a job, or at a batch. */
+export function traceAttempt(jobs: readonly Pick<Job, 'queueName' | 'id' | 'tries' | 'traceparent'>[]): Trace {
   const { queueName, id, tries } = jobs[0]!;
   const attributes =
     jobs.length > 1
@@ -81,7 +52,7 @@ export function tracedAttempt<Value>(
           'messaging.cordwood.attempt': tries,
         };
   const origins = jobs.map(({ traceparent }) => traceparent);
-  return inSpan(`process ${queueName}`, { kind: SpanKind.consumer, attributes }, origins, () => handle(jobs));
+  return new Trace(`process ${queueName}`, { kind: SpanKind.consumer, attributes }, origins);
 }
 
 function attributesOf(

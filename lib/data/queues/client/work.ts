@@ -1,12 +1,13 @@
 import { badArgument } from '../../../../protocol/errors.ts';
 import { MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
+import { withResults } from './batch-results.ts';
 import { describeFailure } from './failure.ts';
 import { checkWhole } from './job-feed.ts';
 import type { JobSource } from './job-source.ts';
 import type { JobsOptions } from './job-types.ts';
 import type { Job } from './job.ts';
-import { Worker } from './worker.ts';
+import { type Routine, Worker } from './worker.ts';
 
 /** Options of `queue.work`. */
 export interface WorkOptions<Value = unknown> extends JobsOptions {
@@ -27,12 +28,7 @@ export async function work<Value>(
   options: WorkOptions<Value>,
 ): Promise<void> {
   checkArguments(handler, options);
-  const { onError = warn, ...others } = options;
-  await Worker.run(source, others, {
-    onError,
-    handle: (jobs) => handler(jobs[0]!),
-    resultOf: (result) => result,
-  });
+  await run(source, options, { handle: (jobs) => handler(jobs[0]!), resultOf: (result) => result });
 }
 
 /** See `JobQueue.workInBatches`. */
@@ -42,15 +38,21 @@ export async function workInBatches<Value>(
   options: BatchWorkOptions<Value>,
 ): Promise<void> {
   checkArguments(handler, options);
-  const { batchSize = 100, onError = warn, ...others } = options;
+  const { batchSize = 100, ...others } = options;
   checkWhole('batchSize', batchSize, 1, MAX_JOBS_AT_ONCE);
-  await Worker.run(source, others, {
+  await run(source, others, {
     batchSize,
-    onError,
-    // The handler may sort or empty its array.
-    handle: (jobs) => handler([...jobs]),
-    resultOf: (results, index): unknown => (Array.isArray(results) ? results[index] : undefined),
+    handle: (jobs) => withResults(jobs, handler),
+    resultOf: (results, index) => (results as readonly unknown[])[index],
   });
+}
+
+async function run<Value>(
+  source: JobSource<Value>,
+  { onError = warn, ...options }: WorkOptions<Value>,
+  routine: Omit<Routine<Value>, 'onError'>,
+): Promise<void> {
+  await new Worker(source, options, { ...routine, onError }).ended;
 }
 
 function checkArguments(handler: unknown, options: object): void {
@@ -59,8 +61,9 @@ function checkArguments(handler: unknown, options: object): void {
   if (typeof handler !== 'function') throw badArgument(new TypeError('the handler must be a function'));
 }
 
-function warn(error: unknown, { id, tries }: Job): void {
-  process.emitWarning(`attempt ${tries} of job ${id} has failed: ${describeFailure(error)}`, {
+function warn(error: unknown, { id, tries, counts }: Job): void {
+  const what = counts === false ? `job ${id} will run again, at no cost` : `attempt ${tries} of job ${id} has failed`;
+  process.emitWarning(`${what}: ${describeFailure(error)}`, {
     code: 'CORDWOOD_JOB_FAILED',
     detail: 'Give work() an onError to handle such errors yourself.',
   });

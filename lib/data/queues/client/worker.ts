@@ -1,188 +1,245 @@
 import { AsyncResource } from 'node:async_hooks';
-import { performance } from 'node:perf_hooks';
-import { clearTimeout, setTimeout } from 'node:timers';
 import { CordwoodError } from '../../../../protocol/errors.ts';
-import { isTracing } from '../../../util/open-telemetry.ts';
-import { giveBack, JobFeed } from './job-feed.ts';
+import { MovableTimer } from '../../../util/movable-timer.ts';
+import { isTracing, type Trace } from '../../../util/open-telemetry.ts';
+import { pause } from '../../../util/runtime.ts';
+import { MAX_LEASE_MS } from '../limits.ts';
+import { isThenable } from './batch-results.ts';
+import { JobFeed } from './job-feed.ts';
 import type { JobSource } from './job-source.ts';
 import type { JobsOptions } from './job-types.ts';
 import { type Job, timeLimitError } from './job.ts';
-import { type OnError, reportFailure, reportSuccess } from './report-outcome.ts';
-import { MAX_SHARED_ACKS } from './shared-acks.ts';
-import { tracedAttempt } from './tracing.ts';
+import { type Ending, endingOf, isError, OUTCOMES, type Report, type Standing } from './outcomes.ts';
+import { type OnError, Reporter } from './report-outcome.ts';
+import type { AckListener } from './shared-acks.ts';
+import { StartQueue } from './start-queue.ts';
+import { suspectsOf } from './suspects.ts';
+import { traceAttempt } from './tracing.ts';
 
 /** What a worker does in each of its slots. A single job is a batch of one. */
 export interface Routine<Value> {
   readonly batchSize?: number;
-  readonly handle: (jobs: readonly Job<Value>[]) => unknown;
+  readonly handle: (jobs: Batch<Value>) => unknown;
   /** Returns the result of one job, given what the handler has returned. */
   readonly resultOf: (returned: unknown, index: number) => unknown;
   readonly onError: OnError<Value>;
 }
 
-/**
- * Further handlers start in the next turn of the event loop. By then the acks of these have left, so the cluster works while
- * the client does. With a thousand at once, each would wait for the other.
- */
-const STARTS_PER_TURN = 500;
+type Batch<Value> = readonly Job<Value>[];
 
-/** The async context in which this module was loaded, and so that of no request. */
-const CLEAN = new AsyncResource('CordwoodWorker');
+/** After an outage, a slot rests for this long, and for twice as long after each further one, until a job succeeds. */
+const FIRST_REST_MS = 50;
+const LONGEST_REST_MS = 5000;
+/** A shorter lease may never outlast its take, so its job is started although it has ended. */
+const SHORT_LEASE_MS = 1000;
+/** A handler that blocks the thread for longer than its lease would be tried forever, so further lapses are its fault. */
+const FREE_LAPSES = 3;
+const MAX_REMEMBERED = 10_000;
 
 /**
- * Runs a handler for each job, and reports how it has ended. Slots are only counted: with an async function for each, a job
- * would keep a dozen promises alive, and the garbage collector would take a third of the CPU.
+ * Runs a handler for each job, and sends what the table of outcomes says. Slots are only counted: with an async function
+ * for each, a job would keep a dozen promises alive, and the garbage collector would take a third of the CPU.
  */
 export class Worker<Value> {
+  /** Resolves when the worker has stopped, and all its jobs are over. */
+  readonly ended: Promise<void>;
   readonly #source: JobSource<Value>;
   readonly #routine: Routine<Value>;
   readonly #feed: JobFeed<Value>;
-  readonly #onEnd: () => void;
+  readonly #starts: StartQueue<Batch<Value>>;
+  readonly #reporter: Reporter<Value>;
+  #onEnd!: () => void;
   /** Slots that have not stopped, and reports that are under way. */
   #pending: number;
   /** What ends this worker, once the other handlers have finished their jobs. */
   #failure: { readonly error: unknown } | null = null;
-  /** The jobs of the slots whose handlers have not started yet, oldest first. */
-  readonly #unstarted: (readonly Job<Value>[])[] = [];
-  /** The jobs whose acks will share a command, and what their handlers have returned. */
-  #done: Job<Value>[] = [];
-  #results: unknown[] = [];
+  #restMs = FIRST_REST_MS;
+  /** By id: how often a job's lease has stopped its handler. */
+  readonly #lapses = new Map<number, number>();
 
-  /** Resolves when the worker has stopped, and all its jobs are over. */
-  static async run<Value>(
-    source: JobSource<Value>,
-    options: JobsOptions,
-    routine: Routine<Value>,
-  ): Promise<void> {
-    const worker = await new Promise<Worker<Value>>((resolve) => {
-      const started: Worker<Value> = new Worker(source, options, routine, () => resolve(started));
-    });
-    worker.#feed.stop();
-    if (worker.#failure !== null) throw worker.#failure.error;
-  }
-
-  private constructor(
-    source: JobSource<Value>,
-    options: JobsOptions,
-    routine: Routine<Value>,
-    onEnd: () => void,
-  ) {
+  constructor(source: JobSource<Value>, options: JobsOptions, routine: Routine<Value>) {
     this.#source = source;
     this.#routine = routine;
-    this.#onEnd = onEnd;
     this.#feed = new JobFeed(source, options, {
       batchSize: routine.batchSize,
-      beforeTake: () => this.#sendAcks(),
-      onJobs: (jobs) => CLEAN.runInAsyncScope(newContext).runInAsyncScope(() => this.#startAll(jobs)),
+      worker: suspectsOf(source.calls).workerName,
+      onJobs: (jobs) => this.#queue(jobs),
       onStopped: (slots) => this.#count(-slots),
       onError: (error, slots) => {
-        this.#fail(error);
+        this.fail(error);
         this.#count(-slots);
       },
     });
+    this.#starts = new StartQueue(source.calls.runtime, (jobs, nowMs) => this.#start(jobs, nowMs));
+    this.#reporter = new Reporter(source, routine.onError, this.#feed.stopped);
     this.#pending = this.#feed.concurrency;
-    this.#feed.fill(this.#pending);
+    this.ended = new Promise<void>((resolve) => (this.#onEnd = resolve)).then(() => {
+      this.#feed.stop();
+      if (this.#failure !== null) throw this.#failure.error;
+    });
+    this.#feed.open(this.#pending);
   }
 
-  #startAll(jobs: readonly Job<Value>[]): void {
-    const { batchSize = 1 } = this.#routine;
-    const isBehind = this.#unstarted.length > 0;
-    for (let at = 0; at < jobs.length; at += batchSize)
-      this.#unstarted.push(batchSize === 1 ? [jobs[at]!] : jobs.slice(at, at + batchSize));
-    if (!isBehind) this.#startSome();
+  /** What other work of this worker needs to end with it. */
+  get feed(): Pick<JobFeed<Value>, 'stopped' | 'track'> {
+    return this.#feed;
   }
 
-  readonly #startSome = (): void => {
-    for (const jobs of this.#unstarted.splice(0, STARTS_PER_TURN)) this.#start(jobs);
-    if (this.#unstarted.length > 0) this.#source.afterSending(this.#startSome);
-  };
-
-  #start(jobs: readonly Job<Value>[]): void {
-    if (this.#failure !== null || this.#feed.isClosing) {
-      this.#fillAfter(giveBack(jobs));
-      return;
-    }
-    try {
-      // Otherwise a job would see the `AsyncLocalStorage` of the request that started the worker, and what the job before it
-      // has set with `enterWith`. That changes the current resource, so each job needs its own.
-      const running = newContext().runInAsyncScope(this.#handle, undefined, jobs);
-      if (!isThenable(running)) this.#succeeded(jobs, running);
-      else
-        withinTimeLimit(jobs, Promise.resolve(running)).then(
-          (returned) => this.#succeeded(jobs, returned),
-          (error: unknown) => this.#failed(jobs, error),
-        );
-    } catch (error) {
-      this.#failed(jobs, error);
-    }
-  }
-
-  readonly #handle = (jobs: readonly Job<Value>[]): unknown => {
-    const { handle } = this.#routine;
-    return isTracing() ? tracedAttempt(handle, jobs) : handle(jobs);
-  };
-
-  #succeeded(jobs: readonly Job<Value>[], returned: unknown): void {
-    const { resultOf, onError } = this.#routine;
-    // The next take travels with the acks, so a busy slot waits for one commit for each job instead of two.
-    this.#feed.fill(1);
-    for (let i = 0; i < jobs.length; i++) {
-      const job = jobs[i]!;
-      if (!job.needsOnlyAck) this.#track(reportSuccess(job, resultOf(returned, i), onError));
-      else {
-        this.#results.push(resultOf(returned, i));
-        if (this.#done.push(job) === MAX_SHARED_ACKS) this.#sendAcks();
-      }
-    }
-  }
-
-  #failed(jobs: readonly Job<Value>[], error: unknown): void {
-    const reports = jobs.map((job) => reportFailure(job, error, this.#routine.onError));
-    for (const report of reports) this.#track(report);
-    this.#fillAfter(Promise.allSettled(reports));
-  }
-
-  #fillAfter(report: Promise<unknown>): void {
-    void report.then(() => this.#feed.fill(1));
-  }
-
-  #sendAcks(): void {
-    const [jobs, results] = [this.#done, this.#results];
-    if (jobs.length === 0) return;
-    this.#done = [];
-    this.#results = [];
-    this.#track(this.#acknowledge(jobs, results));
-  }
-
-  /** Whatever the shared command does not settle takes the way of a single job, which finds out why. */
-  async #acknowledge(jobs: readonly Job<Value>[], results: readonly unknown[]): Promise<void> {
-    let isSettled: ((place: number) => boolean) | undefined;
-    let mayBeSettled = false;
-    try {
-      if (jobs.length > 1) isSettled = await this.#source.acks.send(jobs);
-    } catch (error) {
-      mayBeSettled = CordwoodError.is(error) && error.outcome === 'unknown';
-    }
-    for (let i = 0; i < jobs.length; i++) {
-      if (isSettled?.(i) === true) jobs[i]!.markSettled();
-      else this.#track(reportSuccess(jobs[i]!, results[i], this.#routine.onError, mayBeSettled));
-    }
-  }
-
-  #track(report: Promise<void>): void {
-    this.#count(1);
-    report.then(
-      () => this.#count(-1),
-      (error: unknown) => {
-        this.#fail(error);
-        this.#count(-1);
-      },
-    );
-  }
-
-  #fail(error: unknown): void {
+  /** Ends the worker with an error, once its handlers have ended. */
+  fail(error: unknown): void {
     this.#failure ??= { error };
     this.#feed.stop();
+  }
+
+  #queue(jobs: Batch<Value>): void {
+    const { batchSize = 1 } = this.#routine;
+    for (let at = 0; at < jobs.length; at += batchSize)
+      this.#starts.add(batchSize === 1 ? [jobs[at]!] : jobs.slice(at, at + batchSize));
+    this.#starts.run();
+  }
+
+  #start(jobs: Batch<Value>, nowMs: number): void {
+    if (this.#mustNotStart(jobs, nowMs)) this.#report(jobs, 'unstarted', undefined, null);
+    else if (jobs.some(isSuspect)) void this.#admit(jobs);
+    else this.#run(jobs);
+  }
+
+  #mustNotStart(jobs: Batch<Value>, nowMs?: number): boolean {
+    for (const job of jobs) if (isGone(job, nowMs)) return true;
+    return this.#failure !== null || this.#feed.isClosing;
+  }
+
+  async #admit(jobs: Batch<Value>): Promise<void> {
+    const isMoot = (): boolean => this.#mustNotStart(jobs);
+    await this.#feed.suspects.admit(jobs, isMoot);
+    for (const job of jobs) {
+      const refusal = job.atOnce === 0 && !isMoot() ? await this.#reporter.insist(job, () => job.begin()) : null;
+      if (refusal !== null) job.lose();
+      job.atOnce = undefined;
+    }
+    this.#starts.add(jobs);
+    this.#starts.run();
+  }
+
+  #run(jobs: Batch<Value>): void {
+    const trace = isTracing() ? traceAttempt(jobs) : null;
+    const limit = this.#timeLimit(jobs, trace);
+    let running: unknown;
+    try {
+      // Otherwise a job would see what the job before it has set with `enterWith`. That changes the current resource.
+      running = new AsyncResource('CordwoodJob').runInAsyncScope(this.#handle, undefined, jobs, trace);
+      limit?.check();
+      if (isThenable(running))
+        return void Promise.resolve(running).then(
+          (returned) => this.#end(jobs, 'returned', returned, trace, limit),
+          (error: unknown) => this.#end(jobs, endingOf(error), error, trace, limit),
+        );
+    } catch (error) {
+      limit?.check();
+      return this.#end(jobs, endingOf(error), error, trace, limit);
+    }
+    this.#end(jobs, 'returned', running, trace, limit);
+  }
+
+  readonly #handle = (jobs: Batch<Value>, trace: Trace | null): unknown => {
+    const { handle } = this.#routine;
+    return trace === null ? handle(jobs) : trace.run(() => handle(jobs));
+  };
+
+  /** Nothing can stop a handler, so one that is past its time limit is left behind: it must not keep its slot forever. */
+  #timeLimit(jobs: Batch<Value>, trace: Trace | null): TimeLimit | null {
+    let limitMs = Infinity;
+    for (const { timeLimitMs } of jobs) if (timeLimitMs > 0) limitMs = Math.min(limitMs, timeLimitMs);
+    if (limitMs === Infinity) return null;
+    const limit = new TimeLimit(this.#source.calls.clusterId?.(), limitMs, () => {
+      const error = timeLimitError();
+      for (const job of jobs) job.lose('timedOut', error);
+      this.#report(jobs, 'threw', error, trace);
+    });
+    // Renewals go by real time, so under a test's clock the lease would end first.
+    limit.beforeMove = () =>
+      Promise.allSettled(jobs.map((job) => job.extend(Math.min(limitMs + job.leaseMs, MAX_LEASE_MS))));
+    return limit;
+  }
+
+  #end(jobs: Batch<Value>, ending: Ending, value: unknown, trace: Trace | null, limit: TimeLimit | null): void {
+    // With several slots, a handler that is late may have waited for others that compute. Its work is not thrown away.
+    if (this.#feed.concurrency === 1) limit?.check();
+    if (limit === null || limit.stop()) this.#report(jobs, ending, value, trace);
+  }
+
+  /** Reports on all jobs of a slot, and fills it again. `value` is what the handler has returned or thrown. */
+  #report(jobs: Batch<Value>, ending: Ending, value: unknown, trace: Trace | null): void {
+    const standings = jobs.length === 1 ? null : standingsOf(jobs);
+    let others: [Job<Value>, Report][] | undefined;
+    for (let i = 0; i < jobs.length; i++) {
+      const job = jobs[i]!;
+      const report = OUTCOMES[this.#standingOf(job, standings?.[i] ?? job.standing)][ending];
+      if (report === 'ack') this.#ack(job, this.#routine.resultOf(value, i));
+      else if (report !== 'nothing' || ending !== 'returned') (others ??= []).push([job, report]);
+    }
+    // A handler that has returned was stopped by its signal, if anything is wrong.
+    const error = others !== undefined && ending === 'returned' ? stopReasonOf(jobs) : value;
+    if (trace !== null) trace.end(others === undefined ? failureIn(jobs) : { error });
+    if (others !== undefined) void this.#reportOthers(others, ending, error).then(() => this.#feed.fill(1));
+    else {
+      this.#restMs = FIRST_REST_MS;
+      this.#feed.fill(1);
+    }
+  }
+
+  /** Adds what only the worker knows to the standing of a job. */
+  #standingOf({ id }: Job<Value>, standing: Standing): Standing {
+    if (standing === 'held') return this.#feed.isClosing ? 'closing' : 'held';
+    if (standing !== 'toldOfLease') return standing;
+    const lapses = (this.#lapses.get(id) ?? 0) + 1;
+    if (this.#lapses.set(id, lapses).size > MAX_REMEMBERED) this.#lapses.clear();
+    return lapses > FREE_LAPSES ? 'timedOut' : standing;
+  }
+
+  #ack(job: Job<Value>, result: unknown): void {
+    job.counts = true;
+    if (!job.needsOnlyAck) return void this.#track(this.#reporter.ack(job, result));
+    this.#pending++;
+    this.#source.acks.add(job, result, this.#onSharedAck);
+  }
+
+  readonly #onSharedAck: AckListener<Job<Value>, unknown> = (job, result, isSettled, error) => {
+    if (isSettled) job.markSettled();
+    else void this.#track(this.#reporter.ack(job, result, CordwoodError.is(error) && error.outcome === 'unknown'));
+    this.#count(-1);
+  };
+
+  /** Resolves when the slot may take its next job. */
+  async #reportOthers(all: readonly [Job<Value>, Report][], ending: Ending, error: unknown): Promise<void> {
+    const reporter = this.#reporter;
+    const together = all.filter(([, report]) => report === 'fail').length;
+    const rests = all.some(([, report]) => report === 'postpone');
+    const restMs = this.#restMs;
+    if (rests) this.#restMs = Math.min(2 * restMs, LONGEST_REST_MS);
+    const send = async ([job, report]: readonly [Job<Value>, Report]): Promise<void> => {
+      job.counts = report === 'nothing' || (report === 'fail' && !reporter.sharesBlame(together));
+      try {
+        if (isError(report, ending)) this.#routine.onError(error, job);
+      } finally {
+        if (report === 'fail') await reporter.fail(job, error, together);
+        else if (report === 'postpone') await reporter.postpone(job, error, 2 * restMs);
+        else if (report === 'giveBack') await reporter.giveBack(job);
+      }
+    };
+    await Promise.all(all.map((one) => this.#track(send(one))));
+    // Without a rest, the worker would run the handlers of the whole queue in vain, as fast as it can.
+    if (rests) await pause(this.#source.calls.runtime, restMs, this.#feed.stopped);
+  }
+
+  async #track(report: Promise<void>): Promise<void> {
+    this.#pending++;
+    try {
+      await this.#feed.track(report);
+    } catch (error) {
+      this.fail(error);
+    }
+    this.#count(-1);
   }
 
   #count(change: number): void {
@@ -190,27 +247,53 @@ export class Worker<Value> {
   }
 }
 
-function newContext(): AsyncResource {
-  return new AsyncResource('CordwoodJob');
+/** The time limit of one call of a handler. */
+class TimeLimit extends MovableTimer {
+  #hasExpired = false;
+
+  constructor(clusterId: string | null | undefined, limitMs: number, onExpired: () => void) {
+    super(clusterId, limitMs, () => {
+      this.#hasExpired = true;
+      onExpired();
+    });
+  }
+
+  /** No timer fires while a handler computes. */
+  check(): void {
+    if (!this.#hasExpired && this.leftMs <= 0) this.move(0);
+  }
+
+  /** Returns whether the handler has ended in time. */
+  stop(): boolean {
+    this.cancel();
+    return !this.#hasExpired;
+  }
 }
 
-function isThenable(value: unknown): value is PromiseLike<unknown> {
-  return typeof (value as PromiseLike<unknown> | null | undefined)?.then === 'function';
-}
-
-/** Nothing can stop a handler, so one that is past its time limit is left behind: it must not keep its slot forever. */
-function withinTimeLimit(jobs: readonly Job[], running: Promise<unknown>): Promise<unknown> {
-  let limitMs = Infinity;
-  for (const job of jobs) limitMs = Math.min(limitMs, job.limitMs);
-  if (limitMs === Infinity) return running;
-  let timer: NodeJS.Timeout | undefined;
-  const timeUp = new Promise((_, reject) => {
-    const expire = (): void => {
-      const error = timeLimitError();
-      reject(error);
-      for (const job of jobs) job.lose('timedOut', error);
-    };
-    timer = setTimeout(expire, Math.max(1, limitMs - performance.now() + 1)).unref();
+/**
+ * A handler may look at the signal of one job, and break off its whole batch. So the jobs whose signals it has not looked at
+ * are unfinished, too, if that one has aborted.
+ */
+function standingsOf(jobs: readonly Job[]): Standing[] {
+  const told = jobs.find((job) => job.isWatched && job.stopReason !== null && job.end !== 'settled');
+  return jobs.map((job) => {
+    if (told === undefined || job.standing !== 'held' || job.isWatched) return job.standing;
+    return told.standing === 'toldOfLease' ? 'toldOfLease' : 'toldOfClose';
   });
-  return Promise.race([running, timeUp]).finally(() => clearTimeout(timer));
+}
+
+function stopReasonOf(jobs: readonly Job[]): unknown {
+  return jobs.find(({ stopReason }) => stopReason !== null)?.stopReason;
+}
+
+function failureIn(jobs: readonly Job[]): Job['failure'] {
+  return jobs.find(({ failure }) => failure !== undefined)?.failure;
+}
+
+function isGone(job: Job, nowMs: number | undefined): boolean {
+  return job.hasLapsed(nowMs) && (job.end === 'cancelled' || job.leaseMs >= SHORT_LEASE_MS);
+}
+
+function isSuspect(job: Job): boolean {
+  return job.atOnce !== undefined;
 }

@@ -2,12 +2,9 @@ import { AsyncLocalStorage } from 'node:async_hooks';
 import { randomBytes } from 'node:crypto';
 import { createRequire } from 'node:module';
 import t from 'tap';
-import { Client } from '../../../../lib/built-in/client.ts';
-import { QueuePart } from '../../../../lib/data/queues/state/queue-part.ts';
-import { combine } from '../../../../lib/machine/combined/combine.ts';
+import { type Job, JobQueue } from '../../../../lib/client/index.ts';
+import { QueueLevel } from '../../../../lib/data/queues/levels.ts';
 import { startTestNode } from '../../../../lib/testing/test-node.ts';
-import { refuseWith } from '../../../../lib/machine/shared/refusals.ts';
-import { Status } from '../../../../protocol/constants.ts';
 
 type Api = typeof import('@opentelemetry/api');
 type Context = import('@opentelemetry/api').Context;
@@ -28,10 +25,14 @@ interface Recorded {
 }
 
 const spans: Recorded[] = [];
+let broken: 'startSpan' | 'with' | 'end' | null = null;
+const step = (name: typeof broken): void => {
+  if (broken === name) throw new Error(`${name} is broken`);
+};
 const storage = new AsyncLocalStorage<Context>();
 context.setGlobalContextManager({
   active: () => storage.getStore() ?? ROOT_CONTEXT,
-  with: (active: Context, run: () => unknown) => storage.run(active, run),
+  with: (active: Context, run: () => unknown) => (step('with'), storage.run(active, run)),
 } as never);
 trace.setGlobalTracerProvider({
   getTracer: () => ({
@@ -40,6 +41,7 @@ trace.setGlobalTracerProvider({
       { kind, links = [] }: { kind?: number; links?: unknown[] } = {},
       within = context.active(),
     ) {
+      step('startSpan');
       const parent = trace.getSpanContext(within);
       const ids = {
         traceId: parent?.traceId ?? randomBytes(16).toString('hex'),
@@ -48,7 +50,8 @@ trace.setGlobalTracerProvider({
       const recorded: Recorded = { name, kind, ...ids, parentId: parent?.spanId, links: links.length };
       return Object.assign(trace.wrapSpanContext({ ...ids, traceFlags: 1 }), {
         setStatus: ({ code }: { code: number }) => (recorded.status = code),
-        end: () => spans.push(recorded),
+        setAttribute: () => undefined,
+        end: () => (step('end'), spans.push(recorded)),
       });
     },
   }),
@@ -104,21 +107,40 @@ t.test('batches, transactions, and pushes that are repeated with a key', async (
   t.match(spans.at(-1), { name: 'process mail', parentId: undefined, links: 3 });
 });
 
-t.test('a cluster that stores no trace context gets the job without it', async (t) => {
-  class Earlier extends QueuePart {
-    override apply(...[bytes, start, end, out, meta]: Parameters<QueuePart['apply']>): number {
-      const isTraced = /00-[\da-f]{32}-/.test(Buffer.from(bytes.subarray(start, end)).toString());
-      return isTraced
-        ? refuseWith(out, Status.badCommand, 'noJob', 0)
-        : super.apply(bytes, start, end, out, meta);
-    }
+t.test('a traced push does not finalize an upgrade', async (t) => {
+  await using test = await startTestNode();
+  const calls = { ...test.client.partCalls, level: () => QueueLevel.groups };
+  const queue = new JobQueue(calls, 'mail');
+  await queue.push('hello');
+  t.strictSame([(await queue.take())?.traceparent, spans.length], [undefined, 1]);
+});
+
+t.test('an attempt that its handler fails, or that passes its time limit, has an error', async (t) => {
+  await using test = await startTestNode();
+  const queue = test.client.queue('mail');
+  await queue.pushMany(['fails', 'hangs'], { maxTries: 1, timeLimitMs: 60_000 });
+  spans.length = 0;
+  const handler = (job: Job): Promise<unknown> =>
+    job.value === 'fails' ? job.fail('no address') : new Promise(() => undefined);
+  void queue.work(handler, { onError: () => {} });
+  await test.clock.advance(120_000, { handlerMs: 100 });
+  t.strictSame(
+    spans.map(({ status }) => status),
+    [SpanStatusCode.ERROR, SpanStatusCode.ERROR],
+  );
+});
+
+t.test('a tracer that throws fails neither a push nor a job', async (t) => {
+  await using test = await startTestNode();
+  const queue = test.client.queue('mail');
+  const warn = t.capture(process, 'emitWarning');
+  t.teardown(() => void (broken = null));
+  let runs = 0;
+  void queue.work(() => ++runs);
+  const steps = ['startSpan', 'with', 'end'] as const;
+  for (const [i, name] of steps.entries()) {
+    broken = name;
+    t.equal(await queue.run(0, { maxTries: 1 }), i + 1);
   }
-  await using test = await startTestNode({ machine: combine({ name: 'jobs', parts: [new Earlier()] }) });
-  const queue = Client.local(test.node).queue('mail');
-  const value = { to: 'ann' };
-  const pushed = queue.push(value);
-  value.to = 'changed';
-  await pushed;
-  const job = await queue.take();
-  t.strictSame([job?.value, job?.traceparent], [{ to: 'ann' }, undefined]);
+  t.equal(warn().length, 1);
 });

@@ -2,15 +2,16 @@ import { syncBuiltinESMExports } from 'node:module';
 import nodeTimers from 'node:timers';
 import t, { type Test } from 'tap';
 import type { PartCalls } from '../../../../lib/client/part-calls.ts';
-import { Job } from '../../../../lib/data/queues/client/job.ts';
+import type { Job, TakenJob } from '../../../../lib/data/queues/client/job.ts';
 import { consume } from '../../../../lib/data/queues/client/consume.ts';
 import type { JobSource } from '../../../../lib/data/queues/client/job-source.ts';
 import { work } from '../../../../lib/data/queues/client/work.ts';
 import { CordwoodError } from '../../../../protocol/errors.ts';
+import { fakeJob, fakeSource } from '../support/fake-source.ts';
 
 /** A queue that always has the job which `next` makes. */
-const sourceOf = (next: () => Job): JobSource<unknown> =>
-  ({ take: async () => [next()], mostAtOnce: 1 }) as unknown as JobSource<unknown>;
+const sourceOf = (next: () => Job): JobSource<unknown> => fakeSource(() => Promise.resolve([next()]));
+const jobOf = (calls: PartCalls, taken: TakenJob, sentMs: number): Job => fakeJob(calls.write, taken, sentMs);
 
 type Timer = { readonly run: () => void; readonly ms: number; unref(): Timer };
 
@@ -50,7 +51,7 @@ t.test('jobs that were handed on are renewed after their loop is left', async (t
   const callsOf = (id: number): PartCalls =>
     ({ write: async () => written.push(id) && 30_000 }) as unknown as PartCalls;
   let id = 0;
-  const queue = sourceOf(() => new Job(callsOf(++id), 'mail', [id, 2, 1, 30_000, 'a'], performance.now()));
+  const queue = sourceOf(() => jobOf(callsOf(++id), [id, 2, 1, 30_000, 'a'], performance.now()));
   const renewed = async (): Promise<number[]> => {
     written.length = 0;
     fire(timers, 10_000);
@@ -72,10 +73,10 @@ t.test('a lease that is renewed while its job is acknowledged is not renewed aga
     });
   const calls = { write } as unknown as PartCalls;
   const taken = [1, 2, 1, 30_000, 'a'] as const;
-  const queue = sourceOf(() => new Job(calls, 'mail', taken, performance.now()));
+  const queue = sourceOf(() => jobOf(calls, taken, performance.now()));
   const stop = new AbortController();
   for await (const job of consume(queue, stop)) {
-    const acknowledged = job.ack();
+    const acknowledged = job.finish(undefined);
     fire(timers, 10_000);
     t.equal(sent.length, 2);
     sent[0]!.resolve(null);
@@ -92,7 +93,7 @@ t.test('a job whose worker has lost its right is not kept', async (t) => {
   const write = (): Promise<never> => Promise.reject(new CordwoodError('UNAUTHORIZED', 'no right to write'));
   const calls = { write } as unknown as PartCalls;
   const taken = [1, 2, 1, 30_000, 'a'] as const;
-  const job = new Job(calls, 'mail', taken, performance.now());
+  const job = jobOf(calls, taken, performance.now());
   const stop = new AbortController();
   const errors: unknown[] = [];
   const onError = (error: unknown): void => void errors.push(error);
@@ -101,14 +102,14 @@ t.test('a job whose worker has lost its right is not kept', async (t) => {
     () => stop.abort(),
     { signal: stop.signal, onError },
   );
-  t.match(errors, [{ code: 'UNAUTHORIZED' }, { code: 'UNAUTHORIZED' }]);
+  t.match(errors, [{ code: 'UNAUTHORIZED' }]);
   t.equal(job.isOver, true);
 });
 
 t.test('a job that cannot be failed at the end of its block is not renewed either', async (t) => {
   const timers = fakeTimers(t);
   const write = (): Promise<never> => Promise.reject(new CordwoodError('TIMEOUT', 'no answer'));
-  const job = new Job({ write } as unknown as PartCalls, 'mail', [1, 2, 1, 30_000, 'a'], performance.now());
+  const job = jobOf({ write } as unknown as PartCalls, [1, 2, 1, 30_000, 'a'], performance.now());
   await consume(
     sourceOf(() => job),
     {},
@@ -121,7 +122,7 @@ t.test('a job whose answer came late is renewed at once', async (t) => {
   const timers = fakeTimers(t);
   let renewals = 0;
   const calls = { write: async () => ++renewals && 30_000 } as unknown as PartCalls;
-  const job = new Job(calls, 'mail', [1, 2, 1, 30_000, 'a'], performance.now() - 18_000);
+  const job = jobOf(calls, [1, 2, 1, 30_000, 'a'], performance.now() - 18_000);
   await consume(
     sourceOf(() => job),
     {},

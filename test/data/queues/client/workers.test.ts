@@ -208,7 +208,7 @@ t.test(
     t.strictSame(await Promise.all(acks), [undefined, undefined, undefined, undefined, 'NOT_FOUND']);
     t.strictSame(
       send().map(({ args }) => args[0].length),
-      [4],
+      [5],
     );
     for (const job of next) void job.ack();
     await client.drain();

@@ -1,0 +1,64 @@
+import { isOutage, isUnrecoverable } from './failure.ts';
+
+/*
+ * The rule for attempts: one counts only if this job's handler ran and failed, or took its worker down. The cluster
+ * decides the second, when a lease ends. This file decides the rest; docs/queue.md has the same table.
+ */
+
+/** How a handler has ended. */
+export type Ending =
+  | 'unstarted'
+  | 'returned'
+  | 'threw'
+  /** It threw an `UnrecoverableError`. */
+  | 'gaveUp'
+  /** It threw an error that says nothing about the job: see `isOutage`. */
+  | 'outage';
+
+/** What had become of its job by then. */
+export type Standing =
+  /** Also if the lease has ended and the handler does not know: its work is whole, and the cluster takes a late ack. */
+  | 'held'
+  /** The client is closing. The program may have closed what the handler needs, such as its database. */
+  | 'closing'
+  /** The handler was told of the close, so it may have returned before its work was done. */
+  | 'toldOfClose'
+  /** Likewise of the end of the lease. */
+  | 'toldOfLease'
+  | 'timedOut'
+  | 'cancelled'
+  /** The handler has settled the job itself. */
+  | 'settled';
+
+/** What the worker sends. Only `fail` costs an attempt. */
+export type Report =
+  | 'ack'
+  | 'fail'
+  /** For a cancelled job, this removes it and frees its place at once. */
+  | 'giveBack'
+  /** `giveBack` with a reason and a delay. */
+  | 'postpone'
+  | 'nothing';
+
+// prettier-ignore
+export const OUTCOMES: Readonly<Record<Standing, Readonly<Record<Ending, Report>>>> = {
+  held:        { unstarted: 'giveBack', returned: 'ack',      threw: 'fail',     gaveUp: 'fail',     outage: 'postpone' },
+  closing:     { unstarted: 'giveBack', returned: 'ack',      threw: 'giveBack', gaveUp: 'fail',     outage: 'giveBack' },
+  toldOfClose: { unstarted: 'giveBack', returned: 'giveBack', threw: 'giveBack', gaveUp: 'fail',     outage: 'giveBack' },
+  toldOfLease: { unstarted: 'giveBack', returned: 'postpone', threw: 'postpone', gaveUp: 'fail',     outage: 'postpone' },
+  timedOut:    { unstarted: 'giveBack', returned: 'fail',     threw: 'fail',     gaveUp: 'fail',     outage: 'fail' },
+  cancelled:   { unstarted: 'giveBack', returned: 'giveBack', threw: 'giveBack', gaveUp: 'giveBack', outage: 'giveBack' },
+  settled:     { unstarted: 'nothing',  returned: 'nothing',  threw: 'nothing',  gaveUp: 'nothing',  outage: 'nothing' },
+};
+
+/** Returns how a handler has ended that threw this. */
+export function endingOf(thrown: unknown): Ending {
+  if (isUnrecoverable(thrown)) return 'gaveUp';
+  return isOutage(thrown) ? 'outage' : 'threw';
+}
+
+/** Whether `onError` hears of it. A job that is simply given back was stopped on purpose. */
+export function isError(report: Report, ending: Ending): boolean {
+  if (report === 'nothing') return ending !== 'returned' && ending !== 'unstarted';
+  return report === 'fail' || report === 'postpone';
+}

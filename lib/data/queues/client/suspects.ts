@@ -1,0 +1,106 @@
+import { hostname } from 'node:os';
+import { performance } from 'node:perf_hooks';
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { PartCalls } from '../../../client/part-calls.ts';
+import type { Job } from './job.ts';
+
+/** Suspects are rare, so whoever waits because of them looks again after this time. That costs other jobs nothing. */
+export const LOOK_MS = 20;
+/**
+ * For how long a suspect keeps other jobs out. A neighbour may run for hours, or wait for a job that this process would
+ * have to take.
+ */
+const EXCLUSIVE_MS = 30_000;
+/** How long it waits for other suspects. One of them may wait for its result. */
+const LONGEST_WAIT_MS = 600_000;
+
+/** The jobs of one call of a handler, of which `count` are suspects. */
+interface Trial {
+  readonly jobs: readonly Job[];
+  readonly count: number;
+  readonly atOnce: number;
+  sinceMs: number;
+}
+
+/**
+ * Finds the job that crashes its worker, together with the cluster. That marks all jobs that a dead worker held, and says
+ * how many of them may now run at once: fewer after each crash. At 0, a job runs with no other, and pays if it crashes.
+ * All workers of a client share this, because they die together.
+ */
+export class Suspects {
+  /** How the cluster knows these workers, and shows them in the history of a job. */
+  readonly workerName: string;
+  readonly #feeds = new Set<{ readonly busy: number }>();
+  readonly #waiting: Trial[] = [];
+  #running: Trial[] = [];
+
+  constructor(calls: PartCalls) {
+    const start = (calls.runtime.random() & 0xffff).toString(16).padStart(4, '0');
+    this.workerName = `${hostName()}:${process.pid}:${start}`;
+  }
+
+  /** Returns a function that undoes this. */
+  join(feed: { readonly busy: number }): () => void {
+    this.#feeds.add(feed);
+    return () => void this.#feeds.delete(feed);
+  }
+
+  /** Whether no jobs may be taken now. */
+  get pausesTakes(): boolean {
+    if (this.#waiting.length + this.#running.length === 0) return false;
+    const nowMs = performance.now();
+    const isRecent = ({ sinceMs }: Trial): boolean => nowMs - sinceMs < EXCLUSIVE_MS;
+    return this.#waiting.some(isRecent) || this.#stillRunning().some((one) => one.atOnce === 0 && isRecent(one));
+  }
+
+  /** Resolves when these jobs may start, or when `isMoot`. They count as running until they are over. */
+  async admit(jobs: readonly Job[], isMoot: () => boolean): Promise<void> {
+    const limits = jobs.flatMap(({ atOnce }) => atOnce ?? []);
+    const trial = { jobs, count: limits.length, atOnce: Math.min(...limits), sinceMs: performance.now() };
+    this.#waiting.push(trial);
+    while (!isMoot() && !this.#mayStart(trial)) await sleep(LOOK_MS);
+    this.#waiting.splice(this.#waiting.indexOf(trial), 1);
+    trial.sinceMs = performance.now();
+    this.#running.push(trial);
+  }
+
+  #mayStart(trial: Trial): boolean {
+    const waitedMs = performance.now() - trial.sinceMs;
+    if (this.#waiting[0] !== trial) return false;
+    if (waitedMs >= LONGEST_WAIT_MS) return true;
+    const running = this.#stillRunning();
+    const count = sum(running, (one) => one.count) + trial.count;
+    if (running.length > 0 && [trial, ...running].some(({ atOnce }) => count > atOnce)) return false;
+    if (trial.atOnce > 0 || waitedMs >= EXCLUSIVE_MS) return true;
+    const waiting = sum(this.#waiting, ({ jobs }) => jobs.filter(isOpen).length);
+    return sum([...this.#feeds], ({ busy }) => busy) === waiting;
+  }
+
+  #stillRunning(): readonly Trial[] {
+    return (this.#running = this.#running.filter(({ jobs }) => jobs.some(isOpen)));
+  }
+}
+
+const ofClients = new WeakMap<PartCalls, Suspects>();
+
+export function suspectsOf(calls: PartCalls): Suspects {
+  if (!ofClients.has(calls)) ofClients.set(calls, new Suspects(calls));
+  return ofClients.get(calls)!;
+}
+
+function hostName(): string {
+  try {
+    return hostname().replace(/[^!-~]/g, '_').slice(0, 64);
+  } catch {
+    // Deno asks for a permission.
+    return 'unknown';
+  }
+}
+
+function isOpen(job: Job): boolean {
+  return job.end === null;
+}
+
+function sum<Item>(items: readonly Item[], numberOf: (item: Item) => number): number {
+  return items.reduce((total, item) => total + numberOf(item), 0);
+}

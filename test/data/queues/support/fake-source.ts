@@ -1,0 +1,25 @@
+import type { PartCalls } from '../../../../lib/client/part-calls.ts';
+import { JobSource } from '../../../../lib/data/queues/client/job-source.ts';
+import { Job, type TakenJob } from '../../../../lib/data/queues/client/job.ts';
+import { systemRuntime } from '../../../../lib/util/runtime.ts';
+
+function sourceWith(write?: PartCalls['write']): JobSource<unknown> {
+  const calls = {
+    runtime: systemRuntime,
+    level: () => 1,
+    whenLevelsKnown: () => null,
+    beforeNextCall: () => undefined,
+    write,
+  };
+  return new JobSource(calls as unknown as PartCalls, 'mail');
+}
+
+/** A queue of the first level whose takes are answered by `take`. */
+export function fakeSource(take: () => Promise<Job[]>): JobSource<unknown> {
+  return Object.assign(sourceWith(), { take });
+}
+
+/** A job whose commands go to `write`. */
+export function fakeJob(write: PartCalls['write'], taken: TakenJob, sentMs: number): Job {
+  return new Job(sourceWith(write), taken, sentMs);
+}
