@@ -74,7 +74,9 @@ export class MachineClient<Machine, Schemas = unknown> {
         options,
       );
     const schema = this.#schemas.get(name);
-    return schema === undefined ? send(inputs) : sendChecked(schema, inputs, `the command ${name}`, send, false);
+    return schema === undefined
+      ? send(inputs)
+      : sendChecked(schema, inputs, `the command ${name}`, send, false);
   }
 
   /** Sends a query, and resolves to its answer. Options come after the input. */

@@ -117,7 +117,9 @@ export class Trace {
 function detailsOf(error: unknown): Partial<Record<'code' | 'name' | 'message', string>> {
   if (typeof error === 'string') return { message: error };
   const { code, name, message } = Object(error) as Record<string, unknown>;
-  return Object.fromEntries(Object.entries({ code, name, message }).filter(([, one]) => typeof one === 'string'));
+  return Object.fromEntries(
+    Object.entries({ code, name, message }).filter(([, one]) => typeof one === 'string'),
+  );
 }
 
 function quietly<T>(trace: () => T): T | undefined {

@@ -38,7 +38,9 @@ export function typed(schema: StandardSchema | undefined, stored: unknown): unkn
         break;
       }
       if (!result.issues) return graft(stored, result.value);
-      const paths = new Map(Array.from(result.issues, keysOf).map((keys) => [keys.map(String).join('\0'), keys]));
+      const paths = new Map(
+        Array.from(result.issues, keysOf).map((keys) => [keys.map(String).join('\0'), keys]),
+      );
       let hasChanged = false;
       for (const [path, keys] of paths) {
         const count = tried.get(path) ?? 0;
@@ -78,7 +80,12 @@ export function eachTyped<Item>(
 }
 
 /** Warns if readers will not get an output with its types. It looks at the first one that has any which msgpack lacks. */
-export function warnOfLostTypes(schema: StandardSchema, output: unknown, what: string, isReadBack: boolean): void {
+export function warnOfLostTypes(
+  schema: StandardSchema,
+  output: unknown,
+  what: string,
+  isReadBack: boolean,
+): void {
   if (examined.has(schema) || lossIn(output, undefined, 0) === null) return;
   let stored;
   try {
@@ -113,7 +120,8 @@ function lossIn(output: unknown, read: unknown, depth: number): string[] | null 
 
 /** Returns what may have been given to a schema that refuses `stored`. */
 function formsOf(stored: unknown): unknown[] {
-  if (typeof stored === 'number') return [...(Number.isInteger(stored) ? [BigInt(stored)] : []), String(stored)];
+  if (typeof stored === 'number')
+    return [...(Number.isInteger(stored) ? [BigInt(stored)] : []), String(stored)];
   if (typeof stored === 'bigint') return [String(stored)];
   if (typeof stored === 'string') return URL.canParse(stored) ? [new URL(stored)] : [];
   if (stored === null) return [undefined];
@@ -128,12 +136,14 @@ function graft(stored: unknown, output: unknown): unknown {
   if (isContainer(stored) && isContainer(output)) {
     for (const key of Object.keys(stored))
       if (Object.hasOwn(output, key) && key !== '__proto__')
-        stored[key] = stored[key] === null && output[key] === undefined && Array.isArray(stored)
-          ? undefined
-          : graft(stored[key], output[key]);
+        stored[key] =
+          stored[key] === null && output[key] === undefined && Array.isArray(stored)
+            ? undefined
+            : graft(stored[key], output[key]);
     return stored;
   }
-  const hasOwnType = typeof output === 'bigint' || (Object(output) === output && !isBytes(output) && !isDate(output));
+  const hasOwnType =
+    typeof output === 'bigint' || (Object(output) === output && !isBytes(output) && !isDate(output));
   return hasOwnType && Buffer.compare(encodeValue(output), encodeValue(stored)) === 0 ? output : stored;
 }
 
@@ -149,7 +159,10 @@ function keysOf({ path = [] }: SchemaIssue): PropertyKey[] {
 }
 
 function at(value: unknown, keys: readonly PropertyKey[]): unknown {
-  return keys.reduce((inner, key) => (isContainer(inner) && Object.hasOwn(inner, key) ? inner[key] : undefined), value);
+  return keys.reduce(
+    (inner, key) => (isContainer(inner) && Object.hasOwn(inner, key) ? inner[key] : undefined),
+    value,
+  );
 }
 
 function isContainer(value: unknown): value is Holder {

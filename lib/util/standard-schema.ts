@@ -70,7 +70,9 @@ export async function sendChecked<T>(
   const results = pending.some(isPending)
     ? await Promise.all(pending.map(async (result) => result))
     : (pending as SchemaResult<unknown>[]);
-  const outputs = results.map((result, i) => outputOf(result, values.length > 1 ? `value ${i}` : 'the value', what));
+  const outputs = results.map((result, i) =>
+    outputOf(result, values.length > 1 ? `value ${i}` : 'the value', what),
+  );
   for (const output of outputs) warnOfLostTypes(schema, output, what, isReadBack);
   return send(outputs);
 }

@@ -58,7 +58,8 @@ export function decodeReport(bytes: Uint8Array, start: number, end: number): Pee
   if (end - start !== REPORT_BYTES) throw peerError('a report has another length');
   checkPeerFrame(bytes, start, end, end);
   const flags = bytes[start + 5]!;
-  if ((flags & ~(LOW | UNWELL | QUARANTINED | MEMORY_FULL | WORKERS | FINISHING)) !== 0) throw peerError('unknown flags');
+  if ((flags & ~(LOW | UNWELL | QUARANTINED | MEMORY_FULL | WORKERS | FINISHING)) !== 0)
+    throw peerError('unknown flags');
   const at = start + PEER_HEADER_BYTES;
   const answersHash = readField(bytes, at + 16);
   if (answersHash > 0xffffffff) throw peerError('a hash is too large');

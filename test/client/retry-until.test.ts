@@ -35,7 +35,11 @@ interface Settled {
 function jobWith(answers: readonly (CordwoodError | null)[]): Settled {
   const sent: string[] = [];
   const left = [...answers];
-  const write = (_options: unknown, _decode: unknown, writeBody: (out: ByteWriter) => void): Promise<null> => {
+  const write = (
+    _options: unknown,
+    _decode: unknown,
+    writeBody: (out: ByteWriter) => void,
+  ): Promise<null> => {
     const out = new ByteWriter();
     writeBody(out);
     sent.push(out.buffer[1] === QueueOp.ack ? 'ack' : out.buffer[1] === QueueOp.fail ? 'fail' : 'another');

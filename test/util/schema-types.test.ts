@@ -38,7 +38,13 @@ const schema = schemaOf({
   at: only('string', (text: string) => new Date(text)),
   price: only('number', (euros: number) => euros * 100),
 });
-const input = { cents: 500n, id: '17', hook: 'https://example.org/a', at: '2030-01-01T00:00:00.000Z', price: 3 };
+const input = {
+  cents: 500n,
+  id: '17',
+  hook: 'https://example.org/a',
+  at: '2030-01-01T00:00:00.000Z',
+  price: 3,
+};
 const output = { cents: 500n, id: 17n, hook: new URL(input.hook), at: new Date(input.at), price: 300 };
 const stored = { ...output, cents: 500, id: 17, hook: input.hook };
 

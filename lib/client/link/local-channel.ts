@@ -185,7 +185,8 @@ export function closeWithNode(node: Requests, client: Closable): () => void {
     });
   }
   clients.add(client);
-  if (client.closeHooks !== undefined) client.closeHooks.onPhase = (phase) => node.closeHooks?.note(client, phase);
+  if (client.closeHooks !== undefined)
+    client.closeHooks.onPhase = (phase) => node.closeHooks?.note(client, phase);
   return () => {
     node.closeHooks?.note(client, undefined);
     clients.delete(client);

@@ -107,7 +107,8 @@ export class ReportSender {
       if (id === options.id) continue;
       const memoryFull = memory.full && registry.supports(id, PeerFeature.memory);
       const work = registry.supports(id, PeerFeature.workers) ? reports.ownWork : undefined;
-      if (transport.send(id, Lane.control, peerFrame(encodeReport, { ...this.#told, memoryFull, work }))) continue;
+      if (transport.send(id, Lane.control, peerFrame(encodeReport, { ...this.#told, memoryFull, work })))
+        continue;
       // The peer's queue is full, so the next check tries again. A node that is not connected gets a report when it
       // connects.
       if (connected.has(id)) this.#toldMs = -Infinity;

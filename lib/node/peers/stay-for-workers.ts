@@ -23,7 +23,9 @@ export function stayForWorkers(deps: StayDeps, sinceMs: number): Promise<void> |
     const mayFollow = runtime.now() < sinceMs + SKEW_HEARTBEATS * heartbeatMs;
     return [...reports.all()].some(
       ([id, { work }]) =>
-        (work === 'finishing' || (work === 'running' && mayFollow)) && connected.has(id) && liveness.isLive(id),
+        (work === 'finishing' || (work === 'running' && mayFollow)) &&
+        connected.has(id) &&
+        liveness.isLive(id),
     );
   };
   const stay = async (): Promise<void> => {

@@ -8,6 +8,7 @@ import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { SimRuntime } from '../../../lib/testing/cluster/sim-runtime.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { parseAddress } from '../../../protocol/address.ts';
+import { AuthFile } from './host/auth-file.ts';
 import { Replacements } from './host/replacements.ts';
 import { type Endpoint, VirtualSockets } from './host/virtual-sockets.ts';
 import { drainCallbacks, useVirtualTime } from './host/virtual-time.ts';
@@ -25,6 +26,8 @@ export interface DeploymentOptions {
   readonly trace?: ((line: string) => void) | undefined;
   /** The features of the release that is installed at first. Default: those of this version. */
   readonly features?: readonly string[] | undefined;
+  /** The nodes have an `--auth` file. */
+  readonly hasAuth?: boolean | undefined;
 }
 
 /**
@@ -35,6 +38,7 @@ export class Deployment {
   readonly simulation: Simulation;
   readonly rng: Random;
   readonly sockets: VirtualSockets;
+  readonly auth: AuthFile | undefined;
   /** The nodes that have this version installed, if the cluster began with an older one. */
   readonly upgraded: Set<number> = new Set();
   /** When a node last learned of another leader, or that there is none. */
@@ -48,7 +52,7 @@ export class Deployment {
   readonly #stopped = new Set<SimNode>();
   #programs = 0;
 
-  constructor({ seed, trace, features }: DeploymentOptions) {
+  constructor({ seed, trace, features, hasAuth = false }: DeploymentOptions) {
     this.rng = new Random(seed ^ 0x51ed270b);
     this.simulation = new Simulation({
       seed,
@@ -68,6 +72,9 @@ export class Deployment {
       runtime: current(),
       place: this.#places.get(current())!,
     }));
+    this.auth = hasAuth ? new AuthFile(this.#replacements) : undefined;
+    // Without TLS, clients send their tokens only within a host.
+    if (hasAuth) this.sockets.firstByte = 127;
     simulation.onUp = (node) => simulation.events.after(0, () => node.run(() => this.#serve(node)));
     simulation.onDown = (node) => {
       this.#servers.delete(node);
@@ -120,6 +127,17 @@ export class Deployment {
     };
     this.#places.set(endpoint.runtime, endpoint.place);
     return endpoint;
+  }
+
+  /** Returns the process of a node that serves. */
+  processOf({ id }: SimNode): Endpoint {
+    const [runtime] = [...this.#places].findLast(([, place]) => place === id)!;
+    return { runtime, place: id };
+  }
+
+  /** Lets all nodes read their `--auth` file, one after the other. */
+  async reload(): Promise<void> {
+    for (const node of this.nodes) await this.within(node, () => this.#servers.get(node)!.reload());
   }
 
   sleep(ms: number): Promise<void> {
@@ -194,7 +212,12 @@ export class Deployment {
     const runtime = SimRuntime.current!;
     this.#places.set(runtime, node.id);
     node.raft!.onLeader(() => (this.leaderChangedMs = this.simulation.nowMs));
-    void startServer({ node: node.raft!, listen: { host, port }, allowedHosts: [host] }).then((server) => {
+    void startServer({
+      node: node.raft!,
+      listen: { host, port },
+      allowedHosts: [host],
+      auth: this.auth?.path,
+    }).then((server) => {
       this.#allServers.push(server);
       if (!runtime.dead) this.#servers.set(node, server);
     });

@@ -70,6 +70,7 @@ export const events: readonly ClusterEvent[] = [
   { ...blockedThread('thread blocked until leases end', PAST_LEASES_MS), endsLeases: true },
   {
     name: 'program killed',
+    killsPrograms: true,
     endsLeases: true,
     async happen(deployment, run) {
       pick(deployment.rng, run.programs).kill();
@@ -84,6 +85,45 @@ export const events: readonly ClusterEvent[] = [
       for (const { memory } of deployment.nodes) memory.fill();
       await run.hold(PAST_LEASES_MS);
       for (const { memory } of deployment.nodes) memory.empty();
+    },
+  },
+  {
+    name: 'quota full',
+    hasAuth: true,
+    errors: ['MEMORY_FULL'],
+    async happen(deployment, run) {
+      const auth = deployment.auth!;
+      auth.quotas = { default: 1, shop: 1, blog: 1 };
+      await deployment.reload();
+      await run.hold(PAST_LEASES_MS);
+      auth.quotas = {};
+      await deployment.reload();
+    },
+  },
+  { ...tokenChanged('token changed', 0), isBrief: true },
+  // A handler whose own call has failed runs again.
+  {
+    ...tokenChanged('new token comes late', PAST_CALLS_MS),
+    errors: ['UNAUTHENTICATED', 'TIMEOUT'],
+    endsLeases: true,
+  },
+  {
+    name: 'all replicas stop together',
+    isBrief: true,
+    embedsPrograms: true,
+    errors: ['CLOSED', 'SHUTTING_DOWN', ...UNAVAILABLE],
+    async happen(deployment, run) {
+      const { nodes, rng } = deployment;
+      const stop = async (node: SimNode): Promise<void> => {
+        await deployment.sleep(rng.between(0, 100));
+        await deployment.stop(node);
+      };
+      await Promise.all(nodes.map(stop));
+      await deployment.sleep(rng.between(0, 2000));
+      for (const node of nodes) deployment.start(node);
+      await deployment.ready();
+      await assertNothingTaken(deployment);
+      run.startPrograms();
     },
   },
   fullDisks('disks nearly full', MIN_FREE_BYTES - 1, ['DISK_FULL']),
@@ -153,6 +193,7 @@ export const events: readonly ClusterEvent[] = [
   },
   {
     name: 'backup and restore',
+    killsPrograms: true,
     losesDisk: true,
     endsLeases: true,
     async happen(deployment, run) {
@@ -235,6 +276,22 @@ function blockedThread(name: string, ms: number): ClusterEvent {
   };
 }
 
+/** The nodes stop accepting the token of the programs, which get the next one `lateMs` afterwards. */
+function tokenChanged(name: string, lateMs: number): ClusterEvent {
+  return {
+    name,
+    hasAuth: true,
+    async happen(deployment, run) {
+      const auth = deployment.auth!;
+      auth.accepted++;
+      if (lateMs === 0) auth.given++;
+      await deployment.reload();
+      if (lateMs > 0) await run.hold(lateMs);
+      auth.given = auth.accepted;
+    },
+  };
+}
+
 function fullDisks(name: string, freeBytes: number, errors: readonly string[]): ClusterEvent {
   return {
     name,
@@ -245,6 +302,14 @@ function fullDisks(name: string, freeBytes: number, errors: readonly string[]): 
       for (const { storage } of deployment.nodes) storage.empty();
     },
   };
+}
+
+/** After an orderly stop, every job was acknowledged or given back. */
+async function assertNothingTaken(deployment: Deployment): Promise<void> {
+  await deployment.administer(async (client) => {
+    for await (const { name, taken } of client.queues())
+      assert.equal(taken, 0, `jobs of ${name} are still taken`);
+  });
 }
 
 /** Starts a node that waits to be added. */

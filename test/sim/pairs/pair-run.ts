@@ -17,6 +17,10 @@ export interface ClusterEvent extends Costs {
   readonly isBrief?: boolean;
   /** The event starts the programs itself. Otherwise they are at work when it begins. */
   readonly startsPrograms?: boolean;
+  /** The nodes have an `--auth` file, and programs log in. */
+  readonly hasAuth?: boolean;
+  /** The programs that are at work when it begins run in the processes of nodes, with local clients. */
+  readonly embedsPrograms?: boolean;
   /** Resolves when it is over, and nothing keeps the cluster from recovering. */
   happen(deployment: Deployment, run: PairRun): Promise<void>;
 }
@@ -66,8 +70,11 @@ export class PairRun implements ProgramDeps {
   /** Starts programs in place of those that were killed. */
   startPrograms(): void {
     this.programs = this.programs.filter(({ endpoint }) => !endpoint.runtime.dead);
-    while (this.programs.length < REPLICAS)
-      this.programs.push(new Program(this, `p${++this.#started}`, (own) => this.#workload.main(own)));
+    while (this.programs.length < REPLICAS) {
+      const isEmbedded = this.costs.embedsPrograms === true && this.#started < REPLICAS;
+      const host = isEmbedded ? this.deployment.nodes[this.#started] : undefined;
+      this.programs.push(new Program(this, `p${++this.#started}`, (own) => this.#workload.main(own), host));
+    }
   }
 
   /** Lets a long time pass. Programs are busy only at its beginning and its end. */
@@ -160,7 +167,12 @@ export async function runPair(
   trace?: (line: string) => void,
 ): Promise<number> {
   await (loaded ??= loadServer());
-  const deployment = new Deployment({ seed, trace, features: event.release?.features });
+  const deployment = new Deployment({
+    seed,
+    trace,
+    features: event.release?.features,
+    hasAuth: event.hasAuth,
+  });
   const { simulation } = deployment;
   try {
     await deployment.run(() => new PairRun(deployment, workload, event).script());

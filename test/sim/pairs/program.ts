@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { Client } from '../../../lib/built-in/client.ts';
 import type { ClientOptions } from '../../../lib/client/options.ts';
 import { Random } from '../../../lib/core/random.ts';
+import type { SimNode } from '../../../lib/testing/cluster/sim-node.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Deployment } from './deployment.ts';
 import type { Endpoint } from './host/virtual-sockets.ts';
@@ -22,6 +23,8 @@ export interface Costs {
   readonly losesNodes?: boolean;
   /** Leases may run out, so that a lock is lost or a job runs again. */
   readonly endsLeases?: boolean;
+  /** Programs die with their work in hand. */
+  readonly killsPrograms?: boolean;
   /** Reads are answered while the log takes no entries, so they show what should have expired. */
   readonly stopsExpiry?: boolean;
   /** The cluster begins with this earlier release, which keeps only its own promises. */
@@ -51,17 +54,20 @@ export class Program {
   readonly rng: Random;
   readonly endpoint: Endpoint;
   readonly #deps: ProgramDeps;
+  readonly #host: SimNode | undefined;
   readonly #stop = new AbortController();
   readonly #closers: (() => unknown)[] = [];
   #ids = 0;
   #hasEnded = false;
 
-  constructor(deps: ProgramDeps, name: string, main: (program: Program) => Promise<void>) {
+  /** `host`: the node in whose process it runs. Default: it has a process of its own. */
+  constructor(deps: ProgramDeps, name: string, main: (program: Program) => Promise<void>, host?: SimNode) {
     const { deployment } = deps;
     this.#deps = deps;
     this.name = name;
     this.rng = new Random(Math.floor(deployment.rng.next() * 2 ** 32));
-    this.endpoint = deployment.newProcess();
+    this.#host = host;
+    this.endpoint = host === undefined ? deployment.newProcess() : deployment.processOf(host);
     deployment
       .within(this.endpoint.runtime, async () => {
         await main(this);
@@ -138,7 +144,11 @@ export class Program {
 
   /** Resolves to a client, which is closed at the end. Like an orchestrator, it tries until the cluster is there. */
   async connect(options: Partial<ClientOptions> = {}): Promise<Client> {
-    const client = await this.insist(() => Client.connect({ addresses: this.addresses, ...options }));
+    const login = { token: this.#deps.deployment.auth?.token, ...options };
+    const client =
+      this.#host === undefined
+        ? await this.insist(() => Client.connect({ addresses: this.addresses, ...login }))
+        : Client.local(this.#host.raft!, options);
     this.atExit(() => client.close());
     return client;
   }

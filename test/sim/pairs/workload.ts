@@ -8,6 +8,8 @@ export interface Workload {
   readonly steps?: number;
   /** The first version that has all it uses. From an earlier one, its calls fail with `UNSUPPORTED` until the upgrade is over. */
   readonly since?: Version;
+  /** It reaches the cluster only through `program.connect`, so its programs can run in the processes of nodes. */
+  readonly canEmbed?: boolean;
   /** The events that it does not meet, by name, each with the reason. */
   readonly excludes?: Readonly<Record<string, string>>;
   /** Called once for each run. What the programs were told is kept in its closure, where it outlives them. */

@@ -132,7 +132,10 @@ function restoreAfterAbsence(
   // The next check repeats one that has failed.
   const warnIfRefused = (error: unknown): void => {
     if (CordwoodError.is(error) && error.code === 'UNAUTHORIZED')
-      warnOnce('CORDWOOD_CRON_CHECK', `a cron job cannot restore its schedule after an absence: ${error.message}`);
+      warnOnce(
+        'CORDWOOD_CRON_CHECK',
+        `a cron job cannot restore its schedule after an absence: ${error.message}`,
+      );
   };
   const everyMs = Math.min(Math.max(maxIdleMs / 4, 1000), LONGEST_CHECK_MS);
   return setInterval(() => void check().catch(warnIfRefused), everyMs).unref();

@@ -77,7 +77,10 @@ export class FreeSlots<Value> {
     const { source, stopped } = this.#deps;
     const known = source.calls.whenLevelsKnown(PAUSE_MS);
     if (known === null) this.fill(slots);
-    else void known.then(() => (stopped.aborted || ++this.#looks === MAX_LOOKS ? this.fill(slots) : this.open(slots)));
+    else
+      void known.then(() =>
+        stopped.aborted || ++this.#looks === MAX_LOOKS ? this.fill(slots) : this.open(slots),
+      );
   }
 
   /** Takes jobs for these slots, however long that takes. The command is written in a microtask. */

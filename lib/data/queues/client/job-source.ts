@@ -90,7 +90,8 @@ export class JobSource<Value> implements JobOrigin {
       (out) => this.#writeTake(out, count, options, name),
     );
     // Not while the answer is decoded, because a schema is code of the program.
-    if (this.typed !== undefined) for (const job of jobs) Object.assign(job, { value: this.typed(job.value) });
+    if (this.typed !== undefined)
+      for (const job of jobs) Object.assign(job, { value: this.typed(job.value) });
     if (!renewsLate) return jobs;
     const nowMs = performance.now();
     // If this fails, the signal of the job aborts in time.
@@ -111,7 +112,8 @@ export class JobSource<Value> implements JobOrigin {
   #writeTake(out: ByteWriter, count?: number, options?: TakeJobOptions, worker?: string): void {
     if (typeof this.queue !== 'string') throw new TypeError('the name of a queue must be a string');
     const leaseMs = options?.leaseMs;
-    const length = 2 + Number(count !== undefined) + (worker === undefined ? Number(leaseMs !== undefined) : 2);
+    const length =
+      2 + Number(count !== undefined) + (worker === undefined ? Number(leaseMs !== undefined) : 2);
     // A repeat is recognized by its bytes, so with a key they stay those of earlier versions and of other APIs.
     if (count !== undefined || (options as CommandOptions | undefined)?.idempotencyKey !== undefined)
       out.u8(0x90 | length);

@@ -421,7 +421,8 @@ export class Job<Value = unknown> implements AsyncDisposable {
    * kept if that cannot hold it forever.
    */
   #lapse(): void {
-    if (this.#keeper?.alwaysSettles === true && this.#endMs < this.#limitMs) this.interrupt(this.#leaseError());
+    if (this.#keeper?.alwaysSettles === true && this.#endMs < this.#limitMs)
+      this.interrupt(this.#leaseError());
     else this.#expire();
   }
 

@@ -50,7 +50,9 @@ export class Suspects {
     if (this.#waiting.length + this.#running.length === 0) return false;
     const nowMs = performance.now();
     const isRecent = ({ sinceMs }: Trial): boolean => nowMs - sinceMs < EXCLUSIVE_MS;
-    return this.#waiting.some(isRecent) || this.#stillRunning().some((one) => one.atOnce === 0 && isRecent(one));
+    return (
+      this.#waiting.some(isRecent) || this.#stillRunning().some((one) => one.atOnce === 0 && isRecent(one))
+    );
   }
 
   /** Resolves when these jobs may start, or when `isMoot`. They count as running until they are over. */
@@ -90,7 +92,9 @@ export function suspectsOf(calls: PartCalls): Suspects {
 
 function hostName(): string {
   try {
-    return hostname().replace(/[^!-~]/g, '_').slice(0, 64);
+    return hostname()
+      .replace(/[^!-~]/g, '_')
+      .slice(0, 64);
   } catch {
     // Deno asks for a permission.
     return 'unknown';

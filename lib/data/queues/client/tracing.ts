@@ -18,7 +18,9 @@ export async function tracedPush(
   const attributes = attributesOf('send', name, values?.length);
   const trace = new Trace(`send ${name}`, { kind: SpanKind.producer, attributes }, []);
   try {
-    const id = await trace.run(() => call<number>(calls, operation, withTrace(calls, fields, options), options));
+    const id = await trace.run(() =>
+      call<number>(calls, operation, withTrace(calls, fields, options), options),
+    );
     if (values === undefined) trace.set('messaging.message.id', String(id));
     trace.end();
     return id;
@@ -41,7 +43,9 @@ export function mayStoreTraces(calls: PartCalls): boolean {
 }
 
 /** Begins the span of one attempt at a job, or at a batch. */
-export function traceAttempt(jobs: readonly Pick<Job, 'queueName' | 'id' | 'tries' | 'traceparent'>[]): Trace {
+export function traceAttempt(
+  jobs: readonly Pick<Job, 'queueName' | 'id' | 'tries' | 'traceparent'>[],
+): Trace {
   const { queueName, id, tries } = jobs[0]!;
   const attributes =
     jobs.length > 1

@@ -62,7 +62,8 @@ function checkArguments(handler: unknown, options: object): void {
 }
 
 function warn(error: unknown, { id, tries, counts }: Job): void {
-  const what = counts === false ? `job ${id} will run again, at no cost` : `attempt ${tries} of job ${id} has failed`;
+  const what =
+    counts === false ? `job ${id} will run again, at no cost` : `attempt ${tries} of job ${id} has failed`;
   process.emitWarning(`${what}: ${describeFailure(error)}`, {
     code: 'CORDWOOD_JOB_FAILED',
     detail: 'Give work() an onError to handle such errors yourself.',

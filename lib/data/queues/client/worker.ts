@@ -113,7 +113,8 @@ export class Worker<Value> {
     const isMoot = (): boolean => this.#mustNotStart(jobs);
     await this.#feed.suspects.admit(jobs, isMoot);
     for (const job of jobs) {
-      const refusal = job.atOnce === 0 && !isMoot() ? await this.#reporter.insist(job, () => job.begin()) : null;
+      const refusal =
+        job.atOnce === 0 && !isMoot() ? await this.#reporter.insist(job, () => job.begin()) : null;
       if (refusal !== null) job.lose();
       job.atOnce = undefined;
     }
@@ -162,7 +163,13 @@ export class Worker<Value> {
     return limit;
   }
 
-  #end(jobs: Batch<Value>, ending: Ending, value: unknown, trace: Trace | null, limit: TimeLimit | null): void {
+  #end(
+    jobs: Batch<Value>,
+    ending: Ending,
+    value: unknown,
+    trace: Trace | null,
+    limit: TimeLimit | null,
+  ): void {
     // With several slots, a handler that is late may have waited for others that compute. Its work is not thrown away.
     if (this.#feed.concurrency === 1) limit?.check();
     if (limit === null || limit.stop()) this.#report(jobs, ending, value, trace);
@@ -206,7 +213,10 @@ export class Worker<Value> {
 
   readonly #onSharedAck: AckListener<Job<Value>, unknown> = (job, result, isSettled, error) => {
     if (isSettled) job.markSettled();
-    else void this.#track(this.#reporter.ack(job, result, CordwoodError.is(error) && error.outcome === 'unknown'));
+    else
+      void this.#track(
+        this.#reporter.ack(job, result, CordwoodError.is(error) && error.outcome === 'unknown'),
+      );
     this.#count(-1);
   };
 

@@ -46,11 +46,11 @@ export class VirtualSocket extends Duplex {
   }
 
   /** Joins this end to `peer`. */
-  join(network: SimNetwork, peer: VirtualSocket): void {
+  join(network: SimNetwork, peer: VirtualSocket, firstByte: number): void {
     const reset = (): void => this.#later(() => this.destroy(systemError('ECONNRESET')));
     const pipe = new SimPipe(network, this.endpoint.place, peer.endpoint.place, reset);
     this.#link = { peer, pipe };
-    this.remoteAddress = `10.0.${peer.endpoint.place >> 8}.${peer.endpoint.place & 255}`;
+    this.remoteAddress = `${firstByte}.0.${peer.endpoint.place >> 8}.${peer.endpoint.place & 255}`;
   }
 
   /** Called when the connection is open. */
@@ -149,6 +149,8 @@ interface Listener {
 
 /** All listeners and connections of a simulation. */
 export class VirtualSockets {
+  /** Of all IP addresses. */
+  firstByte = 10;
   readonly #network: SimNetwork;
   readonly #current: () => Endpoint;
   readonly #listeners = new Map<string, Listener>();
@@ -190,8 +192,8 @@ export class VirtualSockets {
       // The kernel accepts a connection even if the process is frozen.
       const accepted = this.#track(new VirtualSocket(listener.endpoint, true));
       accepted.connecting = false;
-      accepted.join(network, socket);
-      socket.join(network, accepted);
+      accepted.join(network, socket, this.firstByte);
+      socket.join(network, accepted, this.firstByte);
       listener.endpoint.runtime.run(() => listener.server.emit('connection', accepted));
       network.events.after(0, () => endpoint.runtime.run(() => socket.destroyed || socket.opened()));
     });
