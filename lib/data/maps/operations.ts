@@ -40,6 +40,9 @@ export type MapOp = (typeof MapOp)[keyof typeof MapOp];
 /** All ops from 20 to 39 belong to the maps. */
 export const MAP_OPS = [20, 39] as const;
 
+/** The maps of topics begin with this. A message is a put and a deletion in one transaction, so their watches show both. */
+export const TOPIC_PREFIX = 'topic:';
+
 export const MAX_MAP_NAME_BYTES = 255;
 export const MAX_MAP_KEY_BYTES = 512;
 /** The longest time to live, in milliseconds: some 35 years. */

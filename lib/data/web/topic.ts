@@ -9,6 +9,7 @@ import {
 } from '../../util/check-options.ts';
 import { checkListener, isolated } from '../../util/listeners.ts';
 import { ReplicatedMap } from '../maps/client/replicated-map.ts';
+import { TOPIC_PREFIX } from '../maps/operations.ts';
 import type { CommandOptions } from '../../client/options.ts';
 import type { PartCalls } from '../../client/part-calls.ts';
 import { retry } from '../../client/retry.ts';
@@ -56,7 +57,7 @@ export class Topic<Message = unknown> {
     checkOptions({ name }, { name: required(filledText) });
     this.name = name;
     this.#calls = calls;
-    this.#map = new ReplicatedMap(calls, `topic:${name}`);
+    this.#map = new ReplicatedMap(calls, TOPIC_PREFIX + name);
   }
 
   /** Resolves when the message has its place in the order, whether or not anybody listens. */

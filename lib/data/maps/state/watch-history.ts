@@ -8,7 +8,7 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import { copyWords, LastView } from '../../../bytes/short-copy.ts';
 import type { Topics } from '../../../machine/topics.ts';
-import { MapOp } from '../operations.ts';
+import { MapOp, TOPIC_PREFIX } from '../operations.ts';
 import { type EntryKey, TIME_BYTES, writeEnd } from './map-entries.ts';
 
 /**
@@ -158,9 +158,10 @@ export class WatchHistory {
     let count = 0;
     let position = Math.max(now, revision);
     let previous = revision;
+    const isTopic = key.bytes.toString('latin1', TIME_BYTES, key.nameEnd).startsWith(TOPIC_PREFIX);
     const ofRevision: Place[] = [];
     const writeRevision = (): void => {
-      for (const place of netChanges(ofRevision)) {
+      for (const place of isTopic ? ofRevision : netChanges(ofRevision)) {
         writeChange(out, place, keyStart);
         count++;
       }
