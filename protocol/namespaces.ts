@@ -10,6 +10,8 @@ export const DEFAULT_NAMESPACE = 'default';
 export const NAMESPACE_OPS = [400, 409] as const;
 /** `[400, namespace, request]` is any command or query within a namespace. */
 export const IN_NAMESPACE_OP = 400;
+/** `[401, namespace]` deletes one. The server audits it, and can withhold it. */
+export const DROP_NAMESPACE_OP = 401;
 
 export const MAX_NAMESPACE_BYTES = 64;
 /** It decides answers, so it must never change. */

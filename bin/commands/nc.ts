@@ -57,7 +57,14 @@ A command that fails prints ERR CODE message; a value that begins like that is
 printed as a JSON string. Empty lines are skipped.
 For an empty stack, pop and top print ERR EMPTY message, or {"empty":true} with --json.
 
-  seq 100000 | sed 's/^/push 1 /' | cordwood nc | tail -1`,
+  seq 100000 | sed 's/^/push 1 /' | cordwood nc | tail -1
+
+A line that fails does not stop the others. The exit status is the highest of any line:
+  0  every line was answered, also with EMPTY, NOT_FOUND or CONFLICT
+  1  only with --strict: a line got NOT_FOUND or CONFLICT
+  2  a line or an option is invalid
+  3  a line was not carried out, or no node could be reached
+  4  the outcome of a line is unknown: it may have run`,
     )
     .action(runNc);
 }

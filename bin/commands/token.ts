@@ -1,5 +1,8 @@
 import { appendFileSync, existsSync, readFileSync, statSync, truncateSync, writeFileSync } from 'node:fs';
 import type { Command } from 'commander';
+import { BUILT_IN } from '../../lib/built-in/data-types.ts';
+import type { Grant } from '../../lib/operations/permissions.ts';
+import { READ_ONLY, roleNames } from '../../lib/operations/roles.ts';
 import { textOf } from '../../lib/bytes/marked-text.ts';
 import { ANONYMOUS } from '../../lib/server/access/caller.ts';
 import {
@@ -12,6 +15,7 @@ import {
 import { type Right, Rights } from '../../protocol/constants.ts';
 import { asUsage, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { printLine } from '../../lib/command-line/print.ts';
+import { givenOf } from '../../lib/util/check-options.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 
 export function register(program: Command): void {
@@ -29,13 +33,18 @@ export function register(program: Command): void {
     .argument('<name>', 'name of the client, as it appears in logs')
     .option(
       '--rights <list>',
-      'what the client may do: metrics, read, write, backup, admin, or none (default: read, or as in the file)',
+      'what the client may do: metrics, read, write, backup, admin, or none (default: read, what --role needs, or as in the file)',
     )
     .option(
       '--auth <file>',
       'put the line into this file; in a new file, clients without a token may do everything',
     )
     .option('--namespace <name>', 'confine the client to this namespace (default: none, or as in the file)')
+    .option(
+      '--role <role[:name]...>',
+      `allow only this, for one name, for a prefix with * after it, or for all: ${roleNames(BUILT_IN).join(', ')}`,
+    )
+    .option('--no-namespace-drop', 'let the client use every namespace, but drop none')
     .option('--json', 'print both as one JSON object on stdout')
     .action(printNewToken);
   token
@@ -54,7 +63,8 @@ export function register(program: Command): void {
         'cannot use such a file, and keeps the one before.',
     )
     .argument('<name>', 'name of the client, or anonymous')
-    .argument('[namespace]', 'without it, the client may choose any namespace again')
+    .argument('[namespace]', 'its namespace from now on')
+    .option('--any', 'instead of a namespace: let the client choose any again')
     .requiredOption('--auth <file>', 'the file to change')
     .action(changeNamespace);
   token
@@ -69,6 +79,8 @@ export function register(program: Command): void {
 interface TokenOptions {
   readonly rights?: string;
   readonly namespace?: string;
+  readonly role?: readonly string[];
+  readonly namespaceDrop?: boolean;
   readonly auth?: string;
   readonly json?: boolean;
 }
@@ -83,6 +95,8 @@ interface UserEntry {
   tokens?: string[];
   rights: readonly Right[];
   namespace?: string | undefined;
+  only?: readonly Grant[];
+  mayDropNamespaces?: boolean;
 }
 
 /**
@@ -90,9 +104,13 @@ interface UserEntry {
  * the file.
  */
 function printNewToken(name: string, options: TokenOptions): void {
-  const rights = options.rights === undefined ? undefined : rightsOf(options.rights);
+  const only = options.role?.map(grantOf);
+  const ofRoles: Right[] | undefined =
+    only && (only.every(({ role }) => role === READ_ONLY) ? ['read'] : ['read', 'write']);
+  const rights = options.rights === undefined ? ofRoles : rightsOf(options.rights);
   const { token, digest } = asUsage(() => newToken(name));
-  const confined = options.namespace === undefined ? {} : { namespace: options.namespace };
+  const mayDropNamespaces = options.namespaceDrop === false ? false : undefined;
+  const confined = givenOf({ namespace: options.namespace, only, mayDropNamespaces });
   const entry = { tokens: [digest], rights: rights ?? ['read'], ...confined };
   asUsage(() => readIdentities(JSON.stringify({ users: { [name]: entry } })));
   if (options.auth !== undefined) addToken(options.auth, name, digest, rights, confined);
@@ -107,13 +125,25 @@ function printNewToken(name: string, options: TokenOptions): void {
   );
 }
 
+/** @param text `worker`, `worker:mail` or `worker:mail/*` */
+function grantOf(text: string): Grant {
+  const [, role = '', name] = /^([^:]*)(?::(.*))?$/s.exec(text)!;
+  const roles = roleNames(BUILT_IN);
+  if (!roles.includes(role))
+    throw new UsageError(`--role ${role}: there is no such role; roles are ${roles.join(', ')}`);
+  if (name === '' || name === '*')
+    throw new UsageError(`--role ${text}: the name is empty; for all names, write --role ${role}`);
+  if (name === undefined) return { role };
+  return name.endsWith('*') ? { role, prefix: name.slice(0, -1) } : { role, name };
+}
+
 /** If `rights` is undefined, the permissions of the name do not change; a new name gets `read`. */
 function addToken(
   path: string,
   name: string,
   digest: string,
   rights: readonly Right[] | undefined,
-  confined: Pick<UserEntry, 'namespace'>,
+  confined: Pick<UserEntry, 'namespace' | 'only' | 'mayDropNamespaces'>,
 ): void {
   const isNew = !existsSync(path);
   // In a new file, clients without a login may do everything, so that a node that gets it still serves all its clients.
@@ -148,12 +178,20 @@ function changeRights(name: string, list: string, { auth: path }: { auth: string
 function changeNamespace(
   name: string,
   namespace: string | undefined,
-  { auth: path }: { auth: string },
+  { auth: path, any }: { auth: string; any?: boolean },
 ): void {
+  if (any === true && namespace !== undefined) throw new UsageError('give a namespace or --any, not both');
   const file = read(path);
   const entry = name === ANONYMOUS ? (file.anonymous ??= {}) : userOf(file, name, path);
+  const before = entry.namespace;
   entry.namespace = namespace;
   write(path, file);
+  // Scripts rely on this form. But it is also what remains if the variable with the namespace is not set.
+  if (namespace === undefined && any !== true && before !== undefined)
+    process.stderr.write(
+      `warning: no namespace was given, so ${name} is no longer confined to ${before}. Write --any if you mean that. ` +
+        `To undo it: cordwood token namespace ${name} ${before} --auth ${path}\n`,
+    );
   printLine(`${name}: ${namespace ?? ('only' in entry ? DEFAULT_NAMESPACE : 'any namespace')}`);
 }
 
@@ -195,7 +233,9 @@ function read(path: string): AuthFile {
 
 function write(path: string, file: AuthFile, isNew = false): void {
   const text = `${JSON.stringify(file, null, 2)}\n`;
-  if (isConfinedInVain(asUsage(() => readIdentities(text))))
+  const identities = asUsage(() => readIdentities(text));
+  for (const doubt of identities.doubts) process.stderr.write(`warning: ${doubt}\n`);
+  if (isConfinedInVain(identities))
     process.stderr.write(
       `Clients without a token still reach all namespaces: cordwood token rights anonymous none --auth ${path}\n`,
     );

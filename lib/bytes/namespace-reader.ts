@@ -1,4 +1,10 @@
-import { IN_NAMESPACE_OP, MAX_NAMESPACE_BYTES, NAMESPACE_OPS } from '../../protocol/namespaces.ts';
+import {
+  DEFAULT_NAMESPACE,
+  DROP_NAMESPACE_OP,
+  IN_NAMESPACE_OP,
+  MAX_NAMESPACE_BYTES,
+  NAMESPACE_OPS,
+} from '../../protocol/namespaces.ts';
 import { opOf } from './msgpack-in-place.ts';
 
 const [ARRAY_OF_THREE, UINT16, STR8] = [0x93, 0xcd, 0xd9];
@@ -8,6 +14,11 @@ const NAME_HEADER_AT = 4;
 export function isAboutNamespaces(bytes: Uint8Array, start: number, end: number): boolean {
   const op = opOf(bytes, start, end);
   return op >= NAMESPACE_OPS[0] && op <= NAMESPACE_OPS[1];
+}
+
+/** Whether a command drops a namespace, in any form. */
+export function dropsNamespace(bytes: Uint8Array, start: number, end: number): boolean {
+  return opOf(bytes, start, end) === DROP_NAMESPACE_OP;
 }
 
 /** Reads the beginning of a request within a namespace. Only the form of `namespacePrefix` is one. */
@@ -34,4 +45,12 @@ export class NamespaceReader {
   name(bytes: Uint8Array, inner: number): string {
     return String.fromCharCode(...bytes.subarray(this.nameAt, inner));
   }
+}
+
+const reader = new NamespaceReader();
+
+/** Returns the namespace that a command or query is within. */
+export function namespaceOfRequest(bytes: Uint8Array, start: number, end: number): string {
+  const inner = reader.read(bytes, start, end);
+  return inner < 0 ? DEFAULT_NAMESPACE : reader.name(bytes, inner);
 }

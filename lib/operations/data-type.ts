@@ -5,6 +5,7 @@ import type { Client } from '../client/client.ts';
 import { combine, type CombineOptions, type MachinePart } from '../machine/combined/combine.ts';
 import type { StateMachine } from '../machine/state-machine.ts';
 import type { ServiceDefinition } from '../node/services/node-service.ts';
+import type { Role } from './roles.ts';
 import type { RunOptions } from './run-options.ts';
 import type { MetricSink } from './metric-sink.ts';
 import type { NodeMetrics } from '../node/status/status.ts';
@@ -50,6 +51,8 @@ export interface DataType<Part extends MachinePart = MachinePart> {
   readonly commandPages?: Readonly<Record<string, Pages>> | undefined;
   /** Returns what an operation with `removes` has taken, if its caller has left. It gets the fields of the result. */
   readonly giveBack?: Operation | undefined;
+  /** @internal What each role of the `--auth` file needs of it. */
+  readonly roles?: Readonly<Record<string, Role>> | undefined;
   /** @internal Without a table: the bytes that a command begins with if it `renews` a lease. */
   readonly renewal?: Uint8Array | undefined;
 

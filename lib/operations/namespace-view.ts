@@ -13,10 +13,11 @@ import { FRAME_HEADER_BYTES, Kind, Limits, Status, WRITE_HEADER_BYTES } from '..
 import { CordwoodError } from '../../protocol/errors.ts';
 import { decodeFields, decodeValue } from '../../protocol/msgpack/msgpack.ts';
 import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
-import { isAboutNamespaces } from '../bytes/namespace-reader.ts';
+import { dropsNamespace, isAboutNamespaces } from '../bytes/namespace-reader.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { Sink } from '../node/loop/replies.ts';
 import { givenOf } from '../util/check-options.ts';
+import type { Permissions } from './permissions.ts';
 import type { Scope } from './scope.ts';
 import { SessionOwners } from './session-owners.ts';
 import { nestedIn } from '../machine/questions.ts';
@@ -43,6 +44,11 @@ const NO_NAMESPACES: Refusal = {
   status: Status.unsupported,
   code: 'UNSUPPORTED',
   message: 'the machine of this cluster has no namespaces: they need builtInMachine()',
+};
+const NO_DROP: Refusal = {
+  status: Status.unauthorized,
+  code: 'UNAUTHORIZED',
+  message: 'this user may not drop namespaces: its entry in the --auth file has "mayDropNamespaces": false',
 };
 const NOT_IN_MACHINE: Refusal = {
   status: Status.unsupported,
@@ -216,8 +222,8 @@ export class NamespaceView {
       case Kind.keyedMergedWrite: {
         if (namespace !== DEFAULT_NAMESPACE) return NOT_IN_MACHINE;
         const request = kind === Kind.keyedMergedWrite ? body + 2 + readU16(bytes, body) : body;
-        if (permissions !== undefined && !(request < end && permissions.allowsOfService(bytes, request, end)))
-          return this.#denied('this');
+        if (permissions !== undefined && !permissions.allowsOfService(bytes, Math.min(request, end), end))
+          return this.#lacking(permissions);
         if (request === body || request > end) break;
         const key = this.scope.keyOf(bytes.subarray(body + 2, request));
         out.bytes(bytes, start, body).u16(key.length).bytes(key).bytes(bytes, request, end);
@@ -248,7 +254,9 @@ export class NamespaceView {
     const isOpen =
       isWait || (scope.permissions === undefined && (isOfService || op === 'members' || op === 'work'));
     if (!isOpen && scope.user !== undefined) return this.#denied(`the request ${op}`);
-    if (op === 'work') request['namespace'] = scope.namespace === DEFAULT_NAMESPACE ? '' : scope.namespace;
+    // An operator who has chosen no namespace sees all of them, also if `default` has a quota.
+    if (op === 'work' && scope.namespace !== DEFAULT_NAMESPACE) request['namespace'] = scope.namespace;
+    else if (op === 'work' && scope.user !== undefined) request['namespace'] = '';
     const translate = (name: string, maxLength: number): void => {
       if (fields.has(name) && request[name] !== '')
         request[name] = Buffer.from(scope.keyOf(Buffer.from(fields.string(name, maxLength)))).toString();
@@ -275,11 +283,13 @@ export class NamespaceView {
 
   /** Returns why the scope does not allow a command or query. */
   #refusalOf(bytes: Uint8Array, start: number, end: number): Refusal | null {
-    const { prefix, user, permissions } = this.scope;
+    const { prefix, user, permissions, mayDrop } = this.scope;
     if (prefix.length > 0 && nestedIn(this.#node.replica?.machine) === undefined) return NO_NAMESPACES;
-    if (user === undefined) return null;
+    if (user === undefined) return mayDrop || !dropsNamespace(bytes, start, end) ? null : NO_DROP;
     if (isAboutNamespaces(bytes, start, end)) return this.#denied('other namespaces');
-    return permissions === undefined || permissions.allows(bytes, start, end) ? null : this.#denied('this');
+    return permissions === undefined || permissions.allows(bytes, start, end)
+      ? null
+      : this.#lacking(permissions);
   }
 
   #wrap(bytes: Uint8Array, start: number, end: number, out: ByteWriter): void {
@@ -287,6 +297,19 @@ export class NamespaceView {
     // Whoever has chosen a namespace can still list and drop them.
     if (user !== undefined || !isAboutNamespaces(bytes, start, end)) out.bytes(prefix);
     out.bytes(bytes, start, end);
+  }
+
+  /** Names what the request that `permissions` have just refused would need. */
+  #lacking({ lacking }: Permissions): Refusal {
+    if (lacking === null) return this.#denied('this request, which it cannot read');
+    const { kind, name, prefix, operations: [operation = 'the use'] = [] } = lacking;
+    const names = prefix === undefined ? '' : `the names that begin with ${JSON.stringify(prefix)} in `;
+    const target = name === undefined ? names : `${JSON.stringify(name)} in `;
+    const refusal = this.#denied(`${operation} of ${target}${kind}`);
+    return {
+      ...refusal,
+      message: `${refusal.message}: add ${JSON.stringify(lacking)} to it in the --auth file`,
+    };
   }
 
   #denied(what: string): Refusal {
@@ -298,7 +321,7 @@ export class NamespaceView {
 export function confinedText({ user, namespace, permissions }: Scope, what: string): string {
   return permissions === undefined
     ? `${user} is confined to the namespace ${namespace}, and has no access to ${what}`
-    : `"only" of ${user} does not allow ${what}: the operation and all names that it uses must be listed in the --auth file`;
+    : `"only" of ${user} does not allow ${what}`;
 }
 
 function release(out: ByteWriter): void {

@@ -5,11 +5,14 @@ import { arrayLength, headerBytes, msgpackEnd, opOf, strLength } from '../bytes/
 import { type Holdings, holds } from '../machine/holdings.ts';
 import type { NamedCall } from '../machine/state-machine.ts';
 import type { DataType } from './data-type.ts';
+import { grantsOfRole, READ_ONLY, roleNames } from './roles.ts';
 
 /** One entry of a user's `only`: something that it may do. */
 export interface Grant {
   /** The name of a data type or of a part of `definePart`, or `commands` for those of `defineMachine`. */
-  readonly kind: string;
+  readonly kind?: string;
+  /** In place of `kind` and `operations`: all that a usual task needs, such as `worker`. */
+  readonly role?: string;
   /** At most one of these. Default: all names. */
   readonly name?: string;
   readonly prefix?: string;
@@ -17,16 +20,50 @@ export interface Grant {
   readonly operations?: readonly string[];
 }
 
+/** Each connection of a user asks after a reload, with the same two lists. */
+const compared = new WeakMap<
+  readonly Grant[],
+  { readonly before: WeakRef<readonly Grant[]>; readonly allows: boolean }
+>();
+
 /** Whether `after` allows all that `before` did, as far as a comparison of single entries shows. Undefined is everything. */
 export function allowsAllOf(
   after: readonly Grant[] | undefined,
   before: readonly Grant[] | undefined,
 ): boolean {
-  const covers = (wide: Grant, { kind, name, prefix, operations }: Grant): boolean =>
-    wide.kind === kind &&
-    (wide.name === undefined ? (name ?? prefix ?? '').startsWith(wide.prefix ?? '') : wide.name === name) &&
-    (wide.operations === undefined || operations?.every((one) => wide.operations!.includes(one)) === true);
-  return after === undefined || before?.every((grant) => after.some((wide) => covers(wide, grant))) === true;
+  if (after === undefined || after === before) return true;
+  if (before === undefined) return false;
+  const known = compared.get(after);
+  if (known?.before.deref() === before) return known.allows;
+  const keyOf = ({ kind, role }: Grant, reach: string): string => `${kind ?? ''}\0${role ?? ''}\0${reach}`;
+  const byReach = new Map<string, Grant[]>();
+  for (const grant of after)
+    listIn(
+      byReach,
+      keyOf(grant, grant.name === undefined ? `*${grant.prefix ?? ''}` : `=${grant.name}`),
+    ).push(grant);
+  const lengths = [...new Set(after.map(({ prefix = '' }) => prefix.length))];
+  const allows = before.every((grant) => {
+    const { name, prefix = '', operations } = grant;
+    const reaches = lengths.map((length) => `*${(name ?? prefix).slice(0, length)}`);
+    return [...reaches, ...(name === undefined ? [] : [`=${name}`])].some((reach) =>
+      byReach
+        .get(keyOf(grant, reach))
+        ?.some(
+          (wide) =>
+            wide.operations === undefined ||
+            operations?.every((one) => wide.operations!.includes(one)) === true,
+        ),
+    );
+  });
+  compared.set(after, { before: new WeakRef(before), allows });
+  return allows;
+}
+
+function listIn<Key, Item>(lists: Map<Key, Item[]>, key: Key): Item[] {
+  let list = lists.get(key);
+  if (list === undefined) lists.set(key, (list = []));
+  return list;
 }
 
 interface NameRule {
@@ -35,11 +72,12 @@ interface NameRule {
 }
 
 /** What a field holds: see `FieldDetails.names`. `prefix` is that of the names which an operation lists. */
-type Role = NonNullable<Field['names']> | 'prefix';
+type Content = NonNullable<Field['names']> | 'prefix';
 
 interface Plan {
+  readonly operation: Operation;
   /** One for each field on the wire. */
-  readonly roles: readonly Role[];
+  readonly roles: readonly Content[];
   /** For each number of given fields: how many must be read to see all names. */
   readonly needed: readonly number[];
   /** The names for which the operation is allowed. */
@@ -49,14 +87,14 @@ interface Plan {
 }
 
 /** Returns what the fields of an operation hold; null if its table does not say where all its names are. */
-export function rolesOf({ sends }: Operation): readonly Role[] | null {
+export function rolesOf({ sends }: Operation): readonly Content[] | null {
   const isNamed = sends[0]?.name === 'name';
-  const roles = sends.map(({ name, type, names }, i): Role | undefined => {
+  const roles = sends.map(({ name, type, names }, i): Content | undefined => {
     if (names !== undefined) return names;
     if (isNamed ? i === 0 : name === 'prefix') return isNamed ? 'own' : 'prefix';
     return type === 'data' ? undefined : 'none';
   });
-  return roles.includes(undefined) || roles.every((role) => role === 'none') ? null : (roles as Role[]);
+  return roles.includes(undefined) || roles.every((role) => role === 'none') ? null : (roles as Content[]);
 }
 
 /** The kind of the commands and queries of `defineMachine`. */
@@ -72,6 +110,13 @@ const MAX_DEPTH = Limits.maxValueDepth + 8;
 export class Permissions {
   /** Grants that allow less than they say, such as those for an operation of a later version. */
   readonly faults: string[] = [];
+  /** The permissions that the operations of its roles need. */
+  readonly rightsOfRoles: Set<Operation['right']> = new Set();
+  /** What the last request that was refused has lacked, as an entry of `only`; null if it cannot be read or allowed. */
+  lacking: Grant | null = null;
+  readonly #allCalls: readonly NamedCall[];
+  /** The data types without a table. Their commands reach beyond the names that they give, so none can be allowed alone. */
+  readonly #whole: ReadonlySet<string>;
   /** By op: for the machine, and for data outside it. The same number may mean something else in each. */
   readonly #plans: (Plan | undefined)[] = [];
   readonly #servicePlans: (Plan | undefined)[] = [];
@@ -85,22 +130,26 @@ export class Permissions {
     types: readonly DataType[],
     machine: Holdings & { readonly calls?: readonly NamedCall[] | undefined },
   ) {
+    this.#allCalls = machine.calls ?? [];
     const served = types.filter(({ name, send }) => send !== undefined || holds(machine, name) === true);
+    this.#whole = new Set(served.flatMap(({ name, table }) => (table === undefined ? [name] : [])));
     for (const { table, send } of served)
       for (const operation of Object.values(table?.operations ?? {})) {
         const roles = rolesOf(operation);
         if (roles !== null && operation.name in table!.numbers)
-          (send === undefined ? this.#plans : this.#servicePlans)[operation.op!] = planOf(roles);
+          (send === undefined ? this.#plans : this.#servicePlans)[operation.op!] = planOf(operation, roles);
       }
     for (const grant of grants) {
       const type = served.find(({ name }) => name === grant.kind);
-      if (type?.table !== undefined) this.#grantOperations(grant, type.table, type.send !== undefined);
-      else this.#grantCalls(grant, machine.calls ?? [], type !== undefined);
+      if (grant.role !== undefined) this.#grantRole(grant, served);
+      else if (type?.table !== undefined) this.#grantOperations(grant, type.table, type.send !== undefined);
+      else this.#grantCalls(grant);
     }
   }
 
   /** Whether the command or query in `bytes[start, end)` is allowed. */
   allows(bytes: Uint8Array, start: number, end: number): boolean {
+    this.lacking = null;
     const op = opOf(bytes, start, end);
     const plan = op < 0 ? undefined : this.#plans[op];
     return plan === undefined
@@ -110,18 +159,14 @@ export class Permissions {
 
   /** The same for a request to a service, such as CRDTs. */
   allowsOfService(bytes: Uint8Array, start: number, end: number): boolean {
+    this.lacking = null;
     const op = opOf(bytes, start, end);
     const plan = op < 0 ? undefined : this.#servicePlans[op];
     return plan !== undefined && this.#follows(plan, bytes, start, end);
   }
 
-  #follows(
-    { roles, needed, rules, isCarrier }: Plan,
-    bytes: Uint8Array,
-    start: number,
-    end: number,
-  ): boolean {
-    if (rules.length === 0 && !isCarrier) return false;
+  #follows(plan: Plan, bytes: Uint8Array, start: number, end: number): boolean {
+    const { roles, needed, rules, isCarrier } = plan;
     const given = arrayLength(bytes, start, end) - 1;
     // A newer leader may know further fields, and they may be names.
     if (given > roles.length) return false;
@@ -134,28 +179,40 @@ export class Permissions {
         const isAllowed = isGiven
           ? matches(rules, bytes, at, end, role === 'prefix')
           : rules.some(({ bytes: { length } }) => length === 0);
-        if (!isAllowed) return false;
+        if (!isAllowed)
+          return this.#lacks(plan, role === 'own' ? 'name' : 'prefix', textAt(bytes, at, isGiven ? end : at));
       } else if (isGiven && role !== 'none') {
-        if (!this.#allowsEach(role, rules, bytes, at, end)) return false;
+        if (!this.#allowsEach(role, plan, bytes, at, end)) return false;
         carried += arrayLength(bytes, at, end);
       }
       if (i < given && i + 1 < needed[given]!) at = msgpackEnd(bytes, at, end, MAX_DEPTH);
       if (at < 0) return false;
     }
-    return !isCarrier || carried > 0;
+    return isCarrier ? carried > 0 : rules.length > 0 || this.#lacks(plan, 'name', undefined);
+  }
+
+  #lacks({ operation: { table, name } }: Plan, key: 'name' | 'prefix', text: string | undefined): false {
+    this.lacking = { kind: table.keeps, ...(text ? { [key]: text } : {}), operations: [name] };
+    return false;
   }
 
   /** Checks the array at `at`. */
-  #allowsEach(role: Role, rules: readonly NameRule[], bytes: Uint8Array, at: number, end: number): boolean {
-    if (typeof role === 'object') return beginsWithName(this.#known.get(role.of) ?? [], bytes, at, end);
+  #allowsEach(role: Content, plan: Plan, bytes: Uint8Array, at: number, end: number): boolean {
+    if (typeof role === 'object') {
+      if (beginsWithName(this.#known.get(role.of) ?? [], bytes, at, end)) return true;
+      const name = firstTextAt(bytes, at, end);
+      this.lacking = name === undefined ? null : { kind: role.of, name };
+      return false;
+    }
     const count = arrayLength(bytes, at, end);
     if (count < 0) return false;
     for (let i = 0, step = at + headerBytes(bytes[at]!); i < count; i++) {
       const next = msgpackEnd(bytes, step, end, MAX_DEPTH);
       if (next < 0 || (role === 'requests' && this.#plans[opOf(bytes, step, next)]?.isCarrier === true))
         return false;
-      if (!(role === 'steps' ? beginsWithName(rules, bytes, step, next) : this.allows(bytes, step, next)))
-        return false;
+      if (role === 'steps' && !beginsWithName(plan.rules, bytes, step, next))
+        return this.#lacks(plan, 'name', firstTextAt(bytes, step, next));
+      if (role !== 'steps' && !this.allows(bytes, step, next)) return false;
       step = next;
     }
     return true;
@@ -163,13 +220,39 @@ export class Permissions {
 
   /** `[op, name, input]` for a part; for the machine itself `[name, input]`, or the name alone. */
   #allowsCall(op: number, bytes: Uint8Array, start: number, end: number): boolean {
-    const rules = this.#calls.get(Math.max(op, -1));
-    if (rules === undefined) return false;
+    const partOp = Math.max(op, -1);
     const length = arrayLength(bytes, start, end);
-    if (length < 0) return matches(rules, bytes, start, end);
-    const first = start + headerBytes(bytes[start]!);
-    if (op < 0) return length > 0 && matches(rules, bytes, first, end);
-    return length > 1 && matches(rules, bytes, msgpackEnd(bytes, first, end, 0), end);
+    if (length >= 0 && length <= (op < 0 ? 0 : 1)) return false;
+    const first = length < 0 ? start : start + headerBytes(bytes[start]!);
+    const at = op < 0 ? first : msgpackEnd(bytes, first, end, 0);
+    if (matches(this.#calls.get(partOp) ?? [], bytes, at, end)) return true;
+    const called = textAt(bytes, at, end);
+    const call = this.#allCalls.find(({ name, part }) => name === called && (part?.op ?? -1) === partOp);
+    const kind = call?.part?.name ?? OWN_CALLS;
+    if (call !== undefined)
+      this.lacking = this.#whole.has(kind) ? { kind } : { kind, operations: [call.name] };
+    return false;
+  }
+
+  #grantRole(grant: Grant, types: readonly DataType[]): void {
+    const roles = roleNames(types);
+    if (!roles.includes(grant.role!))
+      this.faults.push(`there is no role ${JSON.stringify(grant.role)}: there are ${roles.join(', ')}`);
+    const faults = this.faults.length;
+    for (const type of types)
+      for (const own of grantsOfRole(grant, type)) {
+        this.#grantOperations(own, type.table!, type.send !== undefined);
+        for (const name of own.operations!) this.rightsOfRoles.add(type.table!.operations[name]!.right);
+      }
+    // A table also has operations that nobody can be allowed.
+    this.faults.length = faults;
+    // Calls have no names to tell them apart by.
+    if (grant.role === READ_ONLY && (grant.name ?? grant.prefix) === undefined)
+      for (const call of this.#allCalls) if (call.right === 'read') this.#grantCall(call);
+  }
+
+  #grantCall({ name, part }: NamedCall): void {
+    listIn(this.#calls, part?.op ?? -1).push({ bytes: Buffer.from(name), isExact: true });
   }
 
   #grantOperations(grant: Grant, { operations }: Table, isService: boolean): void {
@@ -180,10 +263,10 @@ export class Permissions {
       const all =
         named === undefined ? [] : [name, ...Object.keys(named.variants ?? {}), ...(named.includes ?? [])];
       const granted = all.flatMap((one) => plans[operations[one]!.op ?? -1] ?? []);
-      for (const { rules } of granted) if (!rules.includes(rule)) rules.push(rule);
-      if (granted.length > 0)
-        this.#known.set(grant.kind, [...new Set(this.#known.get(grant.kind)).add(rule)]);
-      else if (grant.operations !== undefined) {
+      const lists = granted.map(({ rules }) => rules);
+      if (lists.length > 0) lists.push(listIn(this.#known, grant.kind!));
+      for (const rules of lists) if (rules.at(-1) !== rule) rules.push(rule);
+      if (lists.length === 0 && grant.operations !== undefined) {
         const possible = Object.values(operations).filter(({ op = -1 }) => plans[op] !== undefined);
         this.faults.push(
           `${grant.kind} have no operation "${name}" that can be allowed: there are ${possible.map((one) => one.name).join(', ')}`,
@@ -192,9 +275,9 @@ export class Permissions {
     }
   }
 
-  /** @param isWhole whether its commands reach beyond the names that they give, so that none can be allowed alone */
-  #grantCalls({ kind, name, prefix, operations }: Grant, all: readonly NamedCall[], isWhole: boolean): void {
-    const calls = all.filter(({ part }) => (part?.name ?? OWN_CALLS) === kind);
+  #grantCalls({ kind, name, prefix, operations }: Grant): void {
+    const isWhole = this.#whole.has(kind!);
+    const calls = this.#allCalls.filter(({ part }) => (part?.name ?? OWN_CALLS) === kind);
     const unknown = operations?.find((one) => !calls.some((call) => call.name === one));
     if (calls.length === 0) this.faults.push(`this node has no data type or part "${kind}"`);
     else if ((name ?? prefix) !== undefined || (isWhole && operations !== undefined))
@@ -203,30 +286,38 @@ export class Permissions {
       );
     else {
       if (unknown !== undefined) this.faults.push(`"${kind}" has no command or query "${unknown}"`);
-      for (const { name: called, part } of calls)
-        if (operations?.includes(called) !== false) {
-          const op = part?.op ?? -1;
-          this.#calls.set(op, [
-            ...(this.#calls.get(op) ?? []),
-            { bytes: Buffer.from(called), isExact: true },
-          ]);
-        }
+      for (const call of calls) if (operations?.includes(call.name) !== false) this.#grantCall(call);
     }
   }
 }
 
-function planOf(roles: readonly Role[]): Plan {
+function planOf(operation: Operation, roles: readonly Content[]): Plan {
   // A name or prefix that is left out means all names, so it counts whether or not it is given.
   const always = roles.findLastIndex((role) => role === 'own' || role === 'prefix') + 1;
   const needed = Array.from({ length: roles.length + 1 }, (_, given) =>
     Math.max(always, roles.slice(0, given).findLastIndex((role) => role !== 'none') + 1),
   );
   return {
+    operation,
     roles,
     needed,
     rules: [],
     isCarrier: roles.every((role) => role === 'none' || role === 'requests'),
   };
+}
+
+/** Longer than any name. */
+const MAX_SHOWN_BYTES = 1024;
+
+function textAt(bytes: Uint8Array, at: number, end: number): string | undefined {
+  const length = at < 0 ? -1 : strLength(bytes, at, end);
+  if (length < 0) return undefined;
+  const from = at + headerBytes(bytes[at]!);
+  return Buffer.from(bytes.subarray(from, from + Math.min(length, MAX_SHOWN_BYTES))).toString();
+}
+
+function firstTextAt(bytes: Uint8Array, at: number, end: number): string | undefined {
+  return arrayLength(bytes, at, end) > 0 ? textAt(bytes, at + headerBytes(bytes[at]!), end) : undefined;
 }
 
 function beginsWithName(rules: readonly NameRule[], bytes: Uint8Array, at: number, end: number): boolean {

@@ -9,6 +9,8 @@ export interface ScopeOptions {
   readonly permissions?: Permissions | undefined;
   /** From this size of its data on, the namespace takes only commands that make room. */
   readonly maxBytes?: number | undefined;
+  /** Whether a caller who is not confined may drop namespaces. Default true. */
+  readonly mayDrop?: boolean;
   /** For commands of the server itself, whose idempotency keys are random and may carry a mark. */
   readonly keepsKeys?: boolean;
 }
@@ -22,6 +24,7 @@ export class Scope {
   readonly user: string | undefined;
   readonly permissions: Permissions | undefined;
   readonly maxBytes: number;
+  readonly mayDrop: boolean;
   /** What comes before each command and query. */
   readonly prefix: Uint8Array;
   /** What the nonces of the user's sessions begin with. */
@@ -29,11 +32,19 @@ export class Scope {
   readonly #keepsKeys: boolean;
   readonly #keySpace: string;
 
-  constructor({ namespace, user, permissions, maxBytes = Infinity, keepsKeys = false }: ScopeOptions) {
+  constructor({
+    namespace,
+    user,
+    permissions,
+    maxBytes = Infinity,
+    mayDrop = true,
+    keepsKeys = false,
+  }: ScopeOptions) {
     this.namespace = namespace;
     this.user = user;
     this.permissions = permissions;
     this.maxBytes = maxBytes;
+    this.mayDrop = mayDrop;
     this.prefix = namespacePrefix(namespace);
     this.sessionTag = digest(`${namespace}/${user}`, '').subarray(0, 16);
     this.#keepsKeys = keepsKeys;

@@ -198,7 +198,11 @@ class ClientServer extends ServerState implements Server {
             ...aboutCertificates('client', store),
             ...aboutClientName(store.current, node.id, node.status().clientAddress),
           ];
-    for (const { code, message } of [...open, ...this.scopes.findings]) log.warn(message, { code }, message);
+    const warnOf = (findings: readonly Finding[]): void => {
+      for (const { code, message } of findings) log.warn(message, { code }, message);
+    };
+    warnOf([...open, ...this.scopes.findings]);
+    if (this.access !== null) this.access.onReload = () => warnOf(this.scopes.findings);
     this.#stops.push(
       logDaily(ofCertificates, (level, { code, message }) => {
         if (level === 'info') log.info({ code }, message);

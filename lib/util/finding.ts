@@ -69,6 +69,8 @@ export const FindingCodes = [
   'AUTH_DIFFERS',
   'AUDIT_FAILED',
   'AUDIT_LOST',
+  'QUOTA_LOW',
+  'QUOTA_FULL',
   // work
   'QUEUE_NO_WORKER',
   'SCHEDULE_FAILING',

@@ -102,3 +102,25 @@ t.test('an --auth file that cannot grow stays usable', { skip: process.platform 
   const identities = readIdentities(readFileSync(auth, 'utf8'));
   t.ok(tokens.every((token) => identities.ofToken(token) !== null));
 });
+
+t.test('roles, and arguments that a variable has left out', async (t) => {
+  const auth = path.join(testDir(t), 'auth.json');
+  const entry = (name: string): unknown =>
+    (JSON.parse(readFileSync(auth, 'utf8')) as { users: Record<string, unknown> }).users[name];
+  const token = (...args: string[]): Promise<unknown> => run('token', ...args, '--auth', auth);
+  await token('new', 'mailer', '--namespace', 'shop', '--role', 'worker:mail/*', 'cache:users', 'cron');
+  const only = [{ role: 'worker', prefix: 'mail/' }, { role: 'cache', name: 'users' }, { role: 'cron' }];
+  t.hasStrict(entry('mailer'), { rights: ['read', 'write'], only });
+  await token('new', 'careful', '--rights', 'write', '--no-namespace-drop');
+  t.hasStrict(entry('careful'), { mayDropNamespaces: false });
+  for (const role of ['worker:', 'worker:*', 'wroker'])
+    t.match(await token('new', 'x', '--role', role), { code: 2 });
+  t.match(await token('namespace', 'mailer', ''), { code: 2 });
+  t.match(await token('new', 'x', '--namespace', ''), { code: 2 });
+  t.match(await token('namespace', 'mailer'), {
+    code: 0,
+    err: /no namespace was given, so mailer is no longer confined to shop/,
+  });
+  await token('namespace', 'mailer', 'shop');
+  t.match(await token('namespace', 'mailer', '--any'), { code: 0, err: /^(?!warning)/ });
+});

@@ -1,9 +1,12 @@
-import { MAX_NAMESPACE_BYTES } from '../../../protocol/namespaces.ts';
+import { DROP_NAMESPACE_OP, MAX_NAMESPACE_BYTES } from '../../../protocol/namespaces.ts';
 import { integer, list, pageFields, text } from '../../../protocol/operations/fields.ts';
 import { type Operations, operations, read, write } from '../../../protocol/operations/operation.ts';
 
 /** Operations about namespaces. Those within one are wrapped, see `protocol/namespaces.ts`. */
-export const NamespaceOp = { drop: 401, namespaces: 405 } as const;
+export const NamespaceOp: { readonly drop: 401; readonly namespaces: 405 } = {
+  drop: DROP_NAMESPACE_OP,
+  namespaces: 405,
+};
 export type NamespaceOp = (typeof NamespaceOp)[keyof typeof NamespaceOp];
 
 export const Namespaces: Operations<keyof typeof NamespaceOp> = operations(

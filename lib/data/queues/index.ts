@@ -2,6 +2,7 @@ import { tableOf } from '../../../protocol/operations/operation.ts';
 import { type DataType, defineDataType } from '../../operations/data-type.ts';
 import { listAllQueues } from './list-command.ts';
 import { Queues } from './operations.ts';
+import { QUEUE_ROLES } from './roles.ts';
 import { job, result, schedule } from './runs.ts';
 import { QueuePart } from './state/queue-part.ts';
 
@@ -11,6 +12,7 @@ export const queues: DataType<QueuePart> = defineDataType({
   part: () => new QueuePart(),
   runs: { job, result, schedule },
   commandPages: { queues: listAllQueues },
+  roles: QUEUE_ROLES,
   giveBack: Queues.giveBack,
   examples: (url) => [
     `curl ${url}/v1/queues/mail/push -d '{"value":1}'   add a job`,

@@ -69,8 +69,10 @@ export class Cache<Value = unknown> {
   delete(key: string, options?: CommandOptions): Promise<boolean> {
     const stored = storedKeyOf(key);
     this.#loading.delete(stored);
-    // Sent first, so that no load is stored between the two. Whatever keeps it from running fails the second one too.
-    this.#marks.delete(stored, { signal: options?.signal, timeoutMs: options?.timeoutMs }).catch(ignore);
+    // Sent first, so that no load is stored between the two. Except for a refusal, what fails it fails the second one too.
+    this.#marks
+      .delete(stored, { signal: options?.signal, timeoutMs: options?.timeoutMs })
+      .catch((error: unknown) => this.#warnOfMarks(error));
     return this.#map.delete(stored, options);
   }
 
@@ -132,9 +134,17 @@ export class Cache<Value = unknown> {
         });
       return revision === undefined ? null : [{ map: marks.name, key, revision }];
     } catch (error) {
-      // For example, the program has a permission only for the map of the values.
-      return isRetryable(error) ? null : [];
+      if (isRetryable(error)) return null;
+      this.#warnOfMarks(error);
+      return [];
     }
+  }
+
+  /** The program may have a permission only for the map of the values. */
+  #warnOfMarks(error: unknown): void {
+    if (!hasCode(error, 'UNAUTHORIZED')) return;
+    const risk = 'may store a value that was deleted while it was being loaded';
+    warnOnce('CORDWOOD_CACHE_MARKS', `the cache ${JSON.stringify(this.name)} ${risk}: ${String(error)}`);
   }
 
   async #store(key: string, value: Value, marks: readonly MapCondition[]): Promise<boolean> {

@@ -3,6 +3,7 @@ import { badArgument, CordwoodError } from '../../../protocol/errors.ts';
 import { MAX_COUNTER_NAME_BYTES } from '../counters/operations.ts';
 import { MAX_TTL_MS } from '../maps/operations.ts';
 import { checkOptions, required, type Rule, type Rules, wholeNumber } from '../../util/check-options.ts';
+import { warnOnce } from '../../util/warn-once.ts';
 import { Counter } from '../counters/client/counter.ts';
 import { ReplicatedMap } from '../maps/client/replicated-map.ts';
 import type { CommandOptions } from '../../client/options.ts';
@@ -93,7 +94,14 @@ export class RateLimiter {
     } catch (error) {
       if (!CordwoodError.is(error)) throw error;
       if (error.code === 'CONFLICT') firstMs = (await map.get('perMs', how)) ?? perMs;
-      else if (NO_MAP.has(error.code)) firstMs = this.#firstWindowMs ?? perMs;
+      else if (NO_MAP.has(error.code)) {
+        firstMs = this.#firstWindowMs ?? perMs;
+        if (error.code === 'UNAUTHORIZED')
+          warnOnce(
+            'CORDWOOD_RATE_LIMITER',
+            `the rate limiter ${JSON.stringify(this.name)} cannot keep apart the windows of different programs: ${error.message}`,
+          );
+      }
       // The call has not been counted, whatever has become of the put.
       else throw new CordwoodError(error.code, error.message, { outcome: 'not_applied', cause: error });
     }

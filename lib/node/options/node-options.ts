@@ -102,7 +102,7 @@ export interface NodeOptions {
   readonly peerListen?: string | undefined;
   /** Certificates for connections between nodes: docs/security.md, "TLS between nodes". Default: they are plain. */
   readonly tls?: NodeTlsOptions | undefined;
-  /** Separates clusters that happen to use the same addresses. */
+  /** Separates clusters that happen to use the same addresses, or replicas that use the same `dataDir`. */
   readonly clusterName?: string | undefined;
   /**
    * Join a running cluster. With a new directory, the node asks the other addresses in `cluster` which cluster it is,

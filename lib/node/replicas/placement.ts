@@ -13,6 +13,8 @@ const TAKEOVER_MS = 60_000;
 export interface Placement {
   /** The addresses with which a new cluster would begin. */
   readonly list: readonly string[];
+  /** Empty if the settings have none. */
+  readonly clusterName: string;
   /** The id of that cluster. */
   readonly newClusterId: string;
   /** Whether the addresses are only names, which the volume resolves. */
@@ -49,6 +51,7 @@ export async function findPlacement(
   const addresses = nth === undefined ? own : own.slice(nth, nth + 1);
   return {
     list,
+    clusterName: clusterName ?? '',
     newClusterId: clusterIdOfList(list, clusterName),
     hasNames: cluster === undefined,
     addresses,

@@ -11,6 +11,7 @@ import { positionOf } from '../auto-id/next-step.ts';
 import type { NodeOptions, ReplicaSlot } from '../options/node-options.ts';
 import { isInUse } from '../start/bootstrap.ts';
 import { isPlaceholder, knowsAt } from './member-addresses.ts';
+import { noteOfCluster, refuseOtherCluster } from './other-cluster.ts';
 import { findPlacement } from './placement.ts';
 import { type ReplicaHost, systemReplicaHost } from './replica-host.ts';
 import { checkReplicaOptions, type CommonOptions, type ReplicaOptions } from './replica-options.ts';
@@ -42,6 +43,7 @@ export async function startReplica<Node extends Closable>(
     const logger = loggerOf(options.logger, 0);
     const signal = options.joinSignal ?? new AbortController().signal;
     const placement = await findPlacement(options, { host, volume, logger, signal });
+    refuseOtherCluster(await volume.survey(), placement, volume.files);
     return await new ReplicaStart({ options, host, volume, placement, logger, signal }, common, start).run();
   } catch (error) {
     throw unusable(error, path.resolve(options.dataDir));
@@ -101,7 +103,7 @@ class ReplicaStart<Node extends Closable> {
     const dataDir = volume.files.directoryOf(claim.slot);
     const anew = { listens: undefined, stopped: undefined, damage: undefined };
     const where = { peerAddress: claim.address, instance: placement.instance, machine: host.own.name ?? '' };
-    await claim.write({ ...anew, ...where });
+    await claim.write({ ...anew, ...where, ...noteOfCluster(placement, volume.files) });
     const identity = await this.#identityIn(claim);
     if (identity === null && this.#runFor !== null) throw new OtherSlot(null);
     const names = this.#finder.names((address) => void claim.tell(listeningAt(address, host.own)));
@@ -153,6 +155,8 @@ class ReplicaStart<Node extends Closable> {
     const look = async (): Promise<Outlook> => {
       if (isWanted) throw new OtherSlot(null);
       const slots = await volume.survey();
+      // The other cluster may have begun at the same time.
+      refuseOtherCluster(slots, placement, volume.files);
       const isAlone = placement.list.length === 1 && !slots.some((state) => state.isHeld && hasData(state));
       const isDesperate = isAlone || host.runtime.now() - sinceMs > DESPERATE_MS;
       const untried = slots.map((state) =>

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto';
+import { statSync } from 'node:fs';
 import fs from 'node:fs/promises';
 import path from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -20,6 +21,8 @@ export interface SlotLock {
 /** The files in the `dataDir` of replicas, without their meaning, which `Volume` knows. The simulator has its own. */
 export interface VolumeFiles {
   readonly path: string;
+  /** Tells the volume from a copy of its files. Absent if nothing does. */
+  readonly mark?: string;
   directoryOf(slot: number): string;
   /** The slots that have a data directory, a note or a lock. */
   slots(): Promise<number[]>;
@@ -48,12 +51,15 @@ export interface VolumeFiles {
  */
 export class SystemVolumeFiles implements VolumeFiles {
   readonly path: string;
+  readonly mark: string;
   readonly #lockedSinceMs = new Map<number, number>();
 
   /** Creates `dataDir` if it is missing. */
   constructor(dataDir: string) {
     this.path = path.resolve(dataDir);
     makeDirectory(this.path);
+    // Without the device, whose number changes when a volume is mounted again.
+    this.mark = String(statSync(this.path, { bigint: true }).ino);
     const single = identityIn(this.path);
     if (single === null) return;
     const advice = `move its files to ${this.directoryOf(single.nodeId)}`;

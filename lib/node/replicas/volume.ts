@@ -16,6 +16,11 @@ export interface Note {
   readonly instance?: number | undefined;
   /** The name of its host. */
   readonly machine?: string;
+  /** Of its settings, for `refuseOtherCluster`. Absent in notes of earlier versions; the list also if there is none. */
+  readonly clusterName?: string;
+  readonly list?: readonly string[] | undefined;
+  /** See `VolumeFiles.mark`. */
+  readonly volume?: string | undefined;
   /** Where it listens now. Absent after it has stopped. */
   readonly listens?: string | undefined;
   /** Where it listened last, for messages. */
@@ -208,7 +213,11 @@ function parseNote(text: string): Note {
   const note = JSON.parse(text) as Note;
   for (const address of [note.peerAddress, note.listens, note.listened])
     if (address !== undefined) parseAddress(address);
-  return { ...note, voters: Array.isArray(note.voters) ? note.voters : [] };
+  return {
+    ...note,
+    list: Array.isArray(note.list) ? note.list : undefined,
+    voters: Array.isArray(note.voters) ? note.voters : [],
+  };
 }
 
 function votesOf(identity: Identity | null, all: readonly Pick<SlotState, 'identity' | 'note'>[]): number {

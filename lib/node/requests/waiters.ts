@@ -1,4 +1,6 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { namespaceOfRequest } from '../../bytes/namespace-reader.ts';
+import { FairShares } from '../../util/fair-shares.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { covers, neededFor } from '../../machine/features.ts';
 import type { CommandWaiters } from '../../machine/work-report.ts';
@@ -26,7 +28,8 @@ export class Waiters {
   readonly #byTopic = new Map<number | null, Set<WaiterLine>>();
   readonly #watchlist: Watchlist<WaiterLine>;
   readonly #byTicket = new Map<string, { readonly waiter: Waiter; readonly line: WaiterLine }>();
-  #bytes = 0;
+  /** By namespace. */
+  readonly #bytes = new FairShares(MAX_BYTES, MAX_BYTES / 32);
 
   constructor(deps: WaitersDeps) {
     this.#deps = deps;
@@ -65,17 +68,18 @@ export class Waiters {
     // A client asks again if it loses its connection, which this node may not have noticed. The earlier request would be
     // called first, in vain, and would take the ticket with it.
     this.leave(request.ticket);
-    if (this.#bytes > MAX_BYTES)
+    const namespace = namespaceOfRequest(request.command, 0, request.command.length);
+    if (!this.#bytes.hasRoomFor(namespace))
       return Promise.reject(new CordwoodError('BUSY', 'too many clients wait for something to take'));
     return new Promise((resolve, reject) => {
-      const watch = this.#lineOf(request.command);
+      const watch = this.#lineOf(request.command, namespace);
       const line = watch.item;
       const sinceMs = nowMs - request.waitedMs;
       const dueMs = nowMs + request.waitMs;
       const waiter = { ...request, sinceMs, dueMs, settle: resolve, fail: reject, isOver: false };
       line.add(waiter);
       this.#byTicket.set(request.ticket, { waiter, line });
-      this.#bytes += bytesOf(request);
+      this.#bytes.add(namespace, bytesOf(request));
       watch.onChange();
       wake();
     });
@@ -144,14 +148,14 @@ export class Waiters {
     }
   }
 
-  #lineOf(command: Uint8Array): Watch<WaiterLine> {
+  #lineOf(command: Uint8Array, namespace: string): Watch<WaiterLine> {
     const { state } = this.#deps;
     const name = Buffer.from(command).toString('latin1');
     let watch = this.#lines.get(name);
     if (watch !== undefined) return watch;
     const line = new WaiterLine(name, command, state.stock(command)?.taken ?? 0, (waiter) => {
       this.#byTicket.delete(waiter.ticket);
-      this.#bytes -= bytesOf(waiter);
+      this.#bytes.add(namespace, -bytesOf(waiter));
     });
     const topic = state.topicOf(command, 0, command.length);
     this.#lines.set(name, (watch = this.#watchlist.add(line, topic, Infinity)));

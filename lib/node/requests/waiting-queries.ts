@@ -1,6 +1,8 @@
 import { copyOf } from '../../../protocol/byte-writer.ts';
 import { frameFlags } from '../../../protocol/client/client-codec.ts';
 import { FRAME_HEADER_BYTES, ReadLevel, Status } from '../../../protocol/constants.ts';
+import { namespaceOfRequest } from '../../bytes/namespace-reader.ts';
+import { FairShares } from '../../util/fair-shares.ts';
 import type { Clock } from '../../util/runtime.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
@@ -17,6 +19,7 @@ const SWEEP_MS = 1000;
 export type WaitingDeps = Pick<CommonDeps, 'core' | 'state' | 'replies'>;
 
 interface WaitingQuery {
+  readonly namespace: string;
   readonly frame: Uint8Array;
   readonly recipient: Recipient;
   readonly dueMs: number;
@@ -33,7 +36,8 @@ interface WaitingQuery {
 export class WaitingQueries {
   readonly #deps: WaitingDeps;
   readonly #queries: Watchlist<WaitingQuery>;
-  #bytes = 0;
+  /** By namespace. */
+  readonly #bytes = new FairShares(MAX_BYTES, MAX_BYTES / 32);
   #sweptMs = -Infinity;
   #recalls = 0;
   /** The revision at the last review. Up to it, there was nothing new for the queries that were not checked either. */
@@ -58,15 +62,23 @@ export class WaitingQueries {
     const { replies, state } = this.#deps;
     const waitMs = state.waitMs(bytes, start, end, 0);
     if (!(waitMs > 0)) return false;
-    if (this.#bytes > MAX_BYTES) {
+    const namespace = namespaceOfRequest(bytes, start + FRAME_HEADER_BYTES, end);
+    if (!this.#bytes.hasRoomFor(namespace)) {
       replies.refuseRun(bytes, start, end, sink, Status.busy, 'too many queries wait for changes');
       return true;
     }
     const dueMs = clock.now + waitMs;
     const frame = copyOf(bytes, start, end);
-    const query = { frame, recipient: recipientOf(sink), dueMs, checked: state.revision, isHeld: false };
+    const query = {
+      frame,
+      namespace,
+      recipient: recipientOf(sink),
+      dueMs,
+      checked: state.revision,
+      isHeld: false,
+    };
     this.#queries.add(query, state.topicOf(frame, FRAME_HEADER_BYTES, frame.length), dueMs);
-    this.#bytes += end - start + OVERHEAD_BYTES;
+    this.#bytes.add(namespace, end - start + OVERHEAD_BYTES);
     return true;
   }
 
@@ -76,7 +88,7 @@ export class WaitingQueries {
     this.#review(nowMs);
     const { recalls } = this.#deps.state.topics;
     // A query whose topic does not change would stay until its time is over, even if its client is gone.
-    const isCrowded = this.#bytes > MAX_BYTES / 2 && nowMs >= this.#sweptMs + SWEEP_MS;
+    const isCrowded = this.#bytes.total > MAX_BYTES / 2 && nowMs >= this.#sweptMs + SWEEP_MS;
     if (!isCrowded && recalls === this.#recalls) return;
     this.#sweptMs = nowMs;
     this.#recalls = recalls;
@@ -88,7 +100,7 @@ export class WaitingQueries {
     this.#queries.review(nowMs, Infinity, (query) => {
       const wakeMs = this.#serve(query, nowMs);
       if (wakeMs > 0) return wakeMs;
-      this.#bytes -= query.frame.length + OVERHEAD_BYTES;
+      this.#bytes.add(query.namespace, -query.frame.length - OVERHEAD_BYTES);
       return null;
     });
     this.#reviewed = this.#deps.state.revision;
@@ -100,7 +112,7 @@ export class WaitingQueries {
       if (recipient.sink !== null)
         this.#deps.replies.refuseRun(frame, 0, frame.length, recipient.sink, status, message);
     }
-    this.#bytes = 0;
+    this.#bytes.clear();
   }
 
   /** Answers a query if it is due. Returns when to check it again; 0 if it is done. */

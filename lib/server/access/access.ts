@@ -47,6 +47,8 @@ export class Access implements AuthContextDeps {
   readonly anonymousUse: Record<Right, number> = { metrics: 0, read: 0, write: 0, backup: 0, admin: 0 };
   readonly sessions: BrowserSessions = new BrowserSessions();
   audit: AuditLog | null = null;
+  /** Called when a changed file is in force. */
+  onReload: () => void = () => undefined;
   readonly #path: string | undefined;
   readonly #options: AccessOptions;
   readonly #contexts = new Set<AuthContext>();
@@ -136,6 +138,10 @@ export class Access implements AuthContextDeps {
     return true;
   }
 
+  connectionsOf({ name }: Caller): number {
+    return this.#connections.get(name) ?? 0;
+  }
+
   endSession(secret: string): void {
     this.sessions.close(secret);
     for (const auth of this.#contexts) auth.leaveSession(secret);
@@ -157,6 +163,7 @@ export class Access implements AuthContextDeps {
     this.#tellPeers();
     this.#options.logger?.info({ file: this.#path }, 'the --auth file has changed and is in force');
     this.#recordReload('ok', 'has new identities');
+    this.onReload();
   }
 
   #onFault(fault: string | null): void {

@@ -21,6 +21,8 @@ export const LAST_ANSWERS_MS = 4_000;
  */
 const BETWEEN_REQUESTS = { onAbort: () => undefined };
 
+const FEW_CONNECTIONS = 32;
+
 /** Tells the requests of a connection that its caller has lost a permission. */
 export interface Loss {
   /** Aborts at once, for requests that wait and have changed nothing. */
@@ -75,6 +77,7 @@ export interface AuthContextDeps {
    * `to` has too many.
    */
   count(from: Caller | null, to: Caller | null): boolean;
+  connectionsOf(caller: Caller): number;
   left(auth: AuthContext): void;
 }
 
@@ -130,6 +133,11 @@ export class AuthContext {
 
   may(right: Right | null): boolean {
     return mayDo(this.#caller, right);
+  }
+
+  /** Whether the caller has logged in, and is not what has used up the node's connections. */
+  get hasFewConnections(): boolean {
+    return this.#caller.via !== 'none' && this.#access.connectionsOf(this.#caller) <= FEW_CONNECTIONS;
   }
 
   /** Whether the connection can do nothing before a login. */

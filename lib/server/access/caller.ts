@@ -22,6 +22,8 @@ export interface Caller {
   readonly namespace?: string;
   /** All that it may do there; absent if its `rights` alone decide. */
   readonly only?: readonly Grant[];
+  /** Set if it may write in every namespace, but drop none. */
+  readonly mayDropNamespaces?: false;
 }
 
 export const ANONYMOUS = 'anonymous';

@@ -6,11 +6,12 @@ import { DEFAULT_NAMESPACE, isNamespace, NAMESPACE_FORM } from '../../../protoco
 import type { Grant } from '../../operations/permissions.ts';
 import { givenOf } from '../../util/check-options.ts';
 import { ANONYMOUS, type Caller, maskOfRights, mayDo, type Rate, rateOf } from './caller.ts';
+import { repeatedKey } from './repeated-key.ts';
 
 /** With two tokens, a user can replace one while both are valid. */
 export const MAX_TOKENS = 2;
 const RATE_KEYS = ['requestsPerSecond', 'bytesPerSecond'] as const;
-const CONFINING_KEYS = ['namespace', 'only'] as const;
+const CONFINING_KEYS = ['namespace', 'only', 'mayDropNamespaces'] as const;
 const DIGEST = /^sha256:[0-9a-f]{64}$/;
 
 /**
@@ -29,6 +30,10 @@ export interface Identities {
   readonly digest: string;
   /** `maxBytes` by namespace. */
   readonly quotas: ReadonlyMap<string, number>;
+  /** What in the file has no effect, or another one than it seems to. */
+  readonly doubts: readonly string[];
+  /** The names under `namespaces` that no caller is confined to. */
+  readonly unclaimed: readonly string[];
   /** The callers that are confined to a namespace, one for each name. */
   readonly confined: readonly Caller[];
   ofToken(token: string): Caller | null;
@@ -67,8 +72,14 @@ export function readIdentities(text: string): Identities {
     rate: readRate(nobody, ANONYMOUS),
     ...readConfinement(nobody, ANONYMOUS),
   };
-  const quotas = readQuotas(file['namespaces'] ?? {});
+  const written = readQuotas(file['namespaces'] ?? {});
+  const repeated = repeatedKey(text);
+  if (repeated !== null) {
+    const path = repeated.map((key) => JSON.stringify(isToken(key) ? '…' : key.slice(0, 64))).reverse();
+    throw bad(`${path.join(' in ')} occurs twice: remove one, because only the last would count`);
+  }
   const byName = new Map(users.map(({ caller }) => [caller.name, caller]));
+  const confined = [...byName.values(), anonymous].filter(({ namespace }) => namespace !== undefined);
   const byDigest = new Map<string, Caller>();
   for (const { caller, tokens } of users) {
     for (const digest of tokens) {
@@ -81,14 +92,49 @@ export function readIdentities(text: string): Identities {
   return {
     anonymous,
     isOpen: false,
-    digest: contentDigest(users, anonymous, quotas),
-    quotas,
-    confined: [...byName.values(), anonymous].filter(({ namespace }) => namespace !== undefined),
+    digest: contentDigest(users, anonymous, written),
+    ...placeQuotas(written, confined, limitsWithoutValue(file)),
+    confined,
     ofToken: (token) => (isToken(token) ? (byDigest.get(digestOf(token)) ?? null) : null),
     ofCertificate: (name) => byName.get(name) ?? null,
     renew: ({ via, name, digest }) =>
       via === 'none' ? anonymous : ((digest === null ? byName.get(name) : byDigest.get(digest)) ?? null),
   };
+}
+
+/** A quota whose name differs only in case from a namespace of the file is meant for that one, and must not be lost. */
+function placeQuotas(
+  written: ReadonlyMap<string, number>,
+  confined: readonly Caller[],
+  otherDoubts: readonly string[],
+): Pick<Identities, 'quotas' | 'doubts' | 'unclaimed'> {
+  const claimed = new Set([DEFAULT_NAMESPACE, ...confined.map(({ namespace }) => namespace!)]);
+  const byLowerCase = new Map([...claimed].map((name) => [name.toLowerCase(), name]));
+  const [quotas, doubts, unclaimed] = [new Map(written), [...otherDoubts], [] as string[]];
+  for (const [name, maxBytes] of written) {
+    if (claimed.has(name)) continue;
+    const meant = byLowerCase.get(name.toLowerCase());
+    if (meant === undefined || written.has(meant)) unclaimed.push(name);
+    else {
+      quotas.set(meant, maxBytes);
+      doubts.push(
+        `no user has the namespace ${name}, so its quota also applies to ${meant}: correct the name`,
+      );
+    }
+  }
+  return { quotas, doubts, unclaimed };
+}
+
+/** A template writes null for a variable that is not set. */
+function limitsWithoutValue({ users, anonymous, namespaces }: Readonly<Record<string, unknown>>): string[] {
+  const entries = [users, { [ANONYMOUS]: anonymous }, namespaces].flatMap((all) => Object.entries(all ?? {}));
+  return entries.flatMap(([name, entry]) =>
+    ['connections', 'maxBytes', ...RATE_KEYS]
+      .filter((key) => (entry as Record<string, unknown> | null | undefined)?.[key] === null)
+      .map(
+        (key) => `"${key}" of ${name} is null, so there is no such limit: give a number, or remove the key`,
+      ),
+  );
 }
 
 /** Whether a confined user would reach all data by leaving out its token. */
@@ -125,6 +171,8 @@ export const everybody: Identities = {
   isOpen: true,
   digest: '',
   quotas: new Map(),
+  doubts: [],
+  unclaimed: [],
   confined: [],
   ofToken: () => null,
   ofCertificate: () => null,
@@ -148,10 +196,11 @@ function contentDigest(users: readonly User[], anonymous: Caller, quotas: Identi
 }
 
 /** Returns nothing for what a caller does not have: nodes of versions without it compare digests, too. */
-function listed({ rate, namespace, only }: Caller): unknown[] {
+function listed({ rate, namespace, only, mayDropNamespaces }: Caller): unknown[] {
   return [
     ...(rate === null ? [] : [rate.requestsPerSecond, rate.bytesPerSecond]),
     ...(namespace === undefined ? [] : [{ namespace, only }]),
+    ...(mayDropNamespaces === undefined ? [] : [{ mayDropNamespaces }]),
   ];
 }
 
@@ -186,8 +235,13 @@ function readUser(name: string, value: unknown): User {
 function readConfinement(
   entry: Readonly<Record<string, unknown>>,
   name: string,
-): Pick<Caller, 'namespace' | 'only'> {
-  if (!('namespace' in entry) && !('only' in entry)) return {};
+): Pick<Caller, (typeof CONFINING_KEYS)[number]> {
+  const { mayDropNamespaces: mayDrop } = entry;
+  if (mayDrop !== undefined && typeof mayDrop !== 'boolean')
+    throw bad(`"mayDropNamespaces" of ${name} must be true or false`);
+  if (!('namespace' in entry) && !('only' in entry))
+    return mayDrop === false ? { mayDropNamespaces: false } : {};
+  if (mayDrop === true) throw bad(`${name} is confined to its data, so it cannot have "mayDropNamespaces"`);
   const { namespace = DEFAULT_NAMESPACE, only, rights = [] } = entry;
   if (!isNamespace(namespace)) throw bad(`"namespace" of ${name} is not valid: a name ${NAMESPACE_FORM}`);
   const wide = (rights as Right[]).find((right) => right !== 'read' && right !== 'write');
@@ -200,17 +254,26 @@ function readConfinement(
   return { namespace, only: only.map((grant) => readGrant(grant, `an entry in "only" of ${name}`)) };
 }
 
-/** The server checks kinds and operations against its machine. A node must not refuse those of a later version. */
+/** The server checks kinds, roles and operations against its machine. A node must not refuse those of a later version. */
 function readGrant(value: unknown, what: string): Grant {
-  const { kind, name, prefix, operations } = objectOf(value, what, ['kind', 'name', 'prefix', 'operations']);
+  const { kind, role, name, prefix, operations } = objectOf(value, what, [
+    'kind',
+    'role',
+    'name',
+    'prefix',
+    'operations',
+  ]);
   const isText = (one: unknown): one is string => typeof one === 'string' && one !== '';
-  if (!isText(kind)) throw bad(`${what} needs a "kind", such as "queues"`);
+  if (!isText(role === undefined ? kind : role))
+    throw bad(`${what} needs a "kind", such as "queues", or a "role", such as "worker"`);
+  if (role !== undefined && (kind !== undefined || operations !== undefined))
+    throw bad(`${what} has a "role", so it cannot have "kind" or "operations": make that a second entry`);
   // An empty one may come from a variable that is not set, and would allow all names.
   if (![name, prefix].every((one) => one === undefined || isText(one)) || (isText(name) && isText(prefix)))
     throw bad(`${what} can have a "name" or a "prefix", which is a text that is not empty`);
   if (operations !== undefined && !(Array.isArray(operations) && operations.every(isText)))
     throw bad(`"operations" in ${what} must be a list of names, such as ["push"]`);
-  return givenOf({ kind, name, prefix, operations }) as Grant;
+  return givenOf({ kind, role, name, prefix, operations }) as Grant;
 }
 
 function readQuotas(value: unknown): Map<string, number> {

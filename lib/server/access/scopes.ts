@@ -5,12 +5,16 @@ import type { DataType } from '../../operations/data-type.ts';
 import { Permissions } from '../../operations/permissions.ts';
 import { Scope } from '../../operations/scope.ts';
 import type { Finding } from '../../util/finding.ts';
-import type { Caller } from './caller.ts';
+import { type Caller, mayDo } from './caller.ts';
 import { everybody, type Identities, isConfinedInVain } from './identities.ts';
 import { nestedIn } from '../../machine/questions.ts';
 
 /** Callers who may choose can name any number of namespaces. */
 const MAX_KEPT = 4096;
+/** A template can make the same mistake for thousands of users. */
+const MAX_FAULTS = 20;
+/** The share of a quota from which it is reported. The alert CordwoodNamespaceAlmostFull has the same. */
+const NEARLY_FULL = 0.8;
 
 /** Decides which part of the data each caller reaches. Equal scopes are the same object until the `--auth` file changes. */
 export class Scopes {
@@ -19,6 +23,8 @@ export class Scopes {
   readonly #access: { readonly identities: Identities } | null;
   readonly #scopes = new Map<string, Scope>();
   #identities: Identities = everybody;
+  /** The mistakes in the file; null until somebody asks. */
+  #faults: string[] | null = null;
 
   constructor(
     node: Requests,
@@ -43,11 +49,13 @@ export class Scopes {
     const namespace = own ?? chosen ?? DEFAULT_NAMESPACE;
     if (namespace !== (chosen ?? namespace))
       throw new CordwoodError('UNAUTHORIZED', `${caller!.name} is confined to the namespace ${namespace}`);
-    if (own === undefined && namespace === DEFAULT_NAMESPACE && !quotas.has(namespace)) return null;
+    const mayDrop = caller?.mayDropNamespaces !== false;
+    if (own === undefined && namespace === DEFAULT_NAMESPACE && !quotas.has(namespace) && mayDrop)
+      return null;
     const user = own === undefined ? undefined : caller!.name;
-    return this.#kept(user === undefined ? namespace : `/${user}`, () => {
+    return this.#kept(user === undefined ? `${mayDrop ? '' : '!'}${namespace}` : `/${user}`, () => {
       const permissions = caller?.only && this.#permissionsOf(caller);
-      return new Scope({ namespace, user, permissions, maxBytes: quotas.get(namespace) });
+      return new Scope({ namespace, user, permissions, maxBytes: quotas.get(namespace), mayDrop });
     });
   }
 
@@ -56,36 +64,66 @@ export class Scopes {
     return this.#kept(`:${namespace}`, () => new Scope({ namespace, keepsKeys: true }));
   }
 
-  /** What `cordwood explain` says about entries of the file that allow more or less than they seem to. */
+  /** What `cordwood explain` says about entries of the file that allow more or less than they seem to, and about quotas. */
   get findings(): Finding[] {
-    const identities = this.#follow();
+    const { quotas, unclaimed } = this.#follow();
+    const machine = this.#node.replica?.machine;
+    const nested = nestedIn(machine);
+    const bytes = new Map(nested?.usage().map(({ name, bytes: own }) => [name, own]));
+    bytes.set(DEFAULT_NAMESPACE, machine?.storedBytes ?? 0);
+    const faults = [
+      ...(this.#faults ??= this.#findFaults(nested !== undefined)),
+      // Clients that are not confined may choose it.
+      ...unclaimed
+        .filter((name) => !bytes.has(name))
+        .map((name) => `the namespace ${name} has a quota, but no user and no data: is the name right?`),
+    ];
+    const shown = faults.slice(0, MAX_FAULTS);
+    if (faults.length > MAX_FAULTS)
+      shown.push(`the --auth file has ${faults.length - MAX_FAULTS} more such mistakes`);
+    return [
+      ...shown.map((message): Finding => ({
+        topic: 'clients',
+        code: 'AUTH_FILE',
+        severity: 'warning',
+        message,
+      })),
+      ...[...bytes].flatMap(([name, own]) => aboutQuota(name, own, quotas.get(name) ?? Infinity)),
+    ];
+  }
+
+  #findFaults(hasNamespaces: boolean): string[] {
+    const identities = this.#identities;
     const faults = identities.confined.flatMap((caller) => {
       const { namespace, permissions } = this.of(caller, undefined)!;
-      const isMissing =
-        namespace !== DEFAULT_NAMESPACE && nestedIn(this.#node.replica?.machine) === undefined;
+      const lacking = [...(permissions?.rightsOfRoles ?? [])].filter(
+        (right) => caller.rights !== 0 && !mayDo(caller, right),
+      );
       const own = [
         ...(permissions?.faults ?? []),
-        ...(isMissing ? ['the state machine has no namespaces'] : []),
+        ...lacking.map((right) => `its role needs the permission "${right}"`),
+        ...(namespace === DEFAULT_NAMESPACE || hasNamespaces ? [] : ['the state machine has no namespaces']),
       ];
       return own.map((fault) => `${caller.name} may do less than the --auth file says: ${fault}`);
     });
-    if (isConfinedInVain(identities))
-      faults.push(
-        'clients without a token reach all namespaces: take the permissions of "anonymous" away, or confine it',
-      );
-    return faults.map((message) => ({ topic: 'clients', code: 'AUTH_FILE', severity: 'warning', message }));
+    const inVain =
+      'clients without a token reach all namespaces: take the permissions of "anonymous" away, or confine it';
+    return [...(isConfinedInVain(identities) ? [inVain] : []), ...identities.doubts, ...faults];
   }
 
   #follow(): Identities {
     const identities = this.#access?.identities ?? everybody;
-    if (identities !== this.#identities) this.#scopes.clear();
+    if (identities !== this.#identities) {
+      this.#scopes.clear();
+      this.#faults = null;
+    }
     return (this.#identities = identities);
   }
 
   #kept(key: string, make: () => Scope): Scope {
     let scope = this.#scopes.get(key);
     if (scope === undefined) {
-      if (this.#scopes.size >= MAX_KEPT) this.#scopes.clear();
+      if (this.#scopes.size >= MAX_KEPT + this.#identities.confined.length) this.#scopes.clear();
       this.#scopes.set(key, (scope = make()));
     }
     return scope;
@@ -95,4 +133,14 @@ export class Scopes {
     const { name, keeps } = holdingsOf(this.#node);
     return new Permissions(only!, this.#types, { name, keeps, calls: this.#node.replica?.machine.calls });
   }
+}
+
+function aboutQuota(namespace: string, bytes: number, maxBytes: number): Finding[] {
+  if (bytes < NEARLY_FULL * maxBytes) return [];
+  const isFull = bytes >= maxBytes;
+  const state = isFull
+    ? 'is full, and refuses new data'
+    : `has used ${Math.floor((100 * bytes) / maxBytes)} % of its quota`;
+  const message = `the namespace ${namespace} ${state} (${bytes} of ${maxBytes} bytes): remove data, or raise maxBytes in the --auth file`;
+  return [{ topic: 'clients', code: isFull ? 'QUOTA_FULL' : 'QUOTA_LOW', severity: 'warning', message }];
 }

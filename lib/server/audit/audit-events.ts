@@ -13,7 +13,7 @@ interface AdminResult {
 }
 
 /**
- * Passes the answer to one admin frame on to the client's sink and records it. If the client has disconnected in the
+ * Passes the answer to one admin frame, or to the drop of a namespace, on to the client's sink and records it. If the client has disconnected in the
  * meantime, its change is still recorded.
  */
 export class AuditedAdmin implements Sink {

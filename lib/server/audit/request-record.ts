@@ -1,12 +1,14 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { dropsNamespace } from '../../bytes/namespace-reader.ts';
 import type { NamedCommand, RunOptions } from '../../operations/run-options.ts';
-import type { AuditActor, AuditLog } from './audit-log.ts';
+import { type AuditActor, type AuditLog, NOT_RECORDED } from './audit-log.ts';
 import type { CommandNames } from './command-names.ts';
 
 /** Writes the audit lines of one request that reaches the node through a client of the server. */
 export interface RequestRecord {
   readonly onCommand: RunOptions['onCommand'];
-  /** Called with whether the caller's scope has refused the request. */
-  end(isDenied: boolean): void;
+  /** Called at the end, with the error if the request has failed. */
+  end(error?: unknown): void;
 }
 
 /** What is needed of an `AuthContext`. */
@@ -19,20 +21,31 @@ interface Requester {
 /** Returns null if the request has no lines. */
 export function recordRequest(names: CommandNames, auth: Requester | null): RequestRecord | null {
   const audit = auth?.audit ?? null;
-  const isConfined = auth?.caller.namespace !== undefined;
-  if (audit === null || !(audit.writes || isConfined)) return null;
-  const { actor } = auth!;
-  if (!isConfined)
-    return { onCommand: (command) => names.count(audit, actor, command), end: () => undefined };
+  if (audit === null) return null;
+  const { actor, caller } = auth!;
+  const isConfined = caller.namespace !== undefined;
   // Whether a command is allowed shows only in its answer, and a refused one is the last of its request.
   let last: NamedCommand | null = null;
-  const end = (isDenied: boolean): void => {
-    if (isDenied || audit.writes) names.count(audit, actor, last, isDenied ? 'UNAUTHORIZED' : undefined);
+  let drop: NamedCommand | null = null;
+  const end = (error?: unknown): void => {
+    const known = CordwoodError.is(error) ? error : null;
+    const isDenied = known?.code === 'UNAUTHORIZED';
+    if (drop !== null) {
+      const outcome = error === undefined ? 'ok' : known?.outcome === 'not_applied' ? 'refused' : 'unknown';
+      audit.record({ actor, action: drop.action, target: drop.target, outcome, code: known?.code });
+    } else if (isConfined && (isDenied || audit.writes))
+      names.count(audit, actor, last, isDenied ? 'UNAUTHORIZED' : undefined);
   };
   return {
     onCommand(command) {
-      end(false);
-      last = command instanceof Uint8Array ? names.of(command, 0, command.length) : command;
+      const isBytes = command instanceof Uint8Array;
+      if (isBytes && dropsNamespace(command, 0, command.length)) {
+        if (audit.isClosed) throw new CordwoodError('DISK_FULL', NOT_RECORDED);
+        drop = names.of(command, 0, command.length);
+      } else if (isConfined) {
+        end();
+        last = isBytes ? names.of(command, 0, command.length) : command;
+      } else if (audit.writes) names.count(audit, actor, command);
     },
     end,
   };

@@ -32,8 +32,9 @@ import {
   UNKNOWN_TOKEN,
 } from '../access/auth-context.ts';
 import { ConnectionWaiters } from '../access/connection-waiters.ts';
-import { type AuditLog, NOT_RECORDED } from '../audit/audit-log.ts';
+import { type AuditEvent, type AuditLog, NOT_RECORDED } from '../audit/audit-log.ts';
 import { AuditedAdmin, fieldsOfAdminFrame } from '../audit/audit-events.ts';
+import { nextDrop } from '../audit/next-drop.ts';
 import type { ServerState } from './server-state.ts';
 import type { Flow } from './flow.ts';
 import { FULL } from './reserved-places.ts';
@@ -173,8 +174,17 @@ export class Intake implements RequestHandler {
       this.#refuseUnauthorized(bytes, start, end, frames, 'write');
       return;
     }
-    if (this.#writesAudit !== null && this.scope === null) this.#recordWrites(bytes, start, end);
-    this.#target.submit(bytes, start, end, this.#connection);
+    // The view refuses and records the drops of those who may not drop.
+    const audit = this.scope?.user === undefined && this.scope?.mayDrop !== false ? this.#auth?.audit : null;
+    for (let at = start; at < end;) {
+      const drop = audit ? nextDrop(bytes, at, end) : end;
+      if (this.#writesAudit !== null && this.scope === null) this.#recordWrites(bytes, at, drop);
+      if (drop > at) this.#target.submit(bytes, at, drop, this.#connection);
+      if (drop === end) return;
+      at = drop + 4 + readU32(bytes, drop);
+      const { action = 'request', target } = this.#server.commandNames.ofFrame(bytes, drop, at) ?? {};
+      this.#sendRecorded(audit!, 'submit', { action, target }, bytes.subarray(drop, at));
+    }
   }
 
   onQuery(bytes: Uint8Array, start: number, end: number): void {
@@ -253,7 +263,7 @@ export class Intake implements RequestHandler {
     if (!this.#mayBeOverflow) return false;
     const { places } = this.#server;
     const { socket } = this.#connection;
-    if (this.#auth?.may('admin') === true) places.letAdminIn(socket);
+    places.letIn(socket, this.#auth);
     this.#mayBeOverflow = places.has(socket);
     return this.#mayBeOverflow;
   }
@@ -292,7 +302,12 @@ export class Intake implements RequestHandler {
         this.#connection,
       )).query(bytes, start, end);
     else if (op !== null && auth.audit !== null && isRecorded(known))
-      this.#queryRecorded(auth, auth.audit, op, bytes.subarray(start, end));
+      this.#sendRecorded(
+        auth.audit,
+        'query',
+        { action: `admin.${op}`, target: fieldsOfAdminFrame(bytes.subarray(start, end)) },
+        bytes.subarray(start, end),
+      );
     else {
       if (this.#writesAudit !== null && right === 'write' && this.scope === null)
         this.#recordWrites(bytes, start, end);
@@ -300,18 +315,24 @@ export class Intake implements RequestHandler {
     }
   }
 
-  #queryRecorded({ actor }: AuthContext, audit: AuditLog, op: string, frame: Uint8Array): void {
+  /** Passes on a frame that gets a line of its own, with its outcome. */
+  #sendRecorded(
+    audit: AuditLog,
+    way: 'submit' | 'query',
+    what: Pick<AuditEvent, 'action' | 'target'>,
+    frame: Uint8Array,
+  ): void {
     if (audit.isClosed) {
       this.#refuse(frameRequestId(frame, 0), Status.diskFull, NO_AUDIT);
       return;
     }
-    const event = { actor, action: `admin.${op}`, target: fieldsOfAdminFrame(frame) };
+    const event = { actor: this.#auth!.actor, ...what };
     const recorder = new AuditedAdmin(audit, event, (response) => {
       if (this.#isClosed) return;
       this.#connection.out.bytes(response);
       this.#connection.flush();
     });
-    this.#target.query(frame, 0, frame.length, recorder);
+    this.#target[way](frame, 0, frame.length, recorder);
   }
 
   #recordWrites(bytes: Uint8Array, start: number, end: number): void {
@@ -327,7 +348,9 @@ export class Intake implements RequestHandler {
     const { audit, actor } = this.#auth!;
     const isRecorded =
       refusal === null
-        ? this.#writesAudit !== null && RIGHT_OF_KIND.get(frameKind(bytes, start)) === 'write'
+        ? this.#writesAudit !== null &&
+          RIGHT_OF_KIND.get(frameKind(bytes, start)) === 'write' &&
+          nextDrop(bytes, start, end) === end
         : refusal.status === Status.unauthorized;
     const { commandNames } = this.#server;
     if (isRecorded) commandNames.count(audit!, actor, commandNames.ofFrame(bytes, start, end), refusal?.code);

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import { clearInterval, setInterval } from 'node:timers';
+import type { AuthContext } from '../access/auth-context.ts';
 
 /** The text with which the requests of an overflow connection are refused. */
 export const FULL =
@@ -46,11 +47,14 @@ export class ReservedPlaces {
   }
 
   /**
-   * Makes an overflow connection a regular one because its client has the permission `admin`, unless all places that are
-   * reserved for such clients are taken.
+   * Makes an overflow connection a regular one if its client has the permission `admin`, unless all places that are
+   * reserved for such clients are taken. Half of them also go to users with few connections, so that one app which leaks
+   * connections does not lock out the others.
    */
-  letAdminIn(socket: Socket): void {
-    if (!this.has(socket) || this.#admins.size >= this.#placesForAdmins) return;
+  letIn(socket: Socket, auth: Pick<AuthContext, 'may' | 'hasFewConnections'> | null): void {
+    if (auth === null || !this.has(socket)) return;
+    const share = auth.may('admin') ? 1 : auth.hasFewConnections ? 0.5 : 0;
+    if (this.#admins.size >= Math.floor(share * this.#placesForAdmins)) return;
     const accepted = this.#accepted.get(socket) ?? socket;
     this.#remove(accepted);
     this.#admins.add(accepted);

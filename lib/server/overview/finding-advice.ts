@@ -126,6 +126,12 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
     `Start node ${node} with what is missing, or let a firewall keep others out.`,
     'docs/security.md has the steps for a running cluster.',
   ],
+  QUOTA_LOW: () => [
+    'Remove data from the namespace, or raise its maxBytes in the --auth file of every node.',
+  ],
+  QUOTA_FULL: () => [
+    'Remove data from the namespace, or raise its maxBytes in the --auth file of every node.',
+  ],
   AUTH_FILE: ({ node }) => [`Fix the --auth file of node ${node} as the message says.`],
   AUTH_DIFFERS: () => ['Give all nodes the same --auth file.'],
   QUEUE_NO_WORKER: () => ['Start its workers, or check that they use this name and reach the cluster.'],

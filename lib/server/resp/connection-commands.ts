@@ -1,4 +1,5 @@
 import type { ErrorBody } from '../../../protocol/client/client-codec.ts';
+import { isNamespace } from '../../../protocol/namespaces.ts';
 import { VERSION } from '../../version.ts';
 import { textValue } from '../../operations/encoded-value.ts';
 import { malformed } from '../../operations/operation-request.ts';
@@ -10,6 +11,8 @@ export interface Commanded {
   readonly commands: Pick<DataCommands, 'usages'>;
   /** Whether the node checks tokens. */
   readonly hasLogins: boolean;
+  /** The namespace that its commands go to. */
+  readonly namespace: string;
   /** Resolves to the reason if the token or the namespace is refused. */
   logIn(token: string | undefined, namespace?: string): Promise<ErrorBody | null>;
   /** Ends the connection after this command. */
@@ -24,6 +27,8 @@ const NO_LOGINS = new Line(
 const NO_TRANSACTIONS = new Line(
   '-ERR there is no MULTI, and nothing runs until EXEC: use a pipeline without a transaction, or the command transaction',
 );
+/** These libraries repeat only the `SELECT` of a number when they connect again. */
+const FORGETS_SELECT = /^io(redis|valkey)\b/;
 /** What `redis-benchmark` asks for. Every write is synced to a log before it is answered. */
 const CONFIG: Readonly<Record<string, string>> = { save: '', appendonly: 'yes', appendfsync: 'always' };
 
@@ -50,6 +55,9 @@ export class ConnectionCommands {
    * `MULTI`, and they must not run one by one while it is told that the transaction has failed.
    */
   isInMulti = false;
+  /** Set after a `SELECT` that was refused. A client that has not waited for the answer must not reach the wrong data. */
+  astray: ErrorBody | null = null;
+  #library = '';
   readonly #connection: Commanded;
   #name: string | null = null;
 
@@ -117,7 +125,10 @@ export class ConnectionCommands {
       }
       case 'client':
         if (isSecond(words, 'getname')) return this.#name;
-        if (isSecond(words, 'setinfo')) return OK;
+        if (isSecond(words, 'setinfo')) {
+          if (isSecond(words.slice(1), 'lib-name')) this.#library = words[3]?.toString('utf8', 0, 64) ?? '';
+          return OK;
+        }
         if (!isSecond(words, 'setname') || words.length !== 3) return undefined;
         this.#setName(String(words[2]));
         return OK;
@@ -134,17 +145,23 @@ export class ConnectionCommands {
   /** `SELECT NAMESPACE` */
   #select(namespace: string): Command {
     const run = async (): Promise<RespReply> => {
-      const refusal = await this.#connection.logIn(undefined, namespace);
+      const [library] = FORGETS_SELECT.exec(this.#library) ?? [];
+      const isForgotten =
+        library !== undefined && isNamespace(namespace) && namespace !== this.#connection.namespace;
+      const message = `${library} would forget SELECT ${namespace} when it connects again: give it the option username: '+${namespace}'`;
+      this.astray = isForgotten ? { code: 'UNSUPPORTED', message } : null;
+      const refusal = this.astray ?? (await this.#connection.logIn(undefined, namespace));
       return refusal === null ? OK : errorLine(refusal);
     };
     return { right: null, way: 'alone', run };
   }
 
-  /** `AUTH [USER] TOKEN` */
+  /** `AUTH [USER[+NAMESPACE]] TOKEN` */
   #auth(args: readonly string[]): { reply: RespReply } | Command {
     if (args.length < 1 || args.length > 2) throw malformed('usage: AUTH TOKEN');
-    if (!this.#connection.hasLogins) return { reply: NO_LOGINS };
-    return this.#afterLogin(args.at(-2) ?? 'default', args.at(-1)!, () => OK);
+    const user = args.at(-2) ?? 'default';
+    if (!this.#connection.hasLogins && !user.includes('+')) return { reply: NO_LOGINS };
+    return this.#afterLogin(user, args.at(-1)!, () => OK);
   }
 
   /** `HELLO [VERSION [AUTH USER TOKEN] [SETNAME NAME]]` */
@@ -170,15 +187,20 @@ export class ConnectionCommands {
       };
     };
     // Like Redis without a password, a node without tokens accepts any.
-    if (login.length === 0 || !this.#connection.hasLogins) return { reply: greet() };
+    if (login.length === 0 || !(this.#connection.hasLogins || login[0]!.includes('+')))
+      return { reply: greet() };
     return this.#afterLogin(login[0]!, login[1]!, greet);
   }
 
-  #afterLogin(user: string, token: string, then: () => RespReply): Command {
-    const isOwn = user === 'default' || token.startsWith(`cw_${user}_`);
+  /** A namespace may follow the user, because that is what every client repeats when it connects again. */
+  #afterLogin(given: string, token: string, then: () => RespReply): Command {
+    const [, user, namespace] = /^([^+]*)(?:\+(.*))?$/s.exec(given)!;
+    const isOwn =
+      user === 'default' || (user === '' && namespace !== undefined) || token.startsWith(`cw_${user}_`);
+    const hasToken = this.#connection.hasLogins && (token !== '' || namespace === undefined);
     const run = async (): Promise<RespReply> => {
       // The token of another user fails like any wrong one, with the same delay.
-      const refusal = await this.#connection.logIn(isOwn ? token : '-');
+      const refusal = await this.#connection.logIn(hasToken ? (isOwn ? token : '-') : undefined, namespace);
       if (refusal === null) return then();
       return errorLine(refusal.code === 'UNAUTHENTICATED' ? { ...refusal, code: 'WRONGPASS' } : refusal);
     };

@@ -8,7 +8,8 @@ import {
   type ErrorBody,
   frameFlags,
 } from '../../../protocol/client/client-codec.ts';
-import { Status } from '../../../protocol/constants.ts';
+import { type Right, Status } from '../../../protocol/constants.ts';
+import { DEFAULT_NAMESPACE } from '../../../protocol/namespaces.ts';
 import type { Scope } from '../../operations/scope.ts';
 import { refusalOf, REVOKED, SHRUNK } from '../access/auth-context.ts';
 import { Connection } from '../connections/connection.ts';
@@ -20,7 +21,6 @@ import type { Command, DataCommands, FastPath } from './data-commands.ts';
 import { errorLine, failureLine, Line, type RespReply, writeReply } from './reply.ts';
 import { recordRequest } from '../audit/request-record.ts';
 import type { SharedClients } from '../shared-clients.ts';
-import { CordwoodError } from '../../../protocol/errors.ts';
 
 /** Commands of one connection that may be under way: those of the fast path, others, and those whose replies may have megabytes. */
 const MAX_FAST_WRITES = 16_384;
@@ -113,6 +113,10 @@ export class RespConnection extends Connection implements Commanded {
 
   get hasLogins(): boolean {
     return this.auth?.isOpen === false;
+  }
+
+  get namespace(): string {
+    return this.intake.scope?.namespace ?? DEFAULT_NAMESPACE;
   }
 
   logIn(token: string | undefined, namespace?: string): Promise<ErrorBody | null> {
@@ -243,11 +247,15 @@ export class RespConnection extends Connection implements Commanded {
     this.#due.push({ replies: [reply], version: this.#own.version });
   }
 
+  #admit(right: Right, requests: number): ErrorBody | null {
+    return this.#own.astray ?? this.intake.admit(right, requests);
+  }
+
   #sendFastWrites(): void {
     const writes = this.#fastPath;
     if (writes === null || writes.length === 0) return;
     const count = writes.length;
-    const refusal = this.intake.admit('write', count);
+    const refusal = this.#admit('write', count);
     if (refusal === null)
       void writes
         .send(this.#clients.of(this.intake.scope), this.server.limits.commandTimeoutMs)
@@ -264,7 +272,7 @@ export class RespConnection extends Connection implements Commanded {
   #start(command: Command): void {
     const { right, way, waits } = command;
     const refusal =
-      (right === null ? null : this.intake.admit(right, 1)) ?? (waits === true ? this.#noWaits : null);
+      (right === null ? null : this.#admit(right, 1)) ?? (waits === true ? this.#noWaits : null);
     if (refusal !== null) {
       this.#answer(errorLine(refusal));
       return;
@@ -282,12 +290,12 @@ export class RespConnection extends Connection implements Commanded {
       onCommand: record?.onCommand,
     };
     const onReply = (reply: RespReply): RespReply[] => {
-      record?.end(false);
+      record?.end();
       return [right === 'read' && shrinkings !== this.#shrinkings ? errorLine(SHRUNK) : reply];
     };
     const onError = (error: unknown): RespReply[] => {
       const isEnded = ending?.aborted === true && error === ending.reason;
-      record?.end(CordwoodError.is(error) && error.code === 'UNAUTHORIZED');
+      record?.end(error);
       return [isEnded ? errorLine(error as ErrorBody) : failureLine(error)];
     };
     const due = this.#expect(way, 1);

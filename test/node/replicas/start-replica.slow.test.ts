@@ -334,3 +334,31 @@ t.test('three voters are scaled down to one, and up again', async (t) => {
   await replicas.startMany(2);
   await replicas.become([1, 2, 3]);
 });
+
+t.test('a replica never takes the directory of another cluster, and a copy may have any name', async (t) => {
+  const [one, two] = (await freePorts(2)).map((port) => ({ cluster: [`127.0.0.1:${port}`] }));
+  const replicas = new Replicas(t, one!);
+  const refused = (settings: Settings, message: RegExp): Promise<unknown> =>
+    t.rejects(replicas.start(settings), { code: 'WRONG_CLUSTER', message });
+  await Client.local(await replicas.start(), { timeoutMs: 30_000 }).push('orders', 'real');
+  await refused(two!, /its replica runs with the list/);
+  await replicas.stopAll();
+  await replicas.start({ clusterName: 'production' });
+  const staging = { ...two, clusterName: 'staging' };
+  await refused(staging, /"production", and this replica the clusterName "staging"/);
+  await replicas.stopAll();
+  await refused(staging, /"production"/);
+  await refused({ clusterName: 'staging' }, /"production"/);
+  await refused({ cluster: undefined, voters: 1, clusterName: 'staging' }, /"production"/);
+  await refused(two!, /this replica no clusterName/);
+
+  const copy = new Replicas(t, staging);
+  cpSync(replicas.dataDir, copy.dataDir, { recursive: true });
+  t.equal(await Client.local(await copy.start(), { timeoutMs: 30_000 }).top('orders'), 'real');
+  await copy.stopAll();
+
+  // As an earlier version has left it.
+  rmSync(path.join(replicas.dataDir, 'places'), { recursive: true });
+  await refused(staging, /created with another clusterName and other addresses/);
+  await replicas.start({ clusterName: 'renamed' });
+});

@@ -24,6 +24,8 @@ export class HeldLock implements AsyncDisposable {
   /** When the claim was last renewed, and how long it certainly lasts from then on. */
   #claim: Pick<GrantedClaim, 'askedMs' | 'safeMs'>;
   #isRenewing = false;
+  /** Why the last renewal was not allowed; empty if it was. */
+  #refusal = '';
   #timer: SharedTimer | null = null;
   /** In that timer. */
   #place = 0;
@@ -80,7 +82,8 @@ export class HeldLock implements AsyncDisposable {
 
   static readonly #onTime = (held: HeldLock): void => {
     const endMs = safeUntilMs(held.#claim);
-    if (held.#calls.runtime.now() >= endMs) held.#lose('it could not be renewed in time');
+    if (held.#calls.runtime.now() >= endMs)
+      held.#lose(`it could not be renewed in time${held.#refusal === '' ? '' : `: ${held.#refusal}`}`);
     else {
       if (!held.#isRenewing) void held.#renew(endMs);
       held.#schedule();
@@ -110,11 +113,13 @@ export class HeldLock implements AsyncDisposable {
         return;
       }
       this.#claim = { askedMs, safeMs: safePartOf(ttlMs, this.#calls) };
+      this.#refusal = '';
     } catch (error) {
       if (CordwoodError.is(error) && error.code === 'CLOSED') {
         this.#lose('the client was closed', error);
         return;
       }
+      if (CordwoodError.is(error) && error.code.startsWith('UNAUTH')) this.#refusal = error.message;
       retryMs = runtime.now() + PAUSE_MS;
     } finally {
       this.#isRenewing = false;

@@ -10,6 +10,7 @@ import { copyWords, LastView } from '../../../bytes/short-copy.ts';
 import type { Topics } from '../../../machine/topics.ts';
 import { MapOp, TOPIC_PREFIX } from '../operations.ts';
 import { type EntryKey, TIME_BYTES, writeEnd } from './map-entries.ts';
+import { type History, SharedHistory } from './shared-history.ts';
 
 /**
  * The format of a stored change:
@@ -29,6 +30,8 @@ const BLOCK_BYTES = 16 * 1024;
 const MAX_ANSWER_BYTES = 1 << 20;
 /** After this many changes that do not concern a watcher, it is sent its new position. */
 const MAX_PASSED = 2000;
+/** The histories of all namespaces together may have this many times the size of one. */
+const TOGETHER = 2;
 
 const values = new LastView();
 
@@ -46,7 +49,7 @@ interface Place {
 }
 
 /** The latest changes of all maps, for watchers. They are not part of the state: each node has its own. */
-export class WatchHistory {
+export class WatchHistory implements History {
   /** Is told which watchers a change concerns; null without a node. */
   topics: Topics | null = null;
   readonly #maxBytes: () => number;
@@ -56,11 +59,28 @@ export class WatchHistory {
   /** All changes after this revision are stored here. */
   #since = 0;
   #last = 0;
-  /** Size of the blocks that were begun since all watchers were last checked. */
+  /** Size of the blocks that were begun, or given up for other namespaces, since all watchers were last checked. */
   #newBytes = 0;
+  /** Null before the first change, and without a node. */
+  #shared: SharedHistory | null = null;
 
   constructor(maxBytes: () => number) {
     this.#maxBytes = maxBytes;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  yieldOldest(): boolean {
+    if (this.#blocks.length < 2) return false;
+    this.#moved(this.#dropOldest().bytes.length);
+    return true;
+  }
+
+  /** The size that it can keep whatever other namespaces do. */
+  get #sureBytes(): number {
+    return this.#maxBytes() * Math.min(1, TOGETHER / (this.#shared?.count ?? 1));
   }
 
   /** Revision of the last change. */
@@ -123,7 +143,7 @@ export class WatchHistory {
    */
   isOld(revision: number): boolean {
     const blocks = this.#blocks;
-    return this.#bytes > this.#maxBytes() / 2 && blocks[blocks.length >>> 1]!.lastRevision > revision;
+    return this.#bytes > this.#sureBytes / 2 && blocks[blocks.length >>> 1]!.lastRevision > revision;
   }
 
   /**
@@ -197,24 +217,34 @@ export class WatchHistory {
 
   #begin(bytes: number): Block {
     let old: Block | undefined;
-    while (this.#blocks.length > 0 && this.#bytes + Math.max(bytes, BLOCK_BYTES) > this.#maxBytes()) {
-      old = this.#blocks.shift()!;
-      this.#bytes -= old.bytes.length;
-      this.#since = old.lastRevision;
-    }
+    while (this.#blocks.length > 0 && this.#bytes + Math.max(bytes, BLOCK_BYTES) > this.#maxBytes())
+      old = this.#dropOldest();
     const isOldFit = old?.bytes.length === BLOCK_BYTES && bytes <= BLOCK_BYTES;
     const memory = isOldFit ? old!.bytes : Buffer.allocUnsafeSlow(Math.max(bytes, BLOCK_BYTES));
     const block = { bytes: memory, view: viewOf(memory), end: 0, lastRevision: 0 };
     this.#blocks.push(block);
     this.#newest = block;
     this.#bytes += memory.length;
-    this.#newBytes += memory.length;
-    // Watchers that no change concerns must learn their new positions, too, before the old ones are dropped.
-    if (this.topics !== null && this.#newBytes >= this.#maxBytes() / 8) {
-      this.#newBytes = 0;
-      this.topics.recalls++;
-    }
+    this.#moved(memory.length);
+    if (this.topics !== null && this.#shared === null)
+      (this.#shared = SharedHistory.of(this.topics)).join(this);
+    this.#shared?.trim(TOGETHER * this.#maxBytes());
     return block;
+  }
+
+  #dropOldest(): Block {
+    const old = this.#blocks.shift()!;
+    this.#bytes -= old.bytes.length;
+    this.#since = old.lastRevision;
+    return old;
+  }
+
+  /** Watchers that no change concerns must learn their new positions, too, before the old ones are dropped. */
+  #moved(bytes: number): void {
+    this.#newBytes += bytes;
+    if (this.topics === null || this.#newBytes < this.#sureBytes / 8) return;
+    this.#newBytes = 0;
+    this.topics.recalls++;
   }
 }
 

@@ -5,6 +5,7 @@ import { clearInterval, setInterval } from 'node:timers';
 import type { WebSocket, WebSocketServer } from 'ws';
 import { CordwoodError } from '../../../../protocol/errors.ts';
 import type { Requests } from '../../../node/api/requests.ts';
+import { FairShares } from '../../../util/fair-shares.ts';
 import type { AuthContext } from '../../access/auth-context.ts';
 import type { ServerState } from '../../connections/server-state.ts';
 import type { HttpExtension } from '../data-routes.ts';
@@ -33,8 +34,8 @@ export const LIVE_ROUTE: Route = {
 const DEFAULT_INTERVAL_MS = 1_000;
 const MIN_INTERVAL_MS = 100;
 const MAX_INTERVAL_MS = 60_000;
-/** Maximum number of watchers at a time. */
-const MAX_WATCHERS = 256;
+/** Maximum number of watchers at a time. Beyond it, only apps that have fewer than the second number get further ones. */
+const [MAX_WATCHERS, FEW_WATCHERS] = [256, 32];
 /** A watcher with this much unsent data gets no more until it has read it. */
 const MAX_UNSENT_BYTES = 256 << 10;
 /** Messages from watchers are ignored, so only short ones are accepted. */
@@ -74,6 +75,7 @@ export class LiveStream {
   readonly #sources: readonly LiveSource[];
   readonly #status: StatusFeed;
   readonly #watchers = new Set<WebSocket>();
+  readonly #places = new FairShares(MAX_WATCHERS, FEW_WATCHERS);
   #webSockets: Promise<WebSocketServer> | null = null;
   #closed = false;
 
@@ -103,18 +105,26 @@ export class LiveStream {
     socket.on('error', () => socket.destroy());
     const caller = auth?.caller;
     const begin = this.#choose(incoming, auth);
-    if (typeof begin !== 'function') connectionOf(socket).fail(begin);
-    else
-      this.#open().then(
-        (server) =>
-          server.handleUpgrade(incoming, socket, head, (watcher) =>
-            this.#watch(watcher, begin, auth, caller),
-          ),
-        () =>
-          connectionOf(socket).fail(
-            errorReply(500, 'INTERNAL', 'this node cannot open the stream', undefined, 'unknown'),
-          ),
-      );
+    if (typeof begin !== 'function') {
+      connectionOf(socket).fail(begin);
+      return;
+    }
+    const owner = ownerOf(incoming, caller);
+    if (!this.#places.hasRoomFor(owner)) {
+      connectionOf(socket).fail(errorReply(503, 'BUSY', 'too many clients are watching already'));
+      return;
+    }
+    if (socket.destroyed) return;
+    this.#places.add(owner, 1);
+    socket.once('close', () => this.#places.add(owner, -1));
+    this.#open().then(
+      (server) =>
+        server.handleUpgrade(incoming, socket, head, (watcher) => this.#watch(watcher, begin, auth, caller)),
+      () =>
+        connectionOf(socket).fail(
+          errorReply(500, 'INTERNAL', 'this node cannot open the stream', undefined, 'unknown'),
+        ),
+    );
   }
 
   /** Closes the connections of all watchers. */
@@ -128,9 +138,7 @@ export class LiveStream {
   #choose(incoming: IncomingMessage, auth: AuthContext | null): Begin | Reply {
     const overview = this.#overview;
     if (this.#closed) return errorReply(503, 'SHUTTING_DOWN', 'the node is stopping');
-    if (this.#watchers.size >= MAX_WATCHERS)
-      return errorReply(503, 'BUSY', 'too many clients are watching already');
-    const query = new URLSearchParams(/\?.*/.exec(requestTarget(incoming))?.[0]);
+    const query = queryOf(incoming);
     const show = query.get('show') ?? 'status';
     const intervalMs = Number(query.get('interval') ?? DEFAULT_INTERVAL_MS);
     if (show === 'overview' && overview === null)
@@ -209,6 +217,17 @@ export class LiveStream {
       this.#totals.watchers--;
     });
   }
+}
+
+function queryOf(incoming: IncomingMessage): URLSearchParams {
+  return new URLSearchParams(/\?.*/.exec(requestTarget(incoming))?.[0]);
+}
+
+/** Returns the app that a watcher counts for. The dashboard counts as one of its own, also without identities. */
+function ownerOf(incoming: IncomingMessage, caller: Caller | undefined): string {
+  if (caller?.namespace !== undefined) return caller.namespace;
+  const query = queryOf(incoming);
+  return `${caller?.name ?? ''}/${query.get('show') === 'overview' ? '/overview' : (namespaceOf(incoming, query) ?? '')}`;
 }
 
 /** Sends messages as fast as the watcher reads them. If they end with an error, the error is the last message. */

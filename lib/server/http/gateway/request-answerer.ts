@@ -113,7 +113,7 @@ export class RequestAnswerer {
     let refused = refuseHead(this.#server, this.#policy, incoming, isRoute ? route.path : '');
     if (refused === null && auth !== null && isRoute)
       refused = await refuseRequest(auth, incoming.headers, route.right, titleOf(route));
-    if (auth?.may('admin') === true) places.letAdminIn(incoming.socket);
+    places.letIn(incoming.socket, auth);
     refused ??= refuseExpectation(incoming);
     if (refused !== null) return refused;
     if (!isRoute) return route;
@@ -258,10 +258,10 @@ async function handleRecorded(
   if (record !== null) {
     request.call.onCommand = record.onCommand;
     const reply = await handleWhileAllowed(route, request, auth).catch((error: unknown) => {
-      record.end(CordwoodError.is(error) && error.code === 'UNAUTHORIZED');
+      record.end(error);
       throw error;
     });
-    record.end(false);
+    record.end();
     return reply;
   }
   if (audit === null || (route.right !== 'admin' && route.right !== 'backup'))

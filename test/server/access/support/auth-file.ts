@@ -14,6 +14,7 @@ export interface UserEntry {
   requestsPerSecond?: number;
   bytesPerSecond?: number;
   namespace?: string | undefined;
+  mayDropNamespaces?: boolean;
   only?: readonly Grant[] | undefined;
 }
 

@@ -1,0 +1,119 @@
+// Each role allows all that its helper sends, and little else. The audit log shows refusals that a helper would swallow.
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import t from 'tap';
+import type { Client } from '../../../lib/client/index.ts';
+import type { Grant } from '../../../lib/operations/permissions.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
+import { shareOneNode } from './support/tenants.ts';
+
+const auditFile = path.join(testDir(t), 'audit.log');
+const shared = await shareOneNode(t, { audit: auditFile });
+const denied = { code: 'UNAUTHORIZED', outcome: 'not_applied' };
+const connect = async (name: string, ...only: Grant[]): Promise<Client> =>
+  (await shared.user(name, { namespace: 'shop', only })).connect();
+
+t.test('the helpers work with their roles, without any refusal', async (t) => {
+  const producer = (await connect('producer', { role: 'producer', prefix: 'mail/' })).queue<string>(
+    'mail/new',
+  );
+  const worker = await connect('worker', { role: 'worker', name: 'mail/new' });
+  const stop = new AbortController();
+  let failures = 0;
+  const working = worker.queue<string>('mail/new').work(
+    async (job) => {
+      await Promise.all([job.progress(1), job.extend()]);
+      if (job.value === 'bad') throw new Error(String(job.signal.aborted));
+      return job.value;
+    },
+    { signal: stop.signal, concurrency: 4, onError: () => void failures++ },
+  );
+  await producer.pushMany(['a', 'b', 'c']);
+  await producer.push('bad', { maxTries: 1 });
+  t.equal(await producer.result(await producer.push('wanted', { keepResultMs: 60_000 })), 'wanted');
+  await producer.push('later', { delayMs: 600_000, key: 'later' });
+  await producer.cancel('later');
+  await until('the failure', async () => failures > 0 && (await producer.status())?.failed === 1);
+  stop.abort();
+  await working;
+
+  const app = await connect(
+    'app',
+    { role: 'cron' },
+    { role: 'cache', name: 'users' },
+    { role: 'topic', name: 'chat' },
+    { role: 'rate-limiter', name: 'logins' },
+  );
+  let runs = 0;
+  await using _ = await app.cron('* * * * * *', { timeLimitMs: 60_000 }, () => void runs++);
+  const cache = app.cache('users', { ttlMs: 60_000 });
+  t.equal(await cache.fetch('ann', () => 1), 1);
+  t.ok(await cache.delete('ann'));
+  const heard: unknown[] = [];
+  await using __ = await app.topic('chat').subscribe((message) => heard.push(message));
+  await app.topic('chat').publish('hello');
+  for (const perMs of [1000, 60_000])
+    t.ok((await app.rateLimiter('logins', { limit: 1, perMs }).take('ann')).allowed);
+  await until('a run and a message', () => runs > 0 && heard.length > 0);
+
+  const reader = await connect('reader', { role: 'read-only' });
+  t.equal((await reader.queue('mail/new').status())?.failed, 1);
+  t.equal(await reader.map('prices').get('tea'), undefined);
+  await t.rejects(reader.push('last', 1), denied);
+  const refused = await until('the line of the last refusal', () => {
+    const lines = readFileSync(auditFile, 'utf8').split('\n');
+    return (
+      lines.some((line) => line.includes('"last"')) && lines.filter((line) => line.includes('"refused"'))
+    );
+  });
+  t.equal(refused.length, 1, refused.join('\n'));
+
+  await t.rejects(producer.take(), denied);
+  await t.rejects(worker.queue('mail/new').push('x'), denied);
+  await t.rejects(worker.queue('mail/new').drop(), denied);
+  await t.rejects(worker.queue('mail/old').take(), denied);
+  await t.rejects(app.queue('mail/new').take(), denied);
+  await t.rejects(app.cache('users2', { ttlMs: 1 }).get('ann'), denied);
+});
+
+t.test('a refusal names the entry that is missing, and that entry helps', async (t) => {
+  const client = await connect('learner');
+  const lock = await (await connect('holder', { kind: 'locks' })).lock('import').acquire();
+  const calls: (() => Promise<unknown>)[] = [
+    () => client.queue('bills').push(1),
+    () => client.map('users').put('ann', 1, { ifLock: lock }),
+    () => client.transaction((tx) => void tx.counter('visits').add()),
+    () => client.list({ prefix: 'a/' }).next(),
+  ];
+  await t.rejects(calls[0]!(), {
+    message: /^"only" of learner does not allow push of "bills" in queues: add /,
+  });
+  const only: Grant[] = [];
+  for (const call of calls)
+    for (
+      let error;
+      (error = await call().then(
+        () => null,
+        (thrown: Error) => thrown,
+      )) !== null;
+    ) {
+      t.ok(only.push(JSON.parse(/: add (.*) to it/.exec(error.message)![1]!) as Grant) < 10);
+      shared.file.users['learner']!.only = only;
+      await shared.reload();
+    }
+  t.strictSame(only, [
+    { kind: 'queues', name: 'bills', operations: ['push'] },
+    { kind: 'maps', name: 'users', operations: ['put'] },
+    { kind: 'locks', name: 'import' },
+    { kind: 'counters', name: 'visits', operations: ['add'] },
+    { kind: 'stacks', prefix: 'a/', operations: ['list'] },
+  ]);
+});
+
+t.test('a cache that is refused its marks says so', async (t) => {
+  const client = await connect('half', { kind: 'maps', name: 'cache:pages' });
+  const warned = new Promise<Error>((resolve) => process.once('warning', resolve));
+  t.equal(await client.cache('pages', { ttlMs: 60_000 }).fetch('home', () => 'text'), 'text');
+  t.match((await warned).message, /may store a value that was deleted.*"cache:pages\/loading"/);
+});

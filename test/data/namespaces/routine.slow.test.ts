@@ -1,0 +1,136 @@
+// What a platform team does to a shared node, and what one app can do to the others.
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import path from 'node:path';
+import { Redis } from 'ioredis';
+import t from 'tap';
+import { WebSocket } from 'ws';
+import { NamespaceOp } from '../../../lib/data/namespaces/operations.ts';
+import { errorOf } from '../../server/support/http.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
+import { shareOneNode } from './support/tenants.ts';
+
+const auditFile = path.join(testDir(t), 'audit.log');
+const shared = await shareOneNode(t, { audit: auditFile });
+const { server, file } = shared;
+const operator = await shared.user('operator', { rights: ['read', 'write', 'metrics', 'admin'] });
+const shop = await shared.user('shop', { namespace: 'shop' });
+const blog = await shared.user('blog', { namespace: 'blog' });
+
+async function findings(code: RegExp): Promise<string[]> {
+  const all = (await (await operator.connect()).admin.explain()).findings;
+  return all
+    .filter((finding) => code.test(finding.code))
+    .map((finding) => `${finding.code} ${finding.message}`);
+}
+
+t.test('a drop is audited with its outcome, and can be withheld, in every API', async (t) => {
+  const careful = await shared.user('careful', { mayDropNamespaces: false });
+  const names = ['one', 'two', 'three'];
+  for (const namespace of names) t.equal(await (await careful.connect({ namespace })).push('s', 1), 1);
+  const refusal = { code: 'UNAUTHORIZED', message: /may not drop namespaces/ };
+  await t.rejects((await careful.connect()).send([NamespaceOp.drop, 'one']), refusal);
+  t.match(errorOf(await careful.http('/v1/namespaces/two?namespace=two', { method: 'DELETE' })), refusal);
+  t.match(await (await careful.resp()).say('namespace drop three'), /^-NOPERM/);
+
+  const client = await operator.connect();
+  const [before, , after] = await Promise.all([
+    client.push('s', 1),
+    client.send([NamespaceOp.drop, 'one']),
+    client.push('s', 2),
+  ]);
+  t.strictSame([before, after], [1, 2], 'the commands around it run');
+  await t.rejects(client.send([NamespaceOp.drop, 'none']), { code: 'NOT_FOUND' });
+  t.equal((await operator.http('/v1/namespaces/two', { method: 'DELETE' })).status, 200);
+  await (await operator.resp()).say('namespace drop three');
+  const lines = await until('all lines', () => {
+    const all = readFileSync(auditFile, 'utf8')
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line) as Record<string, string>);
+    const drops = all.filter(({ action }) => action === 'namespace.drop');
+    return drops.length >= 7 && drops.map(({ name, target, outcome }) => `${name} ${target} ${outcome}`);
+  });
+  t.strictSame(
+    lines.toSorted(),
+    [
+      'operator none refused',
+      ...names.flatMap((name) => [`careful ${name} refused`, `operator ${name} ok`]),
+    ].toSorted(),
+  );
+});
+
+t.test(
+  'ioredis stays in its namespace when it connects again, and cannot choose one that it would forget',
+  async (t) => {
+    const open = (username?: string): Redis => {
+      const redis = new Redis({
+        host: '127.0.0.1',
+        port: server.port,
+        password: operator.token,
+        ...(username && { username }),
+      });
+      t.teardown(() => redis.disconnect());
+      return redis;
+    };
+    const client = await operator.connect();
+    await client.push('orders', 'of production');
+    for (const username of ['+staging', 'operator+staging']) {
+      const redis = open(username);
+      await redis.lpush('orders', 'of staging');
+      redis.disconnect(true);
+      await once(redis, 'ready');
+      t.equal(await redis.lpop('orders'), 'of staging');
+    }
+    const forgetful = open();
+    const refusal = { message: /username: '\+staging'/ };
+    await Promise.all([
+      t.rejects(forgetful.select('staging'), refusal),
+      t.rejects(forgetful.lpop('orders'), refusal),
+    ]);
+    t.equal(await client.size('orders'), 1);
+    t.match(await (await shop.resp()).say(`auth +blog ${shop.token}`), /^-NOPERM/);
+  },
+);
+
+t.test('a quota is reported before it is reached, and so is one that nobody has', async (t) => {
+  const client = await shop.connect();
+  file.namespaces = { Shop: { maxBytes: 10_000 }, shoop: { maxBytes: 1 }, default: { maxBytes: 1e9 } };
+  await shared.reload();
+  t.match(await findings(/^AUTH_FILE|^QUOTA/), [
+    /Shop, so its quota also applies to shop/,
+    /shoop has a quota, but no user/,
+  ]);
+  await client.push('large', 'x'.repeat(8500));
+  t.match(await findings(/^QUOTA/), [/^QUOTA_LOW the namespace shop has used 8\d %/]);
+  await client.push('large', 'x'.repeat(2000));
+  t.match(await findings(/^QUOTA/), [/^QUOTA_FULL the namespace shop is full/]);
+  await t.rejects(client.push('large', 1), { code: 'MEMORY_FULL' });
+  await client.drop('large');
+  t.strictSame(await findings(/^QUOTA/), []);
+  await client.queue('invoices').push(1);
+  t.match((await (await operator.connect()).admin.work()).queues, [{ name: 'invoices', namespace: 'shop' }]);
+});
+
+t.test("one app's WebSockets lock out neither another app nor the dashboard", async (t) => {
+  const open = async ({ token }: { token: string }, query: string): Promise<void> => {
+    const socket = new WebSocket(`ws://${server.address}/v1/live?${query}`, {
+      headers: { authorization: `Bearer ${token}` },
+    });
+    t.teardown(() => socket.terminate());
+    await once(socket, 'open');
+  };
+  const opened = await Promise.allSettled(Array.from({ length: 260 }, () => open(shop, 'map=prices')));
+  t.equal(opened.filter(({ status }) => status === 'fulfilled').length, 256);
+  await t.resolves(open(blog, 'map=prices'));
+  await t.resolves(open(operator, 'show=overview'));
+});
+
+t.test("one app's connections do not lock out another app", async (t) => {
+  const small = await shareOneNode(t, { limits: { maxConnections: 40 } });
+  const [leaky, calm] = [await small.user('leaky'), await small.user('calm')];
+  for (let i = 0; i < 36; i++) await (await leaky.connect()).counter('calls').add();
+  t.equal((await leaky.http('/v1/counters/calls')).status, 429);
+  t.equal(await (await calm.connect()).counter('calls').get(), 36);
+});
