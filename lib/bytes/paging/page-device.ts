@@ -35,10 +35,13 @@ export interface PageDevice {
   open(): Promise<void>;
   /** Starts a job; only one runs at a time. `onEnd` is called in a later turn, even if `state` has told of the end. */
   start(job: PageJob, onEnd: () => void): void;
-  /** Returns the state of the last job. With `wait`, it is `running` only while the device itself is still starting. */
+  /** Returns the state of the last job. With `wait`, it is `running` only if the device cannot wait. */
   state(wait: boolean): JobState;
-  /** Waits for bytes that have been written. They are valid until the next read, and fewer if they are lost. */
-  read(file: number, position: number, length: number): Uint8Array;
+  /**
+   * Waits for bytes that have been written. They are valid until the next read, and fewer if they cannot be read.
+   * `insists`: a read that fails is repeated for a moment, if the device can wait.
+   */
+  read(file: number, position: number, length: number, insists?: boolean): Uint8Array;
   /** Like `read`, for several ranges at once. Those that would take long come back empty. */
   readMany(ranges: readonly PageRange[]): Uint8Array[];
 }

@@ -14,6 +14,8 @@ export class NodeDisk implements Disk {
    * nothing else to do, because the thread is blocked meanwhile.
    */
   patient = false;
+  /** Whether a removal waits a moment while another program has the file open. */
+  waitsToRemove = true;
   /** Set by a thread that lives long enough to take its steps. */
   removal: GradualRemoval | null = null;
   /** Called once, for the first directory whose names the file system cannot make durable. */
@@ -118,8 +120,8 @@ export class NodeDisk implements Disk {
   }
 
   unlink(path: string): void {
-    const unlink = (): void =>
-      whenUnshared(() => fs.unlinkSync(path), this.patient ? FILES_PATIENCE_MS : undefined);
+    const patienceMs = this.patient ? FILES_PATIENCE_MS : this.waitsToRemove ? undefined : 0;
+    const unlink = (): void => whenUnshared(() => fs.unlinkSync(path), patienceMs);
     if (this.removal === null) unlink();
     else this.removal.remove(path, unlink);
   }

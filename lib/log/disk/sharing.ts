@@ -13,7 +13,7 @@ const TIMEOUT_MS = 5_000;
 
 const sleeper = new Int32Array(new SharedArrayBuffer(4));
 
-function isSharingViolation(error: unknown): boolean {
+export function isSharingViolation(error: unknown): boolean {
   const code = diskErrorCode(error);
   return code === 'EBUSY' || (process.platform === 'win32' && (code === 'EPERM' || code === 'EACCES'));
 }

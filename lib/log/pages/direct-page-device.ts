@@ -1,7 +1,10 @@
 import type { JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
 import type { Disk } from '../disk/disk.ts';
 import { diskError } from '../disk/disk-error.ts';
-import { PageDirectory, pageFilesIn } from './page-directory.ts';
+import { PageDirectory, pageFilesIn, RETRY_MS } from './page-directory.ts';
+
+/** Calls `run` when the disk has dealt with `bytes`, and a further `afterMs` have passed. */
+type Schedule = (bytes: number, run: () => void, afterMs: number) => void;
 
 /** Page files without a thread, for the simulator. A job is carried out when `schedule` says so, or when it is waited for. */
 export class DirectPageDevice implements PageDevice {
@@ -9,16 +12,11 @@ export class DirectPageDevice implements PageDevice {
   readonly slowReadMs: number = 0;
   readonly newSeed: () => number;
   readonly #directory: PageDirectory;
-  readonly #schedule: (bytes: number, run: () => void) => void;
+  readonly #schedule: Schedule;
   #job: PageJob | null = null;
   #outcome: JobState | Error = 'done';
 
-  constructor(
-    disk: Disk,
-    dataPath: string,
-    schedule: (bytes: number, run: () => void) => void,
-    newSeed: () => number,
-  ) {
+  constructor(disk: Disk, dataPath: string, schedule: Schedule, newSeed: () => number) {
     this.lastFile = Math.max(0, ...pageFilesIn(disk, dataPath));
     this.newSeed = newSeed;
     this.#directory = new PageDirectory(disk, dataPath);
@@ -33,10 +31,12 @@ export class DirectPageDevice implements PageDevice {
     const job = { file, position, bytes: bytes && new Uint8Array(bytes) };
     this.#job = job;
     this.#outcome = 'running';
-    this.#schedule(bytes?.length ?? 0, () => {
+    const run = (): void => {
       if (this.#job === job) this.#perform(job);
-      onEnd();
-    });
+      if (this.#job === job) this.#schedule(0, run, RETRY_MS);
+      else onEnd();
+    };
+    this.#schedule(bytes?.length ?? 0, run, 0);
   }
 
   state(wait: boolean): JobState {
@@ -59,11 +59,12 @@ export class DirectPageDevice implements PageDevice {
   }
 
   #perform(job: PageJob): void {
-    this.#job = null;
     try {
-      this.#outcome = this.#directory.perform(job) ? 'done' : 'full';
+      this.#directory.removeLeftovers();
+      this.#outcome = this.#directory.perform(job);
     } catch (error) {
       this.#outcome = diskError(error);
     }
+    if (this.#outcome !== 'running') this.#job = null;
   }
 }

@@ -1,10 +1,17 @@
-import { MAX_READS, type PageJob } from '../../bytes/paging/page-device.ts';
+import { type JobState, MAX_READS, type PageJob } from '../../bytes/paging/page-device.ts';
 import { PAGE_DIRECTORY } from '../directory-layout.ts';
 import { type Disk, readFully, removeForRoom, writeFully } from '../disk/disk.ts';
-import { diskErrorCode, isDiskFull } from '../disk/disk-error.ts';
+import { attempt, diskErrorCode, isDiskFull, isOutOfFiles } from '../disk/disk-error.ts';
+import { isSharingViolation } from '../disk/sharing.ts';
 
 /** Few, because the limit of open files is shared with clients' connections. */
 const FEW_FILES = MAX_READS;
+
+/** A write that has failed is repeated after this pause, for five seconds in all. The node waits ten at least. */
+export const RETRY_MS = 20;
+const MAX_RETRIES = 250;
+/** Errors of a disk or a network file system that are often gone a moment later. */
+const PASSING: readonly unknown[] = ['EIO', 'EAGAIN', 'EINTR', 'ENOMEM', 'ETIMEDOUT', 'ESTALE'];
 
 const NAME = /^([1-9]\d*)\.pages$/;
 
@@ -24,8 +31,18 @@ export function pageFilesIn(disk: Disk, dataPath: string): number[] {
   return disk.exists(directory) ? disk.readdir(directory).flatMap((name) => pageFileNumber(name) ?? []) : [];
 }
 
+/** Leaves the files that cannot be removed now. The next start finds them. */
 export function removePageFiles(disk: Disk, dataPath: string, numbers: readonly number[]): void {
-  for (const number of numbers) removeForRoom(disk, pageFilePath(dataPath, number));
+  for (const number of numbers)
+    try {
+      removeForRoom(disk, pageFilePath(dataPath, number));
+    } catch (error) {
+      if (!mayPass(error)) throw error;
+    }
+}
+
+function mayPass(error: unknown): boolean {
+  return PASSING.includes(diskErrorCode(error)) || isOutOfFiles(error) || isSharingViolation(error);
 }
 
 /** Whether an error says that a file's bytes are gone, and not that the disk refuses to work. */
@@ -46,6 +63,11 @@ export class PageDirectory {
   readonly #maxOpen: number;
   /** Descriptors by file, the least recently used first. */
   readonly #open = new Map<number, Descriptor>();
+  /** Files that could not be removed. They hold only garbage, so nothing waits for that. */
+  readonly #leftovers = new Set<number>();
+  #retries = 0;
+  /** Closes a descriptor that was kept for a process that has none left. Returns false if there is no such. */
+  giveUpSpare: () => boolean = () => false;
 
   constructor(disk: Disk, dataPath: string, moreFiles = 0) {
     this.#maxOpen = FEW_FILES + moreFiles;
@@ -53,31 +75,42 @@ export class PageDirectory {
     this.#path = dataPath;
   }
 
-  /** Returns false if the disk has no space. */
-  perform({ file, position, bytes }: PageJob): boolean {
+  get hasLeftovers(): boolean {
+    return this.#leftovers.size > 0;
+  }
+
+  /**
+   * `running` means that the job must be repeated after `RETRY_MS`. Unlike a sync, a write can be: its bytes are still
+   * there, and a snapshot reads them back before it relies on them.
+   */
+  perform({ file, position, bytes }: PageJob): JobState {
     const disk = this.#disk;
-    const path = this.#pathOf(file);
     try {
-      if (bytes === null) {
-        this.#close(file);
-        return !disk.exists(path) || removeForRoom(disk, path);
-      }
-      const isNew = position === 0 && !disk.exists(path);
+      if (bytes === null) return this.#remove(file) ? 'done' : 'full';
+      const isNew = position === 0 && !disk.exists(this.#pathOf(file));
       if (isNew) disk.mkdir(`${this.#path}/${PAGE_DIRECTORY}`);
       writeFully(disk, this.#descriptorOf(file, isNew).fd, [bytes], position);
-      return true;
+      this.#retries = 0;
+      return 'done';
     } catch (error) {
-      if (isDiskFull(error)) return false;
-      throw error;
+      if (isDiskFull(error)) return 'full';
+      if (!mayPass(error) || ++this.#retries > MAX_RETRIES) throw error;
+      return 'running';
     }
   }
 
-  /** Returns how many bytes were read: none from a bad sector, or from a file that is missing. */
+  /** Tries again to remove the files that were in use. Never throws: they only take up space. */
+  removeLeftovers(): void {
+    for (const file of [...this.#leftovers]) attempt(() => this.#remove(file));
+  }
+
+  /** Returns how many bytes were read: none from a bad sector, from a file that is missing, or while the disk has a fault. */
   read(file: number, position: number, into: Uint8Array, length: number): number {
     try {
       return readFully(this.#disk, this.#descriptorOf(file, false).fd, into, 0, length, position);
     } catch (error) {
-      if (isLoss(error)) return 0;
+      if (diskErrorCode(error) === 'ESTALE') this.#close(file);
+      if (isLoss(error) || mayPass(error)) return 0;
       throw error;
     }
   }
@@ -89,13 +122,27 @@ export class PageDirectory {
       descriptor.users++;
       return { fd: descriptor.fd, giveBack: () => this.#release(descriptor) };
     } catch (error) {
-      if (isLoss(error)) return null;
+      if (isLoss(error) || mayPass(error)) return null;
       throw error;
     }
   }
 
   close(): void {
     for (const file of this.#open.keys()) this.#close(file);
+  }
+
+  /** Returns false if the disk is too full even for that. */
+  #remove(file: number): boolean {
+    const path = this.#pathOf(file);
+    this.#leftovers.delete(file);
+    try {
+      this.#close(file);
+      return !this.#disk.exists(path) || removeForRoom(this.#disk, path);
+    } catch (error) {
+      if (!mayPass(error)) throw error;
+      this.#leftovers.add(file);
+      return true;
+    }
   }
 
   #pathOf(file: number): string {
@@ -105,13 +152,25 @@ export class PageDirectory {
   #descriptorOf(file: number, isNew: boolean): Descriptor {
     const open = this.#open;
     const descriptor = open.get(file) ?? {
-      fd: this.#disk.open(this.#pathOf(file), isNew ? 'create' : 'write'),
+      fd: this.#openFile(file, isNew),
       users: 1,
     };
     open.delete(file);
     open.set(file, descriptor);
     if (open.size > this.#maxOpen) this.#close(open.keys().next().value!);
     return descriptor;
+  }
+
+  /** The program around an embedded node may have used up all descriptors, and cannot close any while a command waits. */
+  #openFile(file: number, isNew: boolean): number {
+    for (;;)
+      try {
+        return this.#disk.open(this.#pathOf(file), isNew ? 'create' : 'write');
+      } catch (error) {
+        if (!isOutOfFiles(error)) throw error;
+        if (this.#open.size > 0) this.#close(this.#open.keys().next().value!);
+        else if (!this.giveUpSpare()) throw error;
+      }
   }
 
   #close(file: number): void {

@@ -7,7 +7,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { JobState, PageDevice, PageJob, PageRange } from '../../bytes/paging/page-device.ts';
 import { diskError, logClosed } from '../disk/disk-error.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
-import { pageFilesIn, removePageFiles } from '../pages/page-directory.ts';
+import { pageFilesIn, removePageFiles, RETRY_MS } from '../pages/page-directory.ts';
 import { JOB_RANGE, PageChannel, Stage, Word } from './page-channel.ts';
 import { fromPlainError, type PlainError } from './thread-messages.ts';
 import { WorkerThread } from './worker-thread.ts';
@@ -16,6 +16,8 @@ import { WorkerThread } from './worker-thread.ts';
 const SLICES = 20;
 /** Even a spinning disk needs less for one read. */
 const SLOW_READ_MS = 25;
+/** For so long, a command waits for a disk whose reads fail. Giving up costs the node its cache, and a replay of its log. */
+const INSIST_MS = 2000;
 
 /** The thread says when it has started, when a job has ended (null), and why a request has failed. */
 type Message = 'up' | null | PlainError;
@@ -68,8 +70,12 @@ export class PageThread implements PageDevice {
     return stage === Stage.done ? 'done' : 'full';
   }
 
-  read(file: number, position: number, length: number): Uint8Array {
-    return this.readMany([{ file, position, length }])[0]!;
+  read(file: number, position: number, length: number, insists = false): Uint8Array {
+    for (let waitedMs = 0; ; waitedMs += RETRY_MS) {
+      const bytes = this.readMany([{ file, position, length }])[0]!;
+      if (bytes.length === length || !insists || waitedMs >= INSIST_MS) return bytes;
+      this.#channel().waitWhile(Word.read, Stage.done, RETRY_MS);
+    }
   }
 
   readMany(ranges: readonly PageRange[]): Uint8Array[] {

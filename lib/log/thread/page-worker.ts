@@ -1,25 +1,37 @@
+import fs from 'node:fs';
+import { devNull } from 'node:os';
 import { performance } from 'node:perf_hooks';
 import { setImmediate } from 'node:timers/promises';
 import { maxOpenFiles, morePageFiles } from '../../util/open-files.ts';
+import { attempt } from '../disk/disk-error.ts';
 import { GradualRemoval } from '../disk/gradual-removal.ts';
 import { NodeDisk } from '../disk/node-disk.ts';
-import { PageDirectory } from '../pages/page-directory.ts';
+import { PageDirectory, RETRY_MS } from '../pages/page-directory.ts';
 import { JOB_RANGE, PageChannel, type PageThreadTask, Stage, Word } from './page-channel.ts';
 import { PageReads } from './page-reads.ts';
 import { toPlainError } from './thread-messages.ts';
 
 /** How often the thread looks for the end of its hints. Their files stay open until then, and keep their space. */
 const HINTS_MS = 100;
+/** How often it tries to remove files that another program has open. */
+const LEFTOVERS_MS = 1000;
+
+const STAGES = { done: Stage.done, full: Stage.full, running: Stage.asked } as const;
 
 /** The page thread. It is separate so that the node can give up on a disk that does not answer. */
 export default async function servePages({ port, path, memory }: PageThreadTask): Promise<void> {
   const channel = new PageChannel(memory);
   const { words } = channel;
   const disk = new NodeDisk();
-  disk.patient = true;
+  // Commands wait for this thread, so it must never wait for another program.
+  disk.waitsToRemove = false;
   const removal = (disk.removal = new GradualRemoval());
   const directory = new PageDirectory(disk, path, morePageFiles(maxOpenFiles()));
   const reads = new PageReads(directory);
+  const spare = new SpareDescriptor();
+  directory.giveUpSpare = () => spare.giveUp();
+  let retryMs = 0;
+  let leftoversMs = 0;
 
   const read = (): number => {
     const ranges = Array.from({ length: words[Word.ranges]! }, (_, i) => channel.range(i));
@@ -30,7 +42,11 @@ export default async function servePages({ port, path, memory }: PageThreadTask)
   const perform = (): number => {
     const { file, position, length } = channel.range(JOB_RANGE);
     const bytes = length < 0 ? null : channel.toWrite.subarray(0, length);
-    return directory.perform({ file, position, bytes }) ? Stage.done : Stage.full;
+    const state = directory.perform({ file, position, bytes });
+    retryMs = state === 'running' ? performance.now() + RETRY_MS : 0;
+    // The job may have closed the last descriptor.
+    if (bytes === null) spare.take();
+    return STAGES[state];
   };
   /** Returns whether there was a request. */
   const serve = (word: number, carryOut: () => number): boolean => {
@@ -42,6 +58,7 @@ export default async function servePages({ port, path, memory }: PageThreadTask)
       port.postMessage(toPlainError(error));
       stage = Stage.failed;
     }
+    if (stage === Stage.asked) return false;
     channel.signal(word, stage);
     if (word === Word.job) port.postMessage(null);
     return true;
@@ -52,17 +69,47 @@ export default async function servePages({ port, path, memory }: PageThreadTask)
   for (;;) {
     const bell = Atomics.load(words, Word.bell);
     if (Atomics.load(words, Word.isClosed) === 1) break;
-    const untilStepMs = removal.dueMs - performance.now();
-    if (untilStepMs <= 0) removal.step();
+    const nowMs = performance.now();
+    if (removal.dueMs <= nowMs) removal.step();
+    else if (directory.hasLeftovers && leftoversMs <= nowMs) {
+      leftoversMs = nowMs + LEFTOVERS_MS;
+      directory.removeLeftovers();
+    }
     // A command waits for a read.
-    else if (serve(Word.read, read) || serve(Word.job, perform)) {
+    else if (serve(Word.read, read) || (retryMs <= nowMs && serve(Word.job, perform))) {
       if (reads.hints > 0) await setImmediate();
-    } else if (
-      !channel.waitWhile(Word.bell, bell, Math.min(untilStepMs, reads.hints > 0 ? HINTS_MS : Infinity))
-    )
-      await setImmediate();
+    } else {
+      const dueMs = Math.min(
+        removal.dueMs,
+        retryMs > 0 ? retryMs : Infinity,
+        directory.hasLeftovers ? leftoversMs : Infinity,
+        reads.hints > 0 ? nowMs + HINTS_MS : Infinity,
+      );
+      if (!channel.waitWhile(Word.bell, bell, dueMs - nowMs)) await setImmediate();
+    }
   }
   removal.finish();
+  spare.giveUp();
   directory.close();
   port.close();
+}
+
+/** Keeps a place among the process's open files, for a time when there is none left. */
+class SpareDescriptor {
+  #fd: number | null = null;
+
+  constructor() {
+    this.take();
+  }
+
+  take(): void {
+    this.#fd ??= attempt(() => fs.openSync(devNull, 'r'));
+  }
+
+  giveUp(): boolean {
+    if (this.#fd === null) return false;
+    fs.closeSync(this.#fd);
+    this.#fd = null;
+    return true;
+  }
 }

@@ -345,9 +345,9 @@ export class SimNode {
     return new DirectPageDevice(
       disk,
       DATA_PATH,
-      (bytes, run) => {
+      (bytes, run, afterMs) => {
         simulation.count('page jobs');
-        simulation.events.after(simulation.diskMs(this.id, 'write', bytes), () => runtime.run(run));
+        simulation.events.after(afterMs + simulation.diskMs(this.id, 'write', bytes), () => runtime.run(run));
       },
       () => runtime.random(),
     );
