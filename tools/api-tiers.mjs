@@ -9,6 +9,7 @@ export const RECOMMENDED = `
   Transaction TransactionOptions MapInTransaction CounterInTransaction StackInTransaction QueueInTransaction
   JobQueue Job JobInfo JobOptions JobState PushOptions TakeJobOptions JobsOptions WorkOptions BatchWorkOptions
   FailOptions ResultOptions FailedJob UnrecoverableError QueueInfo QueueSettings QueueStats QueueStatus GroupInfo
+  JobDetails JobAttempt JobFilter JobQuery DelayedJobFilter FailureReason FailureSummary
   GroupLimits Recurrence Schedule ScheduleOptions ScheduleStats CronJob CronOptions CronWork
   ReplicatedMap MapEntry MapEvent MapInfo MapPage MapListOptions PutOptions DeleteOptions WatchOptions KeepOptions
   KeptEntry Lock HeldLock Election AcquireOptions LockHolder LockInfo LockState LockWaiter

@@ -127,7 +127,10 @@ t.test('a request has the same outcome and the same effect at every API', async 
       const different = new Set(outcomes.values());
       t.ok(different.size <= 1, `${operation.audit} ${more?.name ?? ''}`, { outcomes });
       // A schedule needs one of two optional fields, and a cancellation, too. Debouncing needs a key.
-      if (![Queues.schedule, Queues.cancel, Queues.setGroup].includes(operation) && more?.name !== 'debounce')
+      if (
+        ![Queues.schedule, Queues.cancel, Queues.setGroup].includes(operation) &&
+        !['debounce', 'maxWaitMs'].includes(more?.name ?? '')
+      )
         t.notMatch(
           [...different][0] ?? '',
           /^(MALFORMED|BAD_COMMAND|UNSUPPORTED|PROTOCOL_ERROR|INTERNAL)/,
@@ -197,8 +200,9 @@ t.test('a write that is repeated with its key runs once, and has its name in the
     t.strictSame(await command([...words, '--key', name]), first, words.join(' '));
     t.equal(await stateOf(client, operation, name), state);
   }
+  // A form of another operation has the number of that one, and so its name.
   for (const { op, audit, right } of OPERATIONS.filter(
-    (one) => one.right === 'write' && one.op !== undefined,
+    (one) => one.right === 'write' && one.name in one.table.numbers,
   )) {
     const body = encodeValue([op, 'name']);
     t.equal(new CommandNames(OPERATIONS).of(body, 0, body.length)?.action, audit, `${right} ${audit}`);
@@ -232,7 +236,8 @@ t.test('no list ends without a word', async (t) => {
 
 t.test('every list can be continued', async (t) => {
   // These answers always have all items: a queue has at most 1000 schedules, and a push or take names its own jobs.
-  const whole = [Queues.schedules, Queues.pushMany, Queues.takeMany];
+  // The summary of reasons counts those that it leaves out.
+  const whole = [Queues.reasons, Queues.schedules, Queues.pushMany, Queues.takeMany];
   for (const { audit, lists, pagedBy, takes } of OPERATIONS.filter((operation) => !whole.includes(operation)))
     if (lists !== undefined) t.ok(pagedBy !== undefined && takes.some(({ name }) => name === 'after'), audit);
 });

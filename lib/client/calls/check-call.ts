@@ -51,6 +51,9 @@ const TAKEN_OUT_BEFORE = [
   'keepResultMs',
   'runAt',
   'debounce',
+  'maxBackoffMs',
+  'jitterPercent',
+  'maxWaitMs',
   'closeGraceMs',
 ];
 

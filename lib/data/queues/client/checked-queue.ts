@@ -29,6 +29,14 @@ export class CheckedQueue extends JobQueue {
     return withTypedValue(this.#schema, await super.job(id, options));
   }
 
+  override async inspect(...inputs: Parameters<JobQueue['inspect']>): ReturnType<JobQueue['inspect']> {
+    return withTypedValue(this.#schema, await super.inspect(...inputs));
+  }
+
+  override find(...inputs: Parameters<JobQueue['find']>): ReturnType<JobQueue['find']> {
+    return eachTyped(super.find(...inputs), (job) => withTypedValue(this.#schema, job));
+  }
+
   override list(...inputs: Parameters<JobQueue['list']>): ReturnType<JobQueue['list']> {
     return eachTyped(super.list(...inputs), (job) => withTypedValue(this.#schema, job));
   }

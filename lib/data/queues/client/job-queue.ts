@@ -35,13 +35,19 @@ import { jobTimeout } from './failure.ts';
 import { checkWhole } from './job-feed.ts';
 import { JobSource, type Typed } from './job-source.ts';
 import type { Job } from './job.ts';
+import { findJobs, groupName, moveJobs, reasonsOf } from './on-call.ts';
 import { hasRules, PUSH_OPTIONS, pushFields, wholeMs } from './push-options.ts';
 import type {
+  DelayedJobFilter,
   FailedJob,
+  FailureSummary,
   GroupInfo,
   GroupLimits,
+  JobDetails,
+  JobFilter,
   JobInfo,
   JobOptions,
+  JobQuery,
   JobsOptions,
   JobState,
   PushOptions,
@@ -121,8 +127,8 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
 
   /** Adds up to 10,000 jobs, or none. Resolves to their ids. */
   async pushMany(values: readonly Input[], options?: CommandOptions & JobOptions): Promise<number[]> {
-    const { key, debounce = false } = (options ?? NO_OPTIONS) as PushOptions;
-    if (key !== undefined || debounce)
+    const { key, debounce = false, maxWaitMs } = (options ?? NO_OPTIONS) as PushOptions;
+    if (key !== undefined || debounce || maxWaitMs !== undefined)
       throw badArgument(new TypeError('only a single job can have a key: use push'));
     // The caller may reuse its array before the answer comes.
     const { length } = values;
@@ -189,6 +195,21 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
   /** Resolves to what is known about a job. That is undefined if there is none, or it is done and no result is kept. */
   job(id: number, options?: QueryOptions): Promise<JobInfo<Value, Result> | undefined> {
     return this.#call<JobInfo<Value, Result>>(Queues.job, { id }, options).catch(unlessNotFound);
+  }
+
+  /** Like `job`, with each attempt: when, on which worker, how long, why it failed, and the lines that it logged. */
+  inspect(id: number, options?: QueryOptions): Promise<JobDetails<Value, Result> | undefined> {
+    return this.#call<JobDetails<Value, Result>>(Queues.inspect, { id }, options).catch(unlessNotFound);
+  }
+
+  /**
+   * Lists the jobs with a key, a group, a state or a reason, with their attempts. The oldest comes first.
+   *
+   * @example
+   * for await (const job of mails.find({ group: 'customer-17' })) console.log(job.id, job.state, job.attempts);
+   */
+  find(query: JobQuery, options?: QueryOptions): AsyncGenerator<JobDetails<Value, Result>, void, undefined> {
+    return findJobs(this.#calls, this.name, query, options);
   }
 
   /**
@@ -285,6 +306,16 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     await this.#call(Queues.resume, {}, options);
   }
 
+  /** Like `pause`, for the jobs of one group. */
+  async pauseGroup(group: string, options?: CommandOptions): Promise<void> {
+    await this.#call(Queues.pause, { group: groupName(group) }, options);
+  }
+
+  /** Ends the pause of one group. */
+  async resumeGroup(group: string, options?: CommandOptions): Promise<void> {
+    await this.#call(Queues.resume, { group: groupName(group) }, options);
+  }
+
   /** Resolves to what monitoring needs, such as the age of the oldest job. That is undefined if there is no such queue. */
   async stats(options?: QueryOptions): Promise<QueueStats | undefined> {
     const fields = { prefix: this.name, limit: 1, details: true };
@@ -328,19 +359,39 @@ export class JobQueue<Value = unknown, Result = unknown, Input = Value> {
     return listItems(this.#calls, Queues.failed, { name: this.name }, options);
   }
 
-  /** Retries a failed job, or all of them. Resolves to the number of jobs that are retried. */
-  retry(id?: number, options?: CommandOptions): Promise<number> {
-    return callInSteps(this.#calls, Queues.retry, { name: this.name, id }, options);
+  /** Counts the failed jobs by their reasons. */
+  reasons(filter: Pick<JobFilter, 'group'> = {}, options?: QueryOptions): Promise<FailureSummary> {
+    return reasonsOf(this.#calls, this.name, filter, options);
   }
 
   /**
-   * Removes a job that has failed, waits or is delayed. Without a number, it removes all failed jobs. Resolves to the
-   * number of removed jobs.
+   * Retries a failed job, those that match a filter, or all of them. Resolves to the number of jobs that are retried. A job
+   * is removed instead if a newer one with its key was added after it.
+   *
+   * @throws CordwoodError `NOT_FOUND`, or `CONFLICT` for the id of such a job
+   */
+  retry(which?: number | JobFilter, options?: CommandOptions): Promise<number> {
+    return moveJobs(this.#calls, Queues.retry, this.name, which, options);
+  }
+
+  /**
+   * Removes a job that has failed, waits or is delayed, or the failed jobs that match a filter. Without either, it removes
+   * all failed jobs. Resolves to the number of removed jobs.
    *
    * @throws CordwoodError `NOT_FOUND`, or `CONFLICT` if a worker has the job
    */
-  discard(id?: number, options?: CommandOptions): Promise<number> {
-    return callInSteps(this.#calls, Queues.discard, { name: this.name, id }, options);
+  discard(which?: number | JobFilter, options?: CommandOptions): Promise<number> {
+    return moveJobs(this.#calls, Queues.discard, this.name, which, options);
+  }
+
+  /**
+   * Ends the delay of a job, of those that match a filter, or of all. Resolves to the number of these jobs.
+   *
+   * @example
+   * await mails.promote({ onlyRetries: true }); // the mail server is back
+   */
+  promote(which?: number | DelayedJobFilter, options?: CommandOptions): Promise<number> {
+    return moveJobs(this.#calls, Queues.promote, this.name, which, options);
   }
 
   /**

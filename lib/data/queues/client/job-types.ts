@@ -19,6 +19,10 @@ export interface JobOptions {
   readonly maxTries?: number | undefined;
   /** Pause after the first failure. It doubles with each further one. Default: the queue's setting. */
   readonly backoffMs?: number | undefined;
+  /** The longest such pause. Default: the queue's setting, or `backoffMs` if that is longer. */
+  readonly maxBackoffMs?: number | undefined;
+  /** Shortens each pause by a random share of up to this much, from 0 to 100. Default: the queue's setting. */
+  readonly jitterPercent?: number | undefined;
   /** An attempt that takes longer has failed, even if its worker renews the lease. Default: the queue's setting. */
   readonly timeLimitMs?: number | undefined;
   /** Keeps what the handler returns for this time, at most a week. Default: the queue's setting. */
@@ -34,6 +38,8 @@ export interface PushOptions extends CommandOptions, JobOptions {
    * new job runs after that attempt.
    */
   readonly debounce?: boolean | undefined;
+  /** With `debounce`: the job is due at the latest this long after the first push that it replaces. Default: no limit. */
+  readonly maxWaitMs?: number | undefined;
 }
 
 /** Options of `job.fail`. */
@@ -101,6 +107,8 @@ export interface GroupInfo {
   readonly started: number;
   readonly maxTaken: number;
   readonly perMinute: number;
+  /** Only there while the group is paused. */
+  readonly paused?: true;
 }
 
 /** A job is `done` only as long as its result is kept. */
@@ -133,6 +141,76 @@ export interface JobInfo<Value = unknown, Result = unknown> {
   readonly value: Value | null;
   /** Null until then. */
   readonly result: Result | null;
+}
+
+/** One attempt of a job. Times are on the cluster's clock. */
+export interface JobAttempt {
+  /**
+   * Two outcomes count towards `maxTries`: `failed`, and `lost` for a lease that has ended. An attempt is `excused` if it
+   * failed together with other jobs, or may never have reached its worker.
+   */
+  readonly outcome: 'running' | 'done' | 'failed' | 'lost' | 'excused' | 'givenBack';
+  /** When the job was taken, in milliseconds since 1970. */
+  readonly startedMs?: number;
+  /** From then until the cluster learned of its end, or until now. */
+  readonly durationMs?: number;
+  /** The process that had it, if that gave its name, as `work` does. */
+  readonly worker?: string;
+  /** Up to 1 KiB, without the stack. */
+  readonly reason?: string;
+  /** The last 4 KiB of what it has logged. */
+  readonly lines: readonly string[];
+}
+
+/** A job with its attempts. It has its key and its group also after it has failed or is done. */
+export interface JobDetails<Value = unknown, Result = unknown> extends JobInfo<Value, Result> {
+  /** For a job that a schedule has added: the time for which it did. */
+  readonly dueMs?: number;
+  /** The last 32 at most, within 16 KiB. The oldest comes first. */
+  readonly attempts: readonly JobAttempt[];
+  /** How many more there have been. */
+  readonly omittedAttempts: number;
+}
+
+/** Chooses jobs. A job must match all that is given. */
+export interface JobFilter {
+  readonly group?: string | undefined;
+  /** A text that the reason of its last failure contains. */
+  readonly reason?: string | undefined;
+  /** The `pattern` of one of `queue.reasons()`. */
+  readonly pattern?: string | undefined;
+}
+
+/** What `queue.find` looks for. */
+export interface JobQuery extends JobFilter {
+  readonly key?: string | undefined;
+  readonly state?: JobState | undefined;
+}
+
+/** The jobs that `queue.promote` runs. */
+export interface DelayedJobFilter extends JobFilter {
+  /** Only jobs that wait for another attempt, and not those that were pushed for later. */
+  readonly onlyRetries?: boolean | undefined;
+}
+
+/** The failed jobs whose reasons differ at most in addresses, numbers and quoted texts. */
+export interface FailureReason {
+  /** What is true of all of them: `…` stands for words in which they differ. */
+  readonly reason: string;
+  /** Chooses exactly these jobs in a filter. */
+  readonly pattern: string;
+  readonly jobs: number;
+  /** The last of them to fail, and when it did. */
+  readonly lastId: number;
+  readonly lastFailedMs: number;
+}
+
+/** Why the jobs of a queue have failed. */
+export interface FailureSummary {
+  /** The 1,000 most common ones, the most common first. */
+  readonly reasons: readonly FailureReason[];
+  /** Jobs with rarer reasons. */
+  readonly otherJobs: number;
 }
 
 /** The number of jobs of a queue in each state. */
@@ -205,13 +283,29 @@ export interface QueueSettings {
   readonly timeLimitMs?: number | undefined;
   /** How long the result of each job is kept. Default 0: only for jobs that ask for it. */
   readonly keepResultMs?: number | undefined;
+  /** Shortens each pause by a random share of up to this much, from 0 to 100, to spread out retries. Default 0. */
+  readonly jitterPercent?: number | undefined;
+  /** Maximum number of failed jobs. Those that failed first are removed. Default 0: no limit. */
+  readonly maxFailed?: number | undefined;
+  /** Failed jobs are removed after this time. Default 0: never. */
+  readonly keepFailedMs?: number | undefined;
 }
 
-/** The settings from `perMinute` on are left out until the queue has used one of them, a group or a priority. */
+/** The settings from `perMinute` on are left out until the queue has used one of them, a group or a priority; the last three until it has used one of these. */
 export type QueueStatus = QueueInfo & {
   readonly settings: QueueSettings &
     Required<
-      Omit<QueueSettings, 'perMinute' | 'groupMaxTaken' | 'groupPerMinute' | 'timeLimitMs' | 'keepResultMs'>
+      Omit<
+        QueueSettings,
+        | 'perMinute'
+        | 'groupMaxTaken'
+        | 'groupPerMinute'
+        | 'timeLimitMs'
+        | 'keepResultMs'
+        | 'jitterPercent'
+        | 'maxFailed'
+        | 'keepFailedMs'
+      >
     >;
 };
 

@@ -29,6 +29,9 @@ export function pushFields(name: string, value: unknown, values: unknown, option
     // Earlier versions refuse the field, even if it is false.
     debounce: debounce === false ? undefined : debounce,
     traceparent: options.traceparent,
+    maxBackoffMs: options.maxBackoffMs,
+    jitterPercent: options.jitterPercent,
+    maxWaitMs: options.maxWaitMs,
   };
 }
 
@@ -42,6 +45,9 @@ export function hasRules(options: PushOptions): boolean {
   const { group, priority, maxTries, backoffMs, timeLimitMs, keepResultMs, runAt, debounce } = options;
   return (
     options.traceparent !== undefined ||
+    options.maxBackoffMs !== undefined ||
+    options.jitterPercent !== undefined ||
+    options.maxWaitMs !== undefined ||
     runAt !== undefined ||
     debounce !== undefined ||
     group !== undefined ||
