@@ -6,7 +6,7 @@ import path from 'node:path';
 import { builtInMachine, Client, collection, RaftNode } from 'cordwood';
 import * as declare from 'cordwood/data-type';
 import { startServer } from 'cordwood/server';
-import { simulate } from 'cordwood/testing';
+import { faultErrors, simulate } from 'cordwood/testing';
 
 const { callOperation, integer, list, optional, read, text, write } = declare;
 const MAX_POINTS = 1e12;
@@ -90,6 +90,7 @@ async function show() {
   const { seeds } = await simulate({
     machine,
     seeds: 3,
+    expectedErrors: faultErrors,
     async step({ client, rng }) {
       const score = {
         name: 'chess',

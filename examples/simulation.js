@@ -1,7 +1,7 @@
 // Your own machine in the simulator: whole clusters in this process, with every kind of fault, in virtual time.
 import assert from 'node:assert';
 import { CommandError, defineMachine } from 'cordwood';
-import { simulate } from 'cordwood/testing';
+import { faultErrors, simulate } from 'cordwood/testing';
 
 /** Accounts with 100 each. Money is moved, but never created. */
 const bank = () =>
@@ -20,6 +20,7 @@ const bank = () =>
 const { seeds, simulatedMs, faults } = await simulate({
   machine: bank,
   seeds: 20,
+  expectedErrors: [...faultErrors, 'BAD_COMMAND'],
   step: ({ client, rng }) => {
     const any = () => Math.floor(rng.next() * 3);
     return client.send({ from: any(), to: any(), amount: Math.floor(rng.next() * 50) });

@@ -179,7 +179,7 @@ export class SlabPool implements PagedPool, TabledPool {
     return this.takeFitting(1 << (32 - Math.clz32(Math.min(Math.max(bytes, 2), MAX_SLAB_BYTES) - 1)));
   }
 
-  /** Same as `take`, but with finer sizes, for 1 to `MAX_SLAB_BYTES` bytes that will not grow. */
+  /** Same as `allocate`, but with finer sizes, for 1 to `MAX_SLAB_BYTES` bytes that will not grow. */
   takeFitting(bytes: number): Slab {
     this.settle();
     let slab = this.#freeNumber;
@@ -217,7 +217,7 @@ export class SlabPool implements PagedPool, TabledPool {
    * open. Otherwise each snapshot taken during a backup of several hours would retain another copy of everything that
    * changes.
    *
-   * If there are many slabs, most of them are reclaimed by the next calls of `take` and `settle`: reclaiming a hundred
+   * If there are many slabs, most of them are reclaimed by the next calls of `allocate` and `settle`: reclaiming a hundred
    * thousand at once would block the node for a tenth of a second.
    */
   endLoans(): void {

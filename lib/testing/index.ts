@@ -4,6 +4,7 @@
  */
 export { startTestNode, type TestNode, type TestNodeOptions } from './test-node.ts';
 export { simulate, type Replica, type SimulateOptions, type SimulateResult } from './simulate.ts';
+export { faultErrors } from './expected-errors.ts';
 export { simulateUpgrade, type SimulateUpgradeOptions, type UpgradeActor } from './simulate-upgrade.ts';
 export { Simulation, type SimClientOptions, type SimulationOptions } from './cluster/simulation.ts';
 export type { World, WorldOptions } from './world.ts';

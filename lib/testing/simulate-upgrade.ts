@@ -1,4 +1,4 @@
-import { badArgument, CordwoodError, messageOf } from '../../protocol/errors.ts';
+import { badArgument, type ErrorCode, messageOf } from '../../protocol/errors.ts';
 import type { ChangeEffect } from '../../protocol/peer/peer-effects.ts';
 import type { Client } from '../built-in/client.ts';
 import { Random } from '../core/random.ts';
@@ -12,6 +12,7 @@ import { callback, checkOptions, required, type Rules, wholeNumber } from '../ut
 import { SafetyViolation } from './checks/core-checker.ts';
 import type { SimNode } from './cluster/sim-node.ts';
 import { Simulation } from './cluster/simulation.ts';
+import { errorCodes, ErrorTally } from './expected-errors.ts';
 import { adapt } from '../machine/published/adapt.ts';
 
 /** A simulated client of `simulateUpgrade`. */
@@ -29,9 +30,14 @@ export interface SimulateUpgradeOptions {
   readonly to: () => StateMachine;
   /**
    * One step of a client, repeated before, during and after the roll-out. Send the inputs that the new version treats
-   * differently, and its new commands. A `CordwoodError` is expected; any other error fails the run.
+   * differently, and its new commands.
    */
   readonly step: (actor: UpgradeActor) => Promise<unknown>;
+  /**
+   * The codes of the errors with which a step or a recorded call may end; any other error fails the run. `faultErrors`
+   * has those that faults cause. Default: every code.
+   */
+  readonly expectedErrors?: readonly ErrorCode[] | undefined;
   /** Steps of one more client once the new version has begun. Nothing may fail any more. */
   readonly last?: ((actor: UpgradeActor) => Promise<unknown>) | undefined;
   /** Number of runs. Default 5. */
@@ -46,6 +52,7 @@ const RULES: Rules<SimulateUpgradeOptions> = {
   from: required(callback),
   to: required(callback),
   step: required(callback),
+  expectedErrors: errorCodes,
   last: callback,
   seeds: wholeNumber(1),
   seed: wholeNumber(0),
@@ -88,7 +95,7 @@ export async function simulateUpgrade(options: SimulateUpgradeOptions): Promise<
 const CLIENTS = 3;
 /** How long clients work between two restarts, and how long anything may take. */
 const LOAD_MS = 400;
-const PATIENCE_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 /** Nodes compare their answers less often than this, so a difference is found here first. */
 const SLICE_MS = 20;
 
@@ -96,6 +103,7 @@ class RollOut {
   readonly #options: SimulateUpgradeOptions;
   readonly #simulation: Simulation;
   readonly #rng: Random;
+  readonly #errors: ErrorTally;
   readonly #upgraded = new Set<NodeId>();
   /** What each entry did in the first process that applied it. */
   readonly #entries = new Map<Index, { readonly digest: number; readonly changes: ChangeEffect[] }>();
@@ -107,6 +115,7 @@ class RollOut {
   constructor(options: SimulateUpgradeOptions, seed: number) {
     const { from, to, trace } = options;
     this.#options = options;
+    this.#errors = new ErrorTally(options.expectedErrors);
     this.#rng = new Random(seed ^ 0x3c6ef372);
     const machine = (id: NodeId): StateMachine => (this.#upgraded.has(id) ? to() : from());
     // Snapshots are taken only where this class asks for them.
@@ -173,7 +182,7 @@ class RollOut {
 
   async #until(what: string, done: () => boolean): Promise<void> {
     for (let waitedMs = 0; !done(); waitedMs += SLICE_MS) {
-      if (waitedMs >= PATIENCE_MS) throw new Error(`no progress: ${what} not within ${PATIENCE_MS} ms`);
+      if (waitedMs >= TIMEOUT_MS) throw new Error(`no progress: ${what} not within ${TIMEOUT_MS} ms`);
       await this.#pass(SLICE_MS);
     }
   }
@@ -218,7 +227,8 @@ class RollOut {
     try {
       await step();
     } catch (error) {
-      if (!mayFail || !CordwoodError.is(error)) this.#simulation.fail(error as Error);
+      const failure = mayFail ? this.#errors.failureFor(error) : (error as Error);
+      if (failure !== null) this.#simulation.fail(failure);
     } finally {
       this.#active--;
     }

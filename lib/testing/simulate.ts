@@ -1,4 +1,4 @@
-import { badArgument } from '../../protocol/errors.ts';
+import { badArgument, type ErrorCode } from '../../protocol/errors.ts';
 import { Status } from '../../protocol/constants.ts';
 import { ByteWriter } from '../../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../../protocol/msgpack/msgpack.ts';
@@ -9,6 +9,7 @@ import type { NodeOptions } from '../node/options/node-options.ts';
 import { ClusterScenario, type Actor, type ClusterScenarioResult } from './cluster/cluster-scenario.ts';
 import type { SequentialModel } from './checks/linearizability.ts';
 import { type FaultName, faultNames } from './cluster/nemesis.ts';
+import { errorCodes } from './expected-errors.ts';
 
 /** A replica that has just applied a command. */
 export interface Replica {
@@ -26,9 +27,14 @@ export interface SimulateOptions<I = unknown, O = unknown> {
   readonly machine: (node: NodeId) => StateMachine;
   /**
    * One step of a client, a call or a few; every client repeats it. Take all randomness from `actor.rng`, otherwise a
-   * seed does not reproduce its run. A `CordwoodError` is expected under faults; any other error fails the run.
+   * seed does not reproduce its run.
    */
   readonly step: (actor: Actor<I, O>) => Promise<unknown>;
+  /**
+   * The codes of the errors with which a step or a recorded call may end; any other error fails the run. `faultErrors`
+   * has those that faults cause. Default: every code.
+   */
+  readonly expectedErrors?: readonly ErrorCode[] | undefined;
   /** Called with each replica after each command it has applied. Throw if something is wrong. */
   readonly invariant?: ((replica: Replica) => void) | undefined;
   /** Steps of one more client after all faults are over, to check the final state. Nothing may fail any more. */
@@ -64,6 +70,8 @@ export interface SimulateResult {
   /** How often each kind of fault and each other event occurred. */
   readonly faults: ReadonlyMap<string, number>;
   readonly events: ReadonlyMap<string, number>;
+  /** How many steps and recorded calls ended with each error code. */
+  readonly errors: ReadonlyMap<ErrorCode, number>;
 }
 
 /**
@@ -90,6 +98,7 @@ export async function simulate<I = unknown, O = unknown>(
   const count = options.seed === undefined ? (options.seeds ?? 100) : 1;
   const faults = new Map<string, number>();
   const events = new Map<string, number>();
+  const errors = new Map<ErrorCode, number>();
   let simulatedMs = 0;
   let operations = 0;
   let unknown = 0;
@@ -100,14 +109,16 @@ export async function simulate<I = unknown, O = unknown>(
     unknown += result.unknown;
     add(faults, result.faults);
     add(events, result.events);
+    add(errors, result.errors);
   }
-  return { seeds: count, simulatedMs, operations, unknown, faults, events };
+  return { seeds: count, simulatedMs, operations, unknown, faults, events, errors };
 }
 
 const known: ReadonlySet<unknown> = new Set(faultNames);
 const rules: Rules<SimulateOptions> = {
   machine: required(callback),
   step: required(callback),
+  expectedErrors: errorCodes,
   invariant: callback,
   last: callback,
   model: callback,
@@ -134,10 +145,33 @@ function assertOptions<I, O>(options: SimulateOptions<I, O>): void {
 }
 
 function runOne<I, O>(options: SimulateOptions<I, O>, seed: number): Promise<ClusterScenarioResult> {
-  const { machine, step, invariant, last, model, nodes, clients, trace, faults: kinds } = options;
+  const {
+    machine,
+    step,
+    invariant,
+    last,
+    model,
+    nodes,
+    clients,
+    trace,
+    expectedErrors,
+    faults: kinds,
+  } = options;
   const onApplied =
     invariant && ((own: StateMachine, node: NodeId, index: number) => invariant(replicaOf(own, node, index)));
-  const scenario = { seed, machine, step, last, model, onApplied, kinds, nodes, clients, trace };
+  const scenario = {
+    seed,
+    machine,
+    step,
+    last,
+    model,
+    onApplied,
+    kinds,
+    nodes,
+    clients,
+    trace,
+    expectedErrors,
+  };
   return new ClusterScenario<I, O>({ ...scenario, options: options.options }).run();
 }
 
@@ -157,6 +191,6 @@ function replicaOf(machine: StateMachine, node: NodeId, index: number): Replica 
   };
 }
 
-function add(total: Map<string, number>, counts: ReadonlyMap<string, number>): void {
+function add<Name>(total: Map<Name, number>, counts: ReadonlyMap<Name, number>): void {
   for (const [name, count] of counts) total.set(name, (total.get(name) ?? 0) + count);
 }

@@ -1,6 +1,7 @@
 // A cluster whose nodes get a new part one by one, under faults: it is activated once, and replicas stay equal.
 import t from 'tap';
 import { combine, StackMachine } from '../../lib/index.ts';
+import { faultErrors } from '../../lib/testing/expected-errors.ts';
 import { simulate } from '../../lib/testing/index.ts';
 import type { CordwoodError } from '../../protocol/errors.ts';
 import { Notes, NoteOp } from '../machine/combined/notes.ts';
@@ -28,6 +29,7 @@ t.test('a part that nodes get one by one is activated once, and replicas stay eq
       ticks += (await client.ask<[number, number]>([NoteOp.ticks]))[0];
     },
     seeds: 12,
+    expectedErrors: faultErrors,
   });
   t.ok(activated > seeds / 2);
   t.ok(ticks > seeds);

@@ -2,6 +2,7 @@ import t from 'tap';
 import { CommandError } from '../../lib/machine/defined/command-error.ts';
 import { defineMachine } from '../../lib/machine/defined/define-machine.ts';
 import type { StateMachine } from '../../lib/machine/state-machine.ts';
+import { faultErrors } from '../../lib/testing/expected-errors.ts';
 import type { Actor } from '../../lib/testing/cluster/cluster-scenario.ts';
 import type { SequentialModel } from '../../lib/testing/checks/linearizability.ts';
 import { simulate } from '../../lib/testing/simulate.ts';
@@ -112,6 +113,7 @@ t.test('options that would test nothing are refused', async (t) => {
   const options = { machine: () => counter(), step: ({ client }: Actor<number, number>) => client.send(1) };
   const wrong: [object, RegExp][] = [
     [{ faults: ['power los'] }, /faults must be .*power loss/],
+    [{ expectedErrors: ['TIME_OUT'] }, /expectedErrors must be a list of error codes/],
     [{ seeds: 0 }, /seeds must be a whole number from 1 up, not 0/],
     [{ seed: Number.NaN }, /seed must be/],
     [{ invariants: () => undefined }, /unknown option: invariants/],
@@ -125,6 +127,7 @@ t.test('without faults, nothing fails and every call has its answer', async (t) 
     machine: () => counter(),
     seeds: 5,
     faults: [],
+    expectedErrors: ['CLOSED', 'TIMEOUT'],
     nodes: 3,
     step: ({ client, record }) => record(1, () => client.send<number>(1)),
     model,
@@ -132,4 +135,23 @@ t.test('without faults, nothing fails and every call has its answer', async (t) 
   t.equal(faults.size, 0);
   t.ok(operations > 50);
   t.ok(unknown <= 5, 'but for clients that were closed in the middle');
+});
+
+t.test('errors are counted by code, and one that the scenario does not name fails it', async (t) => {
+  const options = { machine: () => counter(), seed: 1, nodes: 1, faults: [] };
+  const steps: Record<string, (actor: Actor<number, number>) => Promise<unknown>> = {
+    step: ({ client }) => client.send('no number'),
+    'recorded call': ({ client, record }) => record(1, () => client.send<number>('no number')),
+  };
+  for (const [kind, step] of Object.entries(steps)) {
+    const { errors } = await simulate({ ...options, step });
+    t.ok(errors.get('BAD_COMMAND')! > 0, kind);
+    t.strictSame(
+      (await simulate({ ...options, step, expectedErrors: [...faultErrors, 'BAD_COMMAND'] })).errors,
+      errors,
+    );
+    await t.rejects(simulate({ ...options, step, expectedErrors: faultErrors }), {
+      message: /^seed 1 .*BAD_COMMAND, which is not among the expectedErrors: .*not a number/,
+    });
+  }
 });

@@ -1,6 +1,7 @@
 // Clients that wait for values, under faults of every kind: no value is lost, and none is given to two of them.
 import t from 'tap';
 import { StackMachine } from '../../lib/data/stacks/state/stack-machine.ts';
+import { faultErrors } from '../../lib/testing/expected-errors.ts';
 import { type StackInput, stackModel, type StackOutput } from '../../lib/testing/checks/stack-model.ts';
 import type { Actor } from '../../lib/testing/cluster/cluster-scenario.ts';
 import { simulate } from '../../lib/testing/simulate.ts';
@@ -31,7 +32,8 @@ function pop({ client, rng, record }: Worker, stack: string): Promise<unknown> {
 t.test('of several clients that wait for values, each value goes to exactly one', async (t) => {
   const { seeds, faults } = await simulate<StackInput, StackOutput>({
     machine: () => new StackMachine(),
-    seeds: 10,
+    seeds: 14,
+    expectedErrors: faultErrors,
     step: (actor) => {
       const stack = `s${Math.floor(actor.rng.next() * 2)}`;
       return actor.rng.next() < 0.4 ? push(actor, stack) : pop(actor, stack);
@@ -48,8 +50,8 @@ t.test('of several clients that wait for values, each value goes to exactly one'
     },
     model: stackModel,
   });
-  t.equal(seeds, 10);
-  t.equal(cameLate, 10);
+  t.equal(seeds, 14);
+  t.equal(cameLate, 14);
   t.ok(taken > 50, `${taken} values were waited for`);
   t.ok(faults.size > 5);
 });

@@ -1,4 +1,5 @@
 import { types } from 'node:util';
+import { BYTE_ORDER_MARK_LEVEL } from '../engine-levels.ts';
 import { ATTACH, VERSIONS } from '../abilities.ts';
 import { commandsIn, versionIn } from '../features.ts';
 import type { MachineContext, MachineVersion, StateMachine, TickMeta } from '../state-machine.ts';
@@ -68,9 +69,9 @@ export abstract class DefinedMachine {
     return this.#inForce;
   }
 
-  /** Decodes a command. Below the engine's level 3, a long text loses a leading byte order mark, as it always did. */
+  /** Decodes a command. Below `BYTE_ORDER_MARK_LEVEL`, a long text loses a leading byte order mark, as it always did. */
   protected readCommand(bytes: Uint8Array, start: number, end: number): unknown {
-    return readInput(bytes, start, end, (this.#context?.engineLevel ?? 3) >= 3);
+    return readInput(bytes, start, end, (this.#context?.engineLevel ?? Infinity) >= BYTE_ORDER_MARK_LEVEL);
   }
 
   protected setTimers(dueMs: () => number | null, tick: (meta: TickMeta) => unknown): void {

@@ -9,10 +9,11 @@ import {
   writeNil,
   writeUint,
 } from '../../bytes/msgpack-in-place.ts';
+import { RECEIPT_LEVEL } from '../engine-levels.ts';
 import type { ApplyMeta } from '../state-machine.ts';
 import { type KeyedAnswer, KeyedAnswers } from './keyed-answers.ts';
 import type { MachineChanges, StateFailure } from './machine-changes.ts';
-import { DIGEST_BYTES, RECEIPT_KIND, RECEIPT_LEVEL } from './receipt.ts';
+import { DIGEST_BYTES, RECEIPT_KIND } from './receipt.ts';
 import { malformed } from './response-frame.ts';
 import { MAX_SCATTERED_REFUSALS, type SessionLimits, SessionTable } from './session-table.ts';
 import { ABSENT, REFUSED, roundTtl, type Session } from './session.ts';

@@ -8,8 +8,6 @@ import { WRITE_HEADER_BYTES } from '../../../protocol/constants.ts';
  * | write header | keyBytes u16 | key … | SHA-256 of the request | answer … |
  */
 export const RECEIPT_KIND = 0x1f;
-/** The engine's level from which replicas understand receipts. */
-export const RECEIPT_LEVEL = 3;
 export const DIGEST_BYTES = 32;
 
 /** Returns the write frame of a receipt. It is answered with the first answer that was recorded under `key`. */

@@ -10,6 +10,7 @@ import type { NamedPageFile } from '../../bytes/paging/page-record.ts';
 import { Pager } from '../../bytes/paging/pager.ts';
 import { LastView } from '../../bytes/short-copy.ts';
 import { poolsOf } from '../../bytes/slab-pool.ts';
+import { EFFECTS_LEVEL, PAGE_FILES_LEVEL, SESSION_GRACE_LEVEL } from '../engine-levels.ts';
 import { SUPPLIES } from '../abilities.ts';
 import { topicIn } from '../questions.ts';
 import { ask } from '../router.ts';
@@ -113,7 +114,7 @@ export class ReplicatedState {
 
   /**
    * A 32-bit hash of the answers to all commands so far, restored with snapshots: equal on replicas that are equal. From
-   * the engine's level 3 on, it also covers what defined machines write. `hash` covers the whole state.
+   * `EFFECTS_LEVEL` on, it also covers what defined machines write. `hash` covers the whole state.
    */
   get answersHash(): number {
     return this.#answersHash;
@@ -161,7 +162,7 @@ export class ReplicatedState {
 
   /** @internal Whether snapshots name page files instead of copying the data. Earlier releases cannot read those. */
   get savesByReference(): boolean {
-    return this.engineLevel >= 3 && this.pager.isWorthNaming;
+    return this.engineLevel >= PAGE_FILES_LEVEL && this.pager.isWorthNaming;
   }
 
   /** At most how much of the JavaScript heap the state takes; `Infinity` if the machine does not say. */
@@ -290,7 +291,7 @@ export class ReplicatedState {
 
   /** Applies an entry that carries no commands: the first of a new leader, if `newLeader` is set. */
   applyEmpty(meta: ApplyMeta, newLeader = false): void {
-    this.#enter(meta, newLeader && this.engineLevel >= 3);
+    this.#enter(meta, newLeader && this.engineLevel >= SESSION_GRACE_LEVEL);
     this.#tick(meta, newLeader);
     this.#leave(false);
   }
@@ -531,7 +532,7 @@ export class ReplicatedState {
     const { effects } = this;
     if (effects === null) return;
     effects.endEntry(isAnswered);
-    if (effects.definedDigest !== 0 && this.engineLevel >= 3)
+    if (effects.definedDigest !== 0 && this.engineLevel >= EFFECTS_LEVEL)
       this.#answersHash = mix(this.#answersHash, effects.definedDigest) >>> 0;
   }
 }

@@ -2,6 +2,7 @@ import { CordwoodError } from '../../../protocol/errors.ts';
 import type { PeerReport } from '../../../protocol/peer/peer-report.ts';
 import { isVoter } from '../../core/quorum.ts';
 import type { Index, NodeId } from '../../core/types.ts';
+import { EFFECTS_LEVEL, MACHINE_VERSIONS_LEVEL } from '../../machine/engine-levels.ts';
 import { versionsOf } from '../../machine/questions.ts';
 import { engineFeature, versionIn } from '../../machine/features.ts';
 import { type Finding, warning } from '../../util/finding.ts';
@@ -107,7 +108,7 @@ export class AnswerCheck {
     const { reports, state } = this.#deps;
     const second = Math.floor(state.timeMs / 1000);
     // Earlier releases have sums of only those two kinds, and must find the one that is reported to them.
-    const keepsAll = state.effects !== null && state.engineLevel >= 3;
+    const keepsAll = state.effects !== null && state.engineLevel >= EFFECTS_LEVEL;
     if (second === this.#second && index % CHECK_EVERY !== 0 && !keepsAll) return;
     this.#second = second;
     setNewest(this.#sums, index, state.answersHash, MAX_CHECKS);
@@ -234,7 +235,7 @@ export class AnswerCheck {
   #runsSameVersion(id: NodeId): boolean {
     const { registry, state } = this.#deps;
     const versions = versionsOf(state.machine);
-    if (versions.length === 0 || !registry.supports(id, engineFeature(3))) return true;
+    if (versions.length === 0 || !registry.supports(id, engineFeature(MACHINE_VERSIONS_LEVEL))) return true;
     const { features } = registry.factsOf(id)!;
     return versions.every(({ prefix, version }) => versionIn(features, prefix) === Math.max(1, version));
   }

@@ -6,6 +6,7 @@ import {
   encodeEffectsQuestion,
 } from '../../../protocol/peer/peer-effects.ts';
 import type { Index, NodeId } from '../../core/types.ts';
+import { EFFECTS_LEVEL } from '../../machine/engine-levels.ts';
 import { type EntryEffects, firstDifference } from '../../machine/effects.ts';
 import { engineFeature } from '../../machine/features.ts';
 import type { CommonDeps } from '../common-deps.ts';
@@ -48,7 +49,7 @@ export class EffectsExchange {
     const { electionTimeoutMs, registry, runtime, transport } = this.#deps;
     this.#asked.get(peer)?.(null);
     const run = this.#history.filter(({ index }) => index <= through).slice(-MAX_ENTRIES);
-    if (run.length === 0 || !registry.supports(peer, engineFeature(3))) {
+    if (run.length === 0 || !registry.supports(peer, engineFeature(EFFECTS_LEVEL))) {
       done(null);
       return;
     }

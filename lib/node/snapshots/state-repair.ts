@@ -8,6 +8,7 @@ import { PAGE_DIRECTORY } from '../../log/directory-layout.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { SnapshotTransfers } from './snapshot-transfers.ts';
 import type { Snapshots } from './snapshots.ts';
+import { PAGE_FILES_LEVEL } from '../../machine/engine-levels.ts';
 
 /** A leader that has lost a page stops if no other node has taken over after this many election timeouts. */
 const HAND_OVER_TIMEOUTS = 10;
@@ -55,8 +56,8 @@ export class StateRepair {
     const hasOthers =
       config.members.length === 0 ||
       config.members.some(({ id }) => id !== options.id && isVoter(config, id));
-    // Below level 3 the leader may not know the request, and no snapshot needs the file.
-    if (!hasOthers || state.engineLevel < 3) {
+    // Below that level the leader may not know the request, and no snapshot needs the file.
+    if (!hasOthers || state.engineLevel < PAGE_FILES_LEVEL) {
       failed(failure);
       return;
     }

@@ -1,4 +1,4 @@
-import { CordwoodError, messageOf } from '../../../protocol/errors.ts';
+import { CordwoodError, type ErrorCode, messageOf } from '../../../protocol/errors.ts';
 import type { Client } from '../../built-in/client.ts';
 import { Random } from '../../core/random.ts';
 import type { NodeId } from '../../core/types.ts';
@@ -12,6 +12,7 @@ import { Nemesis, type FaultName } from './nemesis.ts';
 import { clientAddressOf } from './sim-network.ts';
 import type { SimNode } from './sim-node.ts';
 import { type SimClientOptions, Simulation } from './simulation.ts';
+import { ErrorTally } from '../expected-errors.ts';
 import {
   rngFor,
   FaultPlan,
@@ -43,8 +44,10 @@ export interface Actor<I, O> {
 export interface ClusterScenarioOptions<I, O> extends ScenarioOptions {
   readonly seed: number;
   readonly machine: (node: NodeId) => StateMachine;
-  /** One step of a client, which repeats it while there are faults. A `CordwoodError` is expected. */
+  /** One step of a client, which repeats it while there are faults. */
   readonly step: (actor: Actor<I, O>) => Promise<unknown>;
+  /** See `SimulateOptions.expectedErrors`. */
+  readonly expectedErrors: readonly ErrorCode[] | undefined;
   /** Steps of one more client after everything has settled. Nothing may fail any more. */
   readonly last?: ((actor: Actor<I, O>) => Promise<unknown>) | undefined;
   /** Called by each replica after each command it has applied. Throws if something is wrong. */
@@ -73,6 +76,8 @@ export interface ClusterScenarioResult {
   readonly faults: ReadonlyMap<string, number>;
   /** How often other events happened, by name: elections, snapshots, membership changes … */
   readonly events: ReadonlyMap<string, number>;
+  /** How many steps and recorded calls ended with each error code. */
+  readonly errors: ReadonlyMap<ErrorCode, number>;
   /** A number that is the same for every run of a seed. */
   readonly digest: number;
 }
@@ -87,6 +92,7 @@ export class ClusterScenario<I, O> {
   readonly nemesis: Nemesis;
   readonly history: Operation<I, O>[] = [];
   readonly #options: ClusterScenarioOptions<I, O>;
+  readonly #errors: ErrorTally;
   readonly #leases: boolean;
   readonly #chaosMs: number;
   readonly #pauseMs: number;
@@ -98,6 +104,7 @@ export class ClusterScenario<I, O> {
   constructor(options: ClusterScenarioOptions<I, O>) {
     const { seed } = options;
     this.#options = options;
+    this.#errors = new ErrorTally(options.expectedErrors);
     const rng = new Random(seed ^ 0x2545f491);
     const applied: AppliedLog = new Map();
     const nodes = options.nodes ?? pick(rng, [1, 3, 3, 3, 5]);
@@ -198,12 +205,19 @@ export class ClusterScenario<I, O> {
       this.#stepLater(this.#actor(`${actor.name}’`, { timeoutMs: this.#timeoutMs }));
   }
 
+  /** Counts an error with which a call has ended, and fails the run unless it is expected. */
+  judgeError(error: unknown): void {
+    const failure = this.#errors.failureFor(error);
+    if (failure !== null) this.simulation.fail(failure);
+  }
+
   async #carryOut(step: () => Promise<unknown>, mayFail = true): Promise<void> {
     this.#active++;
     try {
       await step();
     } catch (error) {
-      if (!mayFail || !CordwoodError.is(error)) this.simulation.fail(error as Error);
+      if (mayFail) this.judgeError(error);
+      else this.simulation.fail(error as Error);
     } finally {
       this.#active--;
     }
@@ -216,6 +230,7 @@ export class ClusterScenario<I, O> {
       output = await call();
     } catch (error) {
       if (!CordwoodError.is(error)) throw error;
+      this.judgeError(error);
       // An operation that was certainly not carried out is not part of the history, and neither is a read without an
       // answer.
       if (error.outcome !== 'unknown' || reads) return undefined;
@@ -321,6 +336,7 @@ export class ClusterScenario<I, O> {
         ['changes of members', nemesis.operator.changes],
         ['changes of quorums', nemesis.operator.quorums],
       ]),
+      errors: this.#errors.counts,
       digest,
     };
   }

@@ -3,6 +3,7 @@ import { StackMachine } from '../../data/stacks/state/stack-machine.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { ClusterScenario, type Actor, type ClusterScenarioResult } from './cluster-scenario.ts';
 import type { FaultName } from './nemesis.ts';
+import { faultErrors } from '../expected-errors.ts';
 import { below, type ScenarioOptions } from '../scenario.ts';
 import { stackModel, type StackInput, type StackOutput } from '../checks/stack-model.ts';
 
@@ -28,6 +29,7 @@ export async function stackChaos(seed: number, options: StackChaosOptions = {}):
   const scenario = new ClusterScenario<StackInput, StackOutput>({
     ...options,
     seed,
+    expectedErrors: faultErrors,
     machine: () => new StackMachine(),
     step: (actor) =>
       act(

@@ -13,6 +13,7 @@ import {
   type StoredJob,
   type JobConsumer,
 } from '../../../lib/data/bullmq/state/calls.ts';
+import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import { simulate } from '../../../lib/testing/index.ts';
 
 /** `SEEDS=100-200` tries others. */
@@ -151,6 +152,7 @@ t.test('no job is lost, completes twice, or is in two states', async (t) => {
     let commands = 0;
     const { faults } = await simulate({
       seed,
+      expectedErrors: faultErrors,
       machine: () => combine({ name: 'jobs', parts: [new BullPart()] }),
       step: ({ client, dice }) => {
         const queue = QUEUES[Math.floor(dice.next() * 2)]!;

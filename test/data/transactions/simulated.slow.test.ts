@@ -1,4 +1,6 @@
 import t from 'tap';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { simulate } from '../../../lib/testing/simulate.ts';
 import { findBugs } from '../../sim/known-bugs/find-bugs.ts';
 import { transactionScenario } from './support/transaction-scenario.ts';
 
@@ -10,6 +12,33 @@ t.test('transactions are strictly serializable under all faults', async (t) => {
     sum.retries += retries;
   }
   t.ok(sum.operations > 200 && sum.retries > 20, JSON.stringify(sum));
+});
+
+t.test('a transaction with a key that meets a conflict commits, as on a real node', async (t) => {
+  let [started, attempts, committed] = [0, 0, 0];
+  await simulate({
+    machine: builtInMachine,
+    seed: 1,
+    nodes: 1,
+    clients: 1,
+    faults: [],
+    expectedErrors: ['CLOSED', 'TIMEOUT'],
+    step: async ({ client }) => {
+      const idempotencyKey = `order-${++started}`;
+      const first = attempts + 1;
+      await client.transaction(
+        async (tx) => {
+          const isFirst = ++attempts === first;
+          const stock = (await tx.map<number>('stock').get('apple')) ?? 0;
+          if (isFirst) await client.map('stock').put('apple', stock + 1);
+          tx.map('orders').put(idempotencyKey, stock);
+        },
+        { idempotencyKey },
+      );
+      committed++;
+    },
+  });
+  t.ok(committed > 3 && attempts >= 2 * committed, `${committed} of ${started} in ${attempts} attempts`);
 });
 
 findBugs(t, { module: 'test/data/transactions/support/transaction-scenario', name: 'transactionScenario' }, [

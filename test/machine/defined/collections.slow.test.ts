@@ -7,6 +7,7 @@ import {
   type EntryRange,
   RaftNode,
 } from '../../../lib/index.ts';
+import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import { simulate } from '../../../lib/testing/index.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { ask, chunked, collect, run } from '../support/run-machine.ts';
@@ -192,6 +193,7 @@ t.test('replicas agree under every kind of fault', async (t) => {
   const { seeds } = await simulate({
     machine: bank,
     seeds: 15,
+    expectedErrors: faultErrors,
     step: ({ client, dice }) => {
       const name = (): string => names[Math.floor(dice.next() * 3)]!;
       const amount = 1 + Math.floor(dice.next() * 5);

@@ -9,6 +9,7 @@ import {
   RaftNode,
 } from '../../../lib/index.ts';
 import { ReplicatedState, type StateMachine } from '../../../lib/machine/index.ts';
+import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import { simulate } from '../../../lib/testing/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeQuery } from '../../../protocol/client/client-codec.ts';
@@ -140,6 +141,7 @@ t.test('parts agree on all replicas through faults', async (t) => {
   const { seeds } = await simulate({
     machine: both,
     seeds: 5,
+    expectedErrors: faultErrors,
     step: ({ client, dice }) => client.send([500, 'add', { place: 'roof', celsius: dice.next() }]),
   });
   t.equal(seeds, 5);

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { collection, CommandError, defineMachine, type StateMachine } from '../../../lib/index.ts';
 import { supportedFeatures } from '../../../lib/machine/features.ts';
+import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import { simulate } from '../../../lib/testing/index.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
@@ -60,6 +61,7 @@ for (const [name, machine] of Object.entries({ withCollections, withOneValue }))
     const { seeds } = await simulate({
       machine,
       seeds: 4,
+      expectedErrors: [...faultErrors, 'BAD_COMMAND'],
       step: ({ client, dice }) => {
         const seat = String(Math.floor(dice.next() * 20));
         return client.send(['hold', { seat, forMs: 1 + Math.floor(dice.next() * 500) }]);

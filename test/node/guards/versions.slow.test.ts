@@ -2,6 +2,7 @@ import t from 'tap';
 import type { CordwoodError } from '../../../protocol/errors.ts';
 import { Client } from '../../../lib/built-in/client.ts';
 import { collection, defineMachine, type StateMachine } from '../../../lib/machine/index.ts';
+import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import { clientAddressOf } from '../../../lib/testing/cluster/sim-network.ts';
 import { Simulation } from '../../../lib/testing/cluster/simulation.ts';
 import { simulateUpgrade, type UpgradeActor } from '../../../lib/testing/simulate-upgrade.ts';
@@ -147,7 +148,17 @@ t.test(
   async (t) => {
     const from = (): Shop => shop(1);
     const last = ({ client }: UpgradeActor): Promise<unknown> => client.for<Shop>().send('refund', '1');
-    t.strictSame(await simulateUpgrade({ from, to: () => shop(2), step, last, seeds: 3 }), { seeds: 3 });
+    t.strictSame(
+      await simulateUpgrade({
+        from,
+        to: () => shop(2),
+        step,
+        last,
+        seeds: 3,
+        expectedErrors: [...faultErrors, 'BAD_COMMAND'],
+      }),
+      { seeds: 3 },
+    );
     await t.rejects(simulateUpgrade({ from, to: () => shop(2, false), step }), {
       message: /seed 1: .*the command "order" .* differs in key "\d" of "orders".*meta\.version/,
     });

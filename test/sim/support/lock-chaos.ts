@@ -5,6 +5,7 @@ import type { LockHolder, LockState } from '../../../lib/data/locks/client/lock-
 import { AS_OBJECTS, readAnswer } from '../../../lib/machine/shared/operation-codec.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import type { ChangeMeta, TickMeta } from '../../../lib/machine/state-machine.ts';
+import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import type { Actor } from '../../../lib/testing/cluster/cluster-scenario.ts';
 import { simulate } from '../../../lib/testing/simulate.ts';
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
@@ -181,6 +182,7 @@ export async function lockChaos(seed: number, trace?: (line: string) => void): P
       return combine({ name: 'locks', parts: [locks, new MapPart({ locks })] });
     },
     seed,
+    expectedErrors: faultErrors,
     trace,
     step,
     last: async ({ client }) => {

@@ -2,6 +2,7 @@ import { decode, encode } from '@msgpack/msgpack';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { MapPart } from '../../../lib/data/maps/state/map-part.ts';
 import type { ChangeMeta, TickMeta } from '../../../lib/machine/state-machine.ts';
+import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import type { Actor } from '../../../lib/testing/cluster/cluster-scenario.ts';
 import type { SequentialModel } from '../../../lib/testing/checks/linearizability.ts';
 import { simulate, type SimulateResult } from '../../../lib/testing/simulate.ts';
@@ -172,6 +173,7 @@ export async function mapChaos(
   const result = await simulate<Input, Output>({
     machine: () => combine({ name: 'maps', parts: [new ToldMaps(changesOf)] }),
     seed,
+    expectedErrors: faultErrors,
     step: (actor) => clients.step(actor),
     last: async ({ client }) => {
       // Maps that were never used cannot be activated any more if a node is gone for good.

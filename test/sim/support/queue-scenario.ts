@@ -2,6 +2,7 @@ import type { JobOptions } from '../../../lib/client/index.ts';
 import { combine } from '../../../lib/machine/combined/combine.ts';
 import { RELEASE_2 } from '../../../lib/machine/features.ts';
 import { QueuePart } from '../../../lib/data/queues/state/queue-part.ts';
+import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import type { SequentialModel } from '../../../lib/testing/checks/linearizability.ts';
 import type { Actor } from '../../../lib/testing/cluster/cluster-scenario.ts';
 import { simulate, type SimulateResult } from '../../../lib/testing/simulate.ts';
@@ -135,6 +136,8 @@ export async function queueScenario(
   const result = await simulate<Input, Output>({
     machine: () => combine({ name: 'queues', parts: [new CheckedQueues()] }),
     seed,
+    // A lease may end while its worker is cut off.
+    expectedErrors: [...faultErrors, 'CONFLICT'],
     trace,
     step,
     model,

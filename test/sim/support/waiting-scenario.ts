@@ -6,6 +6,7 @@ import { combine } from '../../../lib/machine/combined/combine.ts';
 import { LockPart } from '../../../lib/data/locks/state/lock-part.ts';
 import { QueuePart } from '../../../lib/data/queues/state/queue-part.ts';
 import { StackMachine } from '../../../lib/data/stacks/state/stack-machine.ts';
+import { faultErrors } from '../../../lib/testing/expected-errors.ts';
 import { ClusterScenario, type Actor } from '../../../lib/testing/cluster/cluster-scenario.ts';
 import { faultNames } from '../../../lib/testing/cluster/nemesis.ts';
 import type { ScenarioOptions } from '../../../lib/testing/scenario.ts';
@@ -73,9 +74,7 @@ export async function waitingScenario(
     const hangUp = new AbortController();
     const first = request(client, hangUp.signal).then(
       (answer) => ({ answer }),
-      (error: unknown) => {
-        if (!CordwoodError.is(error)) scenario.simulation.fail(error as Error);
-      },
+      (error: unknown) => scenario.judgeError(error),
     );
     const early = await Promise.race([first, pause(runtime, rng.between(0, 150))]);
     if (early) return early.answer;
@@ -136,6 +135,7 @@ export async function waitingScenario(
   const scenario = new ClusterScenario<never, never>({
     ...options,
     seed,
+    expectedErrors: [...faultErrors, 'ABORTED'],
     clients: 6,
     // After all nodes were down, clocks that are an hour ahead end the locks.
     kinds: faultNames.filter((name) => name !== 'wall clock set'),

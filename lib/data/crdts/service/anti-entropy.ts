@@ -4,6 +4,7 @@ import { peerFrame } from '../../../../protocol/peer/peer-frame.ts';
 import { PeerFeature } from '../../../../protocol/peer/peer-handshake.ts';
 import { decodeMerged, encodeMerged, encodeMergedProbe } from '../../../../protocol/peer/peer-merged.ts';
 import type { NodeId } from '../../../core/types.ts';
+import { MERGED_KEYS_LEVEL } from '../../../machine/engine-levels.ts';
 import { engineFeature, MERGED } from '../../../machine/features.ts';
 import type { CommonDeps } from '../../../node/common-deps.ts';
 import type { StoredCrdts } from './crdt-files.ts';
@@ -27,8 +28,7 @@ const PROBE_PATIENCE = 5;
 /** A probe may wait behind a snapshot on a slow network. So the patience doubles each time, up to this factor. */
 const MAX_PATIENCE = 32;
 
-/** Peers from this level on understand `mergedKeys`. */
-const KEYS_FEATURE = engineFeature(3);
+const KEYS_FEATURE = engineFeature(MERGED_KEYS_LEVEL);
 
 /** The message about a directory that was copied or restored. */
 export const OLDER_COPY = 'the CRDT data comes from an older copy of the directory';

@@ -1,4 +1,5 @@
 import { StackMachine } from '../../../../lib/data/stacks/state/stack-machine.ts';
+import { faultErrors } from '../../../../lib/testing/expected-errors.ts';
 import { faultNames } from '../../../../lib/testing/cluster/nemesis.ts';
 import { simulate, type SimulateResult } from '../../../../lib/testing/simulate.ts';
 import { pause } from '../../../../lib/util/runtime.ts';
@@ -26,6 +27,7 @@ export async function mergedChaos(seed: number, trace?: (line: string) => void):
   let unknown = 0;
   const result = await simulate({
     seed,
+    expectedErrors: faultErrors,
     nodes: 3,
     faults: FAULTS,
     trace,

@@ -4,6 +4,7 @@
  */
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import type { Transaction } from '../../../../lib/built-in/transaction.ts';
+import { faultErrors } from '../../../../lib/testing/expected-errors.ts';
 import type { SequentialModel } from '../../../../lib/testing/checks/linearizability.ts';
 import type { Actor } from '../../../../lib/testing/cluster/cluster-scenario.ts';
 import { simulate, type SimulateResult } from '../../../../lib/testing/simulate.ts';
@@ -176,6 +177,7 @@ export async function transactionScenario(
   const result = await simulate<Input, string>({
     machine: builtInMachine,
     seed,
+    expectedErrors: faultErrors,
     step: (actor) => run(actor, names[Math.floor(actor.rng.next() * names.length)]!),
     last: (actor) => run(actor, 'audit'),
     model,

@@ -1,0 +1,25 @@
+/*
+ * What the engine does from which of its levels on. Each thing has a name of its own, also where several came with one
+ * release. The newest level is `ENGINE_LEVEL` in `features.ts`.
+ */
+
+/** Replicas understand the receipts of admin requests. */
+export const RECEIPT_LEVEL = 3;
+
+/** Snapshots may name page files instead of copying the data, and a node that has lost one can ask for a new state. */
+export const PAGE_FILES_LEVEL = 3;
+
+/** The first entry of a new leader prolongs the sessions, which clients could not keep alive without a leader. */
+export const SESSION_GRACE_LEVEL = 3;
+
+/** The hash of the answers covers what defined machines write, and nodes tell each other the effects of their entries. */
+export const EFFECTS_LEVEL = 3;
+
+/** A node announces the versions of its defined machines. */
+export const MACHINE_VERSIONS_LEVEL = 3;
+
+/** A long text in a command of a defined machine keeps a leading byte order mark. */
+export const BYTE_ORDER_MARK_LEVEL = 3;
+
+/** Peers understand the frame `mergedKeys`. */
+export const MERGED_KEYS_LEVEL = 3;
