@@ -41,8 +41,9 @@ export function register(program: Command): void {
     )
     .option('--namespace <name>', 'confine the client to this namespace (default: none, or as in the file)')
     .option(
-      '--role <role[:name]...>',
-      `allow only this, for one name, for a prefix with * after it, or for all: ${roleNames(BUILT_IN).join(', ')}`,
+      '--role <role[:name]>',
+      `allow only this, for a name, a prefix with * after it, or all names; repeat it for more (${roleNames(BUILT_IN).join(', ')})`,
+      (role, before: readonly string[] = []) => [...before, role],
     )
     .option('--no-namespace-drop', 'let the client use every namespace, but drop none')
     .option('--json', 'print both as one JSON object on stdout')

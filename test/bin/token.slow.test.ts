@@ -108,7 +108,18 @@ t.test('roles, and arguments that a variable has left out', async (t) => {
   const entry = (name: string): unknown =>
     (JSON.parse(readFileSync(auth, 'utf8')) as { users: Record<string, unknown> }).users[name];
   const token = (...args: string[]): Promise<unknown> => run('token', ...args, '--auth', auth);
-  await token('new', 'mailer', '--namespace', 'shop', '--role', 'worker:mail/*', 'cache:users', 'cron');
+  await token(
+    'new',
+    'mailer',
+    '--namespace',
+    'shop',
+    '--role',
+    'worker:mail/*',
+    '--role',
+    'cache:users',
+    '--role',
+    'cron',
+  );
   const only = [{ role: 'worker', prefix: 'mail/' }, { role: 'cache', name: 'users' }, { role: 'cron' }];
   t.hasStrict(entry('mailer'), { rights: ['read', 'write'], only });
   await token('new', 'careful', '--rights', 'write', '--no-namespace-drop');

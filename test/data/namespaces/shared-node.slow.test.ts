@@ -336,8 +336,8 @@ t.test('the --auth file', async (t) => {
     .findings.filter(({ code }) => code === 'AUTH_FILE')
     .map(({ message }) => message);
   t.match(messages, [
+    /without a token reach all namespaces/,
     /later may do less.*"streams"/,
     /later may do less.*"scan"/,
-    /without a token reach all namespaces/,
   ]);
 });
