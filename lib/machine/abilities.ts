@@ -45,7 +45,19 @@ export interface WaitingAbilities {
 }
 
 export const PREFETCH: unique symbol = Symbol.for('cordwood.prefetch');
+export const CLASSIFY: unique symbol = Symbol.for('cordwood.classify');
+export const GROWTH: unique symbol = Symbol.for('cordwood.growth');
 export const LACKS_MAKES_ROOM: unique symbol = Symbol.for('cordwood.lacksMakesRoom');
+
+/**
+ * What a command does to the size of the data. `lib/node/shortage/policy.ts` decides what follows while something is full.
+ *
+ * - `frees`: it removes more than it adds, or keeps the work going that does, as a take or the renewal of a lease.
+ * - `replaces`: it sets what exists already, so that sending it again adds nothing.
+ * - `supports`: it adds a little, without which an app cannot start or work: a new queue's settings, a lock, a line of a log.
+ * - `adds`: anything else.
+ */
+export type SpaceUse = 'frees' | 'replaces' | 'supports' | 'adds';
 
 /** For paging, and for full disks or memory. */
 export interface StorageAbilities {
@@ -54,6 +66,15 @@ export interface StorageAbilities {
    * called only after a miss, and perhaps several times, so it must not change anything. The bytes may be anything.
    */
   [PREFETCH]?(bytes: Uint8Array, start: number, end: number): void;
+
+  /** @internal Says more than `makesRoom`, and is asked instead. It must not change anything. The bytes may be anything. */
+  [CLASSIFY]?(bytes: Uint8Array, start: number, end: number): SpaceUse;
+
+  /**
+   * @internal Returns by about how many bytes a change of a transaction would enlarge the data as it is now; less than 0
+   * if it shrinks it.
+   */
+  [GROWTH]?(bytes: Uint8Array, start: number, end: number): number;
 
   /** @internal Only for wrappers: whether their `makesRoom` knows nothing about this command. */
   [LACKS_MAKES_ROOM]?(bytes: Uint8Array, start: number, end: number): boolean;

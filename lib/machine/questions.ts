@@ -1,13 +1,5 @@
-import {
-  ATTACH,
-  LACKS_MAKES_ROOM,
-  NESTED,
-  type NestedMachines,
-  TOPIC_OF,
-  VERSIONS,
-  WORK,
-} from './abilities.ts';
-import { type Askable, descend, holdersOf, NOBODY, route } from './router.ts';
+import { ATTACH, CLASSIFY, LACKS_MAKES_ROOM, NESTED, type NestedMachines, type SpaceUse, TOPIC_OF, VERSIONS, WORK } from './abilities.ts';
+import { ask, type Askable, descend, holdersOf, NOBODY, route } from './router.ts';
 import type { MachineContext, MachineVersion } from './state-machine.ts';
 import { inScope } from './topics.ts';
 import type { CommandWaiters, QueueReport, WorkContext } from './work-report.ts';
@@ -44,6 +36,18 @@ export function topicIn(machine: Askable, bytes: Uint8Array, start: number, end:
 export function lacksMakesRoom(machine: Askable, bytes: Uint8Array, start: number, end: number): boolean {
   const { machine: part, start: inner } = descend(machine, LACKS_MAKES_ROOM, bytes, start, end);
   return part !== NOBODY && (part[LACKS_MAKES_ROOM]?.(bytes, inner, end) ?? part.makesRoom === undefined);
+}
+
+/** Returns what a command does to the size of the data; null if its part does not say. */
+export function spaceUseOf(machine: Askable, bytes: Uint8Array, start: number, end: number): SpaceUse | null {
+  try {
+    const use = ask(machine, CLASSIFY, bytes, start, end);
+    if (use !== undefined) return use;
+    if (machine.makesRoom?.(bytes, start, end) === true) return 'frees';
+  } catch {
+    // A user's `makesRoom` may choke on a command that its `apply` would refuse.
+  }
+  return lacksMakesRoom(machine, bytes, start, end) ? null : 'adds';
 }
 
 /** Describes the queues of all parts, see `WORK`. Each part learns of those clients that wait for it. */

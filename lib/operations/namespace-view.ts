@@ -16,6 +16,8 @@ import { DEFAULT_NAMESPACE } from '../../protocol/namespaces.ts';
 import { dropsNamespace, isAboutNamespaces } from '../bytes/namespace-reader.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { Sink } from '../node/loop/replies.ts';
+import { judge, type Shortage } from '../node/shortage/policy.ts';
+import { quotaShortage } from '../node/shortage/shortages.ts';
 import { givenOf } from '../util/check-options.ts';
 import type { Permissions } from './permissions.ts';
 import type { Scope } from './scope.ts';
@@ -84,13 +86,13 @@ export class NamespaceView {
   /** See `Requests.submit`. */
   submit(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
     const owners = this.#ownersFor(sink);
-    const isFull = this.#isFull();
+    const full = this.#shortage();
     const out = spare ?? new ByteWriter(4096);
     spare = null;
     let hasRefused = false;
     for (let at = start, next: number; at < end; at = next) {
       next = at + 4 + readU32(bytes, at);
-      const refusal = this.#write(bytes, at, next, out, owners, isFull);
+      const refusal = this.#write(bytes, at, next, out, owners, full);
       this.#observer?.(bytes, at, next, refusal);
       if (refusal === null) continue;
       encodeErrorResponse(sink.out, frameRequestId(bytes, at), refusal.status, refusal.code, refusal.message);
@@ -142,13 +144,10 @@ export class NamespaceView {
     return owners;
   }
 
-  #isFull(): boolean {
+  #shortage(): Shortage | null {
     const { maxBytes, namespace } = this.scope;
-    if (maxBytes === Infinity) return false;
-    const machine = this.#node.replica?.machine;
-    const bytes =
-      namespace === DEFAULT_NAMESPACE ? machine?.storedBytes : nestedIn(machine)?.bytesOf(namespace);
-    return (bytes ?? 0) >= maxBytes;
+    const machine = maxBytes === Infinity ? undefined : this.#node.replica?.machine;
+    return machine === undefined ? null : quotaShortage(machine, namespace, maxBytes);
   }
 
   /** Adds the write frame `bytes[at, end)` to `out`, unless it is refused. */
@@ -158,7 +157,7 @@ export class NamespaceView {
     end: number,
     out: ByteWriter,
     owners: SessionOwners | null,
-    isFull: boolean,
+    full: Shortage | null,
   ): Refusal | null {
     const kind = frameKind(bytes, at);
     const verdict = owners?.check(frameSession(bytes, at)) ?? Status.ok;
@@ -184,22 +183,15 @@ export class NamespaceView {
     const wrapped = out.position;
     this.#wrap(bytes, command, end, out);
     endFrame(out, frame);
-    if (!isFull || this.#addsNothing(out, wrapped, key)) return null;
-    out.position = frame;
-    const { namespace, maxBytes } = this.scope;
-    const message = `the namespace ${namespace} has reached its quota of ${maxBytes} bytes: remove data, or raise maxBytes in the --auth file`;
-    return { status: Status.diskFull, code: 'MEMORY_FULL', message };
-  }
-
-  /** Whether the command at the end of `out` makes room, or repeats one that has its answer. */
-  #addsNothing(out: ByteWriter, command: number, key: Uint8Array | null): boolean {
+    if (full === null) return null;
     const replica = this.#node.replica!;
-    if (key !== null && replica.knowsKey(Buffer.from(key).toString())) return true;
-    try {
-      return replica.machine.makesRoom?.(out.buffer, command, out.position) === true;
-    } catch {
-      return false;
-    }
+    // A repeat only fetches its first answer.
+    if (key !== null && replica.knowsKey(Buffer.from(key).toString())) return null;
+    // Servers give back through a scope without a quota.
+    const write = { bytes: out.buffer, start: wrapped, end: out.position, isGiveBack: false, inFlightBytes: frame };
+    const ofQuota = judge(full, replica.machine, write);
+    if (ofQuota !== null) out.position = frame;
+    return ofQuota;
   }
 
   /** Writes the frame that the node gets for any request but a write, unless it is refused. */

@@ -1,5 +1,5 @@
 import { CordwoodError } from '../../../protocol/errors.ts';
-import { LACKS_MAKES_ROOM, TOPIC_OF } from '../abilities.ts';
+import { CLASSIFY, LACKS_MAKES_ROOM, TOPIC_OF } from '../abilities.ts';
 import { adapt } from '../published/adapt.ts';
 import { having, MEMBER_FORMS } from '../published/member-forms.ts';
 import { type Askable, CONTENTS, type Contents } from '../router.ts';
@@ -33,7 +33,10 @@ export function wrapMachine(inner: StateMachine | MachinePart, own: Askable): As
   const wrapper: Askable = { [CONTENTS]: contents };
   for (const name of MEMBERS) passOn(wrapper, name, Reflect.get(own, name) === undefined ? child : own);
   // What `inner` says about its own answers does not hold for others.
-  if (own.makesRoom !== undefined) wrapper[LACKS_MAKES_ROOM] = () => false;
+  if (own.makesRoom !== undefined) {
+    wrapper[LACKS_MAKES_ROOM] = () => false;
+    wrapper[CLASSIFY] = (...command) => (wrapper.makesRoom!(...command) ? 'frees' : 'adds');
+  }
   if (own.stock !== undefined || own.waitMs !== undefined) wrapper[TOPIC_OF] = () => null;
   return wrapper;
 }

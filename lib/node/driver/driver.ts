@@ -52,6 +52,7 @@ import { PeerReports } from '../peers/peer-reports.ts';
 import type { AnswerRecorder } from '../loop/answer-recorder.ts';
 import { EffectsExchange } from '../guards/effects-exchange.ts';
 import { StateRepair } from '../snapshots/state-repair.ts';
+import { NodeShortage } from '../shortage/shortages.ts';
 import { Admission } from '../requests/admission.ts';
 import { CatchUp } from '../requests/catch-up.ts';
 import { EarlyCalls } from '../requests/early-calls.ts';
@@ -180,6 +181,7 @@ export class Driver extends Foundation implements CommonDeps, LogNews {
   readonly waiters: Waiters = new Waiters(this);
   readonly earlyCalls: EarlyCalls = new EarlyCalls(this);
   readonly activation: Activation = new Activation(this);
+  readonly shortage: NodeShortage = new NodeShortage(this);
   readonly admission: Admission = new Admission(this);
   readonly machineTimer: MachineTimer = new MachineTimer(this);
   readonly wallClocks: WallClocks = new WallClocks(this);

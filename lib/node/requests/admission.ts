@@ -4,27 +4,20 @@ import { GIVE_BACK_KEY_PREFIX, Kind, Status, WRITE_HEADER_BYTES } from '../../..
 import type { ErrorCode } from '../../../protocol/errors.ts';
 import { canElect } from '../../core/quorum.ts';
 import type { NodeId } from '../../core/types.ts';
-import { lacksMakesRoom } from '../../machine/questions.ts';
-import type { StateMachine } from '../../machine/state-machine.ts';
 import { isolated } from '../../util/listeners.ts';
 import type { CommonDeps } from '../common-deps.ts';
-import type { MemoryGuard } from '../guards/memory-guard.ts';
-import type { SpaceGuard } from '../guards/space-guard.ts';
 import type { GiveWay } from '../loop/give-way.ts';
 import type { Pipeline, Submit } from '../loop/pipeline.ts';
 import { type Recipient, recipientOf, type Sink } from '../loop/replies.ts';
 import { STOPPING } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
+import { judge } from '../shortage/policy.ts';
+import type { NodeShortage } from '../shortage/shortages.ts';
 import type { Forwarder } from './forwarder.ts';
 import type { PendingReads } from './pending-reads.ts';
 
 /** The answer to clients while the node must not serve, for a while or permanently. They then ask another node. */
 export const IN_QUARANTINE = 'this node is in quarantine and does not serve';
-const STILL_TAKEN = '. Commands that remove data are still accepted';
-const NONE_NAMED =
-  '. Commands of this kind have added data; others are still accepted. Remove data, or give the nodes more memory';
-/** A longer command that makes room may also bring data, such as the result of a job. */
-const SHORT_COMMAND_BYTES = 1024;
 const NO_LEADER = 'no leader is known';
 
 /** How many election timeouts writes wait for a leader, if one can be elected. */
@@ -35,11 +28,6 @@ const MAX_REPEATED_BYTES: number = 4 << 20;
 /** Offset of the key in a keyed command. */
 const KEY_AT: number = WRITE_HEADER_BYTES + 2;
 const GIVE_BACK = Buffer.from(GIVE_BACK_KEY_PREFIX);
-/**
- * How much may be given back during one shortage. Any client can claim that its command is a give-back. True ones are
- * rare, and those beyond this wait in their servers until there is room.
- */
-const MAX_GIVEN_BACK_BYTES: number = 4 << 20;
 
 export interface AdmissionDeps extends Pick<
   CommonDeps,
@@ -48,8 +36,7 @@ export interface AdmissionDeps extends Pick<
   readonly pipeline: Pipeline;
   readonly forwarder: Forwarder;
   readonly reads: PendingReads;
-  readonly space: SpaceGuard;
-  readonly memory: MemoryGuard;
+  readonly shortage: Pick<NodeShortage, 'current'>;
   readonly giveWay: Pick<GiveWay, 'end'>;
   readonly activation: Activation;
 }
@@ -65,7 +52,6 @@ export class Admission {
   readonly #held = new HeldWrites();
   /** The turn after which this node was last found to lead, with nothing that would keep any write out of the log. */
   #openAfterTurn = -1;
-  #givenBackBytes = 0;
 
   constructor(deps: AdmissionDeps) {
     this.#deps = deps;
@@ -161,26 +147,27 @@ export class Admission {
   }
 
   #lead(bytes: Uint8Array, start: number, end: number, sink: Sink): void {
-    const { activation, giveWay, loop, machine, pipeline, replies, space } = this.#deps;
+    const { activation, giveWay, loop, machine, pipeline, replies, shortage } = this.#deps;
     giveWay.end();
-    const full = this.#lackOfRoom();
-    if (full === null) this.#givenBackBytes = 0;
+    const full = shortage.current;
     const { isGated } = activation;
     if (full === null && !isGated) {
       this.#openAfterTurn = loop.turns;
       pipeline.batcher.add(bytes, start, end, sink);
       return;
     }
-    const takesNothing =
-      full?.code === 'DISK_FULL' &&
-      !(space.hasReserve && (machine.makesRoom !== undefined || space.seesGrowth));
-    const objectionTo = (at: number, next: number): WriteObjection | null => {
-      if (full !== null && (takesNothing || !this.#passes(bytes, at, next, full))) return full;
-      const command = isGated ? commandStart(bytes, at, next) : -1;
-      return command < 0 ? null : activation.activateFor(bytes, command, next);
-    };
     // The frames between two refused ones enter the batch together.
     let from = start;
+    const objectionTo = (at: number, next: number): WriteObjection | null => {
+      const command = commandStart(bytes, at, next);
+      if (full !== null) {
+        const inFlightBytes = pipeline.bytes + at - from;
+        const write = { bytes, start: command, end: next, isGiveBack: isGiveBack(bytes, at), inFlightBytes };
+        const refusal = judge(full, machine, write);
+        if (refusal !== null) return refusal;
+      }
+      return isGated && command >= 0 ? activation.activateFor(bytes, command, next) : null;
+    };
     for (let at = start, next: number; at < end; at = next) {
       next = at + 4 + readU32(bytes, at);
       const objection = objectionTo(at, next);
@@ -211,53 +198,6 @@ export class Admission {
       replies.touch(sink);
     }
     return true;
-  }
-
-  /** Whether the write frame at `at` is accepted although disks or memory are `full`. */
-  #passes(bytes: Uint8Array, at: number, next: number, full: WriteObjection): boolean {
-    const { machine, memory, space } = this.#deps;
-    const command = commandStart(bytes, at, next);
-    const isDisk = full.code === 'DISK_FULL';
-    // The last of the reserve is for short commands. If results used it up, nothing could be removed any more.
-    const isTooLong =
-      next - command > SHORT_COMMAND_BYTES && !(isDisk ? space.hasHalfReserve : memory.hasReserve);
-    if (isGiveBack(bytes, at) && this.#givenBackBytes < MAX_GIVEN_BACK_BYTES) {
-      this.#givenBackBytes += next - at;
-      return true;
-    }
-    if (makesRoom(bytes, at, next, machine)) return command < 0 || !isTooLong;
-    if (command < 0 || isTooLong) return false;
-    const isUnknown = lacksMakesRoom(machine, bytes, command, next);
-    return isUnknown && (isDisk ? space : memory).admitsUnknown(bytes, command, next);
-  }
-
-  /** Returns the answer to commands that add data while disks or memory are full; null if there is room. */
-  #lackOfRoom(): WriteObjection | null {
-    const { machine, memory, space } = this.#deps;
-    const ofDisk = space.refusal;
-    const why = ofDisk ?? memory.refusal;
-    if (why === null) return null;
-    const isNamed = machine.makesRoom !== undefined;
-    // Memory has the status of the disk, because clients take a status that they do not know for an unknown outcome.
-    const status = Status.diskFull;
-    if (ofDisk === null)
-      return { status, code: 'MEMORY_FULL', message: why + (isNamed ? STILL_TAKEN : NONE_NAMED) };
-    return { status, code: 'DISK_FULL', message: isNamed && space.hasReserve ? why + STILL_TAKEN : why };
-  }
-}
-
-/**
- * Whether the write frame at `at` is accepted although disks or memory are full: it only removes data, or it opens the
- * session that a client needs first.
- */
-function makesRoom(bytes: Uint8Array, at: number, next: number, machine: StateMachine): boolean {
-  const kind = bytes[at + 4]!;
-  if (kind !== Kind.command && kind !== Kind.keyedCommand) return true;
-  const command = commandStart(bytes, at, next);
-  try {
-    return command >= 0 && machine.makesRoom?.(bytes, command, next) === true;
-  } catch {
-    return false;
   }
 }
 

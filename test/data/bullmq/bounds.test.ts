@@ -179,6 +179,7 @@ t.test('a full leader admits what workers send, until they have added its reserv
   part.send('remove', 'j0', true);
   part.send('remove', 'j1', true);
   t.ok(part.admits(...complete(done)), 'what is removed makes room');
+  part.inFlightBytes = result.length;
   t.notOk(part.admits(...complete(done)), 'commands in flight count');
 });
 

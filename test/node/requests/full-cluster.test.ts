@@ -58,13 +58,13 @@ t.test('a client that calls its writes give-backs gets only a few past a full me
     client.push('flood', new Uint8Array(1 << 19), { idempotencyKey: GIVE_BACK_KEY_PREFIX + n });
   ram.fill();
   await untilPushes('MEMORY_FULL');
-  for (let n = 0; n < 8; n++) await claim(n);
-  await t.rejects(claim(8), { code: 'MEMORY_FULL', outcome: 'not_applied' });
+  for (let n = 0; n < 15; n++) await claim(n);
+  await t.rejects(claim(15), { code: 'MEMORY_FULL', outcome: 'not_applied' });
   const popping = popAndLeave('flood');
-  await until('the pop', async () => (await client.size('flood')) === 7);
+  await until('the pop', async () => (await client.size('flood')) === 14);
   ram.empty();
   t.equal(await popping, CALLER_LEFT);
-  t.equal(await client.size('flood'), 8, 'a true give-back has waited for room');
+  t.equal(await client.size('flood'), 15, 'a true give-back has waited for room');
 });
 
 t.test('with a disk that takes nothing, it goes back as soon as there is room', async (t) => {

@@ -1,6 +1,5 @@
-import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { arrayLength, headerBytes, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
-import { ATTACH, PREFETCH, SUPPLIES, TOPIC_OF, WORK } from '../../../machine/abilities.ts';
+import { ATTACH, CLASSIFY, PREFETCH, type SpaceUse, SUPPLIES, TOPIC_OF, WORK } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { CollectionPart, commandName } from '../../../machine/combined/define-part.ts';
 import type { CollectionDefinition } from '../../../machine/defined/collection-machine.ts';
@@ -16,7 +15,7 @@ import * as largeCalls from './large-calls.ts';
 import * as queries from './queries.ts';
 import * as queueCommands from './queue-commands.ts';
 import { keyPart, type QueueRecord } from './records.ts';
-import { Reserve } from './reserve.ts';
+import { spaceUseOf } from './space-use.ts';
 import { firstOf, Store, type Tables } from './store.ts';
 import { dueMs, tick } from './upkeep.ts';
 import * as workerCommands from './worker-commands.ts';
@@ -94,7 +93,6 @@ export class RulesPart extends CollectionPart {
   readonly #commandsAt: readonly Rules[];
   readonly #idle: IdleWorkers;
   readonly #reports: QueueReports;
-  readonly #reserve = new Reserve();
 
   constructor(byRules: readonly Rules[]) {
     const level = new Level(byRules.length);
@@ -155,17 +153,16 @@ export class RulesPart extends CollectionPart {
     this.commandsInForce = this.#commandsAt[level - 1] as never;
   }
 
-  override apply(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ApplyMeta): number {
-    if (this.#reserve.isInUse)
-      this.#reserve.applied(commandName(bytes, start, end), end - start, meta.timeMs);
-    return super.apply(bytes, start, end, out, meta);
-  }
-
   /** @internal A take says nothing of the jobs that it will get. So `Store.prefetch` follows the list of waiting jobs instead. */
   override [PREFETCH](): void {}
 
   override readonly makesRoom = (bytes: Uint8Array, start: number, end: number): boolean =>
-    this.#reserve.admits(commandName(bytes, start, end), end - start, super.counts()['key_and_value_bytes']!);
+    this[CLASSIFY](bytes, start, end) !== 'adds';
+
+  /** @internal */
+  [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
+    return spaceUseOf(commandName(bytes, start, end), end - start);
+  }
 
   /** @internal */
   override [ATTACH](context: MachineContext, prefix: string): void {

@@ -1,12 +1,12 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import { COUNTER_OPS, CounterOp, Counters, MAX_COUNTER_NAME_BYTES } from '../operations.ts';
+import { COUNTER_OPS, CounterLevel, CounterOp, Counters, MAX_COUNTER_NAME_BYTES } from '../operations.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { opOf, writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader } from '../../../bytes/command-reader.ts';
-import { PREFETCH } from '../../../machine/abilities.ts';
+import { CLASSIFY, PREFETCH, type SpaceUse } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -67,7 +67,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
   #adds = 0;
 
   constructor() {
-    super(new Level(3, SINCE_RELEASE_2));
+    super(new Level(CounterLevel.unlimited, SINCE_RELEASE_2));
     if (new.target === CounterPart) withRecipe(this, () => new CounterPart());
   }
 
@@ -85,6 +85,13 @@ export class CounterPart extends LeveledMachine implements MachinePart {
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
     return this.#reader.makesRoom(bytes, start, end);
+  }
+
+  /** @internal */
+  [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
+    if (this.makesRoom(bytes, start, end)) return 'frees';
+    const exists = this.#reader.command(bytes, start, end) >= 0 && this.#find(this.#counters.values) !== null;
+    return exists ? 'replaces' : 'adds';
   }
 
   levelOf(bytes: Uint8Array, start: number, end: number): number {
@@ -197,7 +204,7 @@ export class CounterPart extends LeveledMachine implements MachinePart {
   }
 
   #exceedsLimit(moreBytes: number): boolean {
-    return this.level.inForce < 3 && this.#counters.values.bytes + moreBytes > MAX_BYTES;
+    return this.level.inForce < CounterLevel.unlimited && this.#counters.values.bytes + moreBytes > MAX_BYTES;
   }
 
   #add(out: ByteWriter, nowMs: number): number {

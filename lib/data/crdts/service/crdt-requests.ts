@@ -3,6 +3,7 @@ import { encodeErrorResponse, frameKind, frameRequestId } from '../../../../prot
 import { FRAME_HEADER_BYTES, Kind, Limits, Status } from '../../../../protocol/constants.ts';
 import { crcOf } from '../../../../protocol/crc.ts';
 import { type ErrorCode, errorCodeOfStatus } from '../../../../protocol/errors.ts';
+import { refusalFor } from '../../../node/shortage/policy.ts';
 import { Merged } from '../operations.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { CommandReader } from '../../../bytes/command-reader.ts';
@@ -240,8 +241,7 @@ export class CrdtRequests {
     if (ofNode !== null) return ofNode;
     if (command < end && this.#reader.makesRoom(bytes, command, end)) return null;
     const { refusal } = this.#deps.memory;
-    if (refusal === null) return null;
-    return { status: Status.diskFull, code: 'MEMORY_FULL', message: `${refusal}. Data can still be removed` };
+    return refusal === null ? null : refusalFor({ of: 'memory', what: refusal }, 'addsData');
   }
 
   /** Applies a command; its answer is then in `#body`. Returns the status. */

@@ -1,6 +1,6 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import { LOCK_OPS, LockOp, Locks, MAX_LOCK_VALUE_BYTES, MAX_WAITING_LEASE_MS } from '../operations.ts';
+import { LOCK_OPS, LockLevel, LockOp, Locks, MAX_LOCK_VALUE_BYTES, MAX_WAITING_LEASE_MS } from '../operations.ts';
 import {
   writeArrayHeader,
   writeBool,
@@ -13,7 +13,7 @@ import {
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf } from '../../../bytes/command-reader.ts';
 import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
-import { ATTACH, TOPIC_OF } from '../../../machine/abilities.ts';
+import { ATTACH, CLASSIFY, type SpaceUse, TOPIC_OF } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -92,7 +92,7 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
   #topics: Topics | null = null;
 
   constructor() {
-    super(new Level(2, SINCE_RELEASE_2));
+    super(new Level(LockLevel.withdrawal, SINCE_RELEASE_2));
     if (new.target === LockPart) withRecipe(this, () => new LockPart());
   }
 
@@ -134,6 +134,13 @@ export class LockPart extends LeveledMachine implements MachinePart, LockHolders
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
     return this.#reader.makesRoom(bytes, start, end);
+  }
+
+  /** @internal */
+  [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
+    if (this.makesRoom(bytes, start, end)) return 'frees';
+    // An app may need a lock to start, or to work off a job, and the claim ends by itself.
+    return opOf(bytes, start, end) === LockOp.acquire ? 'supports' : 'adds';
   }
 
   levelOf(bytes: Uint8Array, start: number, end: number): number {

@@ -23,7 +23,7 @@ import {
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, type Slot } from '../../../bytes/command-reader.ts';
-import { ATTACH, PREFETCH, TOPIC_OF } from '../../../machine/abilities.ts';
+import { ATTACH, CLASSIFY, GROWTH, PREFETCH, type SpaceUse, TOPIC_OF } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import type { LockHolders } from '../../locks/state/lock-part.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
@@ -171,6 +171,28 @@ export class MapPart extends LeveledMachine implements MachinePart {
     if (this.#reader.makesRoom(bytes, start, end)) return true;
     const op = this.#reader.command(bytes, start, end);
     return op === MapOp.put ? this.#isRenewal() : op === MapOp.transact && this.#putBytes(bytes) === 0;
+  }
+
+  /** @internal */
+  [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
+    if (this.makesRoom(bytes, start, end)) return 'frees';
+    const growth = this[GROWTH](bytes, start, end);
+    return growth < 0 ? 'frees' : growth === 0 ? 'replaces' : 'adds';
+  }
+
+  /** @internal */
+  [GROWTH](bytes: Uint8Array, start: number, end: number): number {
+    const op = this.#reader.command(bytes, start, end);
+    if (op === MapOp.put || op === MapOp.delete)
+      return this.#completeKey(this.#keyInMap) ? this.#storedGrowth(op === MapOp.put) : Infinity;
+    if (op !== MapOp.transact) return this.#reader.makesRoom(bytes, start, end) ? 0 : Infinity;
+    if (this.#putBytes(bytes) < 0) return Infinity;
+    // Only the last change of each key counts.
+    const byKey = new Map<string, number>();
+    this.#eachStep(bytes, this.#steps, (isPut) =>
+      byKey.set(this.#key.bytes.toString('latin1', TIME_BYTES, this.#key.end), this.#storedGrowth(isPut)),
+    );
+    return [...byKey.values()].reduce((sum, growth) => sum + growth, 0);
   }
 
   /** Whether the put that was read prolongs an entry and adds nothing. If that were refused, kept entries would end. */
@@ -540,6 +562,12 @@ export class MapPart extends LeveledMachine implements MachinePart {
     const { entries } = this.#entries;
     const before = this.#entries.revisionOf(this.#key) === 0 ? 0 : this.#key.end + entries.entry.valueBytes;
     return (isPut ? this.#entryBytes() : 0) - before;
+  }
+
+  /** Like `#growth`, with the head of an entry that comes or goes. */
+  #storedGrowth(isPut: boolean): number {
+    const exists = this.#entries.revisionOf(this.#key) > 0;
+    return this.#growth(isPut) + HEAD_BYTES * (Number(isPut) - Number(exists));
   }
 
   #isAsExpected(): boolean {

@@ -2,7 +2,7 @@ import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { QueueLevel } from '../levels.ts';
 import { DETAILED_TAKE, QUEUE_OPS, QueueOp, Queues } from '../operations.ts';
 import { arrayLength, opOf } from '../../../bytes/msgpack-in-place.ts';
-import { ATTACH, SUPPLIES, TOPIC_OF, WORK } from '../../../machine/abilities.ts';
+import { ATTACH, CLASSIFY, GROWTH, type SpaceUse, SUPPLIES, TOPIC_OF, WORK } from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -27,6 +27,7 @@ import { QueueQueries } from './queue-queries.ts';
 import { isExtended, readRule } from '../recurrence/schedule-rule.ts';
 import type { QueueReport, WorkContext } from '../../../machine/work-report.ts';
 import { reportQueues } from './queue-reports.ts';
+import { growthOf, spaceUseOf } from './space-use.ts';
 import { withRecipe } from '../../../machine/recipes.ts';
 
 /**
@@ -81,6 +82,21 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     // A pause needs room only to create its queue.
     if (opOf(bytes, start, end) !== QueueOp.pause) return command.makesRoom(bytes, start, end);
     return command.command(bytes, start, end) >= 0 && this.#jobs.queues.find(command.name.text);
+  }
+
+  /** @internal */
+  [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
+    const command = this.#command;
+    const makesRoom = this.makesRoom(bytes, start, end);
+    const op = command.command(bytes, start, end);
+    if (makesRoom) return op === QueueOp.progress && command.lines.isGiven ? 'supports' : 'frees';
+    return spaceUseOf(op, command, this.#jobs, this.#changes.cursor);
+  }
+
+  /** @internal */
+  [GROWTH](bytes: Uint8Array, start: number, end: number): number {
+    const command = this.#command;
+    return growthOf(command.command(bytes, start, end), command, this.#jobs, this.#changes.cursor);
   }
 
   override activate(feature: string): void {

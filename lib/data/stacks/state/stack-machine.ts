@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../../protocol/constants.ts';
-import { MAX_RESULT_BYTES, MAX_STACK_NAME_BYTES, StackOp, Stacks } from '../operations.ts';
+import { MAX_PEEKED_VALUES, MAX_RESULT_BYTES, MAX_STACK_NAME_BYTES, StackLevel, StackOp, Stacks } from '../operations.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import {
   msgpackEnd,
@@ -15,7 +15,7 @@ import {
   writeWideArrayHeader,
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf, type Slot } from '../../../bytes/command-reader.ts';
-import { ATTACH, TOPIC_OF } from '../../../machine/abilities.ts';
+import { ATTACH, CLASSIFY, GROWTH, type SpaceUse, TOPIC_OF } from '../../../machine/abilities.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
@@ -88,7 +88,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
 
   /** @throws CordwoodError `BAD_OPTION` */
   constructor(limits: { readonly [Name in keyof StackLimits]?: StackLimits[Name] | undefined } = {}) {
-    super(new Level(3, SINCE_RELEASE_2));
+    super(new Level(StackLevel.unlimited, SINCE_RELEASE_2));
     if (new.target === StackMachine) withRecipe(this, () => new StackMachine(limits));
     // The limits affect the results of commands and can never change, so a misspelt one must be refused.
     for (const name of Object.keys(limits))
@@ -225,6 +225,24 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     return this.#reader.makesRoom(bytes, start, end);
   }
 
+  /** @internal */
+  [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
+    if (this.makesRoom(bytes, start, end)) return 'frees';
+    if (opOf(bytes, start, end) !== StackOp.create || this.#reader.command(bytes, start, end) < 0) return 'adds';
+    return this.#find(this.#name) === undefined ? 'supports' : 'replaces';
+  }
+
+  /** @internal */
+  [GROWTH](bytes: Uint8Array, start: number, end: number): number {
+    const op = this.#reader.command(bytes, start, end);
+    if (op !== StackOp.pop && op !== StackOp.popMany) return end - start;
+    const values = this.#find(this.#name)?.fromTop();
+    const count = op === StackOp.pop ? 1 : Math.min(this.#reader.slot('count').number, MAX_PEEKED_VALUES);
+    let growth = 0;
+    for (let i = 0; i < count && -growth <= MAX_RESULT_BYTES; i++) growth -= values?.next().value?.length ?? 0;
+    return growth;
+  }
+
   /** Takes constant time: slabs are shared, and a stack is captured only when it changes while the view is open. */
   snapshot(): SnapshotView {
     return new StackSnapshot(this.#table);
@@ -288,7 +306,7 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     const { maxBytes } = this.limits;
     return (
       this.#table.bytes + moreBytes > maxBytes &&
-      (this.level.inForce < 3 || maxBytes !== defaultStackLimits.maxBytes)
+      (this.level.inForce < StackLevel.unlimited || maxBytes !== defaultStackLimits.maxBytes)
     );
   }
 

@@ -9,7 +9,7 @@ import {
   writeNil,
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
-import { PREFETCH } from '../../../machine/abilities.ts';
+import { CLASSIFY, PREFETCH, type SpaceUse } from '../../../machine/abilities.ts';
 import { ask } from '../../../machine/router.ts';
 import type { MachinePart, Siblings } from '../../../machine/combined/combine.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -17,6 +17,7 @@ import { refuseWith } from '../../../machine/shared/refusals.ts';
 import type { ChangeMeta, DryRun, SnapshotView } from '../../../machine/state-machine.ts';
 import { MAX_STEPS, TRANSACTION_OPS, TransactionOp, Transactions } from '../operations.ts';
 import { Reservations } from './reservations.ts';
+import { spaceUseOfChanges } from './space-use.ts';
 import { withRecipe } from '../../../machine/recipes.ts';
 
 /** The reader has checked the depth of the whole list. */
@@ -80,14 +81,19 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   }
 
   makesRoom(bytes: Uint8Array, start: number, end: number): boolean {
-    if (this.#reader.command(bytes, start, end) < 0) return false;
-    const bounds = boundsOf(bytes, this.#changes) ?? [];
-    for (let i = 0; i < bounds.length; i += 2) {
-      const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
-      if (owner?.dryRun === undefined || owner.makesRoom?.(bytes, bounds[i]!, bounds[i + 1]!) !== true)
-        return false;
-    }
-    return true;
+    return this.#spaceUse(bytes, start, end) === 'frees';
+  }
+
+  /** @internal */
+  [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
+    if (this.makesRoom(bytes, start, end)) return 'frees';
+    return this.#spaceUse(bytes, start, end) === 'replaces' ? 'replaces' : 'adds';
+  }
+
+  #spaceUse(bytes: Uint8Array, start: number, end: number): SpaceUse {
+    if (this.#reader.command(bytes, start, end) < 0) return 'adds';
+    const resultBytes = this.#result.end - this.#result.start;
+    return spaceUseOfChanges(this.#siblings, bytes, boundsOf(bytes, this.#changes) ?? [], resultBytes);
   }
 
   /** @internal */

@@ -2,6 +2,8 @@ import type { InputsOf } from '../../../../lib/data/bullmq/client/bull-connectio
 import { BullPart } from '../../../../lib/data/bullmq/public.ts';
 import type { Commands, Queries } from '../../../../lib/data/bullmq/state/bull-part.ts';
 import { BULL_OP, type NewJob, type Placement } from '../../../../lib/data/bullmq/state/calls.ts';
+import { judge, type Shortage } from '../../../../lib/node/shortage/policy.ts';
+import { Reserve } from '../../../../lib/node/shortage/reserve.ts';
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { decodeValue, encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 
@@ -15,6 +17,15 @@ export function newJob(id: string | null, placement: Placement | null = null): N
 export class DrivenPart {
   readonly part: InstanceType<typeof BullPart> = new BullPart();
   nowMs = 1000;
+  /** For `admits`. */
+  inFlightBytes = 0;
+  readonly #shortage: Shortage = {
+    of: 'memory',
+    what: 'the memory is full',
+    margin: 'wide',
+    reserve: new Reserve(() => this.part.storedBytes!),
+    admitsUnclassified: () => false,
+  };
 
   constructor() {
     for (const feature of this.part.features!) this.part.activate!(feature);
@@ -42,7 +53,8 @@ export class DrivenPart {
   /** Whether a leader with a full memory admits the command. */
   admits<Name extends keyof Commands>(name: Name, ...inputs: InputsOf<Commands[Name]>): boolean {
     const bytes = encodeValue([BULL_OP, name, [QUEUE, ...inputs]]);
-    return this.part.makesRoom!(bytes, 0, bytes.length);
+    const write = { bytes, start: 0, end: bytes.length, isGiveBack: false, inFlightBytes: this.inFlightBytes };
+    return judge(this.#shortage, this.part, write) === null;
   }
 
   tick(newLeader = false): void {

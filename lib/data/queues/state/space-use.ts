@@ -1,0 +1,39 @@
+import type { SpaceUse } from '../../../machine/abilities.ts';
+import { QueueOp } from '../operations.ts';
+import type { JobCursor } from './job-cursor.ts';
+import { JOB_BYTES, type JobStore } from './job-store.ts';
+import type { QueueCommand } from './queue-command.ts';
+
+/* What a command that has been read does to the size of the queues. The cursor is only read into. */
+
+/** For the commands that the table does not declare to make room. An app sends the first three whenever it starts. */
+export function spaceUseOf(op: number, command: QueueCommand, jobs: JobStore, job: JobCursor): SpaceUse {
+  switch (op) {
+    case QueueOp.set:
+      return jobs.findQueue(job, command.name) ? 'replaces' : 'supports';
+    case QueueOp.schedule:
+      return jobs.findQueue(job, command.name) && jobs.scheduleIds.idOf(job.key.queue, command.schedule) > 0
+        ? 'replaces'
+        : 'supports';
+    case QueueOp.setGroup:
+    case QueueOp.pause:
+      return 'supports';
+    default:
+      return 'adds';
+  }
+}
+
+/** See `GROWTH`. */
+export function growthOf(op: number, command: QueueCommand, jobs: JobStore, job: JobCursor): number {
+  const { id, key, value, values } = command;
+  if (op === QueueOp.push) return JOB_BYTES + value.end - value.start + key.end - key.start;
+  if (op === QueueOp.pushMany) return values.number * JOB_BYTES + values.end - values.start;
+  if (op !== QueueOp.ack && op !== QueueOp.cancel) return 0;
+  const hasQueue = jobs.findQueue(job, command.name);
+  const isByKey = hasQueue && op === QueueOp.cancel && key.isGiven;
+  job.key.id = isByKey ? jobs.keys.idOf(job.key.queue, key) : id.number;
+  // Such an ack fails its transaction, and the worker must hear that instead of waiting for room.
+  if (!hasQueue || !jobs.readAny(job)) return op === QueueOp.ack ? -Infinity : 0;
+  jobs.readBody(job);
+  return (op === QueueOp.ack ? value.end - value.start : 0) - JOB_BYTES - job.body.position;
+}

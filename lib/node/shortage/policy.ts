@@ -1,0 +1,106 @@
+import { Status } from '../../../protocol/constants.ts';
+import { spaceUseOf } from '../../machine/questions.ts';
+import type { Askable } from '../../machine/router.ts';
+import type { Reserve } from './reserve.ts';
+
+/*
+ * What may be written while memory, disks or a quota are full. Parts only classify a command (`SpaceUse`), and guards
+ * only describe the shortage. Nothing here is replicated, so it can change without a level.
+ *
+ * | the command | up to 1 KiB | longer, if the margin is wide |
+ * |---|---|---|
+ * | `frees` | passes | passes |
+ * | `replaces` | passes | draws on the reserve |
+ * | `supports` | draws on the reserve | draws on the reserve |
+ * | `adds` | is refused | is refused |
+ * | is not classified | passes until its kind has added data | likewise |
+ */
+
+/** Something that is full. */
+export interface Shortage {
+  readonly of: keyof typeof REMEDIES;
+  /** For people: `the memory of node 2 is full`. */
+  readonly what: string;
+  /** How far it is from the point at which the node would fail. A quota has no such point. */
+  readonly margin: 'wide' | 'narrow' | 'none';
+  readonly reserve: Reserve;
+  /** See `GrowthDetector`. */
+  readonly admitsUnclassified: (bytes: Uint8Array, start: number, end: number) => boolean;
+}
+
+/** A write frame, as far as the policy looks at it. */
+export interface Write {
+  readonly bytes: Uint8Array;
+  /** Where the machine's command begins; −1 if the frame has none, as when it opens a session. */
+  readonly start: number;
+  readonly end: number;
+  /** It claims to return what a server has taken for a caller who left. That server has the only copy. */
+  readonly isGiveBack: boolean;
+  /** The size of the writes before it that have been admitted, and not applied yet. */
+  readonly inFlightBytes: number;
+}
+
+/** It is certainly not applied. */
+export interface ShortageRefusal {
+  readonly status: Status;
+  readonly code: 'MEMORY_FULL' | 'DISK_FULL';
+  readonly message: string;
+}
+
+/** A longer command brings data along, such as the result of a job. */
+const SHORT_BYTES = 1024;
+
+const REASONS = {
+  addsData: 'so commands that add data are refused, while those that remove data are accepted',
+  addedData: 'and commands of this kind have added data, while others are accepted',
+  noReserve: 'and the reserve for results, logs and settings is used up',
+  narrowMargin: 'and what is left is kept for short commands that remove data',
+  noMargin: 'so all commands are refused',
+};
+type Reason = keyof typeof REASONS;
+
+const REMEDIES = {
+  memory: 'remove data, or give all nodes more memory',
+  disk: 'remove data, or free space on the disks',
+  quota: 'remove data, or raise maxBytes in the --auth file',
+};
+
+/** Returns why a write is refused during a shortage; null if it passes. */
+export function judge(shortage: Shortage, machine: Askable, write: Write): ShortageRefusal | null {
+  const reason = reasonToRefuse(shortage, machine, write);
+  return reason === null ? null : refusalFor(shortage, reason);
+}
+
+function reasonToRefuse(shortage: Shortage, machine: Askable, write: Write): Reason | null {
+  const { margin, reserve } = shortage;
+  const { bytes, start, end, inFlightBytes } = write;
+  if (margin === 'none') return 'noMargin';
+  if (start < 0) return null;
+  if (write.isGiveBack && reserve.takeOnTrust(end - start)) return null;
+
+  const use = spaceUseOf(machine, bytes, start, end);
+  if (use === 'adds') return 'addsData';
+  const isShort = end - start <= SHORT_BYTES;
+  // On a disk, every command takes space in the log. If a busy counter used it up, nothing could be removed any more.
+  const isCheap = isShort && (shortage.of !== 'disk' || use === 'frees' || use === null);
+  if (margin === 'narrow' && !isCheap) return 'narrowMargin';
+  if (use === null) return shortage.admitsUnclassified(bytes, start, end) ? null : unclassified(shortage);
+  if (use === 'frees' || (use === 'replaces' && isShort)) return null;
+  return reserve.covers(inFlightBytes + end - start) ? null : 'noReserve';
+}
+
+/** A quota does not try such commands out. */
+function unclassified({ of }: Shortage): Reason {
+  return of === 'quota' ? 'addsData' : 'addedData';
+}
+
+/** Words a refusal: what is full, why that concerns this write, and the step that helps. */
+export function refusalFor({ of, what }: Pick<Shortage, 'of' | 'what'>, reason: Reason): ShortageRefusal {
+  const remedy = reason === 'noMargin' ? 'free space on the disks' : REMEDIES[of];
+  return {
+    // All have the status of the disk, because clients take a status that they do not know for an unknown outcome.
+    status: Status.diskFull,
+    code: of === 'disk' ? 'DISK_FULL' : 'MEMORY_FULL',
+    message: `${what}, ${REASONS[reason]}: ${remedy}`,
+  };
+}

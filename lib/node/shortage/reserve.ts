@@ -1,0 +1,34 @@
+/** Enough for the largest request. */
+export const RESERVE_BYTES: number = 8 << 20;
+
+/**
+ * By how much the data may grow during one shortage. Workers must be able to empty their queues, and report on the way.
+ * But results and logs that are kept would grow until the kernel kills the node. So the data may exceed the least that it
+ * has been in this shortage by a fixed amount, and what is removed refills the reserve.
+ */
+export class Reserve {
+  readonly #heldBytes: () => number;
+  #leastBytes = Infinity;
+  #trustedBytes = 0;
+
+  constructor(heldBytes: () => number) {
+    this.#heldBytes = heldBytes;
+  }
+
+  /** Whether the data may grow by `bytes` more. */
+  covers(bytes: number): boolean {
+    const heldBytes = this.#heldBytes();
+    this.#leastBytes = Math.min(this.#leastBytes, heldBytes);
+    return heldBytes + bytes <= this.#leastBytes + RESERVE_BYTES;
+  }
+
+  /**
+   * Takes `bytes` for a command that no part has vouched for, if they are left. They are counted and never refilled,
+   * because its machine may not tell its size.
+   */
+  takeOnTrust(bytes: number): boolean {
+    if (this.#trustedBytes + bytes > RESERVE_BYTES) return false;
+    this.#trustedBytes += bytes;
+    return true;
+  }
+}

@@ -1,0 +1,122 @@
+// Memory, disk and quota follow one policy, so each test runs for all three.
+import t from 'tap';
+import { Client } from '../../../lib/built-in/client.ts';
+import { builtInMachine } from '../../../lib/built-in/machine.ts';
+import { StackOp } from '../../../lib/data/stacks/operations.ts';
+import { CounterOp } from '../../../lib/data/counters/operations.ts';
+import { wrapMachine } from '../../../lib/machine/combined/wrap-machine.ts';
+import { spaceUseOf } from '../../../lib/machine/questions.ts';
+import { judge, type Shortage } from '../../../lib/node/shortage/policy.ts';
+import { Reserve, RESERVE_BYTES } from '../../../lib/node/shortage/reserve.ts';
+import { nodeWithin } from '../../../lib/operations/namespace-view.ts';
+import { Scope } from '../../../lib/operations/scope.ts';
+import { SimMemory } from '../../../lib/testing/cluster/sim-memory.ts';
+import { CLASSIFY, type SpaceUse } from '../../../lib/machine/abilities.ts';
+import { encodeValue } from '../../../protocol/msgpack/msgpack.ts';
+import { until } from '../../support/until.ts';
+import { MemoryCluster, MIN_FREE_BYTES, setFree } from '../support/memory-cluster.ts';
+
+const KINDS = {
+  memory: { code: 'MEMORY_FULL', message: /^the memory of this node is full, .*more memory$/ },
+  disk: { code: 'DISK_FULL', message: /^the disk of the leader is nearly full, .*free space on the disks$/ },
+  quota: { code: 'MEMORY_FULL', message: /^the namespace shop has reached its quota (?!.*memory).*raise maxBytes/ },
+};
+const text = (bytes: number): string => 'x'.repeat(bytes);
+
+for (const [kind, refusal] of Object.entries(KINDS))
+  t.test(`while the ${kind} is full`, async (t) => {
+    const ram = new SimMemory();
+    const options = { ramOf: () => ram, machineOf: builtInMachine, electionTimeoutMs: 600_000 };
+    const cluster = await MemoryCluster.start(t, 1, options);
+    const node = await cluster.leader();
+    const clientOf = (maxBytes?: number): Client =>
+      Client.local(nodeWithin(node, new Scope({ namespace: 'shop', maxBytes })));
+    const [before, client] = [clientOf(), clientOf(kind === 'quota' ? 100 : undefined)];
+    await before.queue('q').pushMany([text(500), text(500), text(500), text(500)]);
+    await before.queue('q').schedule('old', { everyMs: 3_600_000 }, null);
+    await before.counter('c').add(1);
+    await before.map('m').put('a', text(200));
+    await before.push('s', text(300));
+    if (kind === 'memory') ram.fill();
+    if (kind === 'disk') setFree(cluster, 1, MIN_FREE_BYTES - 1);
+    await until('a refusal', () => client.push('probe', 1).then(() => false, () => true));
+    const full = { ...refusal, outcome: 'not_applied' };
+    const queue = client.queue('q');
+
+    t.test('what adds data is refused, with the step that helps', async (t) => {
+      await t.rejects(queue.push(1), full);
+      await t.rejects(client.counter('new').add(1), full);
+      await t.rejects(client.map('m').put('new', 1), full);
+      await t.rejects(client.map('m').put('a', text(201)), full);
+    });
+
+    t.test('a transaction passes if it frees more than it adds', async (t) => {
+      const withJob = async (add: (tx: Parameters<Parameters<Client['transaction']>[0]>[0]) => void): Promise<void> => {
+        const job = (await queue.take())!;
+        await client.transaction((tx) => {
+          add(tx);
+          tx.ack(job);
+        });
+      };
+      await withJob((tx) => tx.counter('first use').add(1));
+      await withJob((tx) => tx.map('done').put('1', text(300)));
+      await withJob((tx) => tx.queue('next').push(text(400)));
+      await t.rejects(withJob((tx) => tx.map('done').put('2', text(600))), full);
+      await client.transaction(async (tx) => {
+        await tx.stack('s').pop();
+        tx.map('done').put('3', text(100));
+      });
+      t.match(await queue.status(), { waiting: 0, taken: 1 });
+    });
+
+    t.test('what only replaces passes, and a key that is deleted twice is freed once', async (t) => {
+      t.equal(await client.counter('c').add(1), 2);
+      await client.map('m').put('a', text(200));
+      const deletion = { key: 'a', delete: true as const };
+      const move = (bytes: number): Promise<unknown> =>
+        client.map('m').transact({ changes: [deletion, deletion, { key: 'b', value: text(bytes) }] });
+      await t.rejects(move(300), full);
+      await t.resolves(move(200));
+    });
+
+    t.test('an app can start, also with a queue that is new', async (t) => {
+      for (const name of ['q', 'fresh']) {
+        await t.resolves(client.queue(name).set({ maxTries: 3 }));
+        await t.resolves(client.queue(name).schedule('old', { everyMs: 3_600_000 }, null));
+      }
+      await t.resolves(client.create('stack'));
+      t.ok(await (await client.lock('migration').acquire()).release());
+    });
+  });
+
+t.test('the margin and the reserve decide as the table says', async (t) => {
+  let heldBytes = 0;
+  const reserve = new Reserve(() => heldBytes);
+  const passing = (of: Shortage['of'], margin: Shortage['margin'], end: number): string =>
+    (['frees', 'replaces', 'supports', 'adds'] satisfies SpaceUse[])
+      .filter((use) => {
+        const shortage = { of, margin, reserve, what: 'full', admitsUnclassified: () => false };
+        const write = { bytes: new Uint8Array(end), start: 0, end, isGiveBack: false, inFlightBytes: 0 };
+        return judge(shortage, { [CLASSIFY]: () => use }, write) === null;
+      })
+      .join(' ');
+  t.equal(passing('disk', 'wide', 2000), 'frees replaces supports');
+  t.equal(passing('memory', 'narrow', 100), 'frees replaces supports');
+  t.equal(passing('memory', 'narrow', 2000), '');
+  t.equal(passing('disk', 'narrow', 100), 'frees');
+  t.equal(passing('disk', 'none', 100), '');
+  heldBytes = RESERVE_BYTES;
+  t.equal(passing('quota', 'wide', 100), 'frees replaces');
+  t.equal(passing('quota', 'wide', 2000), 'frees');
+  heldBytes -= 2000;
+  t.equal(passing('quota', 'wide', 2000), 'frees replaces supports', 'what is removed refills the reserve');
+});
+
+t.test("a wrapper's makesRoom wins over what the parts say", async (t) => {
+  const machine = wrapMachine(builtInMachine(), { makesRoom: (bytes, start) => bytes[start + 1] === StackOp.push });
+  const uses = [[StackOp.push, 's', 1], [CounterOp.delete, 'c']].map((command) => {
+    const bytes = encodeValue(command);
+    return spaceUseOf(machine, bytes, 0, bytes.length);
+  });
+  t.strictSame(uses, ['frees', 'adds']);
+});
