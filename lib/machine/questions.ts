@@ -1,4 +1,14 @@
-import { ATTACH, CLASSIFY, LACKS_MAKES_ROOM, NESTED, type NestedMachines, type SpaceUse, TOPIC_OF, VERSIONS, WORK } from './abilities.ts';
+import {
+  ATTACH,
+  CLASSIFY,
+  LACKS_MAKES_ROOM,
+  NESTED,
+  type NestedMachines,
+  type SpaceUse,
+  TOPIC_OF,
+  VERSIONS,
+  WORK,
+} from './abilities.ts';
 import { ask, type Askable, descend, holdersOf, NOBODY, route } from './router.ts';
 import type { MachineContext, MachineVersion } from './state-machine.ts';
 import { inScope } from './topics.ts';

@@ -188,7 +188,13 @@ export class NamespaceView {
     // A repeat only fetches its first answer.
     if (key !== null && replica.knowsKey(Buffer.from(key).toString())) return null;
     // Servers give back through a scope without a quota.
-    const write = { bytes: out.buffer, start: wrapped, end: out.position, isGiveBack: false, inFlightBytes: frame };
+    const write = {
+      bytes: out.buffer,
+      start: wrapped,
+      end: out.position,
+      isGiveBack: false,
+      inFlightBytes: frame,
+    };
     const ofQuota = judge(full, replica.machine, write);
     if (ofQuota !== null) out.position = frame;
     return ofQuota;

@@ -51,7 +51,8 @@ export function quotaShortage(machine: StateMachine, namespace: string, maxBytes
   }
   if (reserves === undefined) quotaReserves.set(machine, (reserves = new Map<string, Reserve>()));
   let reserve = reserves.get(namespace);
-  if (reserve === undefined) reserves.set(namespace, (reserve = new Reserve(() => bytesOf(machine, namespace))));
+  if (reserve === undefined)
+    reserves.set(namespace, (reserve = new Reserve(() => bytesOf(machine, namespace))));
   const what = `the namespace ${namespace} has reached its quota of ${maxBytes} bytes`;
   return { of: 'quota', what, margin: 'wide', reserve, admitsUnclassified: () => false };
 }

@@ -19,7 +19,10 @@ import { MemoryCluster, MIN_FREE_BYTES, setFree } from '../support/memory-cluste
 const KINDS = {
   memory: { code: 'MEMORY_FULL', message: /^the memory of this node is full, .*more memory$/ },
   disk: { code: 'DISK_FULL', message: /^the disk of the leader is nearly full, .*free space on the disks$/ },
-  quota: { code: 'MEMORY_FULL', message: /^the namespace shop has reached its quota (?!.*memory).*raise maxBytes/ },
+  quota: {
+    code: 'MEMORY_FULL',
+    message: /^the namespace shop has reached its quota (?!.*memory).*raise maxBytes/,
+  },
 };
 const text = (bytes: number): string => 'x'.repeat(bytes);
 
@@ -39,7 +42,12 @@ for (const [kind, refusal] of Object.entries(KINDS))
     await before.push('s', text(300));
     if (kind === 'memory') ram.fill();
     if (kind === 'disk') setFree(cluster, 1, MIN_FREE_BYTES - 1);
-    await until('a refusal', () => client.push('probe', 1).then(() => false, () => true));
+    await until('a refusal', () =>
+      client.push('probe', 1).then(
+        () => false,
+        () => true,
+      ),
+    );
     const full = { ...refusal, outcome: 'not_applied' };
     const queue = client.queue('q');
 
@@ -51,7 +59,9 @@ for (const [kind, refusal] of Object.entries(KINDS))
     });
 
     t.test('a transaction passes if it frees more than it adds', async (t) => {
-      const withJob = async (add: (tx: Parameters<Parameters<Client['transaction']>[0]>[0]) => void): Promise<void> => {
+      const withJob = async (
+        add: (tx: Parameters<Parameters<Client['transaction']>[0]>[0]) => void,
+      ): Promise<void> => {
         const job = (await queue.take())!;
         await client.transaction((tx) => {
           add(tx);
@@ -61,7 +71,10 @@ for (const [kind, refusal] of Object.entries(KINDS))
       await withJob((tx) => tx.counter('first use').add(1));
       await withJob((tx) => tx.map('done').put('1', text(300)));
       await withJob((tx) => tx.queue('next').push(text(400)));
-      await t.rejects(withJob((tx) => tx.map('done').put('2', text(600))), full);
+      await t.rejects(
+        withJob((tx) => tx.map('done').put('2', text(600))),
+        full,
+      );
       await client.transaction(async (tx) => {
         await tx.stack('s').pop();
         tx.map('done').put('3', text(100));
@@ -113,8 +126,13 @@ t.test('the margin and the reserve decide as the table says', async (t) => {
 });
 
 t.test("a wrapper's makesRoom wins over what the parts say", async (t) => {
-  const machine = wrapMachine(builtInMachine(), { makesRoom: (bytes, start) => bytes[start + 1] === StackOp.push });
-  const uses = [[StackOp.push, 's', 1], [CounterOp.delete, 'c']].map((command) => {
+  const machine = wrapMachine(builtInMachine(), {
+    makesRoom: (bytes, start) => bytes[start + 1] === StackOp.push,
+  });
+  const uses = [
+    [StackOp.push, 's', 1],
+    [CounterOp.delete, 'c'],
+  ].map((command) => {
     const bytes = encodeValue(command);
     return spaceUseOf(machine, bytes, 0, bytes.length);
   });

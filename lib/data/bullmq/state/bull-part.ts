@@ -1,5 +1,13 @@
 import { arrayLength, headerBytes, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
-import { ATTACH, CLASSIFY, PREFETCH, type SpaceUse, SUPPLIES, TOPIC_OF, WORK } from '../../../machine/abilities.ts';
+import {
+  ATTACH,
+  CLASSIFY,
+  PREFETCH,
+  type SpaceUse,
+  SUPPLIES,
+  TOPIC_OF,
+  WORK,
+} from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { CollectionPart, commandName } from '../../../machine/combined/define-part.ts';
 import type { CollectionDefinition } from '../../../machine/defined/collection-machine.ts';

@@ -1,6 +1,13 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import { LOCK_OPS, LockLevel, LockOp, Locks, MAX_LOCK_VALUE_BYTES, MAX_WAITING_LEASE_MS } from '../operations.ts';
+import {
+  LOCK_OPS,
+  LockLevel,
+  LockOp,
+  Locks,
+  MAX_LOCK_VALUE_BYTES,
+  MAX_WAITING_LEASE_MS,
+} from '../operations.ts';
 import {
   writeArrayHeader,
   writeBool,

@@ -2,7 +2,15 @@ import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { QueueLevel } from '../levels.ts';
 import { DETAILED_TAKE, QUEUE_OPS, QueueOp, Queues } from '../operations.ts';
 import { arrayLength, opOf } from '../../../bytes/msgpack-in-place.ts';
-import { ATTACH, CLASSIFY, GROWTH, type SpaceUse, SUPPLIES, TOPIC_OF, WORK } from '../../../machine/abilities.ts';
+import {
+  ATTACH,
+  CLASSIFY,
+  GROWTH,
+  type SpaceUse,
+  SUPPLIES,
+  TOPIC_OF,
+  WORK,
+} from '../../../machine/abilities.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';

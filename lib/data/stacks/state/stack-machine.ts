@@ -1,6 +1,13 @@
 import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Limits, Status } from '../../../../protocol/constants.ts';
-import { MAX_PEEKED_VALUES, MAX_RESULT_BYTES, MAX_STACK_NAME_BYTES, StackLevel, StackOp, Stacks } from '../operations.ts';
+import {
+  MAX_PEEKED_VALUES,
+  MAX_RESULT_BYTES,
+  MAX_STACK_NAME_BYTES,
+  StackLevel,
+  StackOp,
+  Stacks,
+} from '../operations.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import {
   msgpackEnd,
@@ -228,7 +235,8 @@ export class StackMachine extends LeveledMachine implements StateMachine {
   /** @internal */
   [CLASSIFY](bytes: Uint8Array, start: number, end: number): SpaceUse {
     if (this.makesRoom(bytes, start, end)) return 'frees';
-    if (opOf(bytes, start, end) !== StackOp.create || this.#reader.command(bytes, start, end) < 0) return 'adds';
+    if (opOf(bytes, start, end) !== StackOp.create || this.#reader.command(bytes, start, end) < 0)
+      return 'adds';
     return this.#find(this.#name) === undefined ? 'supports' : 'replaces';
   }
 
@@ -239,7 +247,8 @@ export class StackMachine extends LeveledMachine implements StateMachine {
     const values = this.#find(this.#name)?.fromTop();
     const count = op === StackOp.pop ? 1 : Math.min(this.#reader.slot('count').number, MAX_PEEKED_VALUES);
     let growth = 0;
-    for (let i = 0; i < count && -growth <= MAX_RESULT_BYTES; i++) growth -= values?.next().value?.length ?? 0;
+    for (let i = 0; i < count && -growth <= MAX_RESULT_BYTES; i++)
+      growth -= values?.next().value?.length ?? 0;
     return growth;
   }
 

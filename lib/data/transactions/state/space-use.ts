@@ -1,7 +1,13 @@
 import { GROWTH, type SpaceUse } from '../../../machine/abilities.ts';
 import type { Siblings } from '../../../machine/combined/combine.ts';
 import { spaceUseOf } from '../../../machine/questions.ts';
-import { ask } from '../../../machine/router.ts';
+import { ask, type Askable } from '../../../machine/router.ts';
+
+interface Change {
+  readonly owner: Askable;
+  readonly bytes: Buffer;
+  readonly use: SpaceUse | null;
+}
 
 /**
  * Classifies a transaction by its changes, whose starts and ends are in `bounds`. One that acknowledges a job and notes
@@ -13,25 +19,33 @@ export function spaceUseOfChanges(
   bounds: readonly number[],
   resultBytes: number,
 ): SpaceUse {
-  const uses = new Set<SpaceUse | null>();
-  const removals = new Set<string>();
-  let sum = resultBytes;
+  const changes: Change[] = [];
   for (let i = 0; i < bounds.length; i += 2) {
     const [start, end] = [bounds[i]!, bounds[i + 1]!];
     const owner = siblings.ownerOf(bytes, start, end);
     if (owner?.dryRun === undefined) return 'adds';
-    const use = spaceUseOf(owner, bytes, start, end);
-    uses.add(use);
-    const growth = ask(owner, GROWTH, bytes, start, end) ?? (use === 'frees' || use === 'replaces' ? 0 : end - start);
-    if (growth < 0) {
-      // Each step is weighed against the data as it is now, but a key that is deleted twice is freed once.
-      const step = Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString('latin1');
-      if (removals.has(step)) continue;
-      removals.add(step);
-    }
-    sum += growth;
+    const own = Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start);
+    changes.push({ owner, bytes: own, use: spaceUseOf(owner, bytes, start, end) });
   }
-  const onlyFrees = [...uses].every((use) => use === 'frees');
-  if (onlyFrees || (uses.has('frees') && sum <= 0)) return 'frees';
-  return [...uses].every((use) => use === 'frees' || use === 'replaces') ? 'replaces' : 'adds';
+  const frees = ({ use }: Change): boolean => use === 'frees';
+  if (changes.every(frees) || (changes.some(frees) && growthOf(changes) + resultBytes <= 0)) return 'frees';
+  return changes.every(addsNothing) ? 'replaces' : 'adds';
+}
+
+function addsNothing({ use }: Change): boolean {
+  return use === 'frees' || use === 'replaces';
+}
+
+/** Each change is weighed against the data as it is now, so a key that is deleted twice must be counted once. */
+function growthOf(changes: readonly Change[]): number {
+  const removals = new Map<string, number>();
+  let sum = 0;
+  for (const change of changes) {
+    const { owner, bytes } = change;
+    const growth = ask(owner, GROWTH, bytes, 0, bytes.length) ?? (addsNothing(change) ? 0 : bytes.length);
+    if (growth < 0) removals.set(bytes.toString('latin1'), growth);
+    else sum += growth;
+  }
+  for (const growth of removals.values()) sum += growth;
+  return sum;
 }

@@ -53,7 +53,13 @@ export class DrivenPart {
   /** Whether a leader with a full memory admits the command. */
   admits<Name extends keyof Commands>(name: Name, ...inputs: InputsOf<Commands[Name]>): boolean {
     const bytes = encodeValue([BULL_OP, name, [QUEUE, ...inputs]]);
-    const write = { bytes, start: 0, end: bytes.length, isGiveBack: false, inFlightBytes: this.inFlightBytes };
+    const write = {
+      bytes,
+      start: 0,
+      end: bytes.length,
+      isGiveBack: false,
+      inFlightBytes: this.inFlightBytes,
+    };
     return judge(this.#shortage, this.part, write) === null;
   }
 
