@@ -4,6 +4,7 @@ import { assertKnown } from '../../../util/check-options.ts';
 import type { PartCalls } from '../../../client/part-calls.ts';
 import { warnOnce } from '../../../util/warn-once.ts';
 import { QueueLevel } from '../levels.ts';
+import type { OnFailed } from './failed-jobs.ts';
 import { JobQueue } from './job-queue.ts';
 import type { Job } from './job.ts';
 
@@ -34,6 +35,8 @@ export interface CronOptions {
   readonly signal?: AbortSignal | undefined;
   /** Called with errors that the work throws, and with an error that ends this program's turns. Default: a warning. */
   readonly onError?: ((error: unknown) => void) | undefined;
+  /** Called in one of the programs for each run that fails permanently, also if its program has died. */
+  readonly onFailed?: OnFailed<null> | undefined;
 }
 
 /** A program's share in a cron job. */
@@ -65,6 +68,7 @@ export async function startCron(
     'closeGraceMs',
     'signal',
     'onError',
+    'onFailed',
   ]);
   const { tz, name = tz === undefined ? cron : `${cron} ${tz}`, leaseMs, signal } = options;
   const { timeLimitMs, maxIdleMs = WEEK_MS, closeGraceMs } = options;
@@ -98,6 +102,7 @@ export async function startCron(
       leaseMs,
       closeGraceMs,
       onError,
+      onFailed: options.onFailed,
       signal: AbortSignal.any([stopped.signal, ...(signal ? [signal] : [])]),
     })
     .catch((error: unknown) => {

@@ -13,6 +13,7 @@ import { MAX_TIMER_MS } from '../../../util/check-options.ts';
 import { MovableTimer } from '../../../util/movable-timer.ts';
 import type { Cancellations } from './cancellations.ts';
 import { isUnrecoverable, jobTimeout, reasonOf } from './failure.ts';
+import { JobLog } from './job-log.ts';
 import type { FailOptions } from './job-types.ts';
 import type { Standing } from './outcomes.ts';
 import { wholeMs } from './push-options.ts';
@@ -115,6 +116,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
   #limitTimer: MovableTimer | undefined;
   #renewal: NodeJS.Timeout | undefined;
   #keeper: JobKeeper | undefined;
+  #log: JobLog | undefined;
 
   /**
    * @internal Use `JobQueue.take`. `sentMs`: when the job was asked for. `isNamed`: the take has named its worker, so the
@@ -209,6 +211,14 @@ export class Job<Value = unknown> implements AsyncDisposable {
     this.#watch();
   }
 
+  /**
+   * Adds a line to the history of this attempt, formatted as by `console.log`. The cluster keeps the last 4 KiB of
+   * them. Nothing waits for them, and if they cannot be stored, they are lost.
+   */
+  log(...parts: unknown[]): void {
+    (this.#log ??= new JobLog(this.#origin, this)).add(parts);
+  }
+
   /** Reports how far the job has got: any value of up to 4 KiB. Rejects with `NOT_FOUND` if it was cancelled. */
   async progress(progress: unknown, options?: CommandOptions): Promise<void> {
     await this.#send(options, QueueOp.progress, [progress ?? null]);
@@ -221,6 +231,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
       return;
     }
     const { acks } = this.#origin;
+    this.flushLog();
     await new Promise<unknown>((resolve, reject) => {
       acks.keepOrder();
       acks.add(this, undefined, (_job, _note, isSettled, error) => {
@@ -305,6 +316,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
 
   /** @internal Sends a command that ends the attempt. The job is not settled if the answer is `RESULT_WANTED`. */
   async settle(op: QueueOp, fields: readonly unknown[], options?: CommandOptions): Promise<number | null> {
+    this.flushLog();
     const answer = await this.#send(options, op, fields);
     if (answer !== RESULT_WANTED) this.#end('settled');
     return answer;
@@ -313,6 +325,11 @@ export class Job<Value = unknown> implements AsyncDisposable {
   /** @internal A transaction, or a command for several jobs, has acknowledged the job. */
   markSettled(): void {
     this.#end('settled');
+  }
+
+  /** @internal The cluster takes lines only while the attempt lasts. */
+  flushLog(): void {
+    this.#log?.flush();
   }
 
   /** @internal Tells the cluster that the handler of a suspect begins. Only from then on does a crash count for it. */

@@ -52,6 +52,7 @@ export class QueueInTransaction<Value = unknown> {
   /** @internal Use `transaction.ack`. */
   ack(job: Job, result: unknown): void {
     const attempt = this.#attempt;
+    job.flushLog();
     const value = result === undefined ? undefined : attempt.encode(result);
     attempt.change(Queues.ack, { name: this.name, id: job.id, token: job.token, value });
     attempt.afterCommit.push(() => job.markSettled());

@@ -2,6 +2,7 @@ import { badArgument } from '../../../../protocol/errors.ts';
 import { MAX_JOBS_AT_ONCE } from '../limits.ts';
 import { assertOptions } from '../../../client/calls/check-call.ts';
 import { withResults } from './batch-results.ts';
+import { FailedJobs, type OnFailed } from './failed-jobs.ts';
 import { describeFailure } from './failure.ts';
 import { checkWhole } from './job-feed.ts';
 import type { JobSource } from './job-source.ts';
@@ -13,6 +14,11 @@ import { type Routine, Worker } from './worker.ts';
 export interface WorkOptions<Value = unknown> extends JobsOptions {
   /** Called with errors that handlers throw, and with errors of the queue. Default: a warning of the process. */
   readonly onError?: ((error: unknown, job: Job<Value>) => void) | undefined;
+  /**
+   * Called for each job of the queue that fails permanently, for whatever reason and in whichever worker, also if that has
+   * died. One of all workers with this option gets the job. If it throws or dies, one gets it again after 30 s.
+   */
+  readonly onFailed?: OnFailed<Value> | undefined;
 }
 
 /** Options of `queue.workInBatches`. */
@@ -49,10 +55,15 @@ export async function workInBatches<Value>(
 
 async function run<Value>(
   source: JobSource<Value>,
-  { onError = warn, ...options }: WorkOptions<Value>,
+  { onError = warn, onFailed, ...options }: WorkOptions<Value>,
   routine: Omit<Routine<Value>, 'onError'>,
 ): Promise<void> {
-  await new Worker(source, options, { ...routine, onError }).ended;
+  if (onFailed !== undefined && typeof onFailed !== 'function')
+    throw badArgument(new TypeError('onFailed must be a function'));
+  const worker = new Worker(source, options, { ...routine, onError });
+  const failed = onFailed && new FailedJobs(source, onFailed, worker.feed);
+  const told = failed?.run().catch((error: unknown) => worker.fail(error));
+  await worker.ended.finally(() => told);
 }
 
 function checkArguments(handler: unknown, options: object): void {

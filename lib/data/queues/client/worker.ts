@@ -207,6 +207,7 @@ export class Worker<Value> {
   #ack(job: Job<Value>, result: unknown): void {
     job.counts = true;
     if (!job.needsOnlyAck) return void this.#track(this.#reporter.ack(job, result));
+    job.flushLog();
     this.#pending++;
     this.#source.acks.add(job, result, this.#onSharedAck);
   }

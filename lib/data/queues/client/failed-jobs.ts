@@ -1,0 +1,94 @@
+import { AsyncResource } from 'node:async_hooks';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { call } from '../../../client/part-calls.ts';
+import { isRetryable } from '../../../client/retry.ts';
+import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
+import { inEmptyContext } from '../../../util/empty-context.ts';
+import { isTracing } from '../../../util/open-telemetry.ts';
+import { pause } from '../../../util/runtime.ts';
+import { Queues } from '../operations.ts';
+import { describeFailure } from './failure.ts';
+import { PAUSE_MS } from './free-slots.ts';
+import type { JobFeed } from './job-feed.ts';
+import type { JobSource } from './job-source.ts';
+import type { FailedJob } from './job-types.ts';
+import { traceAttempt } from './tracing.ts';
+
+/** Gets a job that has failed permanently. `dueMs` is that of a job which a schedule has added. */
+export type OnFailed<Value> = (
+  job: FailedJob<Value> & { readonly key?: string; readonly group?: string; readonly dueMs?: number },
+) => unknown;
+
+/** Their callbacks run side by side, so that a slow one does not use up the leases of the others. */
+const AT_ONCE = 16;
+const LEASE_ENDED = 'the lease ended';
+const WAIT_MS = 60_000;
+/** Until all nodes are upgraded, the cluster refuses the request. */
+const UPGRADE_PAUSE_MS = 5000;
+
+type Notice<Value> = Parameters<OnFailed<Value>>[0] & {
+  readonly token: number;
+  readonly traceparent?: string;
+};
+
+/** Passes the jobs that fail permanently to a worker's `onFailed`. The cluster hands each to one worker, under a lease. */
+export class FailedJobs<Value> {
+  readonly #source: JobSource<Value>;
+  readonly #onFailed: OnFailed<Value>;
+  readonly #feed: Pick<JobFeed<Value>, 'stopped' | 'track'>;
+
+  constructor(
+    source: JobSource<Value>,
+    onFailed: OnFailed<Value>,
+    feed: Pick<JobFeed<Value>, 'stopped' | 'track'>,
+  ) {
+    this.#source = source;
+    this.#onFailed = onFailed;
+    this.#feed = feed;
+  }
+
+  /** Resolves when the worker has stopped. Rejects if another attempt would not help. */
+  async run(): Promise<void> {
+    const { calls, queue: name } = this.#source;
+    const { stopped: signal } = this.#feed;
+    const request = { name, count: AT_ONCE };
+    const isStopped = (): boolean => signal.aborted;
+    while (!isStopped()) {
+      try {
+        const notices = await call<Notice<Value>[] | undefined>(calls, Queues.takeFailed, request, undefined);
+        if (notices !== undefined) await this.#feed.track(this.#tellAll(notices));
+        else
+          await calls.waitToTake({ signal, waitMs: WAIT_MS }, calls.runtime.now(), (out) =>
+            writeRequest(out, Queues.takeFailed, request, AS_OBJECTS),
+          );
+      } catch (error) {
+        const isTooOld = CordwoodError.is(error) && ['UNSUPPORTED', 'BAD_COMMAND'].includes(error.code);
+        if (!isTooOld && !isRetryable(error) && !isStopped()) throw error;
+        await pause(calls.runtime, isTooOld ? UPGRADE_PAUSE_MS : PAUSE_MS, signal);
+      }
+    }
+  }
+
+  async #tellAll(notices: readonly Notice<Value>[]): Promise<void> {
+    const { calls, queue: name, typed } = this.#source;
+    const tell = async ({ token, traceparent, ...job }: Notice<Value>): Promise<void> => {
+      // Nobody else can end the span of an attempt whose worker has died.
+      if (isTracing() && job.reason.startsWith(LEASE_ENDED))
+        inEmptyContext(() =>
+          traceAttempt([{ ...job, queueName: name, traceparent }]).end({ error: job.reason }),
+        );
+      if (typed !== undefined) Object.assign(job, { value: typed(job.value) });
+      try {
+        await inEmptyContext(() =>
+          new AsyncResource('CordwoodJob').runInAsyncScope(() => this.#onFailed(job)),
+        );
+      } catch (error) {
+        const text = `onFailed has thrown for job ${job.id}, and will get it again: ${describeFailure(error)}`;
+        return process.emitWarning(text, { code: 'CORDWOOD_ON_FAILED' });
+      }
+      await call(calls, Queues.ackFailed, { name, values: [job.id, token] }, undefined);
+    };
+    // A job whose confirmation is lost comes again.
+    await Promise.allSettled(notices.map(tell));
+  }
+}

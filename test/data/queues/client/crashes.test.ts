@@ -1,0 +1,74 @@
+// Workers that die, in virtual time.
+import { setTimeout as sleep } from 'node:timers/promises';
+import t from 'tap';
+import { Client, type Job } from '../../../../lib/client/index.ts';
+import { workOf } from '../../../../lib/machine/questions.ts';
+import { Deployment } from '../../../sim/pairs/deployment.ts';
+import { loadRest } from '../../../../lib/server/http/gateway/http-gateway.ts';
+
+await loadRest();
+
+type Handle = (job: Job) => Promise<void>;
+
+/** Restarts a worker that the job `poison` kills, until the queues `a` and `b` are empty. Resolves to the failed jobs. */
+async function failedWith(
+  counts: readonly [number, number],
+  work: (client: Client, handle: Handle) => void,
+): Promise<unknown[]> {
+  const deployment = new Deployment({ seed: 1 });
+  const failed: unknown[] = [];
+  await deployment.run(async () => {
+    await deployment.ready();
+    await deployment.administer(async (client) => {
+      for (const [i, name] of ['a', 'b'].entries()) {
+        const values = Array.from({ length: counts[i]! }, (_, n) => (name === 'a' && n === 4 ? 'poison' : n));
+        await client.queue(name).set({ maxTries: 1, leaseMs: 2000 });
+        await client.queue(name).pushMany(values);
+      }
+    });
+    const { machine } = (await deployment.ready()).raft!.state;
+    const isEmpty = (): boolean =>
+      [...workOf(machine, { timeMs: 0, waiters: [] })].every(
+        ({ jobs }) => jobs.waiting + jobs.delayed + jobs.taken === 0,
+      );
+    let isDead = true;
+    for (; !isEmpty(); await deployment.sleep(1000)) {
+      if (deployment.simulation.nowMs > 120_000) throw new Error('the queues are never empty');
+      if (!isDead) continue;
+      isDead = false;
+      const { runtime, place } = deployment.newProcess();
+      const handle: Handle = async ({ value }) => {
+        await sleep(value === 'poison' ? 100 : 400);
+        if (value !== 'poison') return;
+        isDead = true;
+        runtime.kill();
+        deployment.simulation.network.breakPipes(place);
+        await new Promise(() => undefined);
+      };
+      await deployment.within(runtime, async () =>
+        work(await Client.connect({ addresses: deployment.addresses }), handle),
+      );
+    }
+    await deployment.administer(async (client) => {
+      for (const name of ['a', 'b'])
+        for await (const { value } of client.queue(name).failed()) failed.push(value);
+    });
+  });
+  return failed;
+}
+
+t.test('a job that kills its worker fails alone, also beside the jobs of another queue', async (t) => {
+  const failed = await failedWith([30, 30], (client, handle) => {
+    for (const name of ['a', 'b']) void client.queue(name).work(handle, { concurrency: 10 });
+  });
+  t.strictSame(failed, ['poison']);
+});
+
+t.test('so does one of a batch', async (t) => {
+  const failed = await failedWith([60, 0], (client, handle) => {
+    void client
+      .queue('a')
+      .workInBatches((jobs) => Promise.all(jobs.map(handle)), { batchSize: 20, concurrency: 2 });
+  });
+  t.strictSame(failed, ['poison']);
+});

@@ -1,0 +1,274 @@
+// What a handler's end costs its job.
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import t, { type Test } from 'tap';
+import {
+  Client,
+  type Job,
+  type JobQueue,
+  UnrecoverableError,
+  type WorkOptions,
+} from '../../../../lib/client/index.ts';
+import { endingOf, OUTCOMES } from '../../../../lib/data/queues/client/outcomes.ts';
+import { call } from '../../../../lib/client/part-calls.ts';
+import { Queues } from '../../../../lib/data/queues/operations.ts';
+import { startTestNode } from '../../../../lib/testing/test-node.ts';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { until } from '../../../support/until.ts';
+
+const { node, client, clock } = await startTestNode({ after: (close) => t.teardown(close) });
+const never = (): Promise<never> => new Promise(() => undefined);
+const ONCE = { maxTries: 1 };
+const HOUR_MS = 3_600_000;
+
+function compute(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+/** Returns options that end a worker with the test, and the errors that it reports. */
+function during<Value>(t: Test): { options: WorkOptions<Value>; errors: unknown[] } {
+  const stop = new AbortController();
+  const errors: unknown[] = [];
+  t.teardown(() => stop.abort());
+  return { options: { signal: stop.signal, onError: (error) => errors.push(error) }, errors };
+}
+
+async function totalsOf(queue: Pick<JobQueue, 'stats'>): Promise<object> {
+  await until('the queue to be idle', async () => {
+    const { waiting, delayed, taken } = (await queue.stats())!;
+    return waiting + delayed + taken === 0;
+  });
+  const { done, failedTries, failed } = (await queue.stats())!.totals;
+  return { done, failedTries, failed };
+}
+
+t.test('the manual has the table of the code', async (t) => {
+  const page = readFileSync('docs/queue.md', 'utf8');
+  const rows = page.slice(page.indexOf('| is held |')).split('\n\n')[0]!.split('\n');
+  t.strictSame(
+    rows.map((row) =>
+      row
+        .replaceAll('*', '')
+        .replaceAll('give back', 'giveBack')
+        .split(/ ?\| ?/)
+        .slice(2, -1),
+    ),
+    Object.values(OUTCOMES).map((row) => Object.values(row)),
+  );
+});
+
+t.test('only errors that pass are no fault of the job', async (t) => {
+  const full = client.queue('full');
+  await full.set({ maxJobs: 1 });
+  const id = await full.push(0);
+  const caught = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => error);
+  const noLeader = new CordwoodError('NO_LEADER', 'none');
+  const passing = [
+    noLeader,
+    new CordwoodError('UNAUTHENTICATED', 'changed'),
+    new Error('saving failed', { cause: noLeader }),
+    new AggregateError([noLeader, noLeader]),
+    await caught(full.push(1)),
+    await caught(client.transaction((tx) => tx.queue('full').push(1))),
+  ];
+  const own = [
+    undefined,
+    Object.assign(new Error('of another library'), { code: 'TIMEOUT' }),
+    new AggregateError([noLeader, new Error('own')]),
+    new CordwoodError('LIMIT', 'the counter would overflow'),
+    new CordwoodError('UNAUTHORIZED', 'no'),
+    await caught(full.result(id, { timeoutMs: 1 })),
+  ];
+  t.strictSame(
+    passing.map(endingOf),
+    passing.map(() => 'outage'),
+  );
+  t.strictSame(
+    own.map(endingOf),
+    own.map(() => 'threw'),
+  );
+  t.equal(endingOf(new UnrecoverableError('gone', { cause: noLeader })), 'gaveUp');
+});
+
+t.test('an outage in a handler costs no attempt, and keeps a strict order', async (t) => {
+  const queue = client.queue<string>('outage');
+  await queue.set({ maxTaken: 1, backoffMs: 0, maxTries: 1 });
+  await queue.pushMany(['first', 'second']);
+  const runs: string[] = [];
+  const lastTries: boolean[] = [];
+  const handler = ({ value, tries }: Job<string>): void => {
+    if (runs.push(`${value} ${tries}`) <= 2) throw new CordwoodError('MEMORY_FULL', 'full');
+  };
+  const onError = (_: unknown, job: Job): number => lastTries.push(job.isLastTry);
+  void queue.work(handler, { ...during(t).options, concurrency: 2, onError });
+  t.strictSame(await totalsOf(queue), { done: 2, failedTries: 0, failed: 0 });
+  t.strictSame(
+    [runs, lastTries],
+    [
+      ['first 1', 'first 1', 'first 1', 'second 1'],
+      [false, false],
+    ],
+  );
+});
+
+for (const [name, poison] of Object.entries({
+  throws: () => Promise.reject(new Error('too long')),
+  'gives up': () => Promise.reject(new UnrecoverableError('too long')),
+  hangs: never,
+}))
+  t.test(`of a batch that ${name}, only the guilty job fails`, async (t) => {
+    const queue = client.queue<number>(name);
+    await queue.pushMany([...Array(40).keys()], {
+      ...ONCE,
+      backoffMs: 0,
+      timeLimitMs: name === 'hangs' ? 200 : undefined,
+    });
+    const told: number[] = [];
+    void queue.workInBatches((jobs) => jobs.some(({ value }) => value === 7) && poison(), {
+      ...during<number>(t).options,
+      onFailed: ({ value }) => told.push(value),
+    });
+    t.hasStrict(await totalsOf(queue), { done: 39, failed: 1 });
+    await until('the callback', () => told.length > 0);
+    t.strictSame(told, [7]);
+  });
+
+t.test('a batch that is broken off by the signal of one job is not acknowledged', async (t) => {
+  const queue = client.queue<number>('broken off');
+  const [first] = await queue.pushMany([1, 2, 3], ONCE);
+  const stored: number[] = [];
+  const handler = async (jobs: Job<number>[]): Promise<unknown> => {
+    if (jobs.length < 3) return stored.push(...jobs.map(({ value }) => value));
+    return Promise.all([once(jobs[0]!.signal, 'abort'), queue.cancel(first!)]);
+  };
+  void queue.workInBatches(handler, during(t).options);
+  t.strictSame([await totalsOf(queue), stored], [{ done: 2, failedTries: 0, failed: 0 }, [2, 3]]);
+});
+
+t.test("nobody gets another job's result", async (t) => {
+  const own = (job: Job<string>): string => job.value;
+  const byValue = (a: Job<string>, b: Job<string>): number => a.value.localeCompare(b.value);
+  const right = ['c', 'a', 'b'];
+  const none = right.map(() => 'NOT_FOUND');
+  const handlers: [(jobs: Job<string>[]) => unknown, unknown[]][] = [
+    [(jobs) => jobs.map(own), right],
+    [(jobs) => right.map(() => own(jobs.shift()!)), right],
+    [(jobs) => new Map(jobs.sort(byValue).map((job) => [job, own(job)])), right],
+    [(jobs) => jobs.sort(byValue).map(own), none],
+    [(jobs) => right.map(() => own(jobs.pop()!)), none],
+    [(jobs) => jobs.slice(1).map(own), none],
+    [(jobs) => (jobs.push(jobs.shift()!), jobs.map(own)), none],
+  ];
+  for (const [i, [handler, expected]] of handlers.entries()) {
+    const queue = client.queue<string>(`results ${i}`);
+    const ids = await queue.pushMany(right, { keepResultMs: HOUR_MS });
+    void queue.workInBatches(handler, during(t).options);
+    const results = ids.map((id) =>
+      queue.result(id).catch((error: unknown) => (error as CordwoodError).code),
+    );
+    t.strictSame(await Promise.all(results), expected, String(handler));
+  }
+  const unwanted = client.queue('unwanted');
+  await unwanted.pushMany(right);
+  const { options, errors } = during(t);
+  void unwanted.workInBatches(() => ['a row'], options);
+  t.strictSame([await totalsOf(unwanted), errors], [{ done: 3, failedTries: 0, failed: 0 }, []]);
+});
+
+t.test(
+  'a handler that has passed its signal on is done if it finishes early in the grace period',
+  async (t) => {
+    const own = Client.local(node);
+    const queue = client.queue('deployed');
+    await queue.push('mail', ONCE);
+    let closed: Promise<void> | undefined;
+    const handler = async ({ signal }: Job): Promise<void> => {
+      closed = own.close();
+      await queue.status({ signal });
+    };
+    await own.queue('deployed').work(handler, { closeGraceMs: HOUR_MS });
+    await closed;
+    t.hasStrict(await queue.stats(), { waiting: 0, totals: { done: 1 } });
+  },
+);
+
+for (const awaitsFirst of [false, true])
+  t.test(
+    `handlers that compute ${awaitsFirst ? 'after an await ' : ''}have their own turns and time limits`,
+    async (t) => {
+      const queue = client.queue(`computes ${awaitsFirst}`);
+      await queue.pushMany(Array<number>(30).fill(0), { ...ONCE, timeLimitMs: 600 });
+      let [inTurn, most] = [0, 0];
+      const handler = async (): Promise<void> => {
+        if (awaitsFirst) await Promise.resolve();
+        compute(25);
+        if ((most = Math.max(most, ++inTurn)) > 0) setImmediate(() => (inTurn = 0));
+      };
+      void queue.work(handler, { ...during(t).options, concurrency: 30 });
+      t.strictSame(await totalsOf(queue), { done: 30, failedTries: 0, failed: 0 });
+      t.ok(most <= 2, `${most} in one turn`);
+    },
+  );
+
+t.test('a handler that computes past its own time limit has failed', async (t) => {
+  const queue = client.queue('too slow');
+  void queue.work(() => compute(30), { ...during(t).options, concurrency: 2 });
+  await t.rejects(queue.run(0, { ...ONCE, timeLimitMs: 10 }), { code: 'JOB_FAILED', message: /time limit/ });
+});
+
+t.test('the lines that a handler logs are kept with its attempt', async (t) => {
+  const queue = client.queue('logs');
+  const handler = (job: Job): never => {
+    job.log('sending to %s', 'ann');
+    job.log({ status: 550 });
+    job.log('\ud800'.repeat(10_000));
+    throw new Error('refused');
+  };
+  void queue.work(handler, during(t).options);
+  const id = await queue.push(0, ONCE);
+  await totalsOf(queue);
+  t.match(
+    JSON.stringify(await call(client.partCalls, Queues.inspect, { name: 'logs', id }, undefined)),
+    /sending to ann.*\{ status: 550 \}/,
+  );
+});
+
+t.test('onFailed hears of a job whose worker is gone, in one worker, until it has not thrown', async (t) => {
+  const queue = client.queue('dead');
+  const id = await queue.push('lost', { ...ONCE, key: 'k' });
+  await queue.take();
+  const told: unknown[] = [];
+  const warn = t.capture(process, 'emitWarning');
+  const onFailed = (job: unknown): void => {
+    if (told.push(job) === 1) throw new Error('the pager is down');
+  };
+  for (let i = 0; i < 2; i++) void queue.work(never, { ...during(t).options, onFailed });
+  for (const count of [1, 2, 2]) {
+    await clock.advance(count === 1 ? 40_000 : 60_000, { handlerMs: 0 });
+    await until('the callback', () => told.length >= count);
+  }
+  t.equal(told.length, 2);
+  t.match(told[1], { id, value: 'lost', key: 'k', reason: /lease ended/ });
+  t.equal(warn().length, 1);
+  t.hasStrict(await queue.status(), { failed: 1 });
+});
+
+t.test('the test clock reaches a time limit that is longer than the lease', async (t) => {
+  const queue = client.queue('clock');
+  const id = await queue.push(0, { ...ONCE, timeLimitMs: HOUR_MS });
+  const { options, errors } = during(t);
+  const signals: AbortSignal[] = [];
+  void queue.work(({ signal }) => (signals.push(signal), never()), options);
+  await until('the start', () => signals.length > 0);
+  await clock.advance(HOUR_MS - 120_000, { handlerMs: 0 });
+  t.strictSame([signals[0]!.aborted, (await queue.job(id))!.state], [false, 'taken']);
+  await clock.advance(120_000, { handlerMs: 0 });
+  t.match([signals[0]!.reason, ...errors], [{ code: 'TIMEOUT' }, { code: 'TIMEOUT' }]);
+  await t.rejects(queue.result(id), { message: /time limit/ });
+
+  const manual = client.queue('clock, by hand');
+  await manual.push(0, { timeLimitMs: 20_000 });
+  const { signal } = (await manual.take())!;
+  await clock.advance(20_001, { handlerMs: 0 });
+  t.match(signal.reason, { code: 'TIMEOUT' });
+});
