@@ -167,7 +167,7 @@ function registerTransfer(program: Command): void {
 function registerActivate(program: Command): void {
   const command = program
     .command('activate')
-    .summary('end an upgrade: activate all features of the new version')
+    .summary('finalize an upgrade: activate all features of the new version')
     .description(
       'Activates all features of the version that the nodes run, so that their first use also works while a node is ' +
         'down. All nodes must be up. After that, no node can go back to a version without these features. A new ' +

@@ -17,7 +17,7 @@ export interface NodeLog {
 interface Destination {
   write(line: string): void;
   flush(): void;
-  drained(patienceMs: number): Promise<void>;
+  drained(timeoutMs: number): Promise<void>;
 }
 
 /** Beyond this size, unread lines are dropped: a log must never block the node or fill its memory. */
@@ -55,13 +55,13 @@ function pipeDestination(): Destination {
       if (stderr.writableLength < MAX_BUFFERED_BYTES) stderr.write(line);
     },
     flush: () => {},
-    drained: (patienceMs) =>
+    drained: (timeoutMs) =>
       new Promise((resolve) => {
         if (stderr.writableLength === 0) {
           resolve();
           return;
         }
-        const timer = setTimeout(resolve, patienceMs);
+        const timer = setTimeout(resolve, timeoutMs);
         stderr.write('', () => {
           clearTimeout(timer);
           resolve();
@@ -158,13 +158,13 @@ class FileLog implements Destination {
     }
   }
 
-  /** Resolves when everything is written, when nothing more can be written, or after `patienceMs`. */
-  drained(patienceMs: number): Promise<void> {
+  /** Resolves when everything is written, when nothing more can be written, or after `timeoutMs`. */
+  drained(timeoutMs: number): Promise<void> {
     return new Promise((resolve) => {
       const timer = setTimeout(() => {
         this.#stuck = this.#writing;
         rest();
-      }, patienceMs);
+      }, timeoutMs);
       const rest = (): void => {
         clearTimeout(timer);
         this.#onRest = () => {};

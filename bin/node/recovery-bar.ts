@@ -3,7 +3,7 @@ import type { RecoveryProgress } from '../../lib/log/log-store.ts';
 import type { Logger } from '../../lib/util/logger.ts';
 
 /** A recovery that takes no longer than this is not reported. */
-const PATIENCE_MS = 1_000;
+const QUIET_MS = 1_000;
 /** Interval between two lines if there is no terminal. */
 const LINE_MS = 10_000;
 const MIB = 1 << 20;
@@ -13,7 +13,7 @@ export class RecoveryBar {
   readonly #logger: Pick<Logger, 'info'>;
   readonly #stream: NodeJS.WriteStream;
   #bar: SingleBar | null = null;
-  #nextMs: number = performance.now() + PATIENCE_MS;
+  #nextMs: number = performance.now() + QUIET_MS;
 
   constructor(logger: Pick<Logger, 'info'>, stream: NodeJS.WriteStream = process.stderr) {
     this.#logger = logger;

@@ -122,7 +122,7 @@ export class ClusterAdmin {
   }
 
   /**
-   * Ends an upgrade: activates every feature of the nodes' version. After that, no node can go back to a version without
+   * Finalizes an upgrade: activates every feature of the nodes' version. After that, no node can go back to a version without
    * them. Fails with `UNSUPPORTED` while a member is older or out of reach.
    */
   activateFeatures(options?: CommandOptions & Pick<ChangeCallOptions, 'dryRun'>): Promise<ActivationResult> {

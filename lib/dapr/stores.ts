@@ -7,7 +7,7 @@ import { RepeatedWrites } from './repeated-writes.ts';
 import { StateStore } from './state-store.ts';
 
 /** How long a call waits for the first connection. Dapr gives a component 5 seconds to initialise. */
-const PATIENCE_MS = 4000;
+const CONNECT_TIMEOUT_MS = 4000;
 
 export interface PubSub {
   readonly client: Client;
@@ -30,7 +30,7 @@ export class Stores {
   /** Rejects if the cluster has not been reached for a few seconds. */
   async client(): Promise<Client> {
     if (this.#client !== null) return this.#client;
-    const client = await Promise.race([this.#connecting, sleep(PATIENCE_MS, null, { ref: false })]);
+    const client = await Promise.race([this.#connecting, sleep(CONNECT_TIMEOUT_MS, null, { ref: false })]);
     if (client === null) throw new CallError('UNAVAILABLE', 'no node of the cluster can be reached yet');
     return (this.#client = client);
   }

@@ -33,7 +33,7 @@ const LATE: ReadonlySet<unknown> = new Set(['EADDRNOTAVAIL', 'ENOTFOUND', 'EAI_A
 interface Obstacle {
   readonly error: CordwoodError;
   /** How long it is worth waiting, counted from the first attempt. */
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
 }
 
 /**
@@ -53,9 +53,9 @@ export async function listenPatiently(
     try {
       return await listen(kind, address);
     } catch (cause) {
-      const { error, patienceMs } = await obstacleOf(cause as CordwoodError, address, wait);
+      const { error, timeoutMs } = await obstacleOf(cause as CordwoodError, address, wait);
       const nowMs = runtime.now();
-      if (nowMs - begunMs >= patienceMs) throw error;
+      if (nowMs - begunMs >= timeoutMs) throw error;
       if (nowMs - toldMs >= REMIND_MS) {
         toldMs = nowMs;
         const seconds = Math.round((nowMs - begunMs) / 1000);
@@ -74,20 +74,20 @@ async function obstacleOf(
 ): Promise<Obstacle> {
   if (error.code !== 'ADDRESS_IN_USE') {
     const isLate = LATE.has((error.cause as NodeJS.ErrnoException | undefined)?.code);
-    return { error, patienceMs: isLate && wait.forAddress === true ? Infinity : 0 };
+    return { error, timeoutMs: isLate && wait.forAddress === true ? Infinity : 0 };
   }
   const { inUseMs = 0 } = wait;
   const holder = await portHolder(port);
-  if (holder === 'listener') return { error, patienceMs: inUseMs };
+  if (holder === 'listener') return { error, timeoutMs: inUseMs };
   // The port has been given up since, or the system does not tell.
-  if (holder === null) return { error, patienceMs: Math.max(inUseMs, 2 * RETRY_MS) };
+  if (holder === null) return { error, timeoutMs: Math.max(inUseMs, 2 * RETRY_MS) };
   const message =
     `nothing listens on ${formatAddress(host, port)}, but the system has given the port to an outgoing connection` +
     `${holder === 'closed' ? ', which has ended and frees it within a minute' : ''}. To prevent this, choose a port ` +
     `below 32768, or reserve it: sysctl net.ipv4.ip_local_reserved_ports=${port}`;
   return {
     error: new CordwoodError('ADDRESS_IN_USE', message, { cause: error.cause }),
-    patienceMs: Math.max(inUseMs, holder === 'closed' ? CLOSED_CONNECTION_MS : OPEN_CONNECTION_MS),
+    timeoutMs: Math.max(inUseMs, holder === 'closed' ? CLOSED_CONNECTION_MS : OPEN_CONNECTION_MS),
   };
 }
 

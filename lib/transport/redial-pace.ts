@@ -7,7 +7,7 @@ const QUICK_REDIALS = 5;
 const MAX_YOUNG_LOSSES = 3;
 
 /** Maximum time for a peer to answer, as a multiple of `dialTimeoutMs`. */
-const MAX_PATIENCE = 4;
+const MAX_TIMEOUT_FACTOR = 4;
 
 /** Decides how long a lane waits before it dials again, and for how long it then waits for an answer. */
 export class RedialPace {
@@ -40,7 +40,7 @@ export class RedialPace {
    * process on a busy host would start to work on each connection, and finish none before it is given up.
    */
   unanswered(): void {
-    this.#answerMs = Math.min(2 * this.#answerMs, MAX_PATIENCE * this.#limits.dialTimeoutMs);
+    this.#answerMs = Math.min(2 * this.#answerMs, MAX_TIMEOUT_FACTOR * this.#limits.dialTimeoutMs);
   }
 
   /** Restarts the back-off from its beginning. */

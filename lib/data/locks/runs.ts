@@ -41,6 +41,6 @@ export function holders(client: Client, fields: Fields, call: RunOptions): Promi
   if (!('token' in fields) || fields['after'] !== undefined)
     return sendOperation(client, Locks.holders, fields, call);
   const waitMs = Math.min(Math.max(0, call.timeoutMs - MARGIN_MS), MAX_QUERY_WAIT_MS);
-  const patient = { ...call, timeoutMs: call.timeoutMs + LATE_MS, level: 'local' } as const;
-  return sendOperation(client, Locks.holders, { ...fields, waitMs }, patient);
+  const waiting = { ...call, timeoutMs: call.timeoutMs + LATE_MS, level: 'local' } as const;
+  return sendOperation(client, Locks.holders, { ...fields, waitMs }, waiting);
 }

@@ -238,7 +238,7 @@ function lockOpenFile(fd: number, mode: 'exclusive' | 'shared'): 'locked' | 'bus
 }
 
 /** How long a process that wants the directory waits for rivals that neither take it nor give up. */
-const PATIENCE_MS = 5_000;
+const TIMEOUT_MS = 5_000;
 
 /**
  * Mode bit set on a claim whose process has the directory; without it, the process is still checking for others. Windows
@@ -259,7 +259,7 @@ const HOLDS = 0o100;
  * @throws CordwoodError `DIRECTORY_LOCKED` if the directory belongs to a living process or is being taken by one
  */
 export async function claimAlone(directory: string, kinds?: readonly ClaimKind[]): Promise<DirectoryClaim> {
-  const giveUpAt = performance.now() + PATIENCE_MS;
+  const giveUpAt = performance.now() + TIMEOUT_MS;
   const rank = randomBytes(4).toString('hex');
   for (;;) {
     const claim = await makeClaim(directory, rank, kinds);

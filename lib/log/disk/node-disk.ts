@@ -116,12 +116,12 @@ export class NodeDisk implements Disk {
   }
 
   rename(from: string, to: string): void {
-    whenUnshared(() => fs.renameSync(from, to), this.patient ? FILES_PATIENCE_MS : undefined);
+    whenUnshared(() => fs.renameSync(from, to), this.patient ? FILES_TIMEOUT_MS : undefined);
   }
 
   unlink(path: string): void {
-    const patienceMs = this.patient ? FILES_PATIENCE_MS : this.waitsToRemove ? undefined : 0;
-    const unlink = (): void => whenUnshared(() => fs.unlinkSync(path), patienceMs);
+    const timeoutMs = this.patient ? FILES_TIMEOUT_MS : this.waitsToRemove ? undefined : 0;
+    const unlink = (): void => whenUnshared(() => fs.unlinkSync(path), timeoutMs);
     if (this.removal === null) unlink();
     else this.removal.remove(path, unlink);
   }
@@ -192,7 +192,7 @@ export class NodeDisk implements Disk {
       try {
         return open();
       } catch (error) {
-        if (!this.patient || !isOutOfFiles(error) || waitedMs >= FILES_PATIENCE_MS) throw error;
+        if (!this.patient || !isOutOfFiles(error) || waitedMs >= FILES_TIMEOUT_MS) throw error;
       }
       Atomics.wait(sleeper, 0, 0, FILES_INTERVAL_MS);
     }
@@ -224,7 +224,7 @@ function isRefusal(error: unknown): boolean {
 
 /** How often, and for how long, a patient disk retries to open a file while the process has no descriptor left. */
 const FILES_INTERVAL_MS = 20;
-const FILES_PATIENCE_MS = 30_000;
+const FILES_TIMEOUT_MS = 30_000;
 
 const sleeper = new Int32Array(new SharedArrayBuffer(4));
 

@@ -46,8 +46,8 @@ interface Attempt {
 
 const MAX_ATTEMPTS = 256;
 /** Election timeouts for which a receipt is awaited, and for which it is awaited while too few voters answer. */
-const PATIENCE = 10;
-const PATIENCE_WITHOUT_QUORUM = 2;
+const RECEIPT_TIMEOUTS = 10;
+const TIMEOUTS_WITHOUT_QUORUM = 2;
 
 /**
  * Runs admin requests once for each idempotency key. Such a request is no single entry of the log, so the leader writes
@@ -165,9 +165,9 @@ export class AdminReceipts {
     const { core, electionTimeoutMs, liveness, loop } = this.#deps;
     const startMs = loop.now;
     const isStuck = (): boolean =>
-      loop.now - startMs >= PATIENCE_WITHOUT_QUORUM * electionTimeoutMs &&
+      loop.now - startMs >= TIMEOUTS_WITHOUT_QUORUM * electionTimeoutMs &&
       !canWrite(core.config, (id) => liveness.canVote(id));
-    const limits = { deadlineMs: startMs + PATIENCE * electionTimeoutMs };
+    const limits = { deadlineMs: startMs + RECEIPT_TIMEOUTS * electionTimeoutMs };
     return waitUntil(loop, () => isDone() || isStuck(), limits, 'timed out recording the idempotency key');
   }
 }

@@ -239,13 +239,13 @@ class AdminRelay {
         this.#giveUp(token, 'the answer of the leader may have been lost');
   }
 
-  /** Called periodically. Gives up the requests to a node that has not answered for `patienceMs` since it was deposed. */
-  expire(nowMs: number, patienceMs: number): void {
+  /** Called periodically. Gives up the requests to a node that has not answered for `graceMs` since it was deposed. */
+  expire(nowMs: number, graceMs: number): void {
     const { leader } = this.#deps.core;
     for (const [token, passed] of this.#passed) {
       if (leader === 0 || leader === passed.leader) passed.deposedMs = Infinity;
       else passed.deposedMs = Math.min(passed.deposedMs, nowMs);
-      if (nowMs - passed.deposedMs > patienceMs) this.#giveUp(token, 'the former leader does not answer');
+      if (nowMs - passed.deposedMs > graceMs) this.#giveUp(token, 'the former leader does not answer');
     }
   }
 

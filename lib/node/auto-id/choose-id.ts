@@ -54,7 +54,7 @@ export type OwnId = Pick<NodeOptions, 'id' | 'join' | 'peerAddress'>;
  * After this long without an answer, the node must assume that it has lost its data, although it may never have taken
  * part.
  */
-const PATIENCE_MS = 10_000;
+const GRACE_MS = 10_000;
 
 /**
  * Returns the id of the node whose data is in `dataDir`. If the directory is empty, it finds out whether the node
@@ -171,7 +171,7 @@ class IdSearch {
       said: await answerOrReason(ask(address, position === 0 ? {} : { about: position })),
     });
     const answers = await Promise.all(this.#others.map(answerOf));
-    const isLate = runtime.now() - this.#runningSinceMs > PATIENCE_MS;
+    const isLate = runtime.now() - this.#runningSinceMs > GRACE_MS;
     const next = nextStep({ position, clusterId: this.#clusterId }, answers, isLate);
     if (answers.some(({ said }) => typeof said !== 'string' && isFromMember(said)))
       this.#runningSinceMs = Math.min(this.#runningSinceMs, runtime.now());

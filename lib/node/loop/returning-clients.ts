@@ -3,7 +3,7 @@ import type { Batcher } from './batcher.ts';
 /** A batch of this size is proposed at once: the cost of its commands exceeds that of an additional batch. */
 const LARGE_BYTES = 64 << 10;
 /** The longest wait, in milliseconds, even if batches take longer. */
-const MAX_PATIENCE_MS = 1;
+const MAX_WAIT_MS = 1;
 /** This many batches in a row must look like two groups that take turns before the leader waits. */
 const FIRST_PROOFS = 4;
 /** Most batches in a row that are required after useless waits. */
@@ -48,7 +48,7 @@ export class ReturningClients {
     // Some of many clients may have no further calls.
     this.#complete = all - (all >> 5);
     // Waiting longer than a batch takes would cost more than two groups that take turns.
-    this.#untilMs = now + Math.min(tookMs, MAX_PATIENCE_MS);
+    this.#untilMs = now + Math.min(tookMs, MAX_WAIT_MS);
   }
 
   /**

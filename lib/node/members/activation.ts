@@ -147,7 +147,7 @@ export class Activation {
     return { activated, features: (config.features ?? []).filter((feature) => !isCommandList(feature)) };
   }
 
-  /** Reports what keeps features from being active: members that are older, or an upgrade that nobody has ended. */
+  /** Reports what keeps features from being active: members that are older, or an upgrade that nobody has finalized. */
   findings(): Finding[] {
     const { core, options, id: own } = this.#deps;
     const others = core.config.members.map(({ id }) => id).filter((id) => id !== own);
@@ -163,7 +163,7 @@ export class Activation {
     if (older.length > 0 || inactive.length === 0 || !knowsConfig) return older;
     const message =
       `not active yet: ${inactive.join(', ')}. The nodes can still go back to the version before, but the first use of ` +
-      'these is refused while a node is down. To end the upgrade for good, run: cordwood activate';
+      'these is refused while a node is down. To finalize the upgrade, run: cordwood activate';
     return [info('members', 'FEATURES_INACTIVE', message)];
   }
 

@@ -6,9 +6,9 @@ import type { Transport } from '../../transport/transport.ts';
  * Large messages queue up on a slow network. So the timeout of the data lane is this many times as long, and doubles
  * each time the lane is given up.
  */
-const DATA_PATIENCE = 10;
+const DATA_TIMEOUT_FACTOR = 10;
 /** The longest wait for a peer's answers, in multiples of the usual timeout. */
-const MAX_PATIENCE = 8;
+const MAX_TIMEOUT_FACTOR = 8;
 /** After this many times the usual timeout, a slow peer is treated like any other again. */
 const FORGIVEN_AFTER = 60;
 
@@ -36,20 +36,20 @@ interface Debt {
  */
 export class DeadConnectionDetector {
   readonly #transport: Pick<Transport, 'renew'>;
-  readonly #patienceMs: number;
+  readonly #timeoutMs: number;
   readonly #questions = new Map<NodeId, Debt>();
   /** When this node last gave up its connections to each peer. It reconnects from then on. */
   readonly #givenUpMs = new Map<NodeId, number>();
   /** The timeout of each peer that has proved to be slow. */
-  readonly #slow = new Map<NodeId, { readonly patienceMs: number; readonly sinceMs: number }>();
+  readonly #slow = new Map<NodeId, { readonly timeoutMs: number; readonly sinceMs: number }>();
   /** Since when each peer has owed the ack of an append, or any frame in return for a forwarded request. */
   readonly #data = new Map<NodeId, number>();
   /** The timeout of each data lane that was given up and on which nothing has arrived since. */
-  readonly #dataPatienceMs = new Map<NodeId, number>();
+  readonly #dataTimeoutMs = new Map<NodeId, number>();
 
-  constructor(transport: Pick<Transport, 'renew'>, patienceMs: number) {
+  constructor(transport: Pick<Transport, 'renew'>, timeoutMs: number) {
     this.#transport = transport;
-    this.#patienceMs = patienceMs;
+    this.#timeoutMs = timeoutMs;
   }
 
   /**
@@ -77,9 +77,9 @@ export class DeadConnectionDetector {
     const givenUpMs = this.#givenUpMs.get(peer);
     if (givenUpMs === undefined) return;
     this.#givenUpMs.delete(peer);
-    const patienceMs = Math.min(2 * this.#patienceWith(peer, now), MAX_PATIENCE * this.#patienceMs);
-    if (now - givenUpMs < this.#patienceMs / 2) this.#slow.delete(peer);
-    else this.#slow.set(peer, { patienceMs, sinceMs: now });
+    const timeoutMs = Math.min(2 * this.#timeoutFor(peer, now), MAX_TIMEOUT_FACTOR * this.#timeoutMs);
+    if (now - givenUpMs < this.#timeoutMs / 2) this.#slow.delete(peer);
+    else this.#slow.set(peer, { timeoutMs, sinceMs: now });
   }
 
   /** Called when a frame has come from `from` on `lane`. */
@@ -90,7 +90,7 @@ export class DeadConnectionDetector {
     }
     const debt = this.#questions.get(from);
     if (debt !== undefined) debt.elsewhere = true;
-    if (lane === Lane.data && this.#data.delete(from)) this.#dataPatienceMs.delete(from);
+    if (lane === Lane.data && this.#data.delete(from)) this.#dataTimeoutMs.delete(from);
   }
 
   /**
@@ -104,7 +104,7 @@ export class DeadConnectionDetector {
 
   check(now: number): void {
     for (const [peer, { sinceMs, elsewhere }] of this.#questions) {
-      if (now - sinceMs < this.#patienceWith(peer, now)) continue;
+      if (now - sinceMs < this.#timeoutFor(peer, now)) continue;
       this.#questions.delete(peer);
       this.#givenUpMs.set(peer, now);
       this.#transport.renew(peer, Lane.control);
@@ -114,19 +114,19 @@ export class DeadConnectionDetector {
       this.#transport.renew(peer, Lane.bulk);
     }
     for (const [peer, sinceMs] of this.#data) {
-      const patienceMs = this.#dataPatienceMs.get(peer) ?? DATA_PATIENCE * this.#patienceMs;
-      if (now - sinceMs < patienceMs) continue;
+      const timeoutMs = this.#dataTimeoutMs.get(peer) ?? DATA_TIMEOUT_FACTOR * this.#timeoutMs;
+      if (now - sinceMs < timeoutMs) continue;
       this.#data.delete(peer);
-      this.#dataPatienceMs.set(peer, 2 * patienceMs);
+      this.#dataTimeoutMs.set(peer, 2 * timeoutMs);
       this.#transport.renew(peer, Lane.data);
     }
   }
 
-  #patienceWith(peer: NodeId, now: number): number {
+  #timeoutFor(peer: NodeId, now: number): number {
     const slow = this.#slow.get(peer);
-    if (slow === undefined) return this.#patienceMs;
-    if (now - slow.sinceMs < FORGIVEN_AFTER * this.#patienceMs) return slow.patienceMs;
+    if (slow === undefined) return this.#timeoutMs;
+    if (now - slow.sinceMs < FORGIVEN_AFTER * this.#timeoutMs) return slow.timeoutMs;
     this.#slow.delete(peer);
-    return this.#patienceMs;
+    return this.#timeoutMs;
   }
 }

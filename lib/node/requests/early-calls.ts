@@ -9,8 +9,8 @@ import type { Waiters } from './waiters.ts';
 /** A larger batch means a busy cluster, whose commands should neither be read twice nor wait for a worker. */
 const MAX_COMMANDS = 32;
 /** A batch waits for as long as the last commit took, within these bounds. After that, a second commit is as fast. */
-const MIN_PATIENCE_MS = 1;
-const MAX_PATIENCE_MS = 5;
+const MIN_WAIT_MS = 1;
+const MAX_WAIT_MS = 5;
 /** After waits in vain, up to this many batches do not wait. */
 const MAX_SKIPPED = 255;
 
@@ -89,9 +89,7 @@ export class EarlyCalls {
         this.#awaited.push(topic);
     if (wasWaiting || this.#awaited.length === 0) return;
     if (this.#skipped > 0) this.#skipped--;
-    else
-      pipeline.holdUntilMs =
-        nowMs + Math.min(Math.max(pipeline.lastCommitMs, MIN_PATIENCE_MS), MAX_PATIENCE_MS);
+    else pipeline.holdUntilMs = nowMs + Math.min(Math.max(pipeline.lastCommitMs, MIN_WAIT_MS), MAX_WAIT_MS);
   }
 
   /** Returns whether a take was awaited. */

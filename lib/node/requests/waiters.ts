@@ -58,7 +58,7 @@ export class Waiters {
     if (state.stock(request.command) === null) {
       // This node is about to hand over.
       if (state.pager.failure !== null) return Promise.reject(notLeader());
-      // The state cannot read the command yet: this leader has not caught up, or it is the command that ends an upgrade.
+      // The state cannot read the command yet: this leader has not caught up, or it is the command that finalizes an upgrade.
       // Sending it settles both.
       if (this.#needsHigherLevel(request.command)) return Promise.resolve(true);
       const message =

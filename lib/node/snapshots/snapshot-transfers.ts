@@ -142,14 +142,14 @@ export class SnapshotTransfers {
   }
 
   /**
-   * Called periodically. Gives up transfers that have made no progress for `patienceMs`, and starts those that have
+   * Called periodically. Gives up transfers that have made no progress for `timeoutMs`, and starts those that have
    * waited long enough.
    */
-  sweep(patienceMs: number): void {
+  sweep(timeoutMs: number): void {
     const { runtime, transport } = this.#deps;
     for (const [peer, { reader, isReading, progressMs }] of [...this.#transfers]) {
       // This node's own disk may be busy for a long time with a new snapshot of some GB. That is not the follower's fault.
-      if (reader === null || isReading || runtime.now() - progressMs <= patienceMs) continue;
+      if (reader === null || isReading || runtime.now() - progressMs <= timeoutMs) continue;
       this.#end(peer, false);
       // Perhaps the connection itself no longer works.
       transport.renew(peer, Lane.bulk);

@@ -168,8 +168,8 @@ export class BodyBudget {
   }
 
   /** Creates the capacity for the body of one request. It is released when the reply is finished, if not before. */
-  open(outgoing: ServerResponse, patienceMs: number): BodyReservation {
-    return new BodyReservation(this, outgoing, patienceMs);
+  open(outgoing: ServerResponse, timeoutMs: number): BodyReservation {
+    return new BodyReservation(this, outgoing, timeoutMs);
   }
 
   /** Takes capacity if there is some at once; returns whether there was. */
@@ -202,7 +202,7 @@ export class BodyBudget {
         resolve();
       };
       const waiter: Waiter = { reservation, bytes, proceed };
-      const timer = setTimeout(busy, reservation.patienceMs);
+      const timer = setTimeout(busy, reservation.timeoutMs);
       reservation.outgoing.once('close', gone);
       this.#waiting.add(waiter);
       this.#letIn();
@@ -232,16 +232,16 @@ export class BodyBudget {
 /** The share of a `BodyBudget` that one body takes. */
 export class BodyReservation {
   readonly outgoing: ServerResponse;
-  readonly patienceMs: number;
+  readonly timeoutMs: number;
   /** Bytes taken; maintained by the budget. */
   held = 0;
   readonly #budget: BodyBudget;
   #arrived = 0;
 
-  constructor(budget: BodyBudget, outgoing: ServerResponse, patienceMs: number) {
+  constructor(budget: BodyBudget, outgoing: ServerResponse, timeoutMs: number) {
     this.#budget = budget;
     this.outgoing = outgoing;
-    this.patienceMs = patienceMs;
+    this.timeoutMs = timeoutMs;
   }
 
   /** Whether other requests are waiting for capacity. */

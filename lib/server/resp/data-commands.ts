@@ -46,7 +46,7 @@ export interface RespExtension {
 /** What the Redis commands of a data type are built from. */
 export interface RespContext {
   readonly vocabulary: Vocabulary;
-  /** Whether the cluster runs this command without activating anything. A Redis client must not end an upgrade. */
+  /** Whether the cluster runs this command without activating anything. A Redis client must not finalize an upgrade. */
   isActive(command: Uint8Array): boolean;
 }
 

@@ -24,8 +24,8 @@ export const bugs: readonly PairBug[] = [
     name: "a full memory refuses the progress of BullMQ's jobs",
     seenIn: 'here',
     change: [
-      ['data/bullmq/state/reserve', '!REPLACES.has(name) && !APPENDS.has(name)', 'true'],
-      ['data/bullmq/state/reserve', 'bytes <= SMALL_BYTES', "name !== 'setProgress'"],
+      ['data/bullmq/state/space-use', 'SUPPORTS.has(name)', 'false'],
+      ['data/bullmq/state/space-use', 'REPLACES.has(name)', "REPLACES.has(name) && name !== 'setProgress'"],
       [WORKER_CALLS, "name === 'take'", 'true'],
     ],
     file: BULLMQ,

@@ -111,7 +111,7 @@ t.test('a schedule from before the upgrade runs once, and then follows the wall 
   t.equal(await cluster.jobsFrom('2026-01-01T00:01:10Z'), 0, "not again by the cluster's clock");
 });
 
-t.test('cron() does not end an upgrade by itself', async (t) => {
+t.test('cron() does not finalize an upgrade by itself', async (t) => {
   let isUpgraded = false;
   const cluster = new Cluster(() => {
     const machine = newMachine();

@@ -18,7 +18,7 @@ import {
   type InputsOf,
 } from './bull-connection.ts';
 import { JobWatch, type OnJobDue } from './job-watch.ts';
-import { Patience } from './patience.ts';
+import { PendingCalls } from './pending-calls.ts';
 import { toEntries, toEventId } from './translate.ts';
 
 /** Workers and readers of events announce themselves at this interval, and are listed for three times as long. */
@@ -60,9 +60,9 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
   protected readonly role: Role;
   #keys: KeysMap | undefined;
 
-  readonly #calls: Patience;
+  readonly #calls: PendingCalls;
   /** The calls that only look for work. A worker that closes waits for them before it closes its backend. */
-  protected readonly searches: Patience;
+  protected readonly searches: PendingCalls;
   #ready: Promise<void> | null = null;
   #isDisconnected = false;
   /** The id under which it is listed, and what ends the renewal. */
@@ -81,8 +81,8 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
     this.qualifiedName = `${prefix}:${name}`;
     this.role = role;
     const timeoutMs = role === 'worker' ? FOREVER_MS : (connection.timeoutMs ?? FOREVER_MS);
-    this.#calls = new Patience(timeoutMs);
-    this.searches = new Patience(timeoutMs);
+    this.#calls = new PendingCalls(timeoutMs);
+    this.searches = new PendingCalls(timeoutMs);
     if (role !== 'flow') connection.acquire(this);
   }
 
@@ -259,8 +259,8 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
     name: Name,
     ...inputs: InputsOf<Commands[Name]>
   ): Promise<ReturnType<Commands[Name]>> {
-    const patience = name === 'take' ? this.searches : this.#calls;
-    return this.#follow(patience, (options) =>
+    const pending = name === 'take' ? this.searches : this.#calls;
+    return this.#follow(pending, (options) =>
       this.connection.send(name, this.qualifiedName, inputs, options),
     );
   }
@@ -274,9 +274,9 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
     );
   }
 
-  async #follow<T>(patience: Patience, call: (options: CallOptions) => Promise<T>): Promise<T> {
-    const { options } = patience;
-    patience.calls++;
+  async #follow<T>(pending: PendingCalls, call: (options: CallOptions) => Promise<T>): Promise<T> {
+    const { options } = pending;
+    pending.calls++;
     try {
       for (;;) {
         try {
@@ -291,7 +291,7 @@ export class QueueLink extends EventEmitter implements ConnectionUser {
         }
       }
     } finally {
-      patience.ended();
+      pending.ended();
     }
   }
 }

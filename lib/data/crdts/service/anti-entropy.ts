@@ -24,9 +24,9 @@ const SPREAD_EVERY_MS = 10;
 /** The transport copies parts that are shorter than this. */
 const COPIED_BYTES: number = 32 << 10;
 /** Election timeouts within which a probe must be confirmed. */
-const PROBE_PATIENCE = 5;
-/** A probe may wait behind a snapshot on a slow network. So the patience doubles each time, up to this factor. */
-const MAX_PATIENCE = 32;
+const PROBE_TIMEOUTS = 5;
+/** A probe may wait behind a snapshot on a slow network. So the timeout doubles each time, up to this factor. */
+const MAX_TIMEOUT_FACTOR = 32;
 
 const KEYS_FEATURE = engineFeature(MERGED_KEYS_LEVEL);
 
@@ -340,8 +340,8 @@ export class AntiEntropy {
     if (probe.cancel !== null || this.#isClosed || !registry.supports(peer, PeerFeature.probes)) return;
     if (!transport.send(peer, lane, peerFrame(encodeMergedProbe, { lane, confirms: false }))) return;
     this.#probes.set(`${peer} ${lane}`, probe);
-    const patienceMs = PROBE_PATIENCE * electionTimeoutMs * Math.min(2 ** probe.missed, MAX_PATIENCE);
-    probe.cancel = runtime.timer(patienceMs, () => {
+    const timeoutMs = PROBE_TIMEOUTS * electionTimeoutMs * Math.min(2 ** probe.missed, MAX_TIMEOUT_FACTOR);
+    probe.cancel = runtime.timer(timeoutMs, () => {
       probe.cancel = null;
       probe.missed++;
       transport.renew(peer, lane);

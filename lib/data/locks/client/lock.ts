@@ -131,14 +131,14 @@ const heldLockOrNull: ResultOf<HeldLock | null> = (claim, request, calls) =>
  * such a copy than for everything else that a claim needs.
  *
  * @internal
- * @param patienceMs how long to wait if the options do not set it
+ * @param defaultWaitMs how long to wait if the options do not set it
  */
 export function acquireLock<Result>(
   calls: PartCalls,
   name: string,
   permits: number,
   options: AcquireOptions | undefined,
-  patienceMs: number,
+  defaultWaitMs: number,
   resultOf: ResultOf<Result>,
   value?: unknown,
 ): Promise<Result> {
@@ -147,7 +147,7 @@ export function acquireLock<Result>(
   } catch (error) {
     return rejectWithCallerStack(error);
   }
-  const { ttlMs = DEFAULT_LEASE_MS, waitMs = patienceMs, delayMs, signal: stop } = options ?? NO_OPTIONS;
+  const { ttlMs = DEFAULT_LEASE_MS, waitMs = defaultWaitMs, delayMs, signal: stop } = options ?? NO_OPTIONS;
   const owner = new ClaimOwner(calls.runtime);
   const request = { name, owner, ttlMs, permits: permits === 1 ? undefined : permits, delayMs, value };
   return claimLock(calls, request, waitMs, stop && { signal: stop }, resultOf);

@@ -81,7 +81,7 @@ export class Job<Value = unknown> implements AsyncDisposable {
   readonly token: number;
   /** How often the job was taken, this time included. */
   readonly tries: number;
-  /** How often it is tried at most. Unknown after a take with an idempotency key, and until an upgrade has ended. */
+  /** How often it is tried at most. Unknown after a take with an idempotency key, and until an upgrade is finalized. */
   readonly maxTries: number | undefined;
   /** For a job that a schedule has added: the time for which it did, in milliseconds since 1970. */
   readonly dueMs: number | undefined;

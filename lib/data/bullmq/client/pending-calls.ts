@@ -6,7 +6,7 @@ import { systemRuntime } from '../../../util/runtime.ts';
 const GRACE_MS = 5000;
 
 /** The options of some calls of a backend, which wait through outages until it gives up on them. */
-export class Patience {
+export class PendingCalls {
   options: CallOptions;
   calls = 0;
   #stop = new AbortController();
