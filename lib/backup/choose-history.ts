@@ -1,0 +1,109 @@
+import { CordwoodError } from '../../protocol/errors.ts';
+import type { Index } from '../core/types.ts';
+import { type Base, Bases, type History, listHistories, Pieces } from './object-names.ts';
+import { pipelined, type Repository } from './repository.ts';
+
+/** What to restore. Without a time or an index: the latest state. */
+export interface Target {
+  /** On the cluster's clock. */
+  readonly timeMs?: number | undefined;
+  readonly index?: Index | undefined;
+  /** The name of a history, or `<name>/<writer>` for one branch of it. */
+  readonly history?: string | undefined;
+}
+
+/** A history with at least one base, and how far it reaches. */
+export interface Extent {
+  readonly history: History;
+  /** In the order of their indexes. */
+  readonly bases: readonly Base[];
+  readonly fromMs: number;
+  readonly toMs: number;
+  readonly lastIndex: Index;
+}
+
+/** A cluster ships something at least once a day, so one that has been silent for this long has ended. */
+export const ENDED_AFTER_MS: number = 2 * 86_400_000;
+
+/** Resolves to null for a history without a base. */
+export async function extentOf(repository: Repository, history: History): Promise<Extent | null> {
+  const bases = await Bases.all(repository, history);
+  if (bases.length === 0) return null;
+  let { takenMs: toMs, index: lastIndex } = bases.at(-1)!;
+  for await (const { timeMs, index } of Pieces.list(repository, history, lastIndex)) {
+    toMs = Math.max(toMs, timeMs);
+    lastIndex = index;
+  }
+  return { history, bases, fromMs: bases[0]!.takenMs, toMs, lastIndex };
+}
+
+/** Lists the histories from which something can be restored, in the order of `listHistories`. */
+export async function listExtents(repository: Repository): Promise<Extent[]> {
+  const extents: Extent[] = [];
+  const histories = await listHistories(repository);
+  const read = (history: History): Promise<Extent | null> => extentOf(repository, history);
+  for await (const extent of pipelined(histories, () => 8, read)) if (extent !== null) extents.push(extent);
+  return extents;
+}
+
+/**
+ * Chooses the history that has `target`. `passedOver` are those of copies and of other clusters that have it, too. Their
+ * writers came later, so the first is probably the one that is meant.
+ *
+ * @throws CordwoodError `NOT_FOUND`; `CONFLICT` if nothing speaks for one of several
+ */
+export function chooseHistory(
+  extents: readonly Extent[],
+  { timeMs = Infinity, index, history: wanted }: Target,
+  shown: string,
+): { chosen: Extent; passedOver: Extent[] } {
+  if (extents.length === 0) throw new CordwoodError('NOT_FOUND', `${shown} holds no complete backup`);
+  const named = extents.filter(({ history }) => wanted === undefined || wanted.split('/')[0] === history.name);
+  const having = named.filter((extent) =>
+    index === undefined ? extent.fromMs <= timeMs : extent.bases[0]!.index <= index && index <= extent.lastIndex,
+  );
+  if (having.length === 0) {
+    const asked = index === undefined ? `state of ${timeText(timeMs)}` : `entry ${index}`;
+    const what = named.length === 0 ? `history ${wanted}` : asked;
+    throw new CordwoodError('NOT_FOUND', `${shown} has no ${what}. It has ${listText(extents)}`);
+  }
+  // Indexes repeat after a restore, and nothing says which time is meant.
+  const left = having.filter((one) => index !== undefined || !having.some((other) => ends(other, one, timeMs)));
+  const [chosen, ...passedOver] = left as [Extent, ...Extent[]];
+  const isLater = ({ history }: Extent): boolean =>
+    history.line !== chosen.history.line ||
+    (history.cluster === chosen.history.cluster && history.generation > chosen.history.generation);
+  if (!passedOver.every(isLater)) throw severalHistories(shown, left);
+  const next = named.find((other) => follows(other, chosen));
+  const isLost = next?.history.cluster === chosen.history.cluster && next.bases[0]!.index > chosen.lastIndex;
+  if (isLost && index === undefined && timeMs > chosen.toMs && timeMs < next.fromMs) {
+    const range = `between ${timeText(chosen.toMs)} and ${timeText(next.fromMs)}`;
+    throw new CordwoodError('NOT_FOUND', `${shown} lacks what happened ${range}: choose one of these two times`);
+  }
+  return { chosen, passedOver };
+}
+
+export function severalHistories(shown: string, extents: readonly Extent[]): CordwoodError {
+  const message = `several clusters have written to ${shown}. Choose with --history: ${listText(extents)}`;
+  return new CordwoodError('CONFLICT', message);
+}
+
+function follows({ history: later }: Extent, { history: earlier }: Extent): boolean {
+  return later.line === earlier.line && later.generation > earlier.generation;
+}
+
+/** Whether `other` had taken the place of `one` at `timeMs`. */
+function ends(other: Extent, one: Extent, timeMs: number): boolean {
+  if (follows(other, one) && one.toMs <= other.fromMs) return true;
+  return Math.min(other.toMs, timeMs) > one.toMs + ENDED_AFTER_MS;
+}
+
+export function listText(extents: readonly Extent[]): string {
+  const text = ({ history, fromMs, toMs, bases, lastIndex }: Extent): string =>
+    `${history.name} (${timeText(fromMs)} to ${timeText(toMs)}, entries ${bases[0]!.index} to ${lastIndex})`;
+  return extents.map(text).join(', ');
+}
+
+export function timeText(timeMs: number): string {
+  return new Date(timeMs).toISOString();
+}

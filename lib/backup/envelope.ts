@@ -1,0 +1,156 @@
+import { createCipheriv, createDecipheriv, createHash, hkdfSync, randomBytes, webcrypto } from 'node:crypto';
+import { promisify } from 'node:util';
+import zlib from 'node:zlib';
+import { crcOf } from '../../protocol/crc.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import type { BackupKey } from './backup-keys.ts';
+
+/*
+ * Every object of a backup (docs/internals/storage.md, "Continuous backup"):
+ * ```
+ * 0       4         5             6        7   8              12      20     52    56
+ * | magic | version | compression | cipher | 0 | contentBytes | keyId | salt | crc | payload … | tag or SHA-256 |
+ * ```
+ */
+const MAGIC = 'CWBO';
+const VERSION = 1;
+const [KEY_AT, SALT_AT, CRC_AT, HEADER_BYTES] = [12, 20, 52, 56];
+const TAG_BYTES = 16;
+const HASH_BYTES = 32;
+const BROTLI = 1;
+const AES_GCM = 1;
+/** The fastest level that finds repeats. It passes over data that cannot be compressed at a gigabyte a second. */
+const QUALITY = 1;
+
+/** An object that is missing, or not as it was written. */
+export function damaged(name: string, fault: string): CordwoodError {
+  return new CordwoodError('BACKUP_DAMAGED', `the object ${name} of the backup ${fault}`);
+}
+
+/** Compresses, encrypts and authenticates objects. */
+export class Envelope {
+  readonly #keys: readonly BackupKey[];
+  readonly #inlineBytes: number;
+
+  /** Content of more than `inlineBytes` is handled by Node's thread pool, so that it holds up no request. */
+  constructor(keys: readonly BackupKey[], inlineBytes: number) {
+    this.#keys = keys;
+    this.#inlineBytes = inlineBytes;
+  }
+
+  /** The result opens under this `name` only, so objects cannot change places. */
+  async seal(name: string, content: Uint8Array): Promise<Uint8Array> {
+    const [key] = this.#keys;
+    const isInline = content.length <= this.#inlineBytes;
+    const options = {
+      chunkSize: Math.max(content.length, 1024),
+      params: { [zlib.constants.BROTLI_PARAM_QUALITY]: QUALITY },
+    };
+    const packed = isInline
+      ? zlib.brotliCompressSync(content, options)
+      : await promisify(zlib.brotliCompress)(content, options);
+    const payload = packed.length < content.length ? packed : content;
+    const header = Buffer.alloc(HEADER_BYTES);
+    header.write(MAGIC, 'latin1');
+    header.set([VERSION, payload === packed ? BROTLI : 0, key === undefined ? 0 : AES_GCM], 4);
+    header.writeUInt32LE(content.length, 8);
+    header.write(key?.id ?? '', KEY_AT, 'hex');
+    header.set(key === undefined ? hashOfName(name) : randomBytes(CRC_AT - SALT_AT), SALT_AT);
+    header.writeUInt32LE(crcOf(header, 0, CRC_AT), CRC_AT);
+    if (key !== undefined)
+      return Buffer.concat([header, ...(await encrypt(cipherOf(key, header, name), payload, isInline))]);
+    const end = HEADER_BYTES + payload.length;
+    const object = Buffer.concat([header, payload], end + HASH_BYTES);
+    object.set(await sha256(object.subarray(0, end), isInline), end);
+    return object;
+  }
+
+  /** @throws CordwoodError `BACKUP_DAMAGED`, `WRONG_KEY`, `INCOMPATIBLE_VERSION` */
+  async open(name: string, bytes: Uint8Array): Promise<Uint8Array> {
+    const object = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+    const header = object.subarray(0, HEADER_BYTES);
+    const isWhole = object.length >= HEADER_BYTES + TAG_BYTES && header.toString('latin1', 0, 4) === MAGIC;
+    if (!isWhole || header.readUInt32LE(CRC_AT) !== crcOf(header, 0, CRC_AT)) throw damaged(name, ALTERED);
+    if (header[4] !== VERSION || header[5]! > BROTLI || header[6]! > AES_GCM || header[7] !== 0)
+      throw new CordwoodError('INCOMPATIBLE_VERSION', `a later version wrote ${name}: use that version`);
+    const contentBytes = header.readUInt32LE(8);
+    const isInline = contentBytes <= this.#inlineBytes;
+    const payload = await (header[6] === AES_GCM
+      ? decrypt(cipherOf(this.#keyOf(name, header), header, name), object.subarray(HEADER_BYTES), isInline)
+      : this.#plain(name, object, isInline));
+    if (payload === null) throw damaged(name, ALTERED);
+    if (header[5] !== BROTLI) return payload;
+    const options = { chunkSize: Math.max(contentBytes, 1024), maxOutputLength: Math.max(contentBytes, 1) };
+    return isInline
+      ? zlib.brotliDecompressSync(payload, options)
+      : promisify(zlib.brotliDecompress)(payload, options);
+  }
+
+  #keyOf(name: string, header: Buffer): BackupKey {
+    const id = header.toString('hex', KEY_AT, SALT_AT);
+    const key = this.#keys.find((each) => each.id === id);
+    if (key !== undefined) return key;
+    const given = this.#keys.map((each) => each.id).join(', ') || 'none';
+    const message = `${name} is encrypted with the key ${id}, and the keys given are: ${given}. Add that key to the key file`;
+    throw new CordwoodError('WRONG_KEY', message);
+  }
+
+  async #plain(name: string, object: Buffer, isInline: boolean): Promise<Uint8Array | null> {
+    // Whoever may write to the bucket could have made it.
+    if (this.#keys.length > 0) throw damaged(name, 'is not encrypted, although its history is');
+    const end = object.length - HASH_BYTES;
+    if (end < HEADER_BYTES || !hashOfName(name).equals(object.subarray(SALT_AT, CRC_AT))) return null;
+    const hash = await sha256(object.subarray(0, end), isInline);
+    return object.subarray(end).equals(hash) ? object.subarray(HEADER_BYTES, end) : null;
+  }
+}
+
+const ALTERED = 'is cut short or altered';
+
+interface Cipher {
+  readonly key: Uint8Array;
+  readonly iv: Uint8Array;
+  readonly additionalData: Uint8Array;
+}
+
+/** Each object has a key of its own, so no number of objects wears out the nonces of GCM. */
+function cipherOf({ secret }: BackupKey, header: Buffer, name: string): Cipher {
+  const derived = Buffer.from(hkdfSync('sha256', secret, header.subarray(SALT_AT, CRC_AT), 'cordwood backup', 44));
+  const additionalData = Buffer.concat([header, Buffer.from(name)]);
+  return { key: derived.subarray(0, 32), iv: derived.subarray(32), additionalData };
+}
+
+async function encrypt(cipher: Cipher, payload: Uint8Array, isInline: boolean): Promise<Uint8Array[]> {
+  if (!isInline) return [await inPool('encrypt', cipher, payload)];
+  const aes = createCipheriv('aes-256-gcm', cipher.key, cipher.iv).setAAD(cipher.additionalData);
+  return [aes.update(payload), aes.final(), aes.getAuthTag()];
+}
+
+/** Resolves to null if the tag at the end of `sealed` does not verify. */
+async function decrypt(cipher: Cipher, sealed: Uint8Array, isInline: boolean): Promise<Uint8Array | null> {
+  try {
+    if (!isInline) return await inPool('decrypt', cipher, sealed);
+    const aes = createDecipheriv('aes-256-gcm', cipher.key, cipher.iv).setAAD(cipher.additionalData);
+    const payload = aes.setAuthTag(sealed.subarray(-TAG_BYTES)).update(sealed.subarray(0, -TAG_BYTES));
+    aes.final();
+    return payload;
+  } catch {
+    return null;
+  }
+}
+
+async function inPool(use: 'encrypt' | 'decrypt', cipher: Cipher, bytes: Uint8Array): Promise<Uint8Array> {
+  const { subtle } = webcrypto;
+  const { key, ...parameters } = cipher;
+  const imported = await subtle.importKey('raw', key, 'AES-GCM', false, [use]);
+  return new Uint8Array(await subtle[use]({ name: 'AES-GCM', ...parameters }, imported, bytes));
+}
+
+async function sha256(bytes: Uint8Array, isInline: boolean): Promise<Uint8Array> {
+  if (isInline) return createHash('sha256').update(bytes).digest();
+  return new Uint8Array(await webcrypto.subtle.digest('SHA-256', bytes));
+}
+
+function hashOfName(name: string): Buffer {
+  return createHash('sha256').update(name).digest();
+}

@@ -1,0 +1,101 @@
+import { RECORD_HEADER_BYTES } from '../../protocol/constants.ts';
+import { recordBodyBytes, recordBytes, recordIndex } from '../../protocol/record.ts';
+import type { Index } from '../core/types.ts';
+import type { LogSlice } from '../log/log-store.ts';
+import { verifyRecord } from '../log/segments/log-record.ts';
+import { damaged } from './envelope.ts';
+import { type History, type Mark, markAt, type Piece, Pieces } from './object-names.ts';
+import { pipelined, type Repository } from './repository.ts';
+
+/** Pieces that follow each other, each after the very entry with which the one before ends. Never empty. */
+export type Chain = readonly Piece[];
+
+/** Small pieces are fetched many at a time, because each takes a round trip. */
+const downloadsLike = ({ bytes }: Piece): number => (bytes > 1 << 20 ? 4 : 32);
+
+/** Yields where each record begins. */
+export function* recordsIn(bytes: Uint8Array): Generator<number, void, undefined> {
+  for (let at = 0; at < bytes.length; at += recordBytes(recordBodyBytes(bytes, at))) yield at;
+}
+
+export function lastMarkIn(bytes: Uint8Array): Mark {
+  let last = 0;
+  for (const at of recordsIn(bytes)) last = at;
+  return markAt(bytes, last);
+}
+
+/** Whether a piece has more than the empty entries of new leaders and timers. */
+export function hasCommands({ first, index, bytes }: Piece): boolean {
+  return bytes > RECORD_HEADER_BYTES * (index - first + 1);
+}
+
+/**
+ * Returns the chain that leads to each piece which no other follows: first that of the highest claim, then the longest.
+ * There are several where an old and a new leader have shipped the same entries, where a piece is missing, and where two
+ * copies of a cluster have written.
+ */
+export function chainsOf(pieces: readonly Piece[]): Chain[] {
+  const endOf = ({ index, crc }: Piece): string => `${index} ${crc}`;
+  const startOf = ({ first, crcBefore }: Piece): string => `${first - 1} ${crcBefore}`;
+  const byEnd = new Map<string, Piece>();
+  for (const piece of pieces)
+    if (piece.first < (byEnd.get(endOf(piece))?.first ?? Infinity)) byEnd.set(endOf(piece), piece);
+  const followed = new Set(Array.from(byEnd.values(), startOf));
+  const tips = [...byEnd.values()].filter((piece) => !followed.has(endOf(piece)));
+  return tips
+    .sort((a, b) => b.claim - a.claim || b.index - a.index)
+    .map((tip) => {
+      const chain: Piece[] = [];
+      for (let piece: Piece | undefined = tip; piece !== undefined; piece = byEnd.get(startOf(piece)))
+        chain.push(piece);
+      return chain.reverse();
+    });
+}
+
+/** Reads the log of one history. */
+export class PieceReader {
+  readonly #repository: Repository;
+  readonly #history: History;
+
+  constructor(repository: Repository, history: History) {
+    this.#repository = repository;
+    this.#history = history;
+  }
+
+  /** Resolves to the records of a piece, verified. */
+  async read(piece: Piece): Promise<Uint8Array> {
+    const name = Pieces.nameOf(this.#history, piece);
+    const bytes = await this.#repository.get(name);
+    let next = piece.first;
+    for (let at = 0, size = 0; at < bytes.length; at += size) {
+      size = verifyRecord(bytes, at, bytes.length);
+      if (size === 0 || recordIndex(bytes, at) !== next++) throw damaged(name, 'has a damaged entry');
+    }
+    if (next !== piece.index + 1) throw damaged(name, 'has other entries than its name says');
+    return bytes;
+  }
+
+  async marksOf(piece: Piece): Promise<Mark[]> {
+    const bytes = await this.read(piece);
+    return Array.from(recordsIn(bytes), (at) => markAt(bytes, at));
+  }
+
+  /** Whether the chain has the marked entry, or begins right after it. */
+  async holds(chain: Chain, { index, crc }: Mark): Promise<boolean> {
+    const piece = chain.findLast(({ first }) => first - 1 <= index);
+    if (piece === undefined || piece.index < index) return false;
+    if (piece.first - 1 === index) return piece.crcBefore === crc;
+    return (piece.index === index ? piece : (await this.marksOf(piece))[index - piece.first]!).crc === crc;
+  }
+
+  /** Yields the entries of a chain from `first` to `last`. */
+  async *entries(chain: Chain, first: Index, last: Index): AsyncGenerator<LogSlice, void, undefined> {
+    const needed = first > last ? [] : chain.filter((piece) => piece.index >= first && piece.first <= last);
+    yield* pipelined(needed, downloadsLike, async (piece) => {
+      const bytes = await this.read(piece);
+      const starts = [...recordsIn(bytes)];
+      const [from, to] = [Math.max(first, piece.first), Math.min(last, piece.index)];
+      return { first: from, last: to, bytes: bytes.subarray(starts[from - piece.first], starts[to + 1 - piece.first]) };
+    });
+  }
+}

@@ -1,0 +1,190 @@
+import { createHash } from 'node:crypto';
+import { readU32 } from '../../protocol/byte-writer.ts';
+import { CordwoodError } from '../../protocol/errors.ts';
+import { recordIndex, recordTerm, recordTimeMs } from '../../protocol/record.ts';
+import type { Index, Term } from '../core/types.ts';
+import type { Repository } from './repository.ts';
+
+/*
+ * The names of objects (docs/internals/storage.md, "Continuous backup"). They say all that is needed to plan a restore, so
+ * that takes only lists. And they say who wrote what, so no object is ever replaced by one with other content.
+ */
+
+/** Identifies one entry of one log. Two clusters may have the same index and term, but not the same checksum as well. */
+export interface Mark {
+  readonly index: Index;
+  readonly term: Term;
+  readonly timeMs: number;
+  /** The checksum of the record's header. */
+  readonly crc: number;
+}
+
+/** One leader in one term. */
+export interface Writer {
+  /** The number of the latest claim (`claims.ts`); 0 if there has been none. A higher one voids what overlaps it. */
+  readonly claim: number;
+  /** Random. */
+  readonly writer: number;
+}
+
+/** The entries from `first` up to the marked one, which follow the entry with the checksum `crcBefore`. */
+export interface Piece extends Mark, Writer {
+  readonly first: Index;
+  readonly crcBefore: number;
+  readonly bytes: number;
+}
+
+/** The state after the marked entry, as it was at `takenMs` on the cluster's clock. */
+export interface Base extends Mark, Writer {
+  readonly takenMs: number;
+  readonly bytes: number;
+}
+
+/** A copy of the data that is not in the log. */
+export interface JournalCopy extends Writer {
+  readonly takenMs: number;
+}
+
+/** A folder with bases of one log, and the entries after them without a gap. */
+export interface History {
+  /** `<line>-<generation>-<random>` */
+  readonly name: string;
+  /** Histories that continue each other have the same line: the time when it began, and a random number. */
+  readonly line: string;
+  readonly generation: number;
+  /** See `clusterTagOf`. */
+  readonly cluster: string;
+  readonly isEncrypted: boolean;
+  /** What the names of its objects begin with. */
+  readonly folder: string;
+}
+
+const HISTORIES = 'histories/';
+const FOLDER = /^histories\/(((\d{8}T\d{6}Z-[0-9a-f]{4})-(\d+)-[0-9a-f]{8})\.([0-9a-f]{16})\.(plain|encrypted))\.v1\/$/;
+
+export function markAt(records: Uint8Array, at: number): Mark {
+  return {
+    index: recordIndex(records, at),
+    term: recordTerm(records, at),
+    timeMs: recordTimeMs(records, at),
+    crc: readU32(records, at + 4),
+  };
+}
+
+/** Stands for a cluster's id in names. */
+export function clusterTagOf(clusterId: string): string {
+  return createHash('sha256').update(clusterId).digest('hex').slice(0, 16);
+}
+
+/** Names a new history. It continues the line of `after`, or begins one. */
+export function newHistory(
+  { cluster, isEncrypted }: Pick<History, 'cluster' | 'isEncrypted'>,
+  after: Pick<History, 'line' | 'generation'> | null,
+  nowMs: number,
+  random: number,
+): History {
+  const time = new Date(nowMs).toISOString().replaceAll(/[-:]|\.\d+/g, '');
+  const { line, generation } = after ?? { line: `${time}-${hex(random).slice(4)}`, generation: 0 };
+  const name = `${line}-${generation + 1}-${hex(random)}`;
+  return historyOf(`${HISTORIES}${name}.${cluster}.${isEncrypted ? 'encrypted' : 'plain'}.v1/`)!;
+}
+
+function historyOf(folder: string): History | null {
+  const [, , name, line, generation, cluster, cipher] = FOLDER.exec(folder) ?? [];
+  if (name === undefined) return null;
+  const isEncrypted = cipher === 'encrypted';
+  return { name, line: line!, generation: Number(generation), cluster: cluster!, isEncrypted, folder };
+}
+
+/**
+ * Lists the histories: the oldest line first, and each line in its order.
+ *
+ * @throws CordwoodError `INCOMPATIBLE_VERSION` if one has a later format, because it may be the one that counts
+ */
+export async function listHistories(repository: Repository): Promise<History[]> {
+  const histories: History[] = [];
+  for (let after = ''; ; ) {
+    const { value: name } = await repository.names(HISTORIES, after).next();
+    if (name === undefined) break;
+    const folder = name.slice(0, name.indexOf('/', HISTORIES.length) + 1);
+    const history = historyOf(folder);
+    if (history !== null) histories.push(history);
+    else if (/\.v\d+\/$/.test(folder))
+      throw new CordwoodError('INCOMPATIBLE_VERSION', `a later version wrote ${folder}: use that version`);
+    after = folder !== '' && `${folder}~` > name ? `${folder}~` : name;
+  }
+  return histories.sort((a, b) => (a.line === b.line ? a.generation - b.generation : a.line < b.line ? -1 : 1));
+}
+
+/** One kind of object in a history. Its name is its numbers, joined by hyphens, and sorts by the first of them. */
+export class ObjectKind<Fields extends Record<keyof Fields, number>> {
+  readonly #folder: string;
+  readonly #fields: readonly (keyof Fields)[];
+  /** Leading digits of the first number name folders, so that a directory never has very many files. */
+  readonly #digits: readonly number[];
+
+  constructor(folder: string, fields: readonly (keyof Fields)[], digits: readonly number[]) {
+    this.#folder = folder;
+    this.#fields = fields;
+    this.#digits = digits;
+  }
+
+  nameOf(history: History, object: Fields): string {
+    const [first, ...rest] = this.#fields.map((field): number => object[field]);
+    return [this.#start(history, first!), ...rest].join('-');
+  }
+
+  /** Yields those whose first number is at least `from`, in the order of that number. */
+  async *list(repository: Repository, history: History, from = 0): AsyncGenerator<Fields, void, undefined> {
+    const prefix = `${history.folder}${this.#folder}/`;
+    for await (const name of repository.names(prefix, from > 0 ? this.#start(history, from) : '')) {
+      const numbers = name.slice(name.lastIndexOf('/') + 1).split('-');
+      const object = Object.fromEntries(this.#fields.map((field, i) => [field, Number(numbers[i])])) as Fields;
+      // Desktops and tools that copy leave files of their own.
+      if (this.nameOf(history, object) === name && !name.includes('NaN')) yield object;
+    }
+  }
+
+  async all(repository: Repository, history: History, from = 0): Promise<Fields[]> {
+    const objects: Fields[] = [];
+    for await (const object of this.list(repository, history, from)) objects.push(object);
+    return objects;
+  }
+
+  #start({ folder }: History, first: number): string {
+    const digits = String(first).padStart(16, '0');
+    const folders = this.#digits.map((end, i) => digits.slice(this.#digits[i - 1] ?? 0, end));
+    return [folder + this.#folder, ...folders, digits].join('/');
+  }
+}
+
+const MARK = ['index', 'term', 'timeMs', 'crc'] as const;
+const WRITER = ['claim', 'writer'] as const;
+
+export const Pieces: ObjectKind<Piece> = new ObjectKind<Piece>(
+  'log',
+  [...MARK, 'first', 'crcBefore', 'bytes', ...WRITER],
+  [8, 12],
+);
+export const Bases: ObjectKind<Base> = new ObjectKind<Base>('bases', [...MARK, 'takenMs', 'bytes', ...WRITER], []);
+export const Journals: ObjectKind<JournalCopy> = new ObjectKind<JournalCopy>('journals', ['takenMs', ...WRITER], [9]);
+
+/** A part of a base (`kind` 1) or of a journal (2) that is too large for one object. */
+export interface Part {
+  readonly takenMs: number;
+  readonly writer: number;
+  readonly kind: number;
+  readonly number: number;
+}
+export const Parts: ObjectKind<Part> = new ObjectKind<Part>('parts', ['takenMs', 'writer', 'kind', 'number'], [16]);
+
+/** Says that the node with the incarnation of this checksum has written from the directory with this file number. */
+export interface Source {
+  readonly incarnation: number;
+  readonly place: number;
+}
+export const Sources: ObjectKind<Source> = new ObjectKind<Source>('sources', ['incarnation', 'place'], []);
+
+function hex(number: number): string {
+  return (number >>> 0).toString(16).padStart(8, '0');
+}

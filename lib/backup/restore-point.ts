@@ -1,0 +1,154 @@
+import { CordwoodError } from '../../protocol/errors.ts';
+import type { LogSlice } from '../log/log-store.ts';
+import { chooseHistory, type Extent, listExtents, type Target, timeText } from './choose-history.ts';
+import { type AboutBase, type Image, readBase, readJournal } from './images.ts';
+import { type Chain, chainsOf, PieceReader } from './log-pieces.ts';
+import { type Base, type History, type JournalCopy, Journals, type Mark, Pieces } from './object-names.ts';
+import type { Repository } from './repository.ts';
+
+/** One state in a backup: a base, and the entries after it up to `end`. Nothing large has been read yet. */
+export interface RestorePoint {
+  readonly history: History;
+  /** See `chooseHistory`. */
+  readonly passedOver: readonly Extent[];
+  readonly base: Image<AboutBase>;
+  readonly end: Mark;
+  /** About how much `base` and `entries` yield. */
+  readonly bytes: number;
+  /** The latest copy of the data outside the log; null if there was none. */
+  readonly journal: (Image<object> & JournalCopy) | null;
+  entries(): AsyncGenerator<LogSlice, void, undefined>;
+}
+
+interface Route {
+  readonly base: Base;
+  readonly chain: Chain;
+  readonly end: Mark;
+}
+
+/**
+ * Finds the state of `target`: that after the last entry which is not later. It never settles for an earlier state because
+ * objects are missing. Only the loss of the very last pieces cannot be told from a cluster that wrote no more.
+ *
+ * @throws CordwoodError `NOT_FOUND`, `CONFLICT`, `BACKUP_DAMAGED`, `WRONG_KEY`, `BACKUP_UNAVAILABLE`
+ */
+export async function findRestorePoint(repository: Repository, target: Target): Promise<RestorePoint> {
+  const { chosen, passedOver } = chooseHistory(await listExtents(repository), target, repository.shown);
+  const { history } = chosen;
+  checkEncryption(repository, history);
+  const reader = new PieceReader(repository, history);
+  const route = await findRoute(repository, reader, chosen, target);
+  const { base, chain, end } = route;
+  const image = await readBase(repository, history, base);
+  const copy = await latestJournal(repository, history, route, image.about.hasJournal, target);
+  const used = chain.filter(({ first, index }) => index > base.index && first <= end.index);
+  return {
+    history,
+    passedOver,
+    base: image,
+    end,
+    bytes: used.reduce((sum, { bytes }) => sum + bytes, base.bytes),
+    journal: copy && { ...copy, ...(await readJournal(repository, history, copy)) },
+    entries: () => reader.entries(used, base.index + 1, end.index),
+  };
+}
+
+/** @throws CordwoodError `WRONG_KEY` */
+export function checkEncryption({ keyId, shown }: Repository, { isEncrypted, name }: History): void {
+  if (isEncrypted === (keyId !== null)) return;
+  // Whoever gives a key relies on it to prove who has written the backup.
+  const fault = isEncrypted ? 'is encrypted: give its key' : 'is not encrypted: give no key, if you trust it';
+  throw new CordwoodError('WRONG_KEY', `the history ${name} in ${shown} ${fault}`);
+}
+
+async function findRoute(
+  repository: Repository,
+  reader: PieceReader,
+  { history, bases }: Extent,
+  target: Target,
+): Promise<Route> {
+  const { timeMs = Infinity, index = Infinity } = target;
+  const branch = target.history?.split('/')[1];
+  for (const [i, base] of [...bases.entries()].reverse()) {
+    if (base.takenMs > timeMs || base.index > index) continue;
+    // From the base before, to see whether a later claim has voided this one.
+    const all = chainsOf(await Pieces.all(repository, history, (bases[i - 1] ?? base).index));
+    const reaching = all.filter((chain) => chain[0]!.first - 1 <= base.index);
+    const claim = Math.max(base.claim, ...reaching.map((chain) => tipOf(chain).claim));
+    const current = reaching.filter((chain) => tipOf(chain).claim === claim);
+    const branches = (await distinct(reader, current, base)).filter(
+      (chain) => branch === undefined || String(tipOf(chain).writer) === branch,
+    );
+    const routes: Route[] = [];
+    for (const chain of branches)
+      if (await reader.holds(chain, base)) routes.push({ base, chain, end: await endIn(reader, chain, base, target) });
+    if (routes.length === 0 && (branches.length > 0 || claim > base.claim || branch !== undefined)) continue;
+    const route = routes[0] ?? { base, chain: [], end: base };
+    if (routes.length < branches.length || routes.some(({ end }) => end.crc !== route.end.crc))
+      throw severalBranches(history, branches);
+    const last = route.chain.at(-1) ?? base;
+    const isReached = route.end.index === index || route.end.index < last.index;
+    const beyond = [
+      ...all.filter((chain) => !reaching.includes(chain) && tipOf(chain).claim >= claim).map(startOf),
+      ...bases.filter((later) => later.claim >= claim && branch === undefined).map((later) => later.index),
+    ].filter((before) => before > last.index);
+    if (!isReached && (beyond.length > 0 || index < Infinity)) throw missing(history, last, Math.min(index, ...beyond));
+    return route;
+  }
+  throw new CordwoodError('NOT_FOUND', `the history ${target.history ?? history.name} has no base for that time`);
+}
+
+const tipOf = (chain: Chain): Chain[number] => chain.at(-1)!;
+const startOf = (chain: Chain): number => chain[0]!.first - 1;
+
+/** Returns the chains that reach `base`, without those that end with entries which a longer one has, too. */
+async function distinct(reader: PieceReader, chains: readonly Chain[], base: Base): Promise<Chain[]> {
+  const kept: Chain[] = [];
+  for (const chain of chains.filter((each) => tipOf(each).index >= base.index)) {
+    let isCovered = false;
+    for (const longer of kept) isCovered ||= await reader.holds(longer, tipOf(chain));
+    if (!isCovered) kept.push(chain);
+  }
+  return kept;
+}
+
+async function endIn(reader: PieceReader, chain: Chain, base: Base, target: Target): Promise<Mark> {
+  const { timeMs = Infinity, index = Infinity } = target;
+  const isWanted = (mark: Mark): boolean => mark.timeMs <= timeMs && mark.index <= index;
+  const whole = chain.findLastIndex(isWanted);
+  const next = chain[whole + 1];
+  const end = (next && (await reader.marksOf(next)).findLast(isWanted)) ?? chain[whole] ?? base;
+  return end.index > base.index ? end : base;
+}
+
+/** Only the writers of the route count: a copy of the cluster has other data. */
+async function latestJournal(
+  repository: Repository,
+  history: History,
+  { base, chain, end }: Route,
+  hasJournal: boolean,
+  { timeMs = Infinity, index }: Target,
+): Promise<JournalCopy | null> {
+  const untilMs = index === undefined ? timeMs : end.timeMs;
+  const writers = new Set([base.writer, ...chain.map(({ writer }) => writer)]);
+  let latest: JournalCopy | null = hasJournal ? { takenMs: base.takenMs, claim: base.claim, writer: base.writer } : null;
+  for await (const copy of Journals.list(repository, history, base.takenMs)) {
+    if (copy.takenMs > untilMs) break;
+    if (writers.has(copy.writer) && copy.claim >= (latest?.claim ?? 0)) latest = copy;
+  }
+  return latest;
+}
+
+function severalBranches({ name }: History, branches: readonly Chain[]): CordwoodError {
+  const choices = branches.map(tipOf).map((tip) => `${name}/${tip.writer} (until ${timeText(tip.timeMs)})`);
+  const message = `two copies of one cluster have written at the same time. Choose with --history: ${choices.join(', ')}`;
+  return new CordwoodError('CONFLICT', message);
+}
+
+function missing({ name }: History, last: Mark, until: number): CordwoodError {
+  return new CordwoodError(
+    'BACKUP_DAMAGED',
+    `the entries ${last.index + 1} to ${until} are missing from the history ${name}. The last state before them is ` +
+      `that of entry ${last.index}, at ${timeText(last.timeMs)}`,
+  );
+}

@@ -1,0 +1,121 @@
+import { randomBytes } from 'node:crypto';
+import fs from 'node:fs/promises';
+import path from 'node:path';
+import type { BackupPage, BackupStore } from './backup-store.ts';
+
+const PAGE_NAMES = 1000;
+/** Files are written here, and then renamed. */
+const UNFINISHED = 'unfinished';
+/** After this long, an unfinished file is what a crash has left. */
+const ABANDONED_MS = 3_600_000;
+/** Windows and some shared folders cannot sync a directory. */
+const NO_DIRECTORY_SYNC = ['EISDIR', 'EPERM', 'EACCES', 'EINVAL', 'ENOTSUP', 'ENOSYS'];
+
+/** Keeps each object in a file below one directory, which several nodes may share. */
+export class DirectoryStore implements BackupStore {
+  readonly #root: string;
+  #isSwept = false;
+
+  constructor(directory: string) {
+    this.#root = path.resolve(directory);
+  }
+
+  put(name: string, bytes: Uint8Array): Promise<void> {
+    return this.#write(name, bytes, fs.rename);
+  }
+
+  create(name: string, bytes: Uint8Array): Promise<boolean> {
+    return this.#write(name, bytes, fs.link).then(() => true, ignoring(['EEXIST'], false));
+  }
+
+  get(name: string): Promise<Uint8Array | null> {
+    return fs.readFile(path.join(this.#root, name)).catch(ignoring(['ENOENT'], null));
+  }
+
+  async list(prefix: string, after: string): Promise<BackupPage> {
+    const names: string[] = [];
+    for await (const name of this.#walk(prefix.slice(0, prefix.lastIndexOf('/') + 1), prefix, after))
+      if (names.push(name) === PAGE_NAMES) return { names, hasMore: true };
+    return { names, hasMore: false };
+  }
+
+  async delete(name: string): Promise<void> {
+    await fs.rm(path.join(this.#root, name), { force: true });
+    const isRemoved = (folder: string): Promise<boolean> =>
+      fs.rmdir(path.join(this.#root, folder)).then(
+        () => true,
+        () => false,
+      );
+    let folder = path.dirname(name);
+    while (folder !== '.' && (await isRemoved(folder))) folder = path.dirname(folder);
+  }
+
+  async *#walk(folder: string, prefix: string, after: string): AsyncGenerator<string> {
+    const entries = await fs
+      .readdir(path.join(this.#root, folder), { withFileTypes: true })
+      .catch(ignoring(['ENOENT'], []));
+    const names = entries.map((entry) => `${folder}${entry.name}${entry.isDirectory() ? '/' : ''}`);
+    for (const name of names.filter((each) => each.startsWith(prefix)).sort()) {
+      if (!name.endsWith('/')) {
+        if (name > after) yield name;
+      } else if (name > after || after.startsWith(name)) yield* this.#walk(name, prefix, after);
+    }
+  }
+
+  async #write(name: string, bytes: Uint8Array, publish: typeof fs.rename): Promise<void> {
+    const file = path.join(this.#root, name);
+    const unfinished = path.join(this.#root, UNFINISHED, randomBytes(12).toString('hex'));
+    await makeFolder(path.dirname(unfinished));
+    if (!this.#isSwept) await this.#sweep();
+    try {
+      const handle = await fs.open(unfinished, 'wx', 0o600);
+      try {
+        await handle.writeFile(bytes);
+        await handle.datasync();
+      } finally {
+        await handle.close();
+      }
+      await makeFolder(path.dirname(file));
+      await publish(unfinished, file);
+      await syncFolder(path.dirname(file));
+    } finally {
+      await fs.rm(unfinished, { force: true });
+    }
+  }
+
+  async #sweep(): Promise<void> {
+    this.#isSwept = true;
+    const folder = path.join(this.#root, UNFINISHED);
+    for (const name of await fs.readdir(folder)) {
+      const status = await fs.stat(path.join(folder, name)).catch(ignoring(['ENOENT'], null));
+      if (status !== null && Date.now() - status.mtimeMs > ABANDONED_MS)
+        await fs.rm(path.join(folder, name), { force: true });
+    }
+  }
+}
+
+/** Creates a folder and those above it, and makes their names durable. */
+async function makeFolder(folder: string): Promise<void> {
+  const first = await fs.mkdir(folder, { recursive: true, mode: 0o700 });
+  if (first === undefined) return;
+  // On Windows, `first` has the prefix of long paths.
+  const top = path.toNamespacedPath(first);
+  for (let made = folder; path.toNamespacedPath(made).length >= top.length; made = path.dirname(made))
+    await syncFolder(path.dirname(made));
+}
+
+async function syncFolder(folder: string): Promise<void> {
+  const handle = await fs.open(folder, 'r').catch(ignoring(NO_DIRECTORY_SYNC, null));
+  try {
+    await handle?.sync().catch(ignoring(NO_DIRECTORY_SYNC, null));
+  } finally {
+    await handle?.close();
+  }
+}
+
+function ignoring<T>(codes: readonly string[], instead: T): (error: NodeJS.ErrnoException) => T {
+  return (error) => {
+    if (codes.includes(error.code ?? '')) return instead;
+    throw error;
+  };
+}

@@ -1,0 +1,66 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+
+export type Variables = Readonly<Record<string, string | undefined>>;
+
+/** Where the objects of `s3://bucket/path` are. */
+export interface S3Address {
+  /** The URL of the bucket, without a slash at its end. */
+  readonly bucketUrl: string;
+  /** What all keys begin with: nothing, or a path that ends with a slash. */
+  readonly keyPrefix: string;
+  readonly region: string;
+  /** For messages. */
+  readonly shown: string;
+}
+
+const SETTINGS = ['endpoint', 'region', 'style'];
+const FORM = /^s3:\/\/([^/?#]*)([^?#]*)(?:\?([^#]*))?$/i;
+
+/**
+ * Reads `s3://bucket/path?endpoint=URL&region=NAME&style=path|host`. Its errors repeat nothing of `url`, in which somebody
+ * may have put a secret.
+ *
+ * @throws CordwoodError `BAD_OPTION`
+ */
+export function s3AddressOf(url: string, variables: Variables): S3Address {
+  if (url.includes('@'))
+    throw bad('must hold no credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY instead');
+  const [, bucket = '', path = '', query = ''] = FORM.exec(url) ?? [];
+  const folders = path.split('/').filter((folder) => folder !== '');
+  if (!/^[a-z0-9][\w.-]*$/i.test(bucket) || folders.some((folder) => /^\.\.?$/.test(folder)))
+    throw bad('must have the form s3://bucket/path');
+  const settings = new URLSearchParams(query);
+  if ([...settings.keys()].some((name) => !SETTINGS.includes(name)))
+    throw bad(`has a setting other than ${SETTINGS.join(', ')}`);
+  const given = (setting: string, ...names: string[]): string | undefined =>
+    [settings.get(setting), ...names.map((name) => variables[name])].find((value) => value) ?? undefined;
+
+  const region = given('region', 'AWS_REGION', 'AWS_DEFAULT_REGION') ?? 'us-east-1';
+  if (!/^[\w-]+$/.test(region)) throw bad('needs a region such as eu-west-1');
+  const own = given('endpoint', 'AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL');
+  const endpoint = endpointOf(own ?? `https://s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`);
+  // A certificate for *.s3.… does not cover a bucket with a dot.
+  const style = given('style') ?? (own === undefined && /^[a-z0-9-]+$/.test(bucket) ? 'host' : 'path');
+  if (style !== 'host' && style !== 'path') throw bad('needs style=path or style=host');
+  const base = endpoint.pathname.replace(/\/$/, '');
+  return {
+    bucketUrl:
+      style === 'host'
+        ? `${endpoint.protocol}//${bucket}.${endpoint.host}${base}`
+        : `${endpoint.origin}${base}/${bucket}`,
+    keyPrefix: folders.map((folder) => `${folder}/`).join(''),
+    region,
+    shown: ['s3:/', bucket, ...folders].join('/'),
+  };
+}
+
+function endpointOf(text: string): URL {
+  const url = URL.canParse(text) ? new URL(text) : null;
+  if (url === null || !/^https?:$/.test(url.protocol) || url.username + url.password + url.search !== '')
+    throw bad('needs an endpoint of the form https://host:port');
+  return url;
+}
+
+function bad(fault: string): CordwoodError {
+  return new CordwoodError('BAD_OPTION', `the URL of the backup ${fault}`);
+}

@@ -1,0 +1,171 @@
+import { webcrypto } from 'node:crypto';
+import { AwsV4Signer } from 'aws4fetch';
+import { messageOf } from '../../../protocol/errors.ts';
+import type { BackupPage, BackupStore } from './backup-store.ts';
+import type { S3Address } from './s3-address.ts';
+
+/** The keys with which requests to S3 are signed. AWS's credential providers return this form. */
+export interface S3Credentials {
+  readonly accessKeyId: string;
+  readonly secretAccessKey: string;
+  readonly sessionToken?: string | undefined;
+}
+
+interface S3Request {
+  readonly method: 'GET' | 'PUT' | 'DELETE';
+  readonly url: string;
+  readonly headers?: Readonly<Record<string, string>>;
+  readonly body?: Uint8Array;
+}
+
+interface S3Answer {
+  readonly status: number;
+  readonly body: Buffer;
+  /** The region of the bucket, if the server names it. */
+  readonly region: string | null;
+}
+
+const NOTHING = new Uint8Array(0);
+const ADVICE: Readonly<Record<string, string>> = {
+  AccessDenied: 'the credentials need the rights to list, get, put and delete objects there',
+  InvalidAccessKeyId: 'check AWS_ACCESS_KEY_ID',
+  SignatureDoesNotMatch: 'check AWS_SECRET_ACCESS_KEY',
+  ExpiredToken: 'renew AWS_SESSION_TOKEN',
+  NoSuchBucket: 'create the bucket',
+  RequestTimeTooSkewed: 'set the clock of this host',
+};
+
+/**
+ * Keeps objects in a bucket of S3, or of a server like it. It uses only what all of them have: whole bodies with a length
+ * and a signed hash, no multipart uploads, and no checksum headers.
+ */
+export class S3Store implements BackupStore {
+  readonly #address: S3Address;
+  readonly #credentials: () => S3Credentials | Promise<S3Credentials>;
+  /** Signing keys, by day and secret. */
+  readonly #derived = new Map<string, ArrayBuffer>();
+
+  constructor(address: S3Address, credentials: () => S3Credentials | Promise<S3Credentials>) {
+    this.#address = address;
+    this.#credentials = credentials;
+  }
+
+  async put(name: string, body: Uint8Array, signal: AbortSignal): Promise<void> {
+    this.#check(await this.#send({ method: 'PUT', url: this.#urlOf(name), body }, signal));
+  }
+
+  async create(name: string, body: Uint8Array, signal: AbortSignal): Promise<boolean> {
+    const headers = { 'if-none-match': '*' };
+    const answer = await this.#send({ method: 'PUT', url: this.#urlOf(name), headers, body }, signal);
+    if (answer.status === 412) return false;
+    this.#check(answer);
+    return true;
+  }
+
+  async get(name: string, signal: AbortSignal): Promise<Uint8Array | null> {
+    const answer = await this.#send({ method: 'GET', url: this.#urlOf(name) }, signal);
+    return isAbsent(answer) ? null : this.#check(answer);
+  }
+
+  async delete(name: string, signal: AbortSignal): Promise<void> {
+    const answer = await this.#send({ method: 'DELETE', url: this.#urlOf(name) }, signal);
+    if (!isAbsent(answer)) this.#check(answer);
+  }
+
+  async list(prefix: string, after: string, signal: AbortSignal): Promise<BackupPage> {
+    const { bucketUrl, keyPrefix } = this.#address;
+    const first = `${bucketUrl}/?list-type=2&prefix=${escaped(keyPrefix + prefix)}`;
+    const start = after === '' ? '' : `&start-after=${escaped(keyPrefix + after)}`;
+    // A page may be empty although more follows, as where a versioned bucket has many deleted objects.
+    for (let url = first + start; ; ) {
+      const text = this.#check(await this.#send({ method: 'GET', url }, signal)).toString();
+      // A proxy's page of apology must not pass for an empty bucket.
+      if (!/<\/ListBucketResult>|<ListBucketResult[^>]*\/>/.test(text))
+        throw new Error('its answer is not a list of objects: check the endpoint');
+      const names = elements(text, 'Key')
+        .filter((key) => key.startsWith(keyPrefix + prefix))
+        .map((key) => key.slice(keyPrefix.length))
+        .filter((name) => name > after);
+      const hasMore = elements(text, 'IsTruncated')[0] === 'true';
+      const [token] = elements(text, 'NextContinuationToken');
+      if (names.length > 0 || !hasMore || token === undefined) return { names, hasMore };
+      url = `${first}&continuation-token=${escaped(token)}`;
+    }
+  }
+
+  #urlOf(name: string): string {
+    const { bucketUrl, keyPrefix } = this.#address;
+    return `${bucketUrl}/${(keyPrefix + name).split('/').map(escaped).join('/')}`;
+  }
+
+  async #send(request: S3Request, signal: AbortSignal): Promise<S3Answer> {
+    const { method, url, body } = request;
+    const headers = await this.#sign(request);
+    try {
+      // A redirect would carry the session token to another host.
+      const response = await fetch(url, { method, headers, body: body ?? null, signal, redirect: 'manual' });
+      const { status } = response;
+      const region = response.headers.get('x-amz-bucket-region');
+      return { status, region, body: Buffer.from(await response.arrayBuffer()) };
+    } catch (error) {
+      const cause = (error as Error).cause as NodeJS.ErrnoException | undefined;
+      const reason = cause?.code ?? messageOf(cause ?? error);
+      throw new Error(`${new URL(url).host} does not answer (${reason})`, { cause: error });
+    }
+  }
+
+  /** Each attempt is signed anew, because signatures and credentials expire. */
+  async #sign({ method, url, headers, body = NOTHING }: S3Request): Promise<Headers> {
+    const { accessKeyId, secretAccessKey, sessionToken = '' } = await this.#credentials();
+    // The error of an invalid header would repeat its value.
+    if (!/^[!-~]*$/.test(accessKeyId + sessionToken))
+      throw new Error('the credentials contain a space, a line break or a character beyond ASCII');
+    if (this.#derived.size > 8) this.#derived.clear();
+    const hash = Buffer.from(await webcrypto.subtle.digest('SHA-256', body)).toString('hex');
+    const signer = new AwsV4Signer({
+      method,
+      url,
+      headers: { ...headers, 'x-amz-content-sha256': hash },
+      accessKeyId,
+      secretAccessKey,
+      sessionToken,
+      service: 's3',
+      region: this.#address.region,
+      cache: this.#derived,
+    });
+    return (await signer.sign()).headers;
+  }
+
+  /** Returns the body of a success. Of a refusal, only the code is reported: the rest repeats the request and its token. */
+  #check({ status, body, region }: S3Answer): Buffer {
+    if (status >= 200 && status < 300) return body;
+    const code = codeOf(body);
+    const isElsewhere = region !== null && region !== this.#address.region && /^[\w-]+$/.test(region);
+    const advice = isElsewhere ? `add ?region=${region} to its URL` : ADVICE[code];
+    throw new Error(`it answers ${`${status} ${code}`.trim()}${advice === undefined ? '' : `: ${advice}`}`);
+  }
+}
+
+function isAbsent({ status, body }: S3Answer): boolean {
+  return status === 404 && codeOf(body) === 'NoSuchKey';
+}
+
+function codeOf(body: Buffer): string {
+  return /<Code>([A-Z]\w{0,63})<\/Code>/.exec(body.toString('utf8', 0, 4096))?.[1] ?? '';
+}
+
+/** Percent-encodes all that the signature does. */
+function escaped(text: string): string {
+  return encodeURIComponent(text).replace(/[!'()*]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`);
+}
+
+const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" };
+
+/** Returns the texts of the XML elements with this name. */
+function elements(xml: string, name: string): string[] {
+  const character = (whole: string, entity: string): string =>
+    entity.startsWith('#') ? String.fromCodePoint(Number(`0${entity.slice(1)}`)) : (ENTITIES[entity] ?? whole);
+  return Array.from(xml.matchAll(new RegExp(`<${name}>([^<]*)</${name}>`, 'g')), ([, text]) =>
+    text!.replace(/&(#?\w+);/g, character),
+  );
+}

@@ -1,0 +1,212 @@
+import { Bases, clusterTagOf, listHistories } from '../../backup/object-names.ts';
+import { Repository } from '../../backup/repository.ts';
+import type { Index } from '../../core/types.ts';
+import { type Finding, info, problem, warning } from '../../util/finding.ts';
+import { pause } from '../../util/runtime.ts';
+import type { BackupStatus, NodeService, ServiceDefinition, ServiceDeps } from '../services/node-service.ts';
+import type { ResolvedBackup } from './backup-settings.ts';
+import { ClaimKeeper } from './claim-keeper.ts';
+import { beginHistory, type Destination, findHistory } from './find-history.ts';
+import { HistoryWriter } from './history-writer.ts';
+import { LeaderTerm } from './leader-term.ts';
+import { OwnLog } from './own-log.ts';
+import { Troubles } from './troubles.ts';
+
+/** Beyond the interval, data may wait this long before it is a warning, and before it is a problem. */
+const LATE_MS = 10_000;
+const STOPPED_MS = 300_000;
+/** How often a follower asks the store, while it keeps log that it could drop. */
+const PEEK_MS = 10_000;
+const FINDING = 'finding the place in the backup';
+
+/** Ships the leader's state and log to a store (docs/backup.md). No write ever waits for it. */
+export function backupService(settings: ResolvedBackup): ServiceDefinition {
+  return { name: 'backup', create: (node) => new BackupService(node, settings) };
+}
+
+class BackupService implements NodeService {
+  readonly #node: ServiceDeps;
+  readonly #settings: ResolvedBackup;
+  readonly #troubles: Troubles;
+  readonly #repository: Repository;
+  readonly #claims: ClaimKeeper | null;
+  readonly #stopped = new AbortController();
+  /** Those of this term and of earlier ones that are finishing. Each resolves to whether all was shipped. */
+  readonly #shipments = new Set<Promise<boolean>>();
+  #leader: LeaderTerm | null = null;
+  #writer: HistoryWriter | null = null;
+  /** For a leader without a writer: see `HistoryWriter.behindSinceMs`. */
+  #behindSinceMs = 0;
+  /** The last entry that the store is known to have. */
+  #knownIndex: Index = 0;
+  #nextPeekMs = 0;
+  /** It grows while the store makes no progress, as when the leader has no backup set. */
+  #peekPauseMs = PEEK_MS;
+  #earlierBytes = 0;
+
+  constructor(node: ServiceDeps, settings: ResolvedBackup) {
+    this.#node = node;
+    this.#settings = settings;
+    this.#troubles = new Troubles(node.logger);
+    this.#repository = new Repository({ ...settings, runtime: node.runtime, onFailure: this.#troubles.requestFailed });
+    this.#claims = settings.restoreIfEmpty ? new ClaimKeeper(node, this.#repository, this.#troubles) : null;
+  }
+
+  async start(): Promise<void> {
+    await this.#claims?.start();
+  }
+
+  turn(nowMs: number): void {
+    const { core, log } = this.#node;
+    const term = core.role === 'leader' && core.termCommitted ? core.term : 0;
+    if (term !== (this.#leader?.term ?? 0) && !this.#stopped.signal.aborted) {
+      this.#endTerm();
+      if (term !== 0) this.#beginTerm();
+    }
+    if (term !== 0) this.#writer?.turn();
+    else if (nowMs >= this.#nextPeekMs && (log.snapshots.latest?.meta.index ?? 0) > this.#knownIndex)
+      void this.#peek();
+  }
+
+  keepsLogAfter(): Index {
+    // The last entry that was shipped stays, too: it proves that the history is that of this log.
+    return Math.max(0, Math.max(this.#knownIndex, this.#writer?.head?.index ?? 0) - 1);
+  }
+
+  backupStatus(): BackupStatus {
+    const writer = this.#writer;
+    const sinceMs = writer !== null ? writer.behindSinceMs : this.#leader !== null ? this.#behindSinceMs : null;
+    return {
+      isShipping: this.#leader !== null,
+      lagMs: sinceMs === null ? 0 : Math.max(0, this.#node.clock.read() - sinceMs),
+      history: writer?.history.name ?? null,
+      shippedIndex: writer?.restorableIndex ?? 0,
+      baseMs: writer?.base?.takenMs ?? null,
+      shippedBytes: this.#earlierBytes + (writer?.shippedBytes ?? 0),
+      failedRequests: this.#troubles.failedRequests,
+    };
+  }
+
+  *findings(): Generator<Finding> {
+    const { intervalMs, shown } = this.#settings;
+    const { isShipping, lagMs, shippedIndex } = this.backupStatus();
+    const trouble = this.#troubles.first;
+    const data = { lagMs, shippedIndex };
+    if (lagMs > intervalMs + LATE_MS) {
+      const slow = shippedIndex === 0 ? 'the first base is not complete yet' : 'the store is slow';
+      const why = trouble ?? this.#troubles.lastReason ?? slow;
+      const message = `the backup lacks the last ${Math.round(lagMs / 1000)} s: ${why}`;
+      yield (lagMs > STOPPED_MS ? problem : warning)('backup', 'BACKUP_BEHIND', message, { data });
+    } else if (trouble !== null) yield warning('backup', 'BACKUP_FAILING', `backup: ${trouble}`, { data });
+    else if (isShipping && shippedIndex > 0)
+      yield info('backup', 'BACKUP_CURRENT', `${shown} has a backup up to entry ${shippedIndex}`, { data });
+    const { history, strangers = [] } = this.#writer ?? {};
+    if (strangers.length === 0) return;
+    const message =
+      `${shown} also holds the backup of a copy or of another cluster (${strangers.at(-1)}), so a restore of this one ` +
+      `may need --history ${history!.name}. Give each cluster a path of its own, and delete what is not needed`;
+    yield warning('backup', 'BACKUP_SHARED', message);
+  }
+
+  stop(): void {
+    this.#stopped.abort();
+    this.#endTerm();
+  }
+
+  /** Ships the rest, within a time limit. */
+  async close(): Promise<void> {
+    const isShipped = (await Promise.all(this.#shipments)).every(Boolean);
+    if (!isShipped) {
+      const reason = this.#troubles.lastReason ?? 'the store is slow';
+      this.#node.logger.warn({ reason }, 'backup: this node stops before it has shipped its last entries');
+    }
+    await this.#claims?.close(isShipped);
+  }
+
+  #beginTerm(): void {
+    const leader = new LeaderTerm(this.#node, this.#settings, this.#repository, this.#troubles);
+    this.#leader = leader;
+    this.#behindSinceMs = this.#node.clock.read();
+    // It repeats whatever fails, and rejects only when the term is over.
+    const shipment = this.#ship(leader)
+      .catch(() => false)
+      .finally(() => {
+        leader.stop();
+        this.#shipments.delete(shipment);
+      });
+    this.#shipments.add(shipment);
+  }
+
+  #endTerm(): void {
+    this.#writeWith(null);
+    this.#leader?.end();
+    this.#leader = null;
+    this.#troubles.clear();
+  }
+
+  async #ship(leader: LeaderTerm): Promise<boolean> {
+    const { logger, runtime } = this.#node;
+    const { signal } = leader;
+    const claim = this.#claims === null ? 0 : await Promise.race([this.#claims.held, aborted(signal)]);
+    let find = (): Promise<Destination> => findHistory(leader, claim);
+    for (;;) {
+      const destination = await leader.persist(FINDING, 5_000, signal, find);
+      const writer = new HistoryWriter(leader, destination, this.#behindSinceMs);
+      const { history, head } = destination;
+      logger.info({ to: this.#settings.shown, history: history.name, after: head?.index }, 'backup: shipping');
+      if (leader === this.#leader) this.#writeWith(writer);
+      const why = await writer.run();
+      if (why === null) return writer.restorableIndex >= leader.lastIndex && !signal.aborted;
+      logger.warn({ history: history.name, why }, 'backup: the history ends here, and a new one begins with a base');
+      if (leader === this.#leader) this.#writeWith(null);
+      // Two clusters that leave one history must not drive each other through ever new ones at full speed.
+      await pause(runtime, leader.settings.intervalMs, leader.ended);
+      find = () => beginHistory(leader, history, writer.claim);
+    }
+  }
+
+  #writeWith(next: HistoryWriter | null): void {
+    const last = this.#writer;
+    this.#writer = next;
+    if (last === null) return;
+    this.#knownIndex = last.head?.index ?? this.#knownIndex;
+    this.#earlierBytes += last.shippedBytes;
+    this.#behindSinceMs = last.behindSinceMs ?? this.#node.clock.read();
+  }
+
+  /** A follower may lead next, so it keeps its log until the store has it. Only the store can say how far that is. */
+  async #peek(): Promise<void> {
+    const { clusterId, runtime, wake } = this.#node;
+    const { signal } = this.#stopped;
+    const repository = this.#repository.with({ signal });
+    const log = new OwnLog(this.#node, signal);
+    const task = 'reading the backup';
+    this.#nextPeekMs = Infinity;
+    let pauseMs = PEEK_MS;
+    try {
+      const before = this.#knownIndex;
+      const histories = (await listHistories(repository)).filter(({ cluster }) => cluster === clusterTagOf(clusterId));
+      for (const history of histories.reverse()) {
+        const bases = await Bases.all(repository, history);
+        if (bases.length === 0) continue;
+        const pieces = await log.lastPieces(repository, history);
+        const committed = pieces.filter(({ index }) => index <= this.#node.core.commitIndex);
+        const standing = await log.compare(committed, bases, 0);
+        if (standing.is !== 'own') continue;
+        this.#knownIndex = Math.max(this.#knownIndex, standing.head.index);
+        break;
+      }
+      if (this.#knownIndex === before) pauseMs = this.#peekPauseMs = Math.min(2 * this.#peekPauseMs, 360 * PEEK_MS);
+      else this.#peekPauseMs = PEEK_MS;
+      this.#troubles.succeeded(task);
+    } catch (error) {
+      if (!signal.aborted && this.#leader === null) this.#troubles.failed(task, error);
+    }
+    this.#nextPeekMs = runtime.now() + pauseMs;
+    wake();
+  }
+}
+
+function aborted(signal: AbortSignal): Promise<never> {
+  return new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason as Error)));
+}

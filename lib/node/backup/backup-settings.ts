@@ -1,0 +1,82 @@
+import path from 'node:path';
+import { type BackupKey, parseKeys, readKeyFile } from '../../backup/backup-keys.ts';
+import type { BackupStore } from '../../backup/stores/backup-store.ts';
+import { type OpenStore, openStore } from '../../backup/stores/open-store.ts';
+import type { S3Credentials } from '../../backup/stores/s3-store.ts';
+import {
+  badOption,
+  callback,
+  checkOptions,
+  filledText,
+  flag,
+  having,
+  type Rules,
+  wholeNumber,
+} from '../../util/check-options.ts';
+
+/** Where and how a cluster keeps its continuous backup (docs/backup.md). Give all nodes the same settings. */
+export interface BackupSettings {
+  /** `s3://bucket/path`, or a directory that all nodes share. */
+  readonly url?: string | undefined;
+  /** Instead of `url`: a store of your own. */
+  readonly store?: BackupStore | undefined;
+  /** A file of keys, one a line, each 32 bytes in hex or base64. The first encrypts. Default: no encryption. */
+  readonly keyFile?: string | undefined;
+  /** Instead of `keyFile`: its text. */
+  readonly key?: string | undefined;
+  /** How far back a restore can go. Default: seven days. */
+  readonly keepMs?: number | undefined;
+  /** The least time between two uploads of the log, and so about what is lost with all disks. Default 750. */
+  readonly intervalMs?: number | undefined;
+  /**
+   * For S3: called before each request, so it should cache. AWS's credential providers fit. Default: the variables
+   * `AWS_ACCESS_KEY_ID`, `AWS_SECRET_ACCESS_KEY` and `AWS_SESSION_TOKEN`.
+   */
+  readonly credentials?: (() => S3Credentials | Promise<S3Credentials>) | undefined;
+  /**
+   * For a single node without a lasting disk: if `dataDir` is empty, restore the latest state first, and stop the node that
+   * had it. A crash then loses the writes of the last `intervalMs`. Default false.
+   */
+  readonly restoreIfEmpty?: boolean | undefined;
+}
+
+/** `BackupSettings`, checked and with every default in place. */
+export interface ResolvedBackup extends OpenStore {
+  readonly keys: readonly BackupKey[];
+  readonly keepMs: number;
+  readonly intervalMs: number;
+  readonly restoreIfEmpty: boolean;
+}
+
+export const DAY_MS = 86_400_000;
+export const KEEP_RANGE: readonly [number, number] = [1000, 3650 * DAY_MS];
+export const INTERVAL_RANGE: readonly [number, number] = [10, 60_000];
+
+const RULES: Rules<Omit<BackupSettings, 'key' | 'url' | 'credentials'>> = {
+  store: having('a store', 'put', 'get', 'list', 'delete'),
+  keyFile: filledText,
+  keepMs: wholeNumber(...KEEP_RANGE),
+  intervalMs: wholeNumber(...INTERVAL_RANGE),
+  restoreIfEmpty: flag,
+};
+
+/** @throws CordwoodError `BAD_OPTION` */
+export function resolveBackup(given: string | BackupSettings, dataDir: string): ResolvedBackup {
+  const { key, url, credentials, ...settings } = typeof given === 'string' ? { url: given } : given;
+  checkOptions(settings, RULES, 'backupTo.');
+  // `checkOptions` would show the value, and these may hold secrets.
+  const secret = [['url', url, filledText], ['key', key, filledText], ['credentials', credentials, callback]] as const;
+  for (const [name, value, { fits, form }] of secret)
+    if (value !== undefined && !fits(value)) throw badOption(`backupTo.${name}`, `must be ${form}`);
+  const { store, keyFile, keepMs = 7 * DAY_MS, intervalMs = 750, restoreIfEmpty = false } = settings;
+  if ((url === undefined) === (store === undefined)) throw badOption('backupTo', 'needs either url or store');
+  if (key !== undefined && keyFile !== undefined) throw badOption('backupTo', 'takes key or keyFile, not both');
+  if (store !== undefined && credentials !== undefined) throw badOption('backupTo.credentials', 'is for an s3:// url');
+  if (restoreIfEmpty && store !== undefined && store.create === undefined)
+    throw badOption('backupTo.restoreIfEmpty', 'needs a store with create()');
+  const opened: OpenStore = store === undefined ? openStore(url!, credentials) : { store, shown: 'the backup store' };
+  if (opened.directory !== undefined && `${opened.directory}${path.sep}`.startsWith(path.resolve(dataDir) + path.sep))
+    throw badOption('backupTo', 'must be outside the data directory, with which it would be lost');
+  const keys = key !== undefined ? parseKeys(key, 'backupTo.key') : keyFile !== undefined ? readKeyFile(keyFile) : [];
+  return { ...opened, keys, keepMs, intervalMs, restoreIfEmpty };
+}

@@ -1,0 +1,79 @@
+import { crc32 } from '../../../protocol/crc.ts';
+import {
+  Bases,
+  clusterTagOf,
+  type History,
+  listHistories,
+  type Mark,
+  newHistory,
+  Sources,
+} from '../../backup/object-names.ts';
+import type { LeaderTerm } from './leader-term.ts';
+
+/** Where a leader ships to. */
+export interface Destination {
+  readonly history: History;
+  /** The last entry that is there; null in a new history. */
+  readonly head: Mark | null;
+  readonly claim: number;
+}
+
+/**
+ * Finds the history that this log continues, or names a new one. The id of a cluster follows from its addresses, and a
+ * copy of a volume has it, too. So a history is continued only if its last entry is the very one in this log, and if it
+ * was not written from another copy of this directory.
+ */
+export async function findHistory(leader: LeaderTerm, claim: number): Promise<Destination> {
+  const { log, node, repository } = leader;
+  const all = await listHistories(repository);
+  const { parent } = node.environment;
+  const own = sourceOf(leader);
+  /** A history of this cluster that cannot be continued. */
+  let earlier: History | undefined;
+  let hasWritten = false;
+  for (const history of all.filter(({ cluster }) => cluster === clusterTagOf(node.clusterId)).reverse()) {
+    const [bases, pieces, sources] = await Promise.all([
+      Bases.all(repository, history),
+      log.lastPieces(repository, history),
+      Sources.all(repository, history),
+    ]);
+    const twins = sources.filter(({ incarnation }) => incarnation === own.incarnation);
+    hasWritten ||= twins.length > 0;
+    // Its first base was never completed. It says nothing against an older one.
+    const standing = bases.length === 0 ? null : await log.compare(pieces, bases, claim);
+    if (standing?.is === 'foreign') continue;
+    const isCopy = twins.some(({ place }) => place !== own.place);
+    if (standing?.is === 'own' && !isCopy && history.isEncrypted === (repository.keyId !== null)) {
+      if (twins.length === 0) await markSource(leader, history);
+      return { history, head: standing.head, claim: standing.claim };
+    }
+    if (standing === null) {
+      earlier ??= history;
+      continue;
+    }
+    earlier = history;
+    break;
+  }
+  if (parent !== undefined && !hasWritten) earlier ??= all.findLast(({ cluster }) => cluster === clusterTagOf(parent));
+  await leader.confirm();
+  return beginHistory(leader, earlier === undefined ? null : all.findLast(({ line }) => line === earlier.line)!, claim);
+}
+
+/** Begins a history in the line of `after`, or in a new line. */
+export async function beginHistory(leader: LeaderTerm, after: History | null, claim: number): Promise<Destination> {
+  const { node, repository } = leader;
+  const whose = { cluster: clusterTagOf(node.clusterId), isEncrypted: repository.keyId !== null };
+  const history = newHistory(whose, after, node.clock.read(), node.runtime.random());
+  await markSource(leader, history);
+  // From here on, every later leader sees this history. Otherwise two lines could begin, as if of two clusters.
+  await leader.confirm();
+  return { history, head: null, claim };
+}
+
+function sourceOf({ node }: LeaderTerm): { incarnation: number; place: number } {
+  return { incarnation: crc32(node.incarnation), place: node.environment.place ?? 0 };
+}
+
+function markSource(leader: LeaderTerm, history: History): Promise<void> {
+  return leader.repository.put(Sources.nameOf(history, sourceOf(leader)), new Uint8Array(0));
+}

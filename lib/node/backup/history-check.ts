@@ -1,0 +1,47 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { partsOfBase, readBase } from '../../backup/images.ts';
+import { hasCommands } from '../../backup/log-pieces.ts';
+import { type Base, type History, Parts, type Piece, Pieces } from '../../backup/object-names.ts';
+import type { Repository } from '../../backup/repository.ts';
+import type { Index } from '../../core/types.ts';
+
+/** Fetching a piece takes as long as fetching this much of a base, however small the piece is. */
+const MIN_PIECE_WEIGHT = 64 << 10;
+
+/** Returns what a piece adds to the time of a restore, in bytes of a base. An idle cluster's add nothing. */
+export function weightOf(piece: Piece): number {
+  return hasCommands(piece) ? Math.max(piece.bytes, MIN_PIECE_WEIGHT) : 0;
+}
+
+/**
+ * Checks that the objects for a restore of `lastIndex` are there, which a bucket's own rules for expiry may have deleted,
+ * and that the present key is enough. Resolves to the weight of the pieces after `base`, or to why a new base is needed.
+ */
+export async function checkRestorable(
+  repository: Repository,
+  history: History,
+  base: Base,
+  lastIndex: Index,
+): Promise<number | string> {
+  try {
+    const { about, parts } = await readBase(repository, history, base);
+    if (about.keyId !== repository.keyId) return 'the key has changed';
+    const { takenMs, writer, kind } = partsOfBase(base);
+    let found = 0;
+    for await (const part of parts === 0 ? [] : Parts.list(repository, history, takenMs)) {
+      if (part.takenMs > takenMs) break;
+      if (part.writer === writer && part.kind === kind) found++;
+    }
+    if (found < parts) return 'parts of the last base are missing';
+  } catch (error) {
+    if (!CordwoodError.is(error) || (error.code !== 'WRONG_KEY' && error.code !== 'BACKUP_DAMAGED')) throw error;
+    return error.message;
+  }
+  let reached = base.index;
+  let weight = 0;
+  for await (const piece of Pieces.list(repository, history, base.index + 1)) {
+    if (piece.first <= reached + 1) reached = piece.index;
+    weight += weightOf(piece);
+  }
+  return reached < lastIndex ? `entry ${reached + 1} is missing` : weight;
+}

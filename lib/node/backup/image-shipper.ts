@@ -1,0 +1,126 @@
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { writeBase, writeJournal } from '../../backup/images.ts';
+import type { Base, History, Mark, Writer } from '../../backup/object-names.ts';
+import type { Repository } from '../../backup/repository.ts';
+import type { SnapshotView } from '../../machine/state-machine.ts';
+import { pause, throwIfAborted, yieldToIo } from '../../util/runtime.ts';
+import type { LeaderTerm } from './leader-term.ts';
+
+/** The journal is shipped whole, so a large one is shipped less often: at about this rate, and at least this often. */
+const JOURNAL_BYTES_PER_MS = 64;
+const LONGEST_JOURNAL_MS = 300_000;
+
+/** What happens while a base is written. */
+export interface BaseEvents {
+  /** The state after this entry has been captured. */
+  taken(mark: Mark): void;
+  /** So much of it has been read. */
+  read(bytes: number): void;
+}
+
+/** Ships what is not log: bases, and copies of the journal of CRDTs. */
+export class ImageShipper {
+  /** Since when a copy of the journal is due, on the cluster's clock; null if none is. */
+  journalDueMs: number | null = null;
+  readonly #leader: LeaderTerm;
+  readonly #history: History;
+  readonly #writer: Writer;
+  /** See `NodeService.backupVersion`. */
+  #shippedVersion: number | null = null;
+  #lastTakenMs = 0;
+
+  constructor(leader: LeaderTerm, history: History, writer: Writer) {
+    this.#leader = leader;
+    this.#history = history;
+    this.#writer = writer;
+  }
+
+  /** Writes a base of the present state, and with it a copy of the journal. */
+  async shipBase(signal: AbortSignal, events: BaseEvents): Promise<Base> {
+    const leader = this.#leader;
+    const { clusterId, core, services, state } = leader.node;
+    const repository = leader.repository.with({ signal });
+    const index = state.appliedIndex;
+    if (index <= core.prevIndex || core.installing) {
+      leader.proposeEmpty();
+      throw new CordwoodError('BUSY', 'a base needs an entry that is still in the log');
+    }
+    // All in one turn, so that they show the same moment.
+    const meta = core.snapshotMetaAt(index);
+    const takenMs = this.#takenMs();
+    const version = services.backupVersion();
+    const views: SnapshotView[] = [];
+    try {
+      const journal = services.backup();
+      if (journal !== null) views.push(journal);
+      const view = state.snapshot();
+      views.push(view);
+      const mark = await leader.log.markOf(index);
+      if (mark === null) throw new CordwoodError('BUSY', 'the log was compacted while a base was taken');
+      events.taken(mark);
+      const copy = { takenMs, ...this.#writer };
+      if (journal !== null) await writeJournal(repository, this.#history, copy, this.#chunks(journal, signal));
+      const { keyId } = repository;
+      const about = { clusterId, machine: state.machine.name, meta, keyId, hasJournal: journal !== null };
+      const chunks = this.#chunks(view, signal, events.read);
+      const base = await writeBase(repository, this.#history, { ...mark, ...copy }, about, chunks);
+      this.#shippedVersion ??= version;
+      return base;
+    } finally {
+      for (const view of views) view.release();
+    }
+  }
+
+  /** Ships the journal whenever it has changed, and a last time when the term ends. Changes of CRDTs cause no turn. */
+  async shipJournals(signal: AbortSignal, ended: AbortSignal): Promise<void> {
+    const leader = this.#leader;
+    const { clock, runtime, services } = leader.node;
+    const repository = leader.repository.with({ signal });
+    for (let bytes = 0; ; ) {
+      const isLast = ended.aborted;
+      const version = services.backupVersion();
+      const isChanged = version !== null && version !== this.#shippedVersion;
+      if (isChanged) {
+        this.journalDueMs = clock.read();
+        bytes = await leader.persist('shipping the CRDTs', 5_000, signal, () => this.#shipJournal(repository, signal));
+        this.#shippedVersion = version;
+        this.journalDueMs = null;
+      }
+      if (isLast) return;
+      const restMs = isChanged ? Math.min(bytes / JOURNAL_BYTES_PER_MS, LONGEST_JOURNAL_MS) : 0;
+      await pause(runtime, Math.max(leader.settings.intervalMs, restMs), ended);
+    }
+  }
+
+  async #shipJournal(repository: Repository, signal: AbortSignal): Promise<number> {
+    const view = this.#leader.node.services.backup();
+    if (view === null) return 0;
+    try {
+      const copy = { takenMs: this.#takenMs(), ...this.#writer };
+      return await writeJournal(repository, this.#history, copy, this.#chunks(view, signal));
+    } finally {
+      view.release();
+    }
+  }
+
+  /** The time is part of an image's name, so no two get the same. */
+  #takenMs(): number {
+    const { clock, state } = this.#leader.node;
+    return (this.#lastTakenMs = Math.max(clock.read(), state.timeMs, this.#lastTakenMs + 1));
+  }
+
+  async *#chunks(view: SnapshotView, signal: AbortSignal, onRead?: BaseEvents['read']): AsyncGenerator<Uint8Array> {
+    const { runtime, space } = this.#leader.node;
+    const wasLow = space.low;
+    let bytes = 0;
+    for (const chunk of view.chunks()) {
+      yield chunk;
+      bytes += chunk.length;
+      onRead?.(bytes);
+      await yieldToIo(runtime);
+      throwIfAborted(signal);
+      // What changes while a view is open is kept twice, and a slow upload must not fill the disk with it.
+      if (space.low && !wasLow) throw new CordwoodError('DISK_FULL', 'the disk is filling up while it is read');
+    }
+  }
+}
