@@ -63,6 +63,11 @@ export const ErrorCodes = [
   'SNAPSHOT_DAMAGED',
   'MACHINE_FAILED',
   'STATE_DIVERGED',
+  // continuous backups
+  'BACKUP_UNAVAILABLE',
+  'BACKUP_DAMAGED',
+  'WRONG_KEY',
+  'SUPERSEDED',
 ] as const;
 /** The `code` of a `CordwoodError`. docs/errors.md says what to do about each. */
 export type ErrorCode = (typeof ErrorCodes)[number];

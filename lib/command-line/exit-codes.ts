@@ -103,11 +103,13 @@ const EXIT_CODES: ReadonlyMap<ErrorCode, ExitCode> = new Map<ErrorCode, ExitCode
   ['MALFORMED', ExitCode.usage],
   ['TOO_LARGE', ExitCode.usage],
   ['KEY_REUSED', ExitCode.usage],
+  ['WRONG_KEY', ExitCode.usage],
   ['ADDRESS_IN_USE', ExitCode.failed],
   ['DIRECTORY_LOCKED', ExitCode.failed],
   ['LOG_DAMAGED', ExitCode.failed],
   ['LOG_FAILED', ExitCode.failed],
   ['SNAPSHOT_DAMAGED', ExitCode.failed],
+  ['BACKUP_DAMAGED', ExitCode.failed],
   ['MACHINE_FAILED', ExitCode.failed],
 ]);
 

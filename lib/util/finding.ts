@@ -71,6 +71,11 @@ export const FindingCodes = [
   'AUDIT_LOST',
   'QUOTA_LOW',
   'QUOTA_FULL',
+  // backup
+  'BACKUP_CURRENT',
+  'BACKUP_BEHIND',
+  'BACKUP_FAILING',
+  'BACKUP_SHARED',
   // work
   'QUEUE_NO_WORKER',
   'SCHEDULE_FAILING',
@@ -82,7 +87,7 @@ export type FindingCode = (typeof FindingCodes)[number];
 
 /** One thing that a node reports about why it is in its current state. */
 export interface Finding {
-  readonly topic: 'node' | 'leader' | 'writes' | 'reads' | 'peer' | 'members' | 'disk' | 'clients' | 'work';
+  readonly topic: 'node' | 'leader' | 'writes' | 'reads' | 'peer' | 'members' | 'disk' | 'clients' | 'work' | 'backup';
   /** Stable code, for programs. */
   readonly code: FindingCode | ErrorCode;
   /**

@@ -23,6 +23,7 @@ const LAYERS = [
   'lib/log',
   'lib/transport',
   'lib/machine',
+  'lib/backup',
   'lib/node',
   'lib/client',
   'lib/operations',
@@ -47,7 +48,7 @@ const TYPE_NEEDS = new Map([
   ['web', ['counters', 'maps']],
 ]);
 
-const LIBRARY_PACKAGES = new Set(['@msgpack/msgpack', 'piscina']);
+const LIBRARY_PACKAGES = new Set(['@msgpack/msgpack', 'aws4fetch', 'piscina']);
 const ANY_PACKAGE = new Set(['bin', 'lib/server', 'lib/command-line', 'lib/dapr']);
 const PURE = ['lib/bytes/', 'lib/data/crdts/state/'];
 const PURE_MODULES = new Set(['node:buffer']);

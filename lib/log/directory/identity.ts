@@ -21,6 +21,8 @@ export interface Identity {
   readonly joined?: boolean;
   /** A description for people of what the directory was created from: a backup, or the remains of another cluster. */
   readonly origin?: string;
+  /** The id of the cluster whose data that was. */
+  readonly parent?: string;
   /** Features that the cluster uses, in the log or the snapshots of this directory. Absent: none. */
   readonly features?: readonly string[];
 }
@@ -68,7 +70,7 @@ export function decodeIdentity(bytes: Uint8Array, file: string): Identity {
   if (format !== IDENTITY_VERSION && !(typeof format === 'string' && format.startsWith(WITH_FEATURES))) {
     throw new CordwoodError('INCOMPATIBLE_VERSION', `${file} has format ${String(format)}, not known here`);
   }
-  const { clusterId, nodeId, incarnation, members, createdMs, machine, joined, origin, features } = value;
+  const { clusterId, nodeId, incarnation, members, createdMs, machine, joined, origin, parent, features } = value;
   return {
     clusterId,
     nodeId,
@@ -78,6 +80,7 @@ export function decodeIdentity(bytes: Uint8Array, file: string): Identity {
     ...(typeof machine === 'string' ? { machine } : {}),
     ...(joined === true ? { joined } : {}),
     ...(typeof origin === 'string' ? { origin } : {}),
+    ...(typeof parent === 'string' ? { parent } : {}),
     ...(Array.isArray(features) ? { features } : {}),
   };
 }

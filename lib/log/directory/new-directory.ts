@@ -36,6 +36,17 @@ export interface Beginning {
   readonly journal?: (() => Iterable<Uint8Array>) | null;
 }
 
+/** A `Beginning` that arrives over a network. Its parts are read in this order, so the later ones may depend on earlier. */
+export interface StreamedBeginning {
+  readonly hardState: HardState;
+  readonly snapshot: { readonly meta: SnapshotMeta; content(): AsyncIterable<Uint8Array> } | null;
+  entries(): AsyncIterable<LogSlice>;
+  journal(): Promise<Beginning['journal']>;
+}
+
+/** The identity of a new directory. Without an incarnation, it gets a random one. */
+export type NewIdentity = Omit<Identity, 'incarnation' | 'createdMs'> & { readonly incarnation?: string };
+
 /** All parts are written in this subdirectory of the new directory, and moved up once they are complete. */
 export const UNFINISHED = 'unfinished';
 
@@ -76,19 +87,53 @@ const HARMLESS_PREFIX = /^\.(nfs|_)/;
 export function writeNewDirectory(
   disk: NodeDisk,
   target: string,
-  whose: Omit<Identity, 'incarnation' | 'createdMs'>,
+  whose: NewIdentity,
   beginning: Beginning,
 ): Identity {
+  const steps = stepsOfDirectory(disk, target, whose);
+  const { path: unfinished, owner } = steps.next().value as Unfinished;
+  try {
+    writeBeginning(disk, unfinished, owner, beginning);
+  } catch (error) {
+    steps.throw(error);
+  }
+  return steps.next().value as Identity;
+}
+
+/** Like `writeNewDirectory`. */
+export async function streamNewDirectory(
+  disk: NodeDisk,
+  target: string,
+  whose: NewIdentity,
+  beginning: StreamedBeginning,
+): Promise<Identity> {
+  const steps = stepsOfDirectory(disk, target, whose);
+  const { path: unfinished, owner } = steps.next().value as Unfinished;
+  try {
+    await streamBeginning(disk, unfinished, owner, beginning);
+  } catch (error) {
+    steps.throw(error);
+  }
+  return steps.next().value as Identity;
+}
+
+interface Unfinished {
+  readonly path: string;
+  readonly owner: number;
+}
+
+/** Yields once, for the caller to write the content. An error that is thrown into it undoes everything. */
+function* stepsOfDirectory(disk: NodeDisk, target: string, whose: NewIdentity): Generator<Unfinished, Identity> {
   const directory = path.resolve(target);
   checkEmpty(directory);
   const isNew = !fs.existsSync(directory);
   const unfinished = `${directory}/${UNFINISHED}`;
-  const identity: Identity = { ...whose, incarnation: randomUUID(), createdMs: Date.now() };
+  const identity: Identity = { incarnation: randomUUID(), ...whose, createdMs: Date.now() };
   try {
     clear(directory);
     disk.mkdir(unfinished);
     disk.syncDirectory(directory);
-    writeBeginning(disk, unfinished, ownerOf(identity), beginning);
+    yield { path: unfinished, owner: ownerOf(identity) };
     writeIdentity(disk, unfinished, identity);
     for (const part of PARTS) {
       if ((part === JOURNAL_DIRECTORY || part === PAGE_DIRECTORY) && !disk.exists(`${unfinished}/${part}`))
@@ -115,7 +160,30 @@ export function writeNewDirectory(
 export function writeBeginning(disk: Disk, directory: string, owner: number, beginning: Beginning): void {
   writeSnapshot(disk, directory, owner, beginning);
   writeLog(disk, directory, owner, beginning);
-  const { journal = null } = beginning;
+  writeJournal(disk, directory, owner, beginning.journal ?? null);
+}
+
+/** Like `writeBeginning`. */
+export async function streamBeginning(
+  disk: Disk,
+  directory: string,
+  owner: number,
+  beginning: StreamedBeginning,
+): Promise<void> {
+  const { hardState, snapshot } = beginning;
+  const files = snapshotFilesIn(disk, directory, owner);
+  if (snapshot !== null) {
+    const handle = files.create(snapshot.meta);
+    for await (const piece of snapshot.content()) files.write(handle, piece);
+    files.commit(handle);
+  }
+  const log = beginLog(disk, directory, owner, hardState, snapshot?.meta);
+  for await (const slice of beginning.entries()) log.add(slice);
+  log.end();
+  writeJournal(disk, directory, owner, (await beginning.journal()) ?? null);
+}
+
+function writeJournal(disk: Disk, directory: string, owner: number, journal: (() => Iterable<Uint8Array>) | null): void {
   if (journal !== null) {
     const first: Beginning = {
       hardState: { term: JOURNAL_TERM, vote: 0 },
@@ -154,27 +222,46 @@ export function checkEmpty(directory: string): void {
   throw new CordwoodError('NOT_EMPTY', `${directory} already exists and is not empty: it was not changed`);
 }
 
-function writeSnapshot(disk: Disk, directory: string, owner: number, { snapshot }: Beginning): void {
+function snapshotFilesIn(disk: Disk, directory: string, owner: number): SnapshotFiles {
   disk.mkdir(`${directory}/${SNAPSHOT_DIRECTORY}`);
+  return new SnapshotFiles(disk, `${directory}/${SNAPSHOT_DIRECTORY}`, owner, null);
+}
+
+function writeSnapshot(disk: Disk, directory: string, owner: number, { snapshot }: Beginning): void {
+  const files = snapshotFilesIn(disk, directory, owner);
   if (snapshot === null) return;
-  const files = new SnapshotFiles(disk, `${directory}/${SNAPSHOT_DIRECTORY}`, owner, null);
   const handle = files.create(snapshot.meta, snapshot.incoming);
   for (const piece of snapshot.content()) files.write(handle, piece);
   files.commit(handle);
 }
 
 function writeLog(disk: Disk, directory: string, owner: number, beginning: Beginning): void {
-  const { hardState, snapshot } = beginning;
+  const log = beginLog(disk, directory, owner, beginning.hardState, beginning.snapshot?.meta);
+  for (const slice of beginning.entries()) log.add(slice);
+  log.end();
+}
+
+function beginLog(
+  disk: Disk,
+  directory: string,
+  owner: number,
+  hardState: HardState,
+  snapshot: SnapshotMeta | undefined,
+): { add(slice: LogSlice): void; end(): void } {
   const logDirectory = `${directory}/${LOG_DIRECTORY}`;
   const options = { sizes: defaultLogSizes, owner };
   LogEngine.format(disk, logDirectory, options);
   const { engine } = LogEngine.recover(disk, logDirectory, options, false);
   engine.keepVotes(VoteFile.create(disk, directory, owner));
-  const resetTo = snapshot === null ? null : { index: snapshot.meta.index, term: snapshot.meta.term };
+  const resetTo = snapshot === undefined ? null : { index: snapshot.index, term: snapshot.term };
   engine.write([{ ticket: 0, hardState, resetTo, first: 0, last: 0, records: [] }]);
-  for (const { first, last, bytes } of beginning.entries()) {
-    engine.write([{ ticket: 0, hardState: null, resetTo: null, first, last, records: [bytes] }]);
-  }
-  engine.sync();
-  engine.close();
+  return {
+    add({ first, last, bytes }) {
+      engine.write([{ ticket: 0, hardState: null, resetTo: null, first, last, records: [bytes] }]);
+    },
+    end() {
+      engine.sync();
+      engine.close();
+    },
+  };
 }

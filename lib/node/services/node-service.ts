@@ -1,6 +1,6 @@
 import type { Right } from '../../../protocol/constants.ts';
 import type { DecodedMap } from '../../../protocol/msgpack/msgpack.ts';
-import type { Config, NodeId } from '../../core/types.ts';
+import type { Config, Index, NodeId } from '../../core/types.ts';
 import type { DirectoryReport } from '../../log/directory/inspect-directory.ts';
 import type { Disk } from '../../log/disk/disk.ts';
 import type { JournalFiles } from '../../log/directory/journal-files.ts';
@@ -10,6 +10,7 @@ import type { JoiningNodes } from '../auto-id/joining-nodes.ts';
 import type { CommonDeps } from '../common-deps.ts';
 import type { MemoryGuard } from '../guards/memory-guard.ts';
 import type { SpaceGuard } from '../guards/space-guard.ts';
+import type { Pipeline } from '../loop/pipeline.ts';
 import type { Sink } from '../loop/replies.ts';
 import type { WaitLimits } from '../loop/turn-loop.ts';
 import type { Activation } from '../members/activation.ts';
@@ -38,6 +39,8 @@ export interface JournalOwner {
     directories: readonly Pick<DirectoryReport, 'identity' | 'path'>[],
     config: Config,
   ): Promise<(() => Iterable<Uint8Array>) | null>;
+  /** The same for a journal from a continuous backup, which may be older than `config`; null: there was none. */
+  resume(content: AsyncIterable<Uint8Array> | null, config: Config): Promise<(() => Iterable<Uint8Array>) | null>;
 }
 
 /** The parts of its node that a service may use. */
@@ -50,6 +53,10 @@ export interface ServiceDeps extends CommonDeps, BarrierDeps {
   readonly memory: MemoryGuard;
   /** Absent if the node's environment has no place for a journal. */
   readonly journalFiles: JournalFiles | undefined;
+  readonly pipeline: Pick<Pipeline, 'proposeEmpty'>;
+  readonly environment: { readonly parent?: string | undefined; readonly place?: number | undefined };
+  /** Not yet there while the services are created. */
+  readonly services: { backup(): SnapshotView | null; backupVersion(): number | null };
 }
 
 /**
@@ -88,6 +95,12 @@ export interface NodeService {
   memoryBytes?(): number;
   /** The journal's section of a backup; null if there is nothing to save. Asked only of the journal's owner. */
   backup?(): SnapshotView | null;
+  /** A number that changes whenever that section does; null if there is none. */
+  backupVersion?(): number | null;
+  /** The service still needs the entries after this one. They are kept as far as there is room. Must be cheap. */
+  keepsLogAfter?(): Index;
+  /** For metrics, of the service that ships the continuous backup. */
+  backupStatus?(): BackupStatus;
 
   /** First step of an orderly shutdown, while the node still takes part and may still lead. */
   leave?(): Promise<void>;
@@ -136,6 +149,24 @@ export interface AdminCall {
   readonly isGone: () => boolean;
   /** Set if an earlier attempt with the same key has left no answer, and may have run: the checkpoint before that. */
   readonly checkpoint?: unknown;
+}
+
+/** How far the continuous backup has come, as far as one node knows. */
+export interface BackupStatus {
+  /** Whether this node leads, and so ships. The next four are 0 or null on other nodes. */
+  readonly isShipping: boolean;
+  /** The age of the oldest committed change that a restore would lack; 0 if there is none. */
+  readonly lagMs: number;
+  /** The name of the history that it writes to. */
+  readonly history: string | null;
+  /** The last entry that can be restored; 0 if none is known to be. */
+  readonly shippedIndex: Index;
+  /** When the newest base was taken, in milliseconds since 1970. */
+  readonly baseMs: number | null;
+  /** Bases and log that this process has shipped, before compression. */
+  readonly shippedBytes: number;
+  /** Requests of this process to the store that have failed, including those that succeeded when they were repeated. */
+  readonly failedRequests: number;
 }
 
 /** How the data of a service on two nodes compares. */

@@ -1,4 +1,4 @@
-import type { NodeId } from '../../core/types.ts';
+import type { Index, NodeId } from '../../core/types.ts';
 import type { SnapshotView } from '../../machine/state-machine.ts';
 import { everyStep } from '../../util/every-step.ts';
 import type { Finding } from '../../util/finding.ts';
@@ -6,6 +6,7 @@ import type { Sink } from '../loop/replies.ts';
 import type { WaitLimits } from '../loop/turn-loop.ts';
 import type {
   AdminOp,
+  BackupStatus,
   FrameHandler,
   NodeService,
   ServiceDefinition,
@@ -118,6 +119,21 @@ export class Services {
 
   backup(): SnapshotView | null {
     return this.#journalOwner.backup?.() ?? null;
+  }
+
+  backupVersion(): number | null {
+    return this.#journalOwner.backupVersion?.() ?? null;
+  }
+
+  /** `Infinity` if no service needs any. */
+  keepsLogAfter(): Index {
+    let index = Infinity;
+    for (const service of this.#all) index = Math.min(index, service.keepsLogAfter?.() ?? Infinity);
+    return index;
+  }
+
+  backupStatus(): BackupStatus | undefined {
+    return this.#having('backupStatus')[0]?.backupStatus();
   }
 
   async leave(): Promise<void> {

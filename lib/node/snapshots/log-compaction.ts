@@ -8,6 +8,8 @@ import type { SnapshotTransfers } from './snapshot-transfers.ts';
 
 /** For a member that lacks it, log of up to this share of the page files is kept: a transfer of all data would cost more. */
 const KEPT_DATA_SHARE = 1 / 2;
+/** The continuous backup may fall behind by this much log, or by `snapshotLogBytes` if that is more. */
+const BACKUP_BYTES = 256 << 20;
 /** Each entry in the log takes memory. */
 const MAX_KEPT_ENTRIES = 1 << 20;
 
@@ -15,6 +17,7 @@ export interface CompactionDeps extends Pick<CommonDeps, 'core' | 'log' | 'optio
   readonly applier: Pick<Applier, 'applied'>;
   readonly space: Pick<SpaceGuard, 'low'>;
   readonly transfers: Pick<SnapshotTransfers, 'pinned'>;
+  readonly services: { keepsLogAfter(): Index };
 }
 
 /** Decides how many of the entries that the newest snapshot covers are dropped from the log. */
@@ -25,6 +28,8 @@ export class LogCompaction {
   #isHeldBack = false;
   /** More log than usual is kept, for a member that lacks it. */
   #keepsForAbsent = false;
+  /** The same for the continuous backup: what was to be dropped, and how far. Null if nothing is kept for it. */
+  #postponed: { readonly which: 'all' | 'old'; readonly through: Index } | null = null;
 
   constructor(deps: CompactionDeps, schedule: Pick<SnapshotSchedule, 'roomForLog'>) {
     this.#deps = deps;
@@ -33,7 +38,10 @@ export class LogCompaction {
 
   /** Called in each turn: drops what was kept for others, once they no longer need it or the disk does. */
   turn(): void {
-    const { log, space, transfers } = this.#deps;
+    const { log, services, space, transfers } = this.#deps;
+    const postponed = this.#postponed;
+    if (postponed !== null && (space.low || services.keepsLogAfter() >= postponed.through))
+      this.compact(postponed.which);
     if (this.#isHeldBack && transfers.pinned === Infinity) this.compact('all');
     if (!this.#keepsForAbsent) return;
     if (space.low || this.#sharedIndex() >= (log.snapshots.latest?.meta.index ?? 0)) this.compact('old');
@@ -44,10 +52,10 @@ export class LogCompaction {
    * should get entries, not a whole snapshot. The limit in bytes keeps a dead peer from preventing compaction.
    */
   compact(which: 'all' | 'old'): void {
-    const { applier, core, log, options, space, transfers } = this.#deps;
+    const { applier, core, log, options, services, space, transfers } = this.#deps;
     const snapshot = log.snapshots.latest;
     if (snapshot === null) return;
-    const isAll = which === 'all';
+    const isAll = which === 'all' || this.#postponed?.which === 'all';
     // The newest snapshot may be a leader's that arrived while this node was writing its own, and may not be installed
     // yet. The entries that it covers beyond the commit index may still have another term here, and those that are not
     // applied must still be read.
@@ -62,6 +70,12 @@ export class LogCompaction {
     const lowest = Math.max(core.prevIndex, this.#sharedIndex(), through - MAX_KEPT_ENTRIES);
     while (through > lowest && kept < mostBytes) kept += core.sizeAt(through--);
     this.#keepsForAbsent = through < usual;
+    // A store that is down for long gets a new base instead, so that it cannot fill the disk.
+    const withoutBackup = through;
+    const shipped = Math.max(core.prevIndex, services.keepsLogAfter(), through - MAX_KEPT_ENTRIES);
+    const backupBytes = space.low ? 0 : Math.min(Math.max(options.snapshotLogBytes, BACKUP_BYTES), roomForLog / 2);
+    while (through > shipped && kept < backupBytes) kept += core.sizeAt(through--);
+    this.#postponed = through < withoutBackup ? { which: isAll ? 'all' : 'old', through: withoutBackup } : null;
     // A snapshot that is being sent is useless without the entries after it.
     if (isAll) this.#isHeldBack = transfers.pinned < through;
     through = Math.min(through, transfers.pinned);

@@ -1,3 +1,5 @@
+import { statSync } from 'node:fs';
+import { crc32 } from '../../../protocol/crc.ts';
 import { AnswerFiles } from '../../log/directory/answer-files.ts';
 import { DataDirectory, identityIn } from '../../log/directory/data-directory.ts';
 import { inheritedJournal } from '../../log/directory/journal-files.ts';
@@ -19,7 +21,7 @@ import type { Environment, StartPaging } from './bootstrap.ts';
 import { connectPeers } from './connect-peers.ts';
 import { joinCluster } from './join-cluster.ts';
 import { takeOver } from './take-over.ts';
-import { ANSWERS_DIRECTORY, hasJournal } from '../../log/directory-layout.ts';
+import { ANSWERS_DIRECTORY, hasJournal, LOG_DIRECTORY } from '../../log/directory-layout.ts';
 
 /**
  * A node stops if its disk takes longer than this for a page. The cluster does not wait that long: a leader that is blocked
@@ -77,6 +79,8 @@ export async function openSystemEnvironment(
     return {
       clusterId: identity.clusterId,
       incarnation: identity.incarnation,
+      parent: identity.parent,
+      place: crc32(String(statSync(`${directory.path}/${LOG_DIRECTORY}`, { bigint: true }).ino)),
       bootstrap: identity.joined === true ? nobody : bootstrapOf(identity.members),
       memory: directory.peers,
       useFeatures: (features) => directory.useFeatures(features),

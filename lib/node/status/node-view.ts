@@ -85,6 +85,7 @@ export class NodeView {
       this.#node;
     const certificate = this.#node.environment.certificates?.current;
     const { segments, snapshotBytes } = log.stats;
+    const backup = this.#node.services.backupStatus();
     return {
       status: this.status(),
       queuedBytes: admission.uncommittedBytes + reads.asideBytes,
@@ -101,6 +102,7 @@ export class NodeView {
       paging: state.pager.status,
       ...countsOf(state.machine),
       ...this.#node.services.metrics(),
+      ...(backup && { backup }),
       ...(certificate && {
         certificateValidTo: certificate.validTo,
         certificateOverdueAt: certificate.overdueAt,

@@ -5,7 +5,7 @@ import type { ClockOffsets } from '../clock/wall-clocks.ts';
 import type { MemoryStatus } from '../guards/memory-guard.ts';
 import type { LatencyCounts } from '../loop/latency.ts';
 import type { QuorumView } from '../members/quorum-view.ts';
-import type { ServiceStatus } from '../services/node-service.ts';
+import type { BackupStatus, ServiceStatus } from '../services/node-service.ts';
 import type { SnapshotCounts } from '../snapshots/snapshots.ts';
 
 export interface PeerStatus {
@@ -98,6 +98,8 @@ export interface NodeMetrics {
   readonly paging?: PagingStatus | undefined;
   /** The CRDTs; absent if there are none. Each service that holds data has a field with its name. */
   readonly merged?: ServiceStatus;
+  /** The continuous backup; absent without `backupTo`. */
+  readonly backup?: BackupStatus;
   /** The machine's own counters, by name. */
   readonly machine: Readonly<Record<string, number>>;
   /** Why the machine's `counts` failed; absent if it did not. */

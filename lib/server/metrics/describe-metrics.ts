@@ -1,6 +1,7 @@
 import { Kind, Status } from '../../../protocol/constants.ts';
 import type { PagingStatus } from '../../bytes/paging/pager.ts';
 import type { MemoryStatus } from '../../node/guards/memory-guard.ts';
+import type { BackupStatus } from '../../node/services/node-service.ts';
 import type { NodeMetrics } from '../../node/status/status.ts';
 import type { MetricSink } from '../../operations/metric-sink.ts';
 import type { ServerCounts } from './server-counts.ts';
@@ -51,6 +52,7 @@ export function describeNode(
   to.gauge('cordwood_disk_low', '1: too little space to take writes.', Number(status.diskLow));
   if (metrics.memory !== undefined) describeMemory(to, metrics.memory);
   if (metrics.paging !== undefined) describePaging(to, metrics.paging);
+  if (metrics.backup !== undefined) describeBackup(to, metrics.backup);
   to.gauge('cordwood_quarantined', '1: neither votes nor serves.', Number(status.quarantine !== null));
   const { wallMs = 0, clusterMs = 0 } = metrics.clockOffsets ?? {};
   to.gauge('cordwood_clock_offset_seconds', 'How far this clock is ahead of most nodes.', wallMs / 1000);
@@ -104,6 +106,15 @@ function describeCertificate(
     const help = `Unix time by which ${what} should have been renewed.`;
     to.gauge(`${prefix}_overdue_seconds`, help, certificateOverdueAt / 1000);
   }
+}
+
+function describeBackup(to: MetricSink, backup: BackupStatus): void {
+  to.gauge('cordwood_backup_shipping', '1: this node leads, and ships the backup.', Number(backup.isShipping));
+  to.gauge('cordwood_backup_lag_seconds', 'Age of the oldest change that is not shipped.', backup.lagMs / 1000);
+  to.counter('cordwood_backup_bytes_total', 'Bases and log shipped, before compression.', backup.shippedBytes);
+  to.counter('cordwood_backup_failures_total', 'Requests to the store that failed.', backup.failedRequests);
+  if (backup.baseMs !== null)
+    to.gauge('cordwood_backup_base_seconds', 'Unix time at which the newest base was taken.', backup.baseMs / 1000);
 }
 
 function describePaging(to: MetricSink, paging: PagingStatus): void {

@@ -35,7 +35,7 @@ import { type CrdtDecisionsDeps, CrdtDecisions } from './crdt-decisions.ts';
 import { emptyCrdts, JournalCompaction, recoverCrdts, saveCrdts, type StoredCrdts } from './crdt-files.ts';
 import { CrdtRequests, type CrdtRequestsDeps, NO_ROOM } from './crdt-requests.ts';
 import { AntiEntropy, crdtPeers, OLDER_COPY } from './anti-entropy.ts';
-import { salvageCrdts } from './salvage-crdts.ts';
+import { resumeCrdts, salvageCrdts } from './salvage-crdts.ts';
 
 /** How often a node looks whether its disk is still full. */
 const ROOM_EVERY_MS = 500;
@@ -43,7 +43,7 @@ const ROOM_EVERY_MS = 500;
 /** Stores and replicates the CRDTs of a node. */
 export const crdtService: ServiceDefinition = {
   name: 'merged',
-  journal: { salvage: salvageCrdts },
+  journal: { salvage: salvageCrdts, resume: resumeCrdts },
   create: (node) => new CrdtService(node, node.journalFiles),
 };
 
@@ -212,6 +212,10 @@ class CrdtService implements NodeService {
   backup(): CrdtView | null {
     this.#checkRoom();
     return this.#open && saveCrdts(this.#open);
+  }
+
+  backupVersion(): number | null {
+    return this.#open?.journal.lastIndex ?? null;
   }
 
   /** Called in each turn: carries out the cluster's decisions. */

@@ -30,6 +30,22 @@ export async function salvageCrdts(
       whole.keys.read(state.keys.encode());
     }
   }
+  return decided(whole, config);
+}
+
+/** Like `salvageCrdts`, for the data in a continuous backup. */
+export async function resumeCrdts(
+  content: AsyncIterable<Uint8Array> | null,
+  config: Pick<Config, 'decisions'>,
+): Promise<(() => Iterable<Uint8Array>) | null> {
+  if (content === null) return decided(null, config);
+  const state = emptyCrdts();
+  await loadCrdts(state, content);
+  return decided(state, config);
+}
+
+function decided(state: CrdtState | null, config: Pick<Config, 'decisions'>): (() => Iterable<Uint8Array>) | null {
+  let whole = state;
   // A drop is acknowledged when it is committed, and may not have reached any of these journals. Even without data, the
   // numbers of the decisions must be known: a new node passes through the old configurations, and would repeat them.
   for (const { number, what } of config.decisions ?? []) {
