@@ -5,7 +5,7 @@ import type { BackupCommandOptions } from '../files/backup.ts';
 import type { InspectOptions } from '../files/inspect.ts';
 import type { RecoverOptions } from '../files/recover.ts';
 import { MAX_MEMBERS } from '../../protocol/constants.ts';
-import type { NewClusterOptions } from '../files/new-cluster.ts';
+import type { RestoreOptions } from '../files/restore.ts';
 
 /** Adds the commands for backups, and for the data of stopped nodes. They need much of a node, so they load it late. */
 export function register(program: Command): void {
@@ -44,10 +44,11 @@ function registerRestore(program: Command): void {
       'Writes the data directories of a new cluster that starts with the state in a backup. The new cluster has its own ' +
         'id, so nodes and clients of the old cluster cannot connect to it.',
     )
-    .argument('<file>', 'backup written by cordwood backup');
-  newClusterOptions(command, 'file').action(async (file: string, options: NewClusterOptions) => {
-    const { restore } = await import('../files/backup.ts');
-    process.exitCode = await restore(file, options);
+    .argument('<backup>', 'file written by cordwood backup, or the URL or directory given to --backup-to')
+    .option('--to <time>', 'a time with its zone, or the index of an entry (default: the latest state)');
+  newClusterOptions(sourceOptions(command), 'backup').action(async (source: string, options: RestoreOptions) => {
+    const { restore } = await import('../files/restore.ts');
+    process.exitCode = await restore(source, options);
   });
 }
 
@@ -88,6 +89,12 @@ function registerRecover(program: Command): void {
     });
 }
 
+function sourceOptions(command: Command): Command {
+  return command
+    .option('--history <name>', 'which history of a continuous backup, if several clusters have written there')
+    .option('--backup-key-file <file>', 'the keys of an encrypted backup (env: CORDWOOD_BACKUP_KEY_FILE)');
+}
+
 /**
  * `source`: the data from which the new cluster is created. It must be the same on every host where a part of the
  * cluster is written.
@@ -101,6 +108,8 @@ function newClusterOptions(command: Command, source: string): Command {
       '--new-id <text>',
       'any text; required to create a second cluster from the same source at the same addresses',
     )
+    .option('--paused', 'start with all queues paused, so that no job runs before you have looked')
+    .option('--reuse-ids', 'count on from the old job ids, revisions and fencing tokens, although lost ones then repeat')
     .option('--json', 'print JSON')
     .addHelpText(
       'after',

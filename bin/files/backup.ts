@@ -4,8 +4,6 @@ import path from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
-import type { Config } from '../../lib/core/types.ts';
-import type { Beginning } from '../../lib/log/directory/new-directory.ts';
 import { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
 import { describeState, type StateDescription } from '../../lib/machine/sessions/state-snapshot.ts';
 import { oneLine } from '../../lib/util/text.ts';
@@ -17,7 +15,6 @@ import { ExitCode, isOfDisk, UsageError, describeFailure } from '../../lib/comma
 import { isoTime, printLine } from '../../lib/command-line/print.ts';
 import { renameWhenUnshared } from '../../lib/log/disk/sharing.ts';
 import { endBySignal, SIGNALS } from '../../lib/command-line/stop-signals.ts';
-import { firstConfig, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
 import { ProgressDisk, StepProgress } from './progress-disk.ts';
 
 export interface BackupCommandOptions extends ClusterOptions {
@@ -150,39 +147,6 @@ async function request(asker: HttpAsker, address: string, timeoutMs: number): Pr
   throw new CordwoodError('PROTOCOL_ERROR', `${address} answers with HTTP ${answer.statusCode ?? 0}`);
 }
 
-/** `cordwood restore FILE`. Resolves to the exit status. */
-export async function restore(given: string, options: NewClusterOptions): Promise<number> {
-  const disk = new ProgressDisk();
-  const { backup: source } = await openBackup(disk, path.resolve(given));
-  try {
-    const { index } = source.meta;
-    const { clusterId, machine } = source.origin;
-    const cluster = planCluster(options, ['restore', clusterId, String(index), source.digest]);
-    const config = firstConfig(cluster, source.meta.config);
-    const beginning = beginningOf(source, config);
-    const origin = `a backup of cluster ${clusterId} at entry ${index}`;
-    await writeCluster(
-      cluster,
-      { origin, machine, features: config.features, beginning, disk, bytes: source.fileBytes },
-      options,
-    );
-    return ExitCode.ok;
-  } finally {
-    source.close();
-  }
-}
-
-/** Returns what the directories of a cluster with the members of `config` hold when it is restored from `backup`. */
-export function beginningOf(backup: BackupFile, config: Config): Beginning {
-  const { index, term } = backup.meta;
-  return {
-    hardState: { term, vote: 0 },
-    snapshot: { meta: { index, term, config, configIndex: index }, content: () => backup.content() },
-    entries: () => [],
-    journal: backup.journalBytes === 0 ? null : () => backup.journalContent(),
-  };
-}
-
 /** `cordwood inspect FILE`. Resolves to the exit status. */
 export async function inspectBackup(file: string, json: boolean): Promise<number> {
   try {
@@ -198,13 +162,13 @@ export async function inspectBackup(file: string, json: boolean): Promise<number
 }
 
 /** A backup that has been read from its first byte to its last. */
-interface CheckedBackup {
+export interface CheckedBackup {
   readonly backup: BackupFile;
   readonly state: StateDescription;
 }
 
 /** Throws if any part of the backup is damaged. The caller closes it. */
-function openBackup(disk: ProgressDisk, file: string): Promise<CheckedBackup> {
+export function openBackup(disk: ProgressDisk, file: string): Promise<CheckedBackup> {
   const size = fs.statSync(file, { throwIfNoEntry: false })?.size ?? 0;
   return disk.during(`checking ${file}`, 2 * size, () => readBackup(disk, file));
 }

@@ -4,9 +4,11 @@ import path from 'node:path';
 import { lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
 import type { Identity } from '../../lib/log/directory/identity.ts';
 import { makeDirectory } from '../../lib/log/disk/node-disk.ts';
-import { type Beginning, checkEmpty, writeNewDirectory } from '../../lib/log/directory/new-directory.ts';
-import type { Config, Member } from '../../lib/core/types.ts';
-import { bootstrapOf } from '../../lib/node/options/options.ts';
+import { checkEmpty, type NewIdentity } from '../../lib/log/directory/new-directory.ts';
+import type { Config } from '../../lib/core/types.ts';
+import { covers } from '../../lib/machine/features.ts';
+import { Restoration } from '../../lib/machine/sessions/restoration.ts';
+import type { Successor } from '../../lib/node/backup/restored-log.ts';
 import { counted, oneLine, shellCommand } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
 import { clientPorts, peerList } from '../../lib/command-line/addresses.ts';
@@ -21,13 +23,14 @@ export interface NewClusterOptions {
   readonly cluster?: string;
   readonly id?: number;
   readonly newId?: string;
+  readonly paused?: boolean;
+  readonly reuseIds?: boolean;
   readonly json?: boolean;
 }
 
 /** A cluster that is not running yet. */
-export interface NewCluster {
+export interface NewCluster extends Successor {
   readonly clusterId: string;
-  readonly members: readonly Member[];
   /** The directories to write, all of which are empty. */
   readonly places: readonly { readonly id: number; readonly directory: string }[];
 }
@@ -45,7 +48,10 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
   if (options.id !== undefined && options.id > addresses.length)
     throw new UsageError(`--id ${options.id}: --cluster names ${counted(addresses.length, 'node')}`);
   const members = addresses.map((peerAddress, i) => ({ id: i + 1, peerAddress }));
-  const text = JSON.stringify([options.newId ?? '', source, addresses]);
+  const restoration =
+    (options.reuseIds === true ? 0 : Restoration.skipsIds) | (options.paused === true ? Restoration.pauses : 0);
+  // Nodes whose first entries differ must not take each other for members.
+  const text = JSON.stringify([options.newId ?? '', source, addresses, ...(restoration === 0 ? [] : [restoration])]);
   const clusterId = createHash('sha256').update(text).digest('hex').slice(0, 32);
   const base = path.resolve(options.data);
   const { id: only } = options;
@@ -54,12 +60,18 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
       ? members.map(({ id }) => ({ id, directory: path.join(base, String(id)) }))
       : [{ id: only, directory: base }];
   checkPlaces(places);
-  return { clusterId, members, places };
+  return { clusterId, members, restoration, places };
 }
 
-/** Returns the first configuration of a new cluster. Of the old one, only the features remain: the data needs them. */
-export function firstConfig({ members }: Pick<NewCluster, 'members'>, { features }: Config): Config {
-  return { ...bootstrapOf(members), ...(features === undefined ? {} : { features }) };
+/** Refuses wrong options and directories that are not empty, before the source is read. */
+export function checkPlan(options: NewClusterOptions): void {
+  planCluster(options, []);
+}
+
+/** Refuses `--paused` for data whose queues are from before there were pauses. */
+export function checkPausable({ restoration }: Successor, { features = [] }: Config): void {
+  if ((restoration & Restoration.pauses) === 0 || !features.includes('queue') || covers(features, 'queue.level:3')) return;
+  throw new UsageError('--paused needs data of version 0.2.0 or later: leave it out, and start no worker until you have looked');
 }
 
 function checkPlaces(places: NewCluster['places']): void {
@@ -77,29 +89,32 @@ function checkPlaces(places: NewCluster['places']): void {
 export interface ClusterSource {
   /** A description for people. */
   readonly origin: string;
+  /** The id of the cluster that had the data. */
+  readonly parent: string;
+  /** Further fields for `--json`. */
+  readonly facts?: object;
   /** Name of the state machine; undefined if it was not recorded. */
   readonly machine: string | undefined;
   /** Features that the data depends on. */
   readonly features: readonly string[] | undefined;
-  readonly beginning: Beginning;
-  /** The disk from which `beginning` is read, and about how large it is. */
+  /** The disk that `write` uses, and about how much it counts for one directory. */
   readonly disk: ProgressDisk;
   readonly bytes: number;
+  readonly write: (directory: string, whose: NewIdentity) => Identity | Promise<Identity>;
 }
 
 /** Writes a directory while holding its lock, because a node that started there would consider it empty. */
 async function writeLocked(
-  disk: ProgressDisk,
   directory: string,
-  whose: Parameters<typeof writeNewDirectory>[2],
-  beginning: Beginning,
+  whose: NewIdentity,
+  write: ClusterSource['write'],
 ): Promise<Identity> {
   const isNew = !existsSync(directory);
   makeDirectory(directory);
   const lock = await lockDirectory(directory, true);
   let identity: Identity | null = null;
   try {
-    return (identity = writeNewDirectory(disk, directory, whose, beginning));
+    return (identity = await write(directory, whose));
   } finally {
     await lock.release();
     if (isNew && identity === null) rmSync(directory, { recursive: true, force: true });
@@ -109,8 +124,8 @@ async function writeLocked(
 /** Writes all directories, and prints the next steps. */
 export async function writeCluster(
   cluster: NewCluster,
-  { origin, machine, features, beginning, disk, bytes }: ClusterSource,
   options: NewClusterOptions,
+  { origin, parent, facts, machine, features, disk, bytes, write }: ClusterSource,
 ): Promise<void> {
   const { clusterId, members, places } = cluster;
   const written: { id: number; directory: string; incarnation: string }[] = [];
@@ -120,16 +135,17 @@ export async function writeCluster(
       nodeId: id,
       members,
       origin,
+      parent,
       ...(machine === undefined ? {} : { machine }),
       ...(features === undefined ? {} : { features }),
     };
-    const { incarnation } = await disk.during(`writing ${directory}`, 2 * bytes, () =>
-      writeLocked(disk, directory, whose, beginning),
+    const { incarnation } = await disk.during(`writing ${directory}`, bytes, () =>
+      writeLocked(directory, whose, write),
     );
     written.push({ id, directory, incarnation });
   }
   if (options.json === true) {
-    printLine(JSON.stringify({ clusterId, origin, directories: written }));
+    printLine(JSON.stringify({ clusterId, origin, ...facts, directories: written }));
     return;
   }
   printLine(`made cluster ${clusterId} of ${oneLine(origin)}`);
@@ -146,5 +162,6 @@ export async function writeCluster(
   }
   if (written.length < members.length)
     printLine('The other nodes: the same command there, each with its own --id.');
+  if (options.paused === true) printLine('Its queues start paused: cordwood queue resume NAME lets one run.');
   printLine('Clients of the old cluster must be restarted: their sessions mean nothing to this one.');
 }

@@ -66,6 +66,11 @@ export class ProgressDisk extends NodeDisk {
     }
   }
 
+  /** Counts bytes that the step has got elsewhere. */
+  add(bytes: number): void {
+    this.#progress?.add(bytes);
+  }
+
   override read(fd: number, into: Uint8Array, offset: number, length: number, position: number): number {
     const bytes = super.read(fd, into, offset, length, position);
     this.#progress?.add(bytes);

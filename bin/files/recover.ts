@@ -1,25 +1,24 @@
 import path from 'node:path';
 import { realpathSync } from 'node:fs';
 import { createInterface } from 'node:readline/promises';
-import { EntryKind } from '../../lib/core/types.ts';
 import { type DirectoryLock, lockDirectory } from '../../lib/log/directory-lock/directory-lock.ts';
 import {
   type DirectoryReport,
   inspectDirectory,
   refuseOtherDirectory,
 } from '../../lib/log/directory/inspect-directory.ts';
+import { writeNewDirectory } from '../../lib/log/directory/new-directory.ts';
 import { SalvagedLog } from '../../lib/log/directory/salvage-log.ts';
 import { NodeDisk } from '../../lib/log/disk/node-disk.ts';
-import { encodeRecord } from '../../lib/log/segments/log-record.ts';
+import { firstConfig, firstEntries } from '../../lib/node/backup/restored-log.ts';
 import { planRecovery, type RecoveryPlan } from '../../lib/node/members/recovery-plan.ts';
 import { SERVICES } from '../../lib/built-in/services.ts';
 import { namedNodes, oneLine } from '../../lib/util/text.ts';
 import { CordwoodError } from '../../protocol/errors.ts';
-import { encodeConfig } from '../../protocol/peer/config-codec.ts';
 import { ExitCode, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { isoTime, printError, printLine } from '../../lib/command-line/print.ts';
 import {
-  firstConfig,
+  checkPausable,
   type NewCluster,
   type NewClusterOptions,
   planCluster,
@@ -63,6 +62,7 @@ export async function recover(given: readonly string[], options: RecoverOptions)
       ({ identity, merged }) => merged !== null && identity?.clusterId === plan.clusterId,
     );
     const cluster = clusterOf(plan, options);
+    if (cluster !== null) checkPausable(cluster, plan.config);
     if (options.json !== true || options.dryRun === true) show(plan, withJournals, cluster, options);
     if (plan.quorumLeft && options.force !== true) {
       printError(
@@ -110,30 +110,22 @@ async function carryOut(
   options: RecoverOptions,
 ): Promise<void> {
   const best = plan.ranked[0]!;
-  const { term } = plan;
-  const index = best.lastIndex + 1;
-  // Everything in the log is kept, even entries that may not have been committed. This additional entry defines the
-  // members from now on.
-  const body = encodeConfig(firstConfig(cluster, plan.config));
-  const bytes = encodeRecord(EntryKind.config, term, index, best.lastTimeMs, body);
+  const { term, config } = plan;
+  // Everything in the log is kept, even entries that may not have been committed. These define the members from now on.
+  const added = firstEntries(cluster, config, term, { index: best.lastIndex, timeMs: best.lastTimeMs });
   const beginning = {
-    ...best.beginning({ term, vote: 0 }, { first: index, last: index, bytes }),
-    journal: await salvageJournals(withJournals, plan.config),
+    ...best.beginning({ term, vote: 0 }, added),
+    journal: await salvageJournals(withJournals, config),
   };
-  const origin = `what node ${best.identity.nodeId} of cluster ${plan.clusterId} had, up to entry ${best.lastIndex}`;
-  const { machine } = best.identity;
-  await writeCluster(
-    cluster,
-    {
-      origin,
-      machine,
-      features: plan.config.features,
-      beginning,
-      disk,
-      bytes: inspectedBytes(best.report.path),
-    },
-    options,
-  );
+  await writeCluster(cluster, options, {
+    origin: `what node ${best.identity.nodeId} of cluster ${plan.clusterId} had, up to entry ${best.lastIndex}`,
+    parent: plan.clusterId,
+    machine: best.identity.machine,
+    features: firstConfig(cluster, config).features,
+    disk,
+    bytes: 2 * inspectedBytes(best.report.path),
+    write: (directory, whose) => writeNewDirectory(disk, directory, whose, beginning),
+  });
 }
 
 async function salvageJournals(

@@ -1,5 +1,6 @@
 import type { StateMachine } from '../../lib/machine/state-machine.ts';
 import { chooseId, type IdOptions } from '../../lib/node/auto-id/choose-id.ts';
+import type { BackupSettings } from '../../lib/node/backup/backup-settings.ts';
 import type { NodeOptions, NodeTlsOptions } from '../../lib/node/options/node-options.ts';
 import { takeOver } from '../../lib/node/start/take-over.ts';
 import type {
@@ -9,6 +10,7 @@ import type {
   StatsdSettings,
 } from '../../lib/server/index.ts';
 import { checkStatsd, STATSD_PORT } from '../../lib/server/metrics/statsd-settings.ts';
+import { givenOf } from '../../lib/util/check-options.ts';
 import { counted } from '../../lib/util/text.ts';
 import { formatAddress, parseAddress } from '../../protocol/address.ts';
 import { oneAddress, peerAddress, peerList } from '../../lib/command-line/addresses.ts';
@@ -49,6 +51,7 @@ export function nodeSettings(options: NumberedOptions): Omit<NodeOptions, 'machi
     peerAddress: options.peerAddress === undefined ? undefined : ownAddress,
     peerListen: options.peerListen === undefined ? undefined : listenAddress(options.peerListen, ownAddress),
     tls: peerTls(options),
+    backupTo: backupSettings(options),
   };
 }
 
@@ -80,6 +83,14 @@ function clientTls(tls: ServerTlsOptions): ServerTlsOptions | undefined {
   throw new UsageError(
     `--tls ${clients} needs a certificate: add --certs ("cordwood cert new" makes the files)`,
   );
+}
+
+function backupSettings(options: StartOptions): BackupSettings | undefined {
+  const { url, ...others } = { ...setByFlags('backup', options), ...givenOf({ keepMs: options.backupKeep }) };
+  if (url !== undefined) return { url, ...others };
+  if (isAnyOn(others))
+    throw new UsageError('--backup-key-file, --backup-keep, --backup-interval-ms and --restore-if-empty need --backup-to URL');
+  return undefined;
 }
 
 function auditSettings({ file, ...others }: Partial<AuditSettings>): AuditSettings | undefined {

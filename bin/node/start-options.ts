@@ -1,5 +1,6 @@
 import path from 'node:path';
 import { Option } from 'commander';
+import type { BackupSettings } from '../../lib/node/backup/backup-settings.ts';
 import type { NodeOptions } from '../../lib/node/options/node-options.ts';
 import type {
   AuditSettings,
@@ -11,7 +12,7 @@ import type {
 import { networksOf } from '../../lib/server/proxies.ts';
 import { MAX_REST_MS } from '../../protocol/constants.ts';
 import { MAX_PRIORITY } from '../../protocol/peer/peer-handshake.ts';
-import { asUsage } from '../../lib/command-line/exit-codes.ts';
+import { asUsage, UsageError } from '../../lib/command-line/exit-codes.ts';
 import { integer, time } from '../../lib/command-line/numbers.ts';
 
 /** The value of `--id` for a node whose number is in its data directory, or is assigned if the directory is empty. */
@@ -32,6 +33,7 @@ interface Settings {
   readonly tls: ServerTlsOptions;
   readonly audit: AuditSettings;
   readonly statsd: StatsdSettings;
+  readonly backup: BackupSettings;
 }
 
 /** The name of an option that accepts a `Value`, such as `node.heartbeatMs`. */
@@ -151,6 +153,27 @@ export const FLAGS: Readonly<Record<string, Flag>> = {
     help: 'refuse changes of members and backups while they cannot be recorded',
     sets: 'audit.strict',
   },
+  '--backup-to <url>': {
+    help: 'keep a continuous backup in s3://bucket/path, or in a directory that all nodes share; the same on every node',
+    sets: 'backup.url',
+  },
+  '--backup-key-file <file>': {
+    help: 'encrypt the backup with the first key in this file; "openssl rand -hex 32" makes one',
+    sets: 'backup.keyFile',
+  },
+  '--backup-keep <time>': {
+    help: 'how far back a restore can go, such as 36h or 30d (default: 7d)',
+    parse: keepTime,
+  },
+  '--backup-interval-ms <ms>': {
+    help: 'least time between two uploads of the log (default: 750)',
+    time: [10, 60_000],
+    sets: 'backup.intervalMs',
+  },
+  '--restore-if-empty': {
+    help: 'for a single node without a lasting disk: restore the backup into an empty data directory, and stop the node that had it',
+    sets: 'backup.restoreIfEmpty',
+  },
   '--no-ui': { help: 'do not serve the dashboard at /ui/', sets: 'server.ui' },
   '--statsd <host:port>': {
     help: 'send metrics to this StatsD daemon (default port: 8125)',
@@ -240,6 +263,7 @@ export interface StartOptions {
   readonly logLevel: (typeof LOG_LEVELS)[number];
   readonly logFormat: 'human' | 'json';
   readonly join?: boolean | undefined;
+  readonly backupKeep?: number;
 }
 
 /** The options after the node's id is known. */
@@ -277,6 +301,12 @@ export function setByFlags<Group extends keyof Settings>(
 /** Returns the directory for a node's data. */
 export function dataDirOf({ id, data }: StartOptions): string {
   return data ?? path.join('cordwood-data', String(id));
+}
+
+/** Somebody who writes `--backup-keep 3600` does not mean milliseconds. */
+function keepTime(text: string): number {
+  if (!/[a-z]/.test(text)) throw new UsageError(`--backup-keep needs a unit, such as 36h or 30d, not "${text}"`);
+  return time('--backup-keep', { min: 1000, max: 3650 * 86_400_000 })(text);
 }
 
 /** Parses the value of `--proxy-from`: networks, separated by commas. */

@@ -87,8 +87,15 @@ export interface MonitoringAbilities {
   [WORK]?(context: WorkContext): Iterable<QueueReport>;
 }
 
+export const PAUSE_COMMANDS: unique symbol = Symbol.for('cordwood.pauseCommands');
+
+export interface BackupAbilities {
+  /** @internal Returns the commands that pause all its queues. Replicas apply them, so they must be the same on all. */
+  [PAUSE_COMMANDS]?(): readonly Uint8Array[];
+}
+
 export interface Abilities
-  extends UpgradeAbilities, WaitingAbilities, StorageAbilities, MonitoringAbilities {}
+  extends BackupAbilities, UpgradeAbilities, WaitingAbilities, StorageAbilities, MonitoringAbilities {}
 
 /** What one namespace holds and has served. */
 export interface NamespaceUsage {

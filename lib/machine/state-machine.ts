@@ -104,6 +104,10 @@ export interface MachineContext {
   readonly topics: Topics;
   /** @internal The session of the command that is being applied; 0 if it has none. Only for monitoring. */
   readonly sessionId: number;
+  /** @internal Ids that a part counts itself must be higher than this: the cluster has lost its record of some below. */
+  readonly idFloor: number;
+  /** @internal Changes before this revision may have been lost in a restore. 0 if there was none. */
+  readonly restoredRevision: number;
 }
 
 /**

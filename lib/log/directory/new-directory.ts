@@ -50,6 +50,8 @@ export type NewIdentity = Omit<Identity, 'incarnation' | 'createdMs'> & { readon
 /** All parts are written in this subdirectory of the new directory, and moved up once they are complete. */
 export const UNFINISHED = 'unfinished';
 
+const WRITE_BYTES = 4 << 20;
+
 /** Order in which the parts are moved: after the first, the directory is not empty; after the last, it is whole. */
 const PARTS = [
   SNAPSHOT_DIRECTORY,
@@ -178,7 +180,16 @@ export async function streamBeginning(
     files.commit(handle);
   }
   const log = beginLog(disk, directory, owner, hardState, snapshot?.meta);
-  for await (const slice of beginning.entries()) log.add(slice);
+  let waiting: LogSlice[] = [];
+  let waitingBytes = 0;
+  for await (const slice of beginning.entries()) {
+    waiting.push(slice);
+    // Each write is synced, and there may be a slice for every second of a day.
+    if ((waitingBytes += slice.bytes.length) < WRITE_BYTES) continue;
+    log.add(waiting);
+    [waiting, waitingBytes] = [[], 0];
+  }
+  log.add(waiting);
   log.end();
   writeJournal(disk, directory, owner, (await beginning.journal()) ?? null);
 }
@@ -237,7 +248,7 @@ function writeSnapshot(disk: Disk, directory: string, owner: number, { snapshot 
 
 function writeLog(disk: Disk, directory: string, owner: number, beginning: Beginning): void {
   const log = beginLog(disk, directory, owner, beginning.hardState, beginning.snapshot?.meta);
-  for (const slice of beginning.entries()) log.add(slice);
+  for (const slice of beginning.entries()) log.add([slice]);
   log.end();
 }
 
@@ -247,7 +258,7 @@ function beginLog(
   owner: number,
   hardState: HardState,
   snapshot: SnapshotMeta | undefined,
-): { add(slice: LogSlice): void; end(): void } {
+): { add(slices: readonly LogSlice[]): void; end(): void } {
   const logDirectory = `${directory}/${LOG_DIRECTORY}`;
   const options = { sizes: defaultLogSizes, owner };
   LogEngine.format(disk, logDirectory, options);
@@ -256,8 +267,9 @@ function beginLog(
   const resetTo = snapshot === undefined ? null : { index: snapshot.index, term: snapshot.term };
   engine.write([{ ticket: 0, hardState, resetTo, first: 0, last: 0, records: [] }]);
   return {
-    add({ first, last, bytes }) {
-      engine.write([{ ticket: 0, hardState: null, resetTo: null, first, last, records: [bytes] }]);
+    add(slices) {
+      const plain = { ticket: 0, hardState: null, resetTo: null };
+      engine.write(slices.map(({ first, last, bytes }) => ({ ...plain, first, last, records: [bytes] })));
     },
     end() {
       engine.sync();

@@ -1,8 +1,10 @@
-import type { ByteWriter } from '../../../protocol/byte-writer.ts';
+import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
+import { namespacePrefix } from '../../../protocol/namespaces.ts';
 import { writeText } from '../../bytes/msgpack-in-place.ts';
 import { attach } from '../questions.ts';
+import { PAUSE_COMMANDS } from '../abilities.ts';
 import { Effects } from '../effects.ts';
 import {
   covers,
@@ -22,7 +24,9 @@ import {
   thrownText,
   type TickMeta,
 } from '../state-machine.ts';
+import { endsOf } from '../router.ts';
 import { Topics } from '../topics.ts';
+import { NEVER_RESTORED, Restoration, type Restored, skippedAhead } from './restoration.ts';
 import { checksumOf, isMachineStatus } from './response-frame.ts';
 
 /** Is told of each change of a machine. If it throws, the node stops as if the machine had. */
@@ -42,6 +46,10 @@ export class MachineChanges implements MachineContext {
   /** Index of the last entry at which a new version of a defined machine began; 0 if none has been applied here. */
   versionIndex = 0;
   sessionId = 0;
+  idFloor = 0;
+  restoredRevision = 0;
+  /** See `Restored.pending`. */
+  pendingRestoration = 0;
   observer: ChangeObserver | null = null;
   readonly effects: Effects | null;
   readonly topics: Topics = new Topics();
@@ -81,8 +89,11 @@ export class MachineChanges implements MachineContext {
   }
 
   /** Continues from a snapshot. */
-  restore(revision: number, features: readonly string[]): void {
+  restore(revision: number, features: readonly string[], restored: Restored = NEVER_RESTORED): void {
     this.revision = revision;
+    this.idFloor = restored.idFloor;
+    this.restoredRevision = restored.restoredRevision;
+    this.pendingRestoration = restored.pending;
     this.effects?.forget();
     this.observer?.onRestore();
     this.#follow(features);
@@ -130,6 +141,11 @@ export class MachineChanges implements MachineContext {
    * Calls `tick` if something is due at `timeMs`, the cluster's clock. The first entry of a new leader always calls it.
    */
   tick(index: number, timeMs: number, newLeader: boolean): void {
+    if (this.pendingRestoration !== 0) {
+      // Timers wait, too, or a schedule would add a job with an old id.
+      if (!newLeader) return;
+      this.#endRestoration({ index, timeMs, revision: 0 });
+    }
     if (!this.#hasTimers) return;
     const machine = this.#machine;
     try {
@@ -153,6 +169,24 @@ export class MachineChanges implements MachineContext {
     this.#follow([...kept, ...added]);
     if (added.some(isVersion)) this.versionIndex = index;
     for (const feature of added) if (!isOfEngine(feature)) this.#tellMachine(feature);
+  }
+
+  #endRestoration(meta: ApplyMeta): void {
+    const flags = this.pendingRestoration;
+    this.pendingRestoration = 0;
+    if ((flags & Restoration.skipsIds) !== 0) {
+      ({ idFloor: this.idFloor, revision: this.revision } = skippedAhead(this.idFloor, this.revision, meta.timeMs));
+      this.restoredRevision = this.revision;
+      this.topics.touchAll();
+    }
+    if ((flags & Restoration.pauses) === 0) return;
+    const commands = [...endsOf(this.#machine, PAUSE_COMMANDS, true)].flatMap(({ machine, namespace }) =>
+      (machine[PAUSE_COMMANDS]?.() ?? []).map((command) =>
+        namespace === undefined ? command : Buffer.concat([namespacePrefix(namespace), command]),
+      ),
+    );
+    const unread = new ByteWriter();
+    for (const command of commands) this.apply(command, 0, command.length, unread, meta);
   }
 
   #lacksShared(active: readonly string[]): boolean {

@@ -296,6 +296,12 @@ export class ReplicatedState {
     this.#leave(false);
   }
 
+  /** @internal Applies the entry with which a restored cluster begins: see `restoration.ts`. */
+  applyRestoration(meta: ApplyMeta, flags: number): void {
+    this.#changes.pendingRestoration |= flags;
+    this.applyEmpty(meta);
+  }
+
   /** Applies a configuration of the members, which lists the active features. */
   applyConfig(meta: ApplyMeta, features: readonly string[]): void {
     this.applyEmpty(meta);
@@ -443,6 +449,7 @@ export class ReplicatedState {
     if (this.pager.failure !== null) throw this.pager.failure;
     this.#failure.check();
     const { name, version } = this.machine;
+    const { idFloor, restoredRevision, pendingRestoration: pending } = this.#changes;
     const machine = viewOfMachine();
     return new StateSnapshot(
       {
@@ -453,6 +460,7 @@ export class ReplicatedState {
         answersHash: this.#answersHash,
         revision: this.revision,
         features: this.features,
+        restored: { idFloor, restoredRevision, pending },
       },
       this.#runner.sessions,
       this.#runner.keyed,
@@ -486,7 +494,7 @@ export class ReplicatedState {
     this.#runner.restore(sessions, keyed, head.timeMs);
     this.#appliedIndex = head.appliedIndex;
     this.#answersHash = head.answersHash;
-    this.#changes.restore(head.revision, head.features);
+    this.#changes.restore(head.revision, head.features, head.restored);
     this.#failure.clear();
     this.#followPools();
   }

@@ -5,6 +5,7 @@ import type { KeyedView } from '../../bytes/keyed/keyed-store.ts';
 import type { Pager } from '../../bytes/paging/pager.ts';
 import { KeyedAnswers } from './keyed-answers.ts';
 import type { LiveView } from '../shared/live-views.ts';
+import { NEVER_RESTORED, type Restored } from './restoration.ts';
 import { FieldReader, readKeyedAnswer, readSession } from './session-codec.ts';
 import { SessionTable } from './session-table.ts';
 import type { Session } from './session.ts';
@@ -20,11 +21,13 @@ import type { SnapshotView, StateMachine } from '../state-machine.ts';
  *         | keyed u64 | nextKeyed u64 | answersHash u32 | machine version u32 | nameBytes u8 | machine name … |
  * ```
  * Format 2 is used as soon as a feature is active. Its head continues with `| revision u64 | features u8 |` and `|
- * nameBytes u8 | name … |` for each feature.
+ * nameBytes u8 | name … |` for each feature. Format 3 is that of a cluster that was restored, and adds
+ * `| idFloor u64 | restoredRevision u64 | pending u8 |`.
  */
 const MAGIC = 0x54535743;
 const FORMAT = 1;
 const FORMAT_WITH_FEATURES = 2;
+const FORMAT_RESTORED = 3;
 const MAX_HEAD_BYTES = 8192;
 /** Far above what the limits allow for one session; a longer record is damage. */
 const MAX_RECORD_BYTES = 1 << 30;
@@ -38,6 +41,7 @@ export interface StateHead {
   readonly answersHash: number;
   readonly revision: number;
   readonly features: readonly string[];
+  readonly restored?: Restored;
 }
 
 /** The head also says how many records follow, and how the tables continue their numbers. */
@@ -58,16 +62,18 @@ export class StateSnapshot implements SnapshotView {
   constructor(head: StateHead, sessions: SessionTable, keyed: KeyedAnswers, machine: SnapshotView) {
     const name = Buffer.from(head.machine, 'utf8');
     const out = new ByteWriter(MAX_HEAD_BYTES);
-    const { features } = head;
-    const format = features.length === 0 ? FORMAT : FORMAT_WITH_FEATURES;
+    const { features, restored = NEVER_RESTORED } = head;
+    const isRestored = restored.idFloor > 0 || restored.pending > 0;
+    const format = isRestored ? FORMAT_RESTORED : features.length === 0 ? FORMAT : FORMAT_WITH_FEATURES;
     out.u32(0).u32(MAGIC).u32(format).u64(head.appliedIndex).u64(head.timeMs);
     out.u64(sessions.count).u64(sessions.nextId).u64(sessions.useOrder).u64(keyed.count).u64(keyed.nextId);
     out.u32(head.answersHash).u32(head.version).u8(name.length).bytes(name);
-    if (features.length > 0) out.u64(head.revision).u8(features.length);
+    if (format !== FORMAT) out.u64(head.revision).u8(features.length);
     for (const feature of features) {
       const bytes = Buffer.from(feature, 'utf8');
       out.u8(bytes.length).bytes(bytes);
     }
+    if (isRestored) out.u64(restored.idFloor).u64(restored.restoredRevision).u8(restored.pending);
     out.patchU32(0, out.position - 4);
     this.#head = out.take();
     this.#sessions = sessions.view();
@@ -210,7 +216,7 @@ async function readHead(reader: ChunkReader): Promise<StoredHead> {
   const fields = await readFields(reader, MAX_HEAD_BYTES);
   if (fields.u32() !== MAGIC) throw damaged('it does not begin like a snapshot');
   const format = fields.u32();
-  if (format !== FORMAT && format !== FORMAT_WITH_FEATURES) throw damaged(`format ${format} is unknown`);
+  if (format < FORMAT || format > FORMAT_RESTORED) throw damaged(`format ${format} is unknown`);
   const numbers = {
     appliedIndex: fields.u64(),
     timeMs: fields.u64(),
@@ -224,11 +230,15 @@ async function readHead(reader: ChunkReader): Promise<StoredHead> {
   };
   const name = (): string => fields.bytes(fields.u8()).toString('utf8');
   const machine = name();
-  const counts = format === FORMAT_WITH_FEATURES;
+  const counts = format >= FORMAT_WITH_FEATURES;
   const revision = counts ? fields.u64() : 0;
   const features = counts ? Array.from({ length: fields.u8() }, name) : [];
+  const restored =
+    format === FORMAT_RESTORED
+      ? { idFloor: fields.u64(), restoredRevision: fields.u64(), pending: fields.u8() }
+      : NEVER_RESTORED;
   fields.done();
-  return { ...numbers, machine, revision, features };
+  return { ...numbers, machine, revision, features, restored };
 }
 
 async function readSessions(

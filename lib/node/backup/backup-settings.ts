@@ -49,14 +49,12 @@ export interface ResolvedBackup extends OpenStore {
 }
 
 export const DAY_MS = 86_400_000;
-export const KEEP_RANGE: readonly [number, number] = [1000, 3650 * DAY_MS];
-export const INTERVAL_RANGE: readonly [number, number] = [10, 60_000];
 
 const RULES: Rules<Omit<BackupSettings, 'key' | 'url' | 'credentials'>> = {
   store: having('a store', 'put', 'get', 'list', 'delete'),
   keyFile: filledText,
-  keepMs: wholeNumber(...KEEP_RANGE),
-  intervalMs: wholeNumber(...INTERVAL_RANGE),
+  keepMs: wholeNumber(1000, 3650 * DAY_MS),
+  intervalMs: wholeNumber(10, 60_000),
   restoreIfEmpty: flag,
 };
 

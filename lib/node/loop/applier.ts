@@ -11,6 +11,7 @@ import { EntryKind, type Index } from '../../core/types.ts';
 import type { LogSlice, LogStore } from '../../log/log-store.ts';
 import type { ReplicatedState } from '../../machine/sessions/replicated-state.ts';
 import type { ReplyRun } from '../../machine/sessions/response-frame.ts';
+import { restorationIn } from '../../machine/sessions/restoration.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import type { AnswerRecorder } from './answer-recorder.ts';
 import type { BatchSize } from './batcher.ts';
@@ -227,6 +228,8 @@ export function applyRecord(
   else if (kind === EntryKind.config) state.applyConfig(meta, decodeConfig(bytes, body, end).features ?? []);
   else {
     if (index === 1 && end > body) state.numberByClock();
-    state.applyEmpty(meta, true);
+    const restoration = restorationIn(bytes, body, end);
+    if (restoration === 0) state.applyEmpty(meta, true);
+    else state.applyRestoration(meta, restoration);
   }
 }

@@ -1,7 +1,9 @@
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import { arrayLength, headerBytes, msgpackEnd } from '../../../bytes/msgpack-in-place.ts';
 import {
   ATTACH,
   CLASSIFY,
+  PAUSE_COMMANDS,
   PREFETCH,
   type SpaceUse,
   SUPPLIES,
@@ -97,6 +99,7 @@ export class RulesPart extends CollectionPart {
   override readonly versions: readonly never[] = [];
   override readonly features: readonly string[];
   readonly #level: Level;
+  readonly #node: { context: MachineContext | null; readonly idFloor: number };
   /** For each level, all commands that exist at it. */
   readonly #commandsAt: readonly Rules[];
   readonly #idle: IdleWorkers;
@@ -104,6 +107,7 @@ export class RulesPart extends CollectionPart {
 
   constructor(byRules: readonly Rules[]) {
     const level = new Level(byRules.length);
+    const node = { context: null as MachineContext | null, get idFloor() { return this.context?.idFloor ?? 0; } };
     const idle = new IdleWorkers();
     const reports = new QueueReports();
     const commandsAt = byRules.map((_, at) => Object.assign({}, ...byRules.slice(0, at + 1)) as Rules);
@@ -116,7 +120,7 @@ export class RulesPart extends CollectionPart {
       name: 'bullmq',
       version: 1,
       collections: Object.fromEntries(TABLES.map((name) => [name, collection()])),
-      commands: callsOf(commandsAt.at(-1)!, level, save),
+      commands: callsOf(commandsAt.at(-1)!, level, save, node),
       // If `newest` were higher, clients of earlier releases would send a command to adopt it.
       queries: {
         ...callsOf(queries, level),
@@ -125,7 +129,7 @@ export class RulesPart extends CollectionPart {
       waits: callsOf(WAITS, level),
       dueMs,
       tick: (tables: Tables, meta: TickMeta): void => {
-        const store = new Store(tables, meta, level.inForce);
+        const store = new Store(tables, meta, level.inForce, node.idFloor);
         tick(store, meta);
         store.save();
         idle.notice(store.queues);
@@ -134,6 +138,7 @@ export class RulesPart extends CollectionPart {
     super(definition as unknown as CollectionDefinition, { op: BULL_OP });
     this.features = level.features;
     this.#level = level;
+    this.#node = node;
     this.#commandsAt = commandsAt;
     this.#idle = idle;
     this.#reports = reports;
@@ -176,6 +181,13 @@ export class RulesPart extends CollectionPart {
   override [ATTACH](context: MachineContext, prefix: string): void {
     super[ATTACH](context, prefix);
     this.#idle.topics = context.topics;
+    this.#node.context = context;
+  }
+
+  /** @internal */
+  [PAUSE_COMMANDS](): Uint8Array[] {
+    const names = this.read((tables) => [...(tables as unknown as Tables).queues.keys()]);
+    return names.map((name) => encodeValue([BULL_OP, 'pause', [name, true]]));
   }
 
   /** @internal It is the name of the queue. */
@@ -208,7 +220,7 @@ export class RulesPart extends CollectionPart {
   *[WORK]({ timeMs }: WorkContext): Generator<QueueReport> {
     for (let after: string | undefined; ;) {
       const page = this.read((tables) => {
-        const store = new Store(tables as unknown as Tables, { index: 0, timeMs }, this.#level.inForce);
+        const store = new Store(tables as unknown as Tables, { index: 0, timeMs }, this.#level.inForce, this.#node.idFloor);
         const names = firstOf(store.tables.queues.keys({ after }), 100);
         return names.map((name) => this.#reports.report(store, store.queue(name)));
       });
@@ -241,11 +253,11 @@ export const BullPart: new () => MachinePart = class BullPart extends RulesPart 
 };
 
 /** Makes functions for a definition, whose input is `[queue, …]`. */
-function callsOf(rules: Rules, level: Level, after?: (store: Store) => void): object {
+function callsOf(rules: Rules, level: Level, after?: (store: Store) => void, node = { idFloor: 0 }): object {
   const callOf =
     (rule: Rule) =>
     (tables: Tables, [name, ...inputs]: never[], meta: ApplyMeta = NO_TIME): unknown => {
-      const store = new Store(tables, meta, level.inForce);
+      const store = new Store(tables, meta, level.inForce, node.idFloor);
       const result = rule(store, store.queue(keyPart(name)), ...inputs);
       after?.(store);
       return result;

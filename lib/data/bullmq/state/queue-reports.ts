@@ -73,7 +73,7 @@ export class QueueReports {
       workers: clients(store, queue).filter(([, about]) => !/:qe(:[^"]*)?","addr"/.test(about)).length,
       lastTakenMs,
       lastFailedMs: lastFailed === undefined ? undefined : numberAt(lastFailed, ofFailed.length),
-      totals: { pushed: queue.lastId, done, failedTries, failed },
+      totals: { pushed: queue.lastId - store.idFloor, done, failedTries, failed },
       schedules: firstOf(schedulers, MAX_SCHEDULERS).map(([, id]) => {
         const { pattern, tz, every, next } = tables.schedulers.get(`${queue.name}\0${store.slotOf(id)}`)!;
         const rule = pattern ? `${pattern} ${tz ?? ''}`.trim() : `${every} ms`;

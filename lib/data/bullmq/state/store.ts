@@ -129,6 +129,8 @@ export class Store {
   readonly nowMs: number;
   /** The version of the rules in force. See `bull-part.ts`. */
   readonly rules: number;
+  /** See `MachineContext.idFloor`. */
+  readonly idFloor: number;
   /** How many more entries this command may delete. What is left over is for later ticks. */
   budget: number;
   readonly #revision: number;
@@ -140,7 +142,8 @@ export class Store {
   readonly #jobs = new Map<string, JobRecord>();
   #otherJobs: Map<string, JobRecord> | null = null;
 
-  constructor(tables: Tables, { timeMs, revision = 0 }: ApplyMeta, rules: number) {
+  constructor(tables: Tables, { timeMs, revision = 0 }: ApplyMeta, rules: number, idFloor = 0) {
+    this.idFloor = idFloor;
     this.tables = tables;
     this.nowMs = timeMs;
     this.rules = rules;
@@ -180,6 +183,7 @@ export class Store {
     if (row !== undefined) decodeQueue(row, queue);
     // Readers of an obliterated queue continue after the last id that they saw, also within the same millisecond.
     else queue.eventMs = this.tables.general.get('eventMs') ?? 0;
+    if (queue.lastId < this.idFloor) queue.lastId = this.idFloor;
     return queue;
   }
 

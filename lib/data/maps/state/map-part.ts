@@ -141,6 +141,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   #graceEndMs = 0;
   readonly #locks: LockHolders | null;
   readonly #changes: WatchHistory;
+  #context: MachineContext | null = null;
   #puts = 0;
   #deletions = 0;
   #ended = 0;
@@ -193,6 +194,11 @@ export class MapPart extends LeveledMachine implements MachinePart {
       byKey.set(this.#key.bytes.toString('latin1', TIME_BYTES, this.#key.end), this.#storedGrowth(isPut)),
     );
     return [...byKey.values()].reduce((sum, growth) => sum + growth, 0);
+  }
+
+  /** The revision after which a watcher has missed nothing. Before a restore, it may have seen changes that are gone. */
+  get #since(): number {
+    return Math.max(this.#changes.since, this.#context?.restoredRevision ?? 0);
   }
 
   /** Whether the put that was read prolongs an entry and adds nothing. If that were refused, kept entries would end. */
@@ -327,14 +333,15 @@ export class MapPart extends LeveledMachine implements MachinePart {
     // This is asked of every query, and most are gets.
     if (bytes[start + 1] === MapOp.get || this.#reader.query(bytes, start, end) !== MapOp.changes) return 0;
     const { isGiven, number: position } = this.#position;
-    if (!isGiven || position < this.#changes.since || this.#changes.isOld(position)) return 0;
+    if (!isGiven || position < this.#since || this.#changes.isOld(position)) return 0;
     if (!this.#completeKey(this.#prefix) || this.#changes.hasNews(this.#key, Math.max(position, checked)))
       return 0;
     return this.#reader.slot('waitMs').number;
   }
 
   /** @internal */
-  [ATTACH]({ topics }: MachineContext): void {
+  [ATTACH](context: MachineContext): void {
+    const { topics } = (this.#context = context);
     this.#changes.topics = topics;
   }
 
@@ -405,7 +412,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   #listChanges(out: ByteWriter, { revision, checked = 0 }: QueryMeta): number {
     const after = this.#position.isGiven ? Math.max(this.#position.number, checked) : revision;
-    if (after >= this.#changes.since) {
+    if (after >= this.#since) {
       this.#changes.write(out, this.#key, after, revision);
       return Status.ok;
     }

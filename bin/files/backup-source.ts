@@ -1,0 +1,71 @@
+import { statSync } from 'node:fs';
+import path from 'node:path';
+import { readKeyFile } from '../../lib/backup/backup-keys.ts';
+import { listText, type Target } from '../../lib/backup/choose-history.ts';
+import { Repository } from '../../lib/backup/repository.ts';
+import type { RestorePoint } from '../../lib/backup/restore-point.ts';
+import { isUrl, openStore } from '../../lib/backup/stores/open-store.ts';
+import { UsageError } from '../../lib/command-line/exit-codes.ts';
+import { toStderr } from '../../lib/command-line/numbers.ts';
+import { isoTime } from '../../lib/command-line/print.ts';
+
+/** The options of the commands that read a continuous backup. */
+export interface SourceOptions {
+  readonly to?: string;
+  readonly history?: string;
+  readonly backupKeyFile?: string;
+}
+
+/** Whether `given` names a continuous backup, and not a backup file or a data directory. */
+export function isContinuous(given: string): boolean {
+  if (isUrl(given)) return true;
+  const isFolder = (folder: string): boolean => statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true;
+  return isFolder(given) && isFolder(path.join(given, 'histories'));
+}
+
+export function openRepository(url: string, { backupKeyFile }: SourceOptions): Repository {
+  const keyFile = backupKeyFile ?? (process.env['CORDWOOD_BACKUP_KEY_FILE'] || undefined);
+  return new Repository({ ...openStore(url), keys: keyFile === undefined ? [] : readKeyFile(keyFile) });
+}
+
+/** Refuses the options that mean nothing for anything but a continuous backup. */
+export function refuseContinuousOptions(given: string, options: object, names: readonly string[]): void {
+  const name = names.find((each) => Reflect.get(options, each) !== undefined);
+  if (name === undefined) return;
+  const flag = `--${name.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`)}`;
+  throw new UsageError(`${flag} needs a continuous backup (--backup-to), and ${given} is not one`);
+}
+
+/** Without a zone, a time would be read in that of whichever host runs the command. */
+const TIME = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/;
+
+/** Reads a time with its zone. */
+export function timeIn(text: string, flag: string, forms = ''): number {
+  const timeMs = TIME.test(text) ? Date.parse(text.replace(' ', 'T')) : NaN;
+  // `Date.parse` takes February 31 for a day in March.
+  if (Number.isNaN(timeMs) || !isoTime(Date.parse(text.slice(0, 10))).startsWith(text.slice(0, 10)))
+    throw new UsageError(`${flag} must be a time with its zone, such as 2030-01-31T14:05:09Z${forms}, not "${text}"`);
+  return timeMs;
+}
+
+export function targetOf({ to, history }: SourceOptions): Target {
+  if (to === undefined) return { history };
+  if (/^\d{1,15}$/.test(to)) return { index: Number(to), history };
+  const timeMs = timeIn(to, '--to', ', or the index of an entry');
+  // With a wrong zone, the mistake that was to be taken back would be restored.
+  if (timeMs > Date.now() + 60_000)
+    throw new UsageError(`--to ${to} is in the future: check its zone, or leave it out for the latest state`);
+  return { timeMs, history };
+}
+
+export function describePoint({ base, end }: RestorePoint): string {
+  return `the backup of cluster ${base.about.clusterId} at entry ${end.index}, of ${isoTime(end.timeMs)}`;
+}
+
+export function warnOfOthers({ history, passedOver }: RestorePoint): void {
+  if (passedOver.length === 0) return;
+  toStderr(
+    `this is the history ${history.name}, which began first. A copy or another cluster has written to the same place: ` +
+      `${listText(passedOver)}. --history chooses`,
+  );
+}

@@ -1,0 +1,96 @@
+import path from 'node:path';
+import { PART_BYTES } from '../../lib/backup/images.ts';
+import { findRestorePoint } from '../../lib/backup/restore-point.ts';
+import { SERVICES } from '../../lib/built-in/services.ts';
+import { ExitCode } from '../../lib/command-line/exit-codes.ts';
+import { printLine } from '../../lib/command-line/print.ts';
+import type { Config } from '../../lib/core/types.ts';
+import { type Beginning, streamNewDirectory, writeNewDirectory } from '../../lib/log/directory/new-directory.ts';
+import type { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
+import { beginningAt, firstConfig, firstEntries, type Successor } from '../../lib/node/backup/restored-log.ts';
+import { openBackup } from './backup.ts';
+import {
+  describePoint,
+  isContinuous,
+  openRepository,
+  refuseContinuousOptions,
+  type SourceOptions,
+  targetOf,
+  warnOfOthers,
+} from './backup-source.ts';
+import { checkPausable, checkPlan, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
+import { ProgressDisk } from './progress-disk.ts';
+
+export type RestoreOptions = NewClusterOptions & SourceOptions;
+
+/** `cordwood restore SOURCE`, which makes a new cluster. Resolves to the exit status. */
+export async function restore(given: string, options: RestoreOptions): Promise<number> {
+  await (isContinuous(given) ? restoreContinuous(given, options) : restoreFile(given, options));
+  return ExitCode.ok;
+}
+
+async function restoreFile(given: string, options: RestoreOptions): Promise<void> {
+  refuseContinuousOptions(given, options, ['to', 'history', 'backupKeyFile']);
+  const disk = new ProgressDisk();
+  const { backup: source, state } = await openBackup(disk, path.resolve(given));
+  try {
+    const { index, config } = source.meta;
+    const { clusterId, machine } = source.origin;
+    const cluster = planCluster(options, ['restore', clusterId, String(index), source.digest]);
+    checkPausable(cluster, config);
+    const beginning = beginningOf(source, cluster, state.timeMs);
+    await writeCluster(cluster, options, {
+      origin: `a backup of cluster ${clusterId} at entry ${index}`,
+      parent: clusterId,
+      machine,
+      features: firstConfig(cluster, config).features,
+      disk,
+      bytes: 2 * source.fileBytes,
+      write: (directory, whose) => writeNewDirectory(disk, directory, whose, beginning),
+    });
+  } finally {
+    source.close();
+  }
+}
+
+/** Returns what the directories of `successor` hold when it is restored from `backup`, whose clock shows `timeMs`. */
+export function beginningOf(backup: BackupFile, successor: Successor, timeMs: number): Beginning {
+  const { index, term, config: old } = backup.meta;
+  const config = firstConfig({ ...successor, restoration: 0 }, old);
+  const hasEntries = successor.restoration !== 0;
+  return {
+    hardState: { term: hasEntries ? term + 1 : term, vote: 0 },
+    snapshot: { meta: { index, term, config, configIndex: index }, content: () => backup.content() },
+    entries: () => (hasEntries ? [firstEntries(successor, old, term + 1, { index, timeMs })] : []),
+    journal: backup.journalBytes === 0 ? null : () => backup.journalContent(),
+  };
+}
+
+async function restoreContinuous(url: string, options: RestoreOptions): Promise<void> {
+  const target = targetOf(options);
+  checkPlan(options);
+  const point = await findRestorePoint(openRepository(url, options), target);
+  warnOfOthers(point);
+  const { base, end, history } = point;
+  const { clusterId, machine, meta } = base.about;
+  const cluster = planCluster(options, ['restore', history.name, String(end.index), String(end.crc)]);
+  const disk = new ProgressDisk();
+  const steps = {
+    owner: SERVICES.find(({ journal }) => journal !== undefined)?.journal ?? null,
+    check: (config: Config) => checkPausable(cluster, config),
+    onBytes: (bytes: number) => disk.add(bytes),
+  };
+  await writeCluster(cluster, options, {
+    origin: describePoint(point),
+    parent: clusterId,
+    machine,
+    features: firstConfig(cluster, meta.config).features,
+    facts: { history: history.name, index: end.index, timeMs: end.timeMs },
+    disk,
+    bytes: point.bytes + base.parts * PART_BYTES,
+    write: (directory, whose) => streamNewDirectory(disk, directory, whose, beginningAt(point, cluster, steps)),
+  });
+  // The old cluster may still be shipping, and each host would then find another latest state.
+  if (options.json !== true && cluster.places.length < cluster.members.length && options.to === undefined)
+    printLine(`On the other hosts, add: --history ${history.name} --to ${end.index}`);
+}

@@ -1,0 +1,53 @@
+/*
+ * A cluster that is restored or recovered has lost the end of its history, but other systems remember the job ids, revisions
+ * and fencing tokens of that time. So its numbers skip ahead. How far follows from the clock, and not from the backup,
+ * because the same backup may be restored twice. The log of such a cluster has an entry without commands with the body
+ * `| 2 u8 | flags u8 |`. It takes effect at the next leader's first entry, which is the first to have the present time.
+ */
+
+/** The engine's level that has such entries. The configuration after each puts it in force. */
+export const RESTORATION_LEVEL = 4;
+
+/** The flags of a restoration. */
+export const Restoration = { skipsIds: 1, pauses: 2 } as const;
+
+const MARK = 2;
+
+export function encodeRestoration(flags: number): Uint8Array {
+  return Uint8Array.of(MARK, flags);
+}
+
+/** Returns the flags in the body of an entry without commands; 0 if it is no restoration. */
+export function restorationIn(bytes: Uint8Array, start: number, end: number): number {
+  return end - start === 2 && bytes[start] === MARK ? bytes[start + 1]! : 0;
+}
+
+/** What the replicated state remembers of restorations. */
+export interface Restored {
+  /** See `MachineContext`. */
+  readonly idFloor: number;
+  readonly restoredRevision: number;
+  /** The flags of a restoration that has yet to take effect. */
+  readonly pending: number;
+}
+
+export const NEVER_RESTORED: Restored = { idFloor: 0, restoredRevision: 0, pending: 0 };
+
+// These affect results, so they must never change. Job ids must stay below 2^47, and revisions below 2^53.
+const EPOCH_MS = Date.UTC(2026, 0, 1);
+const MOST_MS = 1.3e12;
+const IDS_PER_MS = 100;
+const REVISIONS_PER_MS = 4000;
+/** Where the numbers begin if the clock says too little: beyond all that a cluster can have counted from 1. */
+const LEAST_MS = 1e10;
+/** The same after an earlier restoration. */
+const STEP_MS = 10_000;
+
+/** Returns where the numbers of a cluster continue that is restored at `timeMs`. */
+export function skippedAhead(idFloor: number, revision: number, timeMs: number): { idFloor: number; revision: number } {
+  const sinceMs = Math.min(Math.max(Math.floor(timeMs - EPOCH_MS), LEAST_MS), MOST_MS);
+  return {
+    idFloor: Math.max(sinceMs * IDS_PER_MS, idFloor + STEP_MS * IDS_PER_MS),
+    revision: Math.max(sinceMs * REVISIONS_PER_MS, revision + STEP_MS * REVISIONS_PER_MS),
+  };
+}

@@ -1,0 +1,115 @@
+import { randomUUID } from 'node:crypto';
+import path from 'node:path';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { chooseHistory, listExtents, severalHistories } from '../../backup/choose-history.ts';
+import { type Claim, Claims } from '../../backup/claims.ts';
+import { listHistories, Pieces } from '../../backup/object-names.ts';
+import { Repository } from '../../backup/repository.ts';
+import { checkEncryption, findRestorePoint, type RestorePoint } from '../../backup/restore-point.ts';
+import { readBase } from '../../backup/images.ts';
+import type { Config } from '../../core/types.ts';
+import { lockDirectory } from '../../log/directory-lock/directory-lock.ts';
+import { identityIn } from '../../log/directory/data-directory.ts';
+import { checkEmpty, streamNewDirectory, writeNewDirectory } from '../../log/directory/new-directory.ts';
+import { makeDirectory, NodeDisk } from '../../log/disk/node-disk.ts';
+import { Restoration } from '../../machine/sessions/restoration.ts';
+import { pause } from '../../util/runtime.ts';
+import type { NodeOptions } from '../options/node-options.ts';
+import type { ResolvedOptions } from '../options/options.ts';
+import { clusterIdOf } from '../peers/cluster-list.ts';
+import { mustKnowFeatures } from '../peers/peer-registry.ts';
+import type { ServiceDefinition } from '../services/node-service.ts';
+import type { ResolvedBackup } from './backup-settings.ts';
+import { CLAIM_POLL_MS, superseded } from './claim-keeper.ts';
+import { beginningAt, firstConfig } from './restored-log.ts';
+
+/** A predecessor that is alive needs one poll to notice the new claim, and a moment to ship the rest. */
+const HAND_OVER_MS = 4 * CLAIM_POLL_MS;
+const RELEASE_POLL_MS = 200;
+
+/**
+ * Fills the empty directory of a single node with the latest state in its backup. The node keeps the cluster's id and
+ * continues the history, so it needs no new base, and clients of its predecessor go on. A store that does not answer
+ * fails the start: it is not an empty one.
+ *
+ * @throws CordwoodError what `findRestorePoint` throws; `SUPERSEDED`, `UNSUPPORTED`, `INCOMPATIBLE_VERSION`
+ */
+export async function restoreIfEmpty(
+  options: NodeOptions,
+  resolved: ResolvedOptions,
+  settings: ResolvedBackup,
+  services: readonly ServiceDefinition[],
+): Promise<void> {
+  const directory = path.resolve(options.dataDir);
+  if (identityIn(directory) !== null) return;
+  makeDirectory(directory);
+  const lock = await lockDirectory(directory, true);
+  try {
+    checkEmpty(directory);
+    const { id: nodeId, logger, members, runtime } = resolved;
+    const repository = new Repository({ ...settings, runtime, signal: options.joinSignal });
+    const machine = options.machine.name;
+    const whose = { nodeId, members, machine, incarnation: randomUUID() };
+    const check = (config: Config): void => checkConfig(config, resolved);
+    await checkBeforeClaim(repository, machine, check);
+    await claim(repository, whose.incarnation, resolved);
+    const point = await latestPoint(repository);
+    if (point === null) {
+      logger.info({ from: repository.shown }, 'there is no backup yet, so this node begins empty');
+      const empty = { hardState: { term: 0, vote: 0 }, snapshot: null, entries: () => [] };
+      writeNewDirectory(new NodeDisk(), directory, { ...whose, clusterId: clusterIdOf(resolved) }, empty);
+      return;
+    }
+    const { clusterId, meta } = point.base.about;
+    const { index, timeMs } = point.end;
+    logger.info({ from: repository.shown, index, time: new Date(timeMs).toISOString() }, 'restoring the backup');
+    const successor = { members, restoration: Restoration.skipsIds };
+    const owner = services.find(({ journal }) => journal !== undefined)?.journal ?? null;
+    const origin = `the backup of this cluster at entry ${index}`;
+    const identity = { ...whose, clusterId, origin, features: firstConfig(successor, meta.config).features! };
+    await streamNewDirectory(new NodeDisk(), directory, identity, beginningAt(point, successor, { owner, check }));
+  } finally {
+    await lock.release();
+  }
+}
+
+/** A node that could not restore, because of a wrong key for example, must not stop the one that is serving. */
+async function checkBeforeClaim(repository: Repository, machine: string, check: (config: Config) => void): Promise<void> {
+  const extents = await listExtents(repository);
+  if (extents.length === 0) return;
+  const { chosen, passedOver } = chooseHistory(extents, {}, repository.shown);
+  // Nobody is there to read a warning.
+  if (passedOver.length > 0) throw severalHistories(repository.shown, [chosen, ...passedOver]);
+  checkEncryption(repository, chosen.history);
+  const { about } = await readBase(repository, chosen.history, chosen.bases.at(-1)!);
+  if (about.machine !== machine)
+    throw new CordwoodError('INCOMPATIBLE_VERSION', `the backup is of the machine "${about.machine}", not "${machine}"`);
+  check(about.meta.config);
+}
+
+function checkConfig(config: Config, { features }: ResolvedOptions): void {
+  mustKnowFeatures(config, features);
+  if (config.members.length === 1) return;
+  const message = 'the backup is of several nodes, of which others may be running: restore it with cordwood restore';
+  throw new CordwoodError('UNSUPPORTED', message);
+}
+
+/** Takes the next claim, and gives the holder of the one before the time to stop. */
+async function claim(repository: Repository, holder: string, { logger, runtime }: ResolvedOptions): Promise<void> {
+  const claims = new Claims(repository);
+  const before: Claim | null = await claims.latest();
+  if ((await claims.take(before, holder)) === null) throw superseded(repository.shown);
+  if (before === null) return;
+  for (const untilMs = runtime.now() + HAND_OVER_MS; runtime.now() < untilMs; await pause(runtime, RELEASE_POLL_MS))
+    if (await claims.isReleased(before)) return;
+  logger.warn({}, 'the node before this one did not stop in an orderly way: its last writes may be lost');
+}
+
+/** Resolves to null only if nothing has ever been shipped. */
+async function latestPoint(repository: Repository): Promise<RestorePoint | null> {
+  if ((await listExtents(repository)).length > 0) return findRestorePoint(repository, {});
+  for (const history of await listHistories(repository))
+    if ((await Pieces.list(repository, history).next()).done !== true)
+      throw new CordwoodError('BACKUP_DAMAGED', `the history ${history.name} has entries, but no base to restore them on`);
+  return null;
+}

@@ -1,0 +1,94 @@
+import { RECORD_HEADER_BYTES } from '../../../protocol/constants.ts';
+import { CordwoodError } from '../../../protocol/errors.ts';
+import { decodeConfig, encodeConfig } from '../../../protocol/peer/config-codec.ts';
+import { recordBodyBytes, recordKind } from '../../../protocol/record.ts';
+import { recordsIn } from '../../backup/log-pieces.ts';
+import type { RestorePoint } from '../../backup/restore-point.ts';
+import { type Config, EntryKind, type Index, type Member, type Term } from '../../core/types.ts';
+import type { StreamedBeginning } from '../../log/directory/new-directory.ts';
+import type { LogSlice } from '../../log/log-store.ts';
+import { encodeRecord } from '../../log/segments/log-record.ts';
+import { engineFeature, MERGED, QUORUMS, withFeatures } from '../../machine/features.ts';
+import { encodeRestoration, RESTORATION_LEVEL } from '../../machine/sessions/restoration.ts';
+import { bootstrapOf } from '../options/options.ts';
+import type { JournalOwner } from '../services/node-service.ts';
+
+/** A cluster that begins with the data of another. */
+export interface Successor {
+  readonly members: readonly Member[];
+  /** The flags of `Restoration`. */
+  readonly restoration: number;
+}
+
+/** Returns the first configuration of a successor. Of the old one, only the features remain: the data needs them. */
+export function firstConfig({ members, restoration }: Successor, { features: old }: Config): Config {
+  const features = restoration === 0 ? old : withFeatures(old ?? [], [QUORUMS, MERGED, engineFeature(RESTORATION_LEVEL)]);
+  return { ...bootstrapOf(members), ...(features === undefined ? {} : { features }) };
+}
+
+/** Returns the entries of `term` that follow the last old one. They are the same on every host. */
+export function firstEntries(
+  successor: Successor,
+  config: Config,
+  term: Term,
+  { index, timeMs }: { readonly index: Index; readonly timeMs: number },
+): LogSlice {
+  const bodies = [
+    ...(successor.restoration === 0 ? [] : [[EntryKind.noop, encodeRestoration(successor.restoration)] as const]),
+    [EntryKind.config, encodeConfig(firstConfig(successor, config))] as const,
+  ];
+  const records = bodies.map(([kind, body], i) => encodeRecord(kind, term, index + 1 + i, timeMs, body));
+  return { first: index + 1, last: index + records.length, bytes: Buffer.concat(records) };
+}
+
+export interface RestoreSteps {
+  /** Null if the program has no service for a journal. */
+  readonly owner: JournalOwner | null;
+  /** Is given the old cluster's last configuration, and may refuse it. */
+  readonly check?: ((config: Config) => void) | undefined;
+  readonly onBytes?: ((bytes: number) => void) | undefined;
+}
+
+/** Returns what a directory of `successor` holds when it is restored from `point`. The node applies the entries. */
+export function beginningAt(point: RestorePoint, successor: Successor, steps: RestoreSteps): StreamedBeginning {
+  const { base, end, journal } = point;
+  const { owner, check, onBytes } = steps;
+  const term = end.term + 1;
+  let { config } = base.about.meta;
+  return {
+    hardState: { term, vote: 0 },
+    snapshot: {
+      meta: base.about.meta,
+      async *content() {
+        for await (const chunk of base.content()) {
+          onBytes?.(chunk.length);
+          yield chunk;
+        }
+      },
+    },
+    async *entries() {
+      for await (const slice of point.entries()) {
+        config = lastConfigIn(slice.bytes) ?? config;
+        onBytes?.(slice.bytes.length);
+        yield slice;
+      }
+      check?.(config);
+      yield firstEntries(successor, config, term, end);
+    },
+    async journal() {
+      if (owner !== null) return owner.resume(journal?.content() ?? null, config);
+      if (journal === null) return null;
+      throw new CordwoodError('INCOMPATIBLE_VERSION', 'the backup has CRDTs, and this program runs without them');
+    },
+  };
+}
+
+function lastConfigIn(records: Uint8Array): Config | null {
+  let config: Config | null = null;
+  for (const at of recordsIn(records)) {
+    const body = at + RECORD_HEADER_BYTES;
+    if (recordKind(records, at) === EntryKind.config)
+      config = decodeConfig(records, body, body + recordBodyBytes(records, at));
+  }
+  return config;
+}
