@@ -1,6 +1,6 @@
 import type { StateMachine } from '../../lib/machine/state-machine.ts';
 import { chooseId, type IdOptions } from '../../lib/node/auto-id/choose-id.ts';
-import type { BackupSettings } from '../../lib/node/backup/backup-settings.ts';
+import type { BackupSettings } from '../../lib/backup/backup-settings.ts';
 import type { NodeOptions, NodeTlsOptions } from '../../lib/node/options/node-options.ts';
 import { takeOver } from '../../lib/node/start/take-over.ts';
 import type {

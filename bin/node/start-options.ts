@@ -1,6 +1,6 @@
 import path from 'node:path';
 import { Option } from 'commander';
-import type { BackupSettings } from '../../lib/node/backup/backup-settings.ts';
+import type { BackupSettings } from '../../lib/backup/backup-settings.ts';
 import type { NodeOptions } from '../../lib/node/options/node-options.ts';
 import type {
   AuditSettings,

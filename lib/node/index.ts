@@ -5,6 +5,9 @@ export type { RecoveryProgress } from '../log/log-store.ts';
 export type { SnapshotOrigin } from '../log/snapshots/snapshot-format.ts';
 export type { ByteWriter } from '../../protocol/byte-writer.ts';
 export type { Backup, BackupOptions } from './api/backup.ts';
+export type { BackupSettings } from '../backup/backup-settings.ts';
+export type { BackupPage, BackupStore } from '../backup/stores/backup-store.ts';
+export type { S3Credentials } from '../backup/stores/s3-store.ts';
 export type { DiagnosticEvents } from '../util/diagnostics.ts';
 export type { EventSource } from '../util/listeners.ts';
 export type { Explanation } from './status/explain.ts';
@@ -27,7 +30,7 @@ export type { Sink } from './loop/replies.ts';
 export type { SnapshotCounts } from './snapshots/snapshots.ts';
 export type { LeaderInfo } from './members/leader-watch.ts';
 export type { Logger } from '../util/logger.ts';
-export type { PeerStanding, ServiceStatus } from './services/node-service.ts';
+export type { BackupStatus, PeerStanding, ServiceStatus } from './services/node-service.ts';
 // The names under which these types were released.
 export type { Decision as MergedDecision } from '../core/types.ts';
 export type {

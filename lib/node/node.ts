@@ -14,6 +14,8 @@ import type { Backup, BackupOptions } from './api/backup.ts';
 import { isReadyNow, type ReadyOptions, waitUntilReady } from './api/ready.ts';
 import type { Requests } from './api/requests.ts';
 import { stayForWorkers } from './peers/stay-for-workers.ts';
+import { backupService } from './backup/backup-service.ts';
+import { restoreIfEmpty } from './backup/restore-if-empty.ts';
 import { Driver } from './driver/driver.ts';
 import { PeerEvents } from './driver/peer-events.ts';
 import { Turn } from './driver/turn.ts';
@@ -446,12 +448,13 @@ async function startMember<Node extends RaftNode>(
 ): Promise<Node> {
   const resolved = resolveOptions(options);
   const events = new EarlyEvents(resolved.logger);
+  const { backup, slot } = resolved;
+  if (backup?.restoreIfEmpty === true) await restoreIfEmpty(options, resolved, backup, services);
   const opened = await openNode(options, resolved, events, open);
-  const { slot } = resolved;
   const driver = new Driver(
     resolved,
     opened,
-    slot === null ? services : [autopilotService(slot), ...services],
+    [...(slot === null ? [] : [autopilotService(slot)]), ...services, ...(backup === null ? [] : [backupService(backup)])],
   );
   driver.loop.open(new Turn(driver));
   const node = construct(driver);

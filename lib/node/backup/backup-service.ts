@@ -4,7 +4,7 @@ import type { Index } from '../../core/types.ts';
 import { type Finding, info, problem, warning } from '../../util/finding.ts';
 import { pause } from '../../util/runtime.ts';
 import type { BackupStatus, NodeService, ServiceDefinition, ServiceDeps } from '../services/node-service.ts';
-import type { ResolvedBackup } from './backup-settings.ts';
+import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { ClaimKeeper } from './claim-keeper.ts';
 import { beginHistory, type Destination, findHistory } from './find-history.ts';
 import { HistoryWriter } from './history-writer.ts';

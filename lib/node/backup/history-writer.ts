@@ -5,7 +5,7 @@ import type { Repository } from '../../backup/repository.ts';
 import { deleteExpired } from '../../backup/retention.ts';
 import type { Index } from '../../core/types.ts';
 import { pause } from '../../util/runtime.ts';
-import { DAY_MS } from './backup-settings.ts';
+import { DAY_MS } from '../../backup/backup-settings.ts';
 import { Bell } from './bell.ts';
 import type { Destination } from './find-history.ts';
 import { checkRestorable, weightOf } from './history-check.ts';

@@ -4,7 +4,7 @@ import type { Index, Term } from '../../core/types.ts';
 import { pause, throwIfAborted } from '../../util/runtime.ts';
 import { readBarrier } from '../requests/catch-up.ts';
 import type { ServiceDeps } from '../services/node-service.ts';
-import type { ResolvedBackup } from './backup-settings.ts';
+import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { OwnLog } from './own-log.ts';
 import type { Troubles } from './troubles.ts';
 

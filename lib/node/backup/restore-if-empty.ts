@@ -19,7 +19,7 @@ import type { ResolvedOptions } from '../options/options.ts';
 import { clusterIdOf } from '../peers/cluster-list.ts';
 import { mustKnowFeatures } from '../peers/peer-registry.ts';
 import type { ServiceDefinition } from '../services/node-service.ts';
-import type { ResolvedBackup } from './backup-settings.ts';
+import type { ResolvedBackup } from '../../backup/backup-settings.ts';
 import { CLAIM_POLL_MS, superseded } from './claim-keeper.ts';
 import { beginningAt, firstConfig } from './restored-log.ts';
 

@@ -5,6 +5,7 @@ import type { RecoveryProgress } from '../../log/log-store.ts';
 import type { StateMachine } from '../../machine/state-machine.ts';
 import type { Logger } from '../../util/logger.ts';
 import type { Runtime } from '../../util/runtime.ts';
+import type { BackupSettings } from '../../backup/backup-settings.ts';
 import type { ChangeObserver } from '../../machine/sessions/machine-changes.ts';
 
 /** How a node encrypts its connections with the other nodes. */
@@ -181,6 +182,11 @@ export interface NodeOptions {
    * gets there: docs/sizing.md, "Memory". Default: the limit of the container, or the memory of the host.
    */
   readonly maxMemoryBytes?: number | undefined;
+  /**
+   * Keeps a continuous backup, from which any moment of the last days can be restored: `s3://bucket/path`, a directory that
+   * all nodes share, or settings. Give all nodes the same. A store that is down stops no write (docs/backup.md).
+   */
+  readonly backupTo?: string | BackupSettings | undefined;
   /** Called repeatedly with the progress while the node reads its data directory, which can take a while. */
   readonly onProgress?: ((progress: RecoveryProgress) => void) | undefined;
   /** Default: no logging. */

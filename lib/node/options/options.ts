@@ -29,6 +29,7 @@ import {
 } from '../../util/check-options.ts';
 import { type Logger, loggerOf } from '../../util/logger.ts';
 import { type Runtime, systemRuntime } from '../../util/runtime.ts';
+import { resolveBackup, type ResolvedBackup } from '../../backup/backup-settings.ts';
 import { JoinAdvice } from './join-advice.ts';
 import type { NodeOptions, NodeTlsOptions, ReplicaSlot } from './node-options.ts';
 import { adapt } from '../../machine/published/adapt.ts';
@@ -71,6 +72,8 @@ export interface ResolvedOptions {
   readonly minFreeBytes: number;
   /** Undefined if the system determines it. */
   readonly maxMemoryBytes: number | undefined;
+  /** @internal Null without `backupTo`. */
+  readonly backup: ResolvedBackup | null;
   /** The features that this node supports beyond version 0.1.0, see lib/machine/features.ts. */
   readonly features: readonly string[];
   readonly logger: Logger;
@@ -113,6 +116,7 @@ const RULES: Rules<NodeOptions> = {
   logAheadBytes: notNegative,
   minFreeBytes: positive,
   maxMemoryBytes: positive,
+  backupTo: { form: 'a URL, a directory or settings', fits: (value) => filledText.fits(value) || object.fits(value) },
   onProgress: callback,
   observer: having('left out: it is internal', 'onCommand'),
   logger,
@@ -174,6 +178,9 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
   }
   const listenAddress =
     options.peerListen === undefined ? peerAddress : address('peerListen', options.peerListen);
+  const backup = options.backupTo === undefined ? null : resolveBackup(options.backupTo, options.dataDir);
+  if (backup?.restoreIfEmpty === true && (joins || addresses.length > 1 || options.slot !== undefined))
+    throw badOption('backupTo.restoreIfEmpty', 'is for a single node: one of several cannot know that all have lost their disks');
   const log = loggerOf(options.logger, id);
   return {
     id,
@@ -210,6 +217,7 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     logAheadBytes: options.logAheadBytes ?? 0,
     minFreeBytes: options.minFreeBytes ?? 0,
     maxMemoryBytes: options.maxMemoryBytes,
+    backup,
     features: [...supportedFeatures(adapt(options.machine)), ...CLUSTER_FEATURES],
     logger: log,
     runtime: options.runtime ?? systemRuntime,

@@ -35,6 +35,10 @@ export interface Environment {
   readonly log: LogStore;
   /** Identifies this node's data directory. */
   readonly incarnation: string;
+  /** See `Identity.parent`. */
+  readonly parent?: string | undefined;
+  /** Tells this data directory from a copy of its files, as far as the file system can. */
+  readonly place?: number | undefined;
   /** The configuration in force if neither snapshot nor log has one. Absent: the one in the options. */
   readonly bootstrap?: Config;
   /** The record of the data directories that this node has met. */

@@ -42,7 +42,7 @@ export interface DescribedNode extends CommonDeps {
   readonly snapshots: Snapshots;
   readonly transfers: Pick<SnapshotTransfers, 'ackedBytesOf' | 'totalBytesOf'>;
   readonly repair: Pick<StateRepair, 'isForPage'>;
-  readonly services: Pick<Services, 'findings' | 'metrics'>;
+  readonly services: Pick<Services, 'backupStatus' | 'findings' | 'metrics'>;
   readonly leaderWatch: LeaderWatch;
   readonly membership: Membership;
   readonly joiningNodes: Pick<JoiningNodes, 'waiting'>;

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
-import { beginningOf } from '../../../bin/files/backup.ts';
-import { firstConfig } from '../../../bin/files/new-cluster.ts';
+import { Readable } from 'node:stream';
+import { beginningOf } from '../../../bin/files/restore.ts';
+import { Restoration } from '../../../lib/machine/sessions/restoration.ts';
+import { describeState } from '../../../lib/machine/sessions/state-snapshot.ts';
 import { writeBeginning } from '../../../lib/log/directory/new-directory.ts';
 import { attempt } from '../../../lib/log/disk/disk-error.ts';
 import { MemoryDisk } from '../../../lib/log/disk/memory-disk.ts';
@@ -203,9 +205,11 @@ export const events: readonly ClusterEvent[] = [
       const members = deployment.nodes.map(({ id }) => memberOf(id));
       for (const node of deployment.nodes) deployment.kill(node);
       await deployment.sleep(PAST_CALLS_MS);
+      const successor = { members, restoration: Restoration.skipsIds };
+      const { timeMs } = await describeState(Readable.from(backup.content()));
       deployment.simulation.replaceCluster((disk) => {
         disk.mkdir(DATA_PATH);
-        writeBeginning(disk, DATA_PATH, 0, beginningOf(backup, firstConfig({ members }, backup.meta.config)));
+        writeBeginning(disk, DATA_PATH, 0, beginningOf(backup, successor, timeMs));
       });
       for (const node of deployment.nodes) deployment.start(node);
       await deployment.ready();

@@ -24,8 +24,7 @@ const BATCH_PAUSE_MS = 1000;
 
 /** Decides where a job goes when it is pushed, taken or fails, and when its lease ends. */
 export class JobMoves {
-  /** The last job id that was assigned. */
-  lastId = 0;
+  #lastId = 0;
   /** When the last leader took over. */
   leaderMs = 0;
   readonly pushTimes: PushTimes = new PushTimes();
@@ -43,6 +42,15 @@ export class JobMoves {
   constructor(jobs: JobStore, queue: QueueHead) {
     this.#jobs = jobs;
     this.#partner = jobs.cursor(queue);
+  }
+
+  /** The last job id that was assigned, or may have been in a history that was lost. */
+  get lastId(): number {
+    return Math.max(this.#lastId, this.#jobs.holders.context?.idFloor ?? 0);
+  }
+
+  set lastId(id: number) {
+    this.#lastId = id;
   }
 
   /** Adds a job to the cursor's queue, with the cursor's extras and the value `source[start, end)`. */

@@ -1,11 +1,12 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { QueueLevel } from '../levels.ts';
 import { DETAILED_TAKE, QUEUE_OPS, QueueOp, Queues } from '../operations.ts';
-import { arrayLength, opOf } from '../../../bytes/msgpack-in-place.ts';
+import { arrayLength, opOf, writeArrayHeader, writeStrBytes, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import {
   ATTACH,
   CLASSIFY,
   GROWTH,
+  PAUSE_COMMANDS,
   type SpaceUse,
   SUPPLIES,
   TOPIC_OF,
@@ -202,6 +203,22 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     const isPush =
       (op === QueueOp.push || op === QueueOp.pushMany) && this.#command.command(bytes, start, end) >= 0;
     return isPush ? this.#queries.supplies(op, this.#command) : 0;
+  }
+
+  /** @internal */
+  [PAUSE_COMMANDS](): Uint8Array[] {
+    const { queues } = this.#jobs;
+    const commands: Uint8Array[] = [];
+    for (const cursor = queues.cursor(); cursor.next(); ) {
+      const name = new ByteWriter();
+      cursor.entry.copyKey(name);
+      const command = new ByteWriter();
+      writeArrayHeader(command, 2);
+      writeUint(command, QueueOp.pause);
+      writeStrBytes(command, name.buffer, 0, name.position);
+      commands.push(command.take());
+    }
+    return commands;
   }
 
   dueMs(): number | null {

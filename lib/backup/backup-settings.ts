@@ -1,8 +1,8 @@
 import path from 'node:path';
-import { type BackupKey, parseKeys, readKeyFile } from '../../backup/backup-keys.ts';
-import type { BackupStore } from '../../backup/stores/backup-store.ts';
-import { type OpenStore, openStore } from '../../backup/stores/open-store.ts';
-import type { S3Credentials } from '../../backup/stores/s3-store.ts';
+import { type BackupKey, parseKeys, readKeyFile } from './backup-keys.ts';
+import type { BackupStore } from './stores/backup-store.ts';
+import { type OpenStore, openStore } from './stores/open-store.ts';
+import type { S3Credentials } from './stores/s3-store.ts';
 import {
   badOption,
   callback,
@@ -12,7 +12,7 @@ import {
   having,
   type Rules,
   wholeNumber,
-} from '../../util/check-options.ts';
+} from '../util/check-options.ts';
 
 /** Where and how a cluster keeps its continuous backup (docs/backup.md). Give all nodes the same settings. */
 export interface BackupSettings {

@@ -1,0 +1,173 @@
+import { randomBytes } from 'node:crypto';
+import t from 'tap';
+import { parseKeys } from '../../lib/backup/backup-keys.ts';
+import { Envelope } from '../../lib/backup/envelope.ts';
+import { PART_BYTES, readBase, writeBase } from '../../lib/backup/images.ts';
+import { clusterTagOf, type History, listHistories, markAt, newHistory, Pieces } from '../../lib/backup/object-names.ts';
+import { drain, type Repository } from '../../lib/backup/repository.ts';
+import { findRestorePoint } from '../../lib/backup/restore-point.ts';
+import { EntryKind } from '../../lib/core/types.ts';
+import { encodeRecord } from '../../lib/log/segments/log-record.ts';
+import { bootstrapOf } from '../../lib/node/options/options.ts';
+import { KEY, MemoryStore, OTHER_KEY } from './support/memory-store.ts';
+
+const START_MS = Date.UTC(2030, 0, 1);
+const DAY_MS = 86_400_000;
+
+/** Writes a history by hand. Entry `n` is made `n` seconds after `startMs`, and `text` tells branches apart. */
+class Author {
+  readonly history: History;
+  readonly #repository: Repository;
+  readonly #startMs: number;
+
+  constructor(repository: Repository, { startMs = START_MS, after = null as Author | null, cluster = 'shop' } = {}) {
+    const whose = { cluster: clusterTagOf(cluster), isEncrypted: repository.keyId !== null };
+    this.history = newHistory(whose, after?.history ?? null, startMs, startMs / 1000);
+    this.#repository = repository;
+    this.#startMs = startMs;
+  }
+
+  #record(index: number, text: string): Uint8Array {
+    return encodeRecord(EntryKind.batch, 1, index, this.#startMs + 1000 * index, Buffer.from(text));
+  }
+
+  async base(index: number, { text = '', claim = 0, content = Buffer.from('state') } = {}): Promise<void> {
+    const mark = markAt(this.#record(index, text), 0);
+    const meta = { index, term: 1, configIndex: 0, config: bootstrapOf([{ id: 1, peerAddress: 'a:1' }]) };
+    const about = { clusterId: 'shop', machine: 'stack', meta, keyId: this.#repository.keyId, hasJournal: false };
+    await writeBase(this.#repository, this.history, { ...mark, takenMs: mark.timeMs, claim, writer: 1 }, about, [content]);
+  }
+
+  async piece(first: number, last: number, { text = '', before = '', claim = 0, writer = 1 } = {}): Promise<string> {
+    const records = Array.from({ length: last - first + 1 }, (_, i) => this.#record(first + i, text));
+    const bytes = Buffer.concat(records);
+    const crcBefore = markAt(this.#record(first - 1, before), 0).crc;
+    const piece = { ...markAt(records.at(-1)!, 0), first, crcBefore, bytes: bytes.length, claim, writer };
+    const name = Pieces.nameOf(this.history, piece);
+    await this.#repository.put(name, bytes);
+    return name;
+  }
+}
+
+async function endOf(repository: Repository, target = {}): Promise<number> {
+  const point = await findRestorePoint(repository, target);
+  let next = point.base.about.meta.index + 1;
+  await drain(point.base.content());
+  for await (const { first, last } of point.entries()) next = first === next ? last + 1 : NaN;
+  return next - 1 === point.end.index ? point.end.index : NaN;
+}
+
+for (const key of ['', KEY])
+  await t.test(`no change of an object goes unnoticed, ${key === '' ? 'plain' : 'encrypted'}`, async (t) => {
+    const keys = key === '' ? [] : parseKeys(key, 'the key');
+    const [inline, pooled] = [new Envelope(keys, Infinity), new Envelope(keys, -1)];
+    for (const content of [Buffer.alloc(0), Buffer.from('order '.repeat(50)), randomBytes(60)]) {
+      const object = Buffer.from(await inline.seal('a', content));
+      t.ok(content.equals(await pooled.open('a', object)) && content.equals(await inline.open('a', await pooled.seal('a', content))));
+      const changed = [...object.keys()].flatMap((at) => [object.subarray(0, at), object.map((byte, i) => (i === at ? byte ^ 1 : byte))]);
+      const attempts = [inline.open('b', object), pooled.open('b', object), ...changed.map((bytes) => inline.open('a', bytes))];
+      const codes = await Promise.all(attempts.map((attempt) => attempt.then(String, (error: { code: string }) => error.code)));
+      t.same([...new Set(codes)], ['BACKUP_DAMAGED']);
+      if (key !== '') t.notOk(object.includes('order'));
+    }
+  });
+
+await t.test('keys', async (t) => {
+  const store = new MemoryStore();
+  const author = new Author(store.repository(KEY));
+  await author.base(1);
+  await author.piece(2, 3);
+  await t.rejects(endOf(store.repository()), { code: 'WRONG_KEY', message: /is encrypted/ });
+  await t.rejects(endOf(store.repository(OTHER_KEY)), { code: 'WRONG_KEY', message: /Add that key/ });
+  t.equal(await endOf(store.repository(`# new\n${OTHER_KEY}\r\n${Buffer.from(KEY, 'hex').toString('base64')}\n`)), 3);
+  await store.repository().put(store.namesIn('log')[0]!, Buffer.from('forged'));
+  await t.rejects(endOf(store.repository(KEY)), { code: 'BACKUP_DAMAGED', message: /not encrypted/ });
+  for (const text of ['\n', 'hunter2'])
+    t.throws(() => parseKeys(text, 'the file'), { code: 'BAD_OPTION', message: /^(?!.*hunter2)/ });
+});
+
+await t.test('a large base is in parts, and needs each of them', async (t) => {
+  const store = new MemoryStore();
+  const repository = store.repository();
+  const author = new Author(repository);
+  const content = Buffer.alloc(2 * PART_BYTES + 5, 'abcdefg');
+  await author.base(1, { content });
+  const base = { ...(await findRestorePoint(repository, {})).end, takenMs: START_MS + 1000, claim: 0, writer: 1, bytes: content.length };
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of (await readBase(repository, author.history, base)).content()) chunks.push(chunk);
+  t.ok(Buffer.concat(chunks).equals(content));
+  store.objects.delete(store.namesIn('parts')[1]!);
+  await t.rejects(endOf(repository), { code: 'BACKUP_DAMAGED', message: /is missing/ });
+});
+
+await t.test('pieces may overlap, but none may be missing', async (t) => {
+  const store = new MemoryStore();
+  const repository = store.repository();
+  const author = new Author(repository);
+  await author.base(2);
+  const first = await author.piece(3, 5);
+  await author.piece(6, 7);
+  const second = await author.piece(6, 9, { writer: 2 });
+  await author.piece(10, 12, { writer: 2 });
+  t.equal(await endOf(repository), 12);
+  for (let index = 2; index <= 12; index++) {
+    t.equal(await endOf(repository, { index }), index);
+    t.equal(await endOf(repository, { timeMs: START_MS + 1000 * index + 999 }), index);
+  }
+  for (const target of [{ index: 1 }, { index: 13 }, { timeMs: START_MS }, { history: 'other' }])
+    await t.rejects(endOf(repository, target), { code: 'NOT_FOUND', message: /It has .* entries 2 to 12/ });
+
+  store.objects.delete(second);
+  t.equal(await endOf(repository, { index: 7 }), 7);
+  for (const target of [{}, { index: 8 }, { index: 11 }, { timeMs: START_MS + 8000 }])
+    await t.rejects(endOf(repository, target), { code: 'BACKUP_DAMAGED', message: /entries 8 to \d are missing/ });
+  store.objects.delete(first);
+  await t.rejects(endOf(repository), { code: 'BACKUP_DAMAGED', message: /entries 3 to 5 are missing/ });
+  await author.base(11);
+  t.equal(await endOf(repository), 12, 'a later base needs none of them');
+});
+
+await t.test('two copies that wrote to one history are never mixed', async (t) => {
+  const repository = new MemoryStore().repository();
+  const author = new Author(repository);
+  await author.base(1);
+  await author.piece(2, 3);
+  await author.piece(4, 5, { text: 'a', writer: 7 });
+  await author.piece(4, 5, { text: 'b', writer: 8 });
+  await author.piece(6, 9, { text: 'b', before: 'b', writer: 8 });
+  t.equal(await endOf(repository, { index: 3 }), 3);
+  for (const target of [{}, { index: 4 }]) await t.rejects(endOf(repository, target), { code: 'CONFLICT' });
+  t.equal(await endOf(repository, { history: `${author.history.name}/7` }), 5);
+  t.equal(await endOf(repository, { history: `${author.history.name}/8` }), 9);
+
+  await author.base(8, { text: 'b' });
+  await author.piece(6, 6, { text: 'c', before: 'a', claim: 1, writer: 9 });
+  t.equal(await endOf(repository), 6, 'a later claim voids what its predecessor shipped late');
+});
+
+await t.test('which history is meant', async (t) => {
+  const store = new MemoryStore();
+  const repository = store.repository();
+  const old = new Author(repository);
+  await old.base(1);
+  await old.piece(2, 10);
+  const restored = new Author(repository, { startMs: START_MS + 60_000, after: old, cluster: 'restored' });
+  await restored.base(5);
+  t.equal(await endOf(repository), 5, 'the restored cluster has taken the place of the old one');
+  t.equal(await endOf(repository, { timeMs: START_MS + 30_000 }), 10);
+  await t.rejects(endOf(repository, { index: 5 }), { code: 'CONFLICT' });
+  await old.piece(11, 100);
+  await t.rejects(endOf(repository), { code: 'CONFLICT', message: /--history/ }, 'both are running');
+
+  const stranger = new Author(repository, { startMs: START_MS + 3 * DAY_MS });
+  await stranger.base(77);
+  t.equal(await endOf(repository), 77, 'the others have been silent for days');
+  const copy = new Author(repository, { startMs: START_MS + 3 * DAY_MS + 5000 });
+  await copy.base(99);
+  t.match(await findRestorePoint(repository, {}), { end: { index: 77 }, passedOver: [{ history: copy.history }] });
+
+  store.objects.set('histories/.DS_Store', new Uint8Array(0));
+  t.equal((await listHistories(repository)).length, 4);
+  store.objects.set('histories/later.v2/x', new Uint8Array(0));
+  await t.rejects(endOf(repository), { code: 'INCOMPATIBLE_VERSION' });
+});

@@ -1,0 +1,118 @@
+import { cpSync } from 'node:fs';
+import { inspect } from 'node:util';
+import t, { type Test } from 'tap';
+import type { BackupSettings } from '../../../lib/backup/backup-settings.ts';
+import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
+import type { BackupStore } from '../../../lib/backup/stores/backup-store.ts';
+import { Client, RaftNode } from '../../../lib/index.ts';
+import { KEY, MemoryStore, OTHER_KEY } from '../../backup/support/memory-store.ts';
+import { testDir } from '../../support/test-dir.ts';
+import { until } from '../../support/until.ts';
+
+interface Running {
+  readonly node: RaftNode;
+  readonly client: Client;
+  readonly close: () => Promise<void>;
+}
+
+async function start(t: Test, dataDir: string, backupTo: BackupSettings): Promise<Running> {
+  const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir, backupTo: { intervalMs: 10, ...backupTo } });
+  const client = Client.local(node);
+  const close = (): Promise<void> => client.close().then(() => node.close());
+  t.teardown(close);
+  await node.ready();
+  return { node, client, close };
+}
+
+function shipped({ node }: Running): Promise<unknown> {
+  const index = node.status().commitIndex;
+  return until('the backup', () => node.metrics().backup!.shippedIndex >= index);
+}
+
+await t.test('a node without a lasting disk', async (t) => {
+  const dir = testDir(t);
+  const store = new MemoryStore();
+  const settings = (): BackupSettings => ({ store: new MemoryStore(store.objects), key: KEY, restoreIfEmpty: true });
+  const first = await start(t, `${dir}/1`, settings());
+  await first.client.map('orders').put('a', 1);
+  await first.client.merged.counter('views').add(5);
+  const firstId = await first.client.queue('mails').push('hello');
+  await first.close();
+
+  const second = await start(t, `${dir}/2`, settings());
+  t.equal(second.node.clusterId, first.node.clusterId);
+  t.equal(await second.client.map('orders').get('a'), 1, 'close has shipped the rest');
+  t.equal(await second.client.merged.counter('views').get(), 5);
+  t.ok((await second.client.queue('mails').push('again')) > firstId + 1e9, 'ids skip ahead');
+  await shipped(second);
+  t.equal(store.namesIn('bases').length, 1, 'it continues the history');
+
+  await t.rejects(start(t, `${dir}/3`, { ...settings(), key: OTHER_KEY }), { code: 'WRONG_KEY' });
+  t.equal(second.node.failure, null, 'a node that cannot restore does not take over');
+
+  let acknowledged = 0;
+  const writing = (async () => {
+    for (;;) await second.client.map('orders').put('last', acknowledged + 1).then(() => acknowledged++);
+  })().catch(() => undefined);
+  const third = await start(t, `${dir}/3`, settings());
+  t.equal(second.node.failure?.code, 'SUPERSEDED');
+  await second.close();
+  await writing;
+  t.ok(((await third.client.map('orders').get('last')) as number) >= acknowledged, 'an overlap loses nothing');
+  await t.rejects(start(t, `${dir}/2`, settings()), { code: 'SUPERSEDED' }, 'and the old one does not come back');
+  await third.close();
+  t.equal(await (await start(t, `${dir}/3`, settings())).client.map('orders').get('a'), 1, 'its own directory serves');
+});
+
+await t.test('a store that does not answer is not an empty one, and one that ignores conditions is refused', async (t) => {
+  const dir = testDir(t);
+  const down = new MemoryStore();
+  down.before = () => Promise.reject(Object.assign(new Error('refused'), { request: 'secret' }));
+  const failure: unknown = await start(t, `${dir}/1`, { store: down, restoreIfEmpty: true }).catch((error: unknown) => error);
+  t.match(failure, { code: 'BACKUP_UNAVAILABLE' });
+  t.notMatch(inspect(failure), /secret/);
+  const store = new MemoryStore();
+  const careless: BackupStore = Object.assign(store, { create: (name: string, bytes: Uint8Array) => store.put(name, bytes).then(() => true) });
+  await t.rejects(start(t, `${dir}/1`, { store: careless, restoreIfEmpty: true }), { code: 'UNSUPPORTED' });
+});
+
+await t.test('a copy of the directory that starts first does not take over the history', async (t) => {
+  const dir = testDir(t);
+  const store = new MemoryStore();
+  const original = await start(t, `${dir}/original`, { store });
+  await original.client.map('orders').put('a', 1);
+  await original.close();
+  cpSync(`${dir}/original`, `${dir}/copy`, { recursive: true });
+  const copy = await start(t, `${dir}/copy`, { store });
+  for (let i = 0; i < 5; i++) await copy.client.map('orders').put('a', 'staging');
+  await copy.close();
+  const again = await start(t, `${dir}/original`, { store });
+  await again.client.map('orders').put('a', 2);
+  await shipped(again);
+  const point = await findRestorePoint(store.repository(), {});
+  t.equal(point.history.name, again.node.metrics().backup!.history);
+  t.equal(point.passedOver.length, 1);
+});
+
+await t.test('wrong settings are refused, and repeat no secret', async (t) => {
+  const dataDir = testDir(t);
+  const store = new MemoryStore();
+  const wrong: [unknown, RegExp][] = [
+    ['s3://id:hunter2@bucket/path', /no credentials/],
+    ['s3://bucket/path?secret=hunter2', /a setting other than/],
+    ['ftp://hunter2/path', /s3:\/\/bucket\/path or a directory/],
+    [`${dataDir}/backup`, /outside the data directory/],
+    [{ store, key: 'hunter2' }, /line 1 of backupTo.key/],
+    [{ store, keyFile: 'hunter2' }, /key file/],
+    [{ store, keep: 5 }, /did you mean backupTo.keepMs/],
+    [{}, /either url or store/],
+  ];
+  for (const [backupTo, message] of wrong) {
+    const options = { id: 1, cluster: ['127.0.0.1:0'], dataDir, backupTo: backupTo as string };
+    const error: unknown = await RaftNode.start(options).catch((thrown: unknown) => thrown);
+    t.match(error, { code: 'BAD_OPTION', message });
+    t.notMatch(inspect(error), /hunter2/);
+  }
+  const backupTo = { store, restoreIfEmpty: true };
+  await t.rejects(RaftNode.start({ id: 1, cluster: ['127.0.0.1:1', '127.0.0.1:2'], dataDir, backupTo }), /single node/);
+});

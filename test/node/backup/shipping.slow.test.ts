@@ -1,0 +1,147 @@
+import t from 'tap';
+import { listExtents } from '../../../lib/backup/choose-history.ts';
+import { findRestorePoint } from '../../../lib/backup/restore-point.ts';
+import { pick } from '../../../lib/testing/scenario.ts';
+import { KEY, MemoryStore, stateAt } from '../../backup/support/memory-store.ts';
+import { ShippingCluster } from '../../backup/support/shipping-cluster.ts';
+
+const [FIRST_SEED = 1, LAST_SEED = FIRST_SEED] = (process.env['SEEDS'] ?? '1-2').split('-').map(Number);
+
+for (let seed = FIRST_SEED; seed <= LAST_SEED; seed++)
+  await t.test(`each restored state is one that the cluster had, seed ${seed}`, async (t) => {
+    const key = seed % 2 === 0 ? '' : KEY;
+    const cluster = new ShippingCluster({ seed, settings: key === '' ? {} : { key } });
+    const { simulation, store } = cluster;
+    await cluster.shipped();
+    cluster.failing = 0.2;
+    for (let round = 0; round < 10; round++) {
+      await cluster.write(6, 1000);
+      const leader = simulation.leader ?? simulation.nodes[0]!;
+      const fault = pick(simulation.random, ['kill', 'kill all', 'freeze', 'resign', 'outage']);
+      if (fault === 'kill all') for (const node of simulation.nodes) node.crash(true);
+      else if (fault === 'freeze') leader.pause();
+      else if (fault === 'resign') leader.run(() => void leader.raft?.resign());
+      else leader.crash(false);
+      cluster.isStoreDown = fault === 'outage';
+      if (fault !== 'kill all') await cluster.write(8, 1000);
+      for (const node of simulation.nodes) node.start();
+      leader.resume();
+      await simulation.run(300);
+      cluster.isStoreDown = false;
+    }
+    const last = await cluster.shipped();
+    const repository = store.repository(key);
+    t.ok(simulation.leader!.core.prevIndex > 0, 'the logs were compacted meanwhile');
+    t.equal((await listExtents(repository)).length, 1, 'changes of leader leave no gap');
+    t.ok((await findRestorePoint(repository, {})).end.index >= last);
+    const noted = [...cluster.hashes].filter(([index]) => index <= last);
+    for (let i = 0; i < 8; i++) {
+      const [index, hash] = pick(simulation.random, noted);
+      const point = await findRestorePoint(repository, { index });
+      t.equal((await stateAt(point)).hash(), hash, `entry ${index}`);
+      const { end } = await findRestorePoint(repository, { timeMs: point.end.timeMs });
+      t.ok(end.index >= index && end.timeMs === point.end.timeMs, 'its time leads to the last entry of that time');
+    }
+  });
+
+await t.test('a store that is down stops no write, is reported, and gets a new base if the log is gone', async (t) => {
+  const cluster = new ShippingCluster({ nodes: 1 });
+  const { simulation, store } = cluster;
+  await cluster.write(3);
+  await cluster.shipped();
+  await simulation.run(2000);
+  t.same(cluster.findings, ['BACKUP_CURRENT info']);
+  t.equal(cluster.status!.lagMs, 0);
+
+  cluster.isStoreDown = true;
+  await cluster.write(30, 5000);
+  await simulation.run(15_000);
+  t.same(cluster.findings, ['BACKUP_BEHIND warning']);
+  t.match(simulation.leader!.raft!.explain().findings.find(({ topic }) => topic === 'backup')!.message, /503/);
+  t.ok(cluster.status!.lagMs >= 15_000);
+  const node = simulation.leader!;
+  t.ok(node.raft!.status().snapshotIndex > cluster.status!.shippedIndex, 'there has been a snapshot');
+  t.ok(node.core.prevIndex < cluster.status!.shippedIndex, 'but the log is kept');
+
+  const { disk } = node.storage;
+  const { capacityBytes } = disk;
+  disk.capacityBytes = (capacityBytes - disk.space().freeBytes) * 1.05;
+  await simulation.until('compaction', () => node.core.prevIndex > cluster.status!.shippedIndex, 10_000);
+  disk.capacityBytes = capacityBytes;
+  node.pause(true);
+  await simulation.run(300_000);
+  node.resume();
+  await simulation.run(1000);
+  t.same(cluster.findings, ['BACKUP_BEHIND problem']);
+
+  cluster.isStoreDown = false;
+  const last = await cluster.shipped();
+  t.same(cluster.findings, ['BACKUP_CURRENT info']);
+  const repository = store.repository();
+  const [before, after] = await listExtents(repository);
+  t.equal(after!.history.line, before!.history.line);
+  t.equal((await findRestorePoint(repository, {})).end.index, last);
+  await t.rejects(findRestorePoint(repository, { timeMs: after!.fromMs - 1000 }), {
+    code: 'NOT_FOUND',
+    message: /lacks what happened between/,
+  });
+});
+
+await t.test('an idle cluster makes no requests', async (t) => {
+  const cluster = new ShippingCluster({ nodes: 1, options: { restMs: 60_000, electionTimeoutMs: 10_000, heartbeatMs: 5000 } });
+  await cluster.finish(cluster.client.map('m').put('k', 1));
+  await cluster.finish(cluster.client.close());
+  await cluster.shipped();
+  await cluster.simulation.run(10_000);
+  const { requests } = cluster.store;
+  await cluster.simulation.run(120_000);
+  t.equal(cluster.store.requests, requests);
+});
+
+await t.test('what is older than keepMs goes, and every time since can be restored', async (t) => {
+  const keepMs = 4000;
+  const cluster = new ShippingCluster({ settings: { keepMs } });
+  const { simulation, store } = cluster;
+  for (let second = 0; second < 14; second++) {
+    await cluster.write(2);
+    await simulation.run(1000);
+  }
+  await cluster.shipped();
+  const repository = store.repository();
+  const [{ fromMs, toMs, bases }] = (await listExtents(repository)) as [Awaited<ReturnType<typeof listExtents>>[0]];
+  t.ok(fromMs <= toMs - keepMs && fromMs > toMs - 3 * keepMs, `${toMs - fromMs} ms are kept`);
+  for (const [index, hash] of [...cluster.hashes].filter(([at]) => at >= bases[0]!.index))
+    t.equal((await stateAt(await findRestorePoint(repository, { index }))).hash(), hash);
+  await t.rejects(findRestorePoint(repository, { timeMs: fromMs - 1 }), { code: 'NOT_FOUND' });
+
+  for (const node of simulation.nodes) node.jumpWallClock(365 * 86_400_000);
+  await cluster.write(2);
+  await simulation.run(3000);
+  const [later] = await listExtents(repository);
+  t.ok(later!.toMs - later!.fromMs >= keepMs, 'a wrong clock removes nothing');
+
+  store.objects.clear();
+  await simulation.until('a new base', () => store.namesIn('bases').length > 0, 2 * keepMs);
+  t.ok(await findRestorePoint(repository, {}), 'an idle cluster notices that the store was emptied');
+});
+
+await t.test('a second cluster with the same id and place harms nothing', async (t) => {
+  const first = new ShippingCluster({ nodes: 1 });
+  await first.write(5);
+  await first.shipped();
+  const { end } = await findRestorePoint(first.store.repository(), {});
+  const before = new Map(first.store.objects);
+  const second = new ShippingCluster({ seed: 2, nodes: 1, store: new MemoryStore(first.store.objects), settings: { keepMs: 1000 } });
+  await second.simulation.run(5000);
+  second.simulation.nodes[0]!.crash(true);
+  second.simulation.nodes[0]!.start();
+  await second.write(20);
+  await second.shipped();
+  await second.simulation.run(3000);
+  t.ok([...before].every(([name, bytes]) => first.store.objects.get(name) === bytes), 'no object is changed or deleted');
+  t.match(second.findings, ['BACKUP_CURRENT info', 'BACKUP_SHARED warning']);
+  const repository = first.store.repository();
+  const point = await findRestorePoint(repository, { history: first.status!.history! });
+  t.same(point.end, end);
+  t.equal((await listExtents(repository)).length, 2);
+});
