@@ -63,8 +63,8 @@ export function chooseHistory(
     index === undefined ? extent.fromMs <= timeMs : extent.bases[0]!.index <= index && index <= extent.lastIndex,
   );
   if (having.length === 0) {
-    const asked = index === undefined ? `state of ${timeText(timeMs)}` : `entry ${index}`;
-    const what = named.length === 0 ? `history ${wanted}` : asked;
+    let what = `history ${wanted}`;
+    if (named.length > 0) what = index === undefined ? `state of ${timeText(timeMs)}` : `entry ${index}`;
     throw new CordwoodError('NOT_FOUND', `${shown} has no ${what}. It has ${listText(extents)}`);
   }
   // Indexes repeat after a restore, and nothing says which time is meant.
