@@ -46,10 +46,12 @@ function registerRestore(program: Command): void {
     )
     .argument('<backup>', 'file written by cordwood backup, or the URL or directory given to --backup-to')
     .option('--to <time>', 'a time with its zone, or the index of an entry (default: the latest state)');
-  newClusterOptions(sourceOptions(command), 'backup').action(async (source: string, options: RestoreOptions) => {
-    const { restore } = await import('../files/restore.ts');
-    process.exitCode = await restore(source, options);
-  });
+  newClusterOptions(sourceOptions(command), 'backup').action(
+    async (source: string, options: RestoreOptions) => {
+      const { restore } = await import('../files/restore.ts');
+      process.exitCode = await restore(source, options);
+    },
+  );
 }
 
 function registerInspect(program: Command): void {
@@ -91,7 +93,10 @@ function registerRecover(program: Command): void {
 
 function sourceOptions(command: Command): Command {
   return command
-    .option('--history <name>', 'which history of a continuous backup, if several clusters have written there')
+    .option(
+      '--history <name>',
+      'which history of a continuous backup, if several clusters have written there',
+    )
     .option('--backup-key-file <file>', 'the keys of an encrypted backup (env: CORDWOOD_BACKUP_KEY_FILE)');
 }
 
@@ -109,7 +114,10 @@ function newClusterOptions(command: Command, source: string): Command {
       'any text; required to create a second cluster from the same source at the same addresses',
     )
     .option('--paused', 'start with all queues paused, so that no job runs before you have looked')
-    .option('--reuse-ids', 'count on from the old job ids, revisions and fencing tokens, although lost ones then repeat')
+    .option(
+      '--reuse-ids',
+      'count on from the old job ids, revisions and fencing tokens, although lost ones then repeat',
+    )
     .option('--json', 'print JSON')
     .addHelpText(
       'after',

@@ -19,7 +19,8 @@ export interface SourceOptions {
 /** Whether `given` names a continuous backup, and not a backup file or a data directory. */
 export function isContinuous(given: string): boolean {
   if (isUrl(given)) return true;
-  const isFolder = (folder: string): boolean => statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true;
+  const isFolder = (folder: string): boolean =>
+    statSync(folder, { throwIfNoEntry: false })?.isDirectory() === true;
   return isFolder(given) && isFolder(path.join(given, 'histories'));
 }
 
@@ -44,7 +45,9 @@ export function timeIn(text: string, flag: string, forms = ''): number {
   const timeMs = TIME.test(text) ? Date.parse(text.replace(' ', 'T')) : NaN;
   // `Date.parse` takes February 31 for a day in March.
   if (Number.isNaN(timeMs) || !isoTime(Date.parse(text.slice(0, 10))).startsWith(text.slice(0, 10)))
-    throw new UsageError(`${flag} must be a time with its zone, such as 2030-01-31T14:05:09Z${forms}, not "${text}"`);
+    throw new UsageError(
+      `${flag} must be a time with its zone, such as 2030-01-31T14:05:09Z${forms}, not "${text}"`,
+    );
   return timeMs;
 }
 

@@ -49,9 +49,15 @@ export function planCluster(options: NewClusterOptions, source: readonly string[
     throw new UsageError(`--id ${options.id}: --cluster names ${counted(addresses.length, 'node')}`);
   const members = addresses.map((peerAddress, i) => ({ id: i + 1, peerAddress }));
   const restoration =
-    (options.reuseIds === true ? 0 : Restoration.skipsIds) | (options.paused === true ? Restoration.pauses : 0);
+    (options.reuseIds === true ? 0 : Restoration.skipsIds) |
+    (options.paused === true ? Restoration.pauses : 0);
   // Nodes whose first entries differ must not take each other for members.
-  const text = JSON.stringify([options.newId ?? '', source, addresses, ...(restoration === 0 ? [] : [restoration])]);
+  const text = JSON.stringify([
+    options.newId ?? '',
+    source,
+    addresses,
+    ...(restoration === 0 ? [] : [restoration]),
+  ]);
   const clusterId = createHash('sha256').update(text).digest('hex').slice(0, 32);
   const base = path.resolve(options.data);
   const { id: only } = options;
@@ -70,8 +76,15 @@ export function checkPlan(options: NewClusterOptions): void {
 
 /** Refuses `--paused` for data whose queues are from before there were pauses. */
 export function checkPausable({ restoration }: Successor, { features = [] }: Config): void {
-  if ((restoration & Restoration.pauses) === 0 || !features.includes('queue') || covers(features, 'queue.level:3')) return;
-  throw new UsageError('--paused needs data of version 0.2.0 or later: leave it out, and start no worker until you have looked');
+  if (
+    (restoration & Restoration.pauses) === 0 ||
+    !features.includes('queue') ||
+    covers(features, 'queue.level:3')
+  )
+    return;
+  throw new UsageError(
+    '--paused needs data of version 0.2.0 or later: leave it out, and start no worker until you have looked',
+  );
 }
 
 function checkPlaces(places: NewCluster['places']): void {

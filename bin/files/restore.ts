@@ -5,9 +5,18 @@ import { SERVICES } from '../../lib/built-in/services.ts';
 import { ExitCode } from '../../lib/command-line/exit-codes.ts';
 import { printLine } from '../../lib/command-line/print.ts';
 import type { Config } from '../../lib/core/types.ts';
-import { type Beginning, streamNewDirectory, writeNewDirectory } from '../../lib/log/directory/new-directory.ts';
+import {
+  type Beginning,
+  streamNewDirectory,
+  writeNewDirectory,
+} from '../../lib/log/directory/new-directory.ts';
 import type { BackupFile } from '../../lib/log/snapshots/backup-file.ts';
-import { beginningAt, firstConfig, firstEntries, type Successor } from '../../lib/node/backup/restored-log.ts';
+import {
+  beginningAt,
+  firstConfig,
+  firstEntries,
+  type Successor,
+} from '../../lib/node/backup/restored-log.ts';
 import { openBackup } from './backup.ts';
 import {
   describePoint,
@@ -18,7 +27,13 @@ import {
   targetOf,
   warnOfOthers,
 } from './backup-source.ts';
-import { checkPausable, checkPlan, type NewClusterOptions, planCluster, writeCluster } from './new-cluster.ts';
+import {
+  checkPausable,
+  checkPlan,
+  type NewClusterOptions,
+  planCluster,
+  writeCluster,
+} from './new-cluster.ts';
 import { ProgressDisk } from './progress-disk.ts';
 
 export type RestoreOptions = NewClusterOptions & SourceOptions;
@@ -88,7 +103,8 @@ async function restoreContinuous(url: string, options: RestoreOptions): Promise<
     facts: { history: history.name, index: end.index, timeMs: end.timeMs },
     disk,
     bytes: point.bytes + base.parts * PART_BYTES,
-    write: (directory, whose) => streamNewDirectory(disk, directory, whose, beginningAt(point, cluster, steps)),
+    write: (directory, whose) =>
+      streamNewDirectory(disk, directory, whose, beginningAt(point, cluster, steps)),
   });
   // The old cluster may still be shipping, and each host would then find another latest state.
   if (options.json !== true && cluster.places.length < cluster.members.length && options.to === undefined)

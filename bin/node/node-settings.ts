@@ -89,7 +89,9 @@ function backupSettings(options: StartOptions): BackupSettings | undefined {
   const { url, ...others } = { ...setByFlags('backup', options), ...givenOf({ keepMs: options.backupKeep }) };
   if (url !== undefined) return { url, ...others };
   if (isAnyOn(others))
-    throw new UsageError('--backup-key-file, --backup-keep, --backup-interval-ms and --restore-if-empty need --backup-to URL');
+    throw new UsageError(
+      '--backup-key-file, --backup-keep, --backup-interval-ms and --restore-if-empty need --backup-to URL',
+    );
   return undefined;
 }
 

@@ -305,7 +305,8 @@ export function dataDirOf({ id, data }: StartOptions): string {
 
 /** Somebody who writes `--backup-keep 3600` does not mean milliseconds. */
 function keepTime(text: string): number {
-  if (!/[a-z]/.test(text)) throw new UsageError(`--backup-keep needs a unit, such as 36h or 30d, not "${text}"`);
+  if (!/[a-z]/.test(text))
+    throw new UsageError(`--backup-keep needs a unit, such as 36h or 30d, not "${text}"`);
   return time('--backup-keep', { min: 1000, max: 3650 * 86_400_000 })(text);
 }
 

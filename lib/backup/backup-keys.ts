@@ -24,7 +24,10 @@ export function parseKeys(text: string, source: string): BackupKey[] {
       if (!isHex && !/^[\w+/-]{43}=?$/.test(line))
         throw new CordwoodError('BAD_OPTION', `line ${lines.indexOf(line) + 1} of ${source} must be ${HOW}`);
       const secret = Buffer.from(line, isHex ? 'hex' : 'base64');
-      return { id: createHmac('sha256', secret).update('cordwood key id').digest('hex').slice(0, 16), secret };
+      return {
+        id: createHmac('sha256', secret).update('cordwood key id').digest('hex').slice(0, 16),
+        secret,
+      };
     });
   // An empty file must not turn encryption off.
   if (keys.length === 0) throw new CordwoodError('BAD_OPTION', `${source} must hold a key: ${HOW}`);
@@ -39,7 +42,10 @@ export function readKeyFile(file: string): BackupKey[] {
   } catch (error) {
     // Without the path or the cause, because somebody may have given the key itself.
     const { code } = error as NodeJS.ErrnoException;
-    throw new CordwoodError('BAD_OPTION', `the key file of the backup cannot be read (${code}): check its path`);
+    throw new CordwoodError(
+      'BAD_OPTION',
+      `the key file of the backup cannot be read (${code}): check its path`,
+    );
   }
   return parseKeys(text, file);
 }

@@ -63,18 +63,29 @@ export function resolveBackup(given: string | BackupSettings, dataDir: string): 
   const { key, url, credentials, ...settings } = typeof given === 'string' ? { url: given } : given;
   checkOptions(settings, RULES, 'backupTo.');
   // `checkOptions` would show the value, and these may hold secrets.
-  const secret = [['url', url, filledText], ['key', key, filledText], ['credentials', credentials, callback]] as const;
+  const secret = [
+    ['url', url, filledText],
+    ['key', key, filledText],
+    ['credentials', credentials, callback],
+  ] as const;
   for (const [name, value, { fits, form }] of secret)
     if (value !== undefined && !fits(value)) throw badOption(`backupTo.${name}`, `must be ${form}`);
   const { store, keyFile, keepMs = 7 * DAY_MS, intervalMs = 750, restoreIfEmpty = false } = settings;
   if ((url === undefined) === (store === undefined)) throw badOption('backupTo', 'needs either url or store');
-  if (key !== undefined && keyFile !== undefined) throw badOption('backupTo', 'takes key or keyFile, not both');
-  if (store !== undefined && credentials !== undefined) throw badOption('backupTo.credentials', 'is for an s3:// url');
+  if (key !== undefined && keyFile !== undefined)
+    throw badOption('backupTo', 'takes key or keyFile, not both');
+  if (store !== undefined && credentials !== undefined)
+    throw badOption('backupTo.credentials', 'is for an s3:// url');
   if (restoreIfEmpty && store !== undefined && store.create === undefined)
     throw badOption('backupTo.restoreIfEmpty', 'needs a store with create()');
-  const opened: OpenStore = store === undefined ? openStore(url!, credentials) : { store, shown: 'the backup store' };
-  if (opened.directory !== undefined && `${opened.directory}${path.sep}`.startsWith(path.resolve(dataDir) + path.sep))
+  const opened: OpenStore =
+    store === undefined ? openStore(url!, credentials) : { store, shown: 'the backup store' };
+  if (
+    opened.directory !== undefined &&
+    `${opened.directory}${path.sep}`.startsWith(path.resolve(dataDir) + path.sep)
+  )
     throw badOption('backupTo', 'must be outside the data directory, with which it would be lost');
-  const keys = key !== undefined ? parseKeys(key, 'backupTo.key') : keyFile !== undefined ? readKeyFile(keyFile) : [];
+  const keys =
+    key !== undefined ? parseKeys(key, 'backupTo.key') : keyFile !== undefined ? readKeyFile(keyFile) : [];
   return { ...opened, keys, keepMs, intervalMs, restoreIfEmpty };
 }

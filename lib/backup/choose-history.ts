@@ -58,9 +58,13 @@ export function chooseHistory(
   shown: string,
 ): { chosen: Extent; passedOver: Extent[] } {
   if (extents.length === 0) throw new CordwoodError('NOT_FOUND', `${shown} holds no complete backup`);
-  const named = extents.filter(({ history }) => wanted === undefined || wanted.split('/')[0] === history.name);
+  const named = extents.filter(
+    ({ history }) => wanted === undefined || wanted.split('/')[0] === history.name,
+  );
   const having = named.filter((extent) =>
-    index === undefined ? extent.fromMs <= timeMs : extent.bases[0]!.index <= index && index <= extent.lastIndex,
+    index === undefined
+      ? extent.fromMs <= timeMs
+      : extent.bases[0]!.index <= index && index <= extent.lastIndex,
   );
   if (having.length === 0) {
     let what = `history ${wanted}`;
@@ -68,7 +72,9 @@ export function chooseHistory(
     throw new CordwoodError('NOT_FOUND', `${shown} has no ${what}. It has ${listText(extents)}`);
   }
   // Indexes repeat after a restore, and nothing says which time is meant.
-  const left = having.filter((one) => index !== undefined || !having.some((other) => ends(other, one, timeMs)));
+  const left = having.filter(
+    (one) => index !== undefined || !having.some((other) => ends(other, one, timeMs)),
+  );
   const [chosen, ...passedOver] = left as [Extent, ...Extent[]];
   const isLater = ({ history }: Extent): boolean =>
     history.line !== chosen.history.line ||
@@ -78,7 +84,10 @@ export function chooseHistory(
   const isLost = next?.history.cluster === chosen.history.cluster && next.bases[0]!.index > chosen.lastIndex;
   if (isLost && index === undefined && timeMs > chosen.toMs && timeMs < next.fromMs) {
     const range = `between ${timeText(chosen.toMs)} and ${timeText(next.fromMs)}`;
-    throw new CordwoodError('NOT_FOUND', `${shown} lacks what happened ${range}: choose one of these two times`);
+    throw new CordwoodError(
+      'NOT_FOUND',
+      `${shown} lacks what happened ${range}: choose one of these two times`,
+    );
   }
   return { chosen, passedOver };
 }

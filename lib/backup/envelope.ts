@@ -115,7 +115,9 @@ interface Cipher {
 
 /** Each object has a key of its own, so no number of objects wears out the nonces of GCM. */
 function cipherOf({ secret }: BackupKey, header: Buffer, name: string): Cipher {
-  const derived = Buffer.from(hkdfSync('sha256', secret, header.subarray(SALT_AT, CRC_AT), 'cordwood backup', 44));
+  const derived = Buffer.from(
+    hkdfSync('sha256', secret, header.subarray(SALT_AT, CRC_AT), 'cordwood backup', 44),
+  );
   const additionalData = Buffer.concat([header, Buffer.from(name)]);
   return { key: derived.subarray(0, 32), iv: derived.subarray(32), additionalData };
 }

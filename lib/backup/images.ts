@@ -1,7 +1,15 @@
 import { readU32 } from '../../protocol/byte-writer.ts';
 import { decodeConfig, encodeConfig } from '../../protocol/peer/config-codec.ts';
 import type { SnapshotMeta } from '../core/types.ts';
-import { type Base, Bases, type History, type JournalCopy, Journals, type Part, Parts } from './object-names.ts';
+import {
+  type Base,
+  Bases,
+  type History,
+  type JournalCopy,
+  Journals,
+  type Part,
+  Parts,
+} from './object-names.ts';
 import { pipelined, type Repository } from './repository.ts';
 
 /*
@@ -63,7 +71,11 @@ export async function writeBase(
   return base;
 }
 
-export async function readBase(repository: Repository, history: History, base: Base): Promise<Image<AboutBase>> {
+export async function readBase(
+  repository: Repository,
+  history: History,
+  base: Base,
+): Promise<Image<AboutBase>> {
   type Stored = Omit<AboutBase, 'meta'> & { readonly configIndex: number; readonly config: string };
   const image = await readImage<Stored>(repository, history, Bases.nameOf(history, base), partsOfBase(base));
   const { configIndex, config, ...about } = image.about;
@@ -84,7 +96,11 @@ export async function writeJournal(
   return parts * PART_BYTES + rest.length;
 }
 
-export function readJournal(repository: Repository, history: History, copy: JournalCopy): Promise<Image<object>> {
+export function readJournal(
+  repository: Repository,
+  history: History,
+  copy: JournalCopy,
+): Promise<Image<object>> {
   return readImage(repository, history, Journals.nameOf(history, copy), partsOfJournal(copy));
 }
 
@@ -101,7 +117,7 @@ async function writeParts(
   const spare: Buffer<ArrayBuffer>[] = [];
   async function* full(): AsyncGenerator<Buffer<ArrayBuffer>> {
     for await (const chunk of chunks) {
-      for (let at = 0; at < chunk.length; ) {
+      for (let at = 0; at < chunk.length;) {
         const taken = chunk.subarray(at, at + PART_BYTES - filled);
         part.set(taken, filled);
         at += taken.length;

@@ -95,7 +95,11 @@ export class PieceReader {
       const bytes = await this.read(piece);
       const starts = [...recordsIn(bytes)];
       const [from, to] = [Math.max(first, piece.first), Math.min(last, piece.index)];
-      return { first: from, last: to, bytes: bytes.subarray(starts[from - piece.first], starts[to + 1 - piece.first]) };
+      return {
+        first: from,
+        last: to,
+        bytes: bytes.subarray(starts[from - piece.first], starts[to + 1 - piece.first]),
+      };
     });
   }
 }

@@ -60,7 +60,8 @@ export interface History {
 }
 
 const HISTORIES = 'histories/';
-const FOLDER = /^histories\/(((\d{8}T\d{6}Z-[0-9a-f]{4})-(\d+)-[0-9a-f]{8})\.([0-9a-f]{16})\.(plain|encrypted))\.v1\/$/;
+const FOLDER =
+  /^histories\/(((\d{8}T\d{6}Z-[0-9a-f]{4})-(\d+)-[0-9a-f]{8})\.([0-9a-f]{16})\.(plain|encrypted))\.v1\/$/;
 
 export function markAt(records: Uint8Array, at: number): Mark {
   return {
@@ -103,7 +104,7 @@ function historyOf(folder: string): History | null {
  */
 export async function listHistories(repository: Repository): Promise<History[]> {
   const histories: History[] = [];
-  for (let after = ''; ; ) {
+  for (let after = ''; ;) {
     const { value: name } = await repository.names(HISTORIES, after).next();
     if (name === undefined) break;
     const folder = name.slice(0, name.indexOf('/', HISTORIES.length) + 1);
@@ -113,7 +114,9 @@ export async function listHistories(repository: Repository): Promise<History[]> 
       throw new CordwoodError('INCOMPATIBLE_VERSION', `a later version wrote ${folder}: use that version`);
     after = folder !== '' && `${folder}~` > name ? `${folder}~` : name;
   }
-  return histories.sort((a, b) => (a.line === b.line ? a.generation - b.generation : a.line < b.line ? -1 : 1));
+  return histories.sort((a, b) =>
+    a.line === b.line ? a.generation - b.generation : a.line < b.line ? -1 : 1,
+  );
 }
 
 /** One kind of object in a history. Its name is its numbers, joined by hyphens, and sorts by the first of them. */
@@ -139,7 +142,9 @@ export class ObjectKind<Fields extends Record<keyof Fields, number>> {
     const prefix = `${history.folder}${this.#folder}/`;
     for await (const name of repository.names(prefix, from > 0 ? this.#start(history, from) : '')) {
       const numbers = name.slice(name.lastIndexOf('/') + 1).split('-');
-      const object = Object.fromEntries(this.#fields.map((field, i) => [field, Number(numbers[i])])) as Fields;
+      const object = Object.fromEntries(
+        this.#fields.map((field, i) => [field, Number(numbers[i])]),
+      ) as Fields;
       // Desktops and tools that copy leave files of their own.
       if (this.nameOf(history, object) === name && !name.includes('NaN')) yield object;
     }
@@ -166,8 +171,16 @@ export const Pieces: ObjectKind<Piece> = new ObjectKind<Piece>(
   [...MARK, 'first', 'crcBefore', 'bytes', ...WRITER],
   [8, 12],
 );
-export const Bases: ObjectKind<Base> = new ObjectKind<Base>('bases', [...MARK, 'takenMs', 'bytes', ...WRITER], []);
-export const Journals: ObjectKind<JournalCopy> = new ObjectKind<JournalCopy>('journals', ['takenMs', ...WRITER], [9]);
+export const Bases: ObjectKind<Base> = new ObjectKind<Base>(
+  'bases',
+  [...MARK, 'takenMs', 'bytes', ...WRITER],
+  [],
+);
+export const Journals: ObjectKind<JournalCopy> = new ObjectKind<JournalCopy>(
+  'journals',
+  ['takenMs', ...WRITER],
+  [9],
+);
 
 /** A part of a base (`kind` 1) or of a journal (2) that is too large for one object. */
 export interface Part {
@@ -176,7 +189,11 @@ export interface Part {
   readonly kind: number;
   readonly number: number;
 }
-export const Parts: ObjectKind<Part> = new ObjectKind<Part>('parts', ['takenMs', 'writer', 'kind', 'number'], [16]);
+export const Parts: ObjectKind<Part> = new ObjectKind<Part>(
+  'parts',
+  ['takenMs', 'writer', 'kind', 'number'],
+  [16],
+);
 
 /** Says that the node with the incarnation of this checksum has written from the directory with this file number. */
 export interface Source {

@@ -80,7 +80,7 @@ export class Repository {
   /** Yields the names that begin with `prefix` and sort after `after`, in ascending order. */
   async *names(prefix: string, after = ''): AsyncGenerator<string, void, undefined> {
     const { store } = this.#options;
-    for (let last = after; ; ) {
+    for (let last = after; ;) {
       const from = last;
       const page = await this.#call('listed', 3 * ANSWER_MS, (signal) => store.list(prefix, from, signal));
       for (const name of page.names) {
@@ -126,7 +126,11 @@ export class Repository {
   };
 
   /** Does not wait for a store that ignores its signal, as a network file system that hangs does. */
-  async #attempt<T>(limitMs: number, ended: AbortSignal, run: (signal: AbortSignal) => Promise<T>): Promise<T> {
+  async #attempt<T>(
+    limitMs: number,
+    ended: AbortSignal,
+    run: (signal: AbortSignal) => Promise<T>,
+  ): Promise<T> {
     const over = new AbortController();
     const givenUp = pause(this.#runtime, limitMs, over.signal).then(() => {
       throw new Error(`no answer within ${Math.round(limitMs / 1000)} s`);

@@ -81,7 +81,8 @@ async function findRoute(
     );
     const routes: Route[] = [];
     for (const chain of branches)
-      if (await reader.holds(chain, base)) routes.push({ base, chain, end: await endIn(reader, chain, base, target) });
+      if (await reader.holds(chain, base))
+        routes.push({ base, chain, end: await endIn(reader, chain, base, target) });
     if (routes.length === 0 && (branches.length > 0 || claim > base.claim || branch !== undefined)) continue;
     const route = routes[0] ?? { base, chain: [], end: base };
     if (routes.length < branches.length || routes.some(({ end }) => end.crc !== route.end.crc))
@@ -92,10 +93,14 @@ async function findRoute(
       ...all.filter((chain) => !reaching.includes(chain) && tipOf(chain).claim >= claim).map(startOf),
       ...bases.filter((later) => later.claim >= claim && branch === undefined).map((later) => later.index),
     ].filter((before) => before > last.index);
-    if (!isReached && (beyond.length > 0 || index < Infinity)) throw missing(history, last, Math.min(index, ...beyond));
+    if (!isReached && (beyond.length > 0 || index < Infinity))
+      throw missing(history, last, Math.min(index, ...beyond));
     return route;
   }
-  throw new CordwoodError('NOT_FOUND', `the history ${target.history ?? history.name} has no base for that time`);
+  throw new CordwoodError(
+    'NOT_FOUND',
+    `the history ${target.history ?? history.name} has no base for that time`,
+  );
 }
 
 const tipOf = (chain: Chain): Chain[number] => chain.at(-1)!;
@@ -131,7 +136,9 @@ async function latestJournal(
 ): Promise<JournalCopy | null> {
   const untilMs = index === undefined ? timeMs : end.timeMs;
   const writers = new Set([base.writer, ...chain.map(({ writer }) => writer)]);
-  let latest: JournalCopy | null = hasJournal ? { takenMs: base.takenMs, claim: base.claim, writer: base.writer } : null;
+  let latest: JournalCopy | null = hasJournal
+    ? { takenMs: base.takenMs, claim: base.claim, writer: base.writer }
+    : null;
   for await (const copy of Journals.list(repository, history, base.takenMs)) {
     if (copy.takenMs > untilMs) break;
     if (writers.has(copy.writer) && copy.claim >= (latest?.claim ?? 0)) latest = copy;

@@ -11,7 +11,11 @@ const DELETIONS = 8;
  * Deletes what no restore to a time from `sinceMs` on needs, in `history` and in the earlier ones of its line. However
  * wrong the clock is, the two newest bases stay, with all entries after them. Other lines belong to other clusters.
  */
-export async function deleteExpired(repository: Repository, history: History, sinceMs: number): Promise<void> {
+export async function deleteExpired(
+  repository: Repository,
+  history: History,
+  sinceMs: number,
+): Promise<void> {
   const remove = (names: AsyncIterable<string> | Iterable<string>): Promise<void> =>
     drain(
       pipelined(
@@ -41,7 +45,8 @@ export async function deleteExpired(repository: Repository, history: History, si
     const { kind: ofJournals } = partsOfJournal(oldest!);
     for await (const part of Parts.list(repository, history)) {
       const isAbandoned = part.kind !== ofJournals && part.takenMs < bases.at(-1)!.takenMs - ABANDONED_MS;
-      if (!kept.has(keyOf(part)) && (isAbandoned || part.takenMs < oldest!.takenMs)) yield Parts.nameOf(history, part);
+      if (!kept.has(keyOf(part)) && (isAbandoned || part.takenMs < oldest!.takenMs))
+        yield Parts.nameOf(history, part);
     }
   }
   await remove(unneeded());

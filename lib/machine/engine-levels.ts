@@ -23,3 +23,6 @@ export const BYTE_ORDER_MARK_LEVEL = 3;
 
 /** Peers understand the frame `mergedKeys`. */
 export const MERGED_KEYS_LEVEL = 3;
+
+/** The log may have the entry with which a restored cluster begins. The configuration after it puts this in force. */
+export const RESTORATION_LEVEL = 4;

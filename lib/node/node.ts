@@ -451,11 +451,11 @@ async function startMember<Node extends RaftNode>(
   const { backup, slot } = resolved;
   if (backup?.restoreIfEmpty === true) await restoreIfEmpty(options, resolved, backup, services);
   const opened = await openNode(options, resolved, events, open);
-  const driver = new Driver(
-    resolved,
-    opened,
-    [...(slot === null ? [] : [autopilotService(slot)]), ...services, ...(backup === null ? [] : [backupService(backup)])],
-  );
+  const driver = new Driver(resolved, opened, [
+    ...(slot === null ? [] : [autopilotService(slot)]),
+    ...services,
+    ...(backup === null ? [] : [backupService(backup)]),
+  ]);
   driver.loop.open(new Turn(driver));
   const node = construct(driver);
   try {

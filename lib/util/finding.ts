@@ -87,7 +87,17 @@ export type FindingCode = (typeof FindingCodes)[number];
 
 /** One thing that a node reports about why it is in its current state. */
 export interface Finding {
-  readonly topic: 'node' | 'leader' | 'writes' | 'reads' | 'peer' | 'members' | 'disk' | 'clients' | 'work' | 'backup';
+  readonly topic:
+    | 'node'
+    | 'leader'
+    | 'writes'
+    | 'reads'
+    | 'peer'
+    | 'members'
+    | 'disk'
+    | 'clients'
+    | 'work'
+    | 'backup';
   /** Stable code, for programs. */
   readonly code: FindingCode | ErrorCode;
   /**

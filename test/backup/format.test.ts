@@ -3,7 +3,14 @@ import t from 'tap';
 import { parseKeys } from '../../lib/backup/backup-keys.ts';
 import { Envelope } from '../../lib/backup/envelope.ts';
 import { PART_BYTES, readBase, writeBase } from '../../lib/backup/images.ts';
-import { clusterTagOf, type History, listHistories, markAt, newHistory, Pieces } from '../../lib/backup/object-names.ts';
+import {
+  clusterTagOf,
+  type History,
+  listHistories,
+  markAt,
+  newHistory,
+  Pieces,
+} from '../../lib/backup/object-names.ts';
 import { drain, type Repository } from '../../lib/backup/repository.ts';
 import { findRestorePoint } from '../../lib/backup/restore-point.ts';
 import { EntryKind } from '../../lib/core/types.ts';
@@ -20,7 +27,10 @@ class Author {
   readonly #repository: Repository;
   readonly #startMs: number;
 
-  constructor(repository: Repository, { startMs = START_MS, after = null as Author | null, cluster = 'shop' } = {}) {
+  constructor(
+    repository: Repository,
+    { startMs = START_MS, after = null as Author | null, cluster = 'shop' } = {},
+  ) {
     const whose = { cluster: clusterTagOf(cluster), isEncrypted: repository.keyId !== null };
     this.history = newHistory(whose, after?.history ?? null, startMs, startMs / 1000);
     this.#repository = repository;
@@ -34,11 +44,27 @@ class Author {
   async base(index: number, { text = '', claim = 0, content = Buffer.from('state') } = {}): Promise<void> {
     const mark = markAt(this.#record(index, text), 0);
     const meta = { index, term: 1, configIndex: 0, config: bootstrapOf([{ id: 1, peerAddress: 'a:1' }]) };
-    const about = { clusterId: 'shop', machine: 'stack', meta, keyId: this.#repository.keyId, hasJournal: false };
-    await writeBase(this.#repository, this.history, { ...mark, takenMs: mark.timeMs, claim, writer: 1 }, about, [content]);
+    const about = {
+      clusterId: 'shop',
+      machine: 'stack',
+      meta,
+      keyId: this.#repository.keyId,
+      hasJournal: false,
+    };
+    await writeBase(
+      this.#repository,
+      this.history,
+      { ...mark, takenMs: mark.timeMs, claim, writer: 1 },
+      about,
+      [content],
+    );
   }
 
-  async piece(first: number, last: number, { text = '', before = '', claim = 0, writer = 1 } = {}): Promise<string> {
+  async piece(
+    first: number,
+    last: number,
+    { text = '', before = '', claim = 0, writer = 1 } = {},
+  ): Promise<string> {
     const records = Array.from({ length: last - first + 1 }, (_, i) => this.#record(first + i, text));
     const bytes = Buffer.concat(records);
     const crcBefore = markAt(this.#record(first - 1, before), 0).crc;
@@ -63,10 +89,22 @@ for (const key of ['', KEY])
     const [inline, pooled] = [new Envelope(keys, Infinity), new Envelope(keys, -1)];
     for (const content of [Buffer.alloc(0), Buffer.from('order '.repeat(50)), randomBytes(60)]) {
       const object = Buffer.from(await inline.seal('a', content));
-      t.ok(content.equals(await pooled.open('a', object)) && content.equals(await inline.open('a', await pooled.seal('a', content))));
-      const changed = [...object.keys()].flatMap((at) => [object.subarray(0, at), object.map((byte, i) => (i === at ? byte ^ 1 : byte))]);
-      const attempts = [inline.open('b', object), pooled.open('b', object), ...changed.map((bytes) => inline.open('a', bytes))];
-      const codes = await Promise.all(attempts.map((attempt) => attempt.then(String, (error: { code: string }) => error.code)));
+      t.ok(
+        content.equals(await pooled.open('a', object)) &&
+          content.equals(await inline.open('a', await pooled.seal('a', content))),
+      );
+      const changed = [...object.keys()].flatMap((at) => [
+        object.subarray(0, at),
+        object.map((byte, i) => (i === at ? byte ^ 1 : byte)),
+      ]);
+      const attempts = [
+        inline.open('b', object),
+        pooled.open('b', object),
+        ...changed.map((bytes) => inline.open('a', bytes)),
+      ];
+      const codes = await Promise.all(
+        attempts.map((attempt) => attempt.then(String, (error: { code: string }) => error.code)),
+      );
       t.same([...new Set(codes)], ['BACKUP_DAMAGED']);
       if (key !== '') t.notOk(object.includes('order'));
     }
@@ -79,7 +117,10 @@ await t.test('keys', async (t) => {
   await author.piece(2, 3);
   await t.rejects(endOf(store.repository()), { code: 'WRONG_KEY', message: /is encrypted/ });
   await t.rejects(endOf(store.repository(OTHER_KEY)), { code: 'WRONG_KEY', message: /Add that key/ });
-  t.equal(await endOf(store.repository(`# new\n${OTHER_KEY}\r\n${Buffer.from(KEY, 'hex').toString('base64')}\n`)), 3);
+  t.equal(
+    await endOf(store.repository(`# new\n${OTHER_KEY}\r\n${Buffer.from(KEY, 'hex').toString('base64')}\n`)),
+    3,
+  );
   await store.repository().put(store.namesIn('log')[0]!, Buffer.from('forged'));
   await t.rejects(endOf(store.repository(KEY)), { code: 'BACKUP_DAMAGED', message: /not encrypted/ });
   for (const text of ['\n', 'hunter2'])
@@ -92,7 +133,13 @@ await t.test('a large base is in parts, and needs each of them', async (t) => {
   const author = new Author(repository);
   const content = Buffer.alloc(2 * PART_BYTES + 5, 'abcdefg');
   await author.base(1, { content });
-  const base = { ...(await findRestorePoint(repository, {})).end, takenMs: START_MS + 1000, claim: 0, writer: 1, bytes: content.length };
+  const base = {
+    ...(await findRestorePoint(repository, {})).end,
+    takenMs: START_MS + 1000,
+    claim: 0,
+    writer: 1,
+    bytes: content.length,
+  };
   const chunks: Uint8Array[] = [];
   for await (const chunk of (await readBase(repository, author.history, base)).content()) chunks.push(chunk);
   t.ok(Buffer.concat(chunks).equals(content));
@@ -120,7 +167,10 @@ await t.test('pieces may overlap, but none may be missing', async (t) => {
   store.objects.delete(second);
   t.equal(await endOf(repository, { index: 7 }), 7);
   for (const target of [{}, { index: 8 }, { index: 11 }, { timeMs: START_MS + 8000 }])
-    await t.rejects(endOf(repository, target), { code: 'BACKUP_DAMAGED', message: /entries 8 to \d are missing/ });
+    await t.rejects(endOf(repository, target), {
+      code: 'BACKUP_DAMAGED',
+      message: /entries 8 to \d are missing/,
+    });
   store.objects.delete(first);
   await t.rejects(endOf(repository), { code: 'BACKUP_DAMAGED', message: /entries 3 to 5 are missing/ });
   await author.base(11);
@@ -164,7 +214,10 @@ await t.test('which history is meant', async (t) => {
   t.equal(await endOf(repository), 77, 'the others have been silent for days');
   const copy = new Author(repository, { startMs: START_MS + 3 * DAY_MS + 5000 });
   await copy.base(99);
-  t.match(await findRestorePoint(repository, {}), { end: { index: 77 }, passedOver: [{ history: copy.history }] });
+  t.match(await findRestorePoint(repository, {}), {
+    end: { index: 77 },
+    passedOver: [{ history: copy.history }],
+  });
 
   store.objects.set('histories/.DS_Store', new Uint8Array(0));
   t.equal((await listHistories(repository)).length, 4);

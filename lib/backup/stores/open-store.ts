@@ -44,9 +44,11 @@ export function openStore(
 }
 
 function credentialsIn(variables: Variables): () => S3Credentials {
-  const [accessKeyId, secretAccessKey, sessionToken] = ['ACCESS_KEY_ID', 'SECRET_ACCESS_KEY', 'SESSION_TOKEN'].map(
-    (name) => variables[`AWS_${name}`]?.trim(),
-  );
+  const [accessKeyId, secretAccessKey, sessionToken] = [
+    'ACCESS_KEY_ID',
+    'SECRET_ACCESS_KEY',
+    'SESSION_TOKEN',
+  ].map((name) => variables[`AWS_${name}`]?.trim());
   if (accessKeyId && secretAccessKey) return () => ({ accessKeyId, secretAccessKey, sessionToken });
   throw new CordwoodError('BAD_OPTION', 'a backup in S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY');
 }

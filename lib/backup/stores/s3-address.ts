@@ -38,7 +38,9 @@ export function s3AddressOf(url: string, variables: Variables): S3Address {
   const region = given('region', 'AWS_REGION', 'AWS_DEFAULT_REGION') ?? 'us-east-1';
   if (!/^[\w-]+$/.test(region)) throw bad('needs a region such as eu-west-1');
   const own = given('endpoint', 'AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL');
-  const endpoint = endpointOf(own ?? `https://s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`);
+  const endpoint = endpointOf(
+    own ?? `https://s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`,
+  );
   // A certificate for *.s3.… does not cover a bucket with a dot.
   const style = given('style') ?? (own === undefined && /^[a-z0-9-]+$/.test(bucket) ? 'host' : 'path');
   if (style !== 'host' && style !== 'path') throw bad('needs style=path or style=host');

@@ -77,7 +77,7 @@ export class S3Store implements BackupStore {
     const first = `${bucketUrl}/?list-type=2&prefix=${escaped(keyPrefix + prefix)}`;
     const start = after === '' ? '' : `&start-after=${escaped(keyPrefix + after)}`;
     // A page may be empty although more follows, as where a versioned bucket has many deleted objects.
-    for (let url = first + start; ; ) {
+    for (let url = first + start; ;) {
       const text = this.#check(await this.#send({ method: 'GET', url }, signal)).toString();
       // A proxy's page of apology must not pass for an empty bucket.
       if (!/<\/ListBucketResult>|<ListBucketResult[^>]*\/>/.test(text))
@@ -156,7 +156,10 @@ function codeOf(body: Buffer): string {
 
 /** Percent-encodes all that the signature does. */
 function escaped(text: string): string {
-  return encodeURIComponent(text).replace(/[!'()*]/g, (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`);
+  return encodeURIComponent(text).replace(
+    /[!'()*]/g,
+    (c) => `%${c.charCodeAt(0).toString(16).toUpperCase()}`,
+  );
 }
 
 const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>', quot: '"', apos: "'" };
@@ -164,7 +167,9 @@ const ENTITIES: Readonly<Record<string, string>> = { amp: '&', lt: '<', gt: '>',
 /** Returns the texts of the XML elements with this name. */
 function elements(xml: string, name: string): string[] {
   const character = (whole: string, entity: string): string =>
-    entity.startsWith('#') ? String.fromCodePoint(Number(`0${entity.slice(1)}`)) : (ENTITIES[entity] ?? whole);
+    entity.startsWith('#')
+      ? String.fromCodePoint(Number(`0${entity.slice(1)}`))
+      : (ENTITIES[entity] ?? whole);
   return Array.from(xml.matchAll(new RegExp(`<${name}>([^<]*)</${name}>`, 'g')), ([, text]) =>
     text!.replace(/&(#?\w+);/g, character),
   );

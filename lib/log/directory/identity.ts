@@ -70,7 +70,8 @@ export function decodeIdentity(bytes: Uint8Array, file: string): Identity {
   if (format !== IDENTITY_VERSION && !(typeof format === 'string' && format.startsWith(WITH_FEATURES))) {
     throw new CordwoodError('INCOMPATIBLE_VERSION', `${file} has format ${String(format)}, not known here`);
   }
-  const { clusterId, nodeId, incarnation, members, createdMs, machine, joined, origin, parent, features } = value;
+  const { clusterId, nodeId, incarnation, members, createdMs, machine, joined, origin, parent, features } =
+    value;
   return {
     clusterId,
     nodeId,

@@ -125,7 +125,11 @@ interface Unfinished {
 }
 
 /** Yields once, for the caller to write the content. An error that is thrown into it undoes everything. */
-function* stepsOfDirectory(disk: NodeDisk, target: string, whose: NewIdentity): Generator<Unfinished, Identity> {
+function* stepsOfDirectory(
+  disk: NodeDisk,
+  target: string,
+  whose: NewIdentity,
+): Generator<Unfinished, Identity> {
   const directory = path.resolve(target);
   checkEmpty(directory);
   const isNew = !fs.existsSync(directory);
@@ -194,7 +198,12 @@ export async function streamBeginning(
   writeJournal(disk, directory, owner, (await beginning.journal()) ?? null);
 }
 
-function writeJournal(disk: Disk, directory: string, owner: number, journal: (() => Iterable<Uint8Array>) | null): void {
+function writeJournal(
+  disk: Disk,
+  directory: string,
+  owner: number,
+  journal: (() => Iterable<Uint8Array>) | null,
+): void {
   if (journal !== null) {
     const first: Beginning = {
       hardState: { term: JOURNAL_TERM, vote: 0 },

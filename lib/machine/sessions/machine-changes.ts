@@ -175,7 +175,11 @@ export class MachineChanges implements MachineContext {
     const flags = this.pendingRestoration;
     this.pendingRestoration = 0;
     if ((flags & Restoration.skipsIds) !== 0) {
-      ({ idFloor: this.idFloor, revision: this.revision } = skippedAhead(this.idFloor, this.revision, meta.timeMs));
+      ({ idFloor: this.idFloor, revision: this.revision } = skippedAhead(
+        this.idFloor,
+        this.revision,
+        meta.timeMs,
+      ));
       this.restoredRevision = this.revision;
       this.topics.touchAll();
     }

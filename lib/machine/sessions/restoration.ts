@@ -5,9 +5,6 @@
  * `| 2 u8 | flags u8 |`. It takes effect at the next leader's first entry, which is the first to have the present time.
  */
 
-/** The engine's level that has such entries. The configuration after each puts it in force. */
-export const RESTORATION_LEVEL = 4;
-
 /** The flags of a restoration. */
 export const Restoration = { skipsIds: 1, pauses: 2 } as const;
 
@@ -44,7 +41,11 @@ const LEAST_MS = 1e10;
 const STEP_MS = 10_000;
 
 /** Returns where the numbers of a cluster continue that is restored at `timeMs`. */
-export function skippedAhead(idFloor: number, revision: number, timeMs: number): { idFloor: number; revision: number } {
+export function skippedAhead(
+  idFloor: number,
+  revision: number,
+  timeMs: number,
+): { idFloor: number; revision: number } {
   const sinceMs = Math.min(Math.max(Math.floor(timeMs - EPOCH_MS), LEAST_MS), MOST_MS);
   return {
     idFloor: Math.max(sinceMs * IDS_PER_MS, idFloor + STEP_MS * IDS_PER_MS),

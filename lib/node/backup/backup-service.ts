@@ -48,7 +48,11 @@ class BackupService implements NodeService {
     this.#node = node;
     this.#settings = settings;
     this.#troubles = new Troubles(node.logger);
-    this.#repository = new Repository({ ...settings, runtime: node.runtime, onFailure: this.#troubles.requestFailed });
+    this.#repository = new Repository({
+      ...settings,
+      runtime: node.runtime,
+      onFailure: this.#troubles.requestFailed,
+    });
     this.#claims = settings.restoreIfEmpty ? new ClaimKeeper(node, this.#repository, this.#troubles) : null;
   }
 
@@ -75,7 +79,8 @@ class BackupService implements NodeService {
 
   backupStatus(): BackupStatus {
     const writer = this.#writer;
-    const sinceMs = writer !== null ? writer.behindSinceMs : this.#leader !== null ? this.#behindSinceMs : null;
+    const sinceMs =
+      writer !== null ? writer.behindSinceMs : this.#leader !== null ? this.#behindSinceMs : null;
     return {
       isShipping: this.#leader !== null,
       lagMs: sinceMs === null ? 0 : Math.max(0, this.#node.clock.read() - sinceMs),
@@ -153,11 +158,17 @@ class BackupService implements NodeService {
       const destination = await leader.persist(FINDING, 5_000, signal, find);
       const writer = new HistoryWriter(leader, destination, this.#behindSinceMs);
       const { history, head } = destination;
-      logger.info({ to: this.#settings.shown, history: history.name, after: head?.index }, 'backup: shipping');
+      logger.info(
+        { to: this.#settings.shown, history: history.name, after: head?.index },
+        'backup: shipping',
+      );
       if (leader === this.#leader) this.#writeWith(writer);
       const why = await writer.run();
       if (why === null) return writer.restorableIndex >= leader.lastIndex && !signal.aborted;
-      logger.warn({ history: history.name, why }, 'backup: the history ends here, and a new one begins with a base');
+      logger.warn(
+        { history: history.name, why },
+        'backup: the history ends here, and a new one begins with a base',
+      );
       if (leader === this.#leader) this.#writeWith(null);
       // Two clusters that leave one history must not drive each other through ever new ones at full speed.
       await pause(runtime, leader.settings.intervalMs, leader.ended);
@@ -185,7 +196,9 @@ class BackupService implements NodeService {
     let pauseMs = PEEK_MS;
     try {
       const before = this.#knownIndex;
-      const histories = (await listHistories(repository)).filter(({ cluster }) => cluster === clusterTagOf(clusterId));
+      const histories = (await listHistories(repository)).filter(
+        ({ cluster }) => cluster === clusterTagOf(clusterId),
+      );
       for (const history of histories.reverse()) {
         const bases = await Bases.all(repository, history);
         if (bases.length === 0) continue;
@@ -196,7 +209,8 @@ class BackupService implements NodeService {
         this.#knownIndex = Math.max(this.#knownIndex, standing.head.index);
         break;
       }
-      if (this.#knownIndex === before) pauseMs = this.#peekPauseMs = Math.min(2 * this.#peekPauseMs, 360 * PEEK_MS);
+      if (this.#knownIndex === before)
+        pauseMs = this.#peekPauseMs = Math.min(2 * this.#peekPauseMs, 360 * PEEK_MS);
       else this.#peekPauseMs = PEEK_MS;
       this.#troubles.succeeded(task);
     } catch (error) {

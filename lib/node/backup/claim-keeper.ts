@@ -51,7 +51,9 @@ export class ClaimKeeper {
     const limit = new AbortController();
     const cancel = this.#node.runtime.timer(CLAIM_POLL_MS, () => limit.abort());
     // Without it, the successor only waits a little longer.
-    await new Claims(this.#repository.with({ signal: limit.signal })).release(this.#claim).then(cancel, cancel);
+    await new Claims(this.#repository.with({ signal: limit.signal }))
+      .release(this.#claim)
+      .then(cancel, cancel);
   }
 
   async #keep(): Promise<void> {
@@ -64,7 +66,8 @@ export class ClaimKeeper {
         this.#troubles.succeeded(TASK);
       } catch (error) {
         if (signal.aborted) return;
-        if (CordwoodError.is(error) && (error.code === 'SUPERSEDED' || error.code === 'UNSUPPORTED')) throw error;
+        if (CordwoodError.is(error) && (error.code === 'SUPERSEDED' || error.code === 'UNSUPPORTED'))
+          throw error;
         this.#troubles.failed(TASK, error);
       }
       await pause(this.#node.runtime, CLAIM_POLL_MS, signal);

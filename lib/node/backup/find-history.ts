@@ -54,13 +54,22 @@ export async function findHistory(leader: LeaderTerm, claim: number): Promise<De
     earlier = history;
     break;
   }
-  if (parent !== undefined && !hasWritten) earlier ??= all.findLast(({ cluster }) => cluster === clusterTagOf(parent));
+  if (parent !== undefined && !hasWritten)
+    earlier ??= all.findLast(({ cluster }) => cluster === clusterTagOf(parent));
   await leader.confirm();
-  return beginHistory(leader, earlier === undefined ? null : all.findLast(({ line }) => line === earlier.line)!, claim);
+  return beginHistory(
+    leader,
+    earlier === undefined ? null : all.findLast(({ line }) => line === earlier.line)!,
+    claim,
+  );
 }
 
 /** Begins a history in the line of `after`, or in a new line. */
-export async function beginHistory(leader: LeaderTerm, after: History | null, claim: number): Promise<Destination> {
+export async function beginHistory(
+  leader: LeaderTerm,
+  after: History | null,
+  claim: number,
+): Promise<Destination> {
   const { node, repository } = leader;
   const whose = { cluster: clusterTagOf(node.clusterId), isEncrypted: repository.keyId !== null };
   const history = newHistory(whose, after, node.clock.read(), node.runtime.random());

@@ -34,7 +34,8 @@ export async function checkRestorable(
     }
     if (found < parts) return 'parts of the last base are missing';
   } catch (error) {
-    if (!CordwoodError.is(error) || (error.code !== 'WRONG_KEY' && error.code !== 'BACKUP_DAMAGED')) throw error;
+    if (!CordwoodError.is(error) || (error.code !== 'WRONG_KEY' && error.code !== 'BACKUP_DAMAGED'))
+      throw error;
     return error.message;
   }
   let reached = base.index;

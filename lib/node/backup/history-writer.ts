@@ -1,6 +1,14 @@
 import { PART_BYTES } from '../../backup/images.ts';
 import { lastMarkIn } from '../../backup/log-pieces.ts';
-import { type Base, Bases, type History, listHistories, type Mark, Pieces, type Writer } from '../../backup/object-names.ts';
+import {
+  type Base,
+  Bases,
+  type History,
+  listHistories,
+  type Mark,
+  Pieces,
+  type Writer,
+} from '../../backup/object-names.ts';
 import type { Repository } from '../../backup/repository.ts';
 import { deleteExpired } from '../../backup/retention.ts';
 import type { Index } from '../../core/types.ts';
@@ -92,7 +100,11 @@ export class HistoryWriter {
     signal.addEventListener('abort', leave);
     if (ended.aborted) end();
     if (signal.aborted) leave();
-    const loops = [this.#shipPieces(), this.#keepUp(), this.#images.shipJournals(this.#left.signal, this.#ended.signal)];
+    const loops = [
+      this.#shipPieces(),
+      this.#keepUp(),
+      this.#images.shipJournals(this.#left.signal, this.#ended.signal),
+    ];
     // They repeat whatever fails, and reject only when they are stopped.
     await Promise.allSettled(loops);
     ended.removeEventListener('abort', end);
@@ -120,14 +132,15 @@ export class HistoryWriter {
   async #shipPieces(): Promise<void> {
     const leader = this.#leader;
     const { runtime } = leader.node;
-    for (let lastMs = runtime.now(); !this.#left.signal.aborted; ) {
+    for (let lastMs = runtime.now(); !this.#left.signal.aborted;) {
       if (this.#shipsPieces && leader.lastIndex > this.head!.index) {
         lastMs = runtime.now();
         const isFull = await this.#shipPiece();
         const restMs = lastMs + leader.settings.intervalMs - runtime.now();
         if (!isFull && restMs > 0) await pause(runtime, restMs, this.#ended.signal);
       } else if (this.#shipsPieces && this.#ended.signal.aborted) return;
-      else if (runtime.now() < lastMs + this.#periodMs) await this.#pieceBell.wait(lastMs + this.#periodMs - runtime.now());
+      else if (runtime.now() < lastMs + this.#periodMs)
+        await this.#pieceBell.wait(lastMs + this.#periodMs - runtime.now());
       else {
         // An idle cluster learns from this entry that the store still works, and a restore that the cluster still lives.
         leader.proposeEmpty();
@@ -186,7 +199,9 @@ export class HistoryWriter {
         await this.#upkeepBell.wait(DAY_MS);
         continue;
       }
-      const why = await leader.persist('checking the backup', BASE_RETRY_MS, signal, () => this.#check(repository));
+      const why = await leader.persist('checking the backup', BASE_RETRY_MS, signal, () =>
+        this.#check(repository),
+      );
       if (why !== null) await this.#shipBase(why, signal);
       this.#upkeepMs = runtime.now();
       this.#isUpkeepDue = false;

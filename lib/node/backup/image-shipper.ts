@@ -59,7 +59,8 @@ export class ImageShipper {
       if (mark === null) throw new CordwoodError('BUSY', 'the log was compacted while a base was taken');
       events.taken(mark);
       const copy = { takenMs, ...this.#writer };
-      if (journal !== null) await writeJournal(repository, this.#history, copy, this.#chunks(journal, signal));
+      if (journal !== null)
+        await writeJournal(repository, this.#history, copy, this.#chunks(journal, signal));
       const { keyId } = repository;
       const about = { clusterId, machine: state.machine.name, meta, keyId, hasJournal: journal !== null };
       const chunks = this.#chunks(view, signal, events.read);
@@ -76,13 +77,15 @@ export class ImageShipper {
     const leader = this.#leader;
     const { clock, runtime, services } = leader.node;
     const repository = leader.repository.with({ signal });
-    for (let bytes = 0; ; ) {
+    for (let bytes = 0; ;) {
       const isLast = ended.aborted;
       const version = services.backupVersion();
       const isChanged = version !== null && version !== this.#shippedVersion;
       if (isChanged) {
         this.journalDueMs = clock.read();
-        bytes = await leader.persist('shipping the CRDTs', 5_000, signal, () => this.#shipJournal(repository, signal));
+        bytes = await leader.persist('shipping the CRDTs', 5_000, signal, () =>
+          this.#shipJournal(repository, signal),
+        );
         this.#shippedVersion = version;
         this.journalDueMs = null;
       }
@@ -109,7 +112,11 @@ export class ImageShipper {
     return (this.#lastTakenMs = Math.max(clock.read(), state.timeMs, this.#lastTakenMs + 1));
   }
 
-  async *#chunks(view: SnapshotView, signal: AbortSignal, onRead?: BaseEvents['read']): AsyncGenerator<Uint8Array> {
+  async *#chunks(
+    view: SnapshotView,
+    signal: AbortSignal,
+    onRead?: BaseEvents['read'],
+  ): AsyncGenerator<Uint8Array> {
     const { runtime, space } = this.#leader.node;
     const wasLow = space.low;
     let bytes = 0;
@@ -120,7 +127,8 @@ export class ImageShipper {
       await yieldToIo(runtime);
       throwIfAborted(signal);
       // What changes while a view is open is kept twice, and a slow upload must not fill the disk with it.
-      if (space.low && !wasLow) throw new CordwoodError('DISK_FULL', 'the disk is filling up while it is read');
+      if (space.low && !wasLow)
+        throw new CordwoodError('DISK_FULL', 'the disk is filling up while it is read');
     }
   }
 }

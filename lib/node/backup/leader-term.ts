@@ -69,7 +69,8 @@ export class LeaderTerm {
     if ([...core.config.voters, ...core.config.outgoing].every((voter) => voter === id)) return;
     if (!this.ended.aborted)
       await readBarrier(this.node, { deadlineMs: loop.now + 2 * electionTimeoutMs, signal: this.ended });
-    if (this.ended.aborted || core.term !== this.term) throw new CordwoodError('NOT_LEADER', 'this node no longer leads');
+    if (this.ended.aborted || core.term !== this.term)
+      throw new CordwoodError('NOT_LEADER', 'this node no longer leads');
   }
 
   /** Has an entry without commands committed. */

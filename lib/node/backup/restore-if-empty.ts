@@ -62,19 +62,31 @@ export async function restoreIfEmpty(
     }
     const { clusterId, meta } = point.base.about;
     const { index, timeMs } = point.end;
-    logger.info({ from: repository.shown, index, time: new Date(timeMs).toISOString() }, 'restoring the backup');
+    logger.info(
+      { from: repository.shown, index, time: new Date(timeMs).toISOString() },
+      'restoring the backup',
+    );
     const successor = { members, restoration: Restoration.skipsIds };
     const owner = services.find(({ journal }) => journal !== undefined)?.journal ?? null;
     const origin = `the backup of this cluster at entry ${index}`;
     const identity = { ...whose, clusterId, origin, features: firstConfig(successor, meta.config).features! };
-    await streamNewDirectory(new NodeDisk(), directory, identity, beginningAt(point, successor, { owner, check }));
+    await streamNewDirectory(
+      new NodeDisk(),
+      directory,
+      identity,
+      beginningAt(point, successor, { owner, check }),
+    );
   } finally {
     await lock.release();
   }
 }
 
 /** A node that could not restore, because of a wrong key for example, must not stop the one that is serving. */
-async function checkBeforeClaim(repository: Repository, machine: string, check: (config: Config) => void): Promise<void> {
+async function checkBeforeClaim(
+  repository: Repository,
+  machine: string,
+  check: (config: Config) => void,
+): Promise<void> {
   const extents = await listExtents(repository);
   if (extents.length === 0) return;
   const { chosen, passedOver } = chooseHistory(extents, {}, repository.shown);
@@ -83,24 +95,36 @@ async function checkBeforeClaim(repository: Repository, machine: string, check: 
   checkEncryption(repository, chosen.history);
   const { about } = await readBase(repository, chosen.history, chosen.bases.at(-1)!);
   if (about.machine !== machine)
-    throw new CordwoodError('INCOMPATIBLE_VERSION', `the backup is of the machine "${about.machine}", not "${machine}"`);
+    throw new CordwoodError(
+      'INCOMPATIBLE_VERSION',
+      `the backup is of the machine "${about.machine}", not "${machine}"`,
+    );
   check(about.meta.config);
 }
 
 function checkConfig(config: Config, { features }: ResolvedOptions): void {
   mustKnowFeatures(config, features);
   if (config.members.length === 1) return;
-  const message = 'the backup is of several nodes, of which others may be running: restore it with cordwood restore';
+  const message =
+    'the backup is of several nodes, of which others may be running: restore it with cordwood restore';
   throw new CordwoodError('UNSUPPORTED', message);
 }
 
 /** Takes the next claim, and gives the holder of the one before the time to stop. */
-async function claim(repository: Repository, holder: string, { logger, runtime }: ResolvedOptions): Promise<void> {
+async function claim(
+  repository: Repository,
+  holder: string,
+  { logger, runtime }: ResolvedOptions,
+): Promise<void> {
   const claims = new Claims(repository);
   const before: Claim | null = await claims.latest();
   if ((await claims.take(before, holder)) === null) throw superseded(repository.shown);
   if (before === null) return;
-  for (const untilMs = runtime.now() + HAND_OVER_MS; runtime.now() < untilMs; await pause(runtime, RELEASE_POLL_MS))
+  for (
+    const untilMs = runtime.now() + HAND_OVER_MS;
+    runtime.now() < untilMs;
+    await pause(runtime, RELEASE_POLL_MS)
+  )
     if (await claims.isReleased(before)) return;
   logger.warn({}, 'the node before this one did not stop in an orderly way: its last writes may be lost');
 }
@@ -110,6 +134,9 @@ async function latestPoint(repository: Repository): Promise<RestorePoint | null>
   if ((await listExtents(repository)).length > 0) return findRestorePoint(repository, {});
   for (const history of await listHistories(repository))
     if ((await Pieces.list(repository, history).next()).done !== true)
-      throw new CordwoodError('BACKUP_DAMAGED', `the history ${history.name} has entries, but no base to restore them on`);
+      throw new CordwoodError(
+        'BACKUP_DAMAGED',
+        `the history ${history.name} has entries, but no base to restore them on`,
+      );
   return null;
 }

@@ -8,8 +8,9 @@ import { type Config, EntryKind, type Index, type Member, type Term } from '../.
 import type { StreamedBeginning } from '../../log/directory/new-directory.ts';
 import type { LogSlice } from '../../log/log-store.ts';
 import { encodeRecord } from '../../log/segments/log-record.ts';
+import { RESTORATION_LEVEL } from '../../machine/engine-levels.ts';
 import { engineFeature, MERGED, QUORUMS, withFeatures } from '../../machine/features.ts';
-import { encodeRestoration, RESTORATION_LEVEL } from '../../machine/sessions/restoration.ts';
+import { encodeRestoration } from '../../machine/sessions/restoration.ts';
 import { bootstrapOf } from '../options/options.ts';
 import type { JournalOwner } from '../services/node-service.ts';
 
@@ -22,7 +23,8 @@ export interface Successor {
 
 /** Returns the first configuration of a successor. Of the old one, only the features remain: the data needs them. */
 export function firstConfig({ members, restoration }: Successor, { features: old }: Config): Config {
-  const features = restoration === 0 ? old : withFeatures(old ?? [], [QUORUMS, MERGED, engineFeature(RESTORATION_LEVEL)]);
+  const features =
+    restoration === 0 ? old : withFeatures(old ?? [], [QUORUMS, MERGED, engineFeature(RESTORATION_LEVEL)]);
   return { ...bootstrapOf(members), ...(features === undefined ? {} : { features }) };
 }
 
@@ -34,7 +36,9 @@ export function firstEntries(
   { index, timeMs }: { readonly index: Index; readonly timeMs: number },
 ): LogSlice {
   const bodies = [
-    ...(successor.restoration === 0 ? [] : [[EntryKind.noop, encodeRestoration(successor.restoration)] as const]),
+    ...(successor.restoration === 0
+      ? []
+      : [[EntryKind.noop, encodeRestoration(successor.restoration)] as const]),
     [EntryKind.config, encodeConfig(firstConfig(successor, config))] as const,
   ];
   const records = bodies.map(([kind, body], i) => encodeRecord(kind, term, index + 1 + i, timeMs, body));
@@ -50,7 +54,11 @@ export interface RestoreSteps {
 }
 
 /** Returns what a directory of `successor` holds when it is restored from `point`. The node applies the entries. */
-export function beginningAt(point: RestorePoint, successor: Successor, steps: RestoreSteps): StreamedBeginning {
+export function beginningAt(
+  point: RestorePoint,
+  successor: Successor,
+  steps: RestoreSteps,
+): StreamedBeginning {
   const { base, end, journal } = point;
   const { owner, check, onBytes } = steps;
   const term = end.term + 1;
@@ -78,7 +86,10 @@ export function beginningAt(point: RestorePoint, successor: Successor, steps: Re
     async journal() {
       if (owner !== null) return owner.resume(journal?.content() ?? null, config);
       if (journal === null) return null;
-      throw new CordwoodError('INCOMPATIBLE_VERSION', 'the backup has CRDTs, and this program runs without them');
+      throw new CordwoodError(
+        'INCOMPATIBLE_VERSION',
+        'the backup has CRDTs, and this program runs without them',
+      );
     },
   };
 }

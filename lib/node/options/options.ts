@@ -116,7 +116,10 @@ const RULES: Rules<NodeOptions> = {
   logAheadBytes: notNegative,
   minFreeBytes: positive,
   maxMemoryBytes: positive,
-  backupTo: { form: 'a URL, a directory or settings', fits: (value) => filledText.fits(value) || object.fits(value) },
+  backupTo: {
+    form: 'a URL, a directory or settings',
+    fits: (value) => filledText.fits(value) || object.fits(value),
+  },
   onProgress: callback,
   observer: having('left out: it is internal', 'onCommand'),
   logger,
@@ -180,7 +183,10 @@ export function resolveOptions(options: NodeOptions): ResolvedOptions {
     options.peerListen === undefined ? peerAddress : address('peerListen', options.peerListen);
   const backup = options.backupTo === undefined ? null : resolveBackup(options.backupTo, options.dataDir);
   if (backup?.restoreIfEmpty === true && (joins || addresses.length > 1 || options.slot !== undefined))
-    throw badOption('backupTo.restoreIfEmpty', 'is for a single node: one of several cannot know that all have lost their disks');
+    throw badOption(
+      'backupTo.restoreIfEmpty',
+      'is for a single node: one of several cannot know that all have lost their disks',
+    );
   const log = loggerOf(options.logger, id);
   return {
     id,

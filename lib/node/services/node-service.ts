@@ -40,7 +40,10 @@ export interface JournalOwner {
     config: Config,
   ): Promise<(() => Iterable<Uint8Array>) | null>;
   /** The same for a journal from a continuous backup, which may be older than `config`; null: there was none. */
-  resume(content: AsyncIterable<Uint8Array> | null, config: Config): Promise<(() => Iterable<Uint8Array>) | null>;
+  resume(
+    content: AsyncIterable<Uint8Array> | null,
+    config: Config,
+  ): Promise<(() => Iterable<Uint8Array>) | null>;
 }
 
 /** The parts of its node that a service may use. */

@@ -73,9 +73,12 @@ export class LogCompaction {
     // A store that is down for long gets a new base instead, so that it cannot fill the disk.
     const withoutBackup = through;
     const shipped = Math.max(core.prevIndex, services.keepsLogAfter(), through - MAX_KEPT_ENTRIES);
-    const backupBytes = space.low ? 0 : Math.min(Math.max(options.snapshotLogBytes, BACKUP_BYTES), roomForLog / 2);
+    const backupBytes = space.low
+      ? 0
+      : Math.min(Math.max(options.snapshotLogBytes, BACKUP_BYTES), roomForLog / 2);
     while (through > shipped && kept < backupBytes) kept += core.sizeAt(through--);
-    this.#postponed = through < withoutBackup ? { which: isAll ? 'all' : 'old', through: withoutBackup } : null;
+    this.#postponed =
+      through < withoutBackup ? { which: isAll ? 'all' : 'old', through: withoutBackup } : null;
     // A snapshot that is being sent is useless without the entries after it.
     if (isAll) this.#isHeldBack = transfers.pinned < through;
     through = Math.min(through, transfers.pinned);

@@ -109,12 +109,28 @@ function describeCertificate(
 }
 
 function describeBackup(to: MetricSink, backup: BackupStatus): void {
-  to.gauge('cordwood_backup_shipping', '1: this node leads, and ships the backup.', Number(backup.isShipping));
-  to.gauge('cordwood_backup_lag_seconds', 'Age of the oldest change that is not shipped.', backup.lagMs / 1000);
-  to.counter('cordwood_backup_bytes_total', 'Bases and log shipped, before compression.', backup.shippedBytes);
+  to.gauge(
+    'cordwood_backup_shipping',
+    '1: this node leads, and ships the backup.',
+    Number(backup.isShipping),
+  );
+  to.gauge(
+    'cordwood_backup_lag_seconds',
+    'Age of the oldest change that is not shipped.',
+    backup.lagMs / 1000,
+  );
+  to.counter(
+    'cordwood_backup_bytes_total',
+    'Bases and log shipped, before compression.',
+    backup.shippedBytes,
+  );
   to.counter('cordwood_backup_failures_total', 'Requests to the store that failed.', backup.failedRequests);
   if (backup.baseMs !== null)
-    to.gauge('cordwood_backup_base_seconds', 'Unix time at which the newest base was taken.', backup.baseMs / 1000);
+    to.gauge(
+      'cordwood_backup_base_seconds',
+      'Unix time at which the newest base was taken.',
+      backup.baseMs / 1000,
+    );
 }
 
 function describePaging(to: MetricSink, paging: PagingStatus): void {

@@ -23,6 +23,10 @@ type StepsOf = (finding: AdvisedFinding) => readonly string[];
 
 const WAIT: StepsOf = () => ['Wait: this ends by itself.'];
 const FREE_MEMORY: StepsOf = () => ['Remove data, or give all nodes more memory, one after the other.'];
+const MEND_BACKUP: StepsOf = ({ node }) => [
+  `Check that node ${node} reaches the bucket or directory, and may list, read, write and delete there.`,
+  'Until it does, make backup files with cordwood backup.',
+];
 const START_VOTERS: StepsOf = () => [
   'Start the other voters, or repair the network.',
   'If that takes long, run the command, if the message has one.',
@@ -140,6 +144,12 @@ const STEPS: Readonly<Record<string, StepsOf>> = {
   QUEUE_FAILED_JOBS: () => ['Look at the reasons, then retry or discard the jobs.'],
   QUEUE_PAUSED: () => ['Resume the queue when its jobs should run again.'],
   AUDIT_FAILED: ({ node }) => [`Free up space on the disk of the audit log of node ${node}.`],
+  BACKUP_BEHIND: MEND_BACKUP,
+  BACKUP_FAILING: MEND_BACKUP,
+  BACKUP_SHARED: () => [
+    'Give each cluster a path of its own in --backup-to.',
+    'Delete the history that is not needed: cordwood inspect lists them.',
+  ],
   AUDIT_LOST: ({ node }) => [`Put the audit log of node ${node} on a disk that is faster or has more space.`],
 };
 

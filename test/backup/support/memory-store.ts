@@ -29,7 +29,11 @@ export class MemoryStore implements BackupStore {
   }
 
   create(name: string, bytes: Uint8Array): Promise<boolean> {
-    return this.#call('create', name, () => !this.objects.has(name) && this.objects.set(name, bytes).has(name));
+    return this.#call(
+      'create',
+      name,
+      () => !this.objects.has(name) && this.objects.set(name, bytes).has(name),
+    );
   }
 
   get(name: string): Promise<Uint8Array | null> {

@@ -29,12 +29,20 @@ export class ShippingCluster {
   constructor({ seed = 1, nodes = 3, settings, options, store = new MemoryStore() }: ShippingOptions = {}) {
     this.store = store;
     const backupTo = { store, intervalMs: 100, ...settings };
-    const simulation = new Simulation({ seed, nodes, machine: builtInMachine, options: { ...options, backupTo } });
+    const simulation = new Simulation({
+      seed,
+      nodes,
+      machine: builtInMachine,
+      options: { ...options, backupTo },
+    });
     this.simulation = simulation;
     this.client = simulation.client({ timeoutMs: 60_000 });
     store.before = store.after = async () => {
-      await new Promise<void>((resolve) => simulation.events.after(simulation.random.between(1, 15), resolve));
-      if (this.isStoreDown || simulation.random.between(0, 2) < this.failing) throw new Error('it answers 503');
+      await new Promise<void>((resolve) =>
+        simulation.events.after(simulation.random.between(1, 15), resolve),
+      );
+      if (this.isStoreDown || simulation.random.between(0, 2) < this.failing)
+        throw new Error('it answers 503');
     };
   }
 

@@ -16,7 +16,12 @@ interface Running {
 }
 
 async function start(t: Test, dataDir: string, backupTo: BackupSettings): Promise<Running> {
-  const node = await RaftNode.start({ id: 1, cluster: ['127.0.0.1:0'], dataDir, backupTo: { intervalMs: 10, ...backupTo } });
+  const node = await RaftNode.start({
+    id: 1,
+    cluster: ['127.0.0.1:0'],
+    dataDir,
+    backupTo: { intervalMs: 10, ...backupTo },
+  });
   const client = Client.local(node);
   const close = (): Promise<void> => client.close().then(() => node.close());
   t.teardown(close);
@@ -32,7 +37,11 @@ function shipped({ node }: Running): Promise<unknown> {
 await t.test('a node without a lasting disk', async (t) => {
   const dir = testDir(t);
   const store = new MemoryStore();
-  const settings = (): BackupSettings => ({ store: new MemoryStore(store.objects), key: KEY, restoreIfEmpty: true });
+  const settings = (): BackupSettings => ({
+    store: new MemoryStore(store.objects),
+    key: KEY,
+    restoreIfEmpty: true,
+  });
   const first = await start(t, `${dir}/1`, settings());
   await first.client.map('orders').put('a', 1);
   await first.client.merged.counter('views').add(5);
@@ -52,29 +61,51 @@ await t.test('a node without a lasting disk', async (t) => {
 
   let acknowledged = 0;
   const writing = (async () => {
-    for (;;) await second.client.map('orders').put('last', acknowledged + 1).then(() => acknowledged++);
+    for (;;)
+      await second.client
+        .map('orders')
+        .put('last', acknowledged + 1)
+        .then(() => acknowledged++);
   })().catch(() => undefined);
   const third = await start(t, `${dir}/3`, settings());
   t.equal(second.node.failure?.code, 'SUPERSEDED');
   await second.close();
   await writing;
-  t.ok(((await third.client.map('orders').get('last')) as number) >= acknowledged, 'an overlap loses nothing');
-  await t.rejects(start(t, `${dir}/2`, settings()), { code: 'SUPERSEDED' }, 'and the old one does not come back');
+  t.ok(
+    ((await third.client.map('orders').get('last')) as number) >= acknowledged,
+    'an overlap loses nothing',
+  );
+  await t.rejects(
+    start(t, `${dir}/2`, settings()),
+    { code: 'SUPERSEDED' },
+    'and the old one does not come back',
+  );
   await third.close();
-  t.equal(await (await start(t, `${dir}/3`, settings())).client.map('orders').get('a'), 1, 'its own directory serves');
+  t.equal(
+    await (await start(t, `${dir}/3`, settings())).client.map('orders').get('a'),
+    1,
+    'its own directory serves',
+  );
 });
 
-await t.test('a store that does not answer is not an empty one, and one that ignores conditions is refused', async (t) => {
-  const dir = testDir(t);
-  const down = new MemoryStore();
-  down.before = () => Promise.reject(Object.assign(new Error('refused'), { request: 'secret' }));
-  const failure: unknown = await start(t, `${dir}/1`, { store: down, restoreIfEmpty: true }).catch((error: unknown) => error);
-  t.match(failure, { code: 'BACKUP_UNAVAILABLE' });
-  t.notMatch(inspect(failure), /secret/);
-  const store = new MemoryStore();
-  const careless: BackupStore = Object.assign(store, { create: (name: string, bytes: Uint8Array) => store.put(name, bytes).then(() => true) });
-  await t.rejects(start(t, `${dir}/1`, { store: careless, restoreIfEmpty: true }), { code: 'UNSUPPORTED' });
-});
+await t.test(
+  'a store that does not answer is not an empty one, and one that ignores conditions is refused',
+  async (t) => {
+    const dir = testDir(t);
+    const down = new MemoryStore();
+    down.before = () => Promise.reject(Object.assign(new Error('refused'), { request: 'secret' }));
+    const failure: unknown = await start(t, `${dir}/1`, { store: down, restoreIfEmpty: true }).catch(
+      (error: unknown) => error,
+    );
+    t.match(failure, { code: 'BACKUP_UNAVAILABLE' });
+    t.notMatch(inspect(failure), /secret/);
+    const store = new MemoryStore();
+    const careless: BackupStore = Object.assign(store, {
+      create: (name: string, bytes: Uint8Array) => store.put(name, bytes).then(() => true),
+    });
+    await t.rejects(start(t, `${dir}/1`, { store: careless, restoreIfEmpty: true }), { code: 'UNSUPPORTED' });
+  },
+);
 
 await t.test('a copy of the directory that starts first does not take over the history', async (t) => {
   const dir = testDir(t);
@@ -114,5 +145,8 @@ await t.test('wrong settings are refused, and repeat no secret', async (t) => {
     t.notMatch(inspect(error), /hunter2/);
   }
   const backupTo = { store, restoreIfEmpty: true };
-  await t.rejects(RaftNode.start({ id: 1, cluster: ['127.0.0.1:1', '127.0.0.1:2'], dataDir, backupTo }), /single node/);
+  await t.rejects(
+    RaftNode.start({ id: 1, cluster: ['127.0.0.1:1', '127.0.0.1:2'], dataDir, backupTo }),
+    /single node/,
+  );
 });

@@ -40,55 +40,67 @@ for (let seed = FIRST_SEED; seed <= LAST_SEED; seed++)
       const point = await findRestorePoint(repository, { index });
       t.equal((await stateAt(point)).hash(), hash, `entry ${index}`);
       const { end } = await findRestorePoint(repository, { timeMs: point.end.timeMs });
-      t.ok(end.index >= index && end.timeMs === point.end.timeMs, 'its time leads to the last entry of that time');
+      t.ok(
+        end.index >= index && end.timeMs === point.end.timeMs,
+        'its time leads to the last entry of that time',
+      );
     }
   });
 
-await t.test('a store that is down stops no write, is reported, and gets a new base if the log is gone', async (t) => {
-  const cluster = new ShippingCluster({ nodes: 1 });
-  const { simulation, store } = cluster;
-  await cluster.write(3);
-  await cluster.shipped();
-  await simulation.run(2000);
-  t.same(cluster.findings, ['BACKUP_CURRENT info']);
-  t.equal(cluster.status!.lagMs, 0);
+await t.test(
+  'a store that is down stops no write, is reported, and gets a new base if the log is gone',
+  async (t) => {
+    const cluster = new ShippingCluster({ nodes: 1 });
+    const { simulation, store } = cluster;
+    await cluster.write(3);
+    await cluster.shipped();
+    await simulation.run(2000);
+    t.same(cluster.findings, ['BACKUP_CURRENT info']);
+    t.equal(cluster.status!.lagMs, 0);
 
-  cluster.isStoreDown = true;
-  await cluster.write(30, 5000);
-  await simulation.run(15_000);
-  t.same(cluster.findings, ['BACKUP_BEHIND warning']);
-  t.match(simulation.leader!.raft!.explain().findings.find(({ topic }) => topic === 'backup')!.message, /503/);
-  t.ok(cluster.status!.lagMs >= 15_000);
-  const node = simulation.leader!;
-  t.ok(node.raft!.status().snapshotIndex > cluster.status!.shippedIndex, 'there has been a snapshot');
-  t.ok(node.core.prevIndex < cluster.status!.shippedIndex, 'but the log is kept');
+    cluster.isStoreDown = true;
+    await cluster.write(30, 5000);
+    await simulation.run(15_000);
+    t.same(cluster.findings, ['BACKUP_BEHIND warning']);
+    t.match(
+      simulation.leader!.raft!.explain().findings.find(({ topic }) => topic === 'backup')!.message,
+      /503/,
+    );
+    t.ok(cluster.status!.lagMs >= 15_000);
+    const node = simulation.leader!;
+    t.ok(node.raft!.status().snapshotIndex > cluster.status!.shippedIndex, 'there has been a snapshot');
+    t.ok(node.core.prevIndex < cluster.status!.shippedIndex, 'but the log is kept');
 
-  const { disk } = node.storage;
-  const { capacityBytes } = disk;
-  disk.capacityBytes = (capacityBytes - disk.space().freeBytes) * 1.05;
-  await simulation.until('compaction', () => node.core.prevIndex > cluster.status!.shippedIndex, 10_000);
-  disk.capacityBytes = capacityBytes;
-  node.pause(true);
-  await simulation.run(300_000);
-  node.resume();
-  await simulation.run(1000);
-  t.same(cluster.findings, ['BACKUP_BEHIND problem']);
+    const { disk } = node.storage;
+    const { capacityBytes } = disk;
+    disk.capacityBytes = (capacityBytes - disk.space().freeBytes) * 1.05;
+    await simulation.until('compaction', () => node.core.prevIndex > cluster.status!.shippedIndex, 10_000);
+    disk.capacityBytes = capacityBytes;
+    node.pause(true);
+    await simulation.run(300_000);
+    node.resume();
+    await simulation.run(1000);
+    t.same(cluster.findings, ['BACKUP_BEHIND problem']);
 
-  cluster.isStoreDown = false;
-  const last = await cluster.shipped();
-  t.same(cluster.findings, ['BACKUP_CURRENT info']);
-  const repository = store.repository();
-  const [before, after] = await listExtents(repository);
-  t.equal(after!.history.line, before!.history.line);
-  t.equal((await findRestorePoint(repository, {})).end.index, last);
-  await t.rejects(findRestorePoint(repository, { timeMs: after!.fromMs - 1000 }), {
-    code: 'NOT_FOUND',
-    message: /lacks what happened between/,
-  });
-});
+    cluster.isStoreDown = false;
+    const last = await cluster.shipped();
+    t.same(cluster.findings, ['BACKUP_CURRENT info']);
+    const repository = store.repository();
+    const [before, after] = await listExtents(repository);
+    t.equal(after!.history.line, before!.history.line);
+    t.equal((await findRestorePoint(repository, {})).end.index, last);
+    await t.rejects(findRestorePoint(repository, { timeMs: after!.fromMs - 1000 }), {
+      code: 'NOT_FOUND',
+      message: /lacks what happened between/,
+    });
+  },
+);
 
 await t.test('an idle cluster makes no requests', async (t) => {
-  const cluster = new ShippingCluster({ nodes: 1, options: { restMs: 60_000, electionTimeoutMs: 10_000, heartbeatMs: 5000 } });
+  const cluster = new ShippingCluster({
+    nodes: 1,
+    options: { restMs: 60_000, electionTimeoutMs: 10_000, heartbeatMs: 5000 },
+  });
   await cluster.finish(cluster.client.map('m').put('k', 1));
   await cluster.finish(cluster.client.close());
   await cluster.shipped();
@@ -108,7 +120,9 @@ await t.test('what is older than keepMs goes, and every time since can be restor
   }
   await cluster.shipped();
   const repository = store.repository();
-  const [{ fromMs, toMs, bases }] = (await listExtents(repository)) as [Awaited<ReturnType<typeof listExtents>>[0]];
+  const [{ fromMs, toMs, bases }] = (await listExtents(repository)) as [
+    Awaited<ReturnType<typeof listExtents>>[0],
+  ];
   t.ok(fromMs <= toMs - keepMs && fromMs > toMs - 3 * keepMs, `${toMs - fromMs} ms are kept`);
   for (const [index, hash] of [...cluster.hashes].filter(([at]) => at >= bases[0]!.index))
     t.equal((await stateAt(await findRestorePoint(repository, { index }))).hash(), hash);
@@ -131,14 +145,22 @@ await t.test('a second cluster with the same id and place harms nothing', async 
   await first.shipped();
   const { end } = await findRestorePoint(first.store.repository(), {});
   const before = new Map(first.store.objects);
-  const second = new ShippingCluster({ seed: 2, nodes: 1, store: new MemoryStore(first.store.objects), settings: { keepMs: 1000 } });
+  const second = new ShippingCluster({
+    seed: 2,
+    nodes: 1,
+    store: new MemoryStore(first.store.objects),
+    settings: { keepMs: 1000 },
+  });
   await second.simulation.run(5000);
   second.simulation.nodes[0]!.crash(true);
   second.simulation.nodes[0]!.start();
   await second.write(20);
   await second.shipped();
   await second.simulation.run(3000);
-  t.ok([...before].every(([name, bytes]) => first.store.objects.get(name) === bytes), 'no object is changed or deleted');
+  t.ok(
+    [...before].every(([name, bytes]) => first.store.objects.get(name) === bytes),
+    'no object is changed or deleted',
+  );
   t.match(second.findings, ['BACKUP_CURRENT info', 'BACKUP_SHARED warning']);
   const repository = first.store.repository();
   const point = await findRestorePoint(repository, { history: first.status!.history! });

@@ -107,7 +107,12 @@ export class RulesPart extends CollectionPart {
 
   constructor(byRules: readonly Rules[]) {
     const level = new Level(byRules.length);
-    const node = { context: null as MachineContext | null, get idFloor() { return this.context?.idFloor ?? 0; } };
+    const node = {
+      context: null as MachineContext | null,
+      get idFloor() {
+        return this.context?.idFloor ?? 0;
+      },
+    };
     const idle = new IdleWorkers();
     const reports = new QueueReports();
     const commandsAt = byRules.map((_, at) => Object.assign({}, ...byRules.slice(0, at + 1)) as Rules);
@@ -220,7 +225,12 @@ export class RulesPart extends CollectionPart {
   *[WORK]({ timeMs }: WorkContext): Generator<QueueReport> {
     for (let after: string | undefined; ;) {
       const page = this.read((tables) => {
-        const store = new Store(tables as unknown as Tables, { index: 0, timeMs }, this.#level.inForce, this.#node.idFloor);
+        const store = new Store(
+          tables as unknown as Tables,
+          { index: 0, timeMs },
+          this.#level.inForce,
+          this.#node.idFloor,
+        );
         const names = firstOf(store.tables.queues.keys({ after }), 100);
         return names.map((name) => this.#reports.report(store, store.queue(name)));
       });

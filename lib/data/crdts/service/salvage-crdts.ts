@@ -44,7 +44,10 @@ export async function resumeCrdts(
   return decided(state, config);
 }
 
-function decided(state: CrdtState | null, config: Pick<Config, 'decisions'>): (() => Iterable<Uint8Array>) | null {
+function decided(
+  state: CrdtState | null,
+  config: Pick<Config, 'decisions'>,
+): (() => Iterable<Uint8Array>) | null {
   let whole = state;
   // A drop is acknowledged when it is committed, and may not have reached any of these journals. Even without data, the
   // numbers of the decisions must be known: a new node passes through the old configurations, and would repeat them.

@@ -1,7 +1,13 @@
 import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { QueueLevel } from '../levels.ts';
 import { DETAILED_TAKE, QUEUE_OPS, QueueOp, Queues } from '../operations.ts';
-import { arrayLength, opOf, writeArrayHeader, writeStrBytes, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import {
+  arrayLength,
+  opOf,
+  writeArrayHeader,
+  writeStrBytes,
+  writeUint,
+} from '../../../bytes/msgpack-in-place.ts';
 import {
   ATTACH,
   CLASSIFY,
@@ -209,7 +215,7 @@ export class QueuePart extends LeveledMachine implements MachinePart {
   [PAUSE_COMMANDS](): Uint8Array[] {
     const { queues } = this.#jobs;
     const commands: Uint8Array[] = [];
-    for (const cursor = queues.cursor(); cursor.next(); ) {
+    for (const cursor = queues.cursor(); cursor.next();) {
       const name = new ByteWriter();
       cursor.entry.copyKey(name);
       const command = new ByteWriter();

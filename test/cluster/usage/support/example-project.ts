@@ -27,7 +27,7 @@ export function install(...packages: readonly string[]): void {
   // A copy, because test runners and bundlers treat a linked package as the project's own source.
   for (const name of ['package.json', 'dist/lib', 'dist/protocol'])
     fs.cpSync(path.join(root, name), path.join(installed, name), { recursive: true });
-  for (const name of ['@msgpack/msgpack', 'piscina'])
+  for (const name of ['@msgpack/msgpack', 'aws4fetch', 'piscina'])
     fs.cpSync(path.join(root, 'node_modules', name), path.join(installed, 'node_modules', name), {
       recursive: true,
     });
