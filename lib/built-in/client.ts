@@ -2,7 +2,6 @@ import { Counters } from '../data/counters/operations.ts';
 import { Locks } from '../data/locks/operations.ts';
 import { Maps } from '../data/maps/operations.ts';
 import { Queues } from '../data/queues/operations.ts';
-import { callback, checkOptions, required } from '../util/check-options.ts';
 import type { Requests } from '../node/api/requests.ts';
 import type { LocalClientOptions } from '../client/client.ts';
 import type { ClientCore } from '../client/client-core.ts';
@@ -50,7 +49,7 @@ import { schemaIn, type WithSchema } from '../util/standard-schema.ts';
  */
 export class Client extends StackClient {
   readonly #calls: PartCalls = this.partCalls;
-  readonly #transactions = new TransactionRunner(this.#calls);
+  readonly #transactions = new TransactionRunner(this.partCalls, (attempt) => new Transaction(attempt));
   /** Names of the cron jobs that this client runs. */
   readonly #cronNames = new Set<string>();
 
@@ -86,8 +85,8 @@ export class Client extends StackClient {
 
   /**
    * Runs `work`, and makes all its changes or none, as if nothing else had happened meanwhile (strict serializability).
-   * If something that it has read has changed by then, `work` runs again, so it should have no other effects. It runs in
-   * this process, and may use clocks and random numbers. Resolves to its result, or rejects with what it has thrown.
+   * All its reads see one moment. If it writes, and something that it has read has changed by then, `work` runs again, so
+   * it should have no other effects. It runs in this process, and may use clocks and random numbers. Resolves to its result, or rejects with what it has thrown.
    *
    * @throws CordwoodError `CONFLICT` after `maxAttempts` or for a lost lock or job, `TIMEOUT`, `LIMIT`, `TOO_LARGE`
    * @example
@@ -98,12 +97,11 @@ export class Client extends StackClient {
    *   tx.queue('mail').push({ sold: 'apple' });
    * });
    */
-  async transaction<Result>(
+  transaction<Result>(
     work: (transaction: Transaction) => Result | Promise<Result>,
     options?: TransactionOptions,
   ): Promise<Result> {
-    if (typeof work !== 'function') checkOptions({ work }, { work: required(callback) });
-    return this.#transactions.run((attempt) => work(new Transaction(attempt)), options);
+    return this.#transactions.run(work, options);
   }
 
   /** Returns a handle for one map, without sending a request. */

@@ -7,6 +7,7 @@ import { Job } from '../data/queues/client/job.ts';
 import { QueueInTransaction } from '../data/queues/client/queue-in-transaction.ts';
 import { StackInTransaction } from '../data/stacks/client/stack-in-transaction.ts';
 import type { Attempt } from '../data/transactions/client/attempt.ts';
+import { checkReadOptions } from '../data/transactions/client/step-options.ts';
 import { schemaIn, type WithSchema } from '../util/standard-schema.ts';
 
 /**
@@ -33,12 +34,16 @@ export class Transaction {
   }
 
   /** Returns a handle whose reads and changes of this counter belong to the transaction. */
-  counter(name: string): CounterInTransaction {
+  counter(name: string): CounterInTransaction;
+  counter(name: string, options?: unknown): CounterInTransaction {
+    checkReadOptions(options);
     return this.attempt.handle('counter', name, () => new CounterInTransaction(this.attempt, name));
   }
 
   /** Returns a handle whose reads and changes of this stack belong to the transaction. */
-  stack<T = unknown>(name: string): StackInTransaction<T> {
+  stack<T = unknown>(name: string): StackInTransaction<T>;
+  stack<T>(name: string, options?: unknown): StackInTransaction<T> {
+    checkReadOptions(options);
     return this.attempt.handle('stack', name, () => new StackInTransaction<T>(this.attempt, name));
   }
 

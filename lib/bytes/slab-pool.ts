@@ -41,6 +41,8 @@ export interface SlabViews {
   readonly lastId: number;
   /** Whether any view is open whose number is above `after` and not above `upTo`. */
   anyOpen(after: number, upTo: number): boolean;
+  /** Returns the newest of these views, or 0. With this method, `endLoans` can be told which view was closed. */
+  newestOpen?(after: number, upTo: number): number;
   /** Called between two commands, when slabs may have left their places in memory. */
   slabsMoved?(): void;
 }
@@ -73,9 +75,10 @@ export class SlabPool implements PagedPool, TabledPool {
   readonly #views: SlabViews;
   /**
    * Slabs that were given up while a view may have referred to them, each with the newest view at that time. No later
-   * view refers to the slab.
+   * view refers to the slab. They are listed under the newest open view that may, so that thousands of short views do not
+   * each go through all that a backup holds.
    */
-  #lent = new Loans();
+  readonly #lent = new Map<number, Loans>();
   /** Lent slabs that may have become free since a view was closed. None of the lists is empty. */
   readonly #due: Loans[] = [];
   #weakly: WeakRef<SlabPool> | undefined;
@@ -205,11 +208,27 @@ export class SlabPool implements PagedPool, TabledPool {
     this.#slabCount--;
   }
 
-  /** Takes back a slab to which views may refer. It is not reused before all of these views are closed. */
-  lend(slab: Slab): void {
-    const lastView = this.#views.lastId;
-    if (this.#isReferenced(slab, lastView)) this.#lent.push(slab, lastView);
-    else this.give(slab);
+  /**
+   * Takes back a slab to which views may refer. It is not reused before all of these views are closed. The caller may know
+   * `takenAt` of a slab that has been on disk.
+   */
+  lend(slab: Slab, takenAt = 0): void {
+    const frame = this.#places.frame(slab);
+    if (frame !== 0 && takenAt > this.takenAt(slab))
+      this.#chunks[frame >>> CHUNK_SHIFT]!.takenAt[placeOf(frame)] = takenAt;
+    this.#keepOrGive(slab, this.#views.lastId);
+  }
+
+  /** See `Chunk.takenAt`. */
+  takenAt(slab: Slab): number {
+    const frame = this.#places.frame(slab);
+    return frame === 0 ? 0 : this.#chunks[frame >>> CHUNK_SHIFT]!.takenAt[placeOf(frame)]!;
+  }
+
+  /** Returns the size of the slabs that wait for a view to be closed: all of them, if the state has been replaced. */
+  heldBy(view: number): number {
+    if (this.#isRetired) return view === this.#views.newestOpen?.(0, Infinity) ? this.allocatedBytes : 0;
+    return this.#lent.get(view)?.bytes ?? 0;
   }
 
   /**
@@ -220,14 +239,15 @@ export class SlabPool implements PagedPool, TabledPool {
    * If there are many slabs, most of them are reclaimed by the next calls of `allocate` and `settle`: reclaiming a hundred
    * thousand at once would block the node for a tenth of a second.
    */
-  endLoans(): void {
+  endLoans(view?: number): void {
     if (this.#isRetired) {
       this.retire();
       return;
     }
-    if (this.#lent.count > 0) {
-      this.#due.push(this.#lent);
-      this.#lent = new Loans();
+    for (const closed of view === undefined ? [...this.#lent.keys()] : [view]) {
+      const loans = this.#lent.get(closed);
+      if (loans !== undefined) this.#due.push(loans);
+      this.#lent.delete(closed);
     }
     if (!this.settleSome()) return;
     if (this.#pager !== null) this.#pager.settleLater(this);
@@ -327,7 +347,7 @@ export class SlabPool implements PagedPool, TabledPool {
     const checkpoint = this.#pager?.capturing ?? null;
     if (checkpoint === null) return null;
     const table = new SlabTable(this, checkpoint, this.#places.copySizeClasses(this.#numbers));
-    for (const loans of [this.#lent, ...this.#due]) loans.forEach((slab) => table.omit(slab));
+    for (const loans of [...this.#lent.values(), ...this.#due]) loans.forEach((slab) => table.omit(slab));
     return table;
   }
 
@@ -468,15 +488,20 @@ export class SlabPool implements PagedPool, TabledPool {
       const { slab, lastView } = due;
       due.pop();
       if (due.count === 0) this.#due.pop();
-      if (this.#isReferenced(slab, lastView)) this.#lent.push(slab, lastView);
-      else this.give(slab);
+      this.#keepOrGive(slab, lastView);
     }
   }
 
-  #isReferenced(slab: Slab, lastView: number): boolean {
-    const frame = this.#places.frame(slab);
-    const takenAt = frame === 0 ? 0 : this.#chunks[frame >>> CHUNK_SHIFT]!.takenAt[placeOf(frame)]!;
-    return this.#views.anyOpen(takenAt, lastView);
+  #keepOrGive(slab: Slab, lastView: number): void {
+    const takenAt = this.takenAt(slab);
+    if (!this.#views.anyOpen(takenAt, lastView)) {
+      this.give(slab);
+      return;
+    }
+    const view = this.#views.newestOpen?.(takenAt, lastView) ?? 0;
+    let loans = this.#lent.get(view);
+    if (loans === undefined) this.#lent.set(view, (loans = new Loans()));
+    loans.push(slab, lastView, this.bytes(slab));
   }
 }
 

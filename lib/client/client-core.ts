@@ -28,7 +28,7 @@ import {
   type QueryOptions,
   type TakeOptions,
 } from './options.ts';
-import type { PartCalls } from './part-calls.ts';
+import type { PinningCalls } from './part-calls.ts';
 
 const connectChannel = eventChannel('cordwood:client:connect');
 const disconnectChannel = eventChannel('cordwood:client:disconnect');
@@ -253,7 +253,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
   }
 
   /** @internal How the handles of maps, locks and counters send their requests. */
-  get partCalls(): PartCalls {
+  get partCalls(): PinningCalls {
     const refusal = (): Promise<never> | null =>
       this.#dispatcher.holdings.keeps?.length === 0
         ? Promise.reject(this.#lacks('maps, locks, queues or counters'))
@@ -269,6 +269,7 @@ export class ClientCore extends EventSource<ClientEvents> implements AsyncDispos
       answeredMs: () => this.#dispatcher.answeredMs,
       write: (options, decode, writeBody) =>
         refusal() ?? this.#requests.write(options, 64, decode, writeBody),
+      pin: () => this.#dispatcher.pin(),
       beforeNextCall: (makeCall) => this.#dispatcher.maker.defer(makeCall),
       waitToTake: (options, sinceMs, writeBody) => this.#requests.waitToTake(options, sinceMs, writeBody),
       read: (options, decode, writeBody) => refusal() ?? this.#requests.read(options, 64, decode, writeBody),

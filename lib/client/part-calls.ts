@@ -65,6 +65,20 @@ export interface PartCalls {
   ) => Promise<T>;
 }
 
+/** What transactions need besides. */
+export interface PinningCalls extends PartCalls {
+  /** Called while an answer is decoded: keeps the connection that has brought it open, also if the client moves on. */
+  readonly pin: () => PinnedConnection;
+}
+
+/** A connection whose node keeps something for the client. */
+export interface PinnedConnection {
+  /** Sends a query of the level `local` there; to any node if the connection has ended or its node does not serve. */
+  read<T>(decode: Decode<T>, writeBody: (out: ByteWriter) => void): Promise<T>;
+  /** Undoes so many calls of `pin`. */
+  unpin(count: number): void;
+}
+
 export type Calls = Pick<PartCalls, 'write' | 'read'>;
 
 /** For `withoutFields`. */

@@ -1,5 +1,7 @@
-import type { MachineContext, MachineVersion } from './state-machine.ts';
+import type { PartView } from './read-views.ts';
+import type { ChangeMeta, MachineContext, MachineVersion } from './state-machine.ts';
 import type { QueueReport, WorkContext } from './work-report.ts';
+import type { Footprint } from './write-holds.ts';
 
 /*
  * What the engine can ask of a part besides the members of `StateMachine`. The keys are symbols, because any new name may
@@ -80,6 +82,18 @@ export interface StorageAbilities {
   [LACKS_MAKES_ROOM]?(bytes: Uint8Array, start: number, end: number): boolean;
 }
 
+export const OPEN_VIEW: unique symbol = Symbol.for('cordwood.openView');
+export const FOOTPRINT: unique symbol = Symbol.for('cordwood.footprint');
+
+/** What a part with `dryRun` can offer to transactions. Without these, they are still serializable. */
+export interface TransactionAbilities {
+  /** @internal Returns its data as it is now. This may be called after each entry, so it must take constant time. */
+  [OPEN_VIEW]?(meta: ChangeMeta): PartView;
+
+  /** @internal Returns what a command may change, or what a condition depends on. The bytes may be anything. */
+  [FOOTPRINT]?(bytes: Uint8Array, start: number, end: number): Footprint;
+}
+
 export const WORK: unique symbol = Symbol.for('cordwood.work');
 
 export interface MonitoringAbilities {
@@ -95,7 +109,13 @@ export interface BackupAbilities {
 }
 
 export interface Abilities
-  extends BackupAbilities, UpgradeAbilities, WaitingAbilities, StorageAbilities, MonitoringAbilities {}
+  extends
+    BackupAbilities,
+    UpgradeAbilities,
+    WaitingAbilities,
+    StorageAbilities,
+    TransactionAbilities,
+    MonitoringAbilities {}
 
 /** What one namespace holds and has served. */
 export interface NamespaceUsage {

@@ -1,6 +1,8 @@
 import type { ByteWriter } from '../../protocol/byte-writer.ts';
 import type { Effects } from './effects.ts';
+import type { ReadViews } from './read-views.ts';
 import type { Topics } from './topics.ts';
+import type { WriteHolds } from './write-holds.ts';
 
 /** Facts about the command that is being applied. They are the same on every replica. */
 export interface ApplyMeta {
@@ -28,6 +30,10 @@ export interface ChangeMeta extends ApplyMeta {
 export interface QueryMeta extends ChangeMeta {
   /** @internal If the query has waited: the revision up to which there was nothing new for it. */
   readonly checked?: number;
+  /** @internal The views of the node. */
+  readonly views?: ReadViews;
+  /** @internal Returns what the query was wrapped in, if it begins at `start` for a part: see `ReadView.scope`. */
+  scopeOf?(bytes: Uint8Array, start: number): Uint8Array;
 }
 
 /** @internal The facts for a query whose caller is not a node, and passes none. */
@@ -102,6 +108,8 @@ export interface MachineContext {
   readonly effects: Effects | null;
   /** @internal See `TOPIC_OF`. */
   readonly topics: Topics;
+  /** @internal */
+  readonly holds: WriteHolds;
   /** @internal The session of the command that is being applied; 0 if it has none. Only for monitoring. */
   readonly sessionId: number;
   /** @internal Ids that a part counts itself must be higher than this: the cluster has lost its record of some below. */

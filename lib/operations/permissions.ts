@@ -120,6 +120,8 @@ export class Permissions {
   /** By op: for the machine, and for data outside it. The same number may mean something else in each. */
   readonly #plans: (Plan | undefined)[] = [];
   readonly #servicePlans: (Plan | undefined)[] = [];
+  /** The ops that any user may send. */
+  readonly #free = new Set<number>();
   /** By data type: the names with any permission. */
   readonly #known = new Map<string, NameRule[]>();
   /** By the op of their part, and −1 for the machine itself: the allowed names of commands and queries. */
@@ -135,6 +137,7 @@ export class Permissions {
     this.#whole = new Set(served.flatMap(({ name, table }) => (table === undefined ? [name] : [])));
     for (const { table, send } of served)
       for (const operation of Object.values(table?.operations ?? {})) {
+        if (operation.needsNoPermission === true && send === undefined) this.#free.add(operation.op!);
         const roles = rolesOf(operation);
         if (roles !== null && operation.name in table!.numbers)
           (send === undefined ? this.#plans : this.#servicePlans)[operation.op!] = planOf(operation, roles);
@@ -153,7 +156,7 @@ export class Permissions {
     const op = opOf(bytes, start, end);
     const plan = op < 0 ? undefined : this.#plans[op];
     return plan === undefined
-      ? this.#allowsCall(op, bytes, start, end)
+      ? this.#free.has(op) || this.#allowsCall(op, bytes, start, end)
       : this.#follows(plan, bytes, start, end);
   }
 

@@ -65,6 +65,10 @@ export interface Declaration extends View {
    * part's `dryRun` must handle it.
    */
   readonly inTransactions?: boolean | undefined;
+  /** @internal The level of transactions that such a change needs, if it is not their first. */
+  readonly inTransactionsSince?: number | undefined;
+  /** @internal It reads and changes no data, so that any user may send it. */
+  readonly needsNoPermission?: boolean | undefined;
   /** The fields that callers give. Default: those on the wire. A write that takes `waitMs` can wait for something. */
   readonly takes?: readonly Field[] | undefined;
 

@@ -8,6 +8,7 @@ import { CELL_HEADER_BYTES, MARK } from './page.ts';
  * slab.
  */
 export const LONG_VALUE_BYTES = 8;
+const NO_PAGE = new DataView(new ArrayBuffer(0));
 
 /**
  * Points to an entry of a `KeyedMap`: its key, its value, and its head, a few bytes that the map's owner can use. Valid
@@ -15,7 +16,7 @@ export const LONG_VALUE_BYTES = 8;
  */
 export class KeyedEntry {
   /** The buffer that contains the key and the head. */
-  page: DataView = new DataView(new ArrayBuffer(0));
+  page: DataView = NO_PAGE;
   keyAt = 0;
   headAt = 0;
   valueBytes = 0;

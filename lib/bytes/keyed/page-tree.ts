@@ -1,6 +1,6 @@
+import type { OpenViews } from '../open-views.ts';
 import { copyWords } from '../short-copy.ts';
 import type { Slab, SlabPool } from '../slab-pool.ts';
-import type { OpenViews } from './keyed-memory.ts';
 import {
   appendCells,
   CELL_HEADER_BYTES,
@@ -233,7 +233,8 @@ export class PageTree implements TreeRoot {
   #own(slab: Slab): Slab {
     const pool = this.#pool;
     const { newest } = this.#views;
-    if (newest !== 0 && stampOf(pool.view(slab), baseOf(pool, slab)) < newest) return this.#copy(slab);
+    if (newest !== 0 && stampOf(pool.view(slab), baseOf(pool, slab)) < newest && pool.takenAt(slab) < newest)
+      return this.#copy(slab);
     pool.willChange(slab);
     return slab;
   }
@@ -244,7 +245,7 @@ export class PageTree implements TreeRoot {
     const page = pool.view(copy);
     copyPage(pool.view(slab), baseOf(pool, slab), page, baseOf(pool, copy));
     setStamp(page, baseOf(pool, copy), this.#views.lastId);
-    pool.lend(slab);
+    pool.lend(slab, stampOf(pool.view(slab), baseOf(pool, slab)));
     return copy;
   }
 

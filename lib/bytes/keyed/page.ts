@@ -21,6 +21,8 @@ import { copyWords } from '../short-copy.ts';
  * Pages are parts of larger buffers, so each function takes the buffer and the page's offset in it.
  */
 export const PAGE_BYTES = 4096;
+/** Stamps stay at this number when views go beyond it. */
+export const MAX_STAMP = 0xffff_ffff;
 const COUNT = 4;
 const HEAP = 6;
 const UNUSED = 8;
@@ -39,7 +41,7 @@ export const MAX_CELL_BYTES: number = Math.floor((PAGE_BYTES - SLOTS) / 3) - SLO
 export const ROOM_BYTES: number = PAGE_BYTES - SLOTS;
 
 export function clearPage(page: DataView, base: number, stamp: number): void {
-  page.setUint32(base, stamp, true);
+  setStamp(page, base, stamp);
   page.setUint16(base + COUNT, 0, true);
   page.setUint16(base + HEAP, PAGE_BYTES, true);
   page.setUint16(base + UNUSED, 0, true);
@@ -53,7 +55,7 @@ export function stampOf(page: DataView, base: number): number {
 }
 
 export function setStamp(page: DataView, base: number, stamp: number): void {
-  page.setUint32(base, stamp, true);
+  page.setUint32(base, Math.min(stamp, MAX_STAMP), true);
 }
 
 export function countOf(page: DataView, base: number): number {

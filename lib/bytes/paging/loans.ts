@@ -1,6 +1,7 @@
 import type { Slab } from './slab-sizes.ts';
 
-const NONE = new Int32Array(0);
+/** Not 32 bits: a node that serves transactions opens that many views within weeks. */
+const NONE = new Float64Array(0);
 
 /**
  * A stack of slabs, each with the number of a view. It is no array of objects, because a backlog that is drained during a
@@ -8,6 +9,8 @@ const NONE = new Int32Array(0);
  */
 export class Loans {
   count = 0;
+  /** Size of all slabs that were pushed. */
+  bytes = 0;
   #numbers = NONE;
 
   /** The slab on top, and its view. */
@@ -19,10 +22,11 @@ export class Loans {
     return this.#numbers[2 * this.count - 1]!;
   }
 
-  push(slab: Slab, lastView: number): void {
+  push(slab: Slab, lastView: number, bytes: number): void {
+    this.bytes += bytes;
     const at = 2 * this.count++;
     if (at === this.#numbers.length) {
-      const grown = new Int32Array(Math.max(64, 2 * at));
+      const grown = new Float64Array(Math.max(8, 2 * at));
       grown.set(this.#numbers);
       this.#numbers = grown;
     }

@@ -1,6 +1,6 @@
 import type { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { beginFrame, beginWrite, endFrame, isWriteKind } from '../../../protocol/client/client-codec.ts';
-import { type Kind, Limits } from '../../../protocol/constants.ts';
+import { Kind, Limits } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import { soon } from '../../util/runtime.ts';
 import type { CallOptions, ClientSettings } from '../options.ts';
@@ -10,6 +10,7 @@ import type { Chunk, FrameStore } from './call-queue.ts';
 import type { CallRegistry } from './call-registry.ts';
 import { Call, type Decode, type CallRoute } from './call.ts';
 import { faultOfCall } from './check-call.ts';
+import { commandWatch } from './command-watch.ts';
 
 /** Writing a body may run code of the caller, such as a getter. The frame of a call made there would lie inside this one. */
 const NESTED = 'a call was made while the body of another was being written';
@@ -99,6 +100,7 @@ export class CallMaker {
       const results = new ManyResults(items.length, decode, resolve as (value: unknown) => void);
       let first = 0;
       for (const { chunk, start, offsets, end } of runs) {
+        if (route.kind === Kind.command) commandWatch.listener?.(chunk.writer.buffer, start, end);
         const batch = new CallBatch(results, first, offsets);
         const order = this.#calls.nextOrder;
         this.#calls.add(
@@ -157,6 +159,8 @@ export class CallMaker {
       return Promise.reject(refusal);
     }
     endFrame(chunk.writer, start);
+    if (commandWatch.listener !== null && route.kind === Kind.command)
+      commandWatch.listener(chunk.writer.buffer, start, start + bytes);
     const promise = new Promise<T>(this.#takeResolve);
     // A call with options has its own signal or deadline, so it cannot join a batch.
     const deadline = options === undefined ? calls.sharedDeadline() : null;

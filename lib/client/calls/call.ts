@@ -36,6 +36,8 @@ export interface CallRoute {
   readonly isWrite: boolean;
   /** The call gets a number in the client's session, so that it runs only once however often it is sent. */
   readonly numbered: boolean;
+  /** The connection to use in place of the active one, as long as it works. */
+  readonly pinned?: Carrier | undefined;
 }
 
 /** The connection that a call was sent on. */

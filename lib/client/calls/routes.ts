@@ -91,5 +91,5 @@ function route(
   kind: Kind,
   { flags = 0, retry = Retry.always, isWrite = isWriteKind(kind), numbered = false }: Partial<CallRoute> = {},
 ): CallRoute {
-  return { queue, kind, flags, retry, isWrite, numbered };
+  return { queue, kind, flags, retry, isWrite, numbered, pinned: undefined };
 }

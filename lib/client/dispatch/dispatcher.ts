@@ -1,5 +1,5 @@
 import type { LeaderHint, Welcome } from '../../../protocol/client/client-codec.ts';
-import { Limits } from '../../../protocol/constants.ts';
+import { Limits, ReadLevel } from '../../../protocol/constants.ts';
 import { CordwoodError } from '../../../protocol/errors.ts';
 import type { Runtime } from '../../util/runtime.ts';
 import { Effect, effectOf } from '../calls/answer-policy.ts';
@@ -13,6 +13,7 @@ import type { OpenChannel } from '../link/channel.ts';
 import { ClusterLink, type LinkEvents } from '../link/cluster-link.ts';
 import type { AnswerListener, NodeConnection } from '../link/node-connection.ts';
 import type { ClientSettings } from '../options.ts';
+import type { PinnedConnection } from '../part-calls.ts';
 import { type CallCarriers, CallOutcomes } from './call-outcomes.ts';
 import { Pace, type PaceDeps } from './pace.ts';
 import { Sender } from './sender.ts';
@@ -47,6 +48,9 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   readonly #events: DispatcherEvents;
   readonly #sessions: SessionKeeper;
   readonly #outcomes: CallOutcomes;
+  /** The connection of the latest answer. */
+  #answering: NodeConnection | null = null;
+  readonly #pinned = new WeakMap<NodeConnection, PinnedConnection>();
 
   constructor(
     settings: ClientSettings,
@@ -76,6 +80,24 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
 
   get sessionId(): number | undefined {
     return this.#sessions.id;
+  }
+
+  /** See `PinningCalls.pin`. */
+  pin(): PinnedConnection {
+    const connection = this.#answering!;
+    connection.pins++;
+    let pinned = this.#pinned.get(connection);
+    if (pinned !== undefined) return pinned;
+    const route = { ...this.routes.queries[ReadLevel.local], pinned: connection };
+    pinned = {
+      read: (decode, writeBody) => this.maker.make(route, 64, writeBody, decode, undefined),
+      unpin: (count) => {
+        connection.pins -= count;
+        if (!connection.closed) this.link.settle(connection);
+      },
+    };
+    this.#pinned.set(connection, pinned);
+    return pinned;
   }
 
   close(reason: CordwoodError): void {
@@ -216,6 +238,7 @@ export class Dispatcher implements LinkEvents, CallHost, CallCarriers, CommandQu
   readonly onAnswer: AnswerListener = (connection, call, status, bytes, start, end, place) => {
     const { queue, batch } = call;
     this.answeredMs = connection.quietSince;
+    if (connection !== this.#answering) this.#answering = connection;
     if (effectOf(status) !== Effect.result) {
       const refused = this.#offWire(call, place);
       this.#outcomes.refused(connection, refused, status, bytes, start, end, place);

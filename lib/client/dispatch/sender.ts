@@ -172,9 +172,19 @@ export class Sender {
       if (call.session !== null) this.#sessions.used(this.#now);
       this.inFlight = count;
       this.inFlightBytes = bytes;
-      connection.send(call);
+      if (call.route.pinned === undefined || call.route.pinned === connection) connection.send(call);
+      else this.#sendPinned(call, connection);
     }
     return true;
+  }
+
+  #sendPinned(call: Call, active: NodeConnection): void {
+    const pinned = call.route.pinned as NodeConnection;
+    if (pinned.closed || pinned.stalled || pinned.abandoned || call.refusal !== null) active.send(call);
+    else {
+      pinned.send(call);
+      pinned.flush();
+    }
   }
 
   /**

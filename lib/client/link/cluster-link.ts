@@ -120,7 +120,7 @@ export class ClusterLink implements ConnectionEvents, DialState {
 
   /** Closes a retiring connection that has got its last answer. To be called whenever that may be so. */
   settle(connection: NodeConnection): void {
-    if (connection.retiring && connection.requests.size === 0) {
+    if (connection.retiring && connection.requests.size === 0 && connection.pins === 0) {
       this.#retiring.delete(connection);
       connection.close();
     }

@@ -76,6 +76,8 @@ export class NodeConnection {
   activeSince: number = Infinity;
   /** Another connection has become active; this one only waits for its answers. */
   retiring = false;
+  /** How often it is pinned, see `PinningCalls.pin`. It does not close by itself while it is. */
+  pins = 0;
   /** The client has a token and did not send it, because others could read it. */
   keptToken = false;
   /** The client has logged in with a token. */

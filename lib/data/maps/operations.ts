@@ -27,6 +27,7 @@ export const MapOp = {
   delete: 21,
   transact: 22,
   clear: 23,
+  clearAtOnce: 24,
   get: 30,
   list: 31,
   count: 32,
@@ -34,6 +35,7 @@ export const MapOp = {
   changes: 34,
   expect: 35,
   expectRange: 36,
+  listBack: 37,
 } as const;
 export type MapOp = (typeof MapOp)[keyof typeof MapOp];
 
@@ -53,6 +55,11 @@ export const MAX_TRANSACTION_STEPS = 10_000;
 /** Maximum number of keys in the ranges that one transaction has read. Checking them takes a few milliseconds. */
 export const MAX_KEYS_IN_RANGES = 20_000;
 
+/** Maximum number of stored keys that one transaction clears. */
+export const MAX_CLEARED_KEYS = 10_000;
+/** The level with `keepTtl` and `clearAtOnce`. */
+export const KEEP_TTL_LEVEL = 4;
+
 const name = text('name', { max: MAX_MAP_NAME_BYTES, word: 'map', help: 'name of the map' });
 const key = text('key', { max: MAX_MAP_KEY_BYTES, help: 'the key' });
 const ifRevision = optional(
@@ -64,6 +71,13 @@ const ttlMs = optional(time('ttlMs', { min: 1, max: MAX_TTL_MS, help: 'the entry
 const ifLock = optional(
   lock('ifLock', { help: 'only if NAME:TOKEN, such as $CORDWOOD_LOCK, still holds the lock' }),
 );
+const keepTtl = optional(
+  flag('keepTtl', {
+    since: KEEP_TTL_LEVEL,
+    help: 'an entry that expires keeps its time; a TTL then applies only to others',
+  }),
+);
+const last = optional(text('last', { max: MAX_MAP_KEY_BYTES }));
 const [prefix, after, limit] = pageFields('key', MAX_MAP_KEY_BYTES);
 /** Never empty: that may come from a variable that is not set, and would delete everything. */
 const cleared = { ...prefix, min: 1, help: 'delete only keys that begin with this' };
@@ -100,6 +114,8 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     numbers: MapOp,
     refusals: {
       conditionInChange: 'in a transaction, give ifRevision and ifLock as conditions of their own',
+      tooManyKeysCleared:
+        'a transaction clears at most {0} keys: use clear outside it, which works in pieces',
       tooManyKeysRead: 'the ranges that a transaction reads have at most {0} keys',
     },
     group: {
@@ -109,7 +125,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     },
   },
   {
-    put: write([name, key, value(), ifRevision, ttlMs, ifLock], {
+    put: write([name, key, value(), ifRevision, ttlMs, ifLock, keepTtl], {
       summary: 'set the value of a key',
       inTransactions: true,
       help: 'Sets the value of a key, and prints the revision of the change.',
@@ -144,7 +160,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
     }),
     list: read([name, prefix, after, limit, withValues], {
       summary: 'list keys, or all maps',
-      includes: ['expectRange'],
+      includes: ['expectRange', 'listBack'],
       help: 'Lists the keys of a map, and with --values their values. Without a map, it lists all maps.',
       variants: { maps: (fields) => !('name' in fields) },
       answers: [revision, flag('more'), list('entries', entry)],
@@ -179,6 +195,7 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
         'Deletes all keys of a map, or those with a prefix, and prints their number. This is done in pieces, so others ' +
         'may see a part of it; after an error, repeat it.',
       since: 2,
+      includes: ['clearAtOnce'],
       makesRoom: true,
       takes: [name, cleared, ifLock],
       answers: [integer('deleted'), optional(text('after'))],
@@ -186,6 +203,18 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       shows: 'deleted',
       http: 'DELETE /v1/maps/:name',
       command: 'map clear <name> [prefix]',
+    }),
+    clearAtOnce: write([name, cleared], {
+      summary: 'delete all keys of a map, or those with a prefix, in one step',
+      since: KEEP_TTL_LEVEL,
+      inTransactions: true,
+      inTransactionsSince: 3,
+      makesRoom: true,
+      answers: integer('deleted'),
+    }),
+    listBack: read([name, prefix, after, last, limit], {
+      summary: 'list a range from its last key down',
+      answers: [revision, flag('more'), list('entries', entry)],
     }),
     transact: write([conditions, changes, ifLock], {
       summary: 'make several changes, all or none',
@@ -200,14 +229,10 @@ export const Maps: Operations<keyof typeof MapOp> = operations(
       summary: 'check that a key has this revision; 0: that there is no such key',
       inTransactions: true,
     }),
-    expectRange: read(
-      [name, prefix, after, optional(text('last', { max: MAX_MAP_KEY_BYTES })), integer('count'), revision],
-      {
-        summary:
-          'check that a range, up to and with its last key, is as a list at this revision has shown it',
-        inTransactions: true,
-      },
-    ),
+    expectRange: read([name, prefix, after, last, integer('count'), revision], {
+      summary: 'check that a range, up to and with its last key, is as a list at this revision has shown it',
+      inTransactions: true,
+    }),
     changes: read(
       [name, prefix, optional(integer('position')), optional(time('waitMs', { max: MAX_QUERY_WAIT_MS }))],
       {

@@ -339,6 +339,7 @@ export const Queues: Operations<
     cancel: write([name, optional(key), optional(id)], {
       summary: 'cancel a job',
       inTransactions: true,
+      inTransactionsSince: 3,
       help: 'Cancels the job with a key or an id, and prints its id. A worker that has it is told to stop.',
       since: QueueLevel.groups,
       makesRoom: true,

@@ -1,10 +1,12 @@
-import { data, flag, integer, optional, value, values } from '../../../protocol/operations/fields.ts';
+import { data, flag, integer, optional, time, value, values } from '../../../protocol/operations/fields.ts';
 import { type Operations, operations, read, write } from '../../../protocol/operations/operation.ts';
 
 /** Operations of transactions. Their conditions and changes are the queries and commands of other data types. */
 export const TransactionOp = {
   commit: 104,
   validate: 105,
+  read: 106,
+  release: 107,
 } as const;
 export type TransactionOp = (typeof TransactionOp)[keyof typeof TransactionOp];
 
@@ -15,6 +17,14 @@ export const TRANSACTION_OPS = [104, 109] as const;
 export const MAX_STEPS = 10_000;
 /** Maximum size of the result that is remembered with an idempotency key. */
 export const MAX_RESULT_BYTES: number = 64 << 10;
+
+/** The level at which the leader holds back the rivals of a transaction that keeps losing. */
+export const HOLDS_LEVEL = 3;
+/** The level at which an idempotency key remembers the `origin` of its transaction. */
+export const ORIGIN_LEVEL = 3;
+/** For how long one attempt may hold back its rivals. Their calls must not time out meanwhile. */
+export const MAX_HOLD_MS = 2000;
+const MAX_ORIGIN_BYTES = 512;
 
 const conditions = data('conditions', {
   names: 'requests',
@@ -33,6 +43,13 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
     refusals: {
       tooManySteps: 'a transaction has at most {0} conditions and changes',
       reserved: 'a transaction that has lost several times has the next turn: try again',
+      notInView: 'this query cannot read from a view',
+      viewLost: 'this node has no such view',
+      viewTooOld:
+        'a transaction can read from its view for at most {0} ms: split it, or do slow work after its reads',
+      viewTooLarge:
+        'so much has changed while the transaction was reading that the views of its node held back more than {0} bytes: ' +
+        'split it, or do slow work after its reads',
       notInTransactions: 'the machine cannot run this operation in a transaction',
     },
   },
@@ -45,6 +62,8 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
         optional(integer('ticket', { min: 1 })),
         optional(integer('reads')),
         optional(value({ max: MAX_RESULT_BYTES })),
+        optional(time('holdMs', { min: 1, max: MAX_HOLD_MS, since: HOLDS_LEVEL })),
+        optional({ ...value({ max: MAX_ORIGIN_BYTES, since: ORIGIN_LEVEL }), name: 'origin' }),
       ],
       {
         summary: 'change several data types, all or nothing',
@@ -61,5 +80,20 @@ export const Transactions: Operations<keyof typeof TransactionOp> = operations(
       },
     ),
     validate: read([conditions], { summary: 'check that conditions hold at one moment' }),
+    read: read(
+      [
+        integer('reader', { min: 1 }),
+        data('queries', { names: 'requests' }),
+        optional(integer('index')),
+        optional(conditions),
+      ],
+      {
+        summary: 'answer a query from the view of a transaction',
+      },
+    ),
+    release: read([data('readers', { names: 'none' })], {
+      summary: 'close the views of transactions that have ended',
+      needsNoPermission: true,
+    }),
   },
 );

@@ -1,34 +1,64 @@
 import { ByteWriter } from '../../../protocol/byte-writer.ts';
 import { Status } from '../../../protocol/constants.ts';
+import { writeValue } from '../../../protocol/msgpack/msgpack.ts';
 import type { Fields, Operation, Result } from '../../../protocol/operations/operation.ts';
 import type { Client } from '../../client/client.ts';
-import { AS_OBJECTS } from '../../machine/shared/operation-codec.ts';
+import { decodePlain } from '../../machine/shared/answer-value.ts';
+import { AS_OBJECTS, eachElement } from '../../machine/shared/operation-codec.ts';
 import { definedTables } from '../../operations/data-type.ts';
 import { malformed, requestOf } from '../../operations/operation-request.ts';
 import { resultOf, type RunOptions, sendBody } from '../../operations/run-operation.ts';
-import { assertWhole, nameOfStep, readRefusal, type Step, writeSteps } from './client/steps.ts';
-import { TransactionOp, Transactions } from './operations.ts';
+import { hashOf, isRepeat, nonceOf, type Origin, targetsOf } from './client/origin.ts';
+import { assertWhole, hasNewSteps, nameOfStep, readRefusal, type Step, writeSteps } from './client/steps.ts';
+import { ORIGIN_LEVEL, TransactionOp, Transactions } from './operations.ts';
 
 /** Commits conditions and changes that came as JSON. */
 export async function commit(client: Client, fields: Fields, call: RunOptions): Promise<Result | null> {
   const conditions = stepsIn(fields, 'conditions', 'read');
   const changes = stepsIn(fields, 'changes', 'write');
   const body = new ByteWriter(256).u8(ARRAY_OF_THREE).u8(TransactionOp.commit);
+  let changesAt: number;
   try {
     writeSteps(body, conditions, AS_OBJECTS);
+    changesAt = body.position;
     writeSteps(body, changes, AS_OBJECTS);
   } catch (error) {
     throw error instanceof TypeError ? malformed(error.message) : error;
+  }
+  const calls = client.partCalls;
+  if (call.idempotencyKey !== undefined) await calls.whenLevelsKnown();
+  const origin: Origin | null =
+    call.idempotencyKey === undefined || calls.level('transaction') < ORIGIN_LEVEL
+      ? null
+      : [
+          nonceOf(calls.runtime),
+          null,
+          hashOf(body.buffer.subarray(0, changesAt)),
+          hashOf(body.buffer.subarray(changesAt, body.position)),
+          targetsOf([...conditions, ...changes]),
+        ];
+  if (origin !== null || hasNewSteps(changes)) {
+    body.buffer[0] = ARRAY_OF_NINE;
+    for (const field of [null, null, null, null, null, origin]) writeValue(body, field);
   }
   const answer = await sendBody(client, Transactions.commit, body.take(), call);
   const { status, body: bytes } = answer;
   if (status !== Status.ok)
     throw readRefusal(status, bytes, 0, bytes.length, [...conditions, ...changes]).error;
   assertWhole(bytes, 0, bytes.length);
+  if (origin !== null) isRepeat(origin, originIn(bytes));
   return resultOf(Transactions.commit, fields, answer);
 }
 
 const ARRAY_OF_THREE = 0x93;
+const ARRAY_OF_NINE = 0x99;
+
+/** The answers before it may be values that no program can decode. */
+function originIn(answer: Uint8Array): unknown {
+  const starts: number[] = [];
+  eachElement(answer, 0, answer.length, (from) => starts.push(from));
+  return starts.length === 4 ? decodePlain(answer, starts[3]!, answer.length) : undefined;
+}
 
 function stepsIn(fields: Fields, list: string, right: Operation['right']): Step[] {
   const given = fields[list] ?? [];

@@ -59,6 +59,8 @@ export interface Siblings {
   /** Returns the one that a command or query belongs to, whether or not it is active. */
   ownerOf(bytes: Uint8Array, start: number, end: number): StateMachine | MachinePart | null;
   isActive(member: StateMachine | MachinePart): boolean;
+  /** @internal All of them. */
+  readonly members?: readonly (StateMachine | MachinePart)[];
 }
 
 /** Highest op number: ops are looked up in a table. */
@@ -199,6 +201,7 @@ class CombinedMachine implements StateMachine {
       introduce(part, {
         ownerOf: (bytes, start, end) => this.#partFor(bytes, start, end) ?? this.#base,
         isActive: (member) => this.#active.includes(adapt(member)),
+        members: this.#all,
       });
   }
 

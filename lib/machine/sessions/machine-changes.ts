@@ -27,6 +27,7 @@ import {
 import { endsOf } from '../router.ts';
 import { Topics } from '../topics.ts';
 import { NEVER_RESTORED, Restoration, type Restored, skippedAhead } from './restoration.ts';
+import { WriteHolds } from '../write-holds.ts';
 import { checksumOf, isMachineStatus } from './response-frame.ts';
 
 /** Is told of each change of a machine. If it throws, the node stops as if the machine had. */
@@ -53,6 +54,7 @@ export class MachineChanges implements MachineContext {
   observer: ChangeObserver | null = null;
   readonly effects: Effects | null;
   readonly topics: Topics = new Topics();
+  readonly holds: WriteHolds = new WriteHolds();
   readonly #machine: StateMachine;
   readonly #failure: StateFailure;
   #features: readonly string[] = [];

@@ -34,7 +34,9 @@ import {
   type ReplyRun,
   writeTooLarge,
 } from './response-frame.ts';
+import { ReadViews } from '../read-views.ts';
 import type { Topics } from '../topics.ts';
+import type { WriteHolds } from '../write-holds.ts';
 import { CommandRunner } from './command-runner.ts';
 import { type ChangeObserver, MachineChanges, StateFailure } from './machine-changes.ts';
 import { prefetchFrames } from './prefetch-frames.ts';
@@ -70,6 +72,8 @@ export class ReplicatedState {
   readonly limits: SessionLimits;
   /** @internal Moves what does not fit into memory to disk, once `startPaging` has been called. */
   readonly pager: Pager = new Pager();
+  /** @internal What transactions read from. */
+  readonly views: ReadViews = new ReadViews();
   readonly #runner: CommandRunner;
   #appliedIndex = 0;
   #answersHash = 0;
@@ -316,7 +320,8 @@ export class ReplicatedState {
   query(frames: Uint8Array, start: number, end: number, out: ByteWriter, checked = 0): void {
     this.#failure.check();
     const header = out.position;
-    answerQuery(this.machine, this.#plain.of(frames), start, end, out, new Asked(this, checked));
+    const bytes = this.#plain.of(frames);
+    answerQuery(this.machine, bytes, start, end, out, new Asked(this, checked, bytes, start));
     if (!this.pager.needsMaintenance) return;
     try {
       this.pager.maintain();
@@ -380,6 +385,11 @@ export class ReplicatedState {
   /** @internal See `TOPIC_OF`. */
   get topics(): Topics {
     return this.#changes.topics;
+  }
+
+  /** @internal */
+  get holds(): WriteHolds {
+    return this.#changes.holds;
   }
 
   /** @internal */
@@ -483,6 +493,8 @@ export class ReplicatedState {
     const paging = pager.isConnected ? pager : null;
     const markBroken = (): void => void this.#failure.record('a restore was begun and did not end well');
     if (pager.lost !== null) markBroken();
+    // They may need the page that was lost.
+    if (this.#isBroken) this.views.closeAll();
     const read = (): ReturnType<typeof readState> =>
       readState(paging?.paced(chunks) ?? chunks, this.machine, paging, markBroken);
     const { head, sessions, keyed } = await (paging?.restoring(pages, read) ?? read()).catch(
@@ -537,7 +549,9 @@ export class ReplicatedState {
   }
 
   #leave(isAnswered: boolean): void {
-    const { effects } = this;
+    const { effects, timeMs } = this;
+    this.views.review(timeMs);
+    this.holds.expire(timeMs);
     if (effects === null) return;
     effects.endEntry(isAnswered);
     if (effects.definedDigest !== 0 && this.engineLevel >= EFFECTS_LEVEL)
@@ -557,14 +571,20 @@ function withhold(out: ByteWriter, header: number): number {
   return Status.unknown;
 }
 
+const NO_SCOPE = new Uint8Array(0);
+
 /** Facts about the state that a query reads. Most queries don't ask for the time, and looking at a clock takes some. */
 class Asked implements QueryMeta {
   readonly index: number;
   readonly revision: number;
   readonly #checked: number;
   readonly #state: ReplicatedState;
+  readonly #frames: Uint8Array;
+  readonly #frameAt: number;
 
-  constructor(state: ReplicatedState, checked: number) {
+  constructor(state: ReplicatedState, checked: number, frames: Uint8Array, frameAt: number) {
+    this.#frames = frames;
+    this.#frameAt = frameAt;
     this.#checked = checked;
     this.index = state.appliedIndex;
     this.revision = state.revision;
@@ -573,6 +593,15 @@ class Asked implements QueryMeta {
 
   get checked(): number {
     return this.#checked;
+  }
+
+  get views(): ReadViews {
+    return this.#state.views;
+  }
+
+  scopeOf(bytes: Uint8Array, start: number): Uint8Array {
+    const bodyAt = this.#frameAt + FRAME_HEADER_BYTES;
+    return bytes === this.#frames && start > bodyAt ? bytes.subarray(bodyAt, start) : NO_SCOPE;
   }
 
   get timeMs(): number {

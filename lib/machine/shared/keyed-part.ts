@@ -8,6 +8,8 @@ import { type CommandReader, limitOf } from '../../bytes/command-reader.ts';
 import { ChunkReader, damaged } from '../../bytes/chunk-reader.ts';
 import { readMap, writeMap } from '../../bytes/keyed/keyed-snapshot.ts';
 import type { KeyedStore } from '../../bytes/keyed/keyed-store.ts';
+import { FrozenMap, type KeyedReader } from '../../bytes/keyed/frozen-map.ts';
+import type { PartView } from '../read-views.ts';
 import type { SnapshotView } from '../state-machine.ts';
 
 /* What the parts share that keep their data in a `KeyedStore`. */
@@ -52,6 +54,37 @@ export async function readSnapshot(
     if (!(await reader.atEnd())) throw damaged(`bytes after the end of the ${what}`);
   } finally {
     await reader.close();
+  }
+}
+
+type Answer = (
+  map: KeyedReader,
+  bytes: Uint8Array,
+  start: number,
+  end: number,
+  out: ByteWriter,
+) => number | null;
+
+/** The view of a part whose transactions read one map. */
+export class KeyedPartView implements PartView {
+  readonly #map: FrozenMap;
+  readonly #answer: Answer;
+
+  constructor(map: KeyedMap, answer: Answer) {
+    this.#map = new FrozenMap(map);
+    this.#answer = answer;
+  }
+
+  get heldBytes(): number {
+    return this.#map.heldBytes;
+  }
+
+  query(bytes: Uint8Array, start: number, end: number, out: ByteWriter): number | null {
+    return this.#answer(this.#map, bytes, start, end, out);
+  }
+
+  release(): void {
+    this.#map.release();
   }
 }
 

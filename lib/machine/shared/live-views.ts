@@ -4,6 +4,8 @@
  * unchanged item. All other items are captured when the reader reaches them.
  */
 
+import { OpenViews } from '../../bytes/open-views.ts';
+
 /** The part of the interface of `Map` that is needed to iterate over items while they change. */
 export interface Items<Item> {
   readonly size: number;
@@ -21,37 +23,58 @@ export interface Tracked {
 export class LiveViews<Item extends Tracked, Capture> {
   /** Number of the newest view ever opened; an item whose `mark` equals it may change freely. */
   lastId = 0;
+  readonly #ids = new OpenViews();
   readonly #capture: (item: Item) => Capture;
-  readonly #onClose: () => void;
-  readonly #live = new Set<LiveView<Item, Capture>>();
+  readonly #onClose: (id: number) => void;
+  /** For each open view, what it does before an item changes for the first time since it was opened. */
+  readonly #preservers = new Map<number, (item: Item) => void>();
 
   /**
    * `capture` records the state of an item, so that later changes of the item do not affect it. `onClose` is called
    * when a view has been closed, and its captures are no longer in use.
    */
-  constructor(capture: (item: Item) => Capture, onClose: () => void = () => {}) {
+  constructor(capture: (item: Item) => Capture, onClose: (id: number) => void = () => {}) {
     this.#capture = capture;
     this.#onClose = onClose;
   }
 
-  /** Whether any view is open whose number is above `after` and not above `upTo`. */
-  anyOpen(after: number, upTo: number): boolean {
-    for (const { id } of this.#live) if (id > after && id <= upTo) return true;
-    return false;
-  }
-
   /** Opens a view of `items` as they are now. `nextId` is the id that the next new item will get. */
   open(items: Items<Item>, nextId: number): LiveView<Item, Capture> {
-    const view: LiveView<Item, Capture> = new LiveView(++this.lastId, items, nextId, this.#capture, () => {
-      if (this.#live.delete(view)) this.#onClose();
-    });
-    this.#live.add(view);
+    const id = this.openWith((item) => view.preserve(item));
+    const view: LiveView<Item, Capture> = new LiveView(id, items, nextId, this.#capture, () =>
+      this.close(id),
+    );
     return view;
+  }
+
+  /** Opens a view that keeps its captures by itself, and returns its number. Items with a lower `mark` are unchanged. */
+  openWith(preserve: (item: Item) => void): number {
+    const id = this.#ids.open();
+    this.lastId = id;
+    this.#preservers.set(id, preserve);
+    return id;
+  }
+
+  /** Idempotent. */
+  close(id: number): void {
+    if (!this.#preservers.delete(id)) return;
+    this.#ids.close(id);
+    this.#onClose(id);
+  }
+
+  /** See `SlabViews`. */
+  anyOpen(after: number, upTo: number): boolean {
+    return this.#ids.anyOpen(after, upTo);
+  }
+
+  newestOpen(after: number, upTo: number): number {
+    return this.#ids.newestOpen(after, upTo);
   }
 
   /** Must be called before an item with `item.mark !== lastId` changes or leaves its table. */
   beforeChange(item: Item): void {
-    for (const view of this.#live) view.preserve(item);
+    if (this.#ids.newest > item.mark)
+      for (const id of this.#ids.above(item.mark)) this.#preservers.get(id)!(item);
     item.mark = this.lastId;
   }
 }
@@ -88,8 +111,7 @@ export class LiveView<Item extends Tracked, Capture> {
 
   /** @internal */
   preserve(item: Item): void {
-    // Items created after the view was opened have a mark at least as high as the view's number.
-    if (item.mark >= this.id || item.id <= this.#readThrough) return;
+    if (item.id <= this.#readThrough) return;
     this.#preserved.push(this.#capture(item));
   }
 

@@ -14,7 +14,10 @@ import type { NodeView } from '../status/node-view.ts';
 import type { Admin } from './admin.ts';
 import { REPAIRING, type StateRepair } from '../snapshots/state-repair.ts';
 
-export interface ClientRequestsDeps extends Pick<CommonDeps, 'core' | 'loop' | 'replies' | 'quiescence'> {
+export interface ClientRequestsDeps extends Pick<
+  CommonDeps,
+  'core' | 'state' | 'loop' | 'replies' | 'quiescence'
+> {
   readonly repair: Pick<StateRepair, 'isForPage'>;
   readonly admission: Admission;
   readonly levels: ReadLevels;
@@ -111,6 +114,7 @@ export class ClientRequests {
     const { admin, admission, loop, reads, replies } = this.#deps;
     dismiss(sink);
     reads.detach(sink);
+    this.#deps.state.views.leave(sink.out);
     admin.relay.detach(sink);
     replies.forget(sink);
     // The requests of this sink may have kept other requests from being read.

@@ -14,6 +14,7 @@ import type { Activation } from '../members/activation.ts';
 import { judge } from '../shortage/policy.ts';
 import type { NodeShortage } from '../shortage/shortages.ts';
 import type { Forwarder } from './forwarder.ts';
+import { HeldRivals } from './held-rivals.ts';
 import type { PendingReads } from './pending-reads.ts';
 
 /** The answer to clients while the node must not serve, for a while or permanently. They then ask another node. */
@@ -50,11 +51,21 @@ export class Admission {
   readonly #deps: AdmissionDeps;
   readonly #roomWaiters = new Set<() => void>();
   readonly #held = new HeldWrites();
+  readonly #rivals: HeldRivals;
   /** The turn after which this node was last found to lead, with nothing that would keep any write out of the log. */
   #openAfterTurn = -1;
 
   constructor(deps: AdmissionDeps) {
     this.#deps = deps;
+    this.#rivals = new HeldRivals(deps, (...run) => this.#route(...run), commandStart);
+  }
+
+  nextTurnMs(nowMs: number): number {
+    return this.#rivals.nextTurnMs(nowMs);
+  }
+
+  close(): void {
+    this.#rivals.review();
   }
 
   /** Bytes of accepted commands that are not committed, or not on this node's disk. */
@@ -94,7 +105,8 @@ export class Admission {
     const { core, loop, pipeline } = this.#deps;
     // Hundreds of connections may bring a write each between two turns, and one decision serves them all. If a disk has
     // filled up in the meantime, they fare as if they had come a moment earlier.
-    if (this.#openAfterTurn === loop.turns && core.role === 'leader')
+    if (this.#rivals.isActive) this.#rivals.sort(bytes, start, end, sink);
+    else if (this.#openAfterTurn === loop.turns && core.role === 'leader')
       pipeline.batcher.add(bytes, start, end, sink);
     else this.#route(bytes, start, end, sink);
     loop.wake();
@@ -131,6 +143,7 @@ export class Admission {
 
   /** Called at the end of a turn: calls the callbacks that wait for room, if there is some. */
   turn(): void {
+    this.#rivals.review();
     if (this.#roomWaiters.size > 0 && !this.saturated) this.releaseWaiters();
   }
 

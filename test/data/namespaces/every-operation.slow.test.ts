@@ -142,7 +142,9 @@ t.test('a token that may only push to one queue can do nothing else', async (t) 
 t.test('every operation says where its names are', async (t) => {
   /** Texts that name something within the data that the first field names. Any other needs `names` in its table. */
   const inner = ['after', 'group', 'key', 'last', 'member', 'owner', 'prefix', 'reason', 'schedule', 'state'];
-  for (const operation of OPERATIONS.filter(({ op }) => op !== undefined)) {
+  for (const operation of OPERATIONS.filter(
+    ({ op, needsNoPermission }) => op !== undefined && needsNoPermission !== true,
+  )) {
     const roles = rolesOf(operation);
     t.not(roles, null, operation.audit);
     for (const [i, { name, type, names }] of operation.sends.entries())

@@ -4,7 +4,7 @@ import { simulate } from '../../../lib/testing/simulate.ts';
 import { findBugs } from '../../sim/known-bugs/find-bugs.ts';
 import { transactionScenario } from './support/transaction-scenario.ts';
 
-t.test('transactions are strictly serializable under all faults', async (t) => {
+t.test('transactions are strictly serializable and opaque under all faults', async (t) => {
   const sum = { operations: 0, retries: 0 };
   for (let seed = 1; seed <= 12; seed++) {
     const { operations, retries } = await transactionScenario(seed);
@@ -45,12 +45,13 @@ findBugs(t, { module: 'test/data/transactions/support/transaction-scenario', nam
   {
     name: 'write skew: only the keys that are written are checked',
     seenIn: 'snapshot isolation',
-    file: 'data/transactions/client/transaction-runner',
+    file: 'data/transactions/client/commit',
     change: [
       [
-        'const { observed } = attempt;',
-        `const observed = attempt.observed.filter(({ operation, fields }) => attempt.changes.length === 0 ||
-          fields.key === undefined || attempt.changes.some((change) => change.fields.key === fields.key));`,
+        'const hasFailed =',
+        `observed = observed.filter(({ fields }) =>
+          fields.key === undefined || attempt.changes.some((change) => change.fields.key === fields.key));
+        const hasFailed =`,
       ],
     ],
     within: 60,
@@ -63,15 +64,10 @@ findBugs(t, { module: 'test/data/transactions/support/transaction-scenario', nam
     within: 60,
   },
   {
-    name: 'an error reaches the caller before its reads are validated',
+    name: 'an attempt reads from different moments',
     seenIn: 'optimistic concurrency control without opacity',
-    file: 'data/transactions/client/transaction-runner',
-    change: [
-      [
-        'if (!isCommand && conditions.length === 0)',
-        'if (hasFailed || (!isCommand && conditions.length === 0))',
-      ],
-    ],
+    file: 'data/transactions/state/view-queries',
+    change: [['view.index === meta.index ?', 'true ?']],
     within: 200,
   },
 ]);

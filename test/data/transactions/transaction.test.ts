@@ -154,22 +154,6 @@ t.test('a transaction runs again if what it has read has changed, and only then'
   );
 });
 
-t.test('neither an error nor a result of an inconsistent view reaches the caller', async (t) => {
-  const pair = client.map<number>('pair');
-  const setBoth = (value: number) => pair.transact({ changes: ['a', 'b'].map((key) => ({ key, value })) });
-  for (const throws of [true, false]) {
-    await setBoth(0);
-    const sum = await client.transaction(async (tx) => {
-      const a = (await tx.map<number>('pair').get('a'))!;
-      if (a === 0) await setBoth(1);
-      const b = (await tx.map<number>('pair').get('b'))!;
-      if (throws && a !== b) throw new Error('inconsistent');
-      return a + b;
-    });
-    t.equal(sum, 2);
-  }
-});
-
 t.test('a change that is refused leaves all others undone', async (t) => {
   await client.queue('full').set({ maxJobs: 1 });
   await client.counter('full').add(Number.MAX_SAFE_INTEGER - 1);

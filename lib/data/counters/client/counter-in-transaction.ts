@@ -1,6 +1,7 @@
 import { badArgument } from '../../../../protocol/errors.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
+import { checkChangeOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
 import { Counters } from '../operations.ts';
 
 /** A counter inside `client.transaction`. Transactions that only add to it never conflict over it. */
@@ -18,9 +19,11 @@ export class CounterInTransaction {
   }
 
   /** Resolves to the value, with the transaction's own additions. */
-  async get(): Promise<number> {
+  get(): Promise<number>;
+  async get(options?: unknown): Promise<number> {
+    checkReadOptions(options);
     const added = this.#added;
-    return (await (this.#base ??= this.#fetch())) + added;
+    return (await this.#attempt.paced((this.#base ??= this.#fetch()))) + added;
   }
 
   /** Adds a whole number. With `ttlMs`, a counter that has no TTL yet expires that long after the commit. */
@@ -38,7 +41,9 @@ export class CounterInTransaction {
   }
 
   /** Resets the counter to 0. */
-  delete(): void {
+  delete(): void;
+  delete(options?: unknown): void {
+    checkChangeOptions(this.#attempt, options);
     this.#attempt.change(Counters.delete, { name: this.name });
     this.#base = this.#added = 0;
   }

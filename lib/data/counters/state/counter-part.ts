@@ -2,16 +2,19 @@ import { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import { COUNTER_OPS, CounterLevel, CounterOp, Counters, MAX_COUNTER_NAME_BYTES } from '../operations.ts';
 import { writeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import type { KeyedReader } from '../../../bytes/keyed/frozen-map.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { opOf, writeArrayHeader, writeUint } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader } from '../../../bytes/command-reader.ts';
-import { CLASSIFY, PREFETCH, type SpaceUse } from '../../../machine/abilities.ts';
+import { CLASSIFY, FOOTPRINT, OPEN_VIEW, PREFETCH, type SpaceUse } from '../../../machine/abilities.ts';
+import type { PartView } from '../../../machine/read-views.ts';
+import { type Footprint, footprintOfName } from '../../../machine/write-holds.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { DueTimes } from '../../../machine/shared/due-times.ts';
-import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
+import { KeyedPartView, listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import type { ChangeMeta, DryRun, SnapshotView, TickMeta } from '../../../machine/state-machine.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 import { withRecipe } from '../../../machine/recipes.ts';
@@ -128,6 +131,20 @@ export class CounterPart extends LeveledMachine implements MachinePart {
       default:
         return this.#reader.refuse(out);
     }
+  }
+
+  /** @internal */
+  [OPEN_VIEW](): PartView {
+    return new KeyedPartView(this.#counters.values, (values, bytes, start, end, out) => {
+      if (this.#reader.query(bytes, start, end) !== CounterOp.get) return null;
+      writeValue(out, this.#find(values) ?? 0);
+      return Status.ok;
+    });
+  }
+
+  /** @internal */
+  [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
+    return footprintOfName(this, bytes, start, end);
   }
 
   dryRun({ timeMs }: ChangeMeta): DryRun {
@@ -276,12 +293,12 @@ export class CounterPart extends LeveledMachine implements MachinePart {
   }
 
   /** Returns the number that `map` has for the counter; null if it has none. */
-  #find(map: KeyedMap): number | null {
+  #find(map: KeyedReader): number | null {
     return map.find(this.#key, this.#name.start, this.#name.end) ? numberOf(map) : null;
   }
 }
 
 /** The number in the entry that was found last. */
-function numberOf({ entry }: KeyedMap): number {
+function numberOf({ entry }: KeyedReader): number {
   return entry.page.getFloat64(entry.headAt, true);
 }

@@ -1,30 +1,66 @@
 import { copyOf } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
-import { badArgument } from '../../../../protocol/errors.ts';
-import type { Operation } from '../../../../protocol/operations/operation.ts';
+import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
+import type { Fields, Operation } from '../../../../protocol/operations/operation.ts';
+import { arrayLength, msgpackEnd, readUint } from '../../../bytes/msgpack-in-place.ts';
 import type { Decode } from '../../../client/calls/call.ts';
 import { decodeOrKeep, machineError } from '../../../machine/shared/answer-value.ts';
-import { AS_BYTES, readAnswer } from '../../../machine/shared/operation-codec.ts';
-import { assertKnown } from '../../../util/check-options.ts';
-import type { Attempt } from '../../transactions/client/attempt.ts';
-import { Maps } from '../operations.ts';
+import {
+  assertKnown,
+  checkOptions,
+  flag,
+  type Rules,
+  text,
+  wholeNumber,
+} from '../../../util/check-options.ts';
 import { typed } from '../../../util/schema-types.ts';
 import { checkNow, type StandardSchema } from '../../../util/standard-schema.ts';
+import { Locks } from '../../locks/operations.ts';
+import type { Attempt } from '../../transactions/client/attempt.ts';
+import { checkChangeOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
+import { MapOp, Maps } from '../operations.ts';
+import { type LockCondition, writeKeyOp } from './map-codec.ts';
+import { OwnChanges } from './own-changes.ts';
+import { RangeInTransaction } from './range-in-transaction.ts';
+
+/** The conditions of a change in a transaction. If one does not hold, the transaction fails with `CONFLICT`. */
+interface Conditions {
+  /** The revision that the entry must have; 0: there must be no such key. */
+  readonly ifRevision?: number | undefined;
+  /** Like `tx.requireLock`. */
+  readonly ifLock?: LockCondition | undefined;
+}
+
+interface PutOptions extends Conditions {
+  /** The entry expires this long after the commit. */
+  readonly ttlMs?: number | undefined;
+  /** An entry that expires keeps its time. `ttlMs` then applies only to others. */
+  readonly keepTtl?: boolean | undefined;
+}
+
+interface ListOptions {
+  /** Only keys that follow this one in ascending order. */
+  readonly after?: string | undefined;
+  /** Only keys that precede this one in ascending order. */
+  readonly before?: string | undefined;
+  /** Begin with the highest key. */
+  readonly reverse?: boolean | undefined;
+  /** At most this many entries. */
+  readonly limit?: number | undefined;
+}
 
 interface Stored {
-  readonly revision: number;
   readonly value: Uint8Array;
-}
-
-interface Page {
   readonly revision: number;
-  readonly more: boolean;
-  readonly entries: readonly (Stored & { readonly key: string })[];
+  readonly endMs: number | undefined;
 }
 
-/** A loop may be left at its first entry, so pages begin short and grow. */
-const FIRST_PAGE = 32;
-const LONGEST_PAGE = 1000;
+const CONDITIONS = ['ifRevision', 'ifLock'];
+const OF_PUT = [...CONDITIONS, 'ttlMs', 'keepTtl'];
+const LIST_RULES: Rules<ListOptions> = { after: text, before: text, reverse: flag, limit: wholeNumber(0) };
+const NO_OPTIONS = {};
+/** An allowance for a key that was read, and its objects. */
+const CACHED_KEY_BYTES = 256;
 
 /** A map inside `client.transaction`. Reads see the transaction's own changes, which others see once it has committed. */
 export class MapInTransaction<Value = unknown, Input = Value> {
@@ -32,9 +68,8 @@ export class MapInTransaction<Value = unknown, Input = Value> {
   /** @internal */
   schema: StandardSchema | undefined;
   readonly #attempt: Attempt;
-  readonly #read = new Map<string, Promise<Uint8Array | undefined>>();
-  /** Undefined for a key that was deleted. */
-  readonly #written = new Map<string, Uint8Array | undefined>();
+  #read: Map<string, Promise<Stored | undefined>> | undefined;
+  readonly #own = new OwnChanges();
 
   /** @internal Use `transaction.map`. */
   constructor(attempt: Attempt, name: string) {
@@ -43,101 +78,189 @@ export class MapInTransaction<Value = unknown, Input = Value> {
   }
 
   /** Resolves to the value of a key; to undefined if there is no such key. */
-  async get(key: string): Promise<Value | undefined> {
-    if (!this.#written.has(key) && !this.#read.has(key)) this.#read.set(key, this.#fetch(key));
-    const value = await (this.#written.has(key) ? this.#written.get(key) : this.#read.get(key));
-    return value && (typed(this.schema, decode(value)) as Value);
-  }
-
-  /** Sets the value of a key. With `ttlMs`, the entry expires that long after the commit. */
-  put(key: string, value: Input, options: { readonly ttlMs?: number | undefined } = {}): void {
-    assertKnown(options, ['ttlMs']);
-    const checked = checkNow(this.schema, value, `the map ${JSON.stringify(this.name)}`);
-    this.#write(Maps.put, key, this.#attempt.encode(checked), options.ttlMs);
-  }
-
-  delete(key: string): void {
-    this.#write(Maps.delete, key, undefined, undefined);
+  get(key: string): Promise<Value | undefined>;
+  async get(key: string, options?: unknown): Promise<Value | undefined> {
+    if (options !== undefined) checkReadOptions(options);
+    const found = await this.#find(key);
+    return found && this.#decode(found.value);
   }
 
   /**
-   * Lists the entries whose keys begin with `prefix` and follow `after`, sorted by the bytes of their keys. The
-   * transaction conflicts with any change in the range that the loop has passed, also with a new key.
+   * Resolves to a value with its revision, and with `endMs` if it expires; to undefined if there is no such key. An entry
+   * that this transaction has put gets both only at the commit.
+   */
+  async entry(
+    key: string,
+  ): Promise<{ key: string; value: Value; revision?: number; endMs?: number } | undefined> {
+    const found = await this.#find(key);
+    if (found === undefined) return undefined;
+    const { revision, endMs } = found;
+    return {
+      key,
+      value: this.#decode(found.value),
+      ...(revision > 0 && { revision }),
+      ...(endMs !== undefined && { endMs }),
+    };
+  }
+
+  /** Sets the value of a key. Without `ttlMs` or `keepTtl`, the entry does not expire. */
+  put(key: string, value: Input, options: PutOptions = NO_OPTIONS): void {
+    if (options !== NO_OPTIONS) assertKnown(options, OF_PUT);
+    const { name, schema } = this;
+    const bytes = this.#attempt.encode(
+      schema === undefined ? value : checkNow(schema, value, `the map ${JSON.stringify(name)}`),
+    );
+    // Earlier releases refuse the field, even if it is false.
+    const keepTtl = options.keepTtl === false ? undefined : options.keepTtl;
+    this.#write(Maps.put, { name, key, value: bytes, ttlMs: options.ttlMs, keepTtl }, options);
+    this.#own.set(key, bytes);
+  }
+
+  /** Deletes a key, if it is there. */
+  delete(key: string, options?: Conditions): void {
+    checkChangeOptions(this.#attempt, options, CONDITIONS);
+    this.#write(Maps.delete, { name: this.name, key }, options ?? NO_OPTIONS);
+    this.#own.set(key, undefined);
+  }
+
+  /**
+   * Deletes all keys, or those that begin with `prefix`, which must not be empty. It reads nothing, so it causes no
+   * conflict. One transaction clears at most 10,000 keys.
+   */
+  clear(prefix?: string, options?: Pick<Conditions, 'ifLock'>): void {
+    checkChangeOptions(this.#attempt, options, ['ifLock']);
+    if (prefix !== undefined && (typeof prefix !== 'string' || prefix === ''))
+      throw badArgument(
+        new TypeError('the prefix must be a string that is not empty; leave it out to delete all keys'),
+      );
+    this.#requireLock(options?.ifLock);
+    this.#attempt.change(Maps.clearAtOnce, { name: this.name, prefix });
+    this.#own.clear(prefix ?? '');
+  }
+
+  /**
+   * Lists the entries whose keys begin with `prefix`, sorted by the bytes of their keys. It sees what the transaction
+   * changes while the loop runs. One that writes conflicts with any change in the range that the loop has passed, also with
+   * a new key.
    */
   async *list(
     prefix = '',
-    options: { readonly after?: string | undefined } = {},
+    options: ListOptions = NO_OPTIONS,
   ): AsyncGenerator<{ key: string; value: Value }, void, undefined> {
-    assertKnown(options, ['after']);
-    const { name } = this;
-    let { after } = options;
-    const isInRange = (key: string): boolean =>
-      key.startsWith(prefix) && (after === undefined || byBytes(key, after) > 0);
-    const own = [...this.#written].filter(([key]) => isInRange(key)).sort(([a], [b]) => byBytes(b, a));
-    for (let limit = FIRST_PAGE; ; limit = Math.min(4 * limit, LONGEST_PAGE)) {
-      const page = (await this.#attempt.read(Maps.list, { name, prefix, after, limit }, decodePage))!;
-      const passed = {
-        name,
-        prefix,
-        after,
-        last: undefined as string | undefined,
-        count: 0,
-        revision: page.revision,
-      };
-      this.#attempt.expect(Maps.expectRange, passed);
-      while (passed.count < page.entries.length || (!page.more && own.length > 0)) {
-        const [stored, written] = [page.entries[passed.count], own.at(-1)];
-        const order = stored === undefined ? 1 : written === undefined ? -1 : byBytes(stored.key, written[0]);
-        const [key, value] = order < 0 ? [stored!.key, stored!.value] : own.pop()!;
-        if (order <= 0) passed.count++;
-        passed.last = key;
-        if (value !== undefined) yield { key, value: typed(this.schema, decode(value)) as Value };
+    checkOptions(options, LIST_RULES);
+    const { limit = Infinity } = options;
+    const range = this.#open(prefix, options);
+    try {
+      for (let count = 0; count < limit;) {
+        const found = range.step();
+        if (found === 'end') return;
+        if (found === 'fetch') await range.fetch();
+        else {
+          count++;
+          yield this.#attempt.paced({ key: range.key, value: this.#decode(range.value!) });
+        }
       }
-      after = passed.last;
-      if (page.more) continue;
-      passed.last = undefined;
-      return;
+    } finally {
+      range.close();
     }
   }
 
   /** Resolves to the number of keys, or of those that begin with `prefix`. It reads all of them. */
-  async count(prefix = ''): Promise<number> {
+  count(prefix?: string): Promise<number>;
+  async count(prefix = '', options?: unknown): Promise<number> {
+    checkReadOptions(options, true);
+    const range = this.#open(prefix, NO_OPTIONS);
     let count = 0;
-    for await (const _ of this.list(prefix)) count++;
+    for (let found; (found = range.step()) !== 'end';) {
+      if (found === 'fetch') await range.fetch();
+      else count++;
+    }
+    range.close();
     return count;
   }
 
-  async #fetch(key: string): Promise<Uint8Array | undefined> {
+  #decode(value: Uint8Array): Value {
+    return typed(this.schema, decodeOrKeep(value, 0, value.length)) as Value;
+  }
+
+  #open(
+    prefix: string,
+    { after, before, reverse = false, limit = Infinity }: ListOptions,
+  ): RangeInTransaction {
+    if (typeof prefix !== 'string') throw badArgument(new TypeError('the prefix must be a string'));
+    return new RangeInTransaction(
+      this.#attempt,
+      this.#own,
+      { name: this.name, prefix, after, before, reverse },
+      limit,
+    );
+  }
+
+  #find(key: string): Stored | undefined | Promise<Stored | undefined> {
+    assertKey(key);
+    const attempt = this.#attempt;
+    if (this.#own.hides(key)) {
+      const value = this.#own.get(key);
+      return attempt.paced(value && { value, revision: 0, endMs: undefined });
+    }
+    const read = (this.#read ??= new Map<string, Promise<Stored | undefined>>());
+    const known = read.get(key);
+    if (known !== undefined) return attempt.paced(known);
     const { name } = this;
-    const stored = await this.#attempt.read(Maps.get, { name, key }, decodeStored);
-    this.#attempt.expect(Maps.expect, { name, key, revision: stored?.revision ?? 0 });
-    return stored?.value;
+    const fetched = attempt
+      .ask(decodeStored, (out) => writeKeyOp(out, MapOp.get, name, key))
+      .then((stored) => {
+        attempt.expect(Maps.expect, { name, key, revision: stored?.revision ?? 0 });
+        if (!attempt.mayCache(CACHED_KEY_BYTES + (stored?.value.length ?? 0))) read.delete(key);
+        return stored;
+      });
+    read.set(key, fetched);
+    return fetched;
   }
 
-  #write(operation: Operation, key: string, value: Uint8Array | undefined, ttlMs: number | undefined): void {
-    if (typeof key !== 'string') throw badArgument(new TypeError('the key must be a string'));
-    this.#attempt.change(operation, { name: this.name, key, value, ttlMs });
-    this.#written.set(key, value);
+  #write(
+    operation: Operation,
+    fields: Fields & { readonly key: string },
+    { ifRevision, ifLock }: Conditions,
+  ): void {
+    assertKey(fields.key);
+    if (ifRevision !== undefined) this.#requireRevision(fields.key, ifRevision);
+    this.#requireLock(ifLock);
+    this.#attempt.change(operation, fields);
+  }
+
+  #requireRevision(key: string, revision: number): void {
+    const { name } = this;
+    if (!this.#own.hides(key)) this.#attempt.require(Maps.expect, { name, key, revision });
+    else if (revision !== 0 || this.#own.get(key) !== undefined)
+      throw new CordwoodError(
+        'CONFLICT',
+        `ifRevision does not hold: this transaction has changed ${JSON.stringify(key)} already`,
+      );
+  }
+
+  #requireLock(lock: LockCondition | undefined): void {
+    if (lock === undefined) return;
+    const { name, token } = Object(lock) as LockCondition;
+    this.#attempt.require(Locks.expect, { name, token });
   }
 }
 
-/** Values stay bytes, so that each read gets an object of its own. */
-function keepingBytes<T>({ answers }: Operation): Decode<T | undefined> {
-  return (status, bytes, start, end) => {
-    if (status === Status.notFound) return undefined;
-    if (status !== Status.ok) throw machineError(status, bytes, start, end);
-    return readAnswer(answers!, copyOf(bytes, start, end), 0, end - start, AS_BYTES) as T;
+function assertKey(key: unknown): void {
+  if (typeof key !== 'string') throw badArgument(new TypeError('the key must be a string'));
+}
+
+/** Reads `[revision, endMs, value]`. The value stays bytes, so that each read gets an object of its own. */
+const decodeStored: Decode<Stored | undefined> = (status, bytes, start, end) => {
+  if (status === Status.notFound) return undefined;
+  if (status !== Status.ok) throw machineError(status, bytes, start, end);
+  const endAt = arrayLength(bytes, start, end) === 3 ? msgpackEnd(bytes, start + 1, end, 0) : -1;
+  const valueAt = endAt < 0 ? -1 : msgpackEnd(bytes, endAt, end, 0);
+  if (valueAt < 0) throw new CordwoodError('PROTOCOL_ERROR', 'the answer is not an entry of a map');
+  const endMs = readUint(bytes, endAt, end);
+  return {
+    value: copyOf(bytes, valueAt, end),
+    revision: readUint(bytes, start + 1, end),
+    endMs: endMs < 0 ? undefined : endMs,
   };
-}
-
-const decodeStored = keepingBytes<Stored>(Maps.get);
-const decodePage = keepingBytes<Page>(Maps.list);
-
-function decode(value: Uint8Array): unknown {
-  return decodeOrKeep(value, 0, value.length);
-}
-
-/** `<` compares UTF-16, which sorts emoji before U+FFFF. */
-function byBytes(a: string, b: string): number {
-  return Buffer.compare(Buffer.from(a), Buffer.from(b));
-}
+};

@@ -42,6 +42,8 @@ export interface PutOptions extends CommandOptions {
   readonly ifRevision?: number | undefined;
   /** The entry is deleted after this time, unless it is put again. Default: it stays. */
   readonly ttlMs?: number | undefined;
+  /** An entry that expires keeps its time. `ttlMs` then applies only to others. */
+  readonly keepTtl?: boolean | undefined;
   /** Put only if this client still holds the lock: pass a `HeldLock`. Otherwise `CONFLICT`. */
   readonly ifLock?: LockCondition | undefined;
 }
@@ -57,7 +59,7 @@ export interface MapListOptions extends QueryOptions {
 const NO_OPTIONS: PutOptions = {};
 const IF_LOCK = new Set(['ifLock']);
 const CONDITIONS = new Set([...IF_LOCK, 'ifRevision']);
-const OF_PUT = new Set([...CONDITIONS, 'ttlMs']);
+const OF_PUT = new Set([...CONDITIONS, 'ttlMs', 'keepTtl']);
 const decodeRevision = decoderOf<number>(Maps.put);
 
 /**
@@ -103,12 +105,19 @@ export class ReplicatedMap<Value = unknown, Input = Value> {
     return this.#calls.write(withoutFields(options, OF_PUT), decodeRevision, (out) => {
       assertLastOptions(options);
       const { ifRevision, ttlMs, ifLock } = options ?? NO_OPTIONS;
-      if (ifRevision === undefined && ttlMs === undefined && ifLock === undefined) {
+      // Earlier releases refuse the field, even if it is false.
+      const keepTtl = options?.keepTtl === false ? undefined : options?.keepTtl;
+      if (ifRevision === undefined && ttlMs === undefined && ifLock === undefined && keepTtl === undefined) {
         // Written by hand, because most puts take this path.
         writeKeyOp(out, MapOp.put, this.name, key, 4);
         writeValue(out, value);
       } else
-        writeRequest(out, Maps.put, { name: this.name, key, value, ifRevision, ttlMs, ifLock }, AS_OBJECTS);
+        writeRequest(
+          out,
+          Maps.put,
+          { name: this.name, key, value, ifRevision, ttlMs, ifLock, keepTtl },
+          AS_OBJECTS,
+        );
     });
   }
 

@@ -3,14 +3,8 @@ import { MAX_MAP_KEY_BYTES, MAX_MAP_NAME_BYTES } from '../operations.ts';
 import type { KeyedMap } from '../../../bytes/keyed/keyed-map.ts';
 import { KeyedStore } from '../../../bytes/keyed/keyed-store.ts';
 import { type KeyRange, prefixRange } from '../../../bytes/keyed/keyed-cursor.ts';
-import {
-  writeArrayHeader,
-  writeNil,
-  writePage,
-  writeStrBytes,
-  writeUint,
-} from '../../../bytes/msgpack-in-place.ts';
-import { type CommandReader, limitOf, type Slot } from '../../../bytes/command-reader.ts';
+import { writeArrayHeader, writeNil, writeStrBytes, writeUint } from '../../../bytes/msgpack-in-place.ts';
+import { type CommandReader, type Slot } from '../../../bytes/command-reader.ts';
 import { DueTimes } from '../../../machine/shared/due-times.ts';
 
 /** The head of an entry: | revision u64 | time of expiry u64, 0: never |. */
@@ -138,36 +132,6 @@ export class MapEntries {
 /** Maximum number of keys that one query counts, so that it takes only a few milliseconds. */
 const MAX_COUNTED = 20_000;
 
-/** Writes `[revision, more, [[key, revision, endMs or nil, value], …]]`. */
-export function listEntries(
-  maps: MapEntries,
-  prefix: EntryKey,
-  reader: CommandReader,
-  out: ByteWriter,
-  revision: number,
-): void {
-  const cursor = maps.entries.cursor(rangeOf(prefix, reader.slot('after')));
-  const { isGiven, number } = reader.slot('withValues');
-  const withValues = !isGiven || number === 1;
-  const { entry, key } = cursor;
-  const keyStart = prefix.nameEnd + 1 - TIME_BYTES;
-  writeArrayHeader(out, 3);
-  writeUint(out, revision);
-  writePage(
-    out,
-    limitOf(reader),
-    () => cursor.next(),
-    () => {
-      const { page, headAt } = entry;
-      writeArrayHeader(out, withValues ? 4 : 3);
-      writeStrBytes(out, key.buffer, keyStart, key.position);
-      writeUint(out, getU64(page, headAt));
-      writeEnd(out, getU64(page, headAt + 8));
-      if (withValues) entry.copyValue(out);
-    },
-  );
-}
-
 /**
  * Writes `[keys, after]`: the number of keys up to `after`, where the next query continues; nil: all keys have been
  * counted.
@@ -212,10 +176,10 @@ export function writeEnd(out: ByteWriter, endMs: number): void {
 }
 
 /** Returns the range of keys that begin with `prefix` and follow the key `after`. */
-export function rangeOf({ bytes, nameEnd, end }: EntryKey, after: Slot): KeyRange {
+export function rangeOf({ bytes, nameEnd, end }: EntryKey, after: Slot | null): KeyRange {
   const map = bytes.subarray(TIME_BYTES, nameEnd + 1);
   return prefixRange(
     Buffer.from(bytes.subarray(TIME_BYTES, end)),
-    after.isGiven ? Buffer.concat([map, after.text]) : null,
+    after?.isGiven === true ? Buffer.concat([map, after.text]) : null,
   );
 }

@@ -1,7 +1,9 @@
 import { ByteWriter, getU64 } from '../../../../protocol/byte-writer.ts';
 import { Status } from '../../../../protocol/constants.ts';
 import {
+  KEEP_TTL_LEVEL,
   MAP_OPS,
+  MAX_CLEARED_KEYS,
   MapOp,
   Maps,
   MAX_KEYS_IN_RANGES,
@@ -22,13 +24,26 @@ import {
   writeText,
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
+import type { KeyedReader } from '../../../bytes/keyed/frozen-map.ts';
+import type { KeyedCursor } from '../../../bytes/keyed/keyed-cursor.ts';
 import { CommandReader, type Slot } from '../../../bytes/command-reader.ts';
-import { ATTACH, CLASSIFY, GROWTH, PREFETCH, type SpaceUse, TOPIC_OF } from '../../../machine/abilities.ts';
+import {
+  ATTACH,
+  CLASSIFY,
+  FOOTPRINT,
+  GROWTH,
+  OPEN_VIEW,
+  PREFETCH,
+  type SpaceUse,
+  TOPIC_OF,
+} from '../../../machine/abilities.ts';
+import type { PartView } from '../../../machine/read-views.ts';
+import type { Footprint, KeySpan } from '../../../machine/write-holds.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import type { LockHolders } from '../../locks/state/lock-part.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
-import { listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
+import { KeyedPartView, listNames, readSnapshot, snapshotOf } from '../../../machine/shared/keyed-part.ts';
 import { refuseWith, verdict } from '../../../machine/shared/refusals.ts';
 import type {
   ChangeMeta,
@@ -43,13 +58,12 @@ import {
   EntryKey,
   HEAD_BYTES,
   isRangeUnchanged,
-  listEntries,
   MapEntries,
   rangeOf,
   TIME_BYTES,
-  writeEnd,
   ZERO_IN_NAME,
 } from './map-entries.ts';
+import { getEntry, listEntries, rangeUpToLast } from './map-reads.ts';
 import { WatchHistory } from './watch-history.ts';
 import { withRecipe } from '../../../machine/recipes.ts';
 
@@ -126,6 +140,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   readonly #ifRevision = this.#reader.slot('ifRevision');
   readonly #ttl = this.#reader.slot('ttlMs');
   readonly #ifLock = this.#reader.slot('ifLock');
+  readonly #keepTtl = this.#reader.slot('keepTtl');
   readonly #after = this.#reader.slot('after');
   readonly #position = this.#reader.slot('position');
   readonly #conditions = this.#reader.slot('conditions');
@@ -147,7 +162,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
   #ended = 0;
 
   constructor({ recentBytes, locks }: MapPartOptions = {}) {
-    super(new Level(3, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
+    super(new Level(KEEP_TTL_LEVEL, SINCE_RELEASE_2), locks === undefined ? [] : [IF_LOCK]);
     if (new.target === MapPart)
       withRecipe(this, (remake) => new MapPart({ recentBytes, locks: locks && remake(locks) }), [locks]);
     this.#changes = new WatchHistory(() => {
@@ -186,6 +201,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
     const op = this.#reader.command(bytes, start, end);
     if (op === MapOp.put || op === MapOp.delete)
       return this.#completeKey(this.#keyInMap) ? this.#storedGrowth(op === MapOp.put) : Infinity;
+    if (op === MapOp.clearAtOnce && this.#completeKey(this.#prefix)) return -firstBytes(this.#withPrefix());
     if (op !== MapOp.transact) return this.#reader.makesRoom(bytes, start, end) ? 0 : Infinity;
     if (this.#putBytes(bytes) < 0) return Infinity;
     // Only the last change of each key counts.
@@ -237,7 +253,7 @@ export class MapPart extends LeveledMachine implements MachinePart {
     const reader = this.#reader;
     const op = reader.command(bytes, start, end);
     if (op < 0) return reader.refuse(out);
-    if (!this.#takesLock && namesLock(bytes, start, end)) return reader.refuse(out, NO_LOCKS);
+    if (!this.#takesLock && this.#namesLock(bytes, start, end)) return reader.refuse(out, NO_LOCKS);
     switch (op) {
       case MapOp.put:
       case MapOp.delete:
@@ -246,6 +262,8 @@ export class MapPart extends LeveledMachine implements MachinePart {
         return this.#transact(bytes, out, meta);
       case MapOp.clear:
         return this.#clear(bytes, out, meta);
+      case MapOp.clearAtOnce:
+        return this.#clearAtOnce(out, meta);
       default:
         return reader.refuse(out);
     }
@@ -253,17 +271,15 @@ export class MapPart extends LeveledMachine implements MachinePart {
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
     const reader = this.#reader;
-    switch (reader.query(bytes, start, end)) {
+    const op = reader.query(bytes, start, end);
+    switch (op) {
       case MapOp.get:
-        if (!this.#completeKey(this.#keyInMap)) break;
-        return this.#get(out);
+      case MapOp.list:
+      case MapOp.listBack:
+        return this.#readEntries(this.#entries.entries, op, out, meta);
       case MapOp.changes:
         if (!this.#completeKey(this.#prefix)) break;
         return this.#listChanges(out, meta);
-      case MapOp.list:
-        if (!this.#completeKey(this.#prefix)) break;
-        listEntries(this.#entries, this.#key, reader, out, meta.revision);
-        return Status.ok;
       case MapOp.count:
         if (!this.#completeKey(this.#prefix)) break;
         countKeys(this.#entries, this.#key, this.#after, out);
@@ -281,10 +297,47 @@ export class MapPart extends LeveledMachine implements MachinePart {
     return reader.refuse(out, ZERO_IN_NAME);
   }
 
+  /** @internal */
+  [OPEN_VIEW](meta: ChangeMeta): PartView {
+    return new KeyedPartView(this.#entries.entries, (entries, bytes, start, end, out) => {
+      const op = this.#reader.query(bytes, start, end);
+      const isServed = op === MapOp.get || op === MapOp.list || op === MapOp.listBack;
+      return isServed ? this.#readEntries(entries, op, out, meta) : null;
+    });
+  }
+
+  /** @internal */
+  [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
+    const spans: KeySpan[] = [];
+    const addKey = (): void => {
+      const key = this.#key.bytes.toString('latin1', TIME_BYTES, this.#key.end);
+      spans.push({ part: this, from: key, to: key });
+    };
+    const op = opOf(bytes, start, end);
+    const isCondition = op === MapOp.expect || op === MapOp.expectRange;
+    if (this.#reader[isCondition ? 'query' : 'command'](bytes, start, end) < 0) return { spans };
+    if (op === MapOp.transact) {
+      if (this.#putBytes(bytes) >= 0) this.#eachStep(bytes, this.#steps, addKey);
+    } else if (op === MapOp.put || op === MapOp.delete || op === MapOp.expect) {
+      if (this.#completeKey(this.#keyInMap)) addKey();
+    } else if (this.#completeKey(this.#prefix)) {
+      const { from, before } = isCondition
+        ? rangeUpToLast(this.#key, this.#reader)
+        : rangeOf(this.#key, null);
+      spans.push({
+        part: this,
+        from: Buffer.from(from!).toString('latin1'),
+        to: Buffer.from(before!).toString('latin1'),
+      });
+    }
+    return { spans };
+  }
+
   dryRun(): DryRun {
     const reader = this.#reader;
     let keysRead = 0;
     let putBytes = 0;
+    let cleared = 0;
     return {
       condition: (bytes, start, end, out) => {
         const op = opOf(bytes, start, end);
@@ -302,10 +355,16 @@ export class MapPart extends LeveledMachine implements MachinePart {
       },
       change: (bytes, start, end, out) => {
         const op = opOf(bytes, start, end);
-        if (op !== MapOp.put && op !== MapOp.delete) return null;
+        const isClear = op === MapOp.clearAtOnce && this.level.inForce >= KEEP_TTL_LEVEL;
+        if (op !== MapOp.put && op !== MapOp.delete && !isClear) return null;
         if (reader.command(bytes, start, end) < 0) return reader.refuse(out);
+        if (isClear) {
+          if (!this.#completeKey(this.#prefix)) return reader.refuse(out, ZERO_IN_NAME);
+          cleared += this.#withPrefix().skip(MAX_CLEARED_KEYS + 1);
+          return cleared > MAX_CLEARED_KEYS ? tooManyCleared(out) : Status.ok;
+        }
         // They would have to be checked against the changes before this one.
-        if (this.#ifRevision.isGiven || namesLock(bytes, start, end))
+        if (this.#ifRevision.isGiven || this.#namesLock(bytes, start, end))
           return refuseWith(out, Status.badCommand, 'conditionInChange');
         if (!this.#completeKey(this.#keyInMap)) return reader.refuse(out, ZERO_IN_NAME);
         if (op === MapOp.delete) return Status.ok;
@@ -396,18 +455,13 @@ export class MapPart extends LeveledMachine implements MachinePart {
     return this.level.inForce < 3 && this.#entries.entries.bytes + moreBytes > MAX_BYTES;
   }
 
-  #get(out: ByteWriter): number {
-    const entries = this.#entries;
-    const revision = entries.revisionOf(this.#key);
-    if (revision === 0) {
-      writeNil(out);
-      return Status.notFound;
-    }
-    writeArrayHeader(out, 3);
-    writeUint(out, revision);
-    writeEnd(out, entries.entryEndMs);
-    entries.entries.entry.copyValue(out);
-    return Status.ok;
+  /** Answers the get or list that was read. */
+  #readEntries(entries: KeyedReader, op: number, out: ByteWriter, meta: ChangeMeta): number {
+    if (!this.#completeKey(op === MapOp.get ? this.#keyInMap : this.#prefix))
+      return this.#reader.refuse(out, ZERO_IN_NAME);
+    return op === MapOp.get
+      ? getEntry(entries, this.#key, out)
+      : listEntries(entries, op, this.#key, this.#reader, out, meta.revision);
   }
 
   #listChanges(out: ByteWriter, { revision, checked = 0 }: QueryMeta): number {
@@ -456,7 +510,8 @@ export class MapPart extends LeveledMachine implements MachinePart {
       writeNil(out);
       return Status.notFound;
     }
-    this.#carryOut(isPut, bytes, meta);
+    const keeps = isPut && this.#keepTtl.number === 1 && this.#entries.revisionOf(this.#key) > 0;
+    this.#carryOut(isPut, bytes, meta, keeps ? this.#entries.entryEndMs : 0);
     writeUint(out, meta.revision);
     return Status.ok;
   }
@@ -525,30 +580,59 @@ export class MapPart extends LeveledMachine implements MachinePart {
     const status = this.#admit(this.#prefix, bytes, out);
     if (status !== Status.ok) return status;
     const key = this.#key;
-    const cursor = this.#entries.entries.cursor(rangeOf(key, this.#after));
+    const deleted = this.#deleteFirst(
+      this.#entries.entries.cursor(rangeOf(key, this.#after)),
+      ENDED_AT_ONCE,
+      meta,
+    );
+    writeArrayHeader(out, 2);
+    writeUint(out, deleted);
+    if (deleted < ENDED_AT_ONCE) writeNil(out);
+    else writeStrBytes(out, key.bytes, key.nameEnd + 1, key.end);
+    return Status.ok;
+  }
+
+  #clearAtOnce(out: ByteWriter, meta: ChangeMeta): number {
+    if (!this.#completeKey(this.#prefix)) return this.#reader.refuse(out, ZERO_IN_NAME);
+    // A dry run counts the stored keys, and each step before this one may add another.
+    const most = MAX_CLEARED_KEYS + MAX_TRANSACTION_STEPS;
+    if (this.#withPrefix().skip(most + 1) > most) return tooManyCleared(out);
+    writeUint(out, this.#deleteFirst(this.#withPrefix(), most, meta));
+    return Status.ok;
+  }
+
+  #withPrefix(): KeyedCursor {
+    return this.#entries.entries.cursor(rangeOf(this.#key, null));
+  }
+
+  /** Deletes up to `most` keys, and returns how many. The last one stays in `#key`. */
+  #deleteFirst(cursor: KeyedCursor, most: number, meta: ChangeMeta): number {
+    const key = this.#key;
     const found: Buffer[] = [];
-    while (found.length < ENDED_AT_ONCE && cursor.next())
+    while (found.length < most && cursor.next())
       found.push(Buffer.from(cursor.key.buffer.subarray(0, cursor.key.position)));
     for (const one of found) {
       key.endAt(TIME_BYTES + one.copy(key.bytes, TIME_BYTES));
       this.#carryOut(false, NOTHING, meta);
     }
-    writeArrayHeader(out, 2);
-    writeUint(out, found.length);
-    if (found.length < ENDED_AT_ONCE) writeNil(out);
-    else writeStrBytes(out, key.bytes, key.nameEnd + 1, key.end);
-    return Status.ok;
+    return found.length;
+  }
+
+  /** Like `namesLock`, for the command that was read. In a put with `keepTtl`, nil only fills the place of the lock. */
+  #namesLock(bytes: Uint8Array, start: number, end: number): boolean {
+    if (!namesLock(bytes, start, end)) return false;
+    return this.#ifLock.isGiven || opOf(bytes, start, end) !== MapOp.put || !this.#keepTtl.isGiven;
   }
 
   /** Puts the value that was read under `#key`, or deletes that key, which must exist. */
-  #carryOut(isPut: boolean, bytes: Uint8Array, { revision, timeMs }: ChangeMeta): void {
+  #carryOut(isPut: boolean, bytes: Uint8Array, { revision, timeMs }: ChangeMeta, keptEndMs = 0): void {
     if (!isPut) {
       this.#delete(revision);
       this.#deletions++;
       return;
     }
     const { start, end } = this.#value;
-    const endMs = this.#ttl.isGiven ? timeMs + this.#ttl.number : 0;
+    const endMs = keptEndMs || (this.#ttl.isGiven ? timeMs + this.#ttl.number : 0);
     const isNew = this.#entries.put(this.#key, bytes, start, end, revision, endMs);
     this.#changes.add(revision, this.#key, bytes, start, end, endMs, isNew);
     this.#puts++;
@@ -594,6 +678,17 @@ export class MapPart extends LeveledMachine implements MachinePart {
 /** Whether a put, a deletion or a transaction has the field `ifLock`, even if it is nil. */
 function namesLock(bytes: Uint8Array, start: number, end: number): boolean {
   return arrayLength(bytes, start, end) >= (ELEMENTS_WITH_LOCK.get(opOf(bytes, start, end)) ?? Infinity);
+}
+
+/** Returns the size of the first entries. A lower bound for all is enough, and reads few pages. */
+function firstBytes(cursor: KeyedCursor): number {
+  let bytes = 0;
+  for (let i = 0; i < 100 && cursor.next(); i++) bytes += cursor.entry.keyBytes + cursor.entry.valueBytes;
+  return bytes;
+}
+
+function tooManyCleared(out: ByteWriter): number {
+  return refuseWith(out, Status.limit, 'tooManyKeysCleared', MAX_CLEARED_KEYS);
 }
 
 function overLimit(out: ByteWriter): number {

@@ -1,7 +1,8 @@
-import { CordwoodError } from '../../../../protocol/errors.ts';
-import { unlessNotFound } from '../../../client/part-calls.ts';
+import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
+import { call, unlessNotFound } from '../../../client/part-calls.ts';
 import { assertKnown } from '../../../util/check-options.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
+import { checkChangeOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
 import { Queues } from '../operations.ts';
 import type { Job } from './job.ts';
 import type { PushOptions, QueueStatus } from './job-types.ts';
@@ -16,7 +17,7 @@ export class QueueInTransaction<Value = unknown> {
   schema: StandardSchema | undefined;
   readonly #attempt: Attempt;
   #stored: Promise<number> | undefined;
-  /** Pushes minus acknowledgements; NaN after a push with a key, which may add nothing. */
+  /** Pushes minus acknowledgements; NaN after a push with a key or a cancel, which may do nothing. */
   #added = 0;
 
   /** @internal Use `transaction.queue`. */
@@ -28,7 +29,10 @@ export class QueueInTransaction<Value = unknown> {
   /** Adds a job. Workers see it once the transaction has committed. */
   push(value: Value, options: Omit<PushOptions, 'idempotencyKey' | 'signal' | 'timeoutMs'> = {}): void {
     assertKnown(options, PUSH_OPTIONS);
-    const checked = checkNow(this.schema, value, `the queue ${JSON.stringify(this.name)}`);
+    const checked =
+      this.schema === undefined
+        ? value
+        : checkNow(this.schema, value, `the queue ${JSON.stringify(this.name)}`);
     const fields = pushFields(this.name, this.#attempt.encode(checked), undefined, options);
     const traceparent = options.traceparent === undefined ? activeTraceparent() : undefined;
     this.#attempt.change(Queues.push, traceparent === undefined ? fields : { ...fields, traceparent });
@@ -39,14 +43,29 @@ export class QueueInTransaction<Value = unknown> {
    * Resolves to the number of jobs that are waiting, delayed or taken, with the transaction's own changes. In a busy
    * queue that number changes all the time, and each change makes the transaction run again.
    */
-  async size(): Promise<number> {
+  size(): Promise<number>;
+  async size(options?: unknown): Promise<number> {
+    checkReadOptions(options);
     const added = this.#added;
     if (Number.isNaN(added))
       throw new CordwoodError(
         'UNSUPPORTED',
-        'a transaction cannot know the size of a queue after a push with a key: ask before it',
+        'a transaction cannot know the size of a queue after a push with a key or a cancel: ask before it',
       );
-    return (await (this.#stored ??= this.#fetch())) + added;
+    return (await this.#attempt.paced((this.#stored ??= this.#fetch()))) + added;
+  }
+
+  /** Cancels the job with a key or an id, like `queue.cancel`. If there is none, that is no error. */
+  cancel(keyOrId: string | number): void;
+  cancel(keyOrId: string | number, options?: unknown): void {
+    checkChangeOptions(this.#attempt, options);
+    if (typeof keyOrId !== 'string' && typeof keyOrId !== 'number')
+      throw badArgument(new TypeError('cancel takes the key or the id of a job'));
+    this.#attempt.change(Queues.cancel, {
+      name: this.name,
+      [typeof keyOrId === 'number' ? 'id' : 'key']: keyOrId,
+    });
+    this.#added = NaN;
   }
 
   /** @internal Use `transaction.ack`. */
@@ -54,8 +73,19 @@ export class QueueInTransaction<Value = unknown> {
     const attempt = this.#attempt;
     job.flushLog();
     const value = result === undefined ? undefined : attempt.encode(result);
-    attempt.change(Queues.ack, { name: this.name, id: job.id, token: job.token, value });
+    const fields = { name: this.name, id: job.id, token: job.token };
+    attempt.change(Queues.ack, { ...fields, value });
     attempt.afterCommit.push(() => job.markSettled());
+    // The key may have been used for another job, such as a duplicate of this one, which then is done, too.
+    attempt.afterRepeat.push((calls) =>
+      call(calls, Queues.ack, { ...fields, value: result }, undefined)
+        .catch(unlessNotFound)
+        // If this fails, a worker acknowledges the job when its handler ends.
+        .then(
+          () => job.markSettled(),
+          () => undefined,
+        ),
+    );
     this.#added--;
   }
 

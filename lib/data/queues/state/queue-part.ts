@@ -11,13 +11,17 @@ import {
 import {
   ATTACH,
   CLASSIFY,
+  FOOTPRINT,
   GROWTH,
   PAUSE_COMMANDS,
+  OPEN_VIEW,
   type SpaceUse,
   SUPPLIES,
   TOPIC_OF,
   WORK,
 } from '../../../machine/abilities.ts';
+import type { PartView } from '../../../machine/read-views.ts';
+import { type Footprint, footprintOfName } from '../../../machine/write-holds.ts';
 import type { MachinePart } from '../../../machine/combined/combine.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
@@ -39,6 +43,7 @@ import { QueueDryRun } from './queue-dry-run.ts';
 import { QueueCommand } from './queue-command.ts';
 import { levelOfSettings, MAX_TAKEN, needsMaxTaken, State } from './queue-head.ts';
 import { QueueQueries } from './queue-queries.ts';
+import { queueView } from './queue-view.ts';
 import { isExtended, readRule } from '../recurrence/schedule-rule.ts';
 import type { QueueReport, WorkContext } from '../../../machine/work-report.ts';
 import { reportQueues } from './queue-reports.ts';
@@ -163,6 +168,18 @@ export class QueuePart extends LeveledMachine implements MachinePart {
     const op = command.query(bytes, start, end);
     if (op === QueueOp.expect) return this.dryRun().condition(bytes, start, end, out)!;
     return op < 0 ? command.refuse(out) : this.#queries.answer(op, command, out, meta?.timeMs ?? 0);
+  }
+
+  /** @internal */
+  [OPEN_VIEW](): PartView {
+    return queueView(this.#jobs, this.#command);
+  }
+
+  /** @internal */
+  [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
+    // A lease that is renewed late may end, and renewing changes no size.
+    if (opOf(bytes, start, end) === QueueOp.extend) return { spans: [] };
+    return footprintOfName(this, bytes, start, end);
   }
 
   dryRun(): DryRun {

@@ -6,6 +6,7 @@ import type { Decode } from '../../../client/calls/call.ts';
 import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
 import { eachElement } from '../../../machine/shared/operation-codec.ts';
 import type { Attempt } from '../../transactions/client/attempt.ts';
+import { checkChangeOptions, checkReadOptions } from '../../transactions/client/step-options.ts';
 import { MAX_PEEKED_VALUES, Stacks } from '../operations.ts';
 
 /** A stack inside `client.transaction`. Transactions that only push onto it never conflict over it. */
@@ -28,28 +29,42 @@ export class StackInTransaction<T = unknown> {
     this.#attempt = attempt;
     this.name = name;
     attempt.atEnd(() => this.#addSteps());
+    // Until it fetches something, there is nothing to check.
+    attempt.unchecked--;
   }
 
-  push(value: T): void {
+  push(value: T): void;
+  push(value: T, options?: unknown): void {
+    checkChangeOptions(this.#attempt, options);
     this.#attempt.assertOpen();
     this.#pushed.push(this.#attempt.encode(value));
   }
 
   /** Removes the top value and resolves to it; to undefined if the stack is empty or does not exist. */
-  async pop(): Promise<T | undefined> {
+  pop(): Promise<T | undefined>;
+  async pop(options?: unknown): Promise<T | undefined> {
+    checkChangeOptions(this.#attempt, options);
     this.#attempt.assertOpen();
-    return decode(this.#pushed.pop() ?? (await this.#storedAt(this.#pops++))) as T | undefined;
+    return decode(await this.#attempt.paced(this.#pushed.pop() ?? this.#storedAt(this.#pops++))) as
+      | T
+      | undefined;
   }
 
   /** Resolves to the top value; to undefined if the stack is empty or does not exist. */
-  async top(): Promise<T | undefined> {
-    return decode(this.#pushed.at(-1) ?? (await this.#storedAt(this.#pops))) as T | undefined;
+  top(): Promise<T | undefined>;
+  async top(options?: unknown): Promise<T | undefined> {
+    checkReadOptions(options);
+    return decode(await this.#attempt.paced(this.#pushed.at(-1) ?? this.#storedAt(this.#pops))) as
+      | T
+      | undefined;
   }
 
   /** Resolves to the number of values; to 0 if the stack does not exist. */
-  async size(): Promise<number> {
+  size(): Promise<number>;
+  async size(options?: unknown): Promise<number> {
+    checkReadOptions(options);
     const [pops, pushes] = [this.#pops, this.#pushed.length];
-    await this.#fetch(0);
+    await this.#attempt.paced(this.#fetch(0));
     this.#isSizeSeen = true;
     return Math.max(this.#size! - pops, 0) + pushes;
   }
@@ -73,6 +88,9 @@ export class StackInTransaction<T = unknown> {
         { name: this.name, count: wanted },
         decodePeek,
       );
+      if (this.#size === undefined) this.#attempt.unchecked++;
+      // Only on a node without views. The function must not get "empty" for a stack that had a value for it.
+      else if (size !== this.#size) this.#attempt.reader.lose();
       this.#size ??= size;
       stored.push(...values.slice(stored.length));
       if (stored.length < Math.min(count, size))
@@ -89,7 +107,6 @@ export class StackInTransaction<T = unknown> {
     const values = arrayOf(this.#stored.slice(0, this.#seen));
     const size = this.#isSizeSeen ? this.#size : undefined;
     if (size !== undefined || this.#seen > 0) attempt.expect(Stacks.expect, { name, size, values });
-    // A pop that the function has not waited for removes a value all the same.
     if (this.#pops > 0) attempt.change(Stacks.popMany, { name, count: this.#pops });
     if (this.#pushed.length > 0) attempt.change(Stacks.pushMany, { name, values: arrayOf(this.#pushed) });
   }

@@ -135,27 +135,14 @@ export class SlabStack implements Named, Tracked, SlabHolder {
   }
 
   /** Yields copies of the values, top first. The stack must not change meanwhile. */
-  *fromTop(): Generator<Uint8Array, void, undefined> {
-    const pool = this.#pool;
-    let place = this.#slabsBeneath();
-    let used = this.#used;
-    const readBack = (length: number): Uint8Array => {
-      const bytes = new Uint8Array(length);
-      for (let rest = length; rest > 0;) {
-        if (used === 0) used = pool.bytes(this.#slabAt(--place));
-        const piece = Math.min(rest, used);
-        bytes.set(pool.bytesOf(this.#slabAt(place), (used -= piece), piece), (rest -= piece));
-      }
-      return bytes;
-    };
-    for (let i = 0; i < this.size; i++) {
-      let length = 0;
-      for (let unit = 1, byte = 0x80; byte >= 0x80; unit *= 128) {
-        byte = readBack(1)[0]!;
-        length += (byte & 0x7f) * unit;
-      }
-      yield readBack(length);
-    }
+  fromTop(): Generator<Uint8Array, void, undefined> {
+    return readFromTop(
+      this.#pool,
+      (place) => this.#slabAt(place),
+      this.#slabsBeneath(),
+      this.#used,
+      this.size,
+    );
   }
 
   /** Copies the top value to `out` and removes it. The stack must not be empty. */
@@ -364,6 +351,42 @@ export class SlabStack implements Named, Tracked, SlabHolder {
     pool.hold(this.#topSlab, this);
     this.#top = pool.view(this.#topSlab);
     this.#base = pool.start(this.#topSlab);
+  }
+}
+
+/** Like `SlabStack.fromTop`, for a capture. */
+export function capturedFromTop(
+  pool: SlabPool,
+  { slabs, bytes, size }: StackCapture,
+): Generator<Uint8Array, void, undefined> {
+  const used = slabs.slice(0, -1).reduce((rest, slab) => rest - pool.bytes(slab), bytes);
+  return readFromTop(pool, (place) => slabs[place]!, slabs.length - 1, used, size);
+}
+
+/** Reads `count` items backwards, from the first `used` bytes of the slab at `place`. */
+function* readFromTop(
+  pool: SlabPool,
+  slabAt: (place: number) => Slab,
+  place: number,
+  used: number,
+  count: number,
+): Generator<Uint8Array, void, undefined> {
+  const readBack = (length: number): Uint8Array => {
+    const bytes = new Uint8Array(length);
+    for (let rest = length; rest > 0;) {
+      if (used === 0) used = pool.bytes(slabAt(--place));
+      const piece = Math.min(rest, used);
+      bytes.set(pool.bytesOf(slabAt(place), (used -= piece), piece), (rest -= piece));
+    }
+    return bytes;
+  };
+  for (let i = 0; i < count; i++) {
+    let length = 0;
+    for (let unit = 1, byte = 0x80; byte >= 0x80; unit *= 128) {
+      byte = readBack(1)[0]!;
+      length += (byte & 0x7f) * unit;
+    }
+    yield readBack(length);
   }
 }
 

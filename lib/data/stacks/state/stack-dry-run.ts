@@ -93,7 +93,11 @@ export class StackDryRun implements DryRun {
 }
 
 /** Writes `[size, values]`, with up to `count` values from the top, and no more than a transaction can pop. */
-export function writePeek(stack: SlabStack | undefined, count: number, out: ByteWriter): number {
+export function writePeek(
+  stack: Pick<SlabStack, 'size' | 'fromTop'> | undefined,
+  count: number,
+  out: ByteWriter,
+): number {
   const values: Uint8Array[] = [];
   let bytes = 0;
   for (const value of count === 0 ? [] : (stack?.fromTop() ?? [])) {

@@ -22,7 +22,17 @@ import {
   writeWideArrayHeader,
 } from '../../../bytes/msgpack-in-place.ts';
 import { CommandReader, limitOf, type Slot } from '../../../bytes/command-reader.ts';
-import { ATTACH, CLASSIFY, GROWTH, type SpaceUse, TOPIC_OF } from '../../../machine/abilities.ts';
+import {
+  ATTACH,
+  CLASSIFY,
+  FOOTPRINT,
+  GROWTH,
+  OPEN_VIEW,
+  type SpaceUse,
+  TOPIC_OF,
+} from '../../../machine/abilities.ts';
+import type { PartView } from '../../../machine/read-views.ts';
+import { type Footprint, footprintOfName } from '../../../machine/write-holds.ts';
 import { SINCE_RELEASE_2 } from '../../../machine/features.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
@@ -39,6 +49,7 @@ import { itemBytes, itemBytesOf, pushValues, type SlabStack } from './slab-stack
 import { overLimit, StackDryRun, writePeek } from './stack-dry-run.ts';
 import { readStacks, StackSnapshot } from './stack-snapshot.ts';
 import { stackBytes, StackTable } from './stack-table.ts';
+import { StackView } from './stack-view.ts';
 import { withRecipe } from '../../../machine/recipes.ts';
 
 /**
@@ -201,6 +212,16 @@ export class StackMachine extends LeveledMachine implements StateMachine {
       default:
         return this.#reader.refuse(out);
     }
+  }
+
+  /** @internal */
+  [OPEN_VIEW](): PartView {
+    return new StackView(this.#table, this.#reader);
+  }
+
+  /** @internal */
+  [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
+    return footprintOfName(this, bytes, start, end);
   }
 
   dryRun(): DryRun {

@@ -17,8 +17,8 @@ export class StackTable {
   /** Captures for snapshots. */
   readonly views: LiveViews<SlabStack, StackCapture> = new LiveViews(
     (stack) => stack.capture(this.nameOf(stack)),
-    () => {
-      this.pool.endLoans();
+    (id) => {
+      this.pool.endLoans(id);
     },
   );
   readonly pool: SlabPool = new SlabPool(this.views);

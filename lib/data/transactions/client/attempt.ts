@@ -1,13 +1,40 @@
+import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
 import { Limits } from '../../../../protocol/constants.ts';
 import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
 import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
 import type { Fields, Operation } from '../../../../protocol/operations/operation.ts';
 import type { Decode } from '../../../client/calls/call.ts';
-import type { QueryOptions } from '../../../client/options.ts';
 import { decoderOf, type PartCalls } from '../../../client/part-calls.ts';
 import { AS_OBJECTS, writeRequest } from '../../../machine/shared/operation-codec.ts';
+import { yieldToIo } from '../../../util/runtime.ts';
 import { MAX_STEPS } from '../operations.ts';
 import { nameOfStep, type Step } from './steps.ts';
+import type { TimeLimit } from './time-limit.ts';
+import { ViewReader, type ViewReaders, type WriteQuery } from './view-reader.ts';
+
+/**
+ * An embedded node answers reads without the event loop. So it is given a turn after this time, and in virtual time after
+ * this many reads.
+ */
+const MAX_BUSY_MS = 5;
+const MAX_READS_IN_A_ROW = 1000;
+/** How much of what was read a handle may keep, so that it need not ask again. */
+const MAX_CACHED_BYTES = 16 << 20;
+
+const Phase = {
+  running: 0,
+  /** The function has ended. Promises that it has left behind get one turn to show themselves. */
+  ending: 1,
+  /** What the attempt has gathered is final. */
+  ended: 2,
+  /**
+   * Nothing will be committed, and the caller is told. Code that the function has left behind runs out without effect: an
+   * error there would be an unhandled rejection, and end the process.
+   */
+  discarded: 3,
+  /** The transaction has ended while its function runs. Reads reject a turn later, so a loop that catches blocks nothing. */
+  abandoned: 4,
+} as const;
 
 /**
  * One run of a transaction's function: what it has read, as conditions, and what it wants to change. The handles of the
@@ -22,29 +49,66 @@ export class Attempt {
   readonly changes: Step[] = [];
   /** @internal Called once the changes are made. */
   readonly afterCommit: (() => void)[] = [];
+  /** @internal Called instead if the transaction is, or may be, a repeat by its key. They do not reject. */
+  readonly afterRepeat: ((calls: PartCalls) => Promise<void>)[] = [];
+  /** @internal */
+  readonly reader: ViewReader;
+  /** @internal Whether the transaction has an idempotency key. */
+  readonly hasKey: boolean;
+  /** @internal Whether it has read too much to keep the conditions, which is no fault as long as it only reads. */
+  isOverflowing = false;
+  /** @internal How many handles hold data for which they have not added a condition yet. */
+  unchecked = 0;
   readonly #calls: PartCalls;
-  readonly #options: QueryOptions;
+  readonly #limit: TimeLimit;
   readonly #handles = new Map<string, unknown>();
   readonly #atEnd: (() => void)[] = [];
+  #phase: (typeof Phase)[keyof typeof Phase] = Phase.running;
   #valueBytes = 0;
-  #isOver = false;
+  #cachedBytes = 0;
+  #readsUnderWay = 0;
+  #hasStrayReads = false;
+  #readsInARow = 0;
+  #turnedMs: number;
 
   /** @internal */
-  constructor(calls: PartCalls, options: QueryOptions) {
-    this.#calls = calls;
-    this.#options = options;
+  constructor(readers: ViewReaders, limit: TimeLimit, hasKey: boolean, nowMs: number) {
+    this.#calls = readers.calls;
+    this.#limit = limit;
+    this.#turnedMs = nowMs;
+    this.hasKey = hasKey;
+    this.reader = new ViewReader(readers, this, nowMs);
   }
 
   /** Asks a query. The caller must `expect` what it makes use of, or the transaction is not serializable. */
   read<T>(operation: Operation, fields: Fields, decode: Decode<T> = decoderOf<T>(operation)): Promise<T> {
-    this.assertOpen();
-    return this.#calls.read(this.#options, decode, (out) => writeRequest(out, operation, fields, AS_OBJECTS));
+    return this.ask(decode, (out: ByteWriter) => writeRequest(out, operation, fields, AS_OBJECTS));
+  }
+
+  /** @internal Like `read`, for a query that is written by hand. */
+  ask<T>(decode: Decode<T>, writeQuery: WriteQuery): Promise<T> {
+    if (this.#phase === Phase.ended) throw closed();
+    if (this.#mustPause())
+      return this.#underWay(this.#pause().then(() => this.reader.read(decode, writeQuery)));
+    return this.#underWay(this.reader.read(decode, writeQuery));
+  }
+
+  /** @internal Every read that a handle answers by itself passes here, or a loop of them could block the process for good. */
+  paced<T>(answer: T | Promise<T>): T | Promise<T> {
+    if (!this.#mustPause()) return answer;
+    if (answer instanceof Promise) answer.catch(() => undefined);
+    return this.#underWay(this.#pause().then(() => answer));
   }
 
   /** Adds a condition for something that was read. Its fields are read when the function has ended. */
   expect(operation: Operation, fields: Fields): void {
-    // The function has not waited for this read, so nothing depends on it.
-    if (!this.#isOver) this.#add(this.observed, 'read', operation, fields);
+    if (this.#phase >= Phase.ended || this.isOverflowing) return;
+    if (this.changes.length > 0 || this.reader.isMixed || !this.#isFull)
+      this.#add(this.observed, 'read', operation, fields);
+    else {
+      this.isOverflowing = true;
+      this.observed.length = 0;
+    }
   }
 
   /** Adds a condition that running the function again would not fulfil, such as a fencing token. */
@@ -53,6 +117,7 @@ export class Attempt {
   }
 
   change(operation: Operation, fields: Fields): void {
+    if (this.isOverflowing && this.#phase < Phase.ended) throw tooManySteps();
     this.#add(this.changes, 'write', operation, fields);
   }
 
@@ -64,45 +129,128 @@ export class Attempt {
     throw new CordwoodError('TOO_LARGE', 'a transaction writes at most 4 MiB: split it into several');
   }
 
+  /** @internal Whether a handle may keep so many more bytes that it has read. */
+  mayCache(bytes: number): boolean {
+    // Without a view, a second read might differ from the first.
+    return this.reader.isMixed || (!this.isOverflowing && (this.#cachedBytes += bytes) <= MAX_CACHED_BYTES);
+  }
+
   /** Returns the one handle that this attempt has for a name, so that all its reads see all its writes. */
   handle<Handle>(type: string, name: string, make: () => Handle): Handle {
     if (typeof name !== 'string') throw badArgument(new TypeError(`the name of a ${type} must be a string`));
     const id = `${type} ${name}`;
-    if (!this.#handles.has(id)) this.#handles.set(id, make());
-    return this.#handles.get(id) as Handle;
+    let handle = this.#handles.get(id) as Handle | undefined;
+    if (handle === undefined) this.#handles.set(id, (handle = make()));
+    return handle;
   }
 
   /** Has `addSteps` called when the function has ended, for a handle that combines its steps. */
   atEnd(addSteps: () => void): void {
     this.#atEnd.push(addSteps);
+    this.unchecked++;
   }
 
   /** @throws CordwoodError `CLOSED` if the function has ended: a change made now would be lost */
   assertOpen(): void {
-    if (this.#isOver)
-      throw new CordwoodError('CLOSED', 'the transaction has ended: await everything inside its function');
+    if (this.#phase === Phase.ended || this.#phase === Phase.abandoned) throw closed();
   }
 
   /** @internal */
-  end(): void {
+  conditionsSoFar(): readonly Step[] | null {
+    return this.isOverflowing || this.unchecked > 0 ? null : this.observed;
+  }
+
+  /** @internal Called when the function has ended. */
+  beginEnd(): void {
+    if (this.#phase === Phase.running) this.#phase = Phase.ending;
+    if (this.#readsUnderWay > 0) this.#hasStrayReads = true;
+  }
+
+  /**
+   * @internal Called a turn later.
+   * @throws CordwoodError if what the function has done must not be committed
+   */
+  end(hasThrown: boolean): void {
+    if (this.#phase !== Phase.ending) return;
     try {
-      for (const addSteps of this.#atEnd.splice(0)) addSteps();
+      if (this.#hasStrayReads && !hasThrown) throw strayReads();
+      // What a function throws is validated, too, if it may rest on reads from different moments.
+      if (!hasThrown || this.reader.isMixed) for (const addSteps of this.#atEnd) addSteps();
+      this.#phase = hasThrown ? Phase.discarded : Phase.ended;
+    } catch (error) {
+      this.#phase = Phase.discarded;
+      throw error;
     } finally {
-      this.#isOver = true;
+      this.reader.close();
     }
   }
 
+  /** @internal Called if the transaction ends while its function runs. */
+  abandon(): void {
+    if (this.#phase === Phase.running) this.#phase = Phase.abandoned;
+    else if (this.#phase === Phase.ending) this.#phase = Phase.discarded;
+    this.reader.close();
+  }
+
+  get #isFull(): boolean {
+    return this.observed.length + this.required.length + this.changes.length >= MAX_STEPS;
+  }
+
+  #mustPause(): boolean {
+    if (this.#phase === Phase.ending) this.#hasStrayReads = true;
+    const nowMs = this.#calls.runtime.now();
+    return (
+      this.#limit.isOver(nowMs) ||
+      this.reader.lost !== null ||
+      ++this.#readsInARow > MAX_READS_IN_A_ROW ||
+      nowMs > this.#turnedMs + MAX_BUSY_MS
+    );
+  }
+
+  async #pause(): Promise<void> {
+    const { runtime } = this.#calls;
+    await yieldToIo(runtime);
+    this.#readsInARow = 0;
+    this.#turnedMs = runtime.now();
+    const error = this.#limit.error ?? this.reader.lost;
+    if (error !== null) throw error;
+  }
+
+  #underWay<T>(read: Promise<T>): Promise<T> {
+    this.#readsUnderWay++;
+    const done = (): void => void this.#readsUnderWay--;
+    // This runs before the caller's continuation, because it is registered first.
+    read.then(done, done);
+    return read;
+  }
+
   #add(steps: Step[], right: Operation['right'], operation: Operation, fields: Fields): void {
+    if (this.#phase === Phase.discarded) return;
     this.assertOpen();
     if (operation.inTransactions !== true || operation.right !== right) {
       const role = right === 'read' ? 'condition' : 'change';
       throw new CordwoodError('UNSUPPORTED', `${nameOfStep(operation)} cannot be a ${role} of a transaction`);
     }
-    if (this.observed.length + this.required.length + this.changes.length >= MAX_STEPS)
-      throw new CordwoodError(
-        'LIMIT',
-        `a transaction has at most ${MAX_STEPS} reads and changes: split it into several`,
-      );
+    if (this.#isFull) throw tooManySteps();
     steps.push({ operation, fields });
   }
+}
+
+function closed(): CordwoodError {
+  return new CordwoodError('CLOSED', 'the transaction has ended: await everything inside its function');
+}
+
+function tooManySteps(): CordwoodError {
+  return new CordwoodError(
+    'LIMIT',
+    `a transaction that writes has at most ${MAX_STEPS} reads and changes: split it into several`,
+  );
+}
+
+function strayReads(): CordwoodError {
+  return new CordwoodError(
+    'BAD_COMMAND',
+    'the transaction has changed nothing, because its function ended while reads were under way. Await each of them: ' +
+      'in place of forEach(async …), use for … of, or await Promise.all(items.map(…))',
+  );
 }

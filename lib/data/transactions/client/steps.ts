@@ -29,6 +29,13 @@ export function writeSteps(out: ByteWriter, steps: readonly Step[], codec: Value
   for (const { operation, fields } of steps) writeRequest(out, operation, fields, codec);
 }
 
+/** Whether one of the changes needs a later release than transactions themselves. */
+export function hasNewSteps(changes: readonly Step[]): boolean {
+  for (const { operation, fields } of changes)
+    if (operation.inTransactionsSince !== undefined || fields['keepTtl'] !== undefined) return true;
+  return false;
+}
+
 /** Why a transaction has changed nothing. */
 export interface Refusal {
   /** The place of the step that was refused, the conditions first; −1 if it concerns the whole. */
@@ -40,6 +47,8 @@ export interface Refusal {
 
 const NO_TRANSACTIONS =
   'the cluster has no transactions: upgrade all its nodes, or give new TransactionPart() to combine()';
+const TOO_MANY_FIELDS = 'The command has too many fields.';
+const TOO_NEW = 'the transaction uses something that the cluster does not have yet: upgrade all its nodes';
 
 /** Reads an answer that is not `ok`. `steps` are the conditions and then the changes. */
 export function readRefusal(
@@ -49,8 +58,12 @@ export function readRefusal(
   end: number,
   steps: readonly Step[],
 ): Refusal {
-  if (status === Status.badCommand && decodePlain(bytes, start, end) === 'Unknown operation.')
-    return { index: -1, error: new CordwoodError('UNSUPPORTED', NO_TRANSACTIONS) };
+  const whole = status === Status.badCommand ? decodePlain(bytes, start, end) : null;
+  if (whole === 'Unknown operation.' || whole === TOO_MANY_FIELDS)
+    return {
+      index: -1,
+      error: new CordwoodError('UNSUPPORTED', whole === TOO_MANY_FIELDS ? TOO_NEW : NO_TRANSACTIONS),
+    };
   const indexAt = start + headerBytes(bytes[start]!);
   const index = arrayLength(bytes, start, end) === 2 ? readUint(bytes, indexAt, end) : -1;
   const step = steps[index];

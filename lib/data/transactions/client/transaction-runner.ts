@@ -1,25 +1,25 @@
-import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
-import { Status } from '../../../../protocol/constants.ts';
-import { badArgument, CordwoodError } from '../../../../protocol/errors.ts';
-import { encodeValue, writeValue } from '../../../../protocol/msgpack/msgpack.ts';
-import { writeArrayHeader, writeBool } from '../../../bytes/msgpack-in-place.ts';
-import { forgetAbort, listenForAbort } from '../../../client/calls/abort-signals.ts';
-import type { Decode } from '../../../client/calls/call.ts';
-import { runningTimer } from '../../../client/calls/running-clock.ts';
-import type { PartCalls } from '../../../client/part-calls.ts';
-import { decodeOrKeep } from '../../../machine/shared/answer-value.ts';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import type { PinningCalls } from '../../../client/part-calls.ts';
 import {
+  callback,
   checkOptions,
   filledText,
+  required,
   type Rules,
   signal,
   timeMs,
   wholeNumber,
 } from '../../../util/check-options.ts';
 import { pause } from '../../../util/runtime.ts';
-import { MAX_RESULT_BYTES, TransactionOp } from '../operations.ts';
+import { HOLDS_LEVEL, MAX_HOLD_MS, ORIGIN_LEVEL } from '../operations.ts';
 import { Attempt } from './attempt.ts';
-import { assertWhole, describe, readRefusal, type Refusal, type Step, writeSteps } from './steps.ts';
+import { type Ending, submit } from './commit.ts';
+import { hashOf, nonceOf, type Origin, targetsOf } from './origin.ts';
+import { SideEffects } from './side-effects.ts';
+import { describe } from './steps.ts';
+import { type TimeLimit, TimeLimits } from './time-limit.ts';
+import { ViewReaders } from './view-reader.ts';
 
 /** Options of `client.transaction`. */
 export interface TransactionOptions {
@@ -35,6 +35,11 @@ export interface TransactionOptions {
    * committed. That result must be a value that can be stored, of up to 64 KiB.
    */
   readonly idempotencyKey?: string | undefined;
+  /**
+   * Any value that says what the `idempotencyKey` is used for, such as the body of a request. A repeat with another
+   * fingerprint fails with `KEY_REUSED`.
+   */
+  readonly fingerprint?: unknown;
   readonly signal?: AbortSignal | undefined;
 }
 
@@ -42,68 +47,99 @@ const RULES: Rules<TransactionOptions> = {
   timeoutMs: timeMs,
   maxAttempts: wholeNumber(1),
   idempotencyKey: filledText,
+  fingerprint: { form: 'any value', fits: () => true },
   signal,
 };
+const NO_OPTIONS: TransactionOptions = {};
 const MAX_BACKOFF_MS = 250;
 /** From this attempt on, a transaction that loses reserves the next turn. Each turn costs a contended key two commits. */
 const FIRST_WITH_TICKET = 3;
-/** For this long after a conflict, reads are linearizable. A follower that lags would cause one conflict after another. */
-const DISTRUST_MS = 1000;
-
-/** How a function has ended. */
-type Ending = { readonly result: unknown } | { readonly thrown: unknown };
-/** An attempt ends the transaction, or has read something that has changed since. */
-type Verdict = Ending | { readonly stale: Step; readonly isReserved: boolean };
+/** A turn lasts for three times the last attempt, and this much for its round trips. */
+const SPARE_HOLD_MS = 500;
 
 /**
- * Runs the transactions of one client, with optimistic concurrency control. Reads come from whichever node is nearest,
- * and may be out of date or from different moments. That is safe because nothing leaves an attempt, not even an error,
- * before the cluster has found all of them true at one moment.
+ * Runs the transactions of one client, with optimistic concurrency control. Each attempt reads from one view. If it has
+ * changes, the cluster makes them if all that was read still holds.
  */
-export class TransactionRunner {
-  readonly #calls: PartCalls;
+export class TransactionRunner<Handle> {
+  readonly #calls: PinningCalls;
+  readonly #handleOf: (attempt: Attempt) => Handle;
+  readonly #readers: ViewReaders;
+  readonly #limits: TimeLimits;
   /** For each contended key, the end of the line of transactions that wait to try again. */
   readonly #lines = new Map<string, Promise<void>>();
-  #distrustUntilMs = 0;
+  /** What is to be done in the next turn, for the functions that have ended in this one. */
+  #endings: (() => void)[] = [];
+  #begun = 0;
 
-  constructor(calls: PartCalls) {
+  /** `handleOf` makes what the functions get. */
+  constructor(calls: PinningCalls, handleOf: (attempt: Attempt) => Handle) {
     this.#calls = calls;
+    this.#handleOf = handleOf;
+    this.#readers = new ViewReaders(calls);
+    this.#limits = new TimeLimits(calls.runtime);
   }
 
-  async run<Result>(work: (attempt: Attempt) => unknown, options: TransactionOptions = {}): Promise<Result> {
-    checkOptions(options, RULES);
-    const { runtime } = this.#calls;
-    const { maxAttempts = 100, signal } = options;
-    const limit = new TimeLimit(this.#calls, options);
+  async run<Result>(
+    work: (handle: Handle) => unknown,
+    options: TransactionOptions = NO_OPTIONS,
+  ): Promise<Result> {
+    if (typeof work !== 'function') checkOptions({ work }, { work: required(callback) });
+    if (options !== NO_OPTIONS) checkTransactionOptions(options);
+    const calls = this.#calls;
+    const { runtime } = calls;
+    const { timeoutMs = 30_000, maxAttempts = 100, idempotencyKey, signal } = options;
+    const outer = SideEffects.around(this);
+    const begun = ++this.#begun;
+    let beganMs = runtime.now();
+    const limit = this.#limits.begin(beganMs, timeoutMs, signal);
     let line: { readonly key: string; readonly leave: () => void } | undefined;
+    let effects: SideEffects | undefined;
     let ticket = 0;
-    /** Whether its last commit has reserved what was stale. */
     let hasTurn = false;
     try {
-      for (let attempts = 1; ; attempts++) {
-        const beganMs = runtime.now();
-        const isTrusted = attempts === 1 && beganMs >= this.#distrustUntilMs;
-        const attempt = new Attempt(this.#calls, { level: isTrusted ? 'local' : 'linearizable', signal });
-        limit.assertNotOver();
-        const ending = await limit.race(endingOf(work, attempt)).finally(() => attempt.end());
-        if (attempts === FIRST_WITH_TICKET) ticket = 1 + runtime.random();
-        const verdict = await this.#submit(attempt, ending, options, ticket, hasTurn);
-        hasTurn =
-          ticket !== 0 &&
-          attempt.changes.length > 0 &&
-          'stale' in verdict &&
-          !verdict.isReserved &&
-          'result' in ending;
+      const levels = idempotencyKey === undefined ? null : calls.whenLevelsKnown();
+      if (levels !== null) await limit.race(levels);
+      for (let attempts = 1; ; attempts++, beganMs = runtime.now()) {
+        if (limit.isOver(beganMs)) throw limit.error!;
+        const attempt = new Attempt(this.#readers, limit, idempotencyKey !== undefined, beganMs);
+        const ending = await this.#try(work, attempt, limit, effects);
+        const mayHaveNested = this.#begun !== begun;
+        const endedMs = runtime.now();
+        if (effects !== undefined && effects.fault !== null) throw effects.fault;
+        if (limit.isOver(endedMs)) throw limit.error!;
+        const { lost, isMixed } = attempt.reader;
+        if (lost !== null || (isMixed && attempt.isOverflowing)) {
+          // A view that has reached a limit would reach it again. A writer has simply met a conflict.
+          if (lost?.code === 'LIMIT' && attempt.changes.length === 0) throw lost;
+          if (attempts >= maxAttempts) throw tooManyConflicts(attempts, 'a view that was lost', effects);
+          effects ??= new SideEffects(this, mayHaveNested);
+          continue;
+        }
+        const isWriter = 'result' in ending && attempt.changes.length > 0;
+        if (isWriter && idempotencyKey === undefined) outer?.admitNested();
+        if (attempts >= FIRST_WITH_TICKET) ticket ||= 1 + runtime.random();
+        const holdMs = ticket !== 0 && isWriter ? this.#holdMs(endedMs - beganMs, effects) : 0;
+        const origin = idempotencyKey === undefined ? undefined : this.#originOf(work, attempt, options);
+        const verdict = await submit(calls, attempt, ending, {
+          idempotencyKey,
+          signal,
+          ticket,
+          holdMs,
+          origin,
+          hasTurn,
+        });
         if ('result' in verdict) return verdict.result as Result;
         if ('thrown' in verdict) throw verdict.thrown;
+        hasTurn = ticket !== 0 && isWriter && !verdict.isReserved;
+        effects ??= new SideEffects(this, mayHaveNested);
+        effects.conflicted(verdict.stale);
         const key = describe(verdict.stale);
-        if (attempts >= maxAttempts) throw tooManyConflicts(attempts, key);
-        const nowMs = runtime.now();
-        this.#distrustUntilMs = nowMs + DISTRUST_MS;
+        if (attempts >= maxAttempts || effects.isHopeless) throw tooManyConflicts(attempts, key, effects);
         if (hasTurn) continue;
         if (line?.key === key) {
           // It was this one's turn, so the rival is in another process.
-          const longestMs = Math.min((nowMs - beganMs + 1) * 2 ** (attempts - 2), MAX_BACKOFF_MS);
+          const longestMs = Math.min((runtime.now() - beganMs + 1) * 2 ** (attempts - 2), MAX_BACKOFF_MS);
           await limit.race(pause(runtime, (longestMs * runtime.random()) / 2 ** 32));
           continue;
         }
@@ -115,8 +151,85 @@ export class TransactionRunner {
       }
     } finally {
       line?.leave();
-      limit.end();
+      this.#limits.end(limit);
     }
+  }
+
+  /** Runs the function once. Rejects if the transaction must end with an error that is not the function's own. */
+  #try(
+    work: (handle: Handle) => unknown,
+    attempt: Attempt,
+    limit: TimeLimit,
+    effects: SideEffects | undefined,
+  ): Promise<Ending> {
+    return new Promise((resolve, reject) => {
+      let isOver = false;
+      limit.onOver = (error) => {
+        isOver = true;
+        attempt.abandon();
+        effects?.unwatch();
+        reject(error);
+      };
+      const finish = (ending: Ending): void => {
+        attempt.beginEnd();
+        this.#inNextTurn(() => {
+          if (isOver) return;
+          effects?.unwatch();
+          try {
+            attempt.end('thrown' in ending || attempt.reader.lost !== null);
+            resolve(ending);
+          } catch (error) {
+            reject(error as Error);
+          }
+        });
+      };
+      const fail = (thrown: unknown): void => finish({ thrown });
+      try {
+        const handle = this.#handleOf(attempt);
+        const result = effects === undefined ? work(handle) : effects.watch(() => work(handle));
+        Promise.resolve(result).then((result) => finish({ result }), fail);
+      } catch (thrown) {
+        fail(thrown);
+      }
+    });
+  }
+
+  #inNextTurn(end: () => void): void {
+    if (this.#endings.push(end) > 1) return;
+    this.#calls.runtime.defer(() => {
+      const endings = this.#endings;
+      this.#endings = [];
+      for (const ending of endings) ending();
+    });
+  }
+
+  /** Returns for how long the leader is to hold back rivals if this commit fails; 0 if that would not help. */
+  #holdMs(tookMs: number, effects: SideEffects | undefined): number {
+    // The function would wait for its own write.
+    if (
+      effects?.hasWritten === true ||
+      tookMs >= MAX_HOLD_MS ||
+      this.#calls.level('transaction') < HOLDS_LEVEL
+    )
+      return 0;
+    return Math.min(Math.ceil(3 * tookMs) + SPARE_HOLD_MS, MAX_HOLD_MS);
+  }
+
+  #originOf(
+    work: (handle: Handle) => unknown,
+    attempt: Attempt,
+    { fingerprint }: TransactionOptions,
+  ): Origin | undefined {
+    const { level, runtime } = this.#calls;
+    // A fingerprint asks for the new level, as any new command does.
+    if (fingerprint === undefined && level('transaction') < ORIGIN_LEVEL) return undefined;
+    return [
+      nonceOf(runtime),
+      fingerprint === undefined ? null : hashOf(encodeValue(fingerprint)),
+      sourceHashOf(work),
+      null,
+      targetsOf([...attempt.observed, ...attempt.changes]),
+    ];
   }
 
   /** Transactions that have collided try again one after the other: of a hundred at once, only one could succeed. */
@@ -130,117 +243,27 @@ export class TransactionRunner {
     this.#lines.set(key, last);
     return { turn, leave };
   }
-
-  /** Commits an attempt, or only validates it if there is nothing to commit. */
-  async #submit(
-    attempt: Attempt,
-    ending: Ending,
-    { idempotencyKey, signal }: TransactionOptions,
-    ticket: number,
-    hasTurn: boolean,
-  ): Promise<Verdict> {
-    const hasFailed = 'thrown' in ending;
-    const { observed } = attempt;
-    const conditions = hasFailed ? observed : [...observed, ...attempt.required];
-    const changes = hasFailed ? [] : attempt.changes;
-    // With a key, even a function that has thrown must ask: "sold out" may be the effect of its own first run.
-    // A reservation is ended by a command, too.
-    const isCommand = changes.length > 0 || idempotencyKey !== undefined || hasTurn;
-    if (!isCommand && conditions.length === 0) return ending;
-    const result = idempotencyKey === undefined || hasFailed ? undefined : encodeResult(ending.result);
-    const writeBody = (out: ByteWriter): void => {
-      writeArrayHeader(out, !isCommand ? 2 : result !== undefined ? 7 : ticket !== 0 ? 6 : 4);
-      writeSteps(out.u8(isCommand ? TransactionOp.commit : TransactionOp.validate), conditions);
-      if (!isCommand) return;
-      writeSteps(out, changes);
-      writeBool(out, hasFailed);
-      if (ticket === 0 && result === undefined) return;
-      writeValue(out, ticket === 0 ? null : ticket);
-      writeValue(out, observed.length);
-      if (result !== undefined) out.bytes(result);
-    };
-    const decode: Decode<Ending | Refusal> = (status, bytes, start, end) => {
-      if (status === Status.empty) return ending;
-      if (status !== Status.ok) return readRefusal(status, bytes, start, end, [...conditions, ...changes]);
-      if (isCommand) assertWhole(bytes, start, end);
-      if (idempotencyKey === undefined) return ending;
-      return { result: (decodeOrKeep(bytes, start, end) as unknown[])[2] };
-    };
-    const answer = await (isCommand
-      ? this.#calls.write({ idempotencyKey, signal }, decode, writeBody)
-      : this.#calls.read({ signal }, decode, writeBody));
-    if ('error' in answer) {
-      const { index, error, isReserved = false } = answer;
-      const stale = error.code === 'CONFLICT' ? (isReserved ? conditions : observed)[index] : undefined;
-      return stale === undefined ? { thrown: error } : { stale, isReserved };
-    }
-    if ('result' in answer) for (const callback of attempt.afterCommit) callback();
-    return answer;
-  }
 }
 
-async function endingOf(work: (attempt: Attempt) => unknown, attempt: Attempt): Promise<Ending> {
-  try {
-    return { result: await work(attempt) };
-  } catch (thrown) {
-    return { thrown };
-  }
+function checkTransactionOptions(options: TransactionOptions): void {
+  checkOptions(options, RULES);
+  if (options.fingerprint !== undefined && options.idempotencyKey === undefined)
+    throw new CordwoodError('BAD_OPTION', 'a fingerprint needs an idempotencyKey');
 }
 
-function encodeResult(result: unknown): Uint8Array | undefined {
-  const bytes = result === undefined ? undefined : encodeValue(result);
-  if (bytes === undefined || bytes.length <= MAX_RESULT_BYTES) return bytes;
-  throw badArgument(new RangeError('the result of a transaction with an idempotency key has at most 64 KiB'));
+/** A closure is a new function each time, but mostly with the source of the last one. */
+let lastSource = { text: '', hash: 0 };
+
+function sourceHashOf(work: (handle: never) => unknown): number {
+  const text = Function.prototype.toString.call(work);
+  if (text !== lastSource.text) lastSource = { text, hash: hashOf(text) };
+  return lastSource.hash;
 }
 
-function tooManyConflicts(attempts: number, key: string): CordwoodError {
+function tooManyConflicts(attempts: number, key: string, effects: SideEffects | undefined): CordwoodError {
   return new CordwoodError(
     'CONFLICT',
-    `the transaction has changed nothing: others changed what it read in all ${attempts} attempts, last at ${key}. ` +
-      'Read less, use a counter or a lock, or raise maxAttempts',
+    `the transaction has changed nothing: what it read was changed in all ${attempts} attempts, last at ${key}. ` +
+      (effects?.advice ?? 'Read less, use a counter or a lock, or raise maxAttempts'),
   );
-}
-
-/** Ends the waits of a transaction at its time limit or its signal. No commit is under way during any of them. */
-class TimeLimit {
-  readonly #signal: AbortSignal | undefined;
-  readonly #cancel: () => void;
-  #error: CordwoodError | null = null;
-  #reject: ((error: CordwoodError) => void) | null = null;
-
-  constructor({ runtime }: PartCalls, { timeoutMs = 30_000, signal }: TransactionOptions) {
-    this.#signal = signal;
-    this.#cancel = runningTimer(runtime, timeoutMs, () =>
-      this.#fail('TIMEOUT', `took more than ${timeoutMs} ms`),
-    );
-    if (signal?.aborted === true) this.onAbort();
-    else if (signal !== undefined) listenForAbort(signal, this);
-  }
-
-  onAbort(): void {
-    this.#fail('ABORTED', 'was aborted');
-  }
-
-  assertNotOver(): void {
-    if (this.#error !== null) throw this.#error;
-  }
-
-  race<T>(wait: Promise<T>): Promise<T> {
-    return new Promise((resolve, reject) => {
-      this.assertNotOver();
-      this.#reject = reject;
-      wait.then(resolve, reject);
-    });
-  }
-
-  end(): void {
-    this.#cancel();
-    if (this.#signal !== undefined) forgetAbort(this.#signal, this);
-  }
-
-  #fail(code: 'TIMEOUT' | 'ABORTED', what: string): void {
-    const details = { outcome: 'not_applied', cause: this.#signal?.reason as unknown } as const;
-    this.#error ??= new CordwoodError(code, `the transaction ${what}, and has changed nothing`, details);
-    this.#reject?.(this.#error);
-  }
 }

@@ -5,25 +5,37 @@ import {
   arrayLength,
   headerBytes,
   msgpackEnd,
+  opOf,
+  readUint,
   writeArrayHeader,
   writeNil,
   writeUint,
 } from '../../../bytes/msgpack-in-place.ts';
-import { CLASSIFY, PREFETCH, type SpaceUse } from '../../../machine/abilities.ts';
+import { ATTACH, CLASSIFY, FOOTPRINT, PREFETCH, type SpaceUse } from '../../../machine/abilities.ts';
 import { ask } from '../../../machine/router.ts';
 import type { MachinePart, Siblings } from '../../../machine/combined/combine.ts';
 import { Level, LeveledMachine } from '../../../machine/level.ts';
 import { refuseWith } from '../../../machine/shared/refusals.ts';
-import type { ChangeMeta, DryRun, SnapshotView } from '../../../machine/state-machine.ts';
-import { MAX_STEPS, TRANSACTION_OPS, TransactionOp, Transactions } from '../operations.ts';
+import type {
+  ChangeMeta,
+  DryRun,
+  MachineContext,
+  QueryMeta,
+  SnapshotView,
+} from '../../../machine/state-machine.ts';
+import type { Footprint, KeySpan, WriteHolds } from '../../../machine/write-holds.ts';
+import { HOLDS_LEVEL, MAX_STEPS, TRANSACTION_OPS, TransactionOp, Transactions } from '../operations.ts';
 import { Reservations } from './reservations.ts';
 import { spaceUseOfChanges } from './space-use.ts';
+import { ViewQueries } from './view-queries.ts';
 import { withRecipe } from '../../../machine/recipes.ts';
 
 /** The reader has checked the depth of the whole list. */
 const ANY_DEPTH = 128;
 /** What a change answers if it was not made. Deleting what is not there, or popping an empty stack, is no failure. */
 const REFUSALS: readonly number[] = [Status.badCommand, Status.limit, Status.conflict];
+/** The highest level that any part had when transactions had their first. */
+const FIRST_STEP_LEVEL = 3;
 const NO_SIBLINGS: Siblings = { ownerOf: () => null, isActive: () => false };
 
 /**
@@ -44,30 +56,52 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   readonly heapBytes: number = 0;
   readonly unpagedBytes: number = 0;
   readonly ops: readonly [number, number] = TRANSACTION_OPS;
-  readonly #reader = new CommandReader(Transactions);
+  readonly #reader = new CommandReader(Transactions, this.level);
   readonly #conditions = this.#reader.slot('conditions');
   readonly #changes = this.#reader.slot('changes');
   readonly #isDryRun = this.#reader.slot('dryRun');
   readonly #ticket = this.#reader.slot('ticket');
   readonly #reads = this.#reader.slot('reads');
   readonly #result = this.#reader.slot('value');
+  readonly #holdMs = this.#reader.slot('holdMs');
+  readonly #origin = this.#reader.slot('origin');
+  readonly #viewReader = this.#reader.slot('reader');
+  readonly #queries = this.#reader.slot('queries');
+  readonly #index = this.#reader.slot('index');
   readonly #answers = new ByteWriter(256);
   readonly #reservations = new Reservations();
   #siblings = NO_SIBLINGS;
+  #viewQueries = new ViewQueries(NO_SIBLINGS);
+  #holds: WriteHolds | null = null;
   #commits = 0;
   #refusals = 0;
 
   constructor() {
-    super(new Level(2));
+    super(new Level(HOLDS_LEVEL));
     if (new.target === TransactionPart) withRecipe(this, () => new TransactionPart());
   }
 
   join(siblings: Siblings): void {
     this.#siblings = siblings;
+    this.#viewQueries = new ViewQueries(siblings);
+  }
+
+  /** @internal */
+  [ATTACH]({ holds }: MachineContext): void {
+    this.#holds = holds;
   }
 
   /** Putting a level in force activates all that the members have, and so the parts that the steps need. */
-  levelOf(): number {
+  levelOf(bytes?: Uint8Array, start = 0, end = 0): number {
+    if (bytes === undefined || this.level.inForce >= HOLDS_LEVEL) return 2;
+    if (this.#reader.levelOf(bytes, start, end) > 2) return HOLDS_LEVEL;
+    const bounds = this.stepsOf(bytes, start, end);
+    for (let i = 0; i < bounds.length; i += 2) {
+      const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
+      if (owner?.dryRun === undefined || !(owner instanceof LeveledMachine)) continue;
+      const needed = owner.levelOf(bytes, bounds[i]!, bounds[i + 1]!);
+      if (needed > Math.max(FIRST_STEP_LEVEL, owner.level.inForce)) return HOLDS_LEVEL;
+    }
     return 2;
   }
 
@@ -98,11 +132,19 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
 
   /** @internal */
   [PREFETCH](bytes: Uint8Array, start: number, end: number): void {
-    const bounds = this.stepsOf(bytes, start, end);
+    const isRead =
+      opOf(bytes, start, end) === TransactionOp.read && this.#reader.query(bytes, start, end) >= 0;
+    const bounds = isRead ? (boundsOf(bytes, this.#queries) ?? []) : this.stepsOf(bytes, start, end);
     for (let i = 0; i < bounds.length; i += 2) {
       const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
       if (owner?.dryRun !== undefined) ask(owner, PREFETCH, bytes, bounds[i]!, bounds[i + 1]!);
     }
+  }
+
+  /** @internal */
+  [FOOTPRINT](bytes: Uint8Array, start: number, end: number): Footprint {
+    if (this.#reader.command(bytes, start, end) < 0) return { spans: [] };
+    return { spans: this.#spansOf(bytes, boundsOf(bytes, this.#changes) ?? []), ticket: this.#ticket.number };
   }
 
   counts(): Readonly<Record<string, number>> {
@@ -124,7 +166,10 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   }
 
   query(bytes: Uint8Array, start: number, end: number, out: ByteWriter, meta: ChangeMeta): number {
-    if (this.#reader.query(bytes, start, end) !== TransactionOp.validate) return this.#reader.refuse(out);
+    const op = this.#reader.query(bytes, start, end);
+    if (op === TransactionOp.read) return this.#read(bytes, start, out, meta);
+    if (op === TransactionOp.release) return this.#release(bytes, out, meta);
+    if (op !== TransactionOp.validate) return this.#reader.refuse(out);
     const { status } = this.#try(bytes, boundsOf(bytes, this.#conditions), [], out, meta, false);
     if (status === Status.ok) writeNil(out);
     return status;
@@ -139,6 +184,49 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     const pieces: Uint8Array[] = [];
     for await (const chunk of chunks) pieces.push(copyOf(chunk, 0, chunk.length));
     this.#reservations.load(Buffer.concat(pieces));
+  }
+
+  #read(bytes: Uint8Array, start: number, out: ByteWriter, meta: QueryMeta): number {
+    const { views } = meta;
+    // A wrapper of the machine has not passed them on.
+    if (views === undefined) return this.#reader.refuse(out, 'Unknown operation.');
+    const queries = this.#queries;
+    if (bytes[queries.start] !== 0x91)
+      return this.#reader.refuse(out, 'The queries must be an array of one.');
+    if (this.#conditions.isGiven) {
+      const before = out.position;
+      const { status } = this.#try(bytes, boundsOf(bytes, this.#conditions), [], out, meta, false);
+      out.position = before;
+      if (status !== Status.ok) return refuseWith(out, Status.conflict, 'viewLost');
+    }
+    const query = {
+      reader: this.#viewReader.number,
+      index: this.#index.isGiven ? this.#index.number : null,
+      scope: meta.scopeOf!(bytes, start),
+      start: queries.start + 1,
+      end: queries.end,
+    };
+    return this.#viewQueries.answer(views, query, bytes, out, meta);
+  }
+
+  #release(bytes: Uint8Array, out: ByteWriter, { views }: QueryMeta): number {
+    const bounds = boundsOf(bytes, this.#reader.slot('readers'));
+    if (bounds === null) return this.#reader.refuse(out, 'The readers must be an array.');
+    for (let i = 0; i < bounds.length; i += 2)
+      views?.release(out, readUint(bytes, bounds[i]!, bounds[i + 1]!));
+    writeNil(out);
+    return Status.ok;
+  }
+
+  #spansOf(bytes: Uint8Array, bounds: Bounds): KeySpan[] {
+    const spans: KeySpan[] = [];
+    for (let i = 0; i < bounds.length; i += 2) {
+      const owner = this.#siblings.ownerOf(bytes, bounds[i]!, bounds[i + 1]!);
+      if (owner?.dryRun === undefined) continue;
+      for (const span of ask(owner, FOOTPRINT, bytes, bounds[i]!, bounds[i + 1]!)?.spans ?? [])
+        spans.push(span);
+    }
+    return spans;
   }
 
   /** Like `#try`, but respects reservations, and makes one if a transaction with a ticket has read stale data. */
@@ -164,9 +252,14 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
     const { status, at } = this.#try(bytes, conditions, changes, out, meta, true);
     if (ticket === 0) return status;
     const isStale = status === Status.conflict && at < Math.min(2 * this.#reads.number, conditions!.length);
-    if (isStale && changes!.length > 0)
+    const wantsTurn = isStale && changes!.length > 0;
+    if (wantsTurn && !this.#holdMs.isGiven)
       reservations.reserve(bytes, conditions![at]!, conditions![at + 1]!, ticket, meta.timeMs);
     else reservations.release(ticket);
+    if (wantsTurn && this.#holdMs.isGiven) {
+      const read = this.#spansOf(bytes, conditions!.slice(0, 2 * this.#reads.number));
+      this.#holds?.claim(ticket, read, meta.timeMs + this.#holdMs.number);
+    } else this.#holds?.release(ticket);
     return status;
   }
 
@@ -209,7 +302,7 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
   }
 
   /**
-   * Applies the changes, and writes `[revision, answers, result?]`. If a part refuses what its dry run has accepted, the
+   * Applies the changes, and writes `[revision, answers, result?, origin?]`. If a part refuses what its dry run has accepted, the
    * revision is 0. Throwing would be louder, but every node would stop at this entry, again after each restart.
    */
   #commit(bytes: Uint8Array, changes: Bounds, out: ByteWriter, meta: ChangeMeta): number {
@@ -223,11 +316,14 @@ export class TransactionPart extends LeveledMachine implements MachinePart {
       if (REFUSALS.includes(status)) revision = 0;
     }
     const result = this.#result;
-    writeArrayHeader(out, result.isGiven ? 3 : 2);
+    const origin = this.#origin;
+    writeArrayHeader(out, origin.isGiven ? 4 : result.isGiven ? 3 : 2);
     writeUint(out, revision);
     writeArrayHeader(out, changes.length / 2);
     out.bytes(answers.buffer, 0, answers.position);
     if (result.isGiven) out.bytes(bytes, result.start, result.end);
+    else if (origin.isGiven) writeNil(out);
+    if (origin.isGiven) out.bytes(bytes, origin.start, origin.end);
     this.#commits++;
     return Status.ok;
   }

@@ -1,6 +1,7 @@
 /*
  * Strict serializability is linearizability of whole transactions. Each transaction is a small program, which runs once
  * against the cluster and, in every order that the checker tries, against a plain object. Both must read the same.
+ * So must each attempt, also one that is discarded (opacity): it is recorded as a transaction that changes nothing.
  */
 import { builtInMachine } from '../../../../lib/built-in/machine.ts';
 import type { Transaction } from '../../../../lib/built-in/transaction.ts';
@@ -53,6 +54,7 @@ const PROGRAMS: Readonly<Record<string, Program>> = {
 interface Input {
   readonly program: string;
   readonly id: number;
+  readonly isAttempt?: true;
 }
 
 interface State {
@@ -129,7 +131,7 @@ class SoldOut extends Error {}
 const model = (): SequentialModel<State, Input, string> => ({
   initial: { map: {}, counter: 0, stack: [], jobs: 0 },
   keyOf: ({ map, ...others }) => JSON.stringify([Object.entries(map).sort(), others]),
-  step(before, { program, id }, output) {
+  step(before, { program, id, isAttempt }, output) {
     let state = { ...before, map: { ...before.map }, stack: [...before.stack] };
     const reads: unknown[] = [];
     const run = PROGRAMS[program]!(id);
@@ -140,9 +142,12 @@ const model = (): SequentialModel<State, Input, string> => ({
       }
       reads.push(callModel(state, next.value));
     }
+    // An attempt may have been cut short, so it has no closing bracket.
+    if (isAttempt === true) return JSON.stringify(reads).startsWith(output!) ? before : null;
     return output === undefined || output === JSON.stringify(reads) ? state : null;
   },
-  describe: ({ input, output }) => `${input.program} ${input.id} → ${output ?? 'unknown'}`,
+  describe: ({ input, output }) =>
+    `${input.isAttempt === true ? 'attempt at ' : ''}${input.program} ${input.id} → ${output ?? 'unknown'}`,
 });
 
 /** Runs transactions on a simulated cluster, under every fault that the simulator knows. */
@@ -158,12 +163,18 @@ export async function transactionScenario(
     const work = async (tx: Transaction): Promise<string> => {
       if (attempts++ > 0) retries++;
       const reads: unknown[] = [];
-      const steps = PROGRAMS[program]!(id);
-      for (let next = steps.next(); next.done !== true; next = steps.next(reads.at(-1) as never)) {
-        if (next.value[0] === 'throw') throw new SoldOut(JSON.stringify(reads));
-        reads.push(await callCluster(tx, next.value));
-      }
-      return JSON.stringify(reads);
+      const runProgram = async (): Promise<string> => {
+        const steps = PROGRAMS[program]!(id);
+        for (let next = steps.next(); next.done !== true; next = steps.next(reads.at(-1) as never)) {
+          if (next.value[0] === 'throw') throw new SoldOut(JSON.stringify(reads));
+          reads.push(await callCluster(tx, next.value));
+        }
+        return JSON.stringify(reads);
+      };
+      let running!: Promise<string>;
+      const seen = (): string => JSON.stringify(reads).slice(0, -1);
+      await record({ program, id, isAttempt: true }, () => (running = runProgram()).then(seen, seen), true);
+      return running;
     };
     const idempotencyKey = rng.next() < 0.3 ? `order-${id}` : undefined;
     const call = (): Promise<string> =>

@@ -1,0 +1,168 @@
+import { copyOf } from '../../../../protocol/byte-writer.ts';
+import { Status } from '../../../../protocol/constants.ts';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import type { Decode } from '../../../client/calls/call.ts';
+import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
+import { AS_BYTES, readAnswer } from '../../../machine/shared/operation-codec.ts';
+import type { Attempt } from '../../transactions/client/attempt.ts';
+import { Maps } from '../operations.ts';
+import { byBytes, type OwnChanges } from './own-changes.ts';
+
+/** Which keys a list visits. */
+export interface Range {
+  readonly name: string;
+  readonly prefix: string;
+  readonly after: string | undefined;
+  readonly before: string | undefined;
+  readonly reverse: boolean;
+}
+
+interface Page {
+  readonly revision: number;
+  readonly more: boolean;
+  readonly entries: readonly {
+    readonly key: string;
+    readonly revision: number;
+    readonly value: Uint8Array;
+  }[];
+}
+
+/** The fields of `Maps.expectRange`. They follow the loop, so that it conflicts only over the keys that it has passed. */
+interface Passed {
+  [field: string]: unknown;
+  after: string | undefined;
+  last: string | undefined;
+  count: number;
+}
+
+/** A loop may be left at its first entry, so pages begin short and grow. */
+const FIRST_PAGE = 32;
+const LONGEST_PAGE = 1000;
+
+/** Visits a range of a map in a transaction: the stored entries, merged with its own changes as they are at each step. */
+export class RangeInTransaction {
+  /** The entry that `step` has found. */
+  key = '';
+  value: Uint8Array | undefined;
+  readonly #attempt: Attempt;
+  readonly #own: OwnChanges;
+  readonly #range: Range;
+  #pageLength: number;
+  #page: Page | null = null;
+  /** How many entries of the page have been passed. */
+  #at = 0;
+  #isOpen = false;
+  /** The key that was passed last, or where the range begins. */
+  #position: string | undefined;
+  #passed: Passed | null = null;
+  /** A range has no first key, only one that it follows. So in reverse, the lowest key has a condition of its own. */
+  #lowest: { name: string; key: string; revision: number } | null = null;
+
+  constructor(attempt: Attempt, own: OwnChanges, range: Range, limit: number) {
+    this.#attempt = attempt;
+    this.#own = own;
+    this.#range = range;
+    // In reverse, a page may begin with a key that is not listed.
+    this.#pageLength = Math.min(limit + 1, FIRST_PAGE);
+    this.#position = range.reverse ? range.before : range.after;
+  }
+
+  /** Moves to the next entry. After `fetch`, call that and then this again. */
+  step(): 'found' | 'fetch' | 'end' {
+    const { reverse, before } = this.#range;
+    for (;;) {
+      const page = this.#page;
+      if (page === null || (this.#at === page.entries.length && page.more)) return 'fetch';
+      let stored = page.entries[this.#at];
+      if (reverse && stored !== undefined && stored.key === this.#position) {
+        // The page begins with the bound itself, because the condition includes it.
+        this.#at++;
+        this.#pass(stored.key, stored.revision);
+        continue;
+      }
+      const hasBound = !reverse && stored !== undefined && stored.key === before;
+      if (!reverse && before !== undefined && stored !== undefined && byBytes(stored.key, before) >= 0)
+        stored = undefined;
+      const own = this.#nextOwn();
+      if (stored === undefined && own === undefined) return this.#end(hasBound);
+      const isStored =
+        stored !== undefined && (own === undefined || byBytes(stored.key, own) * (reverse ? -1 : 1) <= 0);
+      const key = isStored ? stored!.key : own!;
+      if (isStored) this.#at++;
+      this.#pass(key, isStored ? stored!.revision : 0);
+      this.key = key;
+      this.value = this.#own.hides(key) ? this.#own.get(key) : stored!.value;
+      if (this.value !== undefined) return 'found';
+    }
+  }
+
+  async fetch(): Promise<void> {
+    this.close();
+    const { name, prefix, after, reverse } = this.#range;
+    const [from, limit] = [this.#position, this.#pageLength];
+    const page = await (reverse
+      ? this.#attempt.read(Maps.listBack, { name, prefix, after, last: from, limit }, decodePage)
+      : this.#attempt.read(Maps.list, { name, prefix, after: from, limit }, decodePage));
+    this.#page = page;
+    this.#at = 0;
+    this.#pageLength = Math.min(4 * limit, LONGEST_PAGE);
+    this.#passed = { name, prefix, after: from, last: from, count: 0, revision: page.revision };
+    this.#attempt.expect(Maps.expectRange, this.#passed);
+    this.#isOpen = true;
+    this.#attempt.unchecked++;
+  }
+
+  /** Called when no more entries of the page will be used. */
+  close(): void {
+    if (this.#isOpen) this.#attempt.unchecked--;
+    this.#isOpen = false;
+  }
+
+  #nextOwn(): string | undefined {
+    const { prefix, after, before, reverse } = this.#range;
+    const position = this.#position;
+    const key = reverse
+      ? this.#own.lastBefore(position, prefix)
+      : this.#own.firstFrom(
+          position === undefined || byBytes(position, prefix) < 0 ? prefix : `${position}\0`,
+        );
+    if (key?.startsWith(prefix) !== true) return undefined;
+    const isBeyond = reverse
+      ? after !== undefined && byBytes(key, after) <= 0
+      : before !== undefined && byBytes(key, before) >= 0;
+    return isBeyond ? undefined : key;
+  }
+
+  /** Extends the conditions to a key. `revision` is 0 if it is not stored. */
+  #pass(key: string, revision: number): void {
+    const passed = this.#passed!;
+    this.#position = key;
+    if (!this.#range.reverse) {
+      passed.last = key;
+      passed.count = this.#at;
+      return;
+    }
+    passed.after = key;
+    passed.count = this.#at - (revision > 0 ? 1 : 0);
+    if (this.#lowest !== null) Object.assign(this.#lowest, { key, revision });
+    else this.#attempt.expect(Maps.expect, (this.#lowest = { name: this.#range.name, key, revision }));
+  }
+
+  /** Extends the conditions to the end of the range. `hasBound`: whether the key `before` is stored, and still to be counted. */
+  #end(hasBound: boolean): 'end' {
+    const passed = this.#passed!;
+    if (this.#range.reverse) passed.after = this.#range.after;
+    else passed.last = this.#range.before;
+    passed.count = this.#at + (hasBound ? 1 : 0);
+    return 'end';
+  }
+}
+
+/** Values stay bytes, so that each read gets an object of its own. */
+const decodePage: Decode<Page> = (status, bytes, start, end) => {
+  if (status === Status.ok)
+    return readAnswer(Maps.list.answers!, copyOf(bytes, start, end), 0, end - start, AS_BYTES) as Page;
+  if (status === Status.badCommand && decodePlain(bytes, start, end) === 'Unknown operation.')
+    throw new CordwoodError('UNSUPPORTED', 'this node cannot list a map in this way: upgrade all nodes');
+  throw machineError(status, bytes, start, end);
+};

@@ -1,0 +1,78 @@
+import { type ByteWriter, getU64 } from '../../../../protocol/byte-writer.ts';
+import { Status } from '../../../../protocol/constants.ts';
+import { type CommandReader, limitOf } from '../../../bytes/command-reader.ts';
+import type { KeyedReader } from '../../../bytes/keyed/frozen-map.ts';
+import type { KeyRange } from '../../../bytes/keyed/keyed-cursor.ts';
+import {
+  writeArrayHeader,
+  writeNil,
+  writePage,
+  writeStrBytes,
+  writeUint,
+} from '../../../bytes/msgpack-in-place.ts';
+import { MapOp } from '../operations.ts';
+import { type EntryKey, rangeOf, TIME_BYTES, writeEnd } from './map-entries.ts';
+
+/* The queries that read entries, of the present or of a view. */
+
+/** Writes `[revision, endMs or nil, value]`. */
+export function getEntry(entries: KeyedReader, { bytes, end }: EntryKey, out: ByteWriter): number {
+  if (!entries.find(bytes, TIME_BYTES, end)) {
+    writeNil(out);
+    return Status.notFound;
+  }
+  const { entry } = entries;
+  writeArrayHeader(out, 3);
+  writeUint(out, getU64(entry.page, entry.headAt));
+  writeEnd(out, getU64(entry.page, entry.headAt + 8));
+  entry.copyValue(out);
+  return Status.ok;
+}
+
+/** Answers the `list` or `listBack` that `reader` has read: `[revision, more, [[key, revision, endMs or nil, value], …]]`. */
+export function listEntries(
+  entries: KeyedReader,
+  op: number,
+  prefix: EntryKey,
+  reader: CommandReader,
+  out: ByteWriter,
+  revision: number,
+): number {
+  const isBack = op === MapOp.listBack;
+  const cursor = entries.cursor(
+    isBack ? { ...rangeUpToLast(prefix, reader), reverse: true } : rangeOf(prefix, reader.slot('after')),
+  );
+  const { isGiven, number } = reader.slot('withValues');
+  const withValues = isBack || !isGiven || number === 1;
+  const { entry, key } = cursor;
+  const keyStart = prefix.nameEnd + 1 - TIME_BYTES;
+  writeArrayHeader(out, 3);
+  writeUint(out, revision);
+  writePage(
+    out,
+    limitOf(reader),
+    () => cursor.next(),
+    () => {
+      const { page, headAt } = entry;
+      writeArrayHeader(out, withValues ? 4 : 3);
+      writeStrBytes(out, key.buffer, keyStart, key.position);
+      writeUint(out, getU64(page, headAt));
+      writeEnd(out, getU64(page, headAt + 8));
+      if (withValues) entry.copyValue(out);
+    },
+  );
+  return Status.ok;
+}
+
+/** Returns the keys that begin with `prefix`, follow the field `after` and do not follow the field `last`. */
+export function rangeUpToLast(prefix: EntryKey, reader: CommandReader): KeyRange {
+  const range = rangeOf(prefix, reader.slot('after'));
+  const last = reader.slot('last');
+  if (!last.isGiven) return range;
+  const before = Buffer.concat([
+    prefix.bytes.subarray(TIME_BYTES, prefix.nameEnd + 1),
+    last.text,
+    Buffer.of(0),
+  ]);
+  return Buffer.compare(before, range.before!) < 0 ? { ...range, before } : range;
+}

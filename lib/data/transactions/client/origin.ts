@@ -1,0 +1,75 @@
+import { createHash } from 'node:crypto';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import type { Runtime } from '../../../util/runtime.ts';
+import type { Step } from './steps.ts';
+
+/** Of a transaction with more targets, none is recorded. */
+const MAX_TARGETS = 32;
+
+/**
+ * Who has committed a transaction, and roughly what it was about. The cluster remembers it with the idempotency key and
+ * returns it to each repeat, which can then tell that it is one, and sometimes that it is another transaction.
+ *
+ * Its bytes cannot decide that: a function may use clocks and random numbers, and find other data than the first time.
+ */
+export type Origin = readonly [
+  nonce: number,
+  /** Hashes, of the caller's `fingerprint`, */
+  fingerprint: number | null,
+  /** of what the changes follow from: the function's source, or the conditions of a request, */
+  cause: number,
+  /** of the changes, if nothing else has a say in them, */
+  changes: number | null,
+  /** and of each key, counter, stack and queue that was read or changed. Empty if that is not known. */
+  targets: readonly number[],
+];
+
+export function nonceOf(runtime: Runtime): number {
+  return runtime.random() * 2 ** 20 + (runtime.random() >>> 12);
+}
+
+export function hashOf(content: string | Uint8Array): number {
+  return createHash('sha256').update(content).digest().readUIntBE(0, 6);
+}
+
+export function targetsOf(steps: readonly Step[]): number[] {
+  const targets = new Set<number>();
+  for (const { operation, fields } of steps) {
+    const { keeps } = operation.table;
+    targets.add(
+      shortHashOf(`${keeps} ${String(fields['name'])} ${keeps === 'maps' ? String(fields['key']) : ''}`),
+    );
+    if (targets.size > MAX_TARGETS) return [];
+  }
+  return [...targets];
+}
+
+/** FNV-1a. A collision only lets a reused key pass. */
+function shortHashOf(text: string): number {
+  let hash = 0x811c9dc5;
+  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193);
+  return hash >>> 0;
+}
+
+/**
+ * Compares the origin that was sent with the one in the answer. Returns whether the answer is that of an earlier call.
+ *
+ * @throws CordwoodError `KEY_REUSED` if that was another transaction
+ */
+export function isRepeat(sent: Origin, answered: unknown): boolean {
+  if (!Array.isArray(answered) || !Array.isArray(answered[4])) return true;
+  const first = answered as unknown as Origin;
+  if (first[0] === sent[0]) return false;
+  if (!isAnother(sent, first)) return true;
+  throw new CordwoodError(
+    'KEY_REUSED',
+    'the idempotency key belongs to another transaction, which was committed. This one has changed nothing: give it a key of its own',
+  );
+}
+
+function isAnother([, fingerprint, cause, changes, targets]: Origin, first: Origin): boolean {
+  if (fingerprint !== null && first[1] !== null) return fingerprint !== first[1];
+  if (cause === first[2]) return changes !== null && first[3] !== null && changes !== first[3];
+  // The same transaction may come with new conditions or from new code, but hardly without any of its data.
+  return targets.length > 0 && first[4].length > 0 && !targets.some((target) => first[4].includes(target));
+}

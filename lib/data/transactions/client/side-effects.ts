@@ -1,0 +1,116 @@
+import { AsyncLocalStorage } from 'node:async_hooks';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import { encodeValue } from '../../../../protocol/msgpack/msgpack.ts';
+import { commandWatch } from '../../../client/calls/command-watch.ts';
+import { warnOnce } from '../../../util/warn-once.ts';
+import type { Step } from './steps.ts';
+
+/** Enough of a command to see its name and key, and how many commands of one attempt are kept. */
+const HEAD_BYTES = 1024;
+const MAX_HEADS = 100;
+/** A transaction gives up when it has caused its own conflict this often. */
+const MAX_OWN_CONFLICTS = 10;
+const USE_TX = 'Make the change through tx, give it an idempotencyKey, or make it after the transaction';
+
+const current = new AsyncLocalStorage<SideEffects>();
+let watched = 0;
+
+/**
+ * What the function of a transaction does besides using `tx`, and would do again in each attempt.
+ *
+ * It is watched only from the second attempt on. Before Node.js 24, `AsyncLocalStorage` slows down every promise of the
+ * process, and a first attempt repeats nothing.
+ */
+export class SideEffects {
+  /** Why the transaction must fail, even if its function catches this; null if it need not. */
+  fault: CordwoodError | null = null;
+  readonly #owner: object;
+  /** Whether an earlier attempt may have committed a transaction of its own, and whether this one may have. */
+  #hadNested: boolean;
+  #hasNested = false;
+  /** The beginnings of the commands that this attempt has sent. */
+  #heads: Buffer[] = [];
+  #writingAttempts = 0;
+  #ownConflicts = 0;
+  #isWatched = false;
+
+  /** `owner` stands for the client. */
+  constructor(owner: object, hadNested: boolean) {
+    this.#owner = owner;
+    this.#hadNested = hadNested;
+  }
+
+  /** Returns those of the transaction of `owner` whose function the caller runs in. */
+  static around(owner: object): SideEffects | undefined {
+    const effects = watched === 0 ? undefined : current.getStore();
+    return effects !== undefined && effects.#isWatched && effects.#owner === owner ? effects : undefined;
+  }
+
+  /** Whether the last attempt has sent commands. */
+  get hasWritten(): boolean {
+    return this.#heads.length > 0;
+  }
+
+  /** Whether further attempts would only do more harm. */
+  get isHopeless(): boolean {
+    return this.#ownConflicts >= MAX_OWN_CONFLICTS;
+  }
+
+  /** A sentence for the error of the transaction; null if there is nothing to say. */
+  get advice(): string | null {
+    if (this.#writingAttempts === 0) return null;
+    return `Its function writes through a client, and those writes were made again in each attempt. ${USE_TX}`;
+  }
+
+  /** Runs an attempt. Call `unwatch` when it has ended. */
+  watch(work: () => unknown): unknown {
+    this.#hadNested ||= this.#hasNested;
+    this.#heads = [];
+    this.#isWatched = true;
+    watched++;
+    commandWatch.listener = SideEffects.#onCommand;
+    return current.run(this, work);
+  }
+
+  unwatch(): void {
+    if (!this.#isWatched) return;
+    this.#isWatched = false;
+    if (--watched > 0) return;
+    commandWatch.listener = null;
+    current.disable();
+  }
+
+  /**
+   * Called before a transaction within this one sends changes without an idempotency key.
+   *
+   * @throws CordwoodError `UNSUPPORTED` if that may be the second time
+   */
+  admitNested(): void {
+    this.#hasNested = true;
+    if (!this.#hadNested) return;
+    throw (this.fault ??= new CordwoodError(
+      'UNSUPPORTED',
+      'client.transaction was called inside a transaction that had to run again. The outer one has changed nothing, but ' +
+        'the inner one may have been committed once, in an earlier attempt. Pass tx to the inner function instead',
+      { outcome: 'unknown' },
+    ));
+  }
+
+  /** Called with the condition at which an attempt has failed. */
+  conflicted({ fields: { name, key } }: Step): void {
+    const subject = Buffer.concat([name, key].filter((text) => typeof text === 'string').map(encodeValue));
+    if (this.#heads.some((head) => head.includes(subject))) this.#ownConflicts++;
+  }
+
+  static #onCommand(bytes: Uint8Array, start: number, end: number): void {
+    const effects = current.getStore();
+    if (effects === undefined || !effects.#isWatched || effects.#heads.length === MAX_HEADS) return;
+    if (effects.#heads.push(Buffer.from(bytes.subarray(start, Math.min(end, start + HEAD_BYTES)))) > 1)
+      return;
+    effects.#writingAttempts++;
+    warnOnce(
+      'CORDWOOD_WRITE_IN_TRANSACTION',
+      `the function of a transaction is running again, and writes through a client: that is repeated in each attempt. ${USE_TX}`,
+    );
+  }
+}

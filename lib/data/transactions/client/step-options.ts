@@ -1,0 +1,47 @@
+import { badArgument } from '../../../../protocol/errors.ts';
+import { cannotObey, warnIgnored } from '../../../client/calls/check-call.ts';
+import { shown } from '../../../util/check-options.ts';
+import type { Attempt } from './attempt.ts';
+
+/** Programs give these to all their calls. A step that ignores one does the same as if it obeyed. */
+const HARMLESS = ['signal', 'timeoutMs', 'level', 'maxStalenessMs', 'pageSize', 'waitMs'];
+/** A read that ignored one of these would answer another question. */
+const NARROWING = ['prefix', 'after', 'before', 'limit'];
+const OF_TRANSACTION = 'a transaction has one set of options, the second argument of client.transaction';
+
+/** Warns of the options of a read, which takes none. */
+export function checkReadOptions(options: unknown, isOfRange = false): void {
+  for (const name of namesIn(options)) {
+    if (isOfRange && NARROWING.includes(name)) throw cannotObey(name, 'use it with list');
+    warnIgnored(name, OF_TRANSACTION);
+  }
+}
+
+/**
+ * Refuses the options of a change that are neither `obeyed` nor harmless: a condition that is misspelt must not pass.
+ *
+ * @throws TypeError `BAD_OPTION`
+ */
+export function checkChangeOptions(
+  { hasKey }: Attempt,
+  options: unknown,
+  obeyed: readonly string[] = [],
+): void {
+  if (typeof options === 'string')
+    throw badArgument(new TypeError(`the options must be an object, not ${shown(options)}`));
+  for (const name of namesIn(options)) {
+    if (obeyed.includes(name)) continue;
+    if (HARMLESS.includes(name) || (name === 'idempotencyKey' && hasKey)) warnIgnored(name, OF_TRANSACTION);
+    else if (name === 'idempotencyKey') throw cannotObey(name, OF_TRANSACTION);
+    else if (name === 'ifLock') throw cannotObey(name, 'use tx.requireLock');
+    else throw cannotObey(name, `in a transaction, it takes ${obeyed.join(' and ') || 'no options'}`);
+  }
+}
+
+const NONE: readonly string[] = [];
+
+/** A number has no effect, because `keys.forEach(map.delete, map)` passes the index of each key. */
+function namesIn(options: unknown): readonly string[] {
+  if (typeof options !== 'object' || options === null) return NONE;
+  return Object.entries(options).flatMap(([name, value]) => (value === undefined ? [] : name));
+}

@@ -1,0 +1,253 @@
+import type { ByteWriter } from '../../../../protocol/byte-writer.ts';
+import { Status } from '../../../../protocol/constants.ts';
+import { CordwoodError } from '../../../../protocol/errors.ts';
+import {
+  msgpackEnd,
+  readUint,
+  writeArrayHeader,
+  writeNil,
+  writeUint,
+} from '../../../bytes/msgpack-in-place.ts';
+import type { Decode } from '../../../client/calls/call.ts';
+import type { PinningCalls, PinnedConnection } from '../../../client/part-calls.ts';
+import { decodePlain, machineError } from '../../../machine/shared/answer-value.ts';
+import { soon, yieldToIo } from '../../../util/runtime.ts';
+import { TransactionOp } from '../operations.ts';
+import { type Step, writeSteps } from './steps.ts';
+
+export type WriteQuery = (out: ByteWriter) => void;
+
+const LOCAL = { level: 'local' } as const;
+/** After a node has had no views, the client does without them for this long. */
+const WITHOUT_VIEWS_MS = 2000;
+/** How often an attempt may move to another view. */
+const MAX_MOVES = 10;
+/** Most readers that one query releases. */
+const MAX_RELEASED = 10_000;
+
+/** An answer that does not come from the attempt's view. */
+class Miss {
+  /** A code from the refusals of `Transactions`, or `noViews` if the node does not know the query. */
+  readonly reason: string;
+  readonly error: CordwoodError | undefined;
+
+  constructor(reason: string, error?: CordwoodError) {
+    this.reason = reason;
+    this.error = error;
+  }
+}
+
+/** What the readers of one client share. */
+export class ViewReaders {
+  readonly calls: PinningCalls;
+  withoutViewsUntilMs: number = -Infinity;
+  #lastId = 0;
+  readonly #ended = new Map<PinnedConnection, number[]>();
+
+  constructor(calls: PinningCalls) {
+    this.calls = calls;
+  }
+
+  nextId(): number {
+    return ++this.#lastId;
+  }
+
+  /** Tells a node that a reader has ended, in one query with all others that end now. */
+  release(connection: PinnedConnection, id: number): void {
+    if (this.#ended.size === 0) soon(this.#send);
+    const ids = this.#ended.get(connection);
+    if (ids === undefined) this.#ended.set(connection, [id]);
+    else ids.push(id);
+  }
+
+  readonly #send = (): void => {
+    for (const [connection, ended] of this.#ended) {
+      for (let at = 0; at < ended.length; at += MAX_RELEASED) {
+        const ids = ended.slice(at, at + MAX_RELEASED);
+        const writeBody = (out: ByteWriter): void => {
+          writeArrayHeader(out.u8(0x92).u8(TransactionOp.release), ids.length);
+          for (const id of ids) writeUint(out, id);
+        };
+        // If this fails, the connection has ended, and its views with it.
+        const unpin = (): void => connection.unpin(ids.length);
+        connection.read(ignore, writeBody).then(unpin, unpin);
+      }
+    }
+    this.#ended.clear();
+  };
+}
+
+/** What a reader needs of its attempt. */
+export interface ReaderHost {
+  /** Returns conditions that cover all that was read; null if there are none such. */
+  conditionsSoFar(): readonly Step[] | null;
+}
+
+/**
+ * The reads of one attempt. The first is linearizable, and opens a view on the node that answers it. The others read from
+ * that view, and need no leader.
+ *
+ * If the view ends early, the attempt moves to a new one in which all that it has read is still true. If there is none, it
+ * is `lost`.
+ */
+export class ViewReader {
+  /** Whether some answers came from no view, so that they must be validated. Nodes before 0.3 have none. */
+  isMixed = false;
+  /** Why the attempt cannot go on; null if it can. */
+  lost: CordwoodError | null = null;
+  readonly #readers: ViewReaders;
+  readonly #host: ReaderHost;
+  #id = 0;
+  /** The entry after which the view was opened; −1 before the first answer. It means the same state on every node. */
+  #index = -1;
+  #connection: PinnedConnection | null = null;
+  #isWithoutView: boolean;
+  #isClosed = false;
+  /** Queries that are under way. */
+  #asked = 0;
+  #onAnswered: (() => void) | null = null;
+  #moving: Promise<void> | null = null;
+  #moves = 0;
+
+  constructor(readers: ViewReaders, host: ReaderHost, nowMs: number) {
+    this.#readers = readers;
+    this.#host = host;
+    this.#isWithoutView = nowMs < readers.withoutViewsUntilMs;
+  }
+
+  read<T>(decode: Decode<T>, writeQuery: WriteQuery): Promise<T> {
+    if (this.#moving !== null) return this.#moving.then(() => this.read(decode, writeQuery));
+    if (this.lost !== null) return Promise.reject(this.lost);
+    if (this.#isWithoutView || this.#isClosed) return this.#readPlainly(decode, writeQuery);
+    return this.#ask(decode, writeQuery, null).then(
+      (answer) => {
+        this.#answered();
+        return answer instanceof Miss ? this.#recover(answer, decode, writeQuery) : answer;
+      },
+      (error: unknown) => {
+        this.#answered();
+        if (!isUnauthorized(error)) throw error;
+        return this.#recover(new Miss('noViews'), decode, writeQuery);
+      },
+    );
+  }
+
+  /**
+   * Called by a handle whose answers contradict each other. The function runs again.
+   *
+   * @throws CordwoodError always
+   */
+  lose(): never {
+    throw (this.lost ??= viewGone());
+  }
+
+  /** Releases the view, once the queries under way have their answers: one of them may be about to open it. */
+  close(): void {
+    this.#isClosed = true;
+    if (this.#asked === 0) this.#release();
+  }
+
+  #release(): void {
+    if (this.#connection !== null) this.#readers.release(this.#connection, this.#id);
+    this.#connection = null;
+  }
+
+  #answered(): void {
+    if (--this.#asked > 0) return;
+    this.#onAnswered?.();
+    if (this.#isClosed) this.#release();
+  }
+
+  /** Sends `[read, reader, [query], index?, conditions?]`. */
+  #ask<T>(decode: Decode<T>, writeQuery: WriteQuery, conditions: readonly Step[] | null): Promise<T | Miss> {
+    const { calls } = this.#readers;
+    const connection = this.#connection;
+    this.#id ||= this.#readers.nextId();
+    this.#asked++;
+    const writeBody = (out: ByteWriter): void => {
+      writeUint(
+        out.u8(connection !== null ? 0x94 : conditions === null ? 0x93 : 0x95).u8(TransactionOp.read),
+        this.#id,
+      );
+      writeQuery(out.u8(0x91));
+      if (connection !== null) writeUint(out, this.#index);
+      else if (conditions !== null) {
+        writeNil(out);
+        writeSteps(out, conditions);
+      }
+    };
+    // The answer is `[index, status, body]`.
+    const decodeAnswer: Decode<T | Miss> = (status, bytes, start, end) => {
+      if (status !== Status.ok) return missOf(status, bytes, start, end);
+      const index = readUint(bytes, start + 1, end);
+      if (this.#connection === null) {
+        this.#connection = calls.pin();
+        this.#index = index;
+      } else if (index !== this.#index) return new Miss('viewLost');
+      const statusAt = msgpackEnd(bytes, start + 1, end, 0);
+      return decode(bytes[statusAt]!, bytes, statusAt + 1, end);
+    };
+    return connection === null
+      ? calls.read(undefined, decodeAnswer, writeBody)
+      : connection.read(decodeAnswer, writeBody);
+  }
+
+  async #recover<T>(miss: Miss, decode: Decode<T>, writeQuery: WriteQuery): Promise<T> {
+    if (miss.reason === 'notInView') return this.#readPlainly(decode, writeQuery);
+    if (miss.reason !== 'noViews') {
+      if (!this.#isClosed) this.#moving ??= this.#move(miss, writeQuery).finally(() => (this.#moving = null));
+      return this.read(decode, writeQuery);
+    }
+    // An earlier node denies what it does not know to a user with permissions. A real denial comes again here.
+    const answer = await this.#readPlainly(decode, writeQuery);
+    this.#isWithoutView = true;
+    this.#readers.withoutViewsUntilMs = this.#readers.calls.runtime.now() + WITHOUT_VIEWS_MS;
+    return answer;
+  }
+
+  async #readPlainly<T>(decode: Decode<T>, writeQuery: WriteQuery): Promise<T> {
+    // After one linearizable read, the node is not far behind.
+    const answer = await this.#readers.calls.read(this.isMixed ? LOCAL : undefined, decode, writeQuery);
+    this.isMixed = true;
+    return answer;
+  }
+
+  async #move({ error }: Miss, writeQuery: WriteQuery): Promise<void> {
+    if (this.#asked > 0) await new Promise<void>((resolve) => (this.#onAnswered = resolve));
+    // Those who have just got answers add their conditions.
+    await yieldToIo(this.#readers.calls.runtime);
+    if (this.#isClosed) return;
+    const [before, conditions] = [this.#index, this.#host.conditionsSoFar()];
+    this.#release();
+    this.#id = 0;
+    const answer = await this.#ask(ignore, writeQuery, conditions).catch(() => new Miss('viewLost'));
+    this.#answered();
+    if (
+      answer instanceof Miss ||
+      (conditions === null && this.#index !== before) ||
+      ++this.#moves > MAX_MOVES
+    )
+      this.lost = error ?? viewGone();
+  }
+}
+
+function missOf(status: number, bytes: Uint8Array, start: number, end: number): Miss {
+  const body = decodePlain(bytes, start, end);
+  const code = Array.isArray(body) ? (body[0] as unknown) : undefined;
+  if (code === 'viewTooOld' || code === 'viewTooLarge')
+    return new Miss(code, machineError(status, bytes, start, end));
+  return new Miss(code === 'viewLost' || code === 'notInView' ? code : 'noViews');
+}
+
+function viewGone(): CordwoodError {
+  return new CordwoodError(
+    'CONFLICT',
+    'what this attempt has read is no longer there: the transaction runs again',
+  );
+}
+
+function isUnauthorized(error: unknown): boolean {
+  return CordwoodError.is(error) && error.code === 'UNAUTHORIZED';
+}
+
+function ignore(): void {}

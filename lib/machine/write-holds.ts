@@ -1,0 +1,118 @@
+import { arrayLength, headerBytes, msgpackEnd, strLength } from '../bytes/msgpack-in-place.ts';
+
+/** Keys of one part, from the first to the last, as Latin-1 text of their bytes. */
+export interface KeySpan {
+  readonly part: object;
+  readonly from: string;
+  readonly to: string;
+}
+
+/** What a command may change, or what a condition depends on. */
+export interface Footprint {
+  readonly spans: readonly KeySpan[];
+  /** Of a transaction that has one. */
+  readonly ticket?: number;
+}
+
+/** Returns the footprint of a request `[op, name, …]` that concerns all that has this name. */
+export function footprintOfName(part: object, bytes: Uint8Array, start: number, end: number): Footprint {
+  const at =
+    arrayLength(bytes, start, end) < 2 ? -1 : msgpackEnd(bytes, start + headerBytes(bytes[start]!), end, 0);
+  const length = at < 0 ? -1 : strLength(bytes, at, end);
+  if (length < 0) return { spans: [] };
+  const from = at + headerBytes(bytes[at]!);
+  const name = Buffer.from(bytes.subarray(from, Math.min(from + length, end))).toString('latin1');
+  return { spans: [{ part, from: name, to: name }] };
+}
+
+const MAX_HOLDS = 1024;
+const MAX_SPANS = 50_000;
+
+interface Hold {
+  /** Its place in the line. */
+  readonly number: number;
+  readonly untilMs: number;
+  readonly size: number;
+  readonly byPart: ReadonlyMap<object, { readonly keys: Set<string>; readonly ranges: KeySpan[] }>;
+}
+
+/**
+ * What the transactions that keep losing have read. The leader holds back other writes to it (`HeldRivals`), so that the
+ * next attempt succeeds. Every node learns the holds from the log, but they are no part of the state: they decide when a
+ * command enters the log, and never what it does.
+ */
+export class WriteHolds {
+  /** The place of the newest hold. */
+  newest = 0;
+  /** Changes whenever a held write may have become free. */
+  version = 0;
+  /** By ticket, the oldest first. */
+  readonly #holds = new Map<number, Hold>();
+  #spans = 0;
+
+  get isEmpty(): boolean {
+    return this.#holds.size === 0;
+  }
+
+  /** When the next hold ends, on the cluster's clock. */
+  get nextEndMs(): number {
+    let endMs = Infinity;
+    for (const { untilMs } of this.#holds.values()) endMs = Math.min(endMs, untilMs);
+    return endMs;
+  }
+
+  has(ticket: number): boolean {
+    return this.#holds.has(ticket);
+  }
+
+  /** A ticket that has a hold keeps its place. */
+  claim(ticket: number, spans: readonly KeySpan[], untilMs: number): void {
+    const old = this.#holds.get(ticket);
+    const growth = spans.length - (old?.size ?? 0);
+    if (this.#spans + growth > MAX_SPANS || (old === undefined && this.#holds.size === MAX_HOLDS)) return;
+    const byPart = new Map<object, { keys: Set<string>; ranges: KeySpan[] }>();
+    for (const span of spans) {
+      let ofPart = byPart.get(span.part);
+      if (ofPart === undefined) byPart.set(span.part, (ofPart = { keys: new Set(), ranges: [] }));
+      if (span.from === span.to) ofPart.keys.add(span.from);
+      else ofPart.ranges.push(span);
+    }
+    this.#holds.set(ticket, { number: old?.number ?? ++this.newest, untilMs, size: spans.length, byPart });
+    this.#spans += growth;
+    this.version++;
+  }
+
+  release(ticket: number): void {
+    const hold = this.#holds.get(ticket);
+    if (hold === undefined) return;
+    this.#holds.delete(ticket);
+    this.#spans -= hold.size;
+    this.version++;
+  }
+
+  expire(timeMs: number): void {
+    if (this.isEmpty) return;
+    for (const [ticket, { untilMs }] of this.#holds) if (untilMs <= timeMs) this.release(ticket);
+  }
+
+  /**
+   * Whether a write must wait for one of the holds up to `newest`. A transaction waits only for those before its own, so no
+   * two wait for each other.
+   */
+  blocks({ spans, ticket }: Footprint, newest: number): boolean {
+    for (const [holder, hold] of this.#holds) {
+      if (holder === ticket || hold.number > newest) return false;
+      if (spans.some((span) => overlaps(hold, span))) return true;
+    }
+    return false;
+  }
+}
+
+function overlaps({ byPart }: Hold, { part, from, to }: KeySpan): boolean {
+  const held = byPart.get(part);
+  if (held === undefined) return false;
+  if (held.ranges.some((range) => range.from <= to && from <= range.to)) return true;
+  if (from === to) return held.keys.has(from);
+  for (const key of held.keys) if (from <= key && key <= to) return true;
+  return false;
+}

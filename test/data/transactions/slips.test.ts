@@ -1,0 +1,178 @@
+import t from 'tap';
+import { Client, type Transaction } from '../../../lib/client/index.ts';
+import { startOneNode } from '../../node/support/one-node.ts';
+
+const node = await startOneNode(t);
+const [client, other] = [Client.local(node), Client.local(node)];
+const warnings: string[] = [];
+process.removeAllListeners('warning').on('warning', ({ message }) => warnings.push(message));
+
+t.test('a function that ends with reads under way commits nothing', async (t) => {
+  await client.map('stock').put('apple', 5);
+  const sell = async (tx: Transaction): Promise<void> =>
+    tx.map('stock').put('apple', (await tx.map<number>('stock').get('apple'))! - 1);
+  const reads: Record<string, (tx: Transaction) => Promise<unknown>> = {
+    get: (tx) => tx.map('stock').get('apple'),
+    list: (tx) => tx.map('stock').list().next(),
+    counter: (tx) => tx.counter('stock').get(),
+    stack: (tx) => tx.stack('stock').pop(),
+    queue: (tx) => tx.queue('stock').size(),
+  };
+  for (const [name, read] of Object.entries(reads))
+    for (const isKnown of [false, true]) {
+      let stray!: Promise<void>;
+      const work = async (tx: Transaction): Promise<void> => {
+        if (isKnown) await Promise.all([read(tx), tx.map('stock').get('apple')]);
+        stray = read(tx).then(() => sell(tx));
+        tx.map('orders').put('17', 'apple');
+      };
+      await t.rejects(
+        client.transaction(work),
+        { code: 'BAD_COMMAND', outcome: 'not_applied', message: /forEach/ },
+        name,
+      );
+      await t.resolves(stray, 'no rejection is left unhandled');
+    }
+  t.strictSame([await client.map('orders').count(), await client.map('stock').get('apple')], [0, 5]);
+});
+
+t.test('timeoutMs ends a function that never lets the event loop turn', async (t) => {
+  const loops: ((tx: Transaction) => Promise<unknown>)[] = [
+    (tx) => tx.map('loop').get('same'),
+    (tx) => tx.map('loop').get('own'),
+    (tx) => tx.map('loop').count(),
+    (tx) => tx.counter('loop').get(),
+    (tx) => tx.stack('loop').top(),
+    (tx) => tx.queue('loop').size(),
+  ];
+  for (const read of loops) {
+    let isOver = false;
+    const work = async (tx: Transaction): Promise<void> => {
+      tx.map('loop').put('own', 1);
+      while (!isOver) await read(tx).catch(String);
+    };
+    await t.rejects(client.transaction(work, { timeoutMs: 20 }), { code: 'TIMEOUT', outcome: 'not_applied' });
+    isOver = true;
+  }
+  const blocks = (tx: Transaction): void => {
+    tx.map('loop').put('own', 1);
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 30);
+  };
+  await t.rejects(client.transaction(blocks, { timeoutMs: 20 }), { code: 'TIMEOUT' });
+  t.equal(await client.map('loop').count(), 0);
+});
+
+t.test('a transaction inside another happens at most once', async (t) => {
+  const nest = (name: string, idempotencyKey?: string) => async (tx: Transaction) => {
+    await tx.counter(name).get();
+    await client.transaction((inner) => inner.counter(name).get());
+    await client.transaction((inner) => inner.counter(name).add(10), { idempotencyKey }).catch(String);
+    tx.counter(`${name} orders`).add();
+  };
+  const counts = (name: string) =>
+    Promise.all([name, `${name} orders`].map((one) => client.counter(one).get()));
+  await t.rejects(client.transaction(nest('plain')), {
+    code: 'UNSUPPORTED',
+    outcome: 'unknown',
+    message: /Pass tx/,
+  });
+  t.strictSame(await counts('plain'), [10, 0]);
+  await client.transaction(nest('with key', 'inner'));
+  t.strictSame(await counts('with key'), [10, 1]);
+  t.strictSame(warnings, []);
+});
+
+t.test(
+  'a write through a client is reported, and not repeated for long if it causes the conflicts',
+  async (t) => {
+    const work = async (tx: Transaction): Promise<void> => {
+      const left = (await tx.map<number>('direct').get('apple')) ?? 0;
+      await other.map('direct').put('apple', left + 1);
+      tx.map('direct').put('order', 1);
+    };
+    await t.rejects(client.transaction(work), { code: 'CONFLICT', message: /writes through a client/ });
+    t.equal(await client.map('direct').get('apple'), 11);
+    t.match(warnings.splice(0), [/repeated in each attempt/]);
+  },
+);
+
+t.test('an option is obeyed or refused', async (t) => {
+  const revision = await client.map('options').put('a', 1);
+  const lost = { name: 'none', token: 1 };
+  type Loose = Record<string, (...given: unknown[]) => unknown>;
+  const run = (
+    type: 'map' | 'stack' | 'counter' | 'queue',
+    method: string,
+    ...given: unknown[]
+  ): Promise<unknown> =>
+    client.transaction((tx) =>
+      ((tx[type] as (name: string) => unknown)('options') as Loose)[method]!(...given),
+    );
+  const cases: [code: string, ...Parameters<typeof run>][] = [
+    ['CONFLICT', 'map', 'delete', 'a', { ifRevision: revision + 1 }],
+    ['CONFLICT', 'map', 'delete', 'a', { ifLock: lost }],
+    ['CONFLICT', 'map', 'put', 'a', 2, { ifRevision: 0 }],
+    ['CONFLICT', 'map', 'put', 'a', 2, { ifLock: lost }],
+    ['CONFLICT', 'map', 'clear', 'a', { ifLock: lost }],
+    ['BAD_OPTION', 'map', 'delete', 'a', { ifRevison: 1 }],
+    ['BAD_OPTION', 'map', 'clear', ''],
+    ['BAD_OPTION', 'map', 'clear', undefined, { prefix: 'b' }],
+    ['BAD_OPTION', 'map', 'count', '', { after: 'a' }],
+    ['BAD_OPTION', 'stack', 'push', 1, { ttlMs: 5 }],
+    ['BAD_OPTION', 'stack', 'push', 1, { idempotencyKey: 'k' }],
+    ['BAD_OPTION', 'stack', 'push', 'one', 'two'],
+    ['BAD_OPTION', 'stack', 'pop', { ifLock: lost }],
+    ['BAD_OPTION', 'counter', 'delete', { ifLock: lost }],
+    ['BAD_OPTION', 'queue', 'cancel', 1, { ifLock: lost }],
+  ];
+  for (const [code, ...call] of cases) await t.rejects(run(...call), { code }, JSON.stringify(call));
+  const twice = (tx: Transaction): void =>
+    [1, 2].forEach((n) => tx.map('options').put('new', n, { ifRevision: 0 }));
+  await t.rejects(client.transaction(twice), { code: 'CONFLICT' });
+  t.equal(await run('map', 'get', 'a', { level: 'local' }), 1);
+  await run('map', 'delete', 'a', { ifRevision: revision });
+  t.equal(await client.map('options').count(), 0);
+  t.match(warnings.splice(0), [/ignores the option level/]);
+});
+
+t.test('a key that is used for another transaction is refused where that can be told', async (t) => {
+  const options = { idempotencyKey: 'order-1' };
+  const order = (tx: Transaction): string => (
+    tx.map('keyed').put(`${Math.random()}`, 1),
+    tx.counter('keyed').add(),
+    'first'
+  );
+  const deployed = (tx: Transaction): string => (
+    tx.counter('keyed').add(),
+    tx.counter('new metric').add(),
+    'second'
+  );
+  for (const work of [order, order, deployed]) t.equal(await client.transaction(work, options), 'first');
+  const refund = (tx: Transaction): void => tx.counter('refunds').add();
+  await t.rejects(client.transaction(refund, options), { code: 'KEY_REUSED', outcome: 'not_applied' });
+
+  const pay = (cents: number): Promise<void> =>
+    client.transaction((tx) => tx.counter('refunds').add(cents), {
+      idempotencyKey: 'pay',
+      fingerprint: { cents },
+    });
+  await pay(5);
+  await pay(5);
+  await t.rejects(pay(7), { code: 'KEY_REUSED' });
+  t.strictSame([await client.counter('keyed').get(), await client.counter('refunds').get()], [1, 5]);
+  await t.rejects(client.transaction(refund, { fingerprint: 1 }), { code: 'BAD_OPTION' });
+});
+
+t.test('a job is acknowledged also when its transaction is a repeat', async (t) => {
+  const queue = client.queue('payments');
+  await queue.pushMany(['order-9', 'order-9']);
+  for (const job of await queue.takeMany(2)) {
+    const pay = (tx: Transaction): void => {
+      tx.counter('paid').add();
+      tx.ack(job);
+    };
+    for (let i = 0; i < 2; i++) await client.transaction(pay, { idempotencyKey: job.value as string });
+  }
+  t.match(await queue.status(), { waiting: 0, taken: 0, failed: 0 });
+  t.equal(await client.counter('paid').get(), 1);
+});
